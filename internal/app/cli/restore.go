@@ -109,7 +109,7 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	// The name is either a local file, or a prefix of a restore point's name. Refuse to guess if it
 	// is ambiguous.
-	matches := archiveclient.Match(entries, c.Name)
+	matches, foreign := archiveclient.Match(entries, c.Name)
 	info, err := os.Stat(c.Name)
 	isFile := err == nil && info.Mode().IsRegular() && c.changesData()
 	switch {
@@ -119,6 +119,9 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return c.restoreFile(ctx, s, view)
 	case len(matches) == 0 && c.changesData() && (err == nil || strings.ContainsAny(c.Name, "./")):
 		return fileProblem(c.Name, err)
+	case len(matches) == 0 && len(foreign) > 0:
+		printPoints(s.Err, foreign)
+		return &console.Problem{Saw: "only restore points of another cluster begin with " + c.Name, Why: "nothing was changed", Do: "to use one of them, give its whole name"}
 	case len(matches) == 0:
 		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
 	case len(matches) > 1:
@@ -213,7 +216,7 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	if err := c.checkPoint(e); err != nil {
 		return err
 	}
-	for _, text := range e.Caveats {
+	for _, text := range remarksOn(e) {
 		view.note(text)
 	}
 	file, err := client.Open(ctx, e)

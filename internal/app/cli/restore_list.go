@@ -31,7 +31,7 @@ func (c *restoreCmd) list(s *console.Streams, entries []archiveclient.Entry, not
 		return nil
 	}
 	printPoints(s.Out, entries)
-	s.Out.Printf("\nTo bring one back: lateral restore NAME\n")
+	s.Out.Printf("\nTo restore one of them: lateral restore NAME\n")
 	return nil
 }
 
@@ -52,10 +52,18 @@ func printPoints(out *console.Screen, entries []archiveclient.Entry) {
 	}
 	out.Table("", &t)
 	for _, e := range entries {
-		for _, text := range e.Caveats {
+		for _, text := range remarksOn(&e) {
 			out.Printf("%s\n", console.Escape(e.Name+": "+text))
 		}
 	}
+}
+
+// remarksOn returns what the user should know before restoring a point.
+func remarksOn(e *archiveclient.Entry) []string {
+	if e.Foreign {
+		return append([]string{"not a backup of this cluster; it was " + e.Origin()}, e.Caveats...)
+	}
+	return e.Caveats
 }
 
 func databasesText(databases []int) string {

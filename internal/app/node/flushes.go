@@ -93,7 +93,7 @@ func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
 // ArchiveHost returns what package archive needs from the node.
 func (n *Node) ArchiveHost() archive.Host {
 	h := archive.Host{Name: n.local.Host, Service: n.local.Service, Node: n.local.Clock.Node, FS: n.local.FS, Flushes: n.flushes, Now: n.local.Wall, Ahead: n.Ahead, Bytes: n.persistBytes,
-		KeepFlushed: n.keepFlushed, Attach: n.archive.Store}
+		KeepFlushed: n.keepFlushed, Attach: n.archive.Store, Lineage: n.registry.Lineage()}
 	if n.local.StateDir != "" {
 		h.DataDir = n.local.DataDir()
 	}

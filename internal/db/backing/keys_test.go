@@ -113,7 +113,7 @@ func TestUndoIsWholeOrNotOffered(t *testing.T) {
 		r.check(err)
 		points := &archiveclient.Client{Conn: respclient.New(raw, 0), Progress: func(string) {}, Note: func(string) {}}
 		all, _, err := points.List()
-		if err != nil || len(all) != 1 || len(archiveclient.Match(all, undo)) != 1 {
+		if matches, _ := archiveclient.Match(all, undo); err != nil || len(all) != 1 || len(matches) != 1 {
 			t.Fatalf("%+v, %v; want only %s", all, err, undo)
 		}
 		file, err := points.Open(context.Background(), &all[0])

@@ -49,6 +49,30 @@ type membership struct {
 	// DialledBy is the address of a node with another secret that has dialled this host, which
 	// keeps this host from founding a cluster.
 	DialledBy string `json:"dialled_by,omitempty"`
+
+	// FormerNames and Since tell the backups of this data from those of an earlier cluster; see
+	// archive.Lineage.
+	FormerNames []string  `json:"former_names,omitempty"`
+	Since       time.Time `json:"since,omitzero"`
+}
+
+// inheritLineage records that the data directory continues the data that was describes, perhaps under
+// a new cluster name.
+func (m *membership) inheritLineage(was *membership) {
+	m.FormerNames, m.Since = was.FormerNames, was.Since
+	renamed := was.Cluster != "" && was.Cluster != m.Cluster
+	if renamed && !slices.Contains(m.FormerNames, was.Cluster) {
+		m.FormerNames = append(m.FormerNames, was.Cluster)
+	}
+}
+
+// Lineage returns which cluster the node's data belongs to. It must be called after ClaimDataDir.
+func (reg *Registry) Lineage() archive.Lineage {
+	l := archive.Lineage{FormerNames: reg.membership.FormerNames, Since: reg.membership.Since}
+	if c := reg.firstEndpoint(); c != nil && !c.Standalone {
+		l.Cluster = endpoints.ClusterOf(c)
+	}
+	return l
 }
 
 // A Registry records which cluster the data directory belongs to, and whether it has the right to
@@ -147,8 +171,10 @@ func (reg *Registry) ClaimDataDir() error {
 	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
 		// The host starts over, after a reset or after being removed. To rejoin the same cluster it
 		// keeps the peers' addresses.
+		reg.membership.Since = reg.Process.Wall().UTC()
 		if was.Rejoins && was.Cluster == reg.membership.Cluster {
 			reg.membership.Peers, reg.membership.Rejoins = was.Peers, true
+			reg.membership.inheritLineage(&was)
 		}
 		if err := reg.setDataDirAside(); err != nil {
 			return err
@@ -163,10 +189,12 @@ func (reg *Registry) ClaimDataDir() error {
 			reg.Process.DataDir(), was.Cluster, strings.Join(textfmt.Redis.Names(slices.Sorted(maps.Keys(was.Peers))), ", "))
 	case isInvited(c):
 		// The data belongs to another cluster than the one that has invited this host.
+		reg.membership.Since = reg.Process.Wall().UTC()
 		if err := reg.setDataDirAside(); err != nil {
 			return err
 		}
 	case reg.Founding.origin == Granted && len(was.Peers) == 0:
+		reg.membership.inheritLineage(&was)
 		if err := reg.dropOwnView(); err != nil {
 			return err
 		}
@@ -174,6 +202,7 @@ func (reg *Registry) ClaimDataDir() error {
 		// Files from a release without views have the data but no view, so this host may found the
 		// cluster.
 		reg.membership.Founder = !was.Views
+		reg.membership.inheritLineage(&was)
 	}
 	reg.membership.Views = true
 	reg.recordClaim()

@@ -70,3 +70,26 @@ func TestPasswordOutlastsAFailedStartAfterJoin(t *testing.T) {
 		}
 	}
 }
+
+func TestLineageFollowsTheData(t *testing.T) {
+	stateDir := t.TempDir()
+	start := func(lines string) membership {
+		t.Helper()
+		dir, err := claim(t, vfs.OS{}, stateDir, lines)
+		m, unread := readMembership(vfs.OS{}, filepath.Join(dir, membershipFile))
+		if err != nil || unread != nil {
+			t.Fatal(err, unread)
+		}
+		return m
+	}
+	start("Standalone=true\n")
+	start("ClusterName=first\n")
+	if m := start("ClusterName=renamed\n"); !slices.Equal(m.FormerNames, []string{"first"}) || !m.Since.IsZero() {
+		t.Errorf("with the same data: %+v", m)
+	}
+	for range 2 {
+		if m := start("ClusterName=other\nInvitedBy=127.0.0.9:1\n"); len(m.FormerNames) > 0 || m.Since.IsZero() {
+			t.Errorf("after joining another cluster: %+v", m)
+		}
+	}
+}

@@ -36,7 +36,7 @@ func recallOn(c *cluster.Cluster, host int) *archiveclient.Client {
 func pointsOn(c *cluster.Cluster, host int, name string, want int) []archiveclient.Entry {
 	c.T.Helper()
 	all, notes, err := recallOn(c, host).List()
-	matches := archiveclient.Match(all, name)
+	matches, _ := archiveclient.Match(all, name)
 	if err != nil || len(matches) != want {
 		c.T.Fatalf("h%d lists %+v, want %d of %s: %v %v", host, all, want, name, notes, err)
 	}

@@ -21,6 +21,7 @@ import (
 type Host struct {
 	Name, Service string
 	Node          cache.NodeID
+	Lineage       Lineage
 	// the file system that holds DataDir; also asked for the free space in Config.Dir
 	FS      vfs.FS
 	DataDir string          // "" without a state directory

@@ -220,3 +220,48 @@ func TestHostsShareABackupDir(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupsOfAnotherClusterDoNotCount(t *testing.T) {
+	dir, now := t.TempDir(), time.Unix(1e9, 0)
+	open := func(l Lineage) *Archive {
+		host := Host{Lineage: l, FS: vfs.OS{}, Now: func() time.Time { return now }, Bytes: new(atomic.Int64).Load}
+		a := New(Config{Host: host, Dir: dir, Log: slog.New(slog.DiscardHandler), Write: func(context.Context, io.Writer) (int, error) { return 1, nil }})
+		a.Refresh()
+		return a
+	}
+	backUp := func(a *Archive) {
+		t.Helper()
+		now = now.Add(time.Minute)
+		made, err := a.backUp(t.Context(), Regular)
+		err = errors.Join(err, a.noteExternal(Record{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.pruneBackups(made.Name, 2)
+	}
+	expect := func(a *Archive, own, foreign int) {
+		t.Helper()
+		counts := map[bool]int{}
+		for _, p := range a.backups() {
+			counts[p.Foreign]++
+		}
+		if counts[false] != own || counts[true] != foreign || a.Status().Last.IsZero() != (own == 0) {
+			t.Errorf("%+v: %+v with %+v", a.c.Lineage, a.Status(), a.backups())
+		}
+	}
+	backUp(open(Lineage{}))
+	backUp(open(Lineage{Cluster: "old"})) // after lateral invite, which keeps the data
+	expect(open(Lineage{Cluster: "old"}), 2, 0)
+	expect(open(Lineage{Cluster: "renamed", FormerNames: []string{"old"}}), 2, 0)
+
+	joined := open(Lineage{Cluster: "new", Since: now.Add(time.Second)})
+	expect(joined, 0, 2)
+	joined.SetBackups(retention.Backups{Every: 24 * time.Hour, Keep: 2})
+	if s := joined.current(); !s.isDue(now) {
+		t.Error("the other cluster's backup postpones the first regular backup")
+	}
+	for range 3 {
+		backUp(joined)
+	}
+	expect(joined, 2, 2)
+}

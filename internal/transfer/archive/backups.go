@@ -38,10 +38,12 @@ type Record struct {
 	File  string    `json:"file"`
 	Keys  int       `json:"keys"`
 	Bytes int64     `json:"bytes"`
+	// Cluster is the name of the cluster in which the backup was made, or "" if none is recorded.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 func (p *Point) record() Record {
-	return Record{p.Name, p.Time, p.Path(), *cmp.Or(p.Keys, new(int)), p.Bytes}
+	return Record{p.Name, p.Time, p.Path(), *cmp.Or(p.Keys, new(int)), p.Bytes, p.Cluster}
 }
 
 // A backupSchedule holds the state that decides when the next regular backup is made.
@@ -106,10 +108,11 @@ func (a *Archive) backups() []Point {
 		p.addFile(SaveFile, info.Size())
 		points = append(points, p)
 	}
-	return points
+	return a.c.Lineage.markForeign(points)
 }
 
-// Refresh rescans the files to find the latest backup. Call it after the files have changed.
+// Refresh rescans the files to find the latest backup of this cluster. Call it after the files have
+// changed.
 func (a *Archive) Refresh() {
 	if a.backupDir() == "" {
 		return
@@ -119,7 +122,13 @@ func (a *Archive) Refresh() {
 	if a.c.Dir != "" {
 		readJSON(filepath.Join(a.c.Dir, backupsDir, externalFile), &last)
 	}
+	if !a.c.Lineage.includes(last.Cluster, last.Time) {
+		last = Record{}
+	}
 	for _, p := range a.backups() {
+		if p.Foreign {
+			continue
+		}
 		if p.Time.After(last.Time) {
 			last = p.record()
 		}
@@ -131,7 +140,7 @@ func (a *Archive) Refresh() {
 }
 
 func (a *Archive) noteExternal(r Record) error {
-	r.Time = a.c.Now()
+	r.Time, r.Cluster = a.c.Now(), a.c.Lineage.Cluster
 	a.update(func(s *backupSchedule) { s.last = r })
 	if a.c.Dir == "" {
 		return nil
@@ -216,14 +225,15 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 // pruneBackups deletes the oldest regular backups until only the number given by keep are left. It
 // never deletes justWritten, the name of the backup that has just been made. It also keeps the
 // latest backup that contains keys, so that empty backups after a flush cannot push out the last
-// useful one.
+// useful one. The backups of another cluster are neither counted nor deleted, because they may be
+// all that is left of that cluster.
 func (a *Archive) pruneBackups(justWritten string, keep int) {
 	kept, hasKeys := 0, false
 	if justWritten != "" {
 		kept++
 	}
-	for _, p := range a.backupFiles() {
-		if p.Kind != Regular {
+	for _, p := range a.c.Lineage.markForeign(a.backupFiles()) {
+		if p.Kind != Regular || p.Foreign {
 			continue
 		}
 		lastWithKeys := !hasKeys && (p.Keys == nil || *p.Keys > 0)

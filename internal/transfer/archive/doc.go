@@ -14,7 +14,7 @@
 //	SERVICE.data.before-join-TIME/      the data from before the host joined a cluster
 //
 // There is no catalog other than the directories, so files may be removed by hand. The metadata of
-// NAME.rdb is in NAME.json.
+// NAME.rdb is in NAME.json. It includes the cluster in which the file was made (lineage.go).
 //
 // The service lists, reads and deletes these files on behalf of the command line and of other hosts
 // (requests.go), but does not convert them. Package archiveclient turns a restore point into an RDB

@@ -34,6 +34,7 @@ type pointDetails struct {
 	Keys      *int      `json:"keys,omitempty"`
 	Databases []int     `json:"databases,omitempty"`
 	Regions   []string  `json:"regions,omitempty"`
+	Cluster   string    `json:"cluster,omitempty"`
 }
 
 // ownDir returns a directory below Config.Dir, or "" without a state directory.
@@ -69,7 +70,7 @@ func appendFiles(points []Point, dir string) []Point {
 		d.Time, _ = time.Parse(timeLayout, match[3])
 		readJSON(filepath.Join(dir, match[1]+detailsSuffix), &d)
 		p := Point{Regions: d.Regions, Dir: dir, fs: vfs.OS{}}
-		p.Summary = Summary{Name: match[1], Kind: Kind(match[2]), Time: d.Time, Keys: d.Keys, Databases: d.Databases}
+		p.Summary = Summary{Name: match[1], Kind: Kind(match[2]), Time: d.Time, Keys: d.Keys, Databases: d.Databases, Cluster: d.Cluster}
 		p.addFile(e.Name(), info.Size())
 		points = append(points, p)
 	}
@@ -91,6 +92,7 @@ func (a *Archive) newFile(kind Kind, dir string) (Point, error) {
 	for slices.Contains(names, p.Name+rdbSuffix) {
 		p = a.newPoint(kind, p.Time.Add(1), p.fs, dir)
 	}
+	p.Cluster = a.c.Lineage.Cluster
 	p.addFile(p.Name+rdbSuffix, 0)
 	return p, err
 }
@@ -114,7 +116,7 @@ func (p *Point) detailsPath() string { return filepath.Join(p.Dir, p.Name+detail
 // writeDetails writes the point's metadata file. It must be called before the RDB file gets its
 // final name.
 func (p *Point) writeDetails() error {
-	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions})
+	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions, p.Cluster})
 }
 
 func (p *Point) removeFile() error {

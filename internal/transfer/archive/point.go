@@ -53,6 +53,11 @@ type Summary struct {
 	Databases []int     `json:"databases,omitempty"` // nil means all databases
 	Bytes     int64     `json:"bytes"`
 	Caveats   []string  `json:"caveats,omitempty"`
+	// Cluster is the name of the cluster in which a backup or undo point was made, or "" if none is
+	// recorded.
+	Cluster string `json:"cluster,omitempty"`
+	// Foreign is true if that was another cluster than the one that the host now belongs to.
+	Foreign bool `json:"foreign,omitempty"`
 }
 
 // A Point is a restore point. It is a single RDB file, except for a flush and for a moved data
@@ -95,7 +100,7 @@ func (a *Archive) newPoint(kind Kind, at time.Time, fsys vfs.FS, dir string) Poi
 }
 
 func (a *Archive) points() []Point {
-	return slices.Concat(a.flushPoints(), a.backups(), a.undoPoints(), a.asidePoints())
+	return slices.Concat(a.flushPoints(), a.backups(), a.c.Lineage.markForeign(a.undoPoints()), a.asidePoints())
 }
 
 func (a *Archive) flushPoints() (points []Point) {

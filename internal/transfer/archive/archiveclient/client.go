@@ -117,17 +117,29 @@ func entryOf(copies []hostCopy) Entry {
 }
 
 // Match returns the entry with exactly this name or, if there is none, all entries whose names
-// start with it.
-func Match(entries []Entry, name string) (matches []Entry) {
+// start with it. An entry from another cluster must be named in full, so one that only starts with
+// the name is returned in foreign instead.
+func Match(entries []Entry, name string) (matches, foreign []Entry) {
 	for _, e := range entries {
-		if e.Name == name {
-			return []Entry{e}
-		}
-		if strings.HasPrefix(e.Name, name) {
+		switch {
+		case e.Name == name:
+			return []Entry{e}, nil
+		case !strings.HasPrefix(e.Name, name):
+		case e.Foreign:
+			foreign = append(foreign, e)
+		default:
 			matches = append(matches, e)
 		}
 	}
-	return matches
+	return matches, foreign
+}
+
+// Origin describes which cluster a foreign entry comes from, for use in a sentence.
+func (e *Entry) Origin() string {
+	if e.Cluster == "" {
+		return "made before " + strings.Join(e.Hosts, ", ") + " joined or left a cluster"
+	}
+	return "made in another cluster, " + e.Cluster
 }
 
 // Delete deletes a point on all linked hosts.
