@@ -23,6 +23,11 @@ type HostStatus struct {
 	// Slow is set if the host was short of CPU or delayed writes for seconds. It is cleared after
 	// the host has responded promptly for long enough.
 	Slow bool `json:"slow,omitempty"`
+	// Loading is set while the host reads its data files.
+	Loading bool `json:"loading,omitempty"`
+	// Stopping is set once the host has announced its shutdown. A missing host with Stopping has
+	// shut down cleanly.
+	Stopping bool `json:"stopping,omitempty"`
 }
 
 // The values of HostStatus.State. They are a stable interface.

@@ -63,4 +63,9 @@ type RegionMemory struct {
 	Region     string `json:"region"`
 	Data       int64  `json:"data"`
 	Tombstones int64  `json:"tombstones"`
+	// Size and Limit are set only for a Redis database. Limit is its own limit (maxmemory-dbN), or 0
+	// for none. Size is what counts against that limit: the keys and values, and a fixed overhead per
+	// key. Unlike Data, it is the same on all hosts.
+	Size  int64 `json:"size,omitempty"`
+	Limit int64 `json:"limit,omitempty"`
 }

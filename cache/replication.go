@@ -39,6 +39,11 @@ type OrderStatus struct {
 	// TakeoverAfter is how long a host in a two-host cluster waits before it takes over without the
 	// other's vote. It is 0 if no host takes over automatically.
 	TakeoverAfter time.Duration `json:"takeover_after_ns,omitempty"`
+	// TakeoverPending is set while this node has lost its primary, and will take over by itself
+	// when TakeoverAfter has passed.
+	TakeoverPending bool `json:"takeover_pending,omitempty"`
+	// RemovedHosts lists the hosts that were removed from the cluster, but are still running.
+	RemovedHosts []string `json:"removed_hosts,omitempty"`
 	// Obstacle says why this node does not serve, for example ObstacleRemoved. It is "" if there is
 	// no problem, or the problem will resolve without intervention.
 	Obstacle  string `json:"obstacle,omitempty"`

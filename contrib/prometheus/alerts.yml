@@ -13,8 +13,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: Tier away"
-          description: "lateral status has the details. Why it matters: while it is the primary, the keys of that master cannot be written, nor read unless memory has them. What to do: check NAME; it is tried again every second. If it is gone for good, lateral tier off --force goes on without its keys."
+          summary: "{{ $labels.instance }}: Tier unavailable"
+          description: "lateral status has the details. Why it matters: while that host is the primary, the keys of that Valkey master cannot be written, and can be read only if they are in memory. What to do: check NAME; it is tried again every second. If it is gone for good, lateral tier off --force continues without its keys."
 
       - alert: LateralBackupFailed
         expr: lateral_health_problems{code="backup-failed"} > 0
@@ -22,7 +22,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Backup failed"
-          description: "lateral status has the details. Why it matters: its backups lack the latest writes. What to do: make room on its disk, or repair it. The host tries again by itself; to try at once, there: lateral backup."
+          description: "lateral status has the details. Why it matters: the backups of that host lack the latest writes. What to do: fix that error: the backup directory must exist, be writable for the service, and have free disk space. The host retries by itself. To retry now, on that host: lateral backup."
 
       - alert: LateralBackupOverdue
         expr: lateral_health_problems{code="backup-overdue"} > 0
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Backup overdue"
-          description: "lateral status has the details. Why it matters: it waits for the disk, for a client that reads another backup, or for the host to have its data. What to do: on that host: lateral doctor."
+          description: "lateral status has the details. Why it matters: the backup is waiting for the disk, for a client that is reading another backup, or for the host to load its data. What to do: on that host: lateral doctor."
 
       - alert: LateralBypassed
         expr: rate(lateral_region_bypassed_gets_total[5m]) > 0
@@ -54,14 +54,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Too many clients"
-          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a leak with CLIENT LIST, or on NAME: lateral config set maxclients -."
+          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a connection leak with CLIENT LIST, or raise the limit on that host (the command asks for the value): lateral config set maxclients -."
 
       - alert: LateralClockRefused
         expr: increase(lateral_links_refused_clock_total[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses a peer whose clock is wrong"
-          description: "It gets no link until its clock is corrected. lateral status names it."
+          description: "The peer cannot connect until its clock is corrected. lateral status shows which peer it is."
 
       - alert: LateralClockSkew
         expr: abs(lateral_link_clock_skew_seconds) > 0.25
@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}"
-          description: "Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."
+          description: "A peer that differs by more than MaxClockSkew (0.5 s) cannot connect. Check NTP on both hosts."
 
       - alert: LateralConfigDiffers
         expr: lateral_health_problems{code="config-differs"} > 0
@@ -77,7 +77,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Hosts differ"
-          description: "lateral status has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: give all hosts the same flags and redis.conf, and restart those that changed one at a time."
+          description: "lateral status has the details. Why it matters: replies or access depend on which host a client connects to, or on which host is the primary. What to do: give all hosts the same flags and redis.conf, and restart the changed hosts one at a time."
 
       - alert: LateralConfigOverridden
         expr: lateral_health_problems{code="config-overridden"} > 0
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Flag without effect"
-          description: "lateral status has the details. Why it matters: the cluster's value counts, so the host does not do what its configuration says. What to do: remove it from the flags or redis.conf of that host, and restart it. Or let the hosts' own values count again: lateral config unset NAME."
+          description: "lateral status has the details. Why it matters: the cluster's value applies, so the host does not do what its configuration says. What to do: remove the setting from the flags or redis.conf of that host, and restart the host. Or let each host use its own value again: lateral config unset NAME."
 
       - alert: LateralDataMissing
         expr: lateral_persist_missing_nodes > 0
@@ -93,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
-          description: "They stayed off after all nodes had stopped; lateral status names them. Start them, or remove them with lateral forget."
+          description: "These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."
 
       - alert: LateralDiskBehind
         expr: rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1
@@ -109,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt"
-          description: "The region goes on in memory. lateral stats says why: full, read-only, in use by another process."
+          description: "The region continues in memory. lateral stats says why: full, read-only, in use by another process."
 
       - alert: LateralDown
         expr: up{job="lateral"} == 0
@@ -124,8 +124,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} has no majority"
-          description: "Its commands are refused. lateral mesh names the missing voters."
+          summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} has no quorum"
+          description: "Its commands are refused. lateral mesh lists the missing voters."
 
       - alert: LateralExactVoterMissing
         expr: lateral_exact_voters_missing > 0 and lateral_exact_available == 1
@@ -133,7 +133,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters"
-          description: "It works, but another failure may stop it. Start the host again, or remove it with lateral forget."
+          description: "The region works, but another failure may stop it. Start the host again, or remove it with lateral forget."
 
       - alert: LateralFailoverUnreachable
         expr: lateral_health_problems{code="failover-unreachable"} > 0
@@ -149,7 +149,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Founders missing"
-          description: "lateral status has the details. Why it matters: one of them may have the cluster's data, so this host serves nothing. What to do: join or start them, and open the firewall between them. If the cluster runs at other addresses, paste a new line of lateral invite. To begin an empty cluster without them, on one host: lateral takeover."
+          description: "lateral status has the details. Why it matters: one of those hosts may have the cluster's data, so this host serves no clients. What to do: join or start those hosts, and open the firewall between all hosts. If the cluster runs at other addresses, join it with a new invitation from lateral invite. To start an empty cluster without those hosts, on one host: lateral takeover."
 
       - alert: LateralFrontierStuck
         expr: lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0
@@ -157,15 +157,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member"
-          description: "Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."
+          description: "Tombstones are kept until the member is back or removed (lateral forget). lateral stats shows which member it is."
 
       - alert: LateralHostBehind
         expr: lateral_health_problems{code="host-behind"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: Host behind"
-          description: "lateral status has the details. Why it matters: writes go on without it, so it cannot take over until it has caught up. What to do: wait; if it lasts, run lateral doctor on NAME, and check its CPU, memory and network."
+          summary: "{{ $labels.instance }}: Host syncing"
+          description: "lateral status has the details. Why it matters: the host does not have the latest writes, so it cannot become the primary until it has caught up. What to do: wait; if the host does not catch up, run lateral doctor on NAME, and check its CPU, memory and network."
 
       - alert: LateralHostLacksWrites
         expr: lateral_health_problems{code="host-lacks-writes"} > 0
@@ -173,7 +173,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Files behind"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
 
       - alert: LateralHostLeft
         expr: lateral_health_problems{code="host-left"} > 0
@@ -181,15 +181,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host has left"
-          description: "lateral status has the details. Why it matters: clients that still use it would get an empty Redis, so it serves nothing. What to do: stop it, or give it a cluster with lateral join or lateral invite. To make it an empty server of its own: lateral takeover."
+          description: "lateral status has the details. Why it matters: clients that still use this host would see an empty Redis, so it refuses their commands. What to do: stop Lateral on this host, or put the host into a cluster with lateral join or lateral invite. To use it as an empty standalone server: lateral takeover."
 
       - alert: LateralHostMissing
         expr: lateral_health_problems{code="host-missing"} > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: Host missing"
-          description: "lateral status has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good, on a ready host: lateral remove NAME."
+          summary: "{{ $labels.instance }}: Host down"
+          description: "lateral status has the details. Why it matters: the cluster has one replica or vote less, and may not survive another failure. What to do: start the host, or restore its network. If it is gone for good, on a ready host: lateral remove NAME."
 
       - alert: LateralHostOutdated
         expr: lateral_health_problems{code="host-outdated"} > 0
@@ -197,7 +197,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host outdated"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts. If their data is gone for good: lateral takeover."
 
       - alert: LateralHostRefused
         expr: lateral_health_problems{code="host-refused"} > 0
@@ -205,7 +205,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host refused"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it. Or let it keep only the keys that it reads: run lateral leave, and join with --light."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: give the host the same maxmemory as the other hosts, and restart it. Or make it a light host, which keeps only the keys that it reads: run lateral leave, and join with --light."
 
       - alert: LateralHostReinstalled
         expr: lateral_health_problems{code="host-reinstalled"} > 0
@@ -213,7 +213,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host reinstalled"
-          description: "lateral status has the details. Why it matters: its clients would get another Redis than those of the other hosts, so it serves nothing. What to do: to rejoin, run lateral invite on a host of that cluster, and paste its line here. To begin a new cluster all the same: lateral takeover."
+          description: "lateral status has the details. Why it matters: its clients would see different data than the clients of the other hosts, so it serves no clients. What to do: to rejoin, run lateral invite on a host of that cluster, and run the printed command here. To start a new cluster anyway: lateral takeover."
 
       - alert: LateralHostRemoved
         expr: lateral_health_problems{code="host-removed"} > 0
@@ -221,7 +221,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host removed"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
 
       - alert: LateralHostSlow
         expr: lateral_health_problems{code="host-slow"} > 0
@@ -229,7 +229,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Host slow"
-          description: "lateral status has the details. Why it matters: its own clients wait. Writes go on without it if another copy is prompt, and otherwise they wait too. What to do: check the CPU load and quota, swap, disk and network of NAME; once it has been prompt for a while, it counts again."
+          description: "lateral status has the details. Why it matters: the clients of that host wait. Writes continue without it if another replica responds promptly, and otherwise they wait too. What to do: check the CPU load and quota, swap, disk and network of NAME; the host is ready again once it has responded promptly for a while."
 
       - alert: LateralHostUnadmitted
         expr: lateral_health_problems{code="host-unadmitted"} > 0
@@ -237,7 +237,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Not admitted"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite. If the cluster is gone for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, join with a new invitation from lateral invite. If the cluster is gone for good: lateral takeover."
 
       - alert: LateralHostUnrelated
         expr: lateral_health_problems{code="host-unrelated"} > 0
@@ -245,7 +245,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Two clusters"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: if the other hosts were started by mistake, stop them. Otherwise join them, which sets the keys of this host aside for lateral restore. On that host: lateral join --again."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: if the other hosts were started by mistake, stop them. Otherwise join their cluster, which moves the keys of this host to a backup directory for lateral restore. On that host: lateral join --again."
 
       - alert: LateralHostsUnsaved
         expr: lateral_health_problems{code="hosts-unsaved"} > 0
@@ -253,7 +253,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Hosts not saved"
-          description: "lateral status has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: make room in its state directory, or repair the disk."
+          description: "lateral status has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: free disk space in the host's state directory, or repair the disk."
 
       - alert: LateralJavaDisagree
         expr: lateral_jcs_observed_crossed_keys > 0
@@ -261,7 +261,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys"
-          description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."
+          description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify lists the keys and nodes; writing a key again repairs it."
 
       - alert: LateralJavaNodeDown
         expr: lateral_java_nodes_down > 0
@@ -277,7 +277,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Java node rejects puts"
-          description: "lateral status has the details. Why it matters: it probably cannot read the value, and it has also missed the changes that were sent just after the put. What to do: look for an exception in the log of the Java process, and repeat recent removals. The warning ends after ten minutes."
+          description: "lateral status has the details. Why it matters: the Java node probably cannot read the value, and it has also missed the changes that were sent just after the put. What to do: look for an exception in the log of the Java process, and repeat recent removals. The warning clears after ten minutes."
 
       - alert: LateralJavaUnconnected
         expr: lateral_health_problems{code="java-unconnected"} > 0
@@ -292,7 +292,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has changes that cannot be sent to Java nodes"
-          description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
+          description: "They keep their old values of these keys. lateral stats says why, and shows the region, the class and the last key."
 
       - alert: LateralLightUnleased
         expr: lateral_health_problems{code="light-unleased"} > 0
@@ -300,7 +300,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: No local reads"
-          description: "lateral status has the details. Why it matters: a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: unless it is slow, upgrade all hosts, witnesses too, or remove those that are gone."
+          description: "lateral status has the details. Why it matters: a light host caches no keys while it is slow, while the cluster has a host of an earlier release or a node that merges writes, or while the primary cannot write the list of hosts. What to do: unless the host is slow, upgrade all hosts, including witnesses, or remove the hosts that are gone."
 
       - alert: LateralMemoryFull
         expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}
@@ -308,7 +308,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at its memory limit"
-          description: "Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
+          description: "Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
 
       - alert: LateralMemoryRefusing
         expr: lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0
@@ -316,7 +316,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of memory"
-          description: "Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."
+          description: "Nothing is left to evict; lateral stats shows what fills the memory. Delete keys, or raise maxmemory on all nodes."
 
       - alert: LateralMeshIncomplete
         expr: lateral_mesh_complete == 0
@@ -324,15 +324,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
-          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral status on a host says which and why."
+          description: "A link is down, a setting differs, a region refuses writes, or a disk fails. lateral status on a host says which and why."
 
       - alert: LateralNoMajority
         expr: lateral_health_problems{code="no-majority"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: No majority"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended, on one host with data: lateral takeover."
+          summary: "{{ $labels.instance }}: No quorum"
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, or restore the network. If those hosts are gone for good, on one host with data: lateral takeover."
 
       - alert: LateralNoMulticastRoute
         expr: lateral_health_problems{code="no-multicast-route"} > 0
@@ -340,7 +340,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: No multicast route"
-          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor names, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
+          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
@@ -356,7 +356,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has not been ready for five minutes"
-          description: "GET /readyz names the reasons; lateral_unready_reasons counts them."
+          description: "GET /readyz lists the reasons; lateral_unready_reasons counts them."
 
       - alert: LateralOpen
         expr: lateral_endpoint_open == 1
@@ -386,8 +386,8 @@ groups:
         expr: lateral_health_problems{code="partition"} > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: Writes given up"
-          description: "lateral status has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and brings them back. To end this alert, on any host: lateral acknowledge."
+          summary: "{{ $labels.instance }}: Writes discarded"
+          description: "lateral status has the details. Why it matters: each side of a partition had its own primary, so acknowledged writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and can restore them. To clear this alert, on any host: lateral acknowledge."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10
@@ -395,7 +395,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
-          description: "It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."
+          description: "The peer is connected, but does not acknowledge changes: it is overloaded, or the network drops packets."
 
       - alert: LateralPeerSynced
         expr: increase(lateral_log_fallen_cursors_total[15m]) > 0
@@ -409,7 +409,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Partial copy"
-          description: "lateral status has the details. Why it matters: a host that restarts may take that partial copy for the whole, so removed keys can return and writes can be lost. What to do: give it Persist and the limits of the other hosts, or give the region Mode=ordered."
+          description: "lateral status has the details. Why it matters: a host that restarts may mistake that partial copy for all the data, so removed keys can return and writes can be lost. What to do: give that host Persist and the same limits as the other hosts, or give the region Mode=ordered."
 
       - alert: LateralPropagationSlow
         expr: histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1
@@ -432,7 +432,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Clients get errors"
-          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: the error that the application logs has the cause; this lists the limits: lateral config show."
+          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: the error in the application's log shows the cause. To list the limits: lateral config show."
 
       - alert: LateralRegionEmptied
         expr: increase(lateral_region_gaps_total[15m]) > 0
@@ -447,15 +447,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Limit reached"
-          description: "lateral status has the details. Why it matters: writes that need room in it are refused. What to do: remove keys, or raise that limit on all hosts."
+          description: "lateral status has the details. Why it matters: writes that need more memory are refused. What to do: delete keys, or raise that limit on all hosts."
 
       - alert: LateralRegionUnwritable
         expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.region }} of {{ $labels.instance }} takes no writes"
-          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral status says which."
+          summary: "{{ $labels.region }} of {{ $labels.instance }} refuses writes"
+          description: "Fewer replicas are linked than Acks requires, or a change of its mode is not finished. lateral status says which."
 
       - alert: LateralRemoteAway
         expr: lateral_remote_works == 0
@@ -481,6 +481,14 @@ groups:
           summary: "{{ $labels.instance }}: Remote tier refuses"
           description: "lateral status has the details. Why it matters: writes are queued or refused, and other readers of the tier get older values. What to do: check the role, memory and ACL of NAME."
 
+      - alert: LateralRemovedHostRuns
+        expr: lateral_health_problems{code="removed-host-runs"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Removed host runs"
+          description: "lateral status has the details. Why it matters: applications that still use that host get errors. What to do: on that host, run lateral join --again to bring it back, or lateral leave to use it for something else."
+
       - alert: LateralReplicaFull
         expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}
         for: 15m
@@ -495,7 +503,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Old secret valid"
-          description: "lateral status has the details. Why it matters: earlier invitations and removed hosts can still use it. What to do: start, repair or upgrade that host, or take it off the list with lateral remove; the rotation then ends by itself."
+          description: "lateral status has the details. Why it matters: earlier invitations and removed hosts can still use the old secret. What to do: start, repair or upgrade that host, or remove it with lateral remove; the rotation then finishes by itself."
 
       - alert: LateralSettingsDiffer
         expr: lateral_mesh_settings_differing > 0
@@ -503,7 +511,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
-          description: "Clients get different answers from them. lateral status names the lines."
+          description: "Clients get different answers from them. lateral status shows the configuration lines."
 
       - alert: LateralStale
         expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds
@@ -519,7 +527,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: State lost"
-          description: "lateral status has the details. Why it matters: the other hosts may have the cluster's data, so this host serves nothing. What to do: start another host, or bring the state directory back. If no host has the data, begin an empty cluster on one of them: lateral takeover."
+          description: "lateral status has the details. Why it matters: the other hosts may have the cluster's data, so this host serves no clients. What to do: start another host, or restore the state directory. If no host has the data, start an empty cluster, on one host: lateral takeover."
 
       - alert: LateralStrangers
         expr: lateral_endpoint_strangers > 0
@@ -527,7 +535,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} neighbours"
-          description: "They have a different secret, or do not belong to this cluster. lateral doctor names them."
+          description: "They have a different secret, or do not belong to this cluster. lateral doctor lists them."
 
       - alert: LateralStrictUnserved
         expr: lateral_endpoint_leases_missing > 0
@@ -535,7 +543,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
-          description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
+          description: "{{ $value }} members grant no lease. lateral mesh lists them, with the cause."
+
+      - alert: LateralTakeoverDiffers
+        expr: lateral_health_problems{code="takeover-differs"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Takeover waits differ"
+          description: "lateral status has the details. Why it matters: the longest wait applies, so a takeover comes later than the other value suggests, or never. What to do: remove LATERAL_TAKEOVER_AFTER or its flag from the hosts, restart them one at a time, and set one value for the cluster (the command asks for it): lateral config set takeover-after -."
 
       - alert: LateralTierAcl
         expr: lateral_health_problems{code="tier-acl"} > 0
@@ -549,29 +565,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Tier may evict"
-          description: "lateral status has the details. Why it matters: it has the only copy of most keys. What to do: set maxmemory-policy noeviction on every server of the tier."
+          description: "lateral status has the details. Why it matters: Valkey has the only copy of most keys. What to do: set maxmemory-policy noeviction on every server of the tier."
 
       - alert: LateralTierLoss
         expr: lateral_health_problems{code="tier-loss"} > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Tier has lost keys"
-          description: "lateral status has the details. Why it matters: the hosts have given it again what their memory holds, but other keys may be missing or have older values. What to do: restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. To end this alert, on any host: lateral acknowledge."
+          description: "lateral status has the details. Why it matters: the hosts have written the keys in their memory to Valkey again, but other keys may be missing or have older values. What to do: restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. To clear this alert, on any host: lateral acknowledge."
 
       - alert: LateralTierReplica
         expr: lateral_health_problems{code="tier-replica"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Tier lacks a replica"
-          description: "lateral status has the details. Why it matters: writes no longer wait for it, so a failover or crash of that master can lose keys. What to do: bring the replica back; if it was removed on purpose, this warning ends after a day."
+          description: "lateral status has the details. Why it matters: writes no longer wait for it, so a failover or crash of that master can lose keys. What to do: bring the replica back; if it was removed on purpose, this warning clears after a day."
 
       - alert: LateralTooFewCopies
         expr: lateral_health_problems{code="too-few-copies"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: Too few copies"
-          description: "lateral status has the details. Why it matters: clients get NOREPLICAS. What to do: start or add a host, or accept fewer copies: lateral config set NAME 0."
+          summary: "{{ $labels.instance }}: Too few replicas"
+          description: "lateral status has the details. Why it matters: clients get NOREPLICAS. What to do: start or add a host, or accept fewer replicas: lateral config set NAME 0."
 
       - alert: LateralUnhealthy
         expr: lateral_healthy == 0
@@ -579,18 +595,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sees a problem in its cluster"
-          description: "lateral status names it, with the command that mends it."
+          description: "lateral status shows the problem, and how to fix it."
 
       - alert: LateralUnknownVariable
         expr: lateral_health_problems{code="unknown-variable"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Variable without effect"
-          description: "lateral status has the details. Why it matters: it has no effect, so a password or a limit may be missing. What to do: correct or remove it, and restart that host; lateral run --help lists the variables."
+          description: "lateral status has the details. Why it matters: the variable has no effect, so a password or a limit may be missing. What to do: correct or remove the variable, and restart that host; lateral run --help lists the variables."
 
       - alert: LateralWritesCollide
         expr: increase(lateral_region_collisions_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently"
-          description: "Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."
+          description: "Counters, locks and queues go wrong. lateral doctor lists the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."

@@ -103,7 +103,7 @@ func TestRedisDemo(t *testing.T) {
 	p.run(`location.hash = "#overview"`)
 
 	d.enter("c")
-	d.expect(`✗ web2 \(copy, unready\)`)
+	d.expect(`✗ web2 \(replica, loading\)`)
 	p.wait(judged + `.includes("Unhealthy") && ` + shows("#status-hosts", `web2 copy missing – – –`))
 	p.run(`location.hash = "#mesh"`)
 	p.wait(shows("#missing", `does not answer: the host is down`)) // a dial has timed out

@@ -24,22 +24,22 @@ import (
 )
 
 type backupCmd struct {
-	File               string `arg:"" optional:"" help:"File to write or replace; - is standard output. Default: a new one beside the regular backups."`
+	File               string `arg:"" optional:"" help:"File to write or replace; - is standard output. Default: a new file in the directory of the regular backups."`
 	For                string `placeholder:"SERVER" enum:",redis6,redis7,redis7.4,redis8,valkey8,valkey9" default:"" help:"The server that is to load it: redis6, redis7, redis7.4, redis8, valkey8 or valkey9. Default: the lowest version of the format that holds the data."`
-	DropFieldLifetimes bool   `help:"Write hashes without the lifetimes of their fields."`
+	DropFieldLifetimes bool   `help:"Write hashes without the TTLs of their fields."`
 	PrefixDB           int    `name:"prefix-db" placeholder:"N" help:"Database for the keys with a mapped prefix; default 0."`
 	inspect.Selector
 }
 
 func (*backupCmd) Help() string {
-	return `Writes all databases as they were at one moment, while clients go on. Redis,
-Valkey and lateral restore load the file. It also has the cluster's settings and
-users, with the hashes of their passwords. Only its owner can read it, and it
-replaces an older one only when it is complete. For regular backups on all hosts:
-lateral config set backup-every 1d
+	return `Writes a consistent snapshot of all databases, while clients keep working. Redis,
+Valkey and lateral restore can load the file. The file also contains the cluster's
+settings and users, with the hashes of their passwords, so only its owner can read
+it. An existing file is replaced only when the new backup is complete. For regular
+backups on all hosts: lateral config set backup-every 1d
 
-Redis and Valkey store the lifetimes of hash fields differently. If there are
-any, the file is for Redis 7.4 or later, unless --for says otherwise.
+Redis and Valkey store the TTLs of hash fields differently. If any field has a
+TTL, the file is for Redis 7.4 or later, unless --for says otherwise.
 
 Examples:
 
@@ -120,7 +120,7 @@ func (c *backupCmd) backUpOnService(ctx context.Context, conn *respclient.Conn, 
 	if c.JSON {
 		return s.Out.JSON(made)
 	}
-	s.Out.Printf("wrote %s to %s (%s)\nto bring it back: lateral restore %s\n", console.Count(made.Keys, "key"), made.File, console.Bytes(made.Bytes), made.Name)
+	s.Out.Printf("wrote %s to %s (%s)\nto restore it: lateral restore %s\n", console.Count(made.Keys, "key"), made.File, console.Bytes(made.Bytes), made.Name)
 	return nil
 }
 

@@ -70,7 +70,7 @@ var guideTasks = []guideTask{
 	{
 		// In the moment after its lease has ended, a host cannot tell a cut from a slow primary.
 		name:   "find out why a host is unready",
-		before: "ip link set port4 nomaster; until ssh web4 lateral status | grep 'host small is missing'; do sleep 0.2; done",
+		before: "ip link set port4 nomaster; until ssh web4 lateral status | grep 'host small is unreachable'; do sleep 0.2; done",
 		after:  `web3$ REDISCLI_AUTH=NEWPASSWORD redis-cli INCR first  4`,
 	},
 }

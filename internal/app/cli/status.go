@@ -14,17 +14,18 @@ import (
 
 type statusCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a healthy cluster."`
-	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
+	Service string        `placeholder:"NAME" help:"Ask only this service. Default: all services on this host."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*statusCmd) Help() string {
-	return `Asks all hosts, and shows them with the databases, the last backup, the failures
-that the cluster survives at present, and each problem with its remedy. It also
-says why a host is not ready. --json prints the same as GET /v1/cluster.
+	return `Shows the hosts, the databases, the last backup, the failures that the cluster
+would survive now, and each problem with its remedy. It also shows why a host is
+not ready. --json prints the same as GET /v1/cluster.
 
-Exit status: 0 healthy, perhaps with warnings; 1 a problem; 2 nothing runs here.
+Exit status: 0 healthy, perhaps with warnings; 1 there is a problem; 2 Lateral is
+not running on this host.
 
 Examples:
 

@@ -21,9 +21,9 @@ type whyCmd struct {
 
 func (*whyCmd) Help() string {
 	return `Shows the state of a key on this service, its connected peers, its disks and
-remote tiers: version, writer, age, remaining lifetime, rejected changes, and the
-rules that decide what a get returns. It shows no values and does not count as an
-access. Exit status: 0 success, 2 error.
+remote tiers: version, writer, age, TTL, size, rejected changes, and the rules
+that decide what a read returns. It shows no values, and does not count as an
+access to the key. Exit status: 0 success, 2 error.
 
 Examples:
 
@@ -46,13 +46,15 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	return s.Out.Result(c.JSON, x, func() { printExplanation(s.Out, &x) })
+	return s.Out.Result(c.JSON, x, func() { printExplanation(s.Out, &x, len(c.Key)) })
 }
 
-func printExplanation(s *console.Screen, x *cache.Explanation) {
+// printExplanation prints what each host knows about a key whose name has nameLength bytes. As in
+// MEMORY USAGE, the size of the key includes its name.
+func printExplanation(s *console.Screen, x *cache.Explanation, nameLength int) {
 	nouns := textfmt.NounsFor(x.Region)
 	s.Printf("%s in %s (%s)\n", s.Paint(console.Bold, console.Escape(x.KeyName.String())), console.Escape(textfmt.Region(x.Region)), x.Mode)
-	t := &console.Table{Head: []string{nouns.Node(), "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
+	t := &console.Table{Head: []string{nouns.Node(), "state", "version", "writer", "age", "TTL", "last access", "size"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {
 			t.Add(textfmt.Host(h.Member), console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")
@@ -63,7 +65,7 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 			age = ageText(h.Clock - h.Stamp.UnixMilli())
 		}
 		if h.State == cache.KnownLive {
-			left, bytes = leftText(&h.Known), console.Bytes(int64(h.Bytes))
+			left, bytes = leftText(&h.Known), console.Bytes(int64(nameLength+h.Bytes))
 			access = ageText(h.Clock-h.Accessed) + " ago"
 		}
 		state := string(h.State)
@@ -84,11 +86,8 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 }
 
 func leftText(k *cache.Known) string {
-	switch {
-	case k.Eternal:
-		return "eternal"
-	case k.Left == 0:
-		return "unlimited"
+	if k.Eternal || k.Left == 0 {
+		return "none"
 	}
 	return k.Left.Round(time.Millisecond).String()
 }

@@ -235,6 +235,10 @@ func (n *Node) Memory() cache.MemoryStatus {
 		Policy: n.evictionPolicy(), Regions: []cache.RegionMemory{}, Refusals: l.Refusals.Load(), Overhead: l.Overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
+	// The primary does not evict for a replica whose limit was lowered below its data.
+	if l.HasShortfall() && l.Budget.FarOverLimit() {
+		st.Refusing = true
+	}
 	// Writes may also be refused because of another host: a peer that is full, or the replica with
 	// the smallest capacity.
 	if peer := l.FullPeer.Load(); peer != nil && !st.Refusing {
@@ -245,10 +249,19 @@ func (n *Node) Memory() cache.MemoryStatus {
 	}
 	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < recentRefusalWindow.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
+	databases := map[string]*store.Table{}
+	for _, m := range n.regions.memoryEngines() {
+		if t := m.Region.Table(); t.ChosenRule().Database {
+			databases[m.Region.Name()] = t
+		}
+	}
 	// List the regions, largest first.
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}
 		used.Data, used.Tombstones = r.Memory()
+		if t := databases[r.Name()]; t != nil {
+			used.Size, used.Limit = t.Counted(), t.ChosenRule().Limit
+		}
 		st.Data += used.Data
 		st.Tombstones += used.Tombstones
 		st.Regions = append(st.Regions, used)

@@ -19,6 +19,8 @@ import (
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/setting"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 )
@@ -99,7 +101,18 @@ func (n *Node) openReplicator() error {
 		h.Merged = e.hosts.HasMergedFiles()
 	}
 	e.replicator.Open(h)
+	// Follow the cluster's setting here and not in the Redis server, which starts only after the
+	// replicator, and which an embedded node does not have.
+	n.shared.Watch(func(shared.Change) { e.replicator.Views.SetClusterTakeoverAfter(n.clusterTakeoverAfter()) })
 	return nil
+}
+
+// clusterTakeoverAfter returns the cluster's setting takeover-after. It is 0 if that is not set, and
+// negative for never.
+func (n *Node) clusterTakeoverAfter() time.Duration {
+	text, _ := n.shared.Get(shared.ConfigPrefix + setting.TakeoverAfter.Name)
+	value, _ := setting.TakeoverAfter.Type.Parse(text) // the zero Value if it is not set
+	return time.Duration(value.Number)
 }
 
 // startReplicator tells the replicator what was restored from the data files, and starts it. It

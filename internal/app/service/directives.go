@@ -8,8 +8,11 @@ import (
 	"net"
 
 	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/cluster/local"
+	"lateral/internal/redis/setting"
 )
 
 // directives returns the settings from flags and files under their Redis names, each with its
@@ -29,6 +32,14 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	} {
 		if origin := o.Origins[f.flag]; origin != "" {
 			all[f.name] = cache.Setting{Value: fmt.Sprint(f.value), Where: origin}
+		}
+	}
+	// The flag --takeover-after and the directive both end up in the ccf key TakeoverAfter, which
+	// may also be set directly.
+	for _, a := range ccffiles.Endpoints(p.Config) {
+		if at := a.Lateral.Where["TakeoverAfter"]; at != (ccf.Pos{}) {
+			name := setting.TakeoverAfter.Name
+			all[name] = cache.Setting{Value: setting.WaitText(a.Lateral.TakeoverAfter), Where: cmp.Or(o.Origins[name], all[name].Where, at.String())}
 		}
 	}
 	// Fill in the effective values of the settings that are still unset.

@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
 )
 
 // faultGrace is how long a fault may last before it is logged. An exact region briefly has no
@@ -25,6 +26,8 @@ type faultLog struct {
 type openFault struct {
 	since  time.Time
 	logged string // the text that was logged last
+	// announced is true once a fault that is usual at a first start has been logged as information.
+	announced bool
 }
 
 // update logs what has changed since the last call.
@@ -59,6 +62,11 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:
 			log.Error(textfmt.NounsFor(fault.Region).Region()+" refuses writes", "region", fault.Region, "because", text)
 			o.since, o.logged = now, text
+		case now.Sub(o.since) < health.Lookup(fault.Kind).UsualAtStart:
+			if !o.announced && now.Sub(o.since) >= faultGrace {
+				log.Info("waiting for the other hosts", "code", fault.Kind, "because", text)
+				o.announced = true
+			}
 		case fault.Kind != cache.FaultDisk && o.logged == "" && now.Sub(o.since) >= faultGrace:
 			log.Error("fault", "code", fault.Kind, "because", text)
 			o.logged = text

@@ -15,6 +15,7 @@ func TestFaultsAreLoggedOnce(t *testing.T) {
 	limit := cache.Fault{Kind: cache.FaultSettings, Region: "R", Key: "MaxObjects", Text: "1 or 2"}
 	replicas := cache.Fault{Kind: cache.FaultUnwritable, Region: "R", Text: "too few replicas"}
 	other := cache.Fault{Kind: "fever", Text: "hot"}
+	unadmitted := cache.Fault{Kind: "host-unadmitted", Text: "no DNS yet"}
 	var f faultLog
 	for _, step := range []struct {
 		second int64
@@ -33,6 +34,10 @@ func TestFaultsAreLoggedOnce(t *testing.T) {
 		{73, []cache.Fault{other}, "ERROR msg=fault code=fever because=hot"},
 		{80, []cache.Fault{other}, ""},
 		{81, nil, `"fault resolved" code=fever`},
+		{100, []cache.Fault{unadmitted}, ""},
+		{103, []cache.Fault{unadmitted}, `INFO msg="waiting for the other hosts"`},
+		{219, []cache.Fault{unadmitted}, ""},
+		{220, []cache.Fault{unadmitted}, "ERROR msg=fault code=host-unadmitted"},
 	} {
 		var out strings.Builder
 		f.update(slog.New(slog.NewTextHandler(&out, nil)), time.Unix(step.second, 0), step.faults)

@@ -154,13 +154,13 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 	case len(hl.Net.Config.InvitedBy) > 0 && !named:
 		return cache.ObstacleUnadmitted, unreached
 	case lacksRight && hl.Registry.Founding.origin == Left:
-		return cache.ObstacleLeft, "this host has left its cluster; lateral status says how to use it again"
+		return cache.ObstacleLeft, "this host has left its cluster; lateral join or lateral invite gives it a new one"
 	case hl.needsFoundingRight() && len(unlinked) == 0 && hl.isMissedElsewhere():
-		return cache.ObstacleReinstalled, "the cluster of " + hl.foreignDialer() + ", which has another secret, misses a host at this address"
+		return cache.ObstacleReinstalled, "the cluster of " + hl.foreignDialer() + ", which has another secret, expects a host at this address"
 	case lacksRight:
 		return cache.ObstacleNoState, "this host has lost its state directory, and waits for another host of cluster " + hl.Net.Cluster()
 	case len(unlinked) > 0:
-		return cache.ObstacleFounding, "waiting for " + strings.Join(unlinked, ", ") + ", which the invitation names too"
+		return cache.ObstacleFounding, "waiting for " + strings.Join(unlinked, ", ") + ", which the invitation also lists"
 	case linked < hl.Net.Config.FoundingHosts:
 		return cache.ObstacleFounding, fmt.Sprintf("waiting for %d of the %d hosts that a new cluster needs", hl.Net.Config.FoundingHosts-linked, hl.Net.Config.FoundingHosts)
 	}

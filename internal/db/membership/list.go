@@ -176,7 +176,7 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	case len(found) == 0:
 		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
 	case len(found) > 1:
-		return none, hostsUnchangedError("%d hosts are called %s; name one by its id", len(found), name)
+		return none, hostsUnchangedError("%d hosts are called %s; give the ID that lateral status shows", len(found), name)
 	}
 	return found[0], nil
 }
@@ -228,7 +228,7 @@ func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, 
 	return h.Status(), nil
 }
 
-var errLightDecides = hostsUnchangedError("a light host has no say in the list of hosts; run this on a host with all keys")
+var errLightDecides = hostsUnchangedError("a light host cannot change the list of hosts; run this on a host with all keys")
 
 var errNoList = hostsUnchangedError("this host has no list of hosts yet; lateral status says what it waits for")
 
@@ -288,7 +288,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	st, hosts := hl.Replicator.Status(), hl.All()
 	switch {
 	case hl.Net.Config.Witness:
-		return "", hostsUnchangedError("a witness has no data; run this on a host with a copy")
+		return "", hostsUnchangedError("a witness has no data; run this on a host with all keys")
 	case hl.Net.Config.Light:
 		return "", hostsUnchangedError("%w", cache.ErrLight)
 	case st.Obstacle == cache.ObstacleRemoved:

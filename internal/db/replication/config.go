@@ -104,9 +104,11 @@ type Host struct {
 	Name               string
 	Witness, Ephemeral bool
 	TakeoverAfter      time.Duration // negative means never
-	TakeoverAtStart    bool          // apply TakeoverAfter even if the other host was never reached
-	MaxRestartWait     time.Duration // how long a restarted host waits for missing hosts
-	Discovery          time.Duration // how long the other hosts may need to find a host that has started
+	// TakeoverAtStart means that the operator has set TakeoverAfter on this host. It then applies
+	// even if the other host was never reached, and the cluster's setting cannot shorten it.
+	TakeoverAtStart bool
+	MaxRestartWait  time.Duration // how long a restarted host waits for missing hosts
+	Discovery       time.Duration // how long the other hosts may need to find a host that has started
 	// AckTimeout is how long a replica may regularly take to acknowledge a write. An occasional
 	// write may take half a lease.
 	AckTimeout time.Duration

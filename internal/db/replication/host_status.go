@@ -24,9 +24,10 @@ type HostState struct {
 	Primary bool
 	// Listed means that the host is in the view's host list. It is false for a joining host, and
 	// for this host after its removal.
-	Listed  bool
-	Linked  bool // the host has a link to this host, or is this host
-	Loading bool // it is loading its files, and does not count as Linked yet
+	Listed   bool
+	Linked   bool // the host has a link to this host, or is this host
+	Loading  bool // it is loading its files; another host does not count as Linked until it is done
+	Stopping bool // it has announced its shutdown, and may have exited since
 	// Silent means that the host has stopped responding (view.Machine.Misses). It may still be
 	// Linked, because a link between two replicas takes longer to time out.
 	Silent     bool
@@ -47,7 +48,11 @@ func (v *Views) Hosts() (list []HostState) {
 		return nil
 	}
 	for _, h := range inForce.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.core.runsRules() && v.machine.Misses(h.ID)})
+		state := HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary}
+		if v.core.runsRules() {
+			state.Silent, state.Stopping = v.machine.Misses(h.ID), v.machine.HasAnnouncedStop(h.ID)
+		}
+		list = append(list, state)
 	}
 	// linked marks a host as linked, and adds it to the list if the view does not have it.
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
@@ -66,13 +71,17 @@ func (v *Views) Hosts() (list []HostState) {
 	for _, id := range slices.Sorted(maps.Keys(v.memberList.members)) {
 		m := v.memberList.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
+		// A light host runs no state machine, so it relies on the host's last heartbeat.
+		case v.core.IsLight() && m.link == nil && i >= 0 && !list[i].Linked && list[i].Process == m.received.Process:
+			list[i].Stopping = m.received.Stopping
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.memberList.isOutsider(m):
 		// The host has stopped responding, although its link has not timed out yet.
 		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2:
 		case !m.isLoading() || v.core.IsLight():
 			// The host is up. A light host assumes that of every linked host, because the
 			// heartbeats that it receives carry no time, so all senders would appear to be loading.
-			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
+			h := linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
+			h.CannotVote, h.Stopping = m.received.CannotVote, m.received.Stopping
 		case i >= 0:
 			// The view state machine ignores a loading host, so only the link shows that it is
 			// running.
@@ -84,8 +93,22 @@ func (v *Views) Hosts() (list []HostState) {
 	}
 	position, _ := v.core.log.Position()
 	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
-	own.Self, own.CannotVote = true, v.out.CannotVote
+	own.Self, own.CannotVote, own.Loading, own.Stopping = true, v.out.CannotVote, v.core.Loading(), v.stopping
 	return list
+}
+
+// linkedRemovedHosts returns the sorted names of the hosts that have been removed from the cluster,
+// but are still running and linked with this host.
+func (v *Views) linkedRemovedHosts() (names []string) {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	for _, m := range v.memberList.members {
+		if m.link != nil && !m.received.Stopping && v.core.View().HasRemoved(m.received.ID) {
+			names = append(names, m.received.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // These errors reject an operator's request.
@@ -196,7 +219,8 @@ func (v *Views) ReplacedMembers() (list []cache.NodeID) {
 // Status returns the host as operators see it.
 func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
-		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent}
+		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent,
+		Loading: h.Loading, Stopping: h.Stopping}
 	switch {
 	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:
@@ -225,10 +249,9 @@ func (o *Replicator) Status() cache.OrderStatus {
 	if o.Reads.HasLease() && o.LacksReplicas() {
 		st.UnmetMinReplicas = st.MinReplicas
 	}
-	if v.IsPair() && v.TakeoverAfter != view.Never {
-		st.TakeoverAfter = v.TakeoverAfter
-	}
-	st.LightHosts = o.Grants.lightHosts()
+	var willTakeOver bool
+	st.TakeoverAfter, willTakeOver = o.Views.takeoverOutlook()
+	st.LightHosts, st.RemovedHosts = o.Grants.lightHosts(), o.Views.linkedRemovedHosts()
 	var self HostState
 	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
 		self = hosts[i]
@@ -259,6 +282,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 	default:
 		st.Obstacle = cache.ObstacleOutdated
 	}
+	st.TakeoverPending = willTakeOver && st.Obstacle == cache.ObstacleNoMajority && !isDeadlocked(hosts)
 	for _, h := range hosts {
 		st.Hosts = append(st.Hosts, h.Status())
 	}

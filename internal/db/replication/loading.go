@@ -92,7 +92,7 @@ func (v *Views) heartbeat(to *member) (h view.Heartbeat) {
 	if v.core.runsRules() {
 		h.Position, _ = v.core.log.Position()
 		// A light host needs this to report which failures the cluster can survive.
-		h.CannotVote = v.out.CannotVote
+		h.CannotVote, h.LongerWait = v.out.CannotVote, v.machine.LongerWait()
 	}
 	h.Stopping = v.stopping
 	// Always send the view, because a primary runs only requests from members that are in its own

@@ -41,6 +41,9 @@ type Views struct {
 	stopping bool
 	removals []view.HostID
 	takeover bool
+	// clusterTakeoverAfter is the cluster's setting takeover-after. It is 0 if that is not set, and
+	// negative for never.
+	clusterTakeoverAfter time.Duration
 }
 
 // monotonicClock is the clock of the view state machine. Go's monotonic clock stops while the
@@ -85,11 +88,8 @@ func (v *Views) now() view.Time {
 // newMachine creates the view state machine from the record that was read at startup.
 func (v *Views) newMachine() {
 	h := &v.core.host
-	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
+	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: v.ownTakeoverAfter(), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
 	c.Prompt, c.TakeoverAtStart = v.core.maxGoodRoundTrip(), h.TakeoverAtStart
-	if h.TakeoverAfter < 0 {
-		c.TakeoverAfter = view.Never
-	}
 	v.core.clock.last = max(time.Since(v.core.clock.began), v.core.clock.last+1)
 	v.machine = view.New(v.core.clock.last, c, v.identity(view.HostID(v.core.config.Node)&view.MaxHostID), v.stored)
 }

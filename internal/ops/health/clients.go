@@ -23,13 +23,13 @@ var clientConditions = []*Condition{
 		Code: ClientsFull, Level: Failure, Topic: TopicSpeed, Headline: "Too many clients", Sampled: true, Linger: refusalLinger, Delay: time.Minute,
 		Sentence: "{subject} refuses connections; maxclients is {value}",
 		Why:      "new clients cannot connect",
-		Remedy:   "look for a leak with CLIENT LIST, or on {subject}:\n    lateral config set maxclients -",
+		Remedy:   "look for a connection leak with CLIENT LIST, or raise the limit on that host (the command asks for the value):\n    lateral config set maxclients -",
 	},
 	{
 		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
 		Sentence: "{subject} has just refused commands with {value}",
 		Why:      "clients get errors for valid commands",
-		Remedy:   "the error that the application logs has the cause; this lists the limits:\n    lateral config show",
+		Remedy:   "the error in the application's log shows the cause. To list the limits:\n    lateral config show",
 	},
 	{
 		Code: "failover-unreachable", Level: Warning, Topic: TopicMesh, Headline: "No client failover", Delay: 15 * time.Minute,

@@ -22,7 +22,7 @@ const clockSkewWarning = 250 * time.Millisecond
 // heartbeat cannot explain a difference this large.
 const clockSkewSevere = 2 * time.Second
 
-const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
+const whyClocks = "timestamps order concurrent writes, so a peer that is ahead by more than MaxClockSkew (500 ms) cannot connect"
 
 const doClocks = "check that all hosts use the same NTP servers: timedatectl timesync-status, or chronyc tracking"
 
@@ -42,7 +42,7 @@ var clockConditions = []*Condition{
 		Find:     findRefusedClocks,
 		Alert: Alert{"LateralClockRefused", "increase(lateral_links_refused_clock_total[10m]) > 0",
 			"{{ $labels.instance }} refuses a peer whose clock is wrong",
-			"It gets no link until its clock is corrected. lateral status names it."},
+			"The peer cannot connect until its clock is corrected. lateral status shows which peer it is."},
 	},
 	{
 		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
@@ -52,7 +52,7 @@ var clockConditions = []*Condition{
 		Find:     findSkews,
 		Delay:    5 * time.Minute, Alert: Alert{"LateralClockSkew", "abs(lateral_link_clock_skew_seconds) > 0.25",
 			"The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}",
-			"Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."},
+			"A peer that differs by more than MaxClockSkew (0.5 s) cannot connect. Check NTP on both hosts."},
 	},
 	{
 		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor, Lenient: InDoctor,

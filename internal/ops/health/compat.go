@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 )
 
 // This file classifies problems that older releases report only as text.
@@ -19,6 +20,19 @@ const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 // lacksOrderedMode reports whether s is the Mode setting of a peer that runs release 282077b or
 // 513e499.
 func lacksOrderedMode(s cache.Setting) bool { return s.Where == NoOrderedMode }
+
+// unannouncedWaits returns a caveat for each replica that may take over later than o.TakeoverAfter
+// says, because it runs a release up to 86bf055d. Such a replica neither knows the cluster's setting,
+// nor announces its own.
+func unannouncedWaits(o *cache.OrderStatus, reports []Report) (caveats []string) {
+	for _, r := range reports {
+		isHeir := func(h cache.HostStatus) bool { return h.Name == r.Host.Name && h.Votes && !h.Primary && !h.Witness }
+		if o.TakeoverAfter > 0 && r.Host.Reported && !r.AnnouncesWait && slices.ContainsFunc(o.Hosts, isHeir) {
+			caveats = append(caveats, textfmt.Host(r.Host.Name)+" runs an earlier release, and waits longer if its own takeover-after is longer (30s by default).")
+		}
+	}
+	return caveats
+}
 
 // releasedAdvisesRecovery reports whether the text of an exact region's problem advises running
 // lateral recover. The text must be inspected because the status of releases 513e499 and c582e3b
@@ -97,7 +111,7 @@ func (s *Status) adviseUpgrade() {
 	for i, p := range s.Problems {
 		if ways := p.upgradeRemedy(); ways != "" {
 			refused, remedy = append(refused, p.Subject), ways
-			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", ways
+			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts do not replicate their databases to each other", ways
 		}
 	}
 	if len(refused) == 0 {

@@ -67,6 +67,9 @@ type Condition struct {
 	// Relative is true if the condition depends on the observer, as a missing link does. Each host
 	// detects it for itself, and leaves it out of its Report.
 	Relative bool
+	// OneCause is true if all hosts that report the condition are describing the same fact, even if
+	// their sentences differ. Status.Distinct then lists the condition once.
+	OneCause bool
 
 	// Unready is set to one of cache.ReasonNames if the condition makes its node unready.
 	Unready string
@@ -80,6 +83,9 @@ type Condition struct {
 	// Delay is how long the condition must last before its Prometheus alert fires. All other
 	// outputs show the condition immediately.
 	Delay time.Duration
+	// UsualAtStart is how long a Fault may last while the hosts of a new cluster start and find
+	// each other. The log reports it as an error only after this time.
+	UsualAtStart time.Duration
 	// Alert, if set, replaces the Prometheus rule that would be derived from the other fields. See
 	// Rule in alerts_test.go.
 	Alert Alert

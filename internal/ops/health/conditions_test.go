@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/redis/setting"
 )
 
 func ofRegion(r cache.RegionStatus) cache.Status {
@@ -86,6 +87,8 @@ var examples = map[string]struct {
 	"config-differs":    {differingConfig("timeout"), "timeout is 1 on a/s (--flag), but 2 on b/s"},
 	"config-overridden": {cache.Status{Overridden: []cache.Override{{Name: "timeout", Own: cache.Setting{Value: "1", Where: "--timeout"}, InForce: cache.Setting{Value: "2", Where: "cluster"}}}},
 		"a/s: timeout 1 of --timeout has no effect; it is 2 (cluster)"},
+	"takeover-differs":     {differingConfig("takeover-after"), "takeover-after is 1 on a/s (--flag), but 2 on b/s"},
+	"removed-host-runs":    {ofOrder(cache.OrderStatus{RemovedHosts: []string{"b/s"}}), "host b/s was removed from the cluster, but is still running"},
 	"unknown-variable":     {cache.Status{UnknownVariables: []string{"X: unknown"}}, "a/s: X: unknown"},
 	"config-remark":        {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
 	"persist-beside-small": {smallPeer(), "a/s evicts keys of region R and has no files, while a peer has Persist"},
@@ -106,19 +109,19 @@ var examples = map[string]struct {
 	"volatile":         {warned(Volatile), "a/s: x"},
 	"data-missing":     {warned(DataMissing), "a/s: x"},
 	"founders-missing": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleFounding}), "a/s waits for the other hosts of its invitation"},
-	"host-reinstalled": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleReinstalled}), "a/s was to begin a new cluster, but an existing one misses a host at its address"},
+	"host-reinstalled": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleReinstalled}), "a/s was about to start a new cluster, but an existing cluster expects a host at its address"},
 	"state-lost":       {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoState}), "a/s has lost its state directory, and waits for another host of its cluster"},
 	"host-left":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft}), "a/s has left its cluster"},
-	"host-missing":     {ofHost(cache.HostMissing), "host b/s is missing"},
+	"host-missing":     {ofHost(cache.HostMissing), "host b/s is unreachable"},
 	"host-slow":        {slowHost(), "host b/s is slow"},
-	"host-behind":      {ofHost(cache.HostBehind), "host b/s is behind"},
+	"host-behind":      {ofHost(cache.HostBehind), "host b/s is syncing"},
 	"host-unadmitted":  {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},
 	"host-refused":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRefused, Problem: "x"}), "a/s is refused: x"},
 	"host-removed":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRemoved}), "a/s was removed from its cluster; lateral join --again brings it back"},
-	"host-outdated":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleOutdated}), "a/s is outdated, and waits for the hosts that went on without it"},
-	"no-majority":      {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s reaches neither a primary nor enough votes to choose one"},
+	"host-outdated":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleOutdated}), "a/s is outdated, and waits for the hosts that continued without it"},
+	"no-majority":      {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s can reach neither a primary nor a quorum to elect one"},
 	"hosts-unsaved":    {ofOrder(cache.OrderStatus{Unsaved: "x"}), "a/s cannot write the list of hosts: x"},
-	"unwritable":       {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R takes no writes on a/s: {node}"},
+	"unwritable":       {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R refuses writes on a/s: {node}"},
 	"region-full":      {ofRegion(cache.RegionStatus{Full: "x"}), "region R is full: x"},
 	"backing-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Missing: time.Minute, Why: "x"}}}), "a/s cannot use the tier that has the keys: x"},
 	"tier-loss":        {cache.Status{Order: &cache.OrderStatus{TierLoss: "x"}}, "Valkey has lost keys: x"},
@@ -126,7 +129,7 @@ var examples = map[string]struct {
 	"tier-replica":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", LacksReplica: []string{"v:7"}}}}), "a replica of the Valkey at v:7 is down or stuck"},
 	"tier-acl":         {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Denied: []string{"+info"}}}}), "the user of the Valkey tier lacks +info"},
 	"remote-refusing":  {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
-	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},
+	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer replicas are in sync"},
 	"merging":          {ofRegion(cache.RegionStatus{MergesWith: "x"}), "region R is merged with x"},
 	"partly-loaded":    {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},
 	"unleased":         {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
@@ -151,7 +154,7 @@ var examples = map[string]struct {
 	"host-lacks-writes": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLacksWrites}),
 		"a/s has started from files that lack writes, and waits for the hosts that may have them"},
 	"host-unrelated": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnrelated}),
-		"a/s belongs to a second cluster of the same name, with other data"},
+		"a/s belongs to a second cluster of the same name, with different data"},
 	"down":          {unlinked("x"), "0 of 1 links are up"},
 	"stopping":      {cache.Status{Stopping: true}, "a/s: it is stopping, and is handing over its sessions"},
 	"separated":     {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},
@@ -243,7 +246,7 @@ func TestAdviceOutranksWords(t *testing.T) {
 func TestWarningsOfReleasedService(t *testing.T) {
 	got := Of(cache.Status{Persistence: &cache.PersistenceStatus{Dir: "/my data", Missing: []string{"b/s"},
 		Warnings: []string{"damaged files are kept in /my data/aside", "/my data is in memory, and …", "… lateral forget b/s"}}}).Problems()
-	want := []string{"set aside", "move '/my data' into", "host: lateral forget b/s"}
+	want := []string{"backup directory", "move '/my data' into", "host: lateral forget b/s"}
 	if !slices.EqualFunc(got, want, func(p Problem, remedy string) bool { return strings.Contains(p.RemedyLine(), remedy) }) {
 		t.Errorf("%+v", got)
 	}
@@ -260,4 +263,34 @@ func TestPeerWithoutOrderedMode(t *testing.T) {
 func differingConfig(name string) cache.Status {
 	return cache.Status{Differences: []cache.HostDifference{{Name: name, Peer: cache.Party{Host: "b", Service: "s"},
 		Here: cache.Setting{Value: "1", Where: "--flag"}, There: cache.Setting{Value: "2"}}}}
+}
+
+func TestDifferentPasswordsAreNamed(t *testing.T) {
+	st := cache.Status{Host: "a", Service: "lateral"}
+	for host, value := range map[string]string{"b": "checksum 1", "c": "checksum 1", "d": "checksum 1", "e": setting.OpenAccess} {
+		st.Differences = append(st.Differences, cache.HostDifference{Name: setting.Access, Peer: cache.Party{Host: host, Service: "lateral"},
+			Here: cache.Setting{Value: "checksum 2"}, There: cache.Setting{Value: value}})
+	}
+	const want = "the password or the users on b, c, d and e differ from those on a; clients need no password on e"
+	if got := Of(st).Problems(); len(got) != 1 || got[0].Text != want {
+		t.Errorf("%+v", got)
+	}
+}
+
+// A host's own takeover-after is without effect only if the cluster's value is longer.
+func TestOwnTakeoverWaitAgainstTheClusters(t *testing.T) {
+	for own, want := range map[string]string{"never": "takeover-differs", "2m0s": "takeover-differs", "30s": "config-overridden"} {
+		st := cache.Status{Overridden: []cache.Override{{Name: "takeover-after", Own: cache.Setting{Value: own}, InForce: cache.Setting{Value: "1m0s"}}}}
+		if got := Of(st).Problems(); len(got) != 1 || got[0].Code != want {
+			t.Errorf("%s: %+v", own, got)
+		}
+	}
+}
+
+func TestMissingTwinIsRemovedByItsID(t *testing.T) {
+	st := ofHost(cache.HostMissing)
+	st.Order.Hosts[0].Name = "b/s"
+	if got := Of(st).Problems(); len(got) != 1 || !strings.HasSuffix(got[0].Remedy, "lateral remove 2") {
+		t.Errorf("%+v", got)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/setting"
 )
 
@@ -17,35 +18,44 @@ var configConditions = []*Condition{
 	{
 		Code: "config-differs", Level: Warning, Topic: TopicAgreement, Headline: "Hosts differ", Delay: 15 * time.Minute,
 		Sentence:  "{value}",
-		Why:       "answers or access depend on the host that a client reaches, or on which is the primary",
-		Remedy:    "give all hosts the same flags and redis.conf, or choose one value for all:\n    lateral config set {arg} -",
+		Why:       "replies or access depend on which host a client connects to, or on which host is the primary",
+		Remedy:    "give all hosts the same flags and redis.conf, or set one value for the cluster (the command asks for it):\n    lateral config set {arg} -",
 		RemedyFor: remedyForDifference,
 		Find:      findConfig(false),
 	},
 	{
+		Code: "takeover-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Takeover waits differ", Delay: 15 * time.Minute,
+		Sentence: "{value}",
+		Why:      "the longest wait applies, so a takeover comes later than the other value suggests, or never",
+		Remedy:   "remove LATERAL_TAKEOVER_AFTER or its flag from the hosts, restart them one at a time, and set one value for the cluster (the command asks for it):\n    lateral config set takeover-after -",
+		Find:     findTakeoverDifferences,
+	},
+	{
 		Code: "config-remark", Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
 		Sentence: "{value}",
-		Why:      "the difference changes no answer, though the smallest host bounds the data",
+		Why:      "clients get the same replies, although the smallest host limits the size of the data",
 		Remedy:   "give all hosts the same value, unless the difference is intended",
 		Find:     findConfig(true),
 	},
 	{
 		Code: "config-overridden", Level: Warning, Topic: TopicAgreement, Headline: "Flag without effect", Delay: 15 * time.Minute,
 		Sentence:  "{node}: {value}",
-		Why:       "the cluster's value counts, so the host does not do what its configuration says",
-		Remedy:    "remove it from the flags or redis.conf of that host, and restart it. Or let the hosts' own values count again:\n    lateral config unset {arg}",
+		Why:       "the cluster's value applies, so the host does not do what its configuration says",
+		Remedy:    "remove the setting from the flags or redis.conf of that host, and restart the host. Or let each host use its own value again:\n    lateral config unset {arg}",
 		RemedyFor: remedyForOverride,
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			for _, o := range n.Overridden {
-				report(Problem{Subject: o.Name, Key: o.Name, Value: describeOverride(o)})
+				if !keepsLongerWait(o) {
+					report(Problem{Subject: o.Name, Key: o.Name, Value: describeOverride(o)})
+				}
 			}
 		}),
 	},
 	{
 		Code: "unknown-variable", Level: Warning, Topic: TopicAgreement, Headline: "Variable without effect", Advisory: true,
 		Sentence: "{node}: {value}",
-		Why:      "it has no effect, so a password or a limit may be missing",
-		Remedy:   "correct or remove it, and restart that host; lateral run --help lists the variables",
+		Why:      "the variable has no effect, so a password or a limit may be missing",
+		Remedy:   "correct or remove the variable, and restart that host; lateral run --help lists the variables",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			for _, text := range n.UnknownVariables {
 				report(Problem{Subject: text, Value: text})
@@ -59,7 +69,7 @@ func remedyForDifference(name string) string {
 		return "give all hosts the same passwords, users and rename-command lines. To set one password for all:\n    lateral config set requirepass -"
 	}
 	if row := setting.Lookup(name); row == nil || row.Scope != setting.Cluster {
-		return "give all hosts the same flags and redis.conf, and restart those that changed one at a time"
+		return "give all hosts the same flags and redis.conf, and restart the changed hosts one at a time"
 	}
 	return ""
 }
@@ -70,7 +80,7 @@ func remedyForDifference(name string) string {
 // so that the usual remedy applies.
 func remedyForOverride(name string) string {
 	if row := setting.Lookup(name); row != nil && (row.Published || row == setting.RequirePass) {
-		return "remove or change it in the flags or redis.conf of that host, and restart it. Or give the cluster that value:\n    lateral config set {arg} -"
+		return "remove or change the setting in the flags or redis.conf of that host, and restart the host. Or give the cluster that value (the command asks for it):\n    lateral config set {arg} -"
 	}
 	return ""
 }
@@ -87,21 +97,89 @@ func describeOverride(o cache.Override) string {
 }
 
 // findConfig returns a Finder for the settings whose values differ between hosts. It reports only
-// the harmless differences if harmless is true, and only the rest otherwise.
+// the harmless differences if harmless is true, and only the rest otherwise. takeover-after has a
+// condition of its own.
 func findConfig(harmless bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
-		byName := map[string]*settingConflict{}
-		for _, n := range c.Nodes {
-			for _, d := range n.Differences {
-				byName[d.Name] = cmp.Or(byName[d.Name], &settingConflict{key: d.Name, places: map[string][]string{}})
-				byName[d.Name].add(cache.Party{Host: n.Host, Service: n.Service}, d.Here)
-				byName[d.Name].add(d.Peer, d.There)
-			}
-		}
+		byName := configConflicts(c.Nodes)
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
-			if row := setting.Lookup(name); (row != nil && row.Harmless) == harmless {
+			switch row := setting.Lookup(name); {
+			case row == setting.TakeoverAfter, (row != nil && row.Harmless) != harmless:
+			case name == setting.Access:
+				report(Problem{Subject: name, Key: name, Value: describeAccessDifference(c.Nodes)})
+			default:
 				report(Problem{Subject: name, Key: name, Value: byName[name].String()})
 			}
 		}
 	}
+}
+
+// configConflicts returns the settings whose values differ between the nodes and their peers, by
+// name.
+func configConflicts(nodes []cache.Status) map[string]*settingConflict {
+	byName := map[string]*settingConflict{}
+	for _, n := range nodes {
+		for _, d := range n.Differences {
+			byName[d.Name] = cmp.Or(byName[d.Name], &settingConflict{key: d.Name, places: map[string][]string{}})
+			byName[d.Name].add(cache.Party{Host: n.Host, Service: n.Service}, d.Here)
+			byName[d.Name].add(d.Peer, d.There)
+		}
+	}
+	return byName
+}
+
+// describeAccessDifference says which hosts have a different password than the first node that has
+// such peers. The compared values are checksums of all access rules, which mean nothing to an operator.
+func describeAccessDifference(nodes []cache.Status) string {
+	for _, n := range nodes {
+		var peers, open []string
+		own := textfmt.Host(nodeName(&n))
+		for _, d := range n.Differences {
+			if d.Name != setting.Access {
+				continue
+			}
+			peer := textfmt.Host(processName(d.Peer))
+			peers = append(peers, peer)
+			if d.There.Value == setting.OpenAccess {
+				open = append(open, peer)
+			}
+			if d.Here.Value == setting.OpenAccess {
+				open = []string{own}
+			}
+		}
+		if len(peers) == 0 {
+			continue
+		}
+		slices.Sort(peers)
+		slices.Sort(open)
+		text := fmt.Sprintf("the password or the users on %s differ from those on %s", HostList(peers), own)
+		if len(open) > 0 {
+			text += "; clients need no password on " + HostList(open)
+		}
+		return text
+	}
+	return ""
+}
+
+// keepsLongerWait reports whether o is a host's own takeover-after that exceeds the cluster's. Unlike
+// other flags, such a value stays in force.
+func keepsLongerWait(o cache.Override) bool {
+	return o.Name == setting.TakeoverAfter.Name && setting.IsLongerWait(o.Own.Value, o.InForce.Value)
+}
+
+// findTakeoverDifferences reports hosts whose takeover-after differs from another host's, or exceeds
+// the cluster's.
+func findTakeoverDifferences(c *Cluster, report func(Problem)) {
+	name := setting.TakeoverAfter.Name
+	if conflict := configConflicts(c.Nodes)[name]; conflict != nil {
+		report(Problem{Subject: name, Key: name, Value: conflict.String()})
+	}
+	EachNode(func(n *cache.Status, report func(Problem)) {
+		for _, o := range n.Overridden {
+			if keepsLongerWait(o) {
+				report(Problem{Key: name, Value: fmt.Sprintf("%s: %s is %s (%s), which is longer than the cluster's %s",
+					textfmt.Host(nodeName(n)), name, o.Own.Value, o.Own.Where, o.InForce.Value)})
+			}
+		}
+	})(c, report)
 }

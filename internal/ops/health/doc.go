@@ -31,4 +31,5 @@
 //   - problem.go: how a row and the facts become a message.
 //   - report.go: what one host reports.
 //   - evaluate.go: how the reports become one verdict.
+//   - distinct.go and phase.go: how the verdict is worded for people.
 package health

@@ -126,13 +126,14 @@ func newerBackup(a, b *Backup) *Backup {
 // explainingCodes maps a code to the codes of the problems that explain it, provided that both have
 // the same subject.
 var explainingCodes = map[string][]string{
-	Behind:       {HostMissing, Down},
-	HostBehind:   {HostSlow},
-	Stalled:      {HostMissing, Down, HostSlow},
-	NoAnswer:     {HostMissing, Down, Stalled},
-	Slow:         {HostMissing, Down, Stalled, HostBehind, HostSlow},
-	Apart:        {"separated"},
-	"clock-skew": {"clock-wrong"},
+	Behind:          {HostMissing, Down},
+	HostBehind:      {HostSlow},
+	Stalled:         {HostMissing, Down, HostSlow},
+	NoAnswer:        {HostMissing, Down, Stalled},
+	Slow:            {HostMissing, Down, Stalled, HostBehind, HostSlow},
+	Apart:           {"separated"},
+	"clock-skew":    {"clock-wrong"},
+	removedHostRuns: {hostRemoved},
 }
 
 // dropConsequences removes the problems and warnings that another problem explains. It never
@@ -193,13 +194,13 @@ func (s *Status) summarize() {
 	slices.SortStableFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.Level, a.Level) })
 	s.Healthy = len(s.Problems) == 0
-	switch {
-	case len(s.Problems) > 1:
-		s.Summary = fmt.Sprintf("unhealthy: %s, and %d more", s.Problems[0].Text, len(s.Problems)-1)
-	case len(s.Problems) == 1:
-		s.Summary = "unhealthy: " + s.Problems[0].Text
-	case len(s.Warnings) > 0:
-		s.Summary = "healthy, with " + textfmt.Count(len(s.Warnings), "warning")
+	switch problems, warnings := s.Distinct(); {
+	case len(problems) > 1:
+		s.Summary = fmt.Sprintf("unhealthy: %s, and %d more", problems[0].Text, len(problems)-1)
+	case len(problems) == 1:
+		s.Summary = "unhealthy: " + problems[0].Text
+	case len(warnings) > 0:
+		s.Summary = "healthy, with " + textfmt.Count(len(warnings), "warning")
 	default:
 		s.Summary = "healthy"
 	}

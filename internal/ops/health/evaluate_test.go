@@ -56,3 +56,15 @@ func TestEachLossOfWritesIsListed(t *testing.T) {
 		t.Errorf("%+v", listed)
 	}
 }
+
+func TestWaitOfAnEarlierReleaseIsNotPromised(t *testing.T) {
+	n := ofOrder(cache.OrderStatus{Primary: "a/s", TakeoverAfter: 8 * time.Second, Hosts: []cache.HostStatus{
+		{Name: "a/s", State: cache.HostCurrent, Votes: true, Primary: true}, {Name: "b/s", State: cache.HostCurrent, Votes: true}}})
+	for _, earlier := range []bool{false, true} {
+		r := ReportOf(&cache.Status{Host: "b", Service: "s"}, nil)
+		r.AnnouncesWait = r.AnnouncesWait && !earlier
+		if text := strings.Join(survivalOf(&n, nil, r).Text, " "); strings.Contains(text, "b/s runs an earlier release") != earlier {
+			t.Errorf("earlier release: %t: %s", earlier, text)
+		}
+	}
+}

@@ -26,7 +26,7 @@ var exactConditions = []*Condition{
 		Code: "exact-disk", Level: Warning, Topic: TopicLoss, Headline: "Member's disk fails", Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
 		Why:      "a member acknowledges only what is on its disk",
-		Remedy:   "make room for {arg}, or mend its disk; the member then goes on by itself",
+		Remedy:   "free disk space for {arg}, or repair the disk; the member then resumes by itself",
 		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Disk != nil && x.Disk.Problem != "" {
 				report(Problem{Subject: x.Disk.Dir, Value: x.Disk.Problem})
@@ -39,7 +39,7 @@ var exactConditions = []*Condition{
 		Code: "catching-up", Level: Warning, Topic: TopicAgreement, Headline: "Member catches up", Unsettled: true, Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
 		Why:      "this member has not caught up with its group",
-		Remedy:   "wait for lateral mesh to pass before you stop a host; if it lasts, the member's link or host is slower than the writes",
+		Remedy:   "wait for lateral mesh to pass before you stop a host; if the member does not catch up, its link or host is slower than the writes",
 		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Joining || x.Pending != "" {
 				report(Problem{Value: cmp.Or(x.Pending, x.Problem), Why: x.Pending})
@@ -50,21 +50,21 @@ var exactConditions = []*Condition{
 		Code: Refusing, Level: Failure, Topic: TopicMesh, Headline: "Commands refused", Sampled: true,
 		Check: "exact", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "{region} refuses commands",
-		Why:      "every command needs one group with a majority of its voters",
-		Remedy:   "restore the missing members or links; if most voters have ended for good:\n    lateral recover {arg}",
+		Why:      "every command needs one group with a quorum of its voters",
+		Remedy:   "restore the missing members or links; if most voters are gone for good:\n    lateral recover {arg}",
 		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if Refuses(&x.ExactStatus) {
 				report(Problem{Details: []string{x.Problem}})
 			}
 		}),
 		Delay: time.Minute, Alert: Alert{"LateralExactUnavailable", "lateral_exact_available == 0 unless on (instance, region) lateral_region_ready == 0",
-			"The exact region {{ $labels.region }} of {{ $labels.instance }} has no majority",
-			"Its commands are refused. lateral mesh names the missing voters."},
+			"The exact region {{ $labels.region }} of {{ $labels.instance }} has no quorum",
+			"Its commands are refused. lateral mesh lists the missing voters."},
 	},
 	{
 		Code: "exact-damaged", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Member's files damaged", Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
-		Why:      "this member's files were damaged, and it has new ones",
+		Why:      "this member's files were damaged, and it has created new files",
 		Remedy:   "check the disk, and remove the files *.damaged in {arg}",
 		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Disk != nil && x.Disk.Damage != "" {
@@ -87,10 +87,10 @@ var exactConditions = []*Condition{
 		Code: Fragile, Level: Warning, Topic: TopicMesh, Headline: "No spare host", Sampled: true, Only: InOverview | InAlerts,
 		Sentence: "{region} has no spare host",
 		Why:      "the region has lost voters, and the loss of one more host can stop it",
-		Remedy:   "start the node that has left, or one on another host; lateral mesh lists the voters",
+		Remedy:   "start the missing node, or a new node on another host; lateral mesh lists the voters",
 		Delay:    5 * time.Minute, Alert: Alert{"LateralExactVoterMissing", "lateral_exact_voters_missing > 0 and lateral_exact_available == 1",
 			"The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters",
-			"It works, but another failure may stop it. Start the host again, or remove it with lateral forget."},
+			"The region works, but another failure may stop it. Start the host again, or remove it with lateral forget."},
 	},
 }
 

@@ -3,11 +3,13 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // Codes of conditions about the hosts in the member list.
@@ -16,37 +18,44 @@ const (
 	TooFewCopies = "too-few-copies"
 	HostBehind   = "host-behind"
 	HostSlow     = "host-slow"
+
+	hostRemoved     = "host-removed"
+	removedHostRuns = "removed-host-runs"
 )
 
-const obstacleWhy = "it is not ready, and serves no data"
+const (
+	obstacleWhy = "the host is not ready, and serves no data"
+	// removeRemedy must be followed by the host's name or ID.
+	removeRemedy = "If it is gone for good, on a ready host:\n    lateral remove "
+)
 
 var hostConditions = []*Condition{
 	{
-		Code: HostMissing, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
-		Sentence: "host {subject} is missing",
-		Why:      "the cluster has one copy or vote less, and may not survive another failure",
-		Remedy:   "start it, or restore its network. If it is gone for good, on a ready host:\n    lateral remove {hostarg}",
-		Find:     hostsInState(cache.HostMissing),
+		Code: HostMissing, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Host down", Fault: true, Delay: 2 * time.Minute,
+		Sentence: "host {subject} is {value}",
+		Why:      "the cluster has one replica or vote less, and may not survive another failure",
+		Remedy:   "start the host, or restore its network. " + removeRemedy + "{hostarg}",
+		Find:     findMissingHosts,
 	},
 	{
-		Code: HostBehind, Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "Host behind", Unsettled: true, Delay: 10 * time.Minute,
-		Sentence: "host {subject} is behind",
-		Why:      "writes go on without it, so it cannot take over until it has caught up",
-		Remedy:   "wait; if it lasts, run lateral doctor on {subject}, and check its CPU, memory and network",
-		Find:     hostsInState(cache.HostBehind),
+		Code: HostBehind, Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "Host syncing", Unsettled: true, Delay: 10 * time.Minute,
+		Sentence: "host {subject} is {value}",
+		Why:      "the host does not have the latest writes, so it cannot become the primary until it has caught up",
+		Remedy:   "wait; if the host does not catch up, run lateral doctor on {subject}, and check its CPU, memory and network",
+		Find:     hostsMatching(func(h cache.HostStatus) bool { return h.State == cache.HostBehind }),
 	},
 	{
 		Code: HostSlow, Level: Warning, Relative: true, Topic: TopicSpeed, Headline: "Host slow", Delay: 2 * time.Minute,
 		Sentence: "host {subject} is slow",
-		Why:      "its own clients wait. Writes go on without it if another copy is prompt, and otherwise they wait too",
-		Remedy:   "check the CPU load and quota, swap, disk and network of {subject}; once it has been prompt for a while, it counts again",
+		Why:      "the clients of that host wait. Writes continue without it if another replica responds promptly, and otherwise they wait too",
+		Remedy:   "check the CPU load and quota, swap, disk and network of {subject}; the host is ready again once it has responded promptly for a while",
 		Find:     hostsMatching(func(h cache.HostStatus) bool { return h.Slow }),
 	},
 	{
 		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
 		Sentence: "{node} sends all its reads to the primary",
-		Why:      "a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts",
-		Remedy:   "unless it is slow, upgrade all hosts, witnesses too, or remove those that are gone",
+		Why:      "a light host caches no keys while it is slow, while the cluster has a host of an earlier release or a node that merges writes, or while the primary cannot write the list of hosts",
+		Remedy:   "unless the host is slow, upgrade all hosts, including witnesses, or remove the hosts that are gone",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if o := n.Order; o != nil && o.Light != nil && !o.Light.Leased && o.Primary != "" {
 				report(Problem{})
@@ -54,60 +63,74 @@ var hostConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute,
+		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute, UsualAtStart: 2 * time.Minute,
 		Sentence: "{node} has not reached the cluster that invited it",
 		Why:      obstacleWhy,
-		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite. If the cluster is gone for good:\n    lateral takeover",
+		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, join with a new invitation from lateral invite. If the cluster is gone for good:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleUnadmitted), obstacle: true,
 	},
 	{
 		Code: "host-refused", Level: Failure, Topic: TopicMesh, Headline: "Host refused", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is refused: {value}",
 		Why:      obstacleWhy,
-		Remedy:   "give it the maxmemory of the other hosts, and restart it. Or let it keep only the keys that it reads: run lateral leave, and join with --light",
+		Remedy:   "give the host the same maxmemory as the other hosts, and restart it. Or make it a light host, which keeps only the keys that it reads: run lateral leave, and join with --light",
 		Find:     obstacleIs(cache.ObstacleRefused), obstacle: true,
 	},
 	{
-		Code: "host-removed", Level: Failure, Topic: TopicMesh, Headline: "Host removed", Fault: true, Delay: time.Minute,
+		Code: hostRemoved, Level: Failure, Topic: TopicMesh, Headline: "Host removed", Fault: true, Delay: time.Minute,
 		Sentence: "{node} was removed from its cluster; lateral join --again brings it back",
 		Why:      obstacleWhy,
 		Remedy:   "on that host, run lateral join --again, or lateral leave to use it for something else",
 		Find:     obstacleIs(cache.ObstacleRemoved), obstacle: true,
 	},
 	{
+		Code: removedHostRuns, Level: Warning, Relative: true, Advisory: true, Topic: TopicMesh, Headline: "Removed host runs", Delay: 5 * time.Minute,
+		Sentence: "host {subject} was removed from the cluster, but is still running",
+		Why:      "applications that still use that host get errors",
+		Remedy:   "on that host, run lateral join --again to bring it back, or lateral leave to use it for something else",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order == nil {
+				return
+			}
+			for _, name := range n.Order.RemovedHosts {
+				report(Problem{Subject: name})
+			}
+		}),
+	},
+	{
 		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
-		Sentence: "{node} is outdated, and waits for the hosts that went on without it",
+		Sentence: "{node} is outdated, and waits for the hosts that continued without it",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
+		Remedy:   "start the other hosts. If their data is gone for good:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleOutdated), obstacle: true,
 	},
 	{
 		Code: "host-lacks-writes", Level: Failure, Topic: TopicMesh, Headline: "Files behind", Fault: true, Delay: time.Minute,
 		Sentence: "{node} has started from files that lack writes, and waits for the hosts that may have them",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
+		Remedy:   "start the other hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleLacksWrites), obstacle: true,
 	},
 	{
 		Code: "host-unrelated", Level: Failure, Topic: TopicMesh, Headline: "Two clusters", Fault: true, Delay: time.Minute,
-		Sentence: "{node} belongs to a second cluster of the same name, with other data",
+		Sentence: "{node} belongs to a second cluster of the same name, with different data",
 		Why:      obstacleWhy,
-		Remedy: "if the other hosts were started by mistake, stop them. Otherwise join them, which sets the keys of this host aside " +
+		Remedy: "if the other hosts were started by mistake, stop them. Otherwise join their cluster, which moves the keys of this host to a backup directory " +
 			"for lateral restore. On that host:\n    lateral join --again",
 		Find: obstacleIs(cache.ObstacleUnrelated), obstacle: true,
 	},
 	{
-		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No majority", Fault: true, Delay: time.Minute,
-		Sentence: "{node} reaches neither a primary nor enough votes to choose one",
+		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No quorum", Fault: true, Delay: time.Minute,
+		Sentence: "{node} can reach neither a primary nor a quorum to elect one",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts, or restore the network. If they have ended, on one host with data:\n    lateral takeover",
-		Find:     obstacleIs(cache.ObstacleNoMajority), obstacle: true,
+		Remedy:   "start the other hosts, or restore the network. If those hosts are gone for good, on one host with data:\n    lateral takeover",
+		Find:     EachNode(findNoQuorum), obstacle: true,
 	},
 	{
-		Code: TooFewCopies, Level: Failure, Topic: TopicMesh, Headline: "Too few copies", Unsettled: true, Delay: time.Minute,
-		Sentence: "writes are refused: {subject} is {value}, and fewer hosts follow the primary",
+		Code: TooFewCopies, Level: Failure, Topic: TopicMesh, Headline: "Too few replicas", Unsettled: true, Delay: time.Minute,
+		Sentence: "writes are refused: {subject} is {value}, and fewer replicas are in sync",
 		Why:      "clients get NOREPLICAS",
-		Remedy:   "start or add a host, or accept fewer copies:\n    lateral config set {subject} 0",
+		Remedy:   "start or add a host, or accept fewer replicas:\n    lateral config set {subject} 0",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if n.Order != nil && n.Order.UnmetMinReplicas > 0 {
 				report(Problem{Subject: "min-replicas-to-write", Value: strconv.Itoa(n.Order.UnmetMinReplicas)})
@@ -118,7 +141,7 @@ var hostConditions = []*Condition{
 		Code: hostsUnsaved, Level: Failure, Topic: TopicLoss, Headline: "Hosts not saved", Fault: true, Delay: time.Minute,
 		Sentence: "{node} cannot write the list of hosts: {value}",
 		Why:      "a change of the primary or of the hosts depends on that file",
-		Remedy:   "make room in its state directory, or repair the disk",
+		Remedy:   "free disk space in the host's state directory, or repair the disk",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if n.Order != nil && n.Order.Unsaved != "" {
 				report(Problem{Value: n.Order.Unsaved})
@@ -127,27 +150,66 @@ var hostConditions = []*Condition{
 	},
 }
 
-func hostsInState(state string) Finder {
-	return hostsMatching(func(h cache.HostStatus) bool { return h.State == state })
+// findNoQuorum reports a node that has no primary and cannot elect one. If the node is going to take
+// over by itself, the remedy says so instead of advising lateral takeover.
+func findNoQuorum(n *cache.Status, report func(Problem)) {
+	o := n.Order
+	if o == nil || o.Obstacle != cache.ObstacleNoMajority {
+		return
+	}
+	p := Problem{Value: o.Problem}
+	if o.TakeoverPending {
+		p.Remedy = fmt.Sprintf("start the other host, or restore the network. Otherwise this host takes over by itself, %v after the other host's last response", o.TakeoverAfter)
+	}
+	report(p)
 }
 
-// hostsMatching returns a Finder that reports each listed host for which match is true. A host is
-// reported once, even if several nodes list it.
+// findMissingHosts reports the hosts that are stopped or unreachable, each with a remedy that fits
+// its state.
+func findMissingHosts(c *Cluster, report func(Problem)) {
+	isMissing := func(h cache.HostStatus) bool { return h.State == cache.HostMissing }
+	eachHost(c, isMissing, func(h cache.HostStatus, all []cache.HostStatus) {
+		start, name := "start the host, or restore its network. ", textfmt.ShellQuote(textfmt.Host(h.Name))
+		if h.Stopping {
+			start = "start Lateral on that host. "
+		}
+		// lateral remove refuses a name that two hosts share.
+		if slices.ContainsFunc(all, func(other cache.HostStatus) bool { return other.Name == h.Name && other.ID != h.ID }) {
+			name = h.ID
+		}
+		p := problemOfHost(h)
+		p.Remedy = start + removeRemedy + name
+		report(p)
+	})
+}
+
+// hostsMatching returns a Finder that reports each listed host for which match is true.
 func hostsMatching(match func(cache.HostStatus) bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
-		seen := map[string]bool{}
-		for _, n := range c.Nodes {
-			if n.Order == nil {
-				continue
-			}
-			for _, h := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
-				// If the node itself is not serving (Obstacle is set), another condition already
-				// reports why. Do not report the node a second time as missing or behind.
-				explained := h.Self && n.Order.Obstacle != ""
-				if match(h) && !seen[h.ID] && !explained {
-					seen[h.ID] = true
-					report(Problem{Subject: h.Name, About: h.Addrs})
-				}
+		eachHost(c, match, func(h cache.HostStatus, _ []cache.HostStatus) { report(problemOfHost(h)) })
+	}
+}
+
+func problemOfHost(h cache.HostStatus) Problem {
+	return Problem{Subject: h.Name, About: h.Addrs, Value: PhaseOf(&h)}
+}
+
+// eachHost calls visit for each listed host for which match is true, with the list that contains the
+// host. A host is visited once, even if several nodes list it.
+func eachHost(c *Cluster, match func(cache.HostStatus) bool, visit func(h cache.HostStatus, all []cache.HostStatus)) {
+	seen := map[string]bool{}
+	for _, n := range c.Nodes {
+		if n.Order == nil {
+			continue
+		}
+		all := slices.Concat(n.Order.Hosts, n.Order.LightHosts)
+		for _, h := range all {
+			// If the node itself is not serving (Obstacle is set), another condition already
+			// reports why. Do not report the node a second time as missing or behind.
+			explained := h.Self && n.Order.Obstacle != ""
+			if match(h) && !seen[h.ID] && !explained {
+				seen[h.ID] = true
+				visit(h, all)
 			}
 		}
 	}

@@ -15,8 +15,8 @@ var javaConditions = []*Condition{
 	{
 		Code: "java-down", Level: Warning, Topic: TopicMesh, Headline: "Java node down", Only: InMesh | InAlerts,
 		Sentence: "Java node at {subject}: {value}",
-		Why:      "it receives no changes from this node",
-		Remedy:   "check that it runs, and that {subject} is reachable",
+		Why:      "that Java node receives no changes from this node",
+		Remedy:   "check that the Java process runs, and that {subject} is reachable",
 		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
 			for _, addr := range slices.Sorted(maps.Keys(e.JavaDown)) {
 				report(Problem{Subject: addr, Value: e.JavaDown[addr]})
@@ -45,8 +45,8 @@ var javaConditions = []*Condition{
 	{
 		Code: "java-rejected-put", Level: Warning, Topic: TopicLoss, Headline: "Java node rejects puts", Delay: time.Minute,
 		Sentence: "the Java node at {subject} closed its connection from {node} after a put of {value}",
-		Why:      "it probably cannot read the value, and it has also missed the changes that were sent just after the put",
-		Remedy:   "look for an exception in the log of the Java process, and repeat recent removals. The warning ends after ten minutes",
+		Why:      "the Java node probably cannot read the value, and it has also missed the changes that were sent just after the put",
+		Remedy:   "look for an exception in the log of the Java process, and repeat recent removals. The warning clears after ten minutes",
 		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
 			for _, addr := range slices.Sorted(maps.Keys(e.JavaRejectedPuts)) {
 				report(Problem{Subject: addr, Value: e.JavaRejectedPuts[addr]})
@@ -57,7 +57,7 @@ var javaConditions = []*Condition{
 		Code: "java-disagree", Level: Warning, Topic: TopicAgreement, Headline: "Java nodes disagree", Only: InAlerts,
 		Sentence: "the Java nodes that {node} observes disagree on {value}",
 		Why:      "they wrote concurrently, and JCS keeps the last write to arrive",
-		Remedy:   "lateral verify names keys and nodes; writing a key again repairs it",
+		Remedy:   "lateral verify lists the keys and nodes; writing a key again repairs it",
 		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
 			if e.Observed != nil && e.Observed.Crossed > 0 {
 				report(Problem{Value: textfmt.Count(e.Observed.Crossed, "key")})
@@ -65,13 +65,13 @@ var javaConditions = []*Condition{
 		}),
 		Delay: 5 * time.Minute, Alert: Alert{"LateralJavaDisagree", "lateral_jcs_observed_crossed_keys > 0",
 			"Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys",
-			"They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."},
+			"They wrote concurrently, and JCS keeps the last write to arrive. lateral verify lists the keys and nodes; writing a key again repairs it."},
 	},
 	{
 		Code: "java-unsent", Level: Warning, Only: InAlerts,
 		Alert: Alert{"LateralJavaUntold", "increase(lateral_jcs_messages_untold_total[15m]) > 0",
 			"{{ $labels.instance }} has changes that cannot be sent to Java nodes",
-			"They keep their old values of these keys. lateral stats says why, and names region, class and the last key."},
+			"They keep their old values of these keys. lateral stats says why, and shows the region, the class and the last key."},
 	},
 }
 

@@ -35,7 +35,7 @@ var linkConditions = []*Condition{
 		Remedy:   "list the links of all services of this host:\n    lateral mesh",
 		Delay:    time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
 			"{{ $labels.instance }} sees an incomplete mesh",
-			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral status on a host says which and why."},
+			"A link is down, a setting differs, a region refuses writes, or a disk fails. lateral status on a host says which and why."},
 	},
 	{
 		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,
@@ -48,7 +48,7 @@ var linkConditions = []*Condition{
 		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Only: InMesh | InOverview | InAlerts, // doctor reads the routes itself
 		Sentence: "{node} has no multicast route to {value}",
 		Why:      "discovery finds only the nodes of that host, so the other hosts miss its changes",
-		Remedy:   "add the route that lateral doctor names, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
+		Remedy:   "add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
 		Find:     EachNode(findMissingRoute), Delay: time.Minute,
 	},
 	{
@@ -70,21 +70,21 @@ var linkConditions = []*Condition{
 		Remedy:   "restore its links. If it is gone for good:\n    lateral forget {hostarg}",
 		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
-			"Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."},
+			"Tombstones are kept until the member is back or removed (lateral forget). lateral stats shows which member it is."},
 	},
 	{
 		Code: Slow, Level: Warning, Grace: 5 * time.Second, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
 		Sentence: "{subject} lags by {value}",
 		Why:      "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
-		Remedy:   "check CPU, swap and network of {subject}; of two hosts that report each other, begin with the one that more peers report",
+		Remedy:   "check CPU, swap and network of {subject}; if two hosts report each other, start with the host that more peers report",
 		Delay:    time.Minute, Alert: Alert{"LateralPeerLags", "lateral_link_lag_seconds > 10",
 			"{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}",
-			"It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."},
+			"The peer is connected, but does not acknowledge changes: it is overloaded, or the network drops packets."},
 	},
 	{
 		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true, Only: InOverview | InDoctor,
 		Sentence: "{subject} does not keep up",
-		Why:      "writes with Acks=linked go on without that host; it is unready and holds its own clients back until it has caught up",
+		Why:      "writes with Acks=linked continue without that host; the host is not ready, and its own clients wait until it has caught up",
 		Remedy:   "check CPU, swap and network of {subject}; lateral doctor --cluster tests whether large packets pass",
 	},
 	{

@@ -19,28 +19,29 @@ const (
 	MemoryRefusing = "memory-refusing"
 )
 
-const memoryRemedy = "remove keys, give them a shorter TTL, or raise maxmemory on all hosts, in their flags and with:\n    lateral config set maxmemory -"
+const memoryRemedy = "delete keys, give them shorter TTLs, or give every host more memory: raise LATERAL_MAXMEMORY, " +
+	"or the memory limit of the container or pod, and restart the hosts one at a time"
 
 var memoryConditions = []*Condition{
 	{
-		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts,
+		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts, OneCause: true,
 		Sentence: "{node}: {value}",
 		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,
 		Find:     findMemoryProblems(isUnexpectedlyFull),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.instance }} is at its memory limit",
-			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
+			`Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
 	},
 	{
-		Code: MemoryRefusing, Level: Failure, Topic: TopicLoss, Headline: "Out of memory", Check: "memory", Unsettled: true,
+		Code: MemoryRefusing, Level: Failure, Topic: TopicLoss, Headline: "Out of memory", Check: "memory", Unsettled: true, OneCause: true,
 		Sentence: "{node}: {value}",
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
 		Find:     findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) }),
 		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
-			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
+			"Nothing is left to evict; lateral stats shows what fills the memory. Delete keys, or raise maxmemory on all nodes."},
 	},
 }
 
@@ -89,7 +90,7 @@ func LargestRegions(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
 		if size := r.Data + r.Tombstones; size > 0 && size >= m.Used()/100 {
-			parts = append(parts, textfmt.Escape(textfmt.Database(r.Region))+" "+textfmt.Bytes(size))
+			parts = append(parts, textfmt.Escape(textfmt.Database(r.Region))+" "+textfmt.Bytes(shownSize(r)))
 		}
 	}
 	text := strings.Join(parts, ", ")
@@ -125,7 +126,7 @@ func isCache(m *cache.MemoryStatus) bool { return m.Backed || strings.HasPrefix(
 func WhenFull(m *cache.MemoryStatus) string {
 	switch {
 	case m.Backed:
-		return "the coldest keys are left to the tier"
+		return "the least recently used keys are kept only in the tier"
 	case isCache(m):
 		return "keys are evicted by " + m.Policy
 	case m.Policy == "noeviction":

@@ -23,7 +23,7 @@ func TestMemoryTexts(t *testing.T) {
 	expect(MemoryTrouble(m), "")
 	m.Full, m.SessionEvictions = true, 2
 	expect(MemoryTrouble(m), "memory is full, and keys with a TTL are evicted, among them 2 sessions")
-	expect(MemoryTrouble(&cache.MemoryStatus{Full: true, Backed: true}), "memory is full, and the coldest keys are left to the tier")
+	expect(MemoryTrouble(&cache.MemoryStatus{Full: true, Backed: true}), "memory is full, and the least recently used keys are kept only in the tier")
 	m.Refusing, m.Peer = true, "b/web"
 	expect(MemoryTrouble(m), "memory is full at b/web, so writes are refused")
 }

@@ -25,7 +25,7 @@ var nodeConditions = []*Condition{
 	{
 		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
 		Sentence: "{value} are known",
-		Why:      "the cluster is smaller than --nodes demands",
+		Why:      "the cluster is smaller than --nodes requires",
 		Remedy:   "run lateral doctor here and on the missing host",
 		Find:     findTooFew,
 	},
@@ -37,7 +37,7 @@ var nodeConditions = []*Condition{
 		Find:     reasonsNamed(cache.ReasonStopping), brief: true,
 	},
 	{
-		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Cut off", Unready: cache.ReasonMesh, Only: InMesh,
+		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Disconnected", Unready: cache.ReasonMesh, Only: InMesh,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
 		Remedy:   "run lateral doctor on {subject}",
@@ -47,26 +47,26 @@ var nodeConditions = []*Condition{
 		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
 		Sentence: "{node}: {region}: {value}",
 		Why:      unreadyWhy,
-		Remedy:   "wait; if it lasts, lateral status lists missing hosts and links",
+		Remedy:   "wait; if the host stays unready, look for unreachable hosts and missing links in lateral status",
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
 	},
 	{
 		Code: "unhealthy", Level: Warning, Only: InAlerts,
 		Delay: 5 * time.Minute, Alert: Alert{"LateralUnhealthy", "lateral_healthy == 0",
 			"{{ $labels.instance }} sees a problem in its cluster",
-			"lateral status names it, with the command that mends it."},
+			"lateral status shows the problem, and how to fix it."},
 	},
 	{
 		Code: "unready", Level: Failure, Only: InAlerts,
 		Delay: 5 * time.Minute, Alert: Alert{"LateralNotReady", "lateral_ready == 0",
 			"{{ $labels.instance }} has not been ready for five minutes",
-			"GET /readyz names the reasons; lateral_unready_reasons counts them."},
+			"GET /readyz lists the reasons; lateral_unready_reasons counts them."},
 	},
 	{
 		Code: NoAnswer, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
 		Sentence: "service {subject} does not answer: {value}",
-		Why:      "it hangs or has ended, and its state is unknown",
-		Remedy:   "read its log, and restart it",
+		Why:      "the process hangs or has exited, so its state is unknown",
+		Remedy:   "read the service's log, and restart the service",
 		Find: func(c *Cluster, report func(Problem)) {
 			for _, service := range slices.Sorted(maps.Keys(c.Unanswered)) {
 				report(Problem{Subject: service, Value: c.Unanswered[service].Error()})

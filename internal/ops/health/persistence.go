@@ -20,8 +20,8 @@ var persistenceConditions = []*Condition{
 	{
 		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
-		Why:      "the files of that host fall behind its memory, or fill their disk",
-		Remedy:   "make room in its state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
+		Why:      "the host's files are missing recent writes, or are about to fill their disk",
+		Remedy:   "free disk space in the host's state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if p := n.Persistence; p != nil && len(p.Problems) > 0 {
 				report(Problem{Value: strings.Join(p.Problems, "; ")})
@@ -32,28 +32,28 @@ var persistenceConditions = []*Condition{
 			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."},
 	},
 	{
-		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
+		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files not loaded", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
-		Why:      "Lateral has started without a part of its files",
-		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart at the latest",
+		Why:      "Lateral has started without some of its data files",
+		Remedy:   "check the disk and the configuration, and delete the files that were moved to a backup directory; the next restart clears this warning",
 		Find:     warningsWithCode(Unrestored),
 	},
 	{
 		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
-		Why:      "the data outlasts a restart of Lateral, but not one of the host",
-		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start it with that as --state-dir",
+		Why:      "the data survives a restart of Lateral, but not a reboot of the machine",
+		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start Lateral with that directory as --state-dir",
 		Find:     warningsWithCode(Volatile),
 	},
 	{
-		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed off", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed down", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
-		Why:      "it did not start in time after all hosts had stopped, and its files may have newer data",
-		Remedy:   "start it, and its data is merged; if it is gone for good, on each host:\n    lateral forget {hostarg}",
+		Why:      "that host did not start in time after all hosts had stopped, and its files may have newer data",
+		Remedy:   "start that host, and its data is merged. If it is gone for good, on each host:\n    lateral forget {hostarg}",
 		Find:     warningsWithCode(DataMissing),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
 			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
-			"They stayed off after all nodes had stopped; lateral status names them. Start them, or remove them with lateral forget."},
+			"These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."},
 	},
 }
 

@@ -26,20 +26,20 @@ var regionConditions = []*Condition{
 	{
 		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicMesh, Headline: "Writes refused", Fault: true,
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
-		Sentence: "{region} takes no writes on {node}: {value}",
-		Why:      "every write to it fails there",
-		Remedy:   "follow the message; lateral status lists missing hosts and links",
+		Sentence: "{region} refuses writes on {node}: {value}",
+		Why:      "every write to it fails on that host",
+		Remedy:   "follow the message; lateral status lists unreachable hosts and missing links",
 		Find:     EachNode(findUnwritable),
 		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0",
-			"{{ $labels.region }} of {{ $labels.instance }} takes no writes",
-			"Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral status says which."},
+			"{{ $labels.region }} of {{ $labels.instance }} refuses writes",
+			"Fewer replicas are linked than Acks requires, or a change of its mode is not finished. lateral status says which."},
 	},
 	{
 		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
 		Sentence:    "{region} is full: {value}",
-		Why:         "writes that need room in it are refused",
-		Remedy:      "remove keys, or raise that limit on all hosts",
-		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} -",
+		Why:         "writes that need more memory are refused",
+		Remedy:      "delete keys, or raise that limit on all hosts",
+		RedisRemedy: "delete keys, or raise that limit (the command asks for the value):\n    lateral config set maxmemory-db{number} -",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			if r.Full != "" {
 				report(Problem{Value: r.Full})
@@ -82,7 +82,7 @@ var regionConditions = []*Condition{
 		}),
 		Delay: time.Minute, Alert: Alert{"LateralStrictUnserved", "lateral_endpoint_leases_missing > 0",
 			"Strict regions of {{ $labels.instance }} are not served from memory",
-			"{{ $value }} members grant no lease. lateral mesh names them and the cause."},
+			"{{ $value }} members grant no lease. lateral mesh lists them, with the cause."},
 	},
 	{
 		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview,
@@ -114,7 +114,7 @@ var regionConditions = []*Condition{
 	{
 		Code: Dropped, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
 		Sentence: "{region} was cleared",
-		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
+		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it has filled again",
 		Remedy:   "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
 		Alert: Alert{"LateralRegionEmptied", "increase(lateral_region_gaps_total[15m]) > 0",
 			"{{ $labels.region }} of {{ $labels.instance }} was emptied",
@@ -128,13 +128,13 @@ var regionConditions = []*Condition{
 		Sampled:  true, Harmful: true, Linger: time.Hour, // long enough for an operator to notice
 		Alert: Alert{"LateralWritesCollide", "increase(lateral_region_collisions_total[1h]) > 0",
 			"Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently",
-			"Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
+			"Counters, locks and queues go wrong. lateral doctor lists the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
 	},
 	{
-		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes given up",
+		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes discarded",
 		Sentence: "{value}",
-		Why:      "each side of a partition had its own primary, so answered writes are missing, and a job may have run twice",
-		Remedy:   "lateral restore lists these writes, and brings them back. " + acknowledgeRemedy,
+		Why:      "each side of a partition had its own primary, so acknowledged writes are missing, and a job may have run twice",
+		Remedy:   "lateral restore lists these writes, and can restore them. " + acknowledgeRemedy,
 		Find:     findPartitions,
 	},
 	{
@@ -152,10 +152,10 @@ var regionConditions = []*Condition{
 }
 
 const (
-	acknowledgeRemedy   = "To end this alert, on any host:\n    lateral acknowledge"
-	evictionWhy         = "it is full, so keys are removed before they expire; an evicted session is a logged-out user"
-	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
-	evictionRedisRemedy = "raise maxmemory on all hosts. If the database is a cache, say so:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
+	acknowledgeRemedy   = "To clear this alert, on any host:\n    lateral acknowledge"
+	evictionWhy         = "memory is full, so keys are evicted before they expire; an evicted session is a logged-out user"
+	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the TTLs of its elements"
+	evictionRedisRemedy = "raise maxmemory on all hosts, or the database's own limit if it has one. If the database is a cache, give it an eviction policy:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
 )
 
 func findUnwritable(n *cache.Status, report func(Problem)) {

@@ -19,12 +19,15 @@ type Report struct {
 	Delays   map[string]time.Duration `json:"delays,omitempty"` // the delay of its link to each peer
 	Problems []Problem                `json:"problems,omitempty"`
 	Warnings []Problem                `json:"warnings,omitempty"`
+	// AnnouncesWait is false for a release up to 86bf055d, which does not tell its peers for how long
+	// it waits before a takeover.
+	AnnouncesWait bool `json:"announces_wait,omitempty"`
 }
 
 // ReportOf builds a node's report from its status. reasons says why the node is unready. It is a
 // parameter because a service may know more reasons than Reasons returns.
 func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
-	r := Report{Host: Host{Name: nodeName(n), State: StateReady, Reported: true, Version: n.Version,
+	r := Report{AnnouncesWait: true, Host: Host{Name: nodeName(n), State: StateReady, Phase: ownPhase(n), Reported: true, Version: n.Version,
 		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
 	if n.Order != nil {
 		r.Host.Light = n.Order.Light
@@ -39,7 +42,7 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 		// If replication blocks all writes, every database reports this same problem. Clear the
 		// subject, so that the problems are merged into one.
 		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem {
-			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no database takes writes"
+			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "all databases refuse writes"
 		}
 		r.Add(p, 0)
 	}

@@ -56,8 +56,8 @@ var securityConditions = []*Condition{
 	{
 		Code: "rotation-waits", Level: Warning, Topic: TopicMesh, Headline: "Old secret valid", Relative: true, Delay: time.Hour,
 		Sentence: "the old secret is still valid, because {value}",
-		Why:      "earlier invitations and removed hosts can still use it",
-		Remedy:   "start, repair or upgrade that host, or take it off the list with lateral remove; the rotation then ends by itself",
+		Why:      "earlier invitations and removed hosts can still use the old secret",
+		Remedy:   "start, repair or upgrade that host, or remove it with lateral remove; the rotation then finishes by itself",
 		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
 			if r := e.Security.Rotation; r != nil && (r.Pending || r.Problem != "") {
 				report(Problem{Value: RotationObstacle(r)})
@@ -82,12 +82,12 @@ var securityConditions = []*Condition{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "refused: {subject} ({value} times)",
 		Why:      "either a misconfigured peer or an unauthorized host",
-		Remedy: "if it is a peer: give the one without the data the invitation or ClusterSecretFile of the other (lateral keygen --show prints fingerprints), " +
+		Remedy: "if it is a peer: give the host without data the invitation or ClusterSecretFile of the other host (lateral keygen --show prints fingerprints), " +
 			"or a valid certificate of the same CA, and check the clocks",
 		Find:  EachNode(findStrangers),
 		Delay: 10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
 			"{{ $labels.instance }} refuses {{ $value }} neighbours",
-			"They have a different secret, or do not belong to this cluster. lateral doctor names them."},
+			"They have a different secret, or do not belong to this cluster. lateral doctor lists them."},
 	},
 	{
 		Code: "protocol-errors", Level: Warning, Only: InAlerts,

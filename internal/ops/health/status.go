@@ -29,6 +29,7 @@ type Host struct {
 	// Name is the host's name. It ends in /SERVICE, except for the default service with only Redis
 	// databases.
 	Name    string `json:"name"`
+	ID      string `json:"id,omitempty"` // identifies a host in the member list, even if two share a name
 	Address string `json:"address,omitempty"`
 	Self    bool   `json:"self,omitempty"`
 	// Role is primary, copy (a replica), witness or light. It is peer for a host that is not in a
@@ -37,6 +38,8 @@ type Host struct {
 	// State is ready, unready, behind, missing or refused. It is linked for a connected host that
 	// has sent no report.
 	State string `json:"state"`
+	// Phase describes the state in more detail, such as PhaseSyncing or PhaseStopped.
+	Phase string `json:"phase,omitempty"`
 
 	// The other fields are known only if the host has reported.
 	Reported    bool   `json:"reported"`
@@ -66,8 +69,16 @@ type Database struct {
 	Mode    string `json:"mode"`
 	Policy  string `json:"policy"` // the eviction policy
 	Keys    int    `json:"keys"`
-	Memory  int64  `json:"memory"`
+	Memory  int64  `json:"memory"` // bytes of this host's heap
 	OnDisk  bool   `json:"on_disk"`
+
+	// Size is the memory that counts against Limit, and is the size that is shown to people. Limit
+	// is the database's own limit, or 0 for none.
+	Size  int64 `json:"size"`
+	Limit int64 `json:"limit,omitempty"`
+	// Evictions counts the keys that were evicted since this host started. It leaves out evictions
+	// from memory that lose nothing, because a tier has the keys.
+	Evictions uint64 `json:"evictions"`
 }
 
 // A Backup is a complete backup that a host has written.

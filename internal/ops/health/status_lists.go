@@ -22,6 +22,11 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 			hosts = append(hosts, h)
 		}
 	}
+	if n.Order != nil {
+		for _, name := range n.Order.RemovedHosts {
+			add(Host{Name: name, Address: linkedAddress(n, name), Role: "peer", State: StateLinked, Phase: PhaseRemoved})
+		}
+	}
 	// Add the peers that are not in the member list. Linked peers come first, so that any member
 	// added afterwards is one without a link.
 	for _, e := range n.Endpoints {
@@ -62,8 +67,21 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 	}
 	for i := range hosts {
 		hosts[i].Lag = writer.Delays[hosts[i].Name].Milliseconds()
+		hosts[i].Phase = hosts[i].StateText()
 	}
 	return hosts
+}
+
+// linkedAddress returns the address of the named peer, or "" if n has no link to it.
+func linkedAddress(n *cache.Status, name string) string {
+	for _, e := range n.Endpoints {
+		for _, l := range e.Links {
+			if processName(l.To) == name {
+				return l.To.Addr
+			}
+		}
+	}
+	return ""
 }
 
 func listedHosts(n *cache.Status) (hosts []Host) {
@@ -71,7 +89,7 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 		return nil
 	}
 	for _, listed := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
-		h := Host{Name: listed.Name, Self: listed.Self, Role: listed.Role(), State: listed.State}
+		h := Host{Name: listed.Name, ID: listed.ID, Self: listed.Self, Role: listed.Role(), State: listed.State, Phase: PhaseOf(&listed)}
 		if h.State == cache.HostCurrent {
 			h.State = StateLinked
 		}
@@ -85,9 +103,14 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 
 // withReport combines two descriptions of a host: h, from the member list and the links, and own,
 // from the host's report about itself. The address and role come from h. The state comes from h
-// too, unless h only says StateLinked.
+// too, unless h only says StateLinked. The host's own phase takes precedence, if it reports one.
 func (h Host) withReport(own Host) Host {
-	own.Address, own.Self, own.Role = h.Address, h.Self, h.Role
+	own.ID, own.Address, own.Self, own.Role = h.ID, h.Address, h.Self, h.Role
+	// A host that the member list shows as ready may still be unready. Its phase then stays empty,
+	// and is derived from its state.
+	if h.Phase != PhaseReady {
+		own.Phase = cmp.Or(own.Phase, h.Phase)
+	}
 	if h.State != StateLinked {
 		own.State = h.State
 	}
@@ -107,9 +130,9 @@ func databasesOf(n *cache.Status) []Database {
 	if lacksReplica(n) {
 		return list
 	}
-	memory, numbers, disk := map[string]int64{}, map[string]string{}, n.OnDisk()
+	memory, numbers, disk := map[string]cache.RegionMemory{}, map[string]string{}, n.OnDisk()
 	for _, r := range n.Memory.Regions {
-		memory[r.Region] = r.Data + r.Tombstones
+		memory[r.Region] = r
 	}
 	// If several database numbers map to one region, show the lowest.
 	for number, region := range n.Databases {
@@ -119,8 +142,15 @@ func databasesOf(n *cache.Status) []Database {
 	}
 	for i := range n.Regions {
 		r := &n.Regions[i]
+		used := memory[r.Region]
 		d := Database{Name: cmp.Or(numbers[r.Region], r.Region), Region: r.Region, Service: n.Service, Mode: r.Mode, Policy: r.Policy,
-			Keys: r.Elements, Memory: memory[r.Region], OnDisk: disk != nil && slices.Contains(disk.Regions, r.Region)}
+			Keys: r.Elements, Memory: used.Data + used.Tombstones, OnDisk: disk != nil && slices.Contains(disk.Regions, r.Region), Limit: used.Limit}
+		if r.Elements > 0 {
+			d.Size = shownSize(used)
+		}
+		if len(r.Disks)+len(r.Remotes) == 0 {
+			d.Evictions = r.Stats.Evictions
+		}
 		// A database without an eviction policy of its own follows the node's maxmemory-policy.
 		chosen := HasEvictingPolicy(r) || r.Policy == "noeviction"
 		if IsPlainDatabase(r.Region, r.Mode) && !chosen {
@@ -133,6 +163,10 @@ func databasesOf(n *cache.Status) []Database {
 	})
 	return list
 }
+
+// shownSize returns the size of a region that is shown to people. For a Redis database, that is the
+// memory that counts against its own limit.
+func shownSize(r cache.RegionMemory) int64 { return cmp.Or(r.Size, r.Data+r.Tombstones) }
 
 // databaseRank returns a sort key that puts database numbers in numeric order, before all other
 // names.

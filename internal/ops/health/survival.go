@@ -29,6 +29,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
 	if listed {
 		s.limitTo(databaseSurvival(n.Order))
+		s.Text = append(s.Text, unannouncedWaits(n.Order, reports)...)
 	}
 	for _, x := range ExactRegions([]cache.Status{*n}) {
 		s.limitTo(Survival{Hosts: x.SurvivesHosts, Split: true, Text: []string{"The " + x.Summary() + "."}})
@@ -142,34 +143,34 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 	var text string
 	switch spare := min(heirs, votes.spare()); {
 	case primary == "":
-		text = "This host follows no primary, so it cannot tell which failures the others survive."
+		text = "This host has no primary, so it cannot tell which failures the cluster survives."
 	case len(o.Hosts) == 1:
 		text = "It does not survive the loss of this host; lateral invite adds another."
 	case copies == 1:
-		text = "It does not survive the loss of " + primary + ", which has the only current copy."
+		text = "It does not survive the loss of " + primary + ", because no replica is in sync."
 	case spare > 0:
-		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
+		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every acknowledged write."
 	case votes.all > 2 && heirs > 0:
-		text = "The data survives the loss of a host, but the majority does not: clients would wait for lateral takeover."
+		text = "The data survives the loss of a host, but the quorum does not: clients would wait for lateral takeover."
 	// With two hosts, the replica takes over automatically after TakeoverAfter. That requires both
 	// hosts to be voters: an ephemeral replica has no vote, and never takes over.
 	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1:
-		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
+		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s stops responding, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
-		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."
+		text = "The data survives the loss of a host, but if " + primary + " stops responding, clients wait for lateral takeover."
 	}
 	// min-replicas-to-write can stop writes before the data itself is at risk.
 	if writable := max(copies-1-o.MinReplicas, 0); writable < s.Hosts {
-		text = fmt.Sprintf("The data survives the loss of %s, but with fewer than %d copies writes are refused (min-replicas-to-write).",
-			textfmt.Count(s.Hosts, "host"), o.MinReplicas+1)
+		text = fmt.Sprintf("The data survives the loss of %s, but writes are refused with fewer than %s (min-replicas-to-write).",
+			textfmt.Count(s.Hosts, "host"), textfmt.Count(o.MinReplicas, "in-sync replica"))
 		s.Hosts = writable
 	}
 	s.Text = []string{text}
 	switch {
 	case o.TakeoverAfter != 0:
-		s.Text = append(s.Text, fmt.Sprintf("A network split of over %v costs the writes of one side; a witness or a third host with all keys prevents that.", o.TakeoverAfter))
+		s.Text = append(s.Text, fmt.Sprintf("After a network partition of over %v, one host's writes are discarded; a witness or a third host with all keys prevents that.", o.TakeoverAfter))
 	case len(o.Hosts) > 1:
-		s.Text = append(s.Text, "It survives a network split: at most one side goes on.")
+		s.Text = append(s.Text, "It survives a network partition: at most one side accepts writes.")
 	}
 	return s
 }
@@ -179,8 +180,8 @@ func replicasSurvive(others int) Survival {
 		return Survival{Text: []string{"Replicated regions do not all survive the loss of this host."}}
 	}
 	return Survival{Hosts: others, Text: []string{
-		"Replicated regions survive the loss of " + textfmt.Count(others, "host") + ", but for writes that are still on their way.",
-		"In a network split both sides write to them, and the later write of each key wins."}}
+		"Replicated regions survive the loss of " + textfmt.Count(others, "host") + ", except for writes that are still in transit.",
+		"In a network partition both sides accept writes to them, and the later write of each key wins."}}
 }
 
 // otherHostsWith counts the other machines that have a working link to n and share region with it.

@@ -37,7 +37,7 @@ func (t Tile) With(s Summary) Tile {
 	case t.Topic == TopicMesh && s.Standalone:
 		t.Headline, t.Detail = "Standalone", "to add a host: lateral invite"
 	case t.Topic == TopicAgreement && s.SettingsDiffer:
-		return t.showing(Lookup(cache.FaultSettings), "hosts may answer differently; lateral status names the settings")
+		return t.showing(Lookup(cache.FaultSettings), "hosts may answer differently; lateral status lists the settings")
 	}
 	return t
 }

@@ -161,7 +161,7 @@ func TestStatusFollowsTheSettings(t *testing.T) {
 		if last := st.Databases[len(st.Databases)-1]; last.Policy != "volatile-lru" {
 			s.T.Errorf("%+v", st.Databases)
 		}
-		if st.Survives.Hosts != 0 || !strings.Contains(st.Survives.Text[0], "fewer than 2 copies") {
+		if st.Survives.Hosts != 0 || !strings.Contains(st.Survives.Text[0], "fewer than 1 in-sync replica") {
 			s.T.Errorf("%+v", st.Survives)
 		}
 	})
@@ -177,7 +177,7 @@ func TestDeadHostStaysAProblemAndIsLoggedOnce(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			s.Heal()
 		}
-		if st := s.status(2); st.Summary != "unhealthy: host h1 is missing" {
+		if st := s.status(2); st.Summary != "unhealthy: host h1 is unreachable" {
 			s.T.Errorf("%+v", st)
 		}
 		if log := s.Nodes[2].Log()[before:]; strings.Count(log, "level=WARN") != 1 {

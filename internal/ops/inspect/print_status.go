@@ -32,12 +32,13 @@ func PrintStatus(s *console.Screen, st *health.Status) {
 		s.Printf("%s\n", console.Escape(text))
 	}
 	s.Printf("\n")
-	printProblems(s, console.Cell{Text: "!", Color: console.Yellow}, st.Warnings)
-	printProblems(s, console.Cell{Text: "✗", Color: console.Red}, st.Problems)
+	problems, warnings := st.Distinct()
+	printProblems(s, console.Cell{Text: "!", Color: console.Yellow}, warnings)
+	printProblems(s, console.Cell{Text: "✗", Color: console.Red}, problems)
 	if st.Healthy {
 		s.Printf("%s\n", s.Paint(console.Green, st.Summary))
 	} else {
-		s.Printf("%s\n", s.Paint(console.Red, "unhealthy: "+console.Count(len(st.Problems), "problem")))
+		s.Printf("%s\n", s.Paint(console.Red, "unhealthy: "+console.Count(len(problems), "problem")))
 	}
 }
 
@@ -58,7 +59,11 @@ func printOmittedCount(s *console.Screen, all int) {
 	}
 }
 
-var stateColors = map[string]console.Color{health.StateReady: console.Green, health.StateLinked: console.Faint}
+// phaseColors holds the colors of the phases that are not shown in red.
+var phaseColors = map[string]console.Color{
+	health.PhaseReady: console.Green, health.PhaseLoading: console.Yellow, health.PhaseSyncing: console.Yellow,
+	health.PhaseSlow: console.Yellow, health.PhaseStopping: console.Yellow,
+}
 
 func hostTable(hosts []health.Host) *console.Table {
 	// The table will be truncated, so sort the hosts with problems first.
@@ -69,13 +74,17 @@ func hostTable(hosts []health.Host) *console.Table {
 	t := &console.Table{Head: []string{"host", "address", "role", "state", "version", "memory", "clients", "lag"}, Right: map[int]bool{6: true, 7: true}}
 	for _, h := range hosts {
 		name, memory, clients, lag := h.Name, "", "", ""
+		// lateral remove needs the ID of a host that shares its name with another host.
+		if h.ID != "" && slices.ContainsFunc(hosts, func(other health.Host) bool { return other.Name == h.Name && other.ID != h.ID }) {
+			name += " (ID " + h.ID + ")"
+		}
 		if h.Self {
 			name += " (here)"
 		}
 		if h.Reported && h.Role != "witness" {
-			memory, clients, lag = memoryText(h), fmt.Sprint(h.Clients), fmt.Sprint(h.Lag, " ms")
+			memory, clients, lag = sizeText(h.Memory, h.MemoryLimit), fmt.Sprint(h.Clients), fmt.Sprint(h.Lag, " ms")
 		}
-		t.Add(name, h.Address, h.Role, console.Cell{Text: h.State, Color: cmp.Or(stateColors[h.State], console.Red)}, h.Version, memory, clients, lag)
+		t.Add(name, h.Address, h.RoleText(), console.Cell{Text: h.StateText(), Color: cmp.Or(phaseColors[h.StateText()], console.Red)}, h.Version, memory, clients, lag)
 	}
 	return t
 }
@@ -117,7 +126,7 @@ func lightText(hosts []health.Host) string {
 
 func hostRank(h health.Host) int {
 	switch {
-	case h.State != health.StateReady && h.State != health.StateLinked:
+	case h.StateText() != health.PhaseReady:
 		return 0
 	case h.Self, h.Role == "primary":
 		return 1
@@ -125,11 +134,20 @@ func hostRank(h health.Host) int {
 	return 2
 }
 
-func memoryText(h health.Host) string {
-	if h.MemoryLimit == 0 {
-		return console.Bytes(h.Memory)
+// sizeText formats a size together with its limit. A limit of 0 means that there is none.
+func sizeText(size, limit int64) string {
+	if limit == 0 {
+		return console.Bytes(size)
 	}
-	return console.Bytes(h.Memory) + " of " + console.Bytes(h.MemoryLimit)
+	return console.Bytes(size) + " of " + console.Bytes(limit)
+}
+
+// sizeOf returns the size to show for a database. Releases up to 86bf055d report only its Memory.
+func sizeOf(d health.Database) int64 {
+	if d.Keys == 0 {
+		return d.Size
+	}
+	return cmp.Or(d.Size, d.Memory)
 }
 
 func isNumbered(d health.Database) bool { return d.Name != d.Region }
@@ -139,9 +157,9 @@ func databaseTable(list []health.Database) *console.Table {
 	// If the table will be truncated, show the largest databases.
 	if len(list) > maxRows {
 		list = slices.Clone(list)
-		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(b.Memory, a.Memory) })
+		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(sizeOf(b), sizeOf(a)) })
 	}
-	t := &console.Table{Head: []string{"service", "database", "region", "mode", "keys", "memory", "eviction", "on disk"}, Right: map[int]bool{4: true, 5: true}}
+	t := &console.Table{Head: []string{"service", "database", "region", "mode", "keys", "memory", "eviction", "evicted", "on disk"}, Right: map[int]bool{4: true, 5: true, 7: true}}
 	plain, oneService := true, true
 	for _, d := range list {
 		number, onDisk := "", "no"
@@ -151,13 +169,14 @@ func databaseTable(list []health.Database) *console.Table {
 		if d.OnDisk {
 			onDisk = "yes"
 		}
-		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, console.Bytes(d.Memory), d.Policy, onDisk)
+		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, sizeText(sizeOf(d), d.Limit), d.Policy, fmt.Sprint(d.Evictions), onDisk)
 		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
 		oneService = oneService && d.Service == list[0].Service
 	}
-	// needless says, for each of the first four columns, whether to drop it. Drop columns from
-	// right to left, so that the indexes stay valid.
-	needless := []bool{oneService, !slices.ContainsFunc(list, isNumbered), plain, plain}
+	// needless says, by column, whether to drop it. Drop columns from right to left, so that the
+	// indexes stay valid.
+	mayEvict := func(d health.Database) bool { return d.Limit > 0 || d.Evictions > 0 }
+	needless := []bool{0: oneService, 1: !slices.ContainsFunc(list, isNumbered), 2: plain, 3: plain, 7: !slices.ContainsFunc(list, mayEvict)}
 	for column, drop := range slices.Backward(needless) {
 		if drop {
 			t.Drop(column)
@@ -169,7 +188,7 @@ func databaseTable(list []health.Database) *console.Table {
 func backupText(st *health.Status) string {
 	b := st.Backup
 	if b == nil {
-		return "No backup is known. For a daily one: lateral config set backup-every 1d"
+		return "No backup is known. For daily backups: lateral config set backup-every 1d"
 	}
 	text := fmt.Sprintf("The last backup is %v old, and was made on %s", max(st.Now.Sub(b.At), 0).Round(time.Second), b.Host)
 	if b.File == "" {
@@ -182,7 +201,7 @@ func printProblems(s *console.Screen, mark console.Cell, list []health.Problem) 
 	for _, p := range list[:min(len(list), maxRows)] {
 		text := p.Text
 		if slices.ContainsFunc(p.Hosts, func(host string) bool { return !strings.Contains(text, textfmt.Host(host)) }) {
-			text += " (seen on " + console.Shorten(strings.Join(p.Hosts, ", "), 60) + ")"
+			text += " (seen on " + health.HostList(p.Hosts) + ")"
 		}
 		s.Printf("%s\n", s.Paint(mark.Color, mark.Text+" "+console.Escape(text)))
 		s.Hint("saw", strings.Join(p.Details, "\n"))

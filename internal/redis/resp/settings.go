@@ -80,7 +80,9 @@ func (s *Server) followSettings(change shared.Change) {
 		if !ok {
 			continue
 		}
-		if own, hasFlag := s.config.Directives[name]; hasFlag && !e.Unset && own.Value != e.Value {
+		own, hasFlag := s.config.Directives[name]
+		keepsOwn := name == setting.TakeoverAfter.Name && setting.IsLongerWait(own.Value, e.Value)
+		if hasFlag && !e.Unset && own.Value != e.Value && !keepsOwn {
 			s.log.Warn("the cluster's value takes the place of this host's, until lateral config unset", "setting", name, "value", e.Value, "own", own.Where)
 		}
 		if e.Unset {

@@ -59,7 +59,7 @@ const untilRestart = "CONFIG SET on this host, until it restarts"
 
 // comparedSettings returns the settings that should be equal on all hosts.
 func (s *Server) comparedSettings() map[string]cache.Setting {
-	access := "open without a password"
+	access := setting.OpenAccess
 	if digest := s.accessDigest(); digest != "" {
 		access = "restricted by rules with the checksum " + digest
 	}
@@ -69,6 +69,7 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 		switch own, hasFlag := s.config.Directives[name]; {
 		case row == nil:
 		case s.isLight() && strings.HasPrefix(name, "maxmemory"): // A light host's memory settings are meant to differ.
+		case s.isLight() && row == setting.TakeoverAfter: // A light host never takes over.
 		case row.Published && hasFlag && inForce.Where != shared.Source:
 			compared[name] = own // this host's flag takes effect once it becomes the primary
 		case isApplied(row), row == setting.MaxMemory, row == setting.Databases, row == setting.ProtectedMode:

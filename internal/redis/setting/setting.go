@@ -50,6 +50,9 @@ type Setting struct {
 // renamed commands. The name is sent between peers.
 const Access = "access (requirepass, users, rename-command)"
 
+// OpenAccess is the value of Access on a host whose clients need no password.
+const OpenAccess = "open without a password"
+
 var table []*Setting
 
 func add(s Setting) *Setting {

@@ -56,6 +56,8 @@ var (
 		Help: "0 turns min-replicas-to-write off."})
 	LastCopyDelay = add(Setting{Name: "last-copy-max-delay", Type: integer(0, 1000), Default: "1000", Scope: Cluster,
 		Help: "Milliseconds by which the last other copy may delay writes."})
+	TakeoverAfter = add(Setting{Name: "takeover-after", Type: waitOrNever, Default: "30s", Scope: Cluster,
+		Help: "In a cluster of two hosts, how long the replica waits for an unresponsive primary before it takes over, or never. If a host's own value is longer, that host uses its own value."})
 	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,
 		Help: "With always, a write is synced before its reply."})
 	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Harmless: true,

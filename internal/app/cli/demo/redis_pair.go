@@ -19,8 +19,9 @@ import (
 // its index in Procs.
 type redisPair struct {
 	*demo
-	ports   []int // for Redis clients
-	primary int   // the host that last reported being the primary
+	ports   []int    // for Redis clients
+	primary int      // the host that last reported being the primary
+	warned  []string // the IDs of the warnings that have been printed
 }
 
 // preparePair returns the scenario of lateral demo --redis.
@@ -33,7 +34,7 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 		node.Args = append(node.Args, "--maxmemory", "256M")
 	}
 	p := &redisPair{demo: d, ports: ports}
-	d.say("Two hosts on loopback, %s and %s, that are one Redis, encrypted and kept on disk:\n\n", p.name(0), p.name(1))
+	d.say("Two hosts on loopback, %s and %s, that act as one Redis, with encrypted links and data files:\n\n", p.name(0), p.name(1))
 	steps := []func(context.Context) step{
 		timed("the hosts link", p.restoreAndWait),
 		timed("a key is read on the other host", p.checkSharedKey),

@@ -5,8 +5,12 @@ package demo
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
 )
 
 const (
@@ -63,8 +67,8 @@ func (p *redisPair) handleInput(line string) error {
 		p.say("Press Enter to start it again.\n")
 	case line == "c":
 		p.Cable.Pull()
-		p.say("The cable is out. %s goes on within 3 s: redis-cli -p %d INCR visits\n", p.name(primary), p.ports[primary])
-		p.say("%s waits for 30 s. After that both take writes, and those of one are set aside later;\n", p.name(other))
+		p.say("The cable is out. %s continues within 3 s: redis-cli -p %d INCR visits\n", p.name(primary), p.ports[primary])
+		p.say("%s waits for 30 s. After that both accept writes, and one host's writes are discarded later;\n", p.name(other))
 		p.say("a witness or a third host prevents that. Press Enter to plug the cable in.\n")
 	default:
 		p.say(menu)
@@ -72,12 +76,24 @@ func (p *redisPair) handleInput(line string) error {
 	return nil
 }
 
+// reportWarnings explains the warnings that the summary of a healthy status only counts. Each
+// warning is printed once, although both hosts report it.
+func (p *redisPair) reportWarnings(st *health.Status) {
+	_, warnings := st.Distinct()
+	for _, w := range warnings {
+		if st.Healthy && !slices.Contains(p.warned, w.ID()) {
+			p.warned = append(p.warned, w.ID())
+			p.say("           ! %s: %s\n", console.Escape(w.Text), console.Escape(w.Why))
+		}
+	}
+}
+
 // reportChanges prints a line for each host whose state has changed. The slice holds the last
 // printed state of each host, and is updated.
 func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 	for host := range reported {
 		st, own, err := p.status(ctx, host)
-		state, summary := own.Role+", "+own.State, ": "+st.Summary
+		state, summary := own.RoleText()+", "+own.StateText(), ": "+st.Summary
 		switch {
 		case !p.Procs[host].Running():
 			state, summary = "down", ""
@@ -90,6 +106,7 @@ func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 		if now != reported[host] {
 			reported[host] = now
 			p.say("  %s %s %s (%s)%s\n", time.Now().Format(time.TimeOnly), p.mark(st.Healthy), p.name(host), state, summary)
+			p.reportWarnings(&st)
 		}
 	}
 }

@@ -27,3 +27,11 @@ func TestMemoryCheck(t *testing.T) {
 		t.Errorf("%+v", found)
 	}
 }
+
+func TestLimitAboveTheRAMIsAWarning(t *testing.T) {
+	running := []cache.Status{{Memory: cache.MemoryStatus{Limit: 400 << 30, Policy: "volatile-lru"}}}
+	found := memory(running, 24<<30).Run(t.Context())
+	if len(found) != 1 || found[0].Severity != doctor.Warning || !strings.Contains(found[0].Saw, "only 24.0 GiB") {
+		t.Errorf("%+v", found)
+	}
+}

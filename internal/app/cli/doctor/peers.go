@@ -41,7 +41,7 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []sysinfo.Interfa
 	addrs, err := sysinfo.SystemLookup(ctx, name)
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{name}, Saw: fmt.Sprintf("%s: peers are told to dial %s", place, name),
 		Why: "they would dial a wrong address or themselves, so no link comes up",
-		Do:  "correct it, or leave the line out: then peers dial the address that packets come from"}
+		Do:  "correct it, or remove the line; peers then dial the source address of this host's packets"}
 	if c := commentOut(a, "AdvertiseHost"); c != "" {
 		f.Run = []string{c}
 	}

@@ -52,7 +52,7 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 && runtime.GOOS != "windows" {
 		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has the mode %04o", service, p.Dir, mode),
-			Why: "other users may be able to read or replace the data, sessions too", Run: []string{"chmod 700 " + textfmt.ShellQuote(p.Dir)},
+			Why: "other users may be able to read or replace the data, including sessions", Run: []string{"chmod 700 " + textfmt.ShellQuote(p.Dir)},
 			Do: "find out what has changed the mode; the service resets it at each start"})
 	}
 	need := 2*p.Bytes + logHeadroom

@@ -98,7 +98,7 @@ func modeMismatches(running []cache.Status, services []ccf.Service) (out []docto
 func modeMismatchFinding(service, region, localMode, peerMode string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
 		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), localMode, service, peerMode, strings.Join(who, ", ")),
-		Why: "hosts treat it differently, so copies can be wrong",
+		Why: "the hosts treat the region differently, so they can serve wrong values",
 		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
 	for _, v := range services {
 		for _, r := range v.Config.Regions {

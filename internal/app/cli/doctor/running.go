@@ -23,7 +23,7 @@ func noService(why error, checked []preflight.Service) doctor.Check {
 	}
 	return doctor.Check{Name: "services", Run: func(context.Context) []doctor.Finding {
 		p := console.ProblemOf(why)
-		return []doctor.Finding{{Saw: "checked what would start here, " + strings.Join(names, " and ") + ": no files are named, and " + p.Saw,
+		return []doctor.Finding{{Saw: "checked what would start here, " + strings.Join(names, " and ") + ": no files were given, and " + p.Saw,
 			Details: []string{"lateral doctor --config FILE checks other files", p.Why}}}
 	}}
 }

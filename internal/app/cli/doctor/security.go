@@ -128,7 +128,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	}
 	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
 		Why: "anyone who reaches the port can join, and read, change and remove all its keys",
-		Do: "run lateral keygen, copy the file to all hosts, and name it in their cache.ccf:\n" +
+		Do: "run lateral keygen, copy the file to all hosts, and add it to their cache.ccf:\n" +
 			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
 			"a running cluster needs AllowUnauthenticatedPeers=true until all hosts have it (docs/jcs/security.md)"}
 }

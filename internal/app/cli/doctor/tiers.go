@@ -49,7 +49,7 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 		err = os.Remove(probe.Name())
 	}
 	if err != nil {
-		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "the regions that name it stay in memory",
+		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "the regions that use this directory stay in memory",
 			Do: "make it a directory that the service may write: install -d -m 700 -o USER " + d.Path}
 	}
 	free, known := freeBytes(dir)

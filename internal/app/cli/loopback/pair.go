@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/ops/sysinfo"
 	"lateral/secret"
 )
 
@@ -30,7 +31,7 @@ func NewPair(keep bool, port int) (*Site, error) {
 		return nil, &console.Problem{Saw: "this system has one loopback address", Why: "the simulated network between the hosts needs four, which Linux provides",
 			Do: "run lateral demo without --redis"}
 	}
-	dir, err := os.MkdirTemp(ShortTemp(), "lateral-demo-")
+	dir, err := makeDirOnDisk()
 	if err != nil {
 		return nil, err
 	}
@@ -56,6 +57,18 @@ func NewPair(keep bool, port int) (*Site, error) {
 		s.Cable.attach(ctx, at(h.Addr), at(private))
 	}
 	return s, nil
+}
+
+// makeDirOnDisk creates a temporary directory. It avoids a file system in memory, which many systems
+// use for /tmp, because the hosts would warn that their data does not survive a reboot.
+func makeDirOnDisk() (string, error) {
+	const pattern, onDisk = "lateral-demo-", "/var/tmp"
+	if os.Getenv("TMPDIR") == "" && sysinfo.InMemory(ShortTemp()) && !sysinfo.InMemory(onDisk) {
+		if dir, err := os.MkdirTemp(onDisk, pattern); err == nil {
+			return dir, nil
+		}
+	}
+	return os.MkdirTemp(ShortTemp(), pattern)
 }
 
 func writeInvited(dir, key string, settings []string) error {

@@ -22,7 +22,8 @@ const Never Time = math.MaxInt64 / 8
 type Config struct {
 	Lease time.Duration
 	// TakeoverAfter is how long a host in a two-host cluster waits for the other before it
-	// continues alone. It is at least two leases, and may be Never.
+	// continues alone. It is at least two leases, and may be Never. Machine.SetTakeoverAfter
+	// changes it.
 	TakeoverAfter  time.Duration
 	MaxRestartWait time.Duration // how long a restarted host waits for missing hosts
 	Discovery      time.Duration // how long the other hosts may need to find a host that has started
@@ -276,7 +277,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
 	}
 	out.Unsteady, out.LeasesEnded = lateLinks > 1 && m.isUnsteady(m.config.Lease/2), m.leasesEnded
-	out.Refused = m.refusedAt != 0 && now-m.refusedAt < m.takeoverAfter()
+	out.Refused = m.wasRefused()
 	if out.Leads {
 		m.lease = m.primaryLease()
 		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover

@@ -63,6 +63,9 @@ type Status struct {
 	Apart      bool `json:"apart,omitempty"`  // the sender has met a larger, unrelated cluster, and serves nothing
 	// BadLinks means that the sender has restarted, and its links to most voters are late or lossy.
 	BadLinks bool `json:"bad_links,omitempty"`
+	// LongerWait is the sender's Config.TakeoverAfter if it exceeds the view's. Only status reports
+	// use it. Releases up to 86bf055d do not send it.
+	LongerWait time.Duration `json:"longer_wait,omitempty"`
 
 	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
 	// that host's previous process, if the sender has proof that the process has exited. Without
@@ -246,8 +249,15 @@ func (m *Machine) OwnStatus() Status {
 		Able: m.candidacy == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
 		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
-		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(),
+		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), LongerWait: m.LongerWait(),
 	}
+}
+
+// HasAnnouncedStop reports whether the process that the view lists for a host has announced its
+// shutdown.
+func (m *Machine) HasAnnouncedStop(id HostID) bool {
+	p := m.peer(m.View.Host(id).Process)
+	return p != nil && p.Stopping
 }
 
 // isResponsive reports whether a peer has answered within the last lease period, and has not

@@ -79,8 +79,9 @@ func (m *Machine) shareVotes(next *View) {
 	}
 }
 
+// sameMembers reports whether two views have the same hosts and the same wait before a takeover.
 func sameMembers(a, b *View) bool {
-	return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) && slices.Equal(a.Lights, b.Lights)
+	return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) && slices.Equal(a.Lights, b.Lights) && a.TakeoverAfter == b.TakeoverAfter
 }
 
 func sameHost(a, b Host) bool {
@@ -124,7 +125,8 @@ func (m *Machine) primaryLease() Time {
 	// still finite, so that a pause of this process ends it.
 	until := m.now + m.config.Lease
 	other, found := m.otherVoter()
-	if !found || !m.View.IsPair() || m.View.TakeoverAfter == Never {
+	wait := m.earliestTakeover(other)
+	if !found || !m.View.IsPair() || wait == Never {
 		return until
 	}
 	// In a two-host cluster the other host takes over after TakeoverAfter of silence, so the lease
@@ -132,7 +134,7 @@ func (m *Machine) primaryLease() Time {
 	var echoed Time
 	for i := range m.peers {
 		if p := &m.peers[i]; p.ID == other.ID && p.Echo >= m.voidBefore {
-			echoed = max(echoed, p.Echo+m.View.TakeoverAfter)
+			echoed = max(echoed, p.Echo+wait)
 		}
 	}
 	return min(until, echoed)
@@ -220,7 +222,7 @@ const maxRemoved = 1024
 // as the current view.
 func (m *Machine) nextView() *View {
 	next := m.draftView()
-	next.Hosts, next.Lights = next.Hosts[:0], m.nextLights()
+	next.Hosts, next.Lights, next.TakeoverAfter = next.Hosts[:0], m.nextLights(), m.config.TakeoverAfter
 	for _, h := range m.View.Hosts {
 		switch {
 		case h.ID == m.Host:

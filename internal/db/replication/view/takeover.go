@@ -2,7 +2,10 @@
 
 package view
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // takesOver reports whether this host should become the primary without a ballot.
 func (m *Machine) takesOver() bool {
@@ -35,16 +38,65 @@ func (m *Machine) takesOver() bool {
 }
 
 // takeoverIsDue reports whether this host, in a two-host cluster, has waited long enough to
-// continue without the unresponsive other host. A process that has just started does not take over
-// unless Config.TakeoverAtStart is set. It has not seen the other host stop responding, and cannot
-// know for how long that host has been serving alone.
+// continue without the unresponsive other host.
 func (m *Machine) takeoverIsDue(other Host) bool {
-	informed := m.View.IsInSync(m.self.Process) || m.config.TakeoverAtStart
-	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
+	return m.timesTakeover() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
 }
 
-func (m *Machine) takeoverAfter() Time {
-	return withClockMargin(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
+// timesTakeover reports whether the silence of the other host can lead to a takeover by this host.
+// A process that has just started does not take over unless Config.TakeoverAtStart is set. It has
+// not seen the other host stop responding, and cannot know for how long that host has been serving
+// alone.
+func (m *Machine) timesTakeover() bool {
+	informed := m.View.IsInSync(m.self.Process) || m.config.TakeoverAtStart
+	return informed && m.View.IsPair()
+}
+
+// WillTakeOver reports whether this host becomes the primary without an operator, if the other host
+// of a two-host cluster stays silent.
+func (m *Machine) WillTakeOver() bool {
+	_, found := m.otherVoter()
+	able := found && !m.self.Witness && !m.in.Partial && !m.in.Moved && m.hasData()
+	return able && m.timesTakeover() && m.takeoverAfter() < Never && !m.wasRefused()
+}
+
+// wasRefused reports whether a listed host has refused a link within the wait for a takeover.
+func (m *Machine) wasRefused() bool { return m.refusedAt != 0 && m.now-m.refusedAt < m.takeoverAfter() }
+
+func (m *Machine) takeoverAfter() Time { return withClockMargin(m.View.TakeoverWait(m.LongerWait())) }
+
+// TakeoverWait returns how long a host waits for the silent primary before it takes over, given
+// that host's Status.LongerWait. Both the takeover and the status that announces it use this
+// function.
+func (v *View) TakeoverWait(longerWait time.Duration) time.Duration {
+	return max(v.TakeoverAfter, longerWait)
+}
+
+// LongerWait returns this host's Config.TakeoverAfter if it exceeds the view's, and otherwise 0.
+func (m *Machine) LongerWait() time.Duration {
+	if m.View == nil || m.config.TakeoverAfter <= m.View.TakeoverAfter {
+		return 0
+	}
+	return m.config.TakeoverAfter
+}
+
+// SetTakeoverAfter changes Config.TakeoverAfter. A longer wait applies to this host at once. A
+// shorter wait applies only when the primary has put it into the view, because the primary's lease
+// relies on the view's value.
+func (m *Machine) SetTakeoverAfter(d time.Duration) { m.config.TakeoverAfter = d }
+
+// earliestTakeover returns the shortest time for which the other host of a two-host cluster may
+// wait before it takes over from this primary. While TakeoverAfter changes, that host may still
+// have the previous view, or may already have the view that this host has proposed.
+func (m *Machine) earliestTakeover(other Host) time.Duration {
+	wait := m.View.TakeoverAfter
+	if m.proposal != nil {
+		wait = min(wait, m.proposal.TakeoverAfter)
+	}
+	if p := m.peer(other.Process); p != nil && p.View.Epoch() == m.View.Epoch() {
+		wait = min(wait, p.View.TakeoverAfter)
+	}
+	return wait
 }
 
 // isStranded reports whether this host should take over because an election would need hosts that

@@ -46,7 +46,8 @@ type View struct {
 	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see light_hosts.go
 	Epochs  []Epoch   `json:"epochs"`           // the latest epochs, oldest first; the last one is the epoch of Primary
 	// TakeoverAfter is the primary's Config.TakeoverAfter. No replica takes over from an
-	// unresponsive primary sooner, whatever its own setting.
+	// unresponsive primary sooner, whatever its own setting. The primary changes the view when its
+	// setting changes.
 	TakeoverAfter time.Duration `json:"takeover_after"`
 }
 

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"slices"
+	"testing"
+
+	"lateral/cache"
+)
+
+// evaluateHosts returns the status of a cluster whose hosts have the given statuses, as the first host
+// sees it. Each host also reports the given sampled problems.
+func evaluateHosts(names []string, statuses []cache.Status, sampled ...Problem) Status {
+	var reports []Report
+	for i := range statuses {
+		n := &statuses[i]
+		n.Host, n.Service, n.Databases = names[i], "lateral", map[string]string{"0": "RespDB0"}
+		n.Regions = []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Ready: true}}
+		r := ReportOf(n, nil)
+		for _, p := range sampled {
+			r.Add(p, 0)
+		}
+		reports = append(reports, r)
+	}
+	return Evaluate(&statuses[0], reports...)
+}
+
+func TestFullMemoryIsOneWarning(t *testing.T) {
+	evicting := Lookup(Evicting).Describe(Problem{Subject: "RespDB0"})
+	for limit, want := range map[int64]string{0: "healthy, with 1 warning", 1 << 20: "healthy, with 2 warnings"} {
+		full := cache.Status{Memory: cache.MemoryStatus{Full: true, Regions: []cache.RegionMemory{{Region: "RespDB0", Limit: limit}}}}
+		s := evaluateHosts([]string{"web2", "web1", "web10"}, []cache.Status{full, full, full}, evicting)
+		_, warnings := s.Distinct()
+		if s.Summary != want || warnings[0].Text != "web1, web10 and web2: memory is full, and keys with a TTL are evicted" {
+			t.Errorf("with a limit of %d: %s: %+v", limit, s.Summary, warnings)
+		}
+		if len(s.Warnings) != 4 {
+			t.Errorf("the JSON must keep the warning of each host: %+v", s.Warnings)
+		}
+	}
+}
+
+func TestOnlyEqualProblemsAreMerged(t *testing.T) {
+	failed := func(why string) cache.Status { return cache.Status{Backup: &cache.BackupStatus{Error: why}} }
+	s := evaluateHosts([]string{"a", "b", "c"}, []cache.Status{failed("no directory"), failed("disk full"), failed("no directory")})
+	problems, _ := s.Distinct()
+	want := []string{"the regular backup of a has failed: no directory (also on c)", "the regular backup of b has failed: disk full"}
+	if !slices.EqualFunc(problems, want, func(p Problem, text string) bool { return p.Text == text }) {
+		t.Errorf("%+v", problems)
+	}
+}
+
+func TestOneCauseKeepsEachHostsSentence(t *testing.T) {
+	s := evaluateHosts([]string{"a", "b"}, []cache.Status{{Memory: cache.MemoryStatus{Refusing: true}}, {Memory: cache.MemoryStatus{Refusing: true, Peer: "a/lateral"}}})
+	problems, _ := s.Distinct()
+	if len(problems) != 1 || !slices.Equal(problems[0].Details, []string{"b: memory is full at a, so writes are refused"}) {
+		t.Errorf("%+v", problems)
+	}
+}
