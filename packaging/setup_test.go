@@ -137,7 +137,7 @@ func TestFailedStartIsUndone(t *testing.T) {
 	h.Install(deb)
 	h.Type(`redis-cli -e set login anna && mkdir /etc/systemd/system/lateral.service.d &&
 		printf '[Service]\nExecStartPre=test ! -e /etc/lateral/cache.ccf\n' > /etc/systemd/system/lateral.service.d/fail.conf && systemctl daemon-reload`)
-	expectOutput(h.Machine, "! lateral invite", "runs with its old files again")
+	expectOutput(h.Machine, "! lateral invite", "is running with its old files again")
 	expectOutput(h.Machine, "redis-cli get login; ls -A /etc/lateral", "anna\nflags\n")
 
 	h.Type("systemctl disable --now lateral")

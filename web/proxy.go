@@ -44,7 +44,7 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 		ErrorLog:      slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			writeFailure(w, &Failure{Status: http.StatusBadGateway, Code: "gone", Saw: fmt.Sprintf("the service does not answer: %v", err),
-				Why: "what is shown comes from it", Do: "see whether it runs: lateral status"})
+				Why: "the dashboard gets its data from that service", Do: "check with lateral status whether it is running"})
 		},
 	}
 }
@@ -57,7 +57,7 @@ func allowDashboardRead(w http.ResponseWriter, r *http.Request) bool {
 		return true
 	}
 	writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s at host %.100s", r.Method, r.URL.Path, r.Host),
-		Why: "only the dashboard is shown here", Do: "use the command line for all else"})
+		Why: "only the dashboard is shown here", Do: "use the command line for everything else"})
 	return false
 }
 

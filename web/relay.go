@@ -35,7 +35,7 @@ func (y Relay) Handler(log *slog.Logger) http.Handler {
 		switch {
 		case !y.allows(r):
 			writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s", r.Method, r.URL.Path),
-				Why: "only the dashboard is served here", Do: "its actions need lateral dashboard --write; use the command line for all else"})
+				Why: "only the dashboard is served here", Do: "its actions need lateral dashboard --write; use the command line for everything else"})
 		case isPublicRequest(r) || y.hasToken(r):
 			proxy.ServeHTTP(w, r)
 		default:

@@ -68,9 +68,9 @@ func requireToken(d *secret.Door, forReader, forWriter http.Handler) http.Handle
 		switch {
 		case errors.Is(err, secret.ErrGuesses):
 			w.Header().Set("Retry-After", "60")
-			rejectUnauthenticated(w, http.StatusTooManyRequests, err.Error(), "; the right one is looked at again in a minute")
+			rejectUnauthenticated(w, http.StatusTooManyRequests, err.Error(), "; try again in a minute")
 		case err != nil:
-			rejectUnauthenticated(w, http.StatusUnauthorized, "a token that is none of this service's", "")
+			rejectUnauthenticated(w, http.StatusUnauthorized, "an invalid token", "")
 		case rights == secret.Reads:
 			r.Header.Set(readOnlyHeader, "true")
 			forReader.ServeHTTP(w, r)
@@ -86,8 +86,8 @@ func refuseReader(w http.ResponseWriter, r *http.Request) {
 		notFound(w, r)
 		return
 	}
-	writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: r.Method + " with a token for reading",
-		Why: "it may look and change nothing", Do: "use the token of --http-token-file"})
+	writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: r.Method + " with a read-only token",
+		Why: "this token does not allow changes", Do: "use the token of --http-token-file"})
 }
 
 // isPublicRequest reports whether r needs no token. That applies to /healthz and to the dashboard's

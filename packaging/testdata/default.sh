@@ -42,7 +42,7 @@ first_boot() {
 	redis=$!
 	wait_for redis-cli -e ping
 	install_package
-	say "port taken: $(active), $(enabled), advice $(grep -c 'another program has port 6379' /run/dpkg)"
+	say "port taken: $(active), $(enabled), advice $(grep -c 'another program is using port 6379' /run/dpkg)"
 	lateral doctor | grep '^✗ listener-ports .*6379.*redis-server' && say doctor names the holder
 	eval "$(sed -n 's/sudo //; /tee -a/p' /run/dpkg)"
 	eval "$(sed -n 's/^Then: sudo //p' /run/dpkg)"

@@ -72,7 +72,7 @@ func (c *pendingChange) saveOriginal(path string) error {
 func (c *pendingChange) undo(s *console.Streams) {
 	for _, o := range slices.Backward(c.originals) {
 		if err := o.restore(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.Err.Printf("A file could not be put back: %v\n", err)
+			s.Err.Printf("A file could not be restored: %v\n", err)
 		}
 	}
 	c.originals = nil
@@ -140,11 +140,11 @@ func (m *localMember) activateUnit(ctx context.Context, s *console.Streams) erro
 	// The error is ignored, because reset-failed fails for a unit that systemd has unloaded.
 	_ = systemctl(ctx, packagedUnit, "stop", "reset-failed")
 	m.change.undo(s)
-	outcome := "The files are as they were, and the server is stopped."
+	outcome := "The files were restored, and the server is stopped."
 	if ran {
 		again := m.startUnit(ctx, "start")
 		if again == nil {
-			outcome = "The server runs with its old files again. If it has set keys aside, lateral restore lists them."
+			outcome = "The server is running with its old files again. If it has moved keys to a restore point, lateral restore lists that point."
 		} else {
 			_ = systemctl(ctx, packagedUnit, "stop") // the first error is reported instead
 		}
@@ -159,13 +159,13 @@ func (m *localMember) activateProcess(ctx context.Context, s *console.Streams) (
 	restarted, err = m.restartInPlace(ctx)
 	switch {
 	case restarted:
-		s.Err.Printf("The server of this host has restarted with them.\n")
+		s.Err.Printf("The server of this host has restarted with the new files.\n")
 	case ctx.Err() != nil:
 		return false, ctx.Err()
 	case err != nil:
 		m.change.undo(s)
 	default:
-		s.Err.Printf("The running server does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
+		s.Err.Printf("The running server does not use the new files yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
 	}
 	return restarted, err
 }
@@ -213,7 +213,7 @@ func (m *localMember) checkStart() error {
 		switch {
 		case !m.isPortTaken(l.Host, l.Port):
 		case l.API == preflight.Redis:
-			return portTakenProblem(l.Port, fmt.Sprintf("stop and disable that program, or run Lateral beside it on another port:\n"+
+			return portTakenProblem(l.Port, fmt.Sprintf("stop and disable that program, or run Lateral on another port:\n"+
 				"    echo LATERAL_PORT=%d | sudo tee -a %s\nlateral import --help says how to copy the data of a Redis server", l.Port+1, server.FlagsFile))
 		default:
 			return portTakenProblem(l.Port, "stop that program, or choose another port in "+server.FlagsFile)
@@ -223,7 +223,7 @@ func (m *localMember) checkStart() error {
 }
 
 func portTakenProblem(port int, do string) error {
-	return &console.Problem{Saw: fmt.Sprint("another program has port ", port), Why: "the server would not start; nothing was changed", Do: do}
+	return &console.Problem{Saw: fmt.Sprint("another program is using port ", port), Why: "the server would not start; nothing was changed", Do: do}
 }
 
 func listensOn(st *cache.Status, port int) bool {

@@ -92,7 +92,7 @@ func (m *localMember) removeClusterSettings(lines string, keys []string) error {
 	}
 	m.clusterRemoved = true
 	if m.clusterName() != "" {
-		return errors.New("its cluster is also named outside " + m.path)
+		return errors.New("the cluster is also configured outside " + m.path)
 	}
 	return nil
 }

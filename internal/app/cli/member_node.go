@@ -238,8 +238,8 @@ func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err e
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
 	st, _ := m.awaitStatus(ctx, restartTimeout, func(st *cache.Status) bool { return runs(st) || ended() })
 	if !runs(st) {
-		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why; the files are as they were",
-			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
+		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why; the old files were restored",
+			Do: "fix the problem, start the server with " + m.runCommand() + ", and run this command again"}
 	}
 	return true, nil
 }
