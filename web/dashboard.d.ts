@@ -39,7 +39,7 @@ interface ClientView {
 interface SlowCommand { host: string, id: number, at: string, took_ns: number, words: string[], addr: string, name: string }
 interface SlowCause { command: string, client: string, hosts: string[], count: number, total_ns: number, longest_ns: number }
 interface RegionView {
-  region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
+  region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, size: number, limit?: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
   stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, remarkable?: boolean
   exact?: ExactStatus, recovery?: string, databases?: string[], persists?: boolean
@@ -50,7 +50,7 @@ interface ExactStatus {
 }
 
 interface Name { key: string, group?: string, binary?: boolean, cut?: boolean }
-interface Facts { type: string, members?: number, columns?: string[], rows?: string[][], bytes: number, left_ms?: number }
+interface Facts { type: string, members?: number, columns?: string[], rows?: string[][], bytes: number, size: number, left_ms?: number }
 interface Listed { id: string, name: Name, facts?: Facts }
 interface Folder extends Listed { keys: number, bytes?: number }
 interface TreeLevel { folders: Folder[], keys: Listed[], omitted: number, scanned: number, next?: string }
@@ -81,17 +81,18 @@ interface Status {
   backup: { at: string, host: string } | null, survives: { text: string[] }, problems: Problem[], warnings: Problem[]
 }
 interface StatusHost {
-  name: string, address?: string, self?: boolean, role: string, state: string, reported: boolean, version?: string
+  name: string, id?: string, address?: string, self?: boolean, role: string, phase: string, reported: boolean, version?: string
   memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean, light?: LightStatus
 }
-interface StatusDatabase { name: string, region: string, service: string, policy: string, keys: number, memory: number }
+interface StatusDatabase { name: string, region: string, service: string, policy: string, keys: number, size: number, limit?: number, evictions: number }
 interface Problem { code: string, host?: string, subject?: string, key?: string, text: string, why?: string, remedy?: string, details?: string[] }
 interface Line { label: string, values: number[] }
 interface Chart { id: string, title: string, unit: Unit, floor: number, lines: Line[] }
-interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[] }
+interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[], latency?: Latency }
+interface Latency { p50: number, p99: number }
 interface RankedKey extends Listed { region: string }
 interface Amount { keys: number, bytes: number, lasting_keys: number, lasting_bytes: number }
-interface Category extends Amount { name: string }
+interface Category extends Amount { name: string, size?: number, limit?: number }
 interface PrefixLine extends Amount { region: string, name: Name, start: string, depth: number }
 interface LargeKey extends RankedKey { type: string, bytes: number }
 interface Usage {

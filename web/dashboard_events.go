@@ -46,7 +46,7 @@ func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
 	if !b.acquireStream() {
 		w.Header().Set("Retry-After", "5")
 		writeFailure(w, &Failure{Status: http.StatusServiceUnavailable, Code: "busy", Saw: fmt.Sprintf("%d dashboards are already connected to this service", maxStreams),
-			Why: "each costs memory and a connection", Do: "close one, or use the dashboard of another service"})
+			Why: "each dashboard uses memory and a connection", Do: "close a dashboard, or use the dashboard of another service"})
 		return
 	}
 	defer b.releaseStream()

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -28,6 +29,9 @@ func (b *dashboardHandler) health(w http.ResponseWriter, r *http.Request) {
 			h.Tiles[i] = t.With(last.summary)
 		}
 	}
+	// As in lateral status, a problem that all hosts share is shown once.
+	problems, warnings := h.Status.Distinct()
+	h.Status.Problems, h.Status.Warnings = append([]health.Problem{}, problems...), append([]health.Problem{}, warnings...)
 	writeJSON(w, http.StatusOK, h)
 }
 

@@ -56,7 +56,7 @@ func TestTilesAgreeWithTheView(t *testing.T) {
 		}
 		f.Dashboard.History = history.New("a", "1", unlinked{})
 		body := ask(f.Handler(), "GET", "/dashboard/health?view", "").Body.String()
-		for _, want := range []string{`"level":2,"headline":"Incomplete"`, `"level":2,"headline":"Settings differ"`, `"level":0,"headline":"Nothing lost"`} {
+		for _, want := range []string{`"level":2,"headline":"Incomplete"`, `"level":2,"headline":"Settings differ"`, `"level":0,"headline":"No problem"`} {
 			if !strings.Contains(body, want) {
 				t.Errorf("no %s in %s", want, body)
 			}

@@ -88,9 +88,9 @@ func keyOfID(id string) (string, error) {
 	_, _, java := cache.SplitJavaKey(key)
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("%w: id of a key: %v", ErrRequest, err)
+		return "", fmt.Errorf("%w: invalid key id: %v", ErrRequest, err)
 	case key == "" || strings.HasPrefix(key, "\x00") && !grouped && !java && key != cache.PlainKey(cache.TextKey(key)):
-		return "", fmt.Errorf("%w: %.40q is the key of no element", cache.ErrKey, key)
+		return "", fmt.Errorf("%w: %.40q is empty or reserved", cache.ErrKey, key)
 	case len(key) > cache.MaxKey:
 		return "", fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", cache.ErrTooLarge, len(key), cache.MaxKey)
 	}
@@ -265,7 +265,7 @@ type Action struct {
 func (b *dashboardHandler) act(w http.ResponseWriter, r *http.Request) {
 	if !b.mayWrite(r) || r.Header.Get(actionHeader) == "" {
 		writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: "an action without write access",
-			Why: "this connection is read-only", Do: "use the command line on its host"})
+			Why: "this connection is read-only", Do: "use lateral dashboard --write, or the command line on that host"})
 		return
 	}
 	var a Action
@@ -300,7 +300,7 @@ func (b *dashboardHandler) perform(r *http.Request, a *Action) (any, error) {
 		return b.front.Verify(ctx, a.Region, a.Do == "repair")
 	case "diagnose":
 		if b.Diagnose == nil {
-			return nil, fmt.Errorf("%w: this program offers no diagnosis", ErrRequest)
+			return nil, fmt.Errorf("%w: this program cannot run lateral doctor", ErrRequest)
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
 		defer cancel()
@@ -316,7 +316,7 @@ func (b *dashboardHandler) perform(r *http.Request, a *Action) (any, error) {
 		c.Op, c.Key = cache.Remove, key
 	case "clear":
 	default:
-		return nil, fmt.Errorf("%w: action %.40q, where there are remove, clear, verify, repair and diagnose", ErrRequest, a.Do)
+		return nil, fmt.Errorf("%w: action %.40q, expected remove, clear, verify, repair or diagnose", ErrRequest, a.Do)
 	}
 	rep, err := b.front.Do(r.Context(), c)
 	return DoneOf(c.Op, &rep), err

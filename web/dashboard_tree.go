@@ -29,7 +29,8 @@ type Browser struct {
 	// Contents describes a value, and lists some of its members. The second argument limits how
 	// many.
 	Contents func(v cache.Value, rows int) Contents
-	// Bytes returns the memory that each of the keys uses. If it is nil, folders show no sizes.
+	// Bytes returns the size of each of the keys, as in Facts.Size. If it is nil, folders show no
+	// sizes.
 	Bytes func(region string, keys []string) []int64
 }
 
@@ -44,7 +45,8 @@ type Contents struct {
 // Facts are the details that a list shows next to a key.
 type Facts struct {
 	Contents
-	Bytes int    `json:"bytes"`             // the size of the value
+	Bytes int    `json:"bytes"`             // the length of the value
+	Size  int    `json:"size"`              // the length of the key and the value, as MEMORY USAGE reports it
 	Left  *int64 `json:"left_ms,omitempty"` // the remaining TTL in milliseconds; nil if the key does not expire
 }
 
@@ -59,7 +61,7 @@ const (
 )
 
 func (b *Browser) facts(e *cache.Element, rows int) *Facts {
-	f := &Facts{Contents: b.Contents(e.Value, rows), Bytes: e.Value.Size()}
+	f := &Facts{Contents: b.Contents(e.Value, rows), Bytes: e.Value.Size(), Size: len(e.Key) + e.Value.Size()}
 	if at, expires := e.Ends(); expires {
 		f.Left = new(max(at-1-b.Now(), 0))
 	}
@@ -112,7 +114,7 @@ type TreeLevel struct {
 type Folder struct {
 	Listed
 	Keys  int   `json:"keys"`
-	Bytes int64 `json:"bytes,omitempty"` // the memory that its keys use, including overhead
+	Bytes int64 `json:"bytes,omitempty"` // the sum of the sizes of its keys
 }
 
 // A keyBranch counts the keys that share one more colon-terminated part after the prefix. For the
@@ -190,7 +192,7 @@ func (b *dashboardHandler) tree(r *http.Request) (any, error) {
 	prefix, prefixErr := base64.RawURLEncoding.DecodeString(q.Get("prefix"))
 	cursor, cursorErr := strconv.ParseUint(cmp.Or(q.Get("cursor"), "0"), 10, 64)
 	if prefixErr != nil || cursorErr != nil {
-		return nil, fmt.Errorf("%w: prefix and cursor are those of an earlier answer", ErrRequest)
+		return nil, fmt.Errorf("%w: prefix and cursor must come from an earlier response", ErrRequest)
 	}
 	if err := b.front.checkRegionExists(region); err != nil {
 		return nil, err

@@ -177,6 +177,10 @@ type RegionView struct {
 	// the syncs and missed removals that affect all regions of a link.
 	Remarkable bool `json:"remarkable,omitempty"`
 
+	// Size is the memory that counts against the region's limit. Unlike Bytes, it includes overhead.
+	Size  int64 `json:"size"`
+	Limit int64 `json:"limit,omitempty"` // the database's own memory limit; 0 if it has none
+
 	Persists bool `json:"persists,omitempty"` // the region is saved in the state directory
 
 	Exact *cache.ExactStatus `json:"exact,omitempty"`

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
 )
 
 // NodeView builds a View from what a single node knows: its members, the links that they report,
@@ -25,7 +26,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v.AddJava(&st)
 	v.AddOrder(&st)
 	for _, l := range m.Missing {
-		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason, Remedy: "lateral doctor, on both hosts"})
+		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason, Remedy: "run lateral doctor on both hosts"})
 	}
 	for i := range st.Endpoints {
 		e := &st.Endpoints[i]
@@ -34,7 +35,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		case s.Open != "":
 			v.Warnings = append(v.Warnings, Warning{Kind: WarnSecret, Text: "endpoint " + e.Endpoint + ": " + s.Open})
 		case len(s.Secrets) == 0 && s.CertFile == "":
-			v.Warnings = append(v.Warnings, Warning{Kind: WarnLoopback, Text: "endpoint " + e.Endpoint + ": no cluster secret; only this machine reaches it"})
+			v.Warnings = append(v.Warnings, Warning{Kind: WarnLoopback, Text: "endpoint " + e.Endpoint + ": no cluster secret; only this machine can connect"})
 		}
 		// Add the endpoint's link matrix, and add up each member's links in the table of hosts.
 		g := gridOf(e)
@@ -85,8 +86,9 @@ func FaultWarnings(faults []cache.Fault) []Warning {
 func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	x := r.Stats
 	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
-		Hits: x.Hits + x.AuxHits, Gets: x.Hits + x.AuxHits + x.Misses + x.Expired, Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
+		Hits: x.Hits + x.AuxHits, Gets: history.Reads(&x), Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
 		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready, Exact: r.Exact, Recovery: health.RecoveryHint(r)}
+	v.Size, v.Limit = health.SizeOf(st, r)
 	if kept := st.OnDisk(); kept != nil {
 		v.Persists = slices.Contains(kept.Regions, r.Region)
 	}

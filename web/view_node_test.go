@@ -19,7 +19,7 @@ func TestNodeView(t *testing.T) {
 	}
 	party := func(service string) cache.Party { return cache.Party{Host: "h", Service: service, Endpoint: "E"} }
 	st := cache.Status{Host: "h", Service: "a", PID: 1, Now: time.Unix(1, 0),
-		Regions: []cache.RegionStatus{{Region: "R", Mode: "replicate", Elements: 3, Stats: cache.Stats{Hits: 5, Misses: 2}}},
+		Regions: []cache.RegionStatus{{Region: "R", Mode: "replicate", Elements: 3, Stats: cache.Stats{Hits: 5, Misses: 2, AuxHits: 1}}},
 		Endpoints: []cache.EndpointStatus{{Endpoint: "E", ID: "A", Members: []cache.Member{member("A", "a", 1), member("B", "b", 2), member("C", "c", 3)},
 			Links:  []cache.LinkStatus{{PeerID: "B", Lag: cache.Lag{Changes: 7, Millis: 9, Regions: map[string]cache.RegionLag{"R": {Changes: 4, Millis: 8}}}}, {PeerID: "C"}},
 			Matrix: []cache.Row{{ID: "B", Up: []string{"A"}}, {ID: "C", Up: []string{"A"}}}}}}
@@ -47,7 +47,7 @@ func TestNodeView(t *testing.T) {
 	if len(v.Missing) != 1 || v.Missing[0].From != "h/b E" || len(v.Warnings) != 1 || v.Warnings[0].Kind != WarnLoopback {
 		t.Errorf("%+v, %+v", v.Missing, v.Warnings)
 	}
-	if r := v.Regions[0]; r.Gets != 7 || r.Hits != 5 || r.Lag != 8 || r.Changes != 4 || !r.Here {
+	if r := v.Regions[0]; r.Gets != 7 || r.Hits != 6 || r.Lag != 8 || r.Changes != 4 || !r.Here {
 		t.Errorf("%+v", r)
 	}
 }

@@ -86,8 +86,8 @@ func TestOneDashboardShowsAllHosts(t *testing.T) {
 	d.enter("k")
 	d.expect(`✗ web2 \(primary, ready\)`)
 	p.run(`location.hash = "#overview"`)
-	p.wait(shows("#recent", `Event ?web2 became the primary in place of web1`))
+	p.wait(shows("#recent", `Event ?web2 became the primary, replacing web1`))
 	p.run(`location.hash = "#activity"`)
-	p.wait(shows("#activity-notes", `^No data from web1: no link`) + "&&" + shows("#activity-said", `^1 host at`))
+	p.wait(shows("#activity-notes", `^No data from web1: it is not connected`) + "&&" + shows("#activity-said", `^1 host at`))
 	p.do("Page.navigate", object{"url": "about:blank"})
 }

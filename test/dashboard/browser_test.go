@@ -123,7 +123,7 @@ func complete(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`document.querySelectorAll("#grids td").length === 45 && document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("No cluster secret"))`)
-	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && document.querySelector("#hosts tbody").textContent.includes("running")`)
+	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && document.querySelector("#hosts tbody").textContent.includes("ready")`)
 	clean(t, p, d)
 }
 
@@ -240,7 +240,7 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`document.querySelectorAll("#grids td.missing").length === 14`)
 	states(t, p, map[string]int{"self": 9, "up": 22, "missing": 14}, victim)
 	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no peer is linked with ` + victim + `"))`)
-	p.wait(`document.querySelector("#announce").textContent.includes("missing")`)
+	p.wait(`/missing|unreachable/.test(document.querySelector("#announce").textContent)`)
 	p.wait(`document.querySelectorAll("#mesh-log li").length > 0 && document.title.startsWith("✗")`)
 	clean(t, p, d)
 }

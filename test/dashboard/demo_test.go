@@ -110,7 +110,7 @@ func TestLiveDemo(t *testing.T) {
 
 	p := b.tab()
 	p.open(url, 1280, 690, false, false)
-	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "Nothing lost") + "&&" + tile("agreement", "In sync"))
+	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "No problem") + "&&" + tile("agreement", "In sync"))
 	p.wait(shows("#load", `reads [1-9]\S*/s writes [1-9]`) + `&& document.querySelector("#notes").className === "quiet"`)
 	p.run(`location.hash = "#regions"`)
 	p.wait(shows("#regions-count", `^\d of \d\d regions`))

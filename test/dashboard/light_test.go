@@ -77,22 +77,22 @@ func TestDashboardOfLightHosts(t *testing.T) {
 	front := web.Front{Dashboard: &web.Dashboard{History: m, Look: func(context.Context) web.View { return view }}}
 	d := newDoor(t, front.Handler())
 	p.open(d.url()+"dashboard/", 1280, 900, false, false)
-	p.wait(shows("#figures", `100 of 100 ready 97 light, 89 % local reads Memory for data 2.0 GiB of 8.0 GiB Keys 50,000 `))
-	p.wait(shows("#status-hosts tbody", `^app50 light, 90 % .* db1 primary .* db2 copy .* small witness .* app1 \(this\) light, 50 % local reads .* `+
-		`95 more hosts light, 90 % local reads ready 5.8 GiB of 5.9 GiB, 98 % 3,800 190 `))
+	p.wait(shows("#figures", `100 of 100 ready 97 light, 89 % local reads Memory for keys 2.0 GiB of 8.0 GiB Keys 50,000 `))
+	p.wait(shows("#status-hosts tbody", `^app50 light host, 90 % .* db1 primary .* db2 replica .* small witness .* app1 \(this\) light host, 50 % local reads .* `+
+		`95 more hosts light host, 90 % local reads ready 5.8 GiB of 5.9 GiB, 98 % 3,800 190 `))
 	p.wait(`document.querySelector("#status").getBoundingClientRect().bottom < innerHeight`)
 	if *pictures {
 		p.save("light.png")
 	}
 
 	p.run(`location.hash = "#nodes"`)
-	p.wait(`document.querySelectorAll("#loads tbody tr").length === 100 &&` + shows("#loads tbody", `^db1 ready primary .* small .* app50 ready light, 90 % local reads .* app1 \(this\)`))
+	p.wait(`document.querySelectorAll("#loads tbody tr").length === 100 &&` + shows("#loads tbody", `^app50 light host, 90 % local reads ready .* db1 primary ready .* small .* app1 \(this\)`))
 	p.run(`const name = document.querySelector("#hosts-filter input"); name.value = "app64"; name.dispatchEvent(new Event("input", {bubbles: true}))`)
 	p.wait(`document.querySelectorAll("#loads tbody tr").length === 1 &&` + shows("#loads tbody", `^app64 `))
 
 	p.run(`location.hash = "#activity"`)
 	p.wait(shows("#top-read", `^page:home database 0, app10 10/s, app11 10/s, app12 10/s, and 94 more 970/s$`))
-	p.wait(shows("#activity-notes", `^No data from app7: its release is too old to report this, so its share is missing$`))
+	p.wait(shows("#activity-notes", `^No data from app7: its release is too old to report this$`))
 	p.run(`location.hash = "#memory"`)
 	p.wait(shows("#memory-said", `^On db2 at \S+: 50,000 keys`))
 	p.do("Page.navigate", object{"url": "about:blank"})

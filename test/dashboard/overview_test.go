@@ -79,7 +79,7 @@ func TestDashboardFaults(t *testing.T) {
 	d, p := showSocket(t, sockets[0]), b.tab()
 	p.open(d.url(), 1280, 900, false, false)
 	fault := func(name, visible string, cause func()) {
-		p.wait(tile("mesh", "All links up") + "&&" + tile("speed", "Nothing slow"))
+		p.wait(tile("mesh", "All links up") + "&&" + tile("speed", "No problem"))
 		cause()
 		began := time.Now()
 		p.wait(visible)
@@ -104,7 +104,7 @@ func TestDashboardFaults(t *testing.T) {
 	p.run(`document.querySelector("#tile-loss .why").click()`)
 	p.wait(`document.querySelector("#findings").innerText.includes("raise MaxObjects or MaxBytes of Carts")`)
 	fault("killed service", tile("mesh", "Links missing"), procs[2].Kill)
-	p.wait(shows("#status-hosts", `oxgw03/groupware peer missing`) + "&&" + shows("#problems .bad", `oxgw03`))
+	p.wait(shows("#status-hosts", `oxgw03/groupware \S+ unreachable`) + "&&" + shows("#problems .bad", `oxgw03`))
 	p.run(`(f => { f.elements.region.value = "Carts"; f.elements.key.value = "cart:0"; f.requestSubmit() })(document.querySelector("#why-form"))`)
 	p.wait(`document.querySelector("#why-answer").textContent.includes("may have been evicted") && document.querySelector("#doctor").hidden`)
 	serveOn(t, net.Hosts[2], 57462, shop)
@@ -134,7 +134,7 @@ func TestDashboardFaults(t *testing.T) {
 func zooms(t *testing.T, p *tab) {
 	p.run(`document.querySelector("#spans [value='900']").click()`)
 	p.wait(`document.querySelector("#spans [value='900']").ariaPressed === "true"`)
-	p.run(`document.querySelector("#charts .area").focus()`)
+	p.run(`document.querySelector("#charts [data-chart=mesh] .area").focus()`)
 	press(p, "End", 35)
 	press(p, "ArrowLeft", 37)
 	p.wait(`[...document.querySelectorAll("#charts .area")].every(a => a.ariaValueNow < 179) && document.activeElement.innerText.includes("oxgw03/groupware: ")`)

@@ -60,7 +60,7 @@ func TestDashboardPartition(t *testing.T) {
 	p.wait(tile("loss", "Writes collide"))
 	p.wait(`/<img src=x>:\*.*jcs.region.Jobs.cacheattributes.Mode=ordered/.test(document.querySelector("#tile-loss").textContent)`)
 	p.run(`location.hash = "#history"`)
-	p.wait(shows("#charts [data-chart=loss] .series", "given up after a partition"))
+	p.wait(shows("#charts [data-chart=loss] .series", "discarded after a partition"))
 	clean(t, p, d)
 
 	for i, h := range net.Hosts {
@@ -84,5 +84,5 @@ func TestDashboardPartition(t *testing.T) {
 	if said := net.Hosts[1].Run("lateral", "acknowledge", "--runtime-dir", filepath.Dir(sockets[1])); !strings.Contains(said, "acknowledged: ") {
 		t.Errorf("lateral acknowledge says %s", said)
 	}
-	p.wait(`!/given up|both sides/.test(document.querySelector("#banners").textContent)`)
+	p.wait(`!/discarded|given up|both sides/.test(document.querySelector("#banners").textContent)`)
 }

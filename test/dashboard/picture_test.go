@@ -75,6 +75,18 @@ func (p *tab) save(name string) {
 	}
 }
 
+var screens = flag.String("screens", "", "a directory for the screenshots of TestFullCacheAndStoppedHost, for review")
+
+// saveForReview writes a screenshot to the directory given with -screens, if there is one.
+func (p *tab) saveForReview(name string) {
+	if *screens == "" {
+		return
+	}
+	if err := os.WriteFile(filepath.Join(*screens, name), p.picture(), 0o644); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
 // browse adds sessions and cached pages to the demo's traffic, and reads them, until ctx ends.
 func browse(ctx context.Context, c *respclient.Conn) {
 	session := func(n int) string { return fmt.Sprintf("session:%08x", uint32(n)*2654435761) }
@@ -114,7 +126,8 @@ func TestPictures(t *testing.T) {
 	}
 	b := chromium(t)
 	d := startRedisDemo(t)
-	p, pages := b.tab(), d.connect(d.ports[1], "pages")
+	p := b.tab()
+	pages := d.connect(d.ports[1], "pages", []string{"CONFIG", "SET", "maxmemory-policy-db1", "allkeys-lru", "maxmemory-db1", "10mb"})
 	var browsing sync.WaitGroup
 	browsing.Go(func() { browse(t.Context(), pages) })
 	t.Cleanup(browsing.Wait)
@@ -127,7 +140,7 @@ func TestPictures(t *testing.T) {
 		sleep.For(t.Context(), 4*time.Second) // loading the page takes the CPU from the hosts, which shows as lag
 		p.save(name)
 	}
-	take("live.png", "overview", 1280, 720, loaded("overview")+"&&"+healthy)
+	take("live.png", "overview", 1280, 740, loaded("overview")+"&&"+healthy)
 	take("overview-phone.png", "overview", 390, 844, loaded("overview"))
 	take("hosts.png", "nodes", 1280, 720, shows("#clients", "reports")+"&&"+shows("#loads", "primary"))
 	take("activity.png", "activity", 1280, 900, shows("#slow", "KEYS")+"&&"+shows("#top-read", "product:"))
@@ -143,7 +156,7 @@ func TestPictures(t *testing.T) {
 	d.enter("k")
 	sleep.For(t.Context(), 15*time.Second)
 	take("overview.png", "overview", 1280, 860, loaded("overview"))
-	take("hosts-failed.png", "nodes", 1280, 520, shows("#loads", "missing")+"&&"+shows("#clients", "shop"))
+	take("hosts-failed.png", "nodes", 1280, 520, shows("#loads", "unreachable")+"&&"+shows("#clients", "shop"))
 	d.enter("")
 	sleep.For(t.Context(), 25*time.Second)
 	take("history.png", "history?span=120", 1280, 900, loaded("history")+"&&"+healthy)

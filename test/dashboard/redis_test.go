@@ -106,17 +106,17 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 
 	d, p := showSocket(t, secondary.socket), b.tab()
 	p.open(d.url()+"dashboard/#nodes", 1280, 720, false, false)
-	p.wait(shows("#loads", `ready copy \S+ KiB of \S+ MiB, \d % \S+ MiB of 256.0 MiB \S+ 2 no, in memory only`))
-	p.wait(shows("#loads", `ready primary \S+ KiB of .* 1 no, in memory only`))
+	p.wait(shows("#loads", `replica ready \S+ KiB of \S+ MiB, \d % \S+ MiB of 256.0 MiB \S+ 2 no, in memory only`))
+	p.wait(shows("#loads", `primary ready \S+ KiB of .* 1 no, in memory only`))
 	p.wait(shows("#clients", `shop redis-py 8.2.1 default 1 CONFIG connected .* worker – default 0 SUBSCRIBE subscribed`))
 	p.run(`location.hash = "#activity"`)
 	p.wait(shows("#slow", `AUTH \(redacted\) \(redacted\) shop .* KEYS <svg/onload=alert\(1\)>\* shop`))
 
 	p.run(`location.hash = "#keys"`)
 	p.wait(`document.querySelector("#keys-form option:checked").textContent === "database 1 (RespDB1)"`)
-	p.wait(shows("#keys-list", `^queue: 2 keys, \d+ B session: 1,500 keys, [56]\d\d.\d KiB user: 2 keys, \d+ B config string 47 B no expiry orders stream .* ranking zset `))
+	p.wait(shows("#keys-list", `^queue: 2 keys, \d+ B session: 1,500 keys, 45\d.\d KiB user: 2 keys, \d+ B config string 53 B no TTL orders stream .* ranking zset `))
 	click(p, "session:")
-	p.wait(shows("#keys-list ul:has(.more)", `^session:1 string 300 B (59 min|1 h) .* 1,300 more keys are not listed`))
+	p.wait(shows("#keys-list ul:has(.more)", `^session:1 string 309 B (59 min|1 h) .* 1,300 more keys are not listed`))
 	click(p, "session:")
 	for _, folder := range []string{"queue:", "user:", "user:7:"} {
 		click(p, folder)
@@ -146,13 +146,13 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	}
 
 	p.open(d.url()+"dashboard/?#regions", 1280, 720, false, false)
-	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 \S+ KiB no reads 0 0 no `))
+	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 \S+ KiB – 0 0 no `))
 	p.run(`location.hash = "#history"`)
 	p.wait(shows("#period", " 1 s per point"))
 
 	primary.proc.Kill()
 	p.run(`location.hash = "#nodes"`)
-	p.wait(shows("#loads", `\(this\) ready primary`) + `&& document.querySelectorAll("#loads tbody tr").length === 1`) // a host without a disk leaves the list
+	p.wait(shows("#loads", `\(this\) primary ready`) + `&& document.querySelectorAll("#loads tbody tr").length === 1`) // a host without a disk leaves the list
 	clean(t, p, d)
 }
 

@@ -13,7 +13,7 @@ import { named, nouns } from './words.js'
 
 const maxNamed = 3 // hosts in a line
 
-let samples = false // a program without history cannot
+let samples = false // false for a program that records no history, which cannot sample keys
 let request = 0 // only the answer to the latest request is shown
 
 const region = () => field('#activity-form', 'region')
@@ -67,7 +67,7 @@ const some = texts => texts.slice(0, maxNamed).join(', ') + (texts.length > maxN
 /** @param {HTMLElement} list @param {Traffic} traffic @param {(k: BusyKey) => string} where */
 function showBusiest(list, traffic, where) {
   const ranks = traffic.keys.map(k => ({ label: keyLabel(k), about: [named(k.region), where(k)].filter(Boolean).join(', '), value: k.rate, text: rate(k.rate) }))
-  showRanking(list, ranks, traffic.rate ? 'No key stood out in the sample.' : 'None in that second.')
+  showRanking(list, ranks, traffic.rate ? 'No key stood out in the sample.' : 'None during the sample.')
 }
 
 /** @param {number} ns */
@@ -76,10 +76,10 @@ const duration = ns => format(ns / 1e9, 'seconds')
 /** @param {ClusterClients} all */
 function showSlow({ hosts, slow, causes, notes }) {
   const host = nouns.node === 'host' ? 'Host' : 'Node'
-  table($('#slow-causes'), 'Slow commands by client', ['Command', 'Client', host + 's', 'Times', 'Longest', 'In all'], causes ?? [], c => c.command + '|' + c.client,
+  table($('#slow-causes'), 'Slow commands by client', ['Command', 'Client', host + 's', 'Count', 'Longest', 'Total'], causes ?? [], c => c.command + '|' + c.client,
     c => [c.command, c.client, some(c.hosts) || '–', number(c.count), duration(c.longest_ns), duration(c.total_ns)])
-  table($('#slow'), 'Latest slow commands', ['Time', 'Took', 'Command', 'Client', host], slow ?? [], e => [e.host, e.id, e.at].join('|'),
+  table($('#slow'), 'Latest slow commands', ['Time', 'Duration', 'Command', 'Client', host], slow ?? [], e => [e.host, e.id, e.at].join('|'),
     e => [clock(e.at), duration(e.took_ns), [e.words.join(' '), 'words'], e.name || address(e.addr), e.host || '–'])
-  put($('#slow-said'), hosts && !slow ? 'No command has taken longer than slowlog-log-slower-than.' : '')
+  put($('#slow-said'), hosts && !slow ? 'The slow log is empty. It records commands that take longer than slowlog-log-slower-than.' : '')
   showNotes($('#slow-notes'), notes ?? [])
 }

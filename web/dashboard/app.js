@@ -25,7 +25,7 @@ let current = ''
 let connected = false
 /** @type {View | undefined} */
 let last
-/** That of lateral status. A program without history has none. @type {Status | undefined} */
+/** The result of lateral status. A program without history has none. @type {Status | undefined} */
 let status
 let statusError = ''
 
@@ -82,7 +82,7 @@ function lostHealth(error) {
 /** @param {string} why */
 function lost(why) {
   verdict('lost', 'Connection lost', why + '. Reconnecting.' + (last ? ` Showing the state of ${clock(last.now)}.` : '') +
-    (last && last.nodes > 1 && views.includes('history') ? ` The dashboards of the other ${nouns.node}s have the history, too.` : ''))
+    (last && last.nodes > 1 && views.includes('history') ? ` The other ${nouns.node}s' dashboards also have the history.` : ''))
   document.body.classList.toggle('stale', Boolean(last))
   disconnect()
   feed.lost()
@@ -99,7 +99,7 @@ function disconnect() {
 function draw(v) {
   put($('#who'), named(v.host + '/' + v.service) + (v.version ? ', ' + v.version : ''))
   banners(v.warnings)
-  mesh.note(v)
+  if (status || !views.includes('overview')) mesh.note(v, status) // without the status, the states would seem to change
   regions.learn(v.regions)
   keys.learn(v.regions)
   $('#keys-light').hidden = !v.order?.light
@@ -108,7 +108,7 @@ function draw(v) {
   for (const view of recorded.values()) view.learn(v)
   if (current === 'nodes') hosts.show(v, status)
   if (current === 'keys') keys.enter()
-  if (current === 'mesh') mesh.show(v)
+  if (current === 'mesh') mesh.show(v, status)
   if (current === 'regions') regions.show()
 }
 

@@ -22,7 +22,7 @@ export const hostsText = n => `${number(n)} ${nouns.node}${n === 1 ? '' : 's'}`
 export const address = addr => addr.includes('/') ? 'unix socket' : addr
 
 /** @type {Record<string, string>} */
-const states = { b: 'blocked', P: 'subscribed', O: 'monitors' }
+const states = { b: 'blocked', P: 'subscribed', O: 'monitoring' }
 
 /** @param {number} s */
 const seconds = s => s < 60 ? s + ' s' : millis(s * 1000)

@@ -128,6 +128,9 @@ export function bytes(n) {
   return n.toFixed(1) + ' ' + units[i]
 }
 
+/** Formats the size of a database, with the database's own limit if it has one. */
+export const sizeText = (size = 0, limit = 0) => bytes(size) + (limit ? ' of ' + bytes(limit) : '')
+
 /** @param {number} ms */
 export function millis(ms) {
   if (ms < 1000) return Math.round(ms) + ' ms'

@@ -11,7 +11,7 @@ export function show(regions) {
 /** @param {string} region */
 function section(region) {
   const title = 'Exact region ' + line(region)
-  return el('div', {}, el('h3', {}, title), el('p'), el('ul', { class: 'plain' }),
+  return el('div', { class: 'panel' }, el('h3', {}, title), el('p'), el('ul', { class: 'plain' }),
     el('div', { class: 'scroll', role: 'group', tabindex: '0', 'aria-label': title },
       el('table', {}, el('thead', {}, el('tr', {}, ...['Node', 'Role', 'State'].map(head => el('th', { scope: 'col' }, head)))), el('tbody'))))
 }
@@ -22,7 +22,7 @@ const count = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`
 /** @param {ExactStatus & {region: string, recovery?: string}} g */
 function summary(g) {
   if (g.problem) return 'Refuses commands: ' + line(g.problem + (g.recovery ?? ''))
-  if (g.survives_voters === 0) return '! Works, but the loss of one more voter stops it'
+  if (g.survives_voters === 0) return '! Available, but the loss of one more voter stops it'
   return `${g.survives_hosts === 0 ? '! ' : ''}Survives the loss of ${count(g.survives_voters, 'voter')} or ${count(g.survives_hosts, 'host')}`
 }
 

@@ -48,14 +48,14 @@ export function learn(v) {
 /** Notes which regions the stream follows. @param {Hello} hello */
 export function begin(hello) {
   if (!on) return
-  what = (hello.feed.length === 1 ? titled(hello.feed[0]) : `${hello.feed.length} ${nouns.region}s`) + (hello.more ? ` (${hello.more} more exceed the limit: choose one)` : '')
+  what = (hello.feed.length === 1 ? titled(hello.feed[0]) : `${hello.feed.length} ${nouns.region}s`) + (hello.more ? ` (${hello.more} more exceed the limit; select one to follow it)` : '')
   count()
 }
 
 export function alive() { if (on) count() }
 export function lost() { if (on) say('Connection lost: changes are being missed.') }
 
-const count = () => say(`Following ${what}: ${number(seen)} changes` + (missed ? `, ${number(missed)} more came too fast to be shown` : '') + '.')
+const count = () => say(`Following ${what}: ${number(seen)} changes` + (missed ? `, ${number(missed)} more arrived too fast to be shown` : '') + '.')
 
 /** @param {Batch} batch */
 export function add(batch) {

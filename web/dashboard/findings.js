@@ -11,7 +11,7 @@ const maxMembers = 6 // members of a finding
 /** Lists findings or events; each opens to its cause and remedy. @param {HTMLElement} list @param {Finding[]} findings @param {boolean} present */
 export function showFindings(list, findings, present) {
   fill(list, findings, f => [f.kind, f.subject, present || f.since].join('|'),
-    f => el('details', { 'data-topic': f.topic }, el('summary', {}, el('time'), el('span', { class: 'level' }), el('bdi'), el('small')), el('dl'), el('a', {}, 'Plots of that time')),
+    f => el('details', { 'data-topic': f.topic }, el('summary', {}, el('time'), el('span', { class: 'level' }), el('bdi'), el('small')), el('dl'), el('a', {}, 'Show the plots for this time')),
     (box, f) => {
       const lasted = f.until - f.since
       mark(box, 'class', 'finding level' + f.level)

@@ -3,8 +3,8 @@
 import { $, el, put, mark, field, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
 import { pollClients, showClients } from './clients.js'
 import { format } from './units.js'
-import { state } from './mesh.js'
-import { isQuiet, stateOf, roleOf, share } from './status.js'
+import { labelOf, nodesOf, roleOf, roleWord, stateOf, stateWord } from './nodes.js'
+import { describeRole, isQuiet, share } from './status.js'
 import { named } from './words.js'
 
 const filterFrom = 12 // hosts
@@ -20,22 +20,15 @@ export function init(draw) {
 export const start = () => { poll.start() }
 export const stop = () => poll.stop()
 
-/** Shows a row for each node. The status also has those that are missing for long. @param {View} v @param {Status | undefined} status */
+/** Shows a row for each node, with the light hosts that need no attention last. @param {View} v @param {Status | undefined} status */
 export function show(v, status) {
-  const listed = new Map(status?.hosts.map(h => [h.name.includes('/') ? h.name : h.name + '/lateral', h]))
-  /** @type {ServiceView[]} */
-  const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, name: `${h.name}/${s.name}` })))
-  const absent = [...listed].filter(([name, h]) => h.role !== 'peer' && !list.some(s => s.name === name))
-  list.push(...absent.map(([name]) => ({ name, endpoints: [], up: 0, want: 0 })))
+  const list = nodesOf(v, status)
   $('#hosts-filter').hidden = list.length < filterFrom
   const wanted = list.length < filterFrom ? '' : field('#hosts-filter', 'name').value
-  const rows = list.filter(s => named(s.name).includes(wanted)).sort((a, b) => Number(isQuiet(listed.get(a.name))) - Number(isQuiet(listed.get(b.name))))
-  fill($('#loads tbody'), rows, s => `${s.name}|${s.pid}`, row, (tr, s) => {
-    const l = s.load
-    const host = listed.get(s.name)
-    const here = s.name === `${v.host}/${v.service}`
-    const texts = [[named(s.name) + (here ? ' (this)' : ''), ''],
-      ...host && host.role !== 'peer' ? [stateOf(host), roleOf(host)] : [state(s, v.now), ['–', '']],
+  const rows = list.filter(n => named(n.name).includes(wanted)).sort((a, b) => Number(isQuiet(a.host)) - Number(isQuiet(b.host)))
+  fill($('#loads tbody'), rows, n => `${n.name}|${n.pid}`, row, (tr, n) => {
+    const l = n.load
+    const texts = [[labelOf(n), ''], n.host ? describeRole(n.host) : roleWord(roleOf(n)), stateWord(stateOf(n)),
       ...l ? [memory(l), [process(l), 'number'], [format(l.operations, 'rate'), 'number'],
         [l.clients === undefined ? '–' : number(l.clients), 'number'], disk(l)]
         : ['', 'number', 'number', 'number', ''].map(kind => ['–', kind])]

@@ -153,9 +153,10 @@ const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes', json: 'as i
 
 /** @param {Shown} e */
 function element(e) {
-  const facts = [['Value', `${bytes(e.bytes)}, ${e.facts?.type ?? e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
+  const facts = [['Type', `${e.facts?.type ?? e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
+    ...e.facts ? [['Size', bytes(e.facts.size)]] : [], ['Value length', bytes(e.bytes)],
     ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Version', e.stamp],
-    [redis ? 'TTL' : 'Lifetime', e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')]]
+    ['TTL', e.eternal ? 'none' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')]]
   if (!redis) facts.push(['Replicated', e.lateral ? 'yes' : 'no'])
   if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
   if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
@@ -205,7 +206,7 @@ async function remove(where, k) {
 async function clear() {
   const where = region()
   if (!await confirmed(`Clear a ${nouns.region}?`, `Everything in ${titled(where)} will be removed on every ${nouns.node} of the cluster.`, 'Clear', redis ? named(where) : where)) return
-  await perform({ do: 'clear', region: where }, d => `${number(d.count)} ${nouns.element}s of ${named(where)} were removed here, and the other ${nouns.node}s clear it too.`)
+  await perform({ do: 'clear', region: where }, d => `${number(d.count)} ${nouns.element}s of ${named(where)} were removed here. The other ${nouns.node}s are clearing it too.`)
   listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
@@ -213,7 +214,7 @@ async function clear() {
 
 async function verify() {
   const where = region()
-  if (!await confirmed('Compare copies?', `All ${nouns.node}s compare their copies of ${titled(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
+  if (!await confirmed('Compare replicas?', `All ${nouns.node}s compare their replicas of ${titled(where)}. This changes nothing, but causes some network traffic.`, 'Compare')) return
   await perform({ do: 'verify', region: where }, verdicts)
 }
 

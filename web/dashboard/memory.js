@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, put, field, offer, setGauge, bytes, number, clock, line } from './dom.js'
+import { $, put, field, offer, setGauge, bytes, sizeText, number, clock, line } from './dom.js'
 import { get, message } from './ask.js'
 import { showNotes } from './findings.js'
 import { describe, showPrefixes } from './prefixes.js'
@@ -27,7 +27,7 @@ export function learn(v) {
   const load = v.hosts.find(h => h.name === v.host)?.services.find(s => s.name === v.service && s.load)?.load
   $('#memory-limit').hidden = !load
   if (!load) return
-  put($('#memory-limit span'), `${v.order?.light ? 'Data on this light host' : 'Data with its overhead'}: ${share(load.data, load.data_limit)}. The whole process: ${share(load.process, load.limit)}.`)
+  put($('#memory-limit span'), `Memory for keys${v.order?.light ? ' on this light host' : ''}: ${share(load.data, load.data_limit)}. Process memory: ${share(load.process, load.limit)}.`)
   setGauge($('#memory-limit'), load.data, load.data_limit)
 }
 
@@ -52,13 +52,20 @@ function show(u) {
   /** @param {Node | string} label @param {Amount} a */
   const rank = (label, a) => ({ label, about: describe(a), value: a.bytes, text: bytes(a.bytes) })
   showPrefixes($('#top-prefixes'), u.prefixes ?? [], u.total.bytes)
-  showRanking($('#top-regions'), (u.regions ?? []).map(r => rank(link(named(r.name), () => { region().value = r.name; start() }), r)), none)
+  showRanking($('#top-regions'), (u.regions ?? []).map(regionRank), none)
   showRanking($('#top-types'), (u.types ?? []).map(t => rank(line(t.name), t)), none)
   showRanking($('#top-ttl'), byTTL(u.total), none)
   showRanking($('#top-largest'), (u.largest ?? []).map(k => ({ label: keyLabel(k), about: `${named(k.region)}, ${line(k.type)}`, value: k.bytes, text: bytes(k.bytes) })), none)
   put($('#memory-said'), `On ${line(u.host)} at ${clock(Date.now())}: ${keyCount(u.total.keys)}` +
-    (u.scanned < u.total.keys ? `, of which ${number(u.scanned)} were scanned; sums are extrapolated, and larger keys may exist.` : '.') + ' Sizes include the overhead.')
+    (u.scanned < u.total.keys ? `, of which ${number(u.scanned)} were scanned; totals are extrapolated, and larger keys may exist.` : '.'))
   showNotes($('#memory-notes'), u.notes ?? [])
+}
+
+/** The size of a database includes overhead, so it is larger than the sum of its keys. @param {Category} r */
+function regionRank(r) {
+  const size = r.size ?? r.bytes // a host of an older release reports only bytes, with the overhead
+  const overhead = size > r.bytes ? `; includes ${bytes(size - r.bytes)} of overhead` : ''
+  return { label: link(named(r.name), () => { region().value = r.name; start() }), about: describe(r) + overhead, value: size, text: sizeText(size, r.limit) }
 }
 
 /** @param {Amount} all */

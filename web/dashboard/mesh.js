@@ -2,49 +2,43 @@
 
 import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
 import * as exact from './exact.js'
+import { labelOf, nodesOf, roleOf, roleWord, stateOf, stateWord } from './nodes.js'
 import * as order from './order.js'
 import { table } from './table.js'
 import { redis, named, nouns } from './words.js'
 
 const longest = 50 // lines of history
-/** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
+/** The previous state of each missing link and each node. @type {{links: Map<string, string>, nodes: Map<string, string>} | undefined} */
 let before
 /** @type {{at: string, text: string}[]} */
 const history = []
 
-/** Logs and announces what has changed. @param {View} v */
-export function note(v) {
-  const now = new Map()
-  for (const s of v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))) now.set(named(`${s.host}/${s.name}`) + (s.pid ? ' pid ' + s.pid : ''), 'known')
-  for (const m of v.missing) now.set(`${named(m.from)} – ${named(m.to)}`, 'missing: ' + m.reason)
-  if (before) {
-    const lines = []
-    for (const [what, state] of now) {
-      if (before.get(what) === state) continue
-      lines.push(state === 'known' ? what + ' joined' : what + ' is ' + state)
-    }
-    for (const [what, state] of before) {
-      if (!now.has(what)) lines.push(state === 'known' ? what + ' left' : what + ' is no longer missing')
-    }
-    if (lines.length) {
-      history.unshift(...lines.map(text => ({ at: v.now, text })))
-      history.length = Math.min(history.length, longest)
-      announce(lines.length > 3 ? `${lines.length} changes: ${lines[0]}, …` : lines.join('; '))
-    }
-  }
-  before = now
+/** Describes how two sets of states differ. @param {Map<string, string>} was @param {Map<string, string>} is @param {string} gone is the state of a name that has disappeared */
+const changes = (was, is, gone) => [...new Set([...is.keys(), ...was.keys()])].filter(name => is.get(name) !== was.get(name)).map(name => `${name}: ${is.get(name) ?? gone}`)
+
+/** Logs and announces what has changed. @param {View} v @param {Status | undefined} status */
+export function note(v, status) {
+  const links = new Map(v.missing.map(m => [`link ${named(m.from)} – ${named(m.to)}`, `missing (${m.reason})`]))
+  const nodes = new Map(nodesOf(v, status).map(n => [named(n.name), stateOf(n)]))
+  const lines = before ? [...changes(before.links, links, 'no longer missing'), ...changes(before.nodes, nodes, 'no longer listed')] : []
+  before = { links, nodes }
+  if (!lines.length) return
+  history.unshift(...lines.map(text => ({ at: v.now, text })))
+  history.length = Math.min(history.length, longest)
+  announce(lines.length > 3 ? `${lines.length} changes: ${lines[0]}, …` : lines.join('; '))
 }
 
-/** @param {View} v */
-export function show(v) {
+/** @param {View} v @param {Status | undefined} status */
+export function show(v, status) {
   $('#standalone').hidden = !v.standalone
-  $('#grids-legend').hidden = $('#stable-h').hidden = Boolean(v.standalone)
+  $('#links').hidden = v.grids.every(g => g.members.length < 2)
+  $('#progress').hidden = !v.stable.length
   missing(v.missing)
   fill($('#grids'), v.grids, g => g.cluster + '|' + g.group, grid, update)
   order.show(v.order)
   exact.show(v.regions)
   java(v)
-  hosts(v)
+  hosts(v, status)
   fill($('#stable'), v.stable.map((text, i) => ({ name: String(i), text })), s => s.name, () => el('li'), (li, s) => put(li, line(s.text)))
   if (history.length) fill($('#mesh-log'), history, h => h, h => el('li', {}, el('time', { datetime: h.at }, clock(h.at)), ' ' + line(h.text)))
 }
@@ -78,12 +72,12 @@ function grid() {
 
 /** @param {HTMLElement} box @param {Grid} g */
 function update(box, g) {
-  const where = redis ? 'Cluster ' + g.cluster : (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
+  const where = redis ? 'Links in cluster ' + g.cluster : (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
   put($('h3', box), where)
   const sum = $('.grid-sum', box)
   put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${nouns.node}${g.members.length === 1 ? '' : 's'}` + (g.rows ? '' : ': too many for a matrix'))
   mark(sum, 'class', 'grid-sum ' + (g.present < g.expected ? 'bad' : 'up'))
-  put($('caption', box), `Links: ${where}. A row sends to a column.`)
+  put($('caption', box), `${where}. Each cell is the link from its row to its column.`)
   /** @param {GridMember} m @param {number} i */
   const label = (m, i) => g.members.findIndex(o => o.name === m.name) === i && !g.members.some((o, j) => j !== i && o.name === m.name) ? named(m.name) : `${named(m.name)} ${m.pid ? 'pid ' + m.pid : m.addr ?? ''}`
   $('.scroll', box).hidden = !g.rows
@@ -143,26 +137,20 @@ function java(v) {
     l => [l.service, l.kind, l.way, l.region, l.class, l.why].join('|'), l => [l.service, l.kind === 'untold' ? 'not sent' : l.kind, l.way, l.region || '–', number(l.count), l.class || '–', l.why, l.key || '–', clock(l.last)])
 }
 
-/** @param {View} v */
-function hosts(v) {
-  const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))
-  fill($('#hosts tbody'), list, s => s.host + '|' + s.name + '|' + (s.pid ?? ''), () => cells(5), (tr, s) => {
-    const [word, kind] = state(s, v.now)
-    const process = [s.pid && 'pid ' + s.pid, s.started && 'up ' + millis(Date.parse(v.now) - Date.parse(s.started)), s.version].filter(Boolean).join(', ')
-    const endpoints = s.endpoints.map(e => redis ? e.replace(/^\S+ /, '') : e)
-    ;[named(`${s.host}/${s.name}`), word, `${s.up} of ${s.want}`, process || 'unknown', endpoints.join(', ')].forEach((text, i) => put(tr.children[i], line(text)))
-    mark(tr.children[1], 'class', kind)
-    mark(tr.children[2], 'class', s.up < s.want ? 'bad' : 'up')
-    if (s.started) mark(tr.children[3], 'title', 'since ' + date(s.started))
+/** @param {View} v @param {Status | undefined} status */
+function hosts(v, status) {
+  fill($('#hosts tbody'), nodesOf(v, status), n => n.name + '|' + (n.pid ?? ''), () => cells(7), (tr, n) => {
+    const [role, roleClass] = roleWord(roleOf(n))
+    const [state, stateClass] = stateWord(stateOf(n))
+    const why = n.error ?? n.unready?.join('; ') ?? (n.stale && n.heard ? 'last seen ' + millis(Date.parse(v.now) - Date.parse(n.heard)) + ' ago' : '')
+    const process = [n.pid && 'pid ' + n.pid, n.started && 'up ' + millis(Date.parse(v.now) - Date.parse(n.started)), n.version].filter(Boolean).join(', ')
+    const endpoints = n.endpoints.map(e => redis ? e.replace(/^\S+ /, '') : e)
+    const texts = [[labelOf(n), ''], [role + (n.listed?.ephemeral ? ', ephemeral' : ''), roleClass], [state + (why ? `: ${why}` : ''), stateClass],
+      [!n.listed ? '–' : n.listed.votes ? 'yes' : 'no', ''], n.want ? [`${n.up} of ${n.want}`, n.up < n.want ? 'bad' : 'up'] : ['–', ''], [process || '–', ''], [endpoints.join(', '), '']]
+    texts.forEach(([text, className], i) => {
+      put(tr.children[i], line(text))
+      mark(tr.children[i], 'class', className)
+    })
+    if (n.started) mark(tr.children[5], 'title', 'since ' + date(n.started))
   })
-}
-
-/** @param {ServiceView} s @param {string} now */
-export function state(s, now) {
-  if (s.error) return ['does not answer: ' + s.error, 'bad']
-  if (s.unready?.length) return ['not ready: ' + s.unready.join('; '), 'bad']
-  if (s.asked) return ['running', 'up']
-  if (s.stale) return ['unreachable' + (s.heard ? ' for ' + millis(Date.parse(now) - Date.parse(s.heard)) : ''), 'bad']
-  if (s.want > 0 && s.up === 0) return ['no link', 'bad']
-  return s.up > 0 ? ['linked', 'up'] : ['discovered', '']
 }

@@ -66,6 +66,7 @@ function why(topic) {
 /** A tile must not stay green without news. @param {string} reason */
 export function unknown(reason) {
   status.show(undefined)
+  status.showLatency(undefined)
   for (const tile of $('#tiles').children) {
     mark(tile, 'class', 'tile')
     put($('.headline', tile), 'Unknown')
@@ -99,7 +100,8 @@ function showTimeline(t) {
   const before = span
   span = fittingSpan(t)
   if (span < before) return 0
-  plots.show({ ...t, charts: t.charts.filter(c => !document.getElementById('tile-' + c.id)) }) // those of faults are under History
+  plots.show({ ...t, charts: t.charts.filter(c => !document.getElementById('tile-' + c.id)) }) // the plots of problems are only in History
+  status.showLatency(t.latency)
   showFindings($('#recent'), t.events.slice(-maxEvents).reverse(), false)
   return timelinePause(t)
 }

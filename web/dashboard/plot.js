@@ -200,7 +200,7 @@ class Plot {
 
 /**
  * Returns the values at the top, middle and bottom of a chart, and the height of a value from 0 to 1.
- * Lag is logarithmic: the seconds before a link times out would flatten a slow peer.
+ * Lag and latency are logarithmic, because one long delay would flatten all normal values.
  * @param {Chart} chart
  * @returns {{labels: number[], height: (v: number) => number}}
  */
@@ -209,6 +209,11 @@ function axisOf(chart) {
   if (chart.id === 'speed') {
     const top = 10 ** Math.max(Math.ceil(Math.log10(peak)), 1)
     return { labels: [top, top / 1e2, top / 1e4], height: v => Math.max(1 + Math.log10(v / top) / 4, 0) }
+  }
+  if (chart.id === 'latency') {
+    const top = 10 ** Math.max(Math.ceil(Math.log10(peak)), -2)
+    const decades = top < 1 ? 4 : 6 // the axis reaches down to the microseconds of a local read
+    return { labels: [top, top / 10 ** (decades / 2), top / 10 ** decades], height: v => Math.max(1 + Math.log10(v / top) / decades, 0) }
   }
   const top = ceiling(peak, chart.unit)
   return { labels: [top, top / 2, 0], height: v => v / top }

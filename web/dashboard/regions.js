@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, field, number, bytes, millis, line } from './dom.js'
+import { $, el, put, mark, fill, field, number, bytes, sizeText, millis, line } from './dom.js'
 import { redis, named, nouns } from './words.js'
 
 /** @param {RegionView} r */
@@ -18,15 +18,15 @@ const columns = [
   ['Mode', r => r.mode, r => r.mode],
   ['State', r => r.unready ? 'not ready: ' + r.unready : 'ready', r => r.unready ?? ''],
   ['Elements', r => number(r.elements) + (r.max_objects > 0 ? ' / ' + number(r.max_objects) : ''), r => r.elements, true],
-  ['Size', r => bytes(r.bytes), r => r.bytes, true],
-  ['Hit ratio', r => r.gets ? (100 * ratio(r)).toFixed(1) + ' % of ' + number(r.gets) : 'no reads', ratio, true],
+  ['Size', r => sizeText(r.size, r.limit), r => r.size, true],
+  ['Hit ratio', r => r.gets ? (100 * ratio(r)).toFixed(1) + ' % of ' + number(r.gets) : '–', ratio, true],
   ['Evicted', r => number(r.evictions), r => r.evictions, true],
   ['Expired', r => number(r.expired), r => r.expired, true],
-  ['Kept on disk', r => r.persists ? 'yes' : 'no', r => Number(Boolean(r.persists))],
+  ['On disk', r => r.persists ? 'yes' : 'no', r => Number(Boolean(r.persists))],
   ['Disk tier', r => r.disks ? number(r.on_disk ?? 0) + ', ' + bytes(r.disk_bytes ?? 0) : '–', r => r.disks ? r.on_disk ?? 0 : -1, true],
   ['Lag', r => millis(r.lag_ms) + (r.changes ? `, ${number(r.changes)} changes` : ''), lag, true],
   ['Staleness', r => stale(r), r => r.stale_now_ns ?? 0, true],
-  ['Remarks', r => r.trouble ?? '', r => r.trouble ?? ''],
+  ['Notes', r => r.trouble ?? '', r => r.trouble ?? ''],
 ]
 
 /** @type {Record<string, string>} */
@@ -103,8 +103,8 @@ export function show() {
     columns.forEach(([, text], i) => i > 0 && put(tr.children[i], line(text(r))))
     mark(tr.children[4], 'class', r.unready ? 'bad' : 'up')
   })
-  put($('#regions-count'), `${list.length} of ${all.length} ${nouns.region}s on this host. Lag is that of the slowest peer.` +
-    (redis ? '' : ' Staleness: current ≤ maximum if a link fails.'))
+  put($('#regions-count'), `${list.length} of ${all.length} ${nouns.region}s. Reads, evictions and expirations are counted since this ${nouns.node} started. Lag is that of the slowest peer.` +
+    (redis ? '' : ' Staleness shows the current bound, and the maximum if a link fails.'))
 }
 
 /** @param {RegionView} r */

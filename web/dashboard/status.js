@@ -2,22 +2,21 @@
 
 // The top of the overview: what lateral status prints.
 
-import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, millis, line } from './dom.js'
+import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, sizeText, number, millis, line } from './dom.js'
+import { roleWord, stateWord } from './nodes.js'
 import { table } from './table.js'
+import { format } from './units.js'
 import { redis, nouns } from './words.js'
 
 const maxProblems = 5
 const maxDatabases = 8
 const maxHosts = 8 // beyond which the light hosts that work share a row
 
-/** @type {Record<string, string>} */
-const stateClasses = { ready: 'up', linked: '', behind: 'warn' }
-
-/** @param {StatusHost} h @returns {[string, string]} */
-export const stateOf = h => [h.state, stateClasses[h.state] ?? 'bad']
-
-/** @param {StatusHost} h @returns {[string, string]} */
-export const roleOf = h => [[h.role, localReads([h])].filter(Boolean).join(', '), h.role === 'primary' ? 'strong' : '']
+/** Returns a host's role, with the share of local reads on a light host. @param {StatusHost} h @returns {[string, string]} */
+export function describeRole(h) {
+  const [role, className] = roleWord(h.role)
+  return [[role, localReads([h])].filter(Boolean).join(', '), className]
+}
 
 /** Says which share of the reads of light hosts, since their starts, has needed no primary. @param {StatusHost[]} hosts */
 function localReads(hosts) {
@@ -30,7 +29,7 @@ function localReads(hosts) {
 const isLight = h => h.role === 'light'
 
 /** @param {StatusHost} h */
-const works = h => h.state === 'ready' || h.state === 'linked'
+const works = h => h.phase === 'ready'
 
 /** A light host that answers reads itself needs no attention, and comes after the others. @param {StatusHost | undefined} h */
 export const isQuiet = h => Boolean(h && isLight(h) && works(h) && h.light?.leased !== false)
@@ -47,7 +46,7 @@ export function show(s) {
   showHosts(s.hosts)
   showDatabases(s.databases, s.hosts.some(h => h.self && (isLight(h) || h.role === 'witness')))
   fill($('#survives'), s.survives.text, text => text, text => el('li', {}, line(text)))
-  put($('#backup span'), s.backup ? `${millis(Math.max(Date.parse(s.now) - Date.parse(s.backup.at), 0))} ago on ${line(s.backup.host)}` : 'none is known')
+  put($('#backup span'), s.backup ? `${millis(Math.max(Date.parse(s.now) - Date.parse(s.backup.at), 0))} ago on ${line(s.backup.host)}` : 'none known')
 }
 
 /** @param {Status} s */
@@ -89,29 +88,32 @@ function showFigures({ hosts, databases }) {
   put($('#lights'), lights.length ? [`${lights.length} light`, localReads(lights)].filter(Boolean).join(', ') : '')
   mark($('#figure-hosts strong'), 'class', ready < hosts.length ? 'bad' : '')
 
-  const copies = hosts.filter(h => holdsData(h) && !isLight(h))
-  const fullest = copies.sort((a, b) => fullness(b) - fullness(a) || b.memory - a.memory)[0]
+  const replicas = hosts.filter(h => holdsData(h) && !isLight(h))
+  const fullest = replicas.sort((a, b) => fullness(b) - fullness(a) || b.memory - a.memory)[0]
   if (fullest) figure('memory', bytes(fullest.memory), fullest.memory_limit ? 'of ' + bytes(fullest.memory_limit) : 'no limit')
   else figure('memory', '–', '')
   setGauge($('#figure-memory'), fullest?.memory, fullest?.memory_limit)
 
   const used = databases.filter(d => d.keys).length
-  const keys = databases.length ? sum(databases.map(d => d.keys)) : Math.max(0, ...copies.map(h => h.keys)) // a host without a copy lists no databases
+  const keys = databases.length ? sum(databases.map(d => d.keys)) : Math.max(0, ...replicas.map(h => h.keys)) // a light host or witness lists no databases
   figure('keys', number(keys), used ? `in ${used} ${nouns.region}${used === 1 ? '' : 's'}` : '')
   figure('clients', number(sum(hosts.map(h => h.clients))), 'connected')
 }
+
+/** @param {Latency | undefined} l */
+export const showLatency = l => figure('latency', l ? format(l.p50, 'seconds') : '–', l ? `p50, ${format(l.p99, 'seconds')} p99` : 'no request was sampled')
 
 /** @param {StatusHost[]} hosts */
 function showHosts(hosts) {
   const summed = hosts.length > maxHosts ? hosts.filter(h => isQuiet(h) && !h.self) : []
   const single = summed.length > 1 ? hosts.filter(h => !summed.includes(h)) : hosts
   const rows = [...single.filter(h => !isQuiet(h)), ...single.filter(isQuiet), ...summed.length > 1 ? [together(summed)] : []]
-  fill($('#status-hosts tbody'), rows, h => h.name + '|' + h.address, hostRow, (tr, h) => {
+  fill($('#status-hosts tbody'), rows, h => [h.name, h.id, h.address].join('|'), hostRow, (tr, h) => {
     const figures = [share(h.memory, h.memory_limit), number(h.keys), number(h.clients), millis(h.lag_ms), h.on_disk ? 'yes' : 'no']
-    const texts = [h.name + (h.self ? ' (this)' : ''), roleOf(h)[0], h.state, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']
+    const texts = [h.name + (h.self ? ' (this)' : ''), describeRole(h)[0], h.phase, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']
     texts.forEach((text, i) => put($('span', tr.children[i]), line(text)))
-    mark(tr.children[1], 'class', roleOf(h)[1])
-    mark(tr.children[2], 'class', stateOf(h)[1])
+    mark(tr.children[1], 'class', describeRole(h)[1])
+    mark(tr.children[2], 'class', stateWord(h.phase)[1])
     setGauge(tr, h.memory, holdsData(h) ? h.memory_limit : 0)
   })
 }
@@ -122,7 +124,7 @@ function together(hosts) {
   const total = of => sum(hosts.map(h => of(h) ?? 0))
   const reported = hosts.filter(h => h.reported)
   return {
-    name: `${hosts.length} more hosts`, role: 'light', state: hosts.every(h => h.state === 'ready') ? 'ready' : 'linked', reported: reported.length > 0,
+    name: `${hosts.length} more hosts`, role: 'light', phase: 'ready', reported: reported.length > 0,
     version: [...new Set(reported.map(h => h.version))].join(', '), on_disk: false, lag_ms: Math.max(...hosts.map(h => h.lag_ms)),
     memory: total(h => h.memory), memory_limit: reported.every(h => h.memory_limit) ? total(h => h.memory_limit) : 0, keys: total(h => h.keys), clients: total(h => h.clients),
     light: { leased: true, local_reads: total(h => h.light?.local_reads), relayed_reads: total(h => h.light?.relayed_reads) },
@@ -136,12 +138,12 @@ function hostRow() {
   return tr
 }
 
-/** @param {StatusDatabase[]} all @param {boolean} lacksCopy */
-function showDatabases(all, lacksCopy) {
-  const largest = [...all].sort((a, b) => b.memory - a.memory).slice(0, maxDatabases)
+/** @param {StatusDatabase[]} all @param {boolean} lacksReplica */
+function showDatabases(all, lacksReplica) {
+  const largest = [...all].sort((a, b) => b.size - a.size).slice(0, maxDatabases)
   const head = redis ? 'Database' : 'Region'
-  table($('#status-databases'), head + 's', [head, 'Keys', 'Memory', 'When memory is full'], all.filter(d => largest.includes(d)), d => d.service + '|' + d.region,
-    d => [d.name, number(d.keys), bytes(d.memory), d.policy || '–'])
+  table($('#status-databases'), head + 's', [head, 'Keys', 'Size', 'Evicted', 'Eviction policy'], all.filter(d => largest.includes(d)), d => d.service + '|' + d.region,
+    d => [d.name, number(d.keys), sizeText(d.size, d.limit), number(d.evictions), d.policy || '–'])
   put($('#databases-more'), all.length > maxDatabases ? `The ${maxDatabases} largest of ${all.length}.` : all.length ? ''
-    : lacksCopy ? 'This host has no copy of the databases, and so does not list them.' : 'No key has been written yet.')
+    : lacksReplica ? 'Only the primary and the replicas list the databases.' : `No ${nouns.region} is in use.`)
 }

@@ -6,12 +6,12 @@ import { get, message } from './ask.js'
 /** @typedef {(key: Listed, button: EventTarget | null) => void} Open */
 
 /** @param {Facts} f */
-export const lifetime = f => f.left_ms === undefined ? 'no expiry' : millis(f.left_ms)
+export const lifetime = f => f.left_ms === undefined ? 'no TTL' : millis(f.left_ms)
 
-/** Makes the row of a key, with its type, size and lifetime. @param {Listed} k @param {Open} open */
+/** Makes the row of a key, with its type, size and TTL. @param {Listed} k @param {Open} open */
 export function keyRow(k, open) {
   const f = k.facts
-  const facts = f ? [el('span', { class: 'type' }, f.type), el('span', { class: 'size' }, bytes(f.bytes)), el('span', { class: 'left' }, lifetime(f))] : []
+  const facts = f ? [el('span', { class: 'type' }, f.type), el('span', { class: 'size' }, bytes(f.size)), el('span', { class: 'left' }, lifetime(f))] : []
   return el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => open(k, e.currentTarget) }, el('bdi', {}, nameOf(k.name)), ...facts.flatMap(e => [' ', e])))
 }
 
@@ -64,7 +64,7 @@ export class Branch {
       const folder = [...this.folders.values()].find(f => textOf(k.name).startsWith(f.name.key))
       if (!folder) continue
       folder.keys++
-      if (folder.bytes) folder.bytes += k.facts?.bytes ?? 0
+      if (folder.bytes) folder.bytes += k.facts?.size ?? 0
       this.keys.delete(k.id)
     }
     this.scanned += level.scanned

@@ -6,7 +6,7 @@ import { redis, named, nouns } from './words.js'
 
 /** Shows what all members know of a key, as lateral why does. @param {Record<string, string>} query @param {HTMLElement} box */
 export async function explain(query, box) {
-  const out = el('div', {}, `Asking all ${nouns.node}s …`) // a late answer goes to its own, detached element
+  const out = el('div', {}, `Querying all ${nouns.node}s …`) // a late answer goes to its own, detached element
   box.replaceChildren(out)
   try {
     const x = await get('why', query)

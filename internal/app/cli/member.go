@@ -29,8 +29,8 @@ import (
 
 // memberFlags holds the flags shared by lateral invite and lateral join.
 type memberFlags struct {
-	Config   string `placeholder:"FILE" help:"The cache.ccf to write or extend, or its directory; default the one that lateral run takes."`
-	MeshPort int    `placeholder:"PORT" help:"The TCP port of this host for its peers; default 7462."`
+	Config   string `placeholder:"FILE" help:"The cache.ccf to write or extend, or its directory; default the file that lateral run reads."`
+	MeshPort int    `placeholder:"PORT" help:"The TCP port on which this host accepts peers; default 7462."`
 	inspect.Locator
 }
 
@@ -103,7 +103,7 @@ func (f *memberFlags) readMember(files []string) (*localMember, error) {
 			text, err = []byte(memberConfig), nil
 		}
 		if err != nil {
-			return nil, &console.Problem{Saw: err.Error(), Do: "run the command with sudo, or name another file with --config", Err: err}
+			return nil, &console.Problem{Saw: err.Error(), Do: "run the command with sudo, or choose another file with --config", Err: err}
 		}
 		m.sources = append(m.sources, ccf.Source{Name: name, Data: text})
 	}
@@ -169,11 +169,11 @@ func (m *localMember) parse() error {
 	endpoints := ccffiles.Endpoints(c)
 	switch {
 	case len(endpoints) != 1:
-		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, and an invitation is for one", m.path, console.Count(len(endpoints), "endpoint")),
-			Do: "copy the files to each host, and secure them with lateral keygen (docs/jcs/security.md); or name a new file with --config"}
+		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, but an invitation covers only one", m.path, console.Count(len(endpoints), "endpoint")),
+			Do: "copy the files to each host, and secure them with lateral keygen (docs/jcs/security.md); or choose a new file with --config"}
 	case endpoints[0].Lateral.CertFile != "":
 		return &console.Problem{Saw: m.path + " authenticates hosts by certificates of your own", Why: "an invitation carries only a secret",
-			Do: "give the other host the file, and a certificate of the same authority"}
+			Do: "copy the file to the other host, and give it a certificate from the same authority"}
 	}
 	m.endpoint = endpoints[0]
 	m.impliesMode = c.Default.Mode != "" && c.Position("", "Mode").Line == 0
@@ -261,12 +261,12 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	// a secret, and the new one would disconnect it.
 	neverSecured := !l.Secured() && !m.clusterRemoved
 	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
-		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,
-			Why: "they would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
+		return false, &console.Problem{Saw: "the server gets its cluster settings from flags or environment variables, and not from " + m.path,
+			Why: "those settings would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
 	}
 	if hosts := peersOf(&m.status); neverSecured && len(hosts) > 0 {
 		return false, &console.Problem{Saw: "the server is linked with " + strings.Join(hosts, ", ") + ", without a secret",
-			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
+			Why: "a new name and secret would disconnect it from those hosts", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
 	}
 	if m.meshPort != 0 && m.meshPort != l.TcpListenerPort {
 		peers = append(peers, invitation.Setting{Key: "TcpListenerPort", Value: strconv.Itoa(m.meshPort)})
@@ -291,7 +291,7 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 		}
 	}
 	if l := m.endpoint.Lateral; l.Standalone {
-		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the server would take no peer", Do: "remove that line"}
+		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the server would not accept peers", Do: "remove that line"}
 	}
 	// Write cache.ccf last, so that it never refers to a file that does not exist yet.
 	isNew := len(secrets) == 0 || (lines != "" && !entered)
@@ -305,7 +305,7 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 		err = m.writeConfig()
 	}
 	if err != nil {
-		return false, &console.Problem{Saw: err.Error(), Do: "run the command with sudo, or name a directory that you can write to with --config", Err: err}
+		return false, &console.Problem{Saw: err.Error(), Do: "run the command with sudo, or choose a directory that you can write to with --config", Err: err}
 	}
 	return lines != "" || len(secrets) == 0, nil
 }

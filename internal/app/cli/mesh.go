@@ -15,19 +15,21 @@ import (
 type meshCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
 	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes, connected Java nodes included."`
-	Service string        `placeholder:"NAME" help:"Ask this node only."`
+	Service string        `placeholder:"NAME" help:"Query only this node."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*meshCmd) Help() string {
-	return `Queries the nodes on this host, which know the links of all their peers.
-Exit status, as that of lateral status: 0 healthy (and --nodes is met); 1 a link is
-missing, or any host has a problem; 2 no node answered.
+	return `Shows the links between all hosts, as the nodes on this host know them.
 
-For restarts host by host, --wait makes an exception in the first ten minutes of a
-node on this host. It then passes once all hosts are linked, loaded, writable and
-backed up, and only prints other problems, such as different settings.
+The exit status is the same as for lateral status: 0 if the cluster is healthy (and
+--nodes is met), 1 if a link is missing or a host has a problem, and 2 if no node
+responds.
+
+To support rolling restarts, --wait is less strict in the first ten minutes after a
+node on this host has started. It then succeeds once all hosts are linked, loaded,
+writable and replicated. Other problems, such as different settings, are only printed.
 
 Examples:
 

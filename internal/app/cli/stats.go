@@ -22,8 +22,8 @@ type statsCmd struct {
 }
 
 func (*statsCmd) Help() string {
-	return `Shows each node's regions with sizes and counters, its peers with the lag
-of each, and changes that could not be exchanged with Java nodes. An observer
+	return `Shows the size and counters of each database or region on this host, the lag of
+each peer, and any changes that could not be exchanged with Java nodes. An observer
 (ListenOnly) adds each Java node's traffic and the number of conflicting keys.
 --json prints the same as GET /v1/status.
 
@@ -103,7 +103,7 @@ func printSection(s *console.Screen, heading string, t *console.Table) {
 // all their counters are zero.
 func printRegions(s *console.Screen, st *cache.Status) {
 	const ownColumns = 10
-	t := &console.Table{Right: map[int]bool{}, Head: []string{s.Nouns.Region(), "mode", s.Nouns.Element() + "s", "bytes", "hits", "misses",
+	t := &console.Table{Right: map[int]bool{}, Head: []string{s.Nouns.Region(), "mode", s.Nouns.Element() + "s", "size", "hits", "misses",
 		"puts", "removes", "evicted", "expired", "received", "outdated", "synced"}}
 	for i := 2; i < len(t.Head); i++ {
 		t.Right[i] = true
@@ -115,7 +115,9 @@ func printRegions(s *console.Screen, st *cache.Status) {
 		if gens := java[r.Region]; len(gens) > 0 {
 			mode += " with " + strings.Join(gens, ", ")
 		}
-		t.Add(s.Nouns.Name(r.Region), mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses,
+		// A hit in an auxiliary was first counted as a miss in memory.
+		misses := x.Misses - min(x.AuxHits, x.Misses)
+		t.Add(s.Nouns.Name(r.Region), mode, r.Elements, inspect.SizeText(health.SizeOf(st, &r)), x.Hits+x.AuxHits, misses,
 			x.Puts, x.Removes, x.Evictions, x.Expired+x.Shrunk, x.Received, x.Stale, x.SyncIn)
 		replicated = replicated || x.Received+x.Stale+x.SyncIn > 0
 	}
@@ -124,10 +126,10 @@ func printRegions(s *console.Screen, st *cache.Status) {
 	}
 	printSection(s, s.Nouns.Either("Regions", "Databases")+", with counts since the start", t)
 	if replicated {
-		s.Printf("  %s\n", s.Paint(console.Faint, "received: changes from peers; outdated: ignored, as a newer version was here; synced: copied to catch up"))
+		s.Printf("  %s\n", s.Paint(console.Faint, "received: changes from peers; outdated: changes older than the local version; synced: keys copied to catch up"))
 	}
 	if len(java) > 0 {
-		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication; on each, the last write to arrive wins\n")
+		s.Printf("  with jcs-…: Java nodes share the region. They have no versions and no authentication, and on each node the last write to arrive wins\n")
 	}
 }
 
@@ -173,7 +175,7 @@ func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 	}
 	if m.Full || m.Refusing || m.Evictions+m.Refusals > 0 {
 		s.Printf("    largest: %s\n", health.LargestRegions(m))
-		s.Printf("    since the start: %d evicted, %d writes refused\n", m.Evictions, m.Refusals)
+		s.Printf("    since the start, maxmemory has caused %d evictions and %d refused writes\n", m.Evictions, m.Refusals)
 	}
 }
 
@@ -284,7 +286,7 @@ func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 		c = console.Red
 	}
 	s.Printf("    %s", s.Paint(c, fmt.Sprintf("%d of %d keys are crossed", o.Crossed, o.Keys)))
-	s.Printf(", %d were written a moment ago, %d in turn; lateral verify names them\n", o.Unsettled, o.InTurn)
+	s.Printf(", %d were written a moment ago, %d in turn; lateral verify lists them\n", o.Unsettled, o.InTurn)
 	if o.Forgotten > 0 {
 		s.Printf("    %d keys are no longer tracked (limit reached)\n", o.Forgotten)
 	}

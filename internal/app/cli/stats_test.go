@@ -43,3 +43,18 @@ func TestLosses(t *testing.T) {
 		t.Error(b.String())
 	}
 }
+
+// stats and top show the size that counts against a database's limit, as lateral status does.
+func TestSizeWithLimit(t *testing.T) {
+	st := cache.Status{Regions: []cache.RegionStatus{{Region: "RespDB1", Mode: "ordered", Elements: 9, Bytes: 1 << 10, Stats: cache.Stats{Hits: 5, AuxHits: 2, Misses: 3}}},
+		Memory: cache.MemoryStatus{Regions: []cache.RegionMemory{{Region: "RespDB1", Data: 4 << 10, Size: 2 << 10, Limit: 3 << 10}}}}
+	var stats bytes.Buffer
+	printRegions(&console.Screen{Writer: &stats}, &st)
+	if got := strings.Join(strings.Fields(stats.String()), " "); !strings.Contains(got, " 9 2.0 KiB of 3.0 KiB 7 1 ") {
+		t.Errorf("stats, with 7 hits and 1 miss: %s", got)
+	}
+	f := topFrame{sortColumn: columnOf("bytes")}
+	if top := f.draw(&topSample{nodes: []cache.Status{st}}, nil); !bytes.Contains(top, []byte("2.0 KiB of 3.0 KiB")) {
+		t.Errorf("top:\n%s", top)
+	}
+}

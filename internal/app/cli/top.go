@@ -18,21 +18,23 @@ import (
 )
 
 type topCmd struct {
-	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort regions by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale."`
+	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort the rows by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale."`
 	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between updates."`
 	N        int           `short:"n" placeholder:"N" help:"Print N reports and exit. Without a terminal the default is 1."`
-	Service  string        `placeholder:"NAME" help:"This node only; default all of this host."`
+	Service  string        `placeholder:"NAME" help:"Show only this node; default all nodes on this host."`
 	inspect.Locator
 
 	overview *clusterOverview
 }
 
 func (*topCmd) Help() string {
-	return `Shows the dashboard's overview of the cluster (mesh, agreement, loss and speed,
-each with its last hour), then the regions and links of the local nodes, and
-conflicting keys of observed Java nodes (ListenOnly). Keys: r e b g h p d v c s
-sort by a column, q quits. A narrow window has fewer columns. With -n, or if the
-output is not a terminal, it prints one report per interval.
+	return `Shows the cluster's health over the last hour and its request latency, followed by
+this host's databases or regions, and its links. An observer (ListenOnly) also lists
+the keys on which Java nodes conflict.
+
+Press r, e, b, g, h, p, d, v, c or s to sort by a column, and q to quit. A narrow
+window shows fewer columns. With -n, or if the output is not a terminal, top prints
+one report per interval.
 
 Examples:
 

@@ -102,7 +102,7 @@ func (f *topFrame) summary(s *console.Screen, now *topSample) {
 		}
 	}
 	if len(now.nodes) == 0 {
-		s.Printf("%s\n", s.Paint(console.Red, f.truncate("no service answers")))
+		s.Printf("%s\n", s.Paint(console.Red, f.truncate("no service responds")))
 		return
 	}
 	r := inspect.Report{MeshStatus: now.mesh, Nouns: f.nouns}
@@ -117,7 +117,7 @@ func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	}
 	// Append the problems. The worst problem determines the colour of the line.
 	if len(now.unresponsive) > 0 {
-		text += ", not answering: " + strings.Join(now.unresponsive, ", ")
+		text += ", unreachable: " + strings.Join(now.unresponsive, ", ")
 	}
 	if len(unready) > 0 {
 		text += ", not ready: " + strings.Join(unready, ", ")

@@ -60,8 +60,8 @@ var levelCells = map[health.Level]console.Cell{
 	health.Failure: {Text: "✗ ", Color: console.Red},
 }
 
-// printOverview prints the dashboard's tiles (mesh, agreement, loss and speed) with a sparkline
-// each, followed by the worst finding and the latest events.
+// printOverview prints the dashboard's tiles with a sparkline each, followed by the request
+// latency, the worst finding and the latest events.
 func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	h := now.overview
 	// Omit the overview in a low window, which needs all its lines for the regions.
@@ -70,7 +70,7 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	}
 	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.truncate(console.Printable(text)))) }
 	if h.err != nil {
-		line(console.Faint, "no history (the host may be an older version): "+h.err.Error())
+		line(console.Faint, "no history (the host may run an older release): "+h.err.Error())
 		return
 	}
 	cells := 30
@@ -91,6 +91,9 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	}
 	s.Printf("\n")
 	s.Table("", f.fit(t, []int{0, 0, 1, 2, 3}))
+	if l := h.timeline.Latency; l != nil {
+		s.Printf("%s\n", f.truncate("request latency in the last minute: p50 "+history.Seconds.Format(l.P50)+", p99 "+history.Seconds.Format(l.P99)))
+	}
 	if all := h.health.Findings; len(all) > 0 && all[0].Level > health.OK {
 		line(levelCells[all[0].Level].Color, all[0].Saw+": "+all[0].Do)
 	}

@@ -11,6 +11,9 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
+	"lateral/internal/ops/inspect"
 )
 
 // A topSample is the status of the local services at one moment.
@@ -25,6 +28,9 @@ type topSample struct {
 type topRow struct {
 	service string
 	now     cache.RegionStatus
+	// size is the memory that counts against the region's limit. limit is 0 unless the region has
+	// its own limit.
+	size, limit int64
 	// These are rates per second, except for hits, which is the fraction of gets that hit. NaN
 	// means unknown.
 	gets, hits, puts, removes, evicted, received float64
@@ -37,6 +43,7 @@ func rowsOf(now, before *topSample) (rows []topRow) {
 		was := previousStatus(before, n)
 		for _, r := range n.Regions {
 			row := topRow{service: n.Service, now: r, gets: math.NaN(), hits: math.NaN(), puts: math.NaN(), removes: math.NaN(), evicted: math.NaN(), received: math.NaN()}
+			row.size, row.limit = health.SizeOf(&n, &r)
 			if i := slices.IndexFunc(was.Regions, func(o cache.RegionStatus) bool { return o.Region == r.Region }); i >= 0 {
 				row.computeRates(&was.Regions[i].Stats, n.Now.Sub(was.Now))
 			}
@@ -66,9 +73,8 @@ func (r *topRow) computeRates(was *cache.Stats, d time.Duration) {
 		return
 	}
 	per := func(now, was uint64) float64 { return float64(now-min(was, now)) / d.Seconds() }
-	looked := func(s *cache.Stats) uint64 { return s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased }
 	is := &r.now.Stats
-	r.gets, r.puts, r.removes = per(looked(is), looked(was)), per(is.Puts, was.Puts), per(is.Removes, was.Removes)
+	r.gets, r.puts, r.removes = per(history.Reads(is), history.Reads(was)), per(is.Puts, was.Puts), per(is.Removes, was.Removes)
 	r.evicted, r.received = per(is.Evictions, was.Evictions), per(is.Received, was.Received)
 	if r.gets > 0 {
 		r.hits = per(is.Hits, was.Hits) / r.gets
@@ -94,8 +100,8 @@ var columns = []topColumn{
 	{name: "mode", head: "mode", rank: 7, text: func(r *topRow) string { return r.now.Mode }},
 	{name: "elements", head: "elements", key: 'e', rank: 1, right: true, text: func(r *topRow) string { return fmt.Sprint(r.now.Elements) },
 		value: func(r *topRow) float64 { return float64(r.now.Elements) }},
-	{name: "bytes", head: "bytes", key: 'b', rank: 6, right: true, text: func(r *topRow) string { return console.Bytes(r.now.Bytes) },
-		value: func(r *topRow) float64 { return float64(r.now.Bytes) }},
+	{name: "bytes", head: "size", key: 'b', rank: 6, right: true, text: func(r *topRow) string { return inspect.SizeText(r.size, r.limit) },
+		value: func(r *topRow) float64 { return float64(r.size) }},
 	{name: "gets", head: "gets/s", key: 'g', right: true, text: func(r *topRow) string { return rateText(r.gets) }, value: func(r *topRow) float64 { return r.gets }},
 	{name: "hits", head: "hits", key: 'h', rank: 2, right: true, text: func(r *topRow) string { return percentText(r.hits) }, value: func(r *topRow) float64 { return r.hits }},
 	{name: "puts", head: "puts/s", key: 'p', rank: 3, right: true, text: func(r *topRow) string { return rateText(r.puts) }, value: func(r *topRow) float64 { return r.puts }},

@@ -104,10 +104,10 @@ func TestTopSummary(t *testing.T) {
 	l.mesh.Complete, l.unresponsive, l.nodes[0].Stopping = false, []string{"web"}, true
 	f := topFrame{sortColumn: columnOf("gets"), colours: true}
 	line, _, _ := strings.Cut(string(f.draw(l, nil)), "\n")
-	if want := "\x1b[31m12:00:00  nodes here: 2, mesh incomplete: 1 of 1 links, 2 nodes, not answering: web, not ready: groupware\x1b[0m"; line != want {
+	if want := "\x1b[31m12:00:00  nodes here: 2, mesh incomplete: 1 of 1 links, 2 nodes, unreachable: web, not ready: groupware\x1b[0m"; line != want {
 		t.Errorf("%q, want %q", line, want)
 	}
-	if line := string(f.draw(&topSample{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service answers\x1b[0m\n") {
+	if line := string(f.draw(&topSample{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service responds\x1b[0m\n") {
 		t.Errorf("%q", line)
 	}
 }
@@ -149,7 +149,7 @@ func TestTopLive(t *testing.T) {
 	keys <- 'z'
 	expect("no such key", "▾elements")
 	ticks <- time.Time{}
-	expect("gone", "no service answers")
+	expect("gone", "no service responds")
 	ticks <- time.Time{}
 	expect("back", "12:00:04")
 	keys <- 'q'

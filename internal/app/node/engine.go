@@ -172,7 +172,7 @@ type inspector interface {
 	FieldStats() (hashes int, expired uint64)
 	// Gone returns how many values have expired and how many have been evicted since startup.
 	Gone() (expired, evicted uint64)
-	// Footprints and BytesOf report the memory used by individual keys; see store.Table.
+	// Footprints and BytesOf report the sizes of individual keys; see store.Table.
 	Footprints(yield func(store.Footprint) bool)
 	BytesOf(key string) int64
 	// SampleReads and SampleWrites start sampling the keys that are read or written; see

@@ -31,7 +31,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			v := newView(append([]inspect.Answer{own}, inspect.Ask(ctx, others)...))
 			if err != nil {
 				v.Complete = false
-				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other services of this host cannot be asked: " + err.Error()})
+				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other services of this host cannot be queried: " + err.Error()})
 			}
 			return v
 		},
@@ -121,7 +121,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 				seen[r.Nouns.Endpoint(e.Endpoint)+": "+s.Open] = true
 				out = append(out, web.Warning{Kind: web.WarnSecret, Text: where + s.Open})
 			case len(s.Secrets) == 0 && s.CertFile == "":
-				out = append(out, web.Warning{Kind: web.WarnLoopback, Text: where + "no cluster secret; only this machine reaches it"})
+				out = append(out, web.Warning{Kind: web.WarnLoopback, Text: where + "no cluster secret; only this machine can connect"})
 			}
 		}
 	}

@@ -75,10 +75,10 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 	// Then check for an end that was never discovered or never reached.
 	for _, e := range []linkEnd{a, b} {
 		if e.processLinked {
-			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyText(e.Party), e.host())
+			return fmt.Sprintf("%s is running, but this group's multicast does not work in both directions: run lateral doctor on %s and on this host", health.PartyText(e.Party), e.host())
 		}
 		if !e.known && !e.alive {
-			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyText(e.Party)))
+			return fmt.Sprintf("check that a service listens at %s (run lateral mesh and lateral ports on that host); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyText(e.Party)))
 		}
 	}
 	// An end without any link that also did not answer is probably down. If both ends are up,
@@ -86,7 +86,7 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", health.PartyText(a.Party), health.PartyText(b.Party))
+		return fmt.Sprintf("neither has a link to any peer: check that %s and %s are running and connected to the network (run lateral doctor on both)", health.PartyText(a.Party), health.PartyText(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):
@@ -96,11 +96,11 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 	if b.alive && !a.alive {
 		to = a
 	}
-	return fmt.Sprintf("both run, so check the network between %s and %s: is TCP %s allowed? On each: lateral doctor", a.host(), b.host(), cmp.Or(to.Addr, "of the listener"))
+	return fmt.Sprintf("both are running, so check the network between %s and %s: is TCP %s allowed? Run lateral doctor on both", a.host(), b.host(), cmp.Or(to.Addr, "of the listener"))
 }
 
 func restartRemedy(e linkEnd) string {
-	return fmt.Sprintf("no peer is linked with %s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
+	return fmt.Sprintf("no peer is linked with %s: check on %s whether it is running (lateral status). If so, run lateral doctor there; "+
 		"if not, %s. It reconnects automatically", textfmt.Host(e.host()+"/"+e.Service), e.host(), inspect.StartAdvice(e.Service))
 }
 

@@ -117,7 +117,7 @@ func TestViewMissing(t *testing.T) {
 	}{
 		{"killed", "a", "ac bc ca cb", "sum usm mms", "no peer is linked with hc/s: check on hc"},
 		{"killed, its neighbour here", "ab", "ac bc ca cb", "sum usm mms", "start it with lateral run --service s --config FILE, or with systemctl start lateral@s"},
-		{"one way", "ab", "ab", "smu msu uus", "both run, so check the network between ha and hb"},
+		{"one way", "ab", "ab", "smu msu uus", "both are running, so check the network between ha and hb"},
 		{"one pair", "a", "bc cb", "suu usm ums", "is TCP 10.0.0.3:1 allowed?"},
 		{"cut off from all", "a", "ab ba ac ca bc cb", "smm msm mms", "no peer is linked with"},
 	} {
@@ -156,7 +156,7 @@ func TestRemedy(t *testing.T) {
 		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true}, []cache.Stranger{{Addr: "10.0.0.2:5", Why: "it has another secret"}}, "b was refused here: it has another secret"},
 		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true}, []cache.Stranger{{Addr: "10.0.0.3:5"}}, "no peer is linked with b/s"},
 		{linkEnd{Party: cache.Party{Addr: "10.0.0.9:57461"}}, nil, "check that a service listens at 10.0.0.9:57461"},
-		{linkEnd{Party: p("b", ""), processLinked: true}, nil, "b/s E runs, but does not hear this group's multicast"},
+		{linkEnd{Party: p("b", ""), processLinked: true}, nil, "b/s E is running, but this group's multicast does not work"},
 		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true, links: 2}, nil, "is TCP 10.0.0.2:1 allowed?"},
 	} {
 		for _, got := range []string{linkRemedy(here, c.other, c.refused), linkRemedy(c.other, here, c.refused)} {

@@ -70,7 +70,7 @@ func (c cluster) timeline(node int, s history.Selection) history.Timeline {
 	return tl
 }
 
-func values(t *testing.T, tl history.Timeline, chart, label string) []float32 {
+func values(t testing.TB, tl history.Timeline, chart, label string) []float32 {
 	t.Helper()
 	for _, c := range tl.Charts {
 		for _, l := range c.Lines {
@@ -176,7 +176,7 @@ func TestCleanShutdown(t *testing.T) {
 			t.Errorf("%+v", h)
 		}
 		events := c.timeline(0, history.Selection{Span: 60}).Events
-		if last := events[len(events)-1]; last.Saw != "host2/node2 left" || len(last.Members) != 2 {
+		if last := events[len(events)-1]; last.Saw != "host2/node2 stopped" || len(last.Members) != 2 {
 			t.Errorf("%+v", events)
 		}
 	})
@@ -238,8 +238,9 @@ func TestFiguresOfAHealthyCluster(t *testing.T) {
 		c.Kill(2)
 		time.Sleep(4 * time.Second)
 		tl = c.timeline(0, history.Selection{Span: 10})
-		if sizes := values(t, tl, "size", "Sessions"); slices.Min(sizes) != 1000 || slices.Max(sizes) != 1000 {
-			t.Errorf("the sizes are %v", sizes)
+		want := float32(c.health().Status.Databases[0].Size)
+		if sizes := values(t, tl, "size", "Sessions"); want <= 1000 || slices.Min(sizes) != want || slices.Max(sizes) != want {
+			t.Errorf("the plot has the sizes %v, and the status %v", sizes, want)
 		}
 		if age := slices.Max(values(t, tl, health.TopicAgreement, "at most")); age < 2 {
 			t.Errorf("after the failure changes are unconfirmed for %v s", age)

@@ -6,11 +6,13 @@ package history_test
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 	testcluster "lateral/internal/testutil/cluster"
 )
@@ -90,7 +92,7 @@ func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		tl, err := s.Nodes[old].History().Timeline(s.T.Context(), history.Selection{Span: 300})
 		events := slices.DeleteFunc(tl.Events, func(f history.Finding) bool { return f.Kind != "primary" })
-		want := fmt.Sprintf("h%d became the primary in place of h%d", s.AwaitPrimary(), old)
+		want := fmt.Sprintf("h%d became the primary, replacing h%d", s.AwaitPrimary(), old)
 		if err != nil || len(events) != 1 || events[0].Saw != want || len(events[0].Members) != 2 {
 			s.T.Errorf("%+v, %v; want %s", events, err, want)
 		}
@@ -156,6 +158,54 @@ func TestLightHostAnswersForTheCluster(t *testing.T) {
 		u, err := s.Nodes[3].History().Usage(s.T.Context(), "")
 		if err != nil || u.Host != "h2" || u.Total.Keys != 2 {
 			s.T.Errorf("%+v, %v", u, err)
+		}
+	})
+}
+
+// A full cache is no problem, but the replica shows its evictions, counted once, and one size for it.
+func TestFullCache(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		const limit, written = 100 << 10, 300
+		c, m, ctx := s.Client(2), s.Nodes[2].History(), s.T.Context()
+		c.Expect("OK", "CONFIG", "SET", "maxmemory-policy-db1", "allkeys-lru", "maxmemory-db1", fmt.Sprint(limit))
+		c.Expect("OK", "SELECT", "1")
+		time.Sleep(3 * time.Second)
+		for i := range written {
+			c.Expect("OK", "SET", fmt.Sprint("page:", 1000+i), strings.Repeat("x", 1000))
+		}
+		time.Sleep(5 * time.Second)
+		u, err := m.Usage(ctx, "RespDB1")
+		if err != nil {
+			s.T.Fatal(err)
+		}
+		c.Expect(fmt.Sprint("#", u.Largest[0].Size), "MEMORY", "USAGE", string(u.Largest[0].Bytes))
+		db, evicted := u.Regions[0], written-u.Total.Keys
+		if db.Limit != limit || db.Size > limit || db.Size < limit-2000 {
+			s.T.Errorf("usage: %+v", db)
+		}
+		h := m.Health(ctx)
+		want := fmt.Sprintf("%d keys evicted from database 1 since this host started", evicted)
+		if loss := h.Tiles[2]; len(h.Findings) > 0 || loss.Level != health.OK || loss.Detail != want {
+			s.T.Errorf("%+v, %+v; want %q", h.Findings, loss, want)
+		}
+		tl, err := m.Timeline(ctx, history.Selection{Span: 10})
+		if err != nil {
+			s.T.Fatal(err)
+		}
+		var plotted float32
+		for _, perSecond := range values(s.T, tl, "evictions", "RespDB1") {
+			plotted += max(perSecond, 0)
+		}
+		if math.Abs(float64(plotted)-float64(evicted)) > 1 || slices.Max(values(s.T, tl, health.TopicLoss, "total")) > 0 {
+			s.T.Errorf("the plot shows %v of %d evictions, or shows them as a loss", plotted, evicted)
+		}
+		if size := slices.Max(values(s.T, tl, "size", "RespDB1")); size != float32(db.Size) {
+			s.T.Errorf("the plot shows %v bytes, want %d", size, db.Size)
+		}
+		s.Stop(1)
+		time.Sleep(2 * time.Second)
+		if tile := m.Health(ctx).Tiles[1]; tile.Level == health.OK || tile.Detail != "h1 is stopped" {
+			s.T.Errorf("with a stopped host: %+v", tile)
 		}
 	})
 }

@@ -70,7 +70,7 @@ func (q *query) selects(k seriesKey) bool {
 	return (len(q.Metrics) == 0 || slices.Contains(q.Metrics, k.metric)) && (q.Region == "" || !k.metric.byRegion() || k.label == q.Region)
 }
 
-var allMetrics = []metric{metricUp, metricGets, metricHits, metricWrites, metricLost, metricSize, metricRequests, metricLatency, metricRoundTrip, metricDelay, metricDown, metricBehind, metricFaults, metricProcess, metricSent}
+var allMetrics = []metric{metricUp, metricGets, metricHits, metricWrites, metricEvicted, metricLost, metricSize, metricRequests, metricLatency, metricRoundTrip, metricDelay, metricDown, metricBehind, metricFaults, metricProcess, metricSent}
 
 // A historyReport is one member's series and events, in reply to a query.
 type historyReport struct {
@@ -225,10 +225,10 @@ func (m *Monitor) peers() (out []peer) {
 }
 
 var (
-	errNoHistorySupport = errors.New("older version without history")
+	errNoHistorySupport = errors.New("its release is too old to record a history")
 	errDisabled         = errors.New("history is not enabled in that program")
-	errNoAnswer         = errors.New("no answer")
-	errNoLink           = errors.New("no link")
+	errNoAnswer         = errors.New("it does not respond")
+	errNoLink           = errors.New("it is not connected")
 )
 
 func keepsNoHistory(err error) bool {

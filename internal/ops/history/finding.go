@@ -35,7 +35,7 @@ type Finding struct {
 // health.Condition.
 const (
 	kindMark    = "mark"
-	kindLeft    = "left"
+	kindLeft    = "left"    // Subject has stopped, or is no longer a peer for another reason
 	kindPrimary = "primary" // Subject is the new primary
 )
 
@@ -146,6 +146,7 @@ func observedBy(member string, findings []Finding) []Finding {
 		f := &findings[i]
 		out[i] = Finding{Kind: clipText(f.Kind), Subject: clipText(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clipText(f.Saw), Cause: clipText(f.Cause),
 			Since: f.Since, Until: f.Until, Members: []string{member}}
+		rewordLeft(&out[i])
 	}
 	return out
 }
@@ -165,17 +166,17 @@ func Remedy(e *cache.Explanation) string {
 	case own.Bypassed || slices.ContainsFunc(e.Held, func(h cache.Holding) bool { return h.Err != "" }):
 		return "a peer is unreachable. " + health.LinkRemedy
 	case coherence.Mode(e.Mode).Replicated() && slices.ContainsFunc(e.Held, differs):
-		return "the hosts differ. If that lasts: " + remedy(health.Differ, e.Region)
+		return "the hosts have different versions of the key. If that persists: " + remedy(health.Differ, e.Region)
 	case own.State == cache.KnownLive:
-		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"
+		return "if this value is stale, an application changed its source without updating or removing the key: remove the key, and fix that application"
 	case own.Removed() || own.State == cache.KnownForgotten:
-		return "a client removed the key: look at the application's log at the time of that version"
+		return "a client removed the key: check the application's log for the time of that version"
 	case mayBeEvicted && isDatabase:
-		return "the database is full, so the key may have been evicted: raise maxmemory, or the limit of that database"
+		return "the database is full, so the key may have been evicted: raise maxmemory or the database's own limit"
 	case mayBeEvicted:
 		return "the region is full, so the key may have been evicted: " + remedy(health.Evicting, e.Region)
-	case isDatabase:
-		return "if it expired too early, raise the client's TTL"
+	case isDatabase: // Known.Room does not cover maxmemory or the database's own limit
+		return "if the key expired too early, give it a longer TTL. If lateral status shows evictions, raise maxmemory or the database's own limit"
 	}
-	return "if it expired too early, raise the client's TTL, or MaxLifeSeconds and IdleTime of the region"
+	return "if the key expired too early, give it a longer TTL, or raise the region's MaxLifeSeconds and IdleTime"
 }

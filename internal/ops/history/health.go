@@ -226,23 +226,30 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	slices.SortFunc(sum.Findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
 	})
-	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas, nouns), Findings: sum.Findings, Notes: absent.notes()}
+	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, &st, 1+len(reports), replicas), Findings: sum.Findings, Notes: absent.notes()}
 }
 
 // tiles builds the four tiles of the overview. sum is the merged live status of all members, with
-// the worst findings first.
-func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textfmt.Nouns) []health.Tile {
-	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
-	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
-	loss := health.Tile{Topic: health.TopicLoss, Title: "Loss", Headline: "Nothing lost", Detail: "no evictions, no dropped changes"}
-	speed := health.Tile{Topic: health.TopicSpeed, Title: "Speed", Headline: "Nothing slow", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
+// the worst findings first, and st is this node's status.
+//
+// A tile without a finding shows that its topic has no problem now. It must not claim that nothing
+// has happened: a cache evicts keys without a finding, and findings expire.
+func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaComparison) []health.Tile {
+	nouns := health.NounsOf(*st)
+	mesh := health.Tile{Topic: health.TopicMesh, Title: nouns.Either("Mesh", "Network"), Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
+	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Replication", Headline: "In sync", Detail: "linked peers acknowledge changes within " + Seconds.Format(sum.Delay.Seconds())}
+	loss := health.Tile{Topic: health.TopicLoss, Title: "Data loss", Headline: "No problem", Detail: evictionSummary(st)}
+	speed := health.Tile{Topic: health.TopicSpeed, Title: "Speed", Headline: "No problem", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {
 		mesh.Headline, mesh.Detail = "Single "+nouns.Node(), "no Lateral peer is linked"
-		agreement.Headline, agreement.Detail, speed.Detail = "No copies", "nothing to compare", "no links to measure"
+		agreement.Headline, agreement.Detail, speed.Detail = "No peers", "no replica is connected", "no links to measure"
 	}
-	if sum.Unconfirmed {
-		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, health.Lookup(health.Behind).Headline, "waiting for all peers to confirm the latest changes"
-	} else {
+	switch missing := missingReplica(st); {
+	case missing != nil:
+		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, "Replica down", textfmt.Host(missing.Name)+" is "+health.PhaseOf(missing)
+	case sum.Unconfirmed:
+		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, health.Lookup(health.Behind).Headline, "waiting for all peers to acknowledge the latest changes"
+	case members > 1:
 		agreement.Detail += replicas.summary(nouns)
 	}
 	// The worst finding of a topic replaces the tile's all-clear text.
@@ -261,6 +268,42 @@ func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textf
 		}
 	}
 	return out
+}
+
+// missingReplica returns a listed host that holds keys and is down, or nil if there is none.
+func missingReplica(st *cache.Status) *cache.HostStatus {
+	if st.Order == nil {
+		return nil
+	}
+	for i, h := range st.Order.Hosts {
+		if h.State == cache.HostMissing && !h.Witness {
+			return &st.Order.Hosts[i]
+		}
+	}
+	return nil
+}
+
+// evictionSummary says how many keys the node has evicted since it started, and from which region
+// if there is only one.
+func evictionSummary(st *cache.Status) string {
+	if lacksKeys(st) || memberListEntry(st, st.Host+"/"+st.Service).Witness {
+		return "the primary counts the evictions"
+	}
+	evicted, regions := uint64(0), []string{}
+	for i := range st.Regions {
+		if n := totalsOf(&st.Regions[i]).evicted; n > 0 {
+			evicted, regions = evicted+n, append(regions, textfmt.Region(st.Regions[i].Region))
+		}
+	}
+	nouns := health.NounsOf(*st)
+	since := " since this " + nouns.Node() + " started"
+	switch len(regions) {
+	case 0:
+		return "no key was lost to eviction" + since
+	case 1:
+		return textfmt.Count(int(evicted), "key") + " evicted from " + regions[0] + since
+	}
+	return textfmt.Count(int(evicted), "key") + " evicted from " + textfmt.Count(len(regions), nouns.Region()) + since
 }
 
 // absences maps an error message to the members that did not contribute to a result because of that

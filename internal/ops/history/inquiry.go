@@ -58,8 +58,8 @@ const (
 )
 
 var (
-	errNoInquirySupport = errors.New("its release is too old to report this, so its share is missing")
-	errWitness          = errors.New("a witness or a removed host gets no keys and no clients")
+	errNoInquirySupport = errors.New("its release is too old to report this")
+	errWitness          = errors.New("a witness or a removed host may not list keys or clients")
 )
 
 func serviceOf(member string) string {

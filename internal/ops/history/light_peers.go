@@ -28,7 +28,7 @@ const (
 	relaySlack = 500 * time.Millisecond
 )
 
-var errAnswerTooLarge = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
+var errAnswerTooLarge = errors.New("the combined responses are too large; ask the primary or a replica")
 
 // A relayedAnswer is one light host's answer, as a full host relays it to the light host that
 // asked.

@@ -35,7 +35,7 @@ type Region interface {
 	// Checksum returns a value that is equal on identical replicas, or "" if the region is not
 	// replicated.
 	Checksum() string
-	// Footprints yields the memory footprint of each key in memory. It holds no lock while it calls
+	// Footprints yields the type and size of each key in memory. It holds no lock while it calls
 	// yield.
 	Footprints(yield func(Footprint) bool)
 	// SampleReads and SampleWrites start sampling the region's key accesses; see

@@ -108,7 +108,7 @@ func TestJournalKeepsRareEvents(t *testing.T) {
 func TestPercentiles(t *testing.T) {
 	p := plotter{seriesTable{bucketKey(metricLatency, 4): {98, 0}, bucketKey(metricLatency, 11): {2, 0}}, []float32{1, 1}}
 	lines := p.percentiles(metricLatency)
-	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "0.012 ms, 1.5 ms" || lines[0].Values[1] != NoData {
+	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "12 µs, 1.5 ms" || lines[0].Values[1] != NoData {
 		t.Errorf("%s: %v", got, lines)
 	}
 }
@@ -132,7 +132,7 @@ func TestReplicasDiffer(t *testing.T) {
 
 func TestOlderMember(t *testing.T) {
 	m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }))
-	if tl, err := m.Timeline(t.Context(), Selection{}); err != nil || !slices.Equal(tl.Notes, []string{"No data from b: older version without history"}) {
+	if tl, err := m.Timeline(t.Context(), Selection{}); err != nil || !slices.Equal(tl.Notes, []string{"No data from b: its release is too old to record a history"}) {
 		t.Errorf("%q, %v", tl.Notes, err)
 	}
 }
@@ -163,10 +163,10 @@ func FuzzExchange(f *testing.F) {
 
 func TestExactRegionWithoutMajority(t *testing.T) {
 	r := recorder{regions: map[string]regionTotals{}, values: map[seriesKey]float32{}}
-	r.recordRegion(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}})
+	r.recordRegion(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}}, new(cache.Status))
 	for range 2 {
-		r.recordRegion(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
-		r.recordRegion(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+		r.recordRegion(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}}, new(cache.Status))
+		r.recordRegion(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}}, new(cache.Status))
 	}
 	got := mergeFindings(observedBy("a", r.findings), textfmt.JCS)
 	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
@@ -208,7 +208,7 @@ func TestExactRegionOnTheMeshTile(t *testing.T) {
 		}
 		p := m.liveStatus(nil)
 		p.Findings = mergeFindings(observedBy("a", p.Findings), textfmt.JCS)
-		if got := tiles(&p, 2, m.replicas, textfmt.JCS)[0]; got.Headline != c.want {
+		if got := tiles(&p, &cache.Status{}, 2, m.replicas)[0]; got.Headline != c.want {
 			t.Errorf("step %d: %+v, want %s", i, got, c.want)
 		}
 	}
@@ -237,5 +237,48 @@ func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
 		if got := m.Sampled(); len(got) != step.problems {
 			t.Errorf("at %d: %q", step.at, got)
 		}
+	}
+}
+
+func TestDepartures(t *testing.T) {
+	up, down := []Link{{Peer: "b/lateral"}}, []Link{{Peer: "b/lateral", Down: "refused"}}
+	stillLinked := cache.Status{Endpoints: []cache.EndpointStatus{{Links: []cache.LinkStatus{{To: cache.Party{Host: "b", Service: "lateral"}}}}}}
+	for want, c := range map[string]struct {
+		samples [][]Link
+		status  cache.Status
+	}{
+		"b stopped":                      {samples: [][]Link{up, down, down, down, up, down, nil}},
+		"b was removed from the cluster": {[][]Link{up, nil}, stillLinked},
+		"b disconnected":                 {samples: [][]Link{{{Peer: "b/lateral", LightPeer: true}}, nil}},
+		"b was unreachable, and is no longer a known peer": {samples: [][]Link{up, down, down, down, nil}},
+		"": {samples: [][]Link{down, nil}}, // the peer was never linked
+	} {
+		r, got := newRecorder(), ""
+		for _, links := range c.samples {
+			r.recordDepartures([]Endpoint{{Heartbeat: time.Second, Links: links}}, &c.status)
+		}
+		for _, f := range r.findings {
+			got += f.Saw
+		}
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	ofOldRelease := Finding{Kind: kindLeft, Subject: "b/lateral", Saw: "b/lateral left"}
+	if got := observedBy("c", []Finding{ofOldRelease})[0].Saw; got != "b stopped or disconnected" {
+		t.Errorf("an older release's event reads %q", got)
+	}
+}
+
+// The latency covers only the last minute, and weighs each request equally.
+func TestRecentLatency(t *testing.T) {
+	fast, slow := bucketKey(metricLatency, 4), bucketKey(metricLatency, 11)
+	p := plotter{seriesTable{fast: {0, 98, 0}, slow: {1000, 0, 2}}, []float32{1, 1, 1}}
+	if l := p.recentLatency(30); l == nil || l.P50 > 16e-6 || l.P99 < 1e-3 {
+		t.Errorf("%+v", l)
+	}
+	p.seriesTable = seriesTable{slow: {1000, 0, 0}}
+	if l := p.recentLatency(30); l != nil {
+		t.Errorf("without recent requests: %+v", l)
 	}
 }

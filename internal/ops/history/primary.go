@@ -23,7 +23,7 @@ func (r *recorder) newPrimary(order *cache.OrderStatus) (event Finding, changed 
 	if was == "" || was == is {
 		return event, false
 	}
-	return Finding{Kind: kindPrimary, Subject: is, Saw: textfmt.Host(is) + " became the primary in place of " + textfmt.Host(was)}, true
+	return Finding{Kind: kindPrimary, Subject: is, Saw: textfmt.Host(is) + " became the primary, replacing " + textfmt.Host(was)}, true
 }
 
 // dropRepeatedPrimaryEvents removes the events that announce the same primary as the preceding

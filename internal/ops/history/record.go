@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -26,7 +27,7 @@ type recorder struct {
 	totals      map[seriesKey]uint64
 	regions     map[string]regionTotals
 	times       map[linkID]cache.Histogram
-	peers       map[string]bool // known peer → whether it has ever been linked
+	peers       map[string]knownPeer // the known peers that have been linked, by name
 	redisBefore cache.RespStatus
 	partition   cache.Partition // the latest partition in which this node's writes were discarded
 	primary     string          // the latest primary that this node has known
@@ -85,9 +86,10 @@ func (m *Monitor) record() {
 	r.values[seriesKey{metric: metricUp}], r.values[seriesKey{metric: metricProcess}] = 1, processBytes()
 	for _, region := range regions {
 		st := region.Counters()
-		r.recordRegion(&st)
+		r.recordRegion(&st, &status)
 	}
 	r.recordMesh(endpoints)
+	r.recordDepartures(endpoints, &status)
 	r.countDiscardedWrites(m.name, status.Order)
 	r.recordRefusals(m.name)
 	event, changed := r.newPrimary(status.Order)
@@ -138,9 +140,13 @@ func (r *recorder) counter(k seriesKey, total uint64) float32 {
 	return r.rate(k, total, before)
 }
 
+// Reads returns the number of reads that s has counted. AuxHits is not added, because a read that
+// an auxiliary answers has already been counted as a miss in memory.
+func Reads(s *cache.Stats) uint64 { return s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased }
+
 func totalsOf(st *cache.RegionStatus) regionTotals {
 	s := &st.Stats
-	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
+	t := regionTotals{gets: Reads(s), hits: s.Hits, writes: s.Puts + s.Removes,
 		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites, collisions: s.Collisions}
 	t.refusing = health.Refuses(st.Exact)
 	if len(st.Disks)+len(st.Remotes) == 0 { // with a disk or remote tier, an eviction from memory loses nothing
@@ -156,8 +162,8 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 }
 
 // recordRegion adds a region's counters to the current sample, and raises the conditions that they
-// reveal.
-func (r *recorder) recordRegion(st *cache.RegionStatus) {
+// reveal. node is the status of the region's node.
+func (r *recorder) recordRegion(st *cache.RegionStatus, node *cache.Status) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
 	if x := st.Exact; x != nil {
@@ -165,7 +171,8 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 		is.fragile = is.robust && x.Problem == "" && x.SurvivesHosts == 0
 	}
 	r.regions[name] = is
-	r.values[seriesKey{metricSize, name}] = float32(st.Bytes)
+	size, _ := health.SizeOf(node, st)
+	r.values[seriesKey{metricSize, name}] = float32(size)
 	r.rate(seriesKey{metricGets, name}, is.gets, was.gets)
 	r.rate(seriesKey{metricHits, name}, is.hits, was.hits)
 	r.rate(seriesKey{metricWrites, name}, is.writes, was.writes)
@@ -181,15 +188,22 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	if is.fragile && was.fragile {
 		found(health.Fragile, "", "")
 	}
-	// Each kind of loss adds to the region's "lost" series. Evictions are reported as a problem
-	// only if the operator has not chosen an evicting policy, such as allkeys-lru, for the region.
-	evicts := r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted) > 0
-	if evicts && !health.HasEvictingPolicy(st) {
+	// Evictions are a problem only if the operator has not chosen an evicting policy, such as
+	// allkeys-lru, for the region. The charts add up all hosts, so a replica must not count the
+	// evictions that it repeats for the primary.
+	unexpected := is.evicted > was.evicted && !health.HasEvictingPolicy(st)
+	if !followsPrimary(st, node) {
+		r.rate(seriesKey{metricEvicted, name}, is.evicted, was.evicted)
+		if unexpected {
+			r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted)
+		}
+	}
+	if unexpected {
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
-		f := sampledFinding(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
+		f := sampledFinding(health.Evicting, name, "", holds+" in "+textfmt.Bytes(size))
 		// A region that is not replicated only caches data from another source. An evicted element
 		// can be reloaded, so the eviction is harmless.
 		if !coherence.Mode(st.Mode).Replicated() {
@@ -197,6 +211,7 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 		}
 		r.findings = append(r.findings, f)
 	}
+	// Each other kind of loss also adds to the region's "lost" series.
 	if r.rate(seriesKey{metricLost, name}, is.dropped, was.dropped) > 0 {
 		found(health.Dropped, "", "")
 	}
@@ -209,10 +224,17 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	if r.rate(seriesKey{metricLost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
 		cause := st.Collisions[0].Effect()
 		if st.ModeAt != "" {
-			cause += "; the present Mode is set at " + st.ModeAt
+			cause += "; the current Mode is set at " + st.ModeAt
 		}
 		found(health.Colliding, collisionsText(st.Collisions), cause)
 	}
+}
+
+// followsPrimary reports whether a region is a database on a host other than the primary, and has
+// no disk or remote tier. With such a tier, each host evicts keys independently.
+func followsPrimary(st *cache.RegionStatus, node *cache.Status) bool {
+	isDatabase := coherence.Mode(st.Mode) == coherence.Ordered && len(st.Disks)+len(st.Remotes) == 0
+	return isDatabase && node.Order != nil && !node.Order.IsPrimary
 }
 
 // countDiscardedWrites adds the keys whose writes this node discarded after a partition to the
@@ -228,7 +250,7 @@ func (r *recorder) countDiscardedWrites(node string, order *cache.OrderStatus) {
 		if p.Ended.After(r.partition.Ended) {
 			r.partition = cache.Partition{}
 		}
-		r.rate(seriesKey{metricLost, "given up after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
+		r.rate(seriesKey{metricLost, "discarded after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
 		r.partition = p
 	}
 }
@@ -257,9 +279,8 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 	r.counter(seriesKey{metricFaults, "refused connections"}, uint64(refused))
 	r.counter(seriesKey{metricFaults, "protocol errors"}, uint64(malformed))
 	r.counter(seriesKey{metric: metricSent}, uint64(bytes))
-	times, peers := make(map[linkID]cache.Histogram, len(r.times)), make(map[string]bool, len(r.peers))
+	times := make(map[linkID]cache.Histogram, len(r.times))
 	for e, l := range links(endpoints) {
-		peers[l.Peer] = peers[l.Peer] || r.peers[l.Peer] || l.Down == ""
 		if l.Down != "" || e.stalled(l) {
 			raise(seriesKey{metricDown, l.Peer}, 1)
 			continue
@@ -276,13 +297,7 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 			}
 		}
 	}
-	// A peer that was linked once and is no longer known has left the cluster.
-	for name, linked := range r.peers {
-		if _, known := peers[name]; linked && !known {
-			r.findings = append(r.findings, Finding{Kind: kindLeft, Subject: name, Saw: name + " left"})
-		}
-	}
-	r.times, r.peers = times, peers
+	r.times = times
 }
 
 // unconfirmed estimates the age of the oldest change that a peer may lack.

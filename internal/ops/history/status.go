@@ -109,9 +109,9 @@ const maxProblems = 32
 func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	switch {
 	case a.overdue:
-		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: textfmt.Host(peer) + " does not answer",
-			Why:    "it hangs, or the network drops its packets",
-			Remedy: "run lateral status there, and read its log"}), 0)
+		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: textfmt.Host(peer) + " does not respond",
+			Why:    "the process hangs, or the network drops its packets",
+			Remedy: "run lateral status on that host, and read its log"}), 0)
 		return r
 	case a.Report != nil:
 		r = *a.Report

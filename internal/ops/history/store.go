@@ -13,8 +13,9 @@ const (
 	metricGets      metric = "gets"      // reads, by region
 	metricHits      metric = "hits"      // reads that were hits, by region
 	metricWrites    metric = "writes"    // by region
-	metricLost      metric = "lost"      // by region: evicted or dropped elements
-	metricSize      metric = "size"      // bytes of data, by region
+	metricEvicted   metric = "evicted"   // keys evicted for any reason, by region
+	metricLost      metric = "lost"      // by region: keys that were discarded, or evicted unexpectedly
+	metricSize      metric = "size"      // by region: the bytes that count against its limit
 	metricRequests  metric = "requests"  // by API
 	metricLatency   metric = "latency"   // request latency, by histogram bucket
 	metricRoundTrip metric = "roundtrip" // replication latency, by histogram bucket
@@ -31,7 +32,7 @@ const (
 func (m metric) usesPeak() bool { return m == metricDelay || m == metricDown || m == metricBehind }
 
 func (m metric) byRegion() bool {
-	return m == metricGets || m == metricHits || m == metricWrites || m == metricLost || m == metricSize
+	return m == metricGets || m == metricHits || m == metricWrites || m == metricEvicted || m == metricLost || m == metricSize
 }
 
 func (m metric) histogram() bool { return m == metricLatency || m == metricRoundTrip }

@@ -38,6 +38,14 @@ type Timeline struct {
 	Events  []Finding `json:"events"` // oldest first
 	Members []string  `json:"members"`
 	Notes   []string  `json:"notes"`
+	// Latency covers the last minute of the period. It is nil if no request was timed in that minute.
+	Latency *Latency `json:"latency,omitempty"`
+}
+
+// A Latency holds percentiles of the time that clients waited for replies, in seconds.
+type Latency struct {
+	P50 float64 `json:"p50"`
+	P99 float64 `json:"p99"`
 }
 
 // A Chart is one plot.
@@ -84,7 +92,7 @@ func newQuery(s Selection, now int64, members int) *query {
 	q.Points = int((span + q.Step - 1) / q.Step)
 	q.From = ((end+q.Step-1)/q.Step - int64(q.Points)) * q.Step
 	if s.Overview {
-		q.Metrics = []metric{metricUp, metricDown, metricBehind, metricLost, metricDelay, metricGets, metricHits, metricWrites, metricSize}
+		q.Metrics = []metric{metricUp, metricDown, metricBehind, metricLost, metricDelay, metricGets, metricHits, metricWrites, metricSize, metricLatency}
 	}
 	return q
 }
@@ -126,7 +134,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 			if seen[name] {
 				continue
 			}
-			missing[name] = errors.New("unreachable; its history up to " + Seconds.Format(float64(now-r.Copy)) + " ago is a neighbour's copy")
+			missing[name] = errors.New("it is not connected; the plots include its history until " + Seconds.Format(float64(now-r.Copy)) + " ago")
 		}
 		seen[name] = true
 		for k, values := range r.table(q.Points) {
@@ -154,34 +162,42 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	slices.Sort(out.Members)
 	nouns := health.NounsOf(m.nodeStatus())
 	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
-	out.Charts = charts(plotter{sum, sum.total(metricUp, q.Points)}, s.Overview, nouns)
+	p := plotter{sum, sum.total(metricUp, q.Points)}
+	out.Charts, out.Latency = charts(p, s.Overview, nouns), p.recentLatency(q.Step)
 	return out, nil
 }
 
+// charts returns the charts in the order in which they are shown: the normal workload first, and
+// problems last.
 func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
-	out := []Chart{
-		{health.TopicMesh, "Hosts that cannot reach a peer", Count, 2, p.byLabel(metricDown)},
-		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(metricBehind))}},
-		{health.TopicLoss, "Evicted or dropped keys, and collisions", Rate, 1, p.byLabel(metricLost)},
-		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(metricDelay)},
+	workload := []Chart{
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(metricGets)), p.line("writes", p.sum(metricWrites))}},
+		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(metricLatency)},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
-		{"size", "Keys and values by " + nouns.Region(), Bytes, 1024, p.byLabel(metricSize)},
+		{"size", "Size by " + nouns.Region(), Bytes, 1024, p.byLabel(metricSize)},
+	}
+	// Each tile of the overview has a chart, whose ID is the tile's topic.
+	ofTiles := []Chart{
+		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(metricDelay)},
+		{health.TopicAgreement, "Age of unacknowledged changes", Seconds, 1, []Line{p.line("at most", p.sum(metricBehind))}},
+		{health.TopicMesh, "Hosts that cannot reach a peer", Count, 2, p.byLabel(metricDown)},
+		{health.TopicLoss, "Unexpected evictions, discarded writes and collisions", Rate, 1, p.byLabel(metricLost)},
 	}
 	if overview {
-		return out
+		return slices.Concat(workload, ofTiles)
 	}
-	return append(out, []Chart{
-		{"process", "Process memory", Bytes, 1024, p.byLabel(metricProcess)},
+	details := []Chart{
+		{"evictions", "Evictions by " + nouns.Region(), Rate, 1, p.byLabel(metricEvicted)},
+		{"process", "Process memory", Bytes, 1024, withGaps(p.byLabel(metricProcess))},
 		{"reads", "Reads by " + nouns.Region(), Rate, 1, p.byLabel(metricGets)},
 		{"writes", "Writes by " + nouns.Region(), Rate, 1, p.byLabel(metricWrites)},
 		{"requests", "Requests by API", Rate, 1, p.byLabel(metricRequests)},
-		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(metricLatency)},
-		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(metricRoundTrip)},
-		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(metricSent)},
-		{"faults", "Faults", Rate, 1, p.byLabel(metricFaults)},
 		{"members", "Hosts reporting", Count, 2, []Line{p.line("total", p.recorded)}},
-	}...)
+		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(metricSent)},
+		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(metricRoundTrip)},
+	}
+	errorRates := []Chart{{"faults", "Errors and conflicts", Rate, 1, p.byLabel(metricFaults)}}
+	return slices.Concat(workload, details, ofTiles, errorRates)
 }
 
 // A plotter builds chart lines from the merged series of all members.
@@ -219,6 +235,19 @@ func (p plotter) byLabel(m metric) (lines []Line) {
 	return lines
 }
 
+// withGaps replaces the zeros in lines with NoData. It is for a metric that is zero only while its
+// member is not recording.
+func withGaps(lines []Line) []Line {
+	for _, l := range lines {
+		for i, v := range l.Values {
+			if v == 0 {
+				l.Values[i] = NoData
+			}
+		}
+	}
+	return lines
+}
+
 func (p plotter) hitRatio() []Line {
 	ratio := p.sum(metricHits)
 	for i, n := range p.sum(metricGets) {
@@ -247,6 +276,25 @@ func (p plotter) percentiles(m metric) []Line {
 		}
 	}
 	return lines
+}
+
+// recentLatency returns the request latency over the points that cover the last minute, or nil if
+// no request was timed. step is the length of a point in seconds.
+func (p plotter) recentLatency(step int64) *Latency {
+	first := max(len(p.recorded)-int((59+step)/step), 0)
+	var counts [buckets]float32
+	for b := range counts {
+		if row := p.seriesTable[bucketKey(metricLatency, b)]; row != nil {
+			for _, n := range row[first:] {
+				counts[b] += n
+			}
+		}
+	}
+	l := &Latency{P50: quantile(&counts, 0.5), P99: quantile(&counts, 0.99)}
+	if l.P50 == NoData {
+		return nil
+	}
+	return l
 }
 
 // quantile returns the q-quantile of a latency histogram in seconds, interpolated within its

@@ -31,6 +31,8 @@ func (u Unit) Format(v float64) string {
 		return digits(v) + " " + names[0]
 	case Seconds:
 		switch {
+		case v > 0 && v < 1e-3:
+			return digits(v*1e6) + " µs"
 		case v < 1:
 			return digits(v*1000) + " ms"
 		case v < 120:

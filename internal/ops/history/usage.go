@@ -28,7 +28,7 @@ type Usage struct {
 	Largest  []LargeKey `json:"largest"`
 }
 
-// An Amount is a number of keys and the memory that they use, including overhead.
+// An Amount is a number of keys and the sum of their sizes, as MEMORY USAGE reports them.
 type Amount struct {
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
@@ -41,6 +41,10 @@ type Amount struct {
 type Category struct {
 	Amount
 	Name string `json:"name"`
+	// Size and Limit are set only for a region. Size is the memory that counts against the
+	// region's limit, which includes overhead. Limit is the region's own limit, or 0.
+	Size  int64 `json:"size,omitempty"`
+	Limit int64 `json:"limit,omitempty"`
 }
 
 // A LargeKey is one of the largest keys.
@@ -50,7 +54,7 @@ type LargeKey struct {
 	Size int64  `json:"size"`
 }
 
-// A Footprint is the memory usage of one key. It mirrors store.Footprint.
+// A Footprint is the type and size of one key. It mirrors store.Footprint.
 type Footprint struct {
 	Key     string
 	Type    string
@@ -101,7 +105,7 @@ func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
 			u.Host = nouns.Name(peer)
 			return u, nil
 		}
-		notes = append(absent.notes(), "No host with all keys has answered, so these are only the keys that this host holds.")
+		notes = append(absent.notes(), "Neither the primary nor a replica responded, so this covers only the keys on this host.")
 	}
 	u, err := m.scan(ctx, m.regionsFor(q))
 	if err != nil {
@@ -146,22 +150,26 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 		return nil, err
 	}
 	defer release()
-	counts, all := make([]int64, len(regions)), int64(0)
+	node, counters, all := m.nodeStatus(), make([]cache.RegionStatus, len(regions)), int64(0)
 	for i, r := range regions {
-		counts[i] = int64(r.Counters().Elements)
-		all += counts[i]
+		counters[i] = r.Counters()
+		all += int64(counters[i].Elements)
 	}
 	u := new(Usage)
 	var tops []outlineBranch
 	// Divide the budget of maxScanned keys among the regions in proportion to their key counts.
 	for i, r := range regions {
-		if counts[i] > 0 {
-			tops = largestBranches(append(tops, u.addRegion(ctx, r, counts[i], max(maxScanned*counts[i]/all, minScanned))...))
+		if keys := int64(counters[i].Elements); keys > 0 {
+			tops = largestBranches(append(tops, u.addRegion(ctx, r, keys, max(maxScanned*keys/all, minScanned))...))
+			added := &u.Regions[len(u.Regions)-1]
+			added.Size, added.Limit = health.SizeOf(&node, &counters[i])
 		}
 	}
 	u.Prefixes = outline(tops)
 	for _, list := range [][]Category{u.Regions, u.Types} {
-		slices.SortFunc(list, func(a, b Category) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
+		slices.SortFunc(list, func(a, b Category) int {
+			return cmp.Or(cmp.Compare(b.Size, a.Size), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name))
+		})
 	}
 	return u.bounded(), ctx.Err()
 }
@@ -182,7 +190,7 @@ func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []ou
 	}
 	u.Scanned += tree.root.Keys
 	u.Total.add(tree.root.times(factor))
-	u.Regions = append(u.Regions, Category{tree.root.times(factor), name})
+	u.Regions = append(u.Regions, Category{Amount: tree.root.times(factor), Name: name})
 	for _, t := range types {
 		u.Types = addTo(u.Types, t.Name, t.times(factor))
 	}
@@ -196,7 +204,7 @@ func addTo(list []Category, name string, a Amount) []Category {
 			return list
 		}
 	}
-	return append(list, Category{a, name})
+	return append(list, Category{Amount: a, Name: name})
 }
 
 // rank inserts f into u.Largest if it is among the maxRanked largest keys so far.

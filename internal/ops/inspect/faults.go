@@ -41,7 +41,7 @@ func (r *Report) modesDiffer(region string) bool {
 	return slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Region == region && f.Key == health.ModeKey })
 }
 
-// faultsText counts the faults by kind, as text to append to the summary: ", 1 missing host, 2 disk
+// faultsText counts the faults by kind, as text to append to the summary: ", 1 host down, 2 disk
 // problems".
 func (r *Report) faultsText() (text string) {
 	hosts, settings, disks, others, regions := 0, 0, 0, 0, map[string]bool{}
@@ -60,7 +60,7 @@ func (r *Report) faultsText() (text string) {
 		}
 	}
 	if hosts > 0 {
-		text += ", " + console.Count(hosts, "missing host")
+		text += ", " + console.Count(hosts, "host") + " down"
 	}
 	if settings > 0 {
 		text += ", " + console.Count(settings, "different setting")

@@ -82,7 +82,7 @@ func hostTable(hosts []health.Host) *console.Table {
 			name += " (here)"
 		}
 		if h.Reported && h.Role != "witness" {
-			memory, clients, lag = sizeText(h.Memory, h.MemoryLimit), fmt.Sprint(h.Clients), fmt.Sprint(h.Lag, " ms")
+			memory, clients, lag = SizeText(h.Memory, h.MemoryLimit), fmt.Sprint(h.Clients), fmt.Sprint(h.Lag, " ms")
 		}
 		t.Add(name, h.Address, h.RoleText(), console.Cell{Text: h.StateText(), Color: cmp.Or(phaseColors[h.StateText()], console.Red)}, h.Version, memory, clients, lag)
 	}
@@ -134,8 +134,8 @@ func hostRank(h health.Host) int {
 	return 2
 }
 
-// sizeText formats a size together with its limit. A limit of 0 means that there is none.
-func sizeText(size, limit int64) string {
+// SizeText formats a size together with its limit. A limit of 0 means that there is none.
+func SizeText(size, limit int64) string {
 	if limit == 0 {
 		return console.Bytes(size)
 	}
@@ -169,7 +169,7 @@ func databaseTable(list []health.Database) *console.Table {
 		if d.OnDisk {
 			onDisk = "yes"
 		}
-		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, sizeText(sizeOf(d), d.Limit), d.Policy, fmt.Sprint(d.Evictions), onDisk)
+		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, SizeText(sizeOf(d), d.Limit), d.Policy, fmt.Sprint(d.Evictions), onDisk)
 		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
 		oneService = oneService && d.Service == list[0].Service
 	}

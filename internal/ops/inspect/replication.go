@@ -10,6 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
 )
 
 // A Replication is the replication status of the databases, as seen by one service on this host.
@@ -69,14 +70,14 @@ func printHosts(s *console.Screen, hosts []cache.HostStatus) {
 	}
 	t := &console.Table{Head: []string{"host", "role", "state", "votes", "address", "id"}}
 	for _, h := range hosts {
-		role, votes := h.Role(), "no"
+		role, votes := (&health.Host{Role: h.Role()}).RoleText(), "no"
 		if h.Ephemeral {
 			role += ", ephemeral"
 		}
 		if h.Votes {
 			votes = "yes"
 		}
-		t.Add(s.Nouns.Name(h.Name), role, h.State, votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
+		t.Add(s.Nouns.Name(h.Name), role, health.PhaseOf(&h), votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
 	}
 	s.Table("  ", t)
 }

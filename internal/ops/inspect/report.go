@@ -153,11 +153,11 @@ func (r *Report) hint() string {
 	case r.Complete && r.oneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
-		return "start the missing host, or run lateral doctor here and there. If it is permanently gone: lateral remove HOST"
+		return "start the host that is down, or run lateral doctor on both hosts. If it is permanently gone: lateral remove HOST"
 	case r.Complete, r.linksComplete:
 		return ""
 	}
-	return "to find the cause, run lateral doctor here and on the missing host"
+	return "to find the cause, run lateral doctor on both ends of the missing link"
 }
 
 // onOneHost reports whether all of the nodes are on one host, and know no Lateral or Java peer on

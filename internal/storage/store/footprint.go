@@ -9,22 +9,22 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Footprint describes the memory that one key uses.
+// A Footprint describes the type and size of one key.
 type Footprint struct {
 	Key     string
 	Type    string // the name that the TYPE command returns, or "java"
-	Bytes   int64  // includes the overhead of the entry
+	Bytes   int64  // the length of the key and the value, as MEMORY USAGE reports it
 	Expires bool
 }
 
 // FootprintOf returns the Footprint of an element that is not stored in a table.
 func FootprintOf(e *cache.Element) Footprint {
 	_, expires := e.Ends()
-	return Footprint{e.Key, typeName(e.Value.Form, collection.KindOf(&e.Value)), Weight(e.Key, &e.Value), expires}
+	return Footprint{e.Key, typeName(e.Value.Form, collection.KindOf(&e.Value)), int64(len(e.Key) + e.Value.Size()), expires}
 }
 
 func (e *Entry) footprint() Footprint {
-	return Footprint{e.Key(), typeName(e.form, e.Kind()), e.weight(), IsVolatile(e.attr)}
+	return Footprint{e.Key(), typeName(e.form, e.Kind()), e.Size(), IsVolatile(e.attr)}
 }
 
 func typeName(form cache.Form, kind collection.Kind) string {
@@ -56,9 +56,9 @@ func (t *Table) Footprints(yield func(Footprint) bool) {
 	})
 }
 
-// BytesOf returns the memory that a key uses (Footprint.Bytes), or 0 if the key is not in memory.
+// BytesOf returns the size of a key (Footprint.Bytes), or 0 if the key is not in memory.
 // It does not record an access.
 func (t *Table) BytesOf(key string) (bytes int64) {
-	t.withLive(key, func(e *Entry) { bytes = e.weight() })
+	t.withLive(key, func(e *Entry) { bytes = e.Size() })
 	return bytes
 }

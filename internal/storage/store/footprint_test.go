@@ -19,7 +19,7 @@ func TestFootprintsAddUpAndHoldNoLock(t *testing.T) {
 		count++
 		bytes += f.Bytes
 	}
-	if want := g.shards[0].tally.live; count != keys-1 || bytes != want {
+	if _, _, want := g.Counts(); count != keys-1 || bytes != want {
 		t.Errorf("%d keys of %d bytes, want %d of %d", count, bytes, keys-1, want)
 	}
 }
