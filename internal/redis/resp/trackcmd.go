@@ -13,7 +13,7 @@ import (
 
 // The limits of one client's prefixes.
 const (
-	maxPrefixes = 1 << 10 // limits their number, because each change is compared with all of them
+	maxPrefixes = 1 << 10 // limits their number, because each new prefix is compared with all of them
 	// limits their total size, because one prefix may be as long as any argument
 	maxPrefixBytes = 1 << 20
 )

@@ -35,13 +35,16 @@ type tracking struct {
 	mu sync.Mutex // guards the fields below
 	// readers maps each tracked key to the clients that have read it. It holds IDs rather than
 	// pointers, so that it does not keep disconnected clients in memory.
-	readers   map[keyspace.Key][]uint64
-	pairs     int                         // the sum of the lengths in readers
-	bytes     int                         // the total length of the key names in readers
-	clients   map[uint64]trackedClient    // the clients with tracking on, by ID
-	noLoops   int                         // how many of the clients use NOLOOP
-	prefixes  map[string]map[*client]bool // the BCAST clients by prefix; "" matches every key
-	announced announcements
+	readers  map[keyspace.Key][]uint64
+	pairs    int                         // the sum of the lengths in readers
+	bytes    int                         // the total length of the key names in readers
+	clients  map[uint64]trackedClient    // the clients with tracking on, by ID
+	noLoops  int                         // how many of the clients use NOLOOP
+	prefixes map[string]map[*client]bool // the BCAST clients by prefix; "" matches every key
+	// prefixLengths counts the keys of prefixes by their length, so that a change needs one lookup
+	// for each length instead of a comparison with each prefix.
+	prefixLengths map[int]int
+	announced     announcements
 }
 
 type trackedClient struct {
@@ -61,6 +64,7 @@ func (t *tracking) init(s *Server) {
 	t.readers = map[keyspace.Key][]uint64{}
 	t.clients = map[uint64]trackedClient{}
 	t.prefixes = map[string]map[*client]bool{}
+	t.prefixLengths = map[int]int{}
 }
 
 // trackReads records the keys that a command is about to read, if the client may cache them.
@@ -209,6 +213,7 @@ func (t *tracking) record(c *client, mode trackMode, prefixes []string) {
 	for _, prefix := range prefixes {
 		if t.prefixes[prefix] == nil {
 			t.prefixes[prefix] = map[*client]bool{}
+			t.prefixLengths[len(prefix)]++
 		}
 		t.prefixes[prefix][c] = true
 	}
@@ -234,10 +239,20 @@ func (t *tracking) forget(c *client) {
 		t.forgetReadersLocked()
 	}
 	for _, prefix := range c.track.prefixes {
-		delete(t.prefixes[prefix], c)
-		if len(t.prefixes[prefix]) == 0 {
-			delete(t.prefixes, prefix)
-		}
+		t.removePrefixLocked(prefix, c)
+	}
+}
+
+func (t *tracking) removePrefixLocked(prefix string, c *client) {
+	clients, found := t.prefixes[prefix]
+	delete(clients, c)
+	if !found || len(clients) > 0 {
+		return
+	}
+	delete(t.prefixes, prefix)
+	t.prefixLengths[len(prefix)]--
+	if t.prefixLengths[len(prefix)] == 0 {
+		delete(t.prefixLengths, len(prefix))
 	}
 }
 
@@ -315,11 +330,11 @@ func (t *tracking) broadcastLocked(name string, caller uint64) {
 	if !ok {
 		return
 	}
-	for prefix, clients := range t.prefixes {
-		if !strings.HasPrefix(key, prefix) {
+	for length := range t.prefixLengths {
+		if length > len(key) {
 			continue
 		}
-		for c := range clients {
+		for c := range t.prefixes[key[:length]] {
 			t.clients[c.id].invalidate([]string{key}, caller)
 		}
 	}

@@ -267,3 +267,16 @@ func TestBlockedReadIsNotLeftInACache(t *testing.T) {
 		}
 	}
 }
+
+func TestBroadcastPrefixesOfOneLengthEndSeparately(t *testing.T) {
+	s := newSite(t, 1)
+	stays, leaves, writer := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
+	stays.Run("HELLO 3", "CLIENT TRACKING ON BCAST PREFIX a: PREFIX longer:")
+	leaves.Run("HELLO 3", "CLIENT TRACKING ON BCAST PREFIX b:", "CLIENT TRACKING OFF")
+	for _, key := range []string{"a:", "longer:1"} {
+		writer.Run("SET b:1 v", "SET a v", "SET "+key+" v")
+		if got := stays.Receive(); !strings.Contains(got, "invalidate ["+key+"]") {
+			t.Errorf("after a write of %s: %s", key, got)
+		}
+	}
+}
