@@ -3,8 +3,11 @@
 package ccf
 
 import (
+	"cmp"
 	"net/netip"
+	"sort"
 	"strconv"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -72,16 +75,34 @@ const DatabasePrefix = "RespDB"
 // Region returns the settings of the named region. If the region is in neither Regions nor
 // OnDemand, it returns the settings of jcs.default and false.
 func (c *Config) Region(name string) (Region, bool) {
-	for _, list := range [][]Region{c.Regions, c.OnDemand} {
-		for _, r := range list {
-			if r.Name == name {
-				return r, true
-			}
-		}
+	if i := indexOfRegion(c.Regions, name); i >= 0 {
+		return c.Regions[i], true
+	}
+	// OnDemand may hold thousands of Redis databases, in the order of their numbers. A program may
+	// have added other regions anywhere, so a failed binary search proves nothing.
+	i, found := sort.Find(len(c.OnDemand), func(i int) int {
+		return cmp.Or(len(name)-len(c.OnDemand[i].Name), strings.Compare(name, c.OnDemand[i].Name))
+	})
+	if !found {
+		i = indexOfRegion(c.OnDemand, name)
+	}
+	if i >= 0 {
+		return c.OnDemand[i], true
 	}
 	r := c.Default
 	r.Name = name
 	return r, false
+}
+
+// indexOfRegion returns the position of the named region, or -1. Unlike slices.IndexFunc, it does
+// not copy each Region.
+func indexOfRegion(list []Region, name string) int {
+	for i := range list {
+		if list[i].Name == name {
+			return i
+		}
+	}
+	return -1
 }
 
 // Auxiliary returns the auxiliary of that name.

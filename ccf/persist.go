@@ -26,11 +26,14 @@ func (c *Config) PersistDatabases() {
 	if c.Default.persistExplicit {
 		return
 	}
+	isDatabase := map[string]bool{}
+	for _, d := range c.Databases {
+		isDatabase[d.Region] = true
+	}
 	for _, list := range [][]Region{c.Regions, c.OnDemand} {
 		for i := range list {
 			r := &list[i]
-			isDatabase := slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Region == r.Name })
-			r.Persist = r.Persist || (isDatabase && !r.persistExplicit)
+			r.Persist = r.Persist || (isDatabase[r.Name] && !r.persistExplicit)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
@@ -53,6 +54,10 @@ const (
 	// stateInterval is how often the state is polled. One poll takes half a millisecond of CPU with
 	// the regions of Open-Xchange.
 	stateInterval = 500 * time.Millisecond
+	// The cost of a poll grows with the number of regions. A ready service therefore waits one more
+	// stateInterval for each regionsPerInterval regions, and at most maxStateInterval.
+	regionsPerInterval = 100
+	maxStateInterval   = 5 * time.Second
 	// meshGrace is how long a mesh may be incomplete before that is logged. It is
 	// incomplete for a moment whenever a member joins.
 	meshGrace = time.Second
@@ -87,19 +92,17 @@ func newStateLog(log *slog.Logger) *stateLog {
 // logState logs changes of the state until ctx ends.
 func (v *service) logState(ctx context.Context) {
 	c := newStateLog(v.log)
-	tick := time.NewTicker(stateInterval)
-	defer tick.Stop()
-	for {
+	for ctx.Err() == nil {
 		st := v.node.Status()
 		if st.Stopping || v.stopping.Load() {
 			return
 		}
 		c.update(time.Now(), &st, health.Mesh(st), v.unreadyReasons(&st))
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
+		interval := stateInterval
+		if c.ready {
+			interval = min(stateInterval*time.Duration(1+len(st.Regions)/regionsPerInterval), maxStateInterval)
 		}
+		sleep.For(ctx, interval)
 	}
 }
 

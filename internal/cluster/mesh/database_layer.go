@@ -66,7 +66,8 @@ func (s *Supervisor) OrderedRegions() []string {
 
 // IsOrdered reports whether the named region is a database on this endpoint.
 func (s *Supervisor) IsOrdered(region string) bool {
-	return slices.Contains(s.OrderedRegions(), region)
+	_, found := s.orderedSet.Load(region)
+	return found
 }
 
 // reconcileOrdered reports whether the databases have been loaded. A database created later does

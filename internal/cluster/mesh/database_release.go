@@ -47,6 +47,24 @@ func (m *Mesh) MergingMember(region string) (name string) {
 	return name
 }
 
+// MayHaveMergingMember returns false if MergingMember returns "" for every database. It is much
+// cheaper than asking for each of them.
+func (m *Mesh) MayHaveMergingMember() bool {
+	return slices.ContainsFunc(m.memberList.All(), (*Member).mayMergeOrdered)
+}
+
+// mayMergeOrdered reports whether mergesOrderedLocked could be true for some database of this node.
+func (p *Member) mayMergeOrdered() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for region, mode := range p.shares {
+		if mode != coherence.Ordered && p.m.supervisor.IsOrdered(region) {
+			return true
+		}
+	}
+	return p.lastHello.Layer == nil
+}
+
 func (p *Member) needsRegionAdapter(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

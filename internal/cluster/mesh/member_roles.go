@@ -4,7 +4,6 @@ package mesh
 
 import (
 	"cmp"
-	"slices"
 
 	"lateral/cache"
 	"lateral/internal/base/role"
@@ -88,7 +87,7 @@ func (l *Link) withholdOrdered(records []byte) []byte {
 	names, out := log.Names(0), make([]byte, 0, len(records))
 	for record := range changelog.Records(records) {
 		region := changelog.RegionOf(record)
-		if slices.Contains(ordered, names[region]) {
+		if l.m.supervisor.IsOrdered(names[region]) {
 			out = changelog.Append(out, &void, region, log.Owner())
 		} else {
 			out = append(out, record...)

@@ -42,6 +42,7 @@ type Supervisor struct {
 	// least defaultAckTimeout.
 	ackTimeout   atomic.Int64
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
+	orderedSet   sync.Map                 // has the names in orderedNames as keys
 	large        largeChanges
 
 	released atomic.Bool // see Mesh.ReleaseOrdered
@@ -130,7 +131,7 @@ func (s *Supervisor) setServingFlags(until int64) {
 // Mesh.ReleaseOrdered, the mesh no longer blocks databases, so their time is unlimited. The caller
 // holds Supervisor.mu.
 func (s *Supervisor) openUntil(region string) int64 {
-	if s.IsReleased(region) {
+	if s.until == Always || s.IsReleased(region) {
 		return Always
 	}
 	return s.until

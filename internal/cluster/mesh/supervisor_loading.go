@@ -125,6 +125,9 @@ func (s *Supervisor) noteRegions() {
 		}
 		if isOrderedRegion(r) {
 			ordered = append(ordered, r.Name())
+			if !s.IsOrdered(r.Name()) {
+				s.orderedSet.Store(r.Name(), true)
+			}
 		}
 		if acks == cache.LinkedAcks && !isOrderedRegion(r) {
 			s.hasLinked.Store(true)
