@@ -71,3 +71,7 @@ func TestLightRuns(t *testing.T) {
 func TestPassesRun(t *testing.T) {
 	execute(t, new(passesJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-keys", "1000")
 }
+
+func TestDatabasesRun(t *testing.T) {
+	execute(t, new(databasesJob), "-servers", "", "-rounds", "1", "-time", "1ms", "-empty", "20", "-used", "2")
+}

@@ -125,8 +125,14 @@ func (m *memoryEngine) updateMergingPeer() {
 }
 
 func (n *Node) updateMergingPeers() {
+	// This runs ten times a second, and whenever a region is created. Usually all peers follow the
+	// log, and no database has to be examined.
+	e := n.orderedEndpoint()
+	mayMerge := e == nil || e.Java != nil || len(n.endpoints) > 1 || e.mesh.MayHaveMergingMember()
 	for _, m := range n.regions.memoryEngines() {
-		m.updateMergingPeer()
+		if mayMerge || m.hasMergingPeer() {
+			m.updateMergingPeer()
+		}
 	}
 }
 

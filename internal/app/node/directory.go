@@ -16,7 +16,9 @@ import (
 // boundEngines returns the memory engines that use this endpoint, including the temporary replicas
 // of its exact regions.
 func (e *endpoint) boundEngines() (list []*memoryEngine) {
-	for _, m := range e.n.regions.memoryEngines() {
+	all := e.n.regions.memoryEngines()
+	list = slices.Grow(list, len(all))
+	for _, m := range all {
 		if slices.Contains(m.endpoints, e) {
 			list = append(list, m)
 		}
@@ -26,7 +28,9 @@ func (e *endpoint) boundEngines() (list []*memoryEngine) {
 
 // regions returns the endpoint's memory engines as the mesh's Region interface.
 func (e *endpoint) regions() (out []mesh.Region) {
-	for _, m := range e.boundEngines() {
+	engines := e.boundEngines()
+	out = slices.Grow(out, len(engines))
+	for _, m := range engines {
 		out = append(out, m)
 	}
 	return out

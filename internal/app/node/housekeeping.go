@@ -35,6 +35,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		last = now
 		rs.n.rewind()
 		rs.n.holds.Expire()
+		rs.n.updateMergingPeers() // no event reports that a Java node has left
 		for _, r := range rs.all() {
 			r.Housekeep(rs.n.local.Wall())
 		}
@@ -52,7 +53,6 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 	}
 	m.cached.DropLost()
 	m.cached.NotifyIfBypassed()
-	m.updateMergingPeer() // no event reports that a Java node has left
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()
 	m.cached.WatchDisks()

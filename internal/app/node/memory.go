@@ -37,6 +37,9 @@ type memoryEngine struct {
 	localDB localdb.Database
 	Region  *region.Region
 
+	// the function from Node.BeforeFirstChange that has been called for this region, or nil
+	reportedTo atomic.Pointer[func(region string)]
+
 	// These fields do not change after openMemory.
 	n         *Node
 	endpoints []*endpoint // not empty unless the region is local

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -100,6 +101,7 @@ func (n *Node) SetMaxMemory(limit int64) {
 			e.replicationLog.SetLimit(int(size))
 		}
 	}
+	n.updateOverhead(func(*overhead) {}) // its cap depends on the limit
 	n.dbs.SetDataLimit(n.local.Limiter.DataLimit(limit))
 	l.Wake()
 }
@@ -107,8 +109,35 @@ func (n *Node) SetMaxMemory(limit int64) {
 // SetMemoryOverhead counts bytes that hold no elements, such as heap fragmentation, as if they were
 // data. The amount is capped at half of the memory that is available for data. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
-	l := &n.local.Limiter
-	bytes = min(max(bytes, 0), n.local.Limiter.DataLimit(l.Limit.Load())/2)
+	n.updateOverhead(func(o *overhead) { o.reported = max(bytes, 0) })
+}
+
+// overhead records the memory that holds no keys, but counts against the limit.
+type overhead struct {
+	mu              sync.Mutex
+	reported        int64 // the bytes passed to SetMemoryOverhead
+	onDemandRegions int64 // how many on-demand regions have been created
+}
+
+const (
+	// regionFixedBytes is the heap that a database takes even if it has almost no keys.
+	regionFixedBytes = 70 << 10
+	// uncountedRegions is how many on-demand regions fit into the part of the limit that is
+	// reserved for the process itself. These are the 15 further databases of a default host.
+	uncountedRegions = 15
+)
+
+// countOnDemandRegion counts the fixed memory of a new on-demand region against the limit.
+func (n *Node) countOnDemandRegion() { n.updateOverhead(func(o *overhead) { o.onDemandRegions++ }) }
+
+// updateOverhead calls change, and charges the resulting overhead to the budget.
+func (n *Node) updateOverhead(change func(*overhead)) {
+	o, l := &n.overhead, &n.local.Limiter
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	change(o)
+	most := l.DataLimit(l.Limit.Load()) / 2
+	bytes := min(min(o.reported, most)+max(o.onDemandRegions-uncountedRegions, 0)*regionFixedBytes, most)
 	l.Budget.Add(bytes - l.Overhead.Swap(bytes))
 }
 
@@ -256,7 +285,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 		}
 	}
 	// List the regions, largest first.
-	for _, r := range n.regions.all() {
+	regions := n.regions.all()
+	st.Regions = slices.Grow(st.Regions, len(regions))
+	for _, r := range regions {
 		used := cache.RegionMemory{Region: r.Name()}
 		used.Data, used.Tombstones = r.Memory()
 		if t := databases[r.Name()]; t != nil {

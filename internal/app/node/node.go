@@ -65,6 +65,7 @@ type Node struct {
 	loaderFailed func(value any, stack []byte) error
 	files        []string
 	regions      regions
+	overhead     overhead
 	channels     Channels
 	importer     ingest.Writer
 	holds        *bulk.Holds
@@ -219,6 +220,7 @@ func (n *Node) configure() (err error) {
 	if n.files == nil {
 		n.files = n.local.CCF.Files
 	}
+	n.regions.indexConfig(n.local.CCF)
 	for _, f := range n.local.CCF.Findings {
 		n.local.Log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}

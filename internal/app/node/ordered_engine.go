@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
@@ -45,7 +46,9 @@ func (n *Node) orderedEndpoint() *endpoint {
 }
 
 // isOrdered reports whether the endpoint has a database or may create one.
-func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
+func (e *endpoint) isOrdered() bool {
+	return e.hasOrderedConfig(func(*ccf.Region) bool { return true })
+}
 
 // An orderedLog passes the writes that bypass db.DB on to the replication log. The region.Region
 // sends its writes to it as it would to any other auxiliary.

@@ -27,6 +27,12 @@ type regions struct {
 	mu    sync.Mutex                  // held while a region is created
 	table atomic.Pointer[regionTable] // never nil after Open has begun
 
+	onDemand map[string]bool // the names in ccf.Config.OnDemand
+	// the region of each database and key prefix; all statuses share this map
+	byDatabase map[string]string
+	// see Node.BeforeFirstChange
+	beforeFirstChange atomic.Pointer[func(region string)]
+
 	wasReady atomic.Bool // Ready has returned nil
 
 	expiryWake chan struct{} // wakes expire; has a buffer of one
@@ -101,6 +107,9 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 		r.engine = orderedEngine{m}
 	}
 	rs.publish(&next, r)
+	if rs.onDemand[c.Name] {
+		rs.n.countOnDemandRegion()
+	}
 	rs.n.applyEviction(m)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
@@ -142,9 +151,24 @@ func (n *Node) HasRegion(name string) bool { return n.regions.lookup(name) != ni
 
 // onDemand reports whether a region is configured, but created only on first use
 // (ccf.Config.OnDemand).
-func (n *Node) onDemand(name string) bool {
-	return slices.ContainsFunc(n.local.CCF.OnDemand, func(r ccf.Region) bool { return r.Name == name })
+func (n *Node) onDemand(name string) bool { return n.regions.onDemand[name] }
+
+// indexConfig prepares the lookups in the configuration, which may list thousands of databases.
+func (rs *regions) indexConfig(c *ccf.Config) {
+	rs.onDemand = make(map[string]bool, len(c.OnDemand))
+	for i := range c.OnDemand {
+		rs.onDemand[c.OnDemand[i].Name] = true
+	}
+	rs.byDatabase = databaseRegions(c)
 }
+
+// CountRegions returns the number of regions that have been created.
+func (n *Node) CountRegions() int { return len(n.regions.all()) }
+
+// BeforeFirstChange sets a function that this node calls, as a replica, before it applies the next
+// change from the primary's log to a database. The function is called once for each database, and
+// may run under the command lock.
+func (n *Node) BeforeFirstChange(f func(region string)) { n.regions.beforeFirstChange.Store(&f) }
 
 // Attributes returns a region's default attributes, for elements that are put without their own.
 func (n *Node) Attributes(name string) (cache.Attributes, error) {
@@ -197,10 +221,8 @@ func (n *Node) copySource(name string) *journal.Dataset {
 
 // memoryNamed returns the memory engine of the named region, or nil if there is none.
 func (n *Node) memoryNamed(name string) *memoryEngine {
-	for _, m := range n.regions.memoryEngines() {
-		if m.Region.Name() == name {
-			return m
-		}
+	if r := n.regions.lookup(name); r != nil {
+		return r.hits
 	}
 	return nil
 }

@@ -25,18 +25,33 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// orderedConfigs returns the settings of the databases that the endpoint has or may create.
-func (e *endpoint) orderedConfigs() []ccf.Region {
+// orderedConfigs yields the settings of the databases that the endpoint has or may create.
+func (e *endpoint) orderedConfigs(yield func(*ccf.Region) bool) {
 	c := e.n.local.CCF
-	return slices.DeleteFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
-		return r.Mode != ccf.ModeOrdered || !slices.Contains(r.Auxiliaries, e.name)
-	})
+	for _, list := range [][]ccf.Region{{c.Default}, c.Regions, c.OnDemand} {
+		for i := range list {
+			r := &list[i]
+			if r.Mode == ccf.ModeOrdered && slices.Contains(r.Auxiliaries, e.name) && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// hasOrderedConfig reports whether the settings of any of the endpoint's databases match.
+func (e *endpoint) hasOrderedConfig(match func(*ccf.Region) bool) bool {
+	for r := range e.orderedConfigs {
+		if match(r) {
+			return true
+		}
+	}
+	return false
 }
 
 // orderedFiles returns the store of data files, or nil if none of the endpoint's databases is
 // persistent.
 func (e *endpoint) orderedFiles() *persist.Store {
-	if !slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return r.Persist }) {
+	if !e.hasOrderedConfig(func(r *ccf.Region) bool { return r.Persist }) {
 		return nil
 	}
 	return e.n.persistence.store
@@ -72,7 +87,7 @@ func (n *Node) openReplicator() error {
 	if len(e.c.DnsPeers) > 0 {
 		h.Resolved = e.Net.Discoverer.Resolved
 	}
-	for _, r := range e.orderedConfigs() {
+	for r := range e.orderedConfigs {
 		h.MaxRestartWait, h.AckTimeout = max(h.MaxRestartWait, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
 	}
 	// A host with data files saves its view next to them. A host without files is ephemeral.
@@ -140,7 +155,7 @@ func (n *Node) startReplicator() {
 // lostAtRestart reports whether the databases may have had keys before the restart that the data
 // files did not restore.
 func (e *endpoint) lostAtRestart() bool {
-	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
+	volatile := e.hasOrderedConfig(func(r *ccf.Region) bool { return !r.Persist })
 	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.Disks) > 0 })
 }
 

@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
@@ -29,10 +31,22 @@ func (n *Node) Status() cache.Status {
 	for _, e := range n.endpoints {
 		st.Endpoints = append(st.Endpoints, e.status())
 	}
-	for _, r := range n.regions.all() {
-		st.Regions = append(st.Regions, n.regionStatus(r))
+	regions := n.regions.all()
+	st.Regions = slices.Grow(st.Regions, len(regions))
+	var databasesUnwritable func() string // the same for all databases, and expensive
+	for _, r := range regions {
+		unwritable := r.Unwritable
+		if r.Mode() == coherence.Ordered {
+			if databasesUnwritable == nil {
+				databasesUnwritable = sync.OnceValue(unwritable)
+			}
+			unwritable = databasesUnwritable
+		}
+		status := n.regionStatus(r)
+		status.Unwritable = cmp.Or(r.ModeRefusal(), abandonedImport(r), unwritable())
+		st.Regions = append(st.Regions, status)
 	}
-	st.Databases = n.databaseRegions()
+	st.Databases = n.regions.byDatabase
 	st.Memory, st.Order = n.Memory(), n.replicationStatus()
 	st.Persistence = n.persistenceStatus()
 	st.Backup, st.Overridden = n.archive.Load().Status(), n.overridden()
@@ -49,12 +63,12 @@ func (n *Node) Status() cache.Status {
 // listeners, which the node does not know itself.
 func (n *Node) ReportAccess(access func() cache.ClientAccess) { n.access.Store(&access) }
 
-func (n *Node) databaseRegions() map[string]string {
-	if len(n.local.CCF.Databases) == 0 {
+func databaseRegions(c *ccf.Config) map[string]string {
+	if len(c.Databases) == 0 {
 		return nil
 	}
-	regions := make(map[string]string, len(n.local.CCF.Databases))
-	for _, d := range n.local.CCF.Databases {
+	regions := make(map[string]string, len(c.Databases))
+	for _, d := range c.Databases {
 		regions[d.Name] = d.Region
 	}
 	return regions
@@ -75,7 +89,6 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 	r.DescribeReplica(&st)
 	st.Unready = r.Unready()
 	st.Ready = st.Unready == ""
-	st.Unwritable = cmp.Or(r.ModeRefusal(), abandonedImport(r), r.Unwritable())
 	return st
 }
 

@@ -176,6 +176,20 @@ func TestKeysOfOtherClustersNeedAChoice(t *testing.T) {
 
 const tierLine = "jcs.auxiliary.VC.attributes.FailoverServers=198.51.100.9:6379\n"
 
+// A database that no host has written may still have keys in the tier.
+func TestFirstReadOfADatabaseAsksTheTier(t *testing.T) {
+	run(t, cluster.Options{File: cluster.Same(invitation.Regions + tierLine), Hosts: 1}, func(r rig) {
+		time.Sleep(3 * time.Second) // until the host has reached the server
+		r.Client(1).Run("SELECT 5", "SET k v")
+		r.Stop(1)
+		r.Reinstall(1)
+		r.Boot(1)
+		conn := r.Client(1)
+		conn.Run("SELECT 5")
+		conn.Expect("v", "GET", "k")
+	})
+}
+
 func TestTierOfAFileIsInherited(t *testing.T) {
 	run(t, cluster.Options{File: cluster.Same(invitation.Regions + tierLine)}, func(r rig) {
 		time.Sleep(3 * time.Second) // until the hosts have reached the server

@@ -143,6 +143,12 @@ func (cmd *Command) AcceptsArgCount(n int) bool {
 // TouchesData reports whether the command reads or writes keys, or clears them.
 func (cmd *Command) TouchesData() bool { return cmd.Has(ReadOnly | Write | Watches) }
 
+// OnlyLooksUp reports whether the command does nothing but read the selected database: it does not
+// wait for a write, run a script or use the connection.
+func (cmd *Command) OnlyLooksUp() bool {
+	return cmd.Has(ReadOnly) && !cmd.Has(Write|MayReplicate|Watches|Script|Blocking|OtherDatabases|Connection)
+}
+
 // Replicates reports whether the command may have an effect on other nodes.
 func (cmd *Command) Replicates() bool { return cmd.Has(Write | MayReplicate) }
 

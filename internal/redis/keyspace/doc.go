@@ -18,6 +18,7 @@
 // # Reading order
 //
 //   - keyspace.go: the Keyspace, and how it opens databases and regions.
+//   - vacant.go: databases that have never been written.
 //   - session.go: the state of one client.
 //   - read.go and write.go: reading and writing one key.
 //   - command_lock.go: how a session takes and releases the command lock.

@@ -30,6 +30,12 @@ type Config struct {
 	// whether the node already has such a region because a peer uses it.
 	OnDemand map[int]string
 	Exists   func(region string) bool
+	// ExistsVersion returns a number other than 0 that changes whenever a result of Exists does. It
+	// lets OpenUsed skip its search, and may be nil.
+	ExistsVersion func() int
+	// Vacant reports whether an on-demand region is ordered, does not exist on this node, and cannot
+	// have keys in a tier. If Vacant is nil, a database is opened as soon as it is selected.
+	Vacant func(region string) bool
 
 	// Replicator is required if any region is ordered. The Keyspace then uses the replicator's
 	// command lock.
@@ -60,6 +66,10 @@ type Keyspace struct {
 	fallback       *Database       // returned for any database that is not open; nil except in a TxSession
 	mapSum         uint64          // checksum of the database map; see MapSum
 	originKeyspace *OriginKeyspace // set only if this Keyspace uses another host's map
+
+	onDemandIndex map[string]int // Config.OnDemand, inverted
+	vacant        *Region        // the stand-in for regions that do not exist yet, or nil; see vacant.go
+	searchedAt    atomic.Int64   // the Config.ExistsVersion at which OpenUsed last searched
 
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
@@ -96,10 +106,11 @@ type catalog struct {
 	// the regions in this host's database map; the others were opened for forwarded requests
 	regions   Regions
 	databases map[int]*Database
+	byName    map[string]*Region // all, by name
 }
 
 func (c *catalog) clone() *catalog {
-	return &catalog{slices.Clone(c.all), slices.Clone(c.regions), maps.Clone(c.databases)}
+	return &catalog{slices.Clone(c.all), slices.Clone(c.regions), maps.Clone(c.databases), maps.Clone(c.byName)}
 }
 
 // A Database is what a client selects. It is immutable.
@@ -107,6 +118,7 @@ type Database struct {
 	Index   int
 	Base    *Region // holds the keys that match no mapped prefix
 	Regions Regions // Base first, then the regions of the prefixes
+	vacant  bool    // Base is the stand-in for a region that does not exist yet
 }
 
 // Len counts the keys in memory.
@@ -143,12 +155,17 @@ func New(c Config) (*Keyspace, error) {
 	if err := k.openMap(); err != nil {
 		return nil, err
 	}
+	k.vacant = k.newVacantRegion()
 	return k, nil
 }
 
 // openMap opens the regions in the configured map and publishes the first catalog.
 func (k *Keyspace) openMap() error {
-	open := &catalog{databases: map[int]*Database{}}
+	k.onDemandIndex = make(map[string]int, len(k.config.OnDemand))
+	for index, name := range k.config.OnDemand {
+		k.onDemandIndex[name] = index
+	}
+	open := &catalog{databases: map[int]*Database{}, byName: map[string]*Region{}}
 	bases := map[int]*Region{}
 	for _, m := range k.config.Map {
 		r, err := k.openRegion(open, m.Region)
@@ -207,7 +224,7 @@ func (k *Keyspace) openRegion(open *catalog, name string) (r *Region, err error)
 }
 
 func (k *Keyspace) openStore(open *catalog, name string) (*Region, error) {
-	if r := open.all.named(name); r != nil {
+	if r := open.byName[name]; r != nil {
 		return r, nil
 	}
 	backend, err := k.config.Open(name)
@@ -218,7 +235,7 @@ func (k *Keyspace) openStore(open *catalog, name string) (*Region, error) {
 	if r.Ordered && k.config.Replicator == nil {
 		return nil, fmt.Errorf("region %s is ordered, and the listener has no access to its primary", name)
 	}
-	open.all = append(open.all, r)
+	open.all, open.byName[name] = append(open.all, r), r
 	return r, nil
 }
 
@@ -292,11 +309,19 @@ func (k *Keyspace) publish(open *catalog) error {
 // OpenUsed opens the on-demand databases that only clients of other nodes have used so far, so that
 // operations on all databases, such as FLUSHALL, include them.
 func (k *Keyspace) OpenUsed() {
+	var version int64
+	if k.config.ExistsVersion != nil {
+		version = int64(k.config.ExistsVersion())
+	}
+	if version != 0 && version == k.searchedAt.Load() {
+		return
+	}
 	for index, name := range k.config.OnDemand {
-		if k.config.Exists(name) {
-			k.Database(int64(index))
+		if k.config.Exists(name) && k.Database(int64(index)) == nil {
+			version = 0 // try again next time
 		}
 	}
+	k.searchedAt.Store(version)
 }
 
 // RegionOf returns the region of a key of a database.
@@ -309,11 +334,12 @@ func (k *Keyspace) RegionOf(d *Database, key string) *Region {
 	return d.Base
 }
 
-// RegionNamed returns a region that a database is mapped to, or nil.
+// RegionNamed returns a region that a database is mapped to, or nil. It opens the database if
+// necessary.
 func (k *Keyspace) RegionNamed(name string) *Region {
-	for index, region := range k.config.OnDemand {
-		if region == name {
-			k.Database(int64(index))
+	if index, onDemand := k.onDemandIndex[name]; onDemand {
+		if d := k.Database(int64(index)); d != nil {
+			return d.Base
 		}
 	}
 	return k.Regions().named(name)

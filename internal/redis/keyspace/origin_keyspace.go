@@ -54,6 +54,7 @@ func (k *Keyspace) OriginKeyspace(export string) (*OriginKeyspace, error) {
 	g.EndRequest()
 	in, c := valuecodec.Reader{Rest: export}, k.config
 	c.Map, c.OnDemand = readMap(&in)
+	c.ExistsVersion = nil
 	c.Exists = func(name string) bool {
 		_, open := g.described[name]
 		return open || k.config.Exists(name)
@@ -137,7 +138,7 @@ func (k *Keyspace) openForOriginKeyspace(name string) (*Region, error) {
 	k.opening.Lock()
 	defer k.opening.Unlock()
 	open := k.open.Load()
-	if r := open.all.named(name); r != nil {
+	if r := open.byName[name]; r != nil {
 		return r, nil
 	}
 	if len(open.all)-len(open.regions) == maxOriginKeyspaceRegions {

@@ -42,6 +42,8 @@ type Session struct {
 	// RetriesMisses is true if the owner of the session handles a request that needs a key that is
 	// not in memory (see Miss), by repeating it after a fetch or relaying it to the primary.
 	RetriesMisses bool
+	// SelectsVacant makes Select leave a vacant database unopened; see SelectVacant.
+	SelectsVacant bool
 
 	space    *Keyspace
 	ctx      context.Context
@@ -163,21 +165,26 @@ func (s *Session) TrySelect(number int64) bool {
 
 // Select selects a database. See SelectErr for the consequence of an error.
 func (s *Session) Select(number int64) error {
-	if s.TrySelect(number) {
+	selected := s.SelectsVacant && s.SelectVacant(number)
+	if selected || s.TrySelect(number) {
 		return nil
 	}
 	// Do not block later commands (see SelectErr) for a negative number. Redis rejects it too, so
 	// no application can assume that it was selected.
-	if number < 0 {
-		return ErrDatabase
+	if number >= 0 {
+		s.refuseSelection(number)
 	}
+	return ErrDatabase
+}
+
+// refuseSelection makes SelectErr report that a database could not be selected.
+func (s *Session) refuseSelection(number int64) {
 	s.selected.err = wire.Error(fmt.Sprintf("ERR database %d, which was selected last, is mapped to no region: "+
 		"nothing is read or written before SELECT succeeds (lateral: see RespMap in docs/jcs/modes.md)", number))
 	first := s.space.unmapped.add(number)
 	if first {
 		s.space.config.Logger.Warn("RESP database is mapped to no region", "database", number, "client", s.Client())
 	}
-	return ErrDatabase
 }
 
 // ErrCrossRegion is returned for a request that needs both an exact region and another region.

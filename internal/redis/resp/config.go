@@ -80,10 +80,15 @@ type Config struct {
 	// Bulk loads imported files. If it is nil, imports are refused.
 	Bulk bulk.Node
 
-	// OnDemand and Exists are passed to keyspace.Config. They describe the databases that are
-	// opened on first use.
-	OnDemand map[int]string
-	Exists   func(region string) bool
+	// OnDemand, Exists, ExistsVersion and Vacant are passed to keyspace.Config. They describe the
+	// databases that are opened on first use.
+	OnDemand      map[int]string
+	Exists        func(region string) bool
+	ExistsVersion func() int
+	Vacant        func(region string) bool
+	// BeforeFirstChange registers a function that the node calls before it applies the primary's
+	// first change to a region. It may be nil.
+	BeforeFirstChange func(func(region string))
 
 	// Cluster provides the hosts for the CLUSTER command. It is nil without cluster-enabled.
 	Cluster *topology.Directory

@@ -24,6 +24,7 @@ func (c *client) dispatch(args [][]byte) {
 	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
 		row = cmd.Keyless
 	}
+	c.openVacantFor(row)
 	refusal := c.checkRequest(row, args)
 	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
 		refusal = c.checkLarge(row, args)
@@ -225,6 +226,9 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	c.session.RetriesMisses = false
 	if held.kind != heldRead {
 		held.span = c.session.WritePermit.EndSpan()
+	}
+	if c.session.InVacant() && cmd.TouchesData() {
+		c.session.RecheckVacant()
 	}
 	// The command found a key missing while it ran. Drop its partial reply.
 	if c.session.Missed() {

@@ -136,6 +136,8 @@ func New(c Config) (*Server, error) {
 		Open:                s.openRegion,
 		OnDemand:            c.OnDemand,
 		Exists:              c.Exists,
+		ExistsVersion:       c.ExistsVersion,
+		Vacant:              c.Vacant,
 		Replicator:          c.Replicator,
 		CreateOrdered:       c.CreateOrdered,
 		Atomic:              c.Atomic,
@@ -171,6 +173,11 @@ func New(c Config) (*Server, error) {
 	}
 	if c.Replicator != nil {
 		s.servePrimary()
+	}
+	// Open a database before another host's first write reaches it, so that notifications and
+	// client-side caching do not miss that write.
+	if c.BeforeFirstChange != nil {
+		c.BeforeFirstChange(func(region string) { s.space.RegionNamed(region) })
 	}
 	c.Bus.Serve(peerServer{s})
 	// Light hosts may have reported subscribers before the bus had a server to tell.

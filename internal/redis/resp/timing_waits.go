@@ -44,7 +44,7 @@ func (w *waitSampler) ran(c *client, cmd *command.Command, args [][]byte, count 
 		return
 	}
 	for w.skip -= count; w.skip < 0; w.skip += 1 + drawSkip(&c.server.config) {
-		if !cmd.Has(command.ReadOnly | command.Write | command.Executes) {
+		if !cmd.Has(command.ReadOnly|command.Write|command.Executes) || c.session.InVacant() {
 			continue
 		}
 		region := c.session.Database().Base

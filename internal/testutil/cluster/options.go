@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/cluster/invitation"
@@ -53,6 +54,8 @@ type Options struct {
 	File func(host int) string
 	Map  func(host int) string // Map, if set, returns a host's value for the --resp-map flag.
 
+	Databases int // the number of databases on each host; 0 means 16
+
 	// Skipped, if set, returns how far a host's clock is ahead of the virtual time. The node treats
 	// the difference as time that passed while the machine was suspended.
 	Skipped func(host int) time.Duration
@@ -85,6 +88,9 @@ func (o *Options) Settings(host int) (*ccf.Config, databases.Plan, error) {
 	settings, err := ccf.Options{Overrides: o.clusterKeys(host)}.Parse(ccf.Source{Name: "test.ccf", Data: []byte(file)})
 	if err != nil {
 		return nil, databases.Plan{}, err
+	}
+	if o.Databases > 0 {
+		settings.Directives = map[string]cache.Setting{"databases": {Value: fmt.Sprint(o.Databases)}}
 	}
 	plan, err := databases.NewPlan(settings, mapping)
 	return settings, plan, err

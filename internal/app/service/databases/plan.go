@@ -29,6 +29,11 @@ const defaultDatabases = 16 // as in Redis
 type Plan struct {
 	Mapped   keyspace.Map
 	OnDemand map[int]string
+
+	onDemandIndex map[string]int // OnDemand, inverted
+	// inLogOnly is true if the on-demand regions are ordered and have no tier in the cache.ccf, so
+	// that all their keys arrive through the primary's log.
+	inLogOnly bool
 }
 
 // NewPlan builds the mapping from the --resp-map flag, or else from the RespMap settings in c. Each
@@ -47,8 +52,10 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 		regions = append(regions, m.Region)
 		removeObjectLimit(c, m.Region)
 	}
-	d.OnDemand = map[int]string{}
+	d.OnDemand, d.onDemandIndex = map[int]string{}, map[string]int{}
 	settings := c.DatabaseRegion(regions...)
+	d.inLogOnly = settings.Mode == ccf.ModeOrdered && len(settings.Auxiliaries) == 1
+	var onDemand []ccf.Region
 	count, _ := strconv.Atoi(c.Directives["databases"].Value)
 	// Give each remaining database its own region. There are always at least 16 databases, even if
 	// this host is configured with fewer, because another host may have written keys to the higher
@@ -61,13 +68,15 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 		c.Databases = append(c.Databases, ccf.Database{Name: strconv.Itoa(index), Region: settings.Name})
 		if _, declared := c.Region(settings.Name); !declared {
 			if index > 0 {
-				c.OnDemand, d.OnDemand[index] = append(c.OnDemand, settings), settings.Name
+				onDemand = append(onDemand, settings)
+				d.OnDemand[index], d.onDemandIndex[settings.Name] = settings.Name, index
 				continue
 			}
 			c.Regions = append(c.Regions, settings) // created at once, since every client starts in database 0
 		}
 		d.Mapped = append(d.Mapped, keyspace.Mapping{Database: index, Region: settings.Name})
 	}
+	c.OnDemand = append(c.OnDemand, onDemand...)
 	c.Findings = append(c.Findings, c.DatabaseFindings()...) // the node logs them
 	return d, nil
 }
@@ -109,10 +118,8 @@ func (d Plan) Of(region string) (names []string) {
 			names = append(names, strconv.Itoa(m.Database))
 		}
 	}
-	for index, name := range d.OnDemand {
-		if name == region {
-			names = append(names, strconv.Itoa(index))
-		}
+	if index, found := d.onDemandIndex[region]; found {
+		names = append(names, strconv.Itoa(index))
 	}
 	return names
 }
@@ -125,8 +132,17 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		s, _ := n.Store(name) // cannot fail, because the server has already opened the region
 		return node.OfStore(s)
 	}
+	// A backing tier may have keys of any database, so all of them count as existing.
+	exists := func(name string) bool { return inner.Tier().Backed() || n.HasRegion(name) }
+	existsVersion := func() int {
+		if inner.Tier().Backed() {
+			return -1
+		}
+		return inner.CountRegions() // regions are never removed
+	}
 	return resp.Config{
-		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return inner.Tier().Backed() || n.HasRegion(name) },
+		Map: d.Mapped, OnDemand: d.OnDemand, Exists: exists, ExistsVersion: existsVersion, BeforeFirstChange: inner.BeforeFirstChange,
+		Vacant:  func(name string) bool { return d.inLogOnly && !exists(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Replicator: inner.Replicator(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,

@@ -38,7 +38,7 @@ var errInvalidating = errors.New("light hosts hold keys that the request writes"
 func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
-	if waited || !s.session.WritePermit.HasGrants() || !s.session.TrySelect(s.database) {
+	if waited || !s.session.WritePermit.HasGrants() || !s.selectFor(units...) {
 		return
 	}
 	for i := range units {

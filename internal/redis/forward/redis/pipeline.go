@@ -41,7 +41,7 @@ func (s *primaryScope) Prepare(units []forward.Unit) {
 	if s.bound != nil {
 		return
 	}
-	s.session.TrySelect(s.database)
+	s.selectFor(units...)
 	s.needsFetch = !s.invalidating && s.readAhead(units)
 	if len(units) == 1 {
 		return
@@ -54,6 +54,19 @@ func (s *primaryScope) Prepare(units []forward.Unit) {
 	s.session.Warm(slices.CompactFunc(s.keys, bytes.Equal), 1)
 	clear(s.keys)
 	s.keys = s.keys[:0]
+}
+
+// selectFor selects the request's database. It does not open a database that has never been
+// written if the units only read it, as they do when a light host looks into each database. No
+// write can come in between, because the request holds the exclusive command lock.
+func (s *primaryScope) selectFor(units ...forward.Unit) (selected bool) {
+	ks := s.session
+	needsRegion := func(u forward.Unit) bool { return u.Single == nil || !u.Single.OnlyLooksUp() }
+	vacant := ks.SelectVacant(s.database)
+	if vacant && !slices.ContainsFunc(units, needsRegion) && ks.MayReadVacant() {
+		return true
+	}
+	return ks.TrySelect(s.database)
 }
 
 // readClock updates the session's time before a unit, unless the unit repeats the same fast command

@@ -221,7 +221,7 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 	if s.bound != nil {
 		return s.runBound(u, wellFormed)
 	}
-	selected := s.session.TrySelect(s.database)
+	selected := s.selectFor(*u)
 	if !wellFormed || !selected {
 		return forward.ErrBadUnit
 	}
