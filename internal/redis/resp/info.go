@@ -129,7 +129,7 @@ var infoSections = []infoSection{
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
 			// Add no other field: metrics exporters would ignore the line.
-			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.snapshot().meanTTLs[d.Index]))
+			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(r.snapshot().sizes.expiringIn(d), keys), r.snapshot().meanTTLs[d.Index]))
 		})
 	}},
 }
@@ -242,7 +242,7 @@ func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
 
 func writeMemory(s *Server, r *infoReport) {
 	heap, resident, largest := readHeap()
-	st := s.memoryStatus()
+	st := r.memoryStatus()
 	used := s.usedMemory(&st, heap)
 	largest = max(largest, used, s.peakMemory.Load())
 	s.peakMemory.Store(largest)

@@ -17,6 +17,7 @@ type infoSnapshot struct {
 	at          time.Time
 	view        uint64 // the number of the cluster's view when the snapshot was taken, or 0
 	onDisk      *cache.PersistenceStatus
+	sizes       databaseSizes
 	replication *cache.OrderStatus
 	replicas    int
 	meanTTLs    map[int]int64 // ms, by database
@@ -27,6 +28,7 @@ func takeInfoSnapshot(s *Server) *infoSnapshot {
 	st := s.nodeStatus()
 	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
 	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
+	taken.sizes = measureManyDatabases(s)
 	return taken
 }
 

@@ -91,6 +91,7 @@ func (s *Server) fitLimits() {
 	m := s.memoryStatus()
 	s.limits.Store(limitsFor(&s.config, &m))
 	s.budget.setShare(m.ClientLimit)
+	s.infoCache.last.Store(nil) // the snapshot may contain the previous limit
 }
 
 func (s *Server) replyLimit() int { return s.limits.Load().reply }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -254,5 +255,45 @@ func TestFixedMemoryOfDatabasesIsCounted(t *testing.T) {
 				t.Errorf("host %d counts %d bytes for databases that take %d", host, counted, taken)
 			}
 		}
+	})
+}
+
+// countedLimit is a memory limit that counts how often the memory is measured.
+type countedLimit struct {
+	resp.MemoryLimit
+	calls *atomic.Int64
+}
+
+func (l countedLimit) Status() cache.MemoryStatus {
+	l.calls.Add(1)
+	return cache.MemoryStatus{}
+}
+
+func TestInfoDoesNotMeasureManyDatabasesEachTime(t *testing.T) {
+	var calls atomic.Int64
+	count := func(_ int, config *resp.Config) { config.Limit = countedLimit{calls: &calls} }
+	cluster.Run(t, cluster.Options{Hosts: 1, Databases: 20, ConfigureServer: count}, func(c *cluster.Cluster) {
+		conn := c.Client(1)
+		expect := func(want string, request ...string) {
+			t.Helper()
+			if got := conn.Do(request...); !strings.Contains(got, want) {
+				t.Errorf("%s lacks %s:\n%s", request, want, got)
+			}
+		}
+		for database := range 20 {
+			conn.Run(fmt.Sprint("SELECT ", database), "SET k v EX 100")
+		}
+		calls.Store(0)
+		for range 10 {
+			expect("db19:keys=1,expires=1,", "INFO")
+		}
+		if got := calls.Load(); got > 2 {
+			t.Errorf("10 INFO commands measured the memory %d times", got)
+		}
+		conn.Run("SET other v EX 100")
+		expect("db19:keys=2,", "INFO")
+		expect("db19:keys=2,expires=2,", "INFO", "keyspace")
+		time.Sleep(2 * time.Second)
+		expect("db19:keys=2,expires=2,", "INFO")
 	})
 }
