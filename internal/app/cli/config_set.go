@@ -87,7 +87,8 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 	}
 	// The database may have been full under its old limit too, so the restore must be allowed to evict.
 	if outcome.Point != "" {
-		undo = append(undo, commandLine(c.selector(), "restore", outcome.Point, "--evict"))
+		printRestore(s.Err, c.selector(), outcome, undo, "--evict")
+		return nil
 	}
 	printUndo(s.Err, undo...)
 	return nil

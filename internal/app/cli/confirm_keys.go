@@ -58,6 +58,23 @@ func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.S
 	return saved, nil
 }
 
+// printRestore prints how to undo a step for which keys have been saved. The commands in first must
+// run before the restore, which needs the given flags.
+func printRestore(out *console.Screen, o *inspect.Selector, saved guard.Outcome, first []string, flags ...string) {
+	words := append([]string{"restore", saved.Point}, flags...)
+	if saved.RestoreOn == "" {
+		printUndo(out, append(first, commandLine(o, words...))...)
+		return
+	}
+	// The flags that select this host's service do not apply on the other host.
+	lead := "to undo this"
+	if len(first) > 0 {
+		printUndo(out, first...)
+		lead = "and then"
+	}
+	out.Printf("%s, on %s: %s\n", lead, console.Escape(saved.RestoreOn), console.Escape(commandLine(&inspect.Selector{}, words...)))
+}
+
 // earlierService is the reason why a service without LATERAL.GUARD saves no keys.
 const earlierService = "the service runs an earlier build"
 

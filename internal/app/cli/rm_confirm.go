@@ -44,7 +44,7 @@ func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *in
 	outcome, err := g.protect(ctx, s, service, guard.Request{Removal: &guard.Removal{Region: region, Prefix: []byte(cmd.Key)}})
 	switch {
 	case outcome.Point != "":
-		afterwards = func() { printUndo(s.Err, commandLine(o, "restore", outcome.Point)) }
+		afterwards = func() { printRestore(s.Err, o, outcome, nil) }
 	case cmd.Op == cache.RemoveAll && len(outcome.Effects) > 0 && outcome.NotKept == "":
 		afterwards = func() {
 			name := findFlush(ctx, service, region, began)

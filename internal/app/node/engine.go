@@ -180,8 +180,8 @@ type inspector interface {
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
 	// NewSnapshot prepares a snapshot of the region. caveat describes which keys it may be missing,
-	// if any.
-	NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error)
+	// if any. The snapshot may leave out the keys that do not start with prefix.
+	NewSnapshot(ctx context.Context, prefix string) (_ snapshots.Snapshot, caveat string, err error)
 	// Watch returns a watcher of the region's events. The argument is the capacity of its queue.
 	Watch(room int) *store.Watcher
 	// Fronted records that a client listener, such as the Redis server, serves the region. The

@@ -104,7 +104,7 @@ func (m *memoryEngine) DropKeys() {
 }
 
 func (m *memoryEngine) IsOnlyAck() bool                 { return !m.cached.Session && !m.cached.HasWriteThrough() }
-func (m *memoryEngine) OwnSnapshot() snapshots.Snapshot { return m.cached.NewSnapshot() }
+func (m *memoryEngine) OwnSnapshot() snapshots.Snapshot { return m.cached.NewSnapshot("") }
 
 func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts bool) {
 	var bound region.Backing // stays a nil interface without a tier

@@ -11,15 +11,16 @@ import (
 )
 
 // NewSnapshot waits until the region is loaded, and prepares a snapshot of its keys. caveat
-// describes which keys the snapshot may be missing.
-func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
+// describes which keys the snapshot may be missing. It may also leave out the keys that do not
+// start with prefix.
+func (m *memoryEngine) NewSnapshot(ctx context.Context, prefix string) (_ snapshots.Snapshot, caveat string, err error) {
 	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return nil, "", err
 	}
 	// Once the keys have been copied to a backing tier, memory is only a cache, so the snapshot is
 	// read from the tier.
 	if b := m.localDB.Backed.Load(); b != nil && b.Stage != backing.Copying {
-		snapshot, err := b.NewSnapshot(ctx, m.newTierSpool())
+		snapshot, err := b.NewSnapshot(ctx, m.newTierSpool(), prefix)
 		if err != nil {
 			return nil, "", err
 		}
@@ -34,7 +35,7 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 	case m.Mode().Invalidated():
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
-	snapshot := m.cached.NewSnapshot()
+	snapshot := m.cached.NewSnapshot(prefix)
 	snapshot.Check = m.localDB.CheckAllKeysInMemory
 	return snapshot, caveat, nil
 }

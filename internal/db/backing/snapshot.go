@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -34,6 +35,7 @@ type Snapshot struct {
 	ctx      context.Context
 	spool    Spool
 	recorder *recorder
+	prefix   string // keys that do not start with prefix are left out
 
 	added int // number of elements in the spool
 	// spool entries before this index are ignored, because reading all keys had to start over
@@ -50,10 +52,10 @@ type Snapshot struct {
 // slots meanwhile.
 const maxPasses = 3
 
-// NewSnapshot reads all keys into a spool. The caller then calls CatchUpWithWriters, Take, Detach, Each and
-// Close, in that order.
-func (d *Database) NewSnapshot(ctx context.Context, to Spool) (*Snapshot, error) {
-	i := &Snapshot{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
+// NewSnapshot reads all keys that start with prefix into a spool. The caller then calls
+// CatchUpWithWriters, Take, Detach, Each and Close, in that order.
+func (d *Database) NewSnapshot(ctx context.Context, to Spool, prefix string) (*Snapshot, error) {
+	i := &Snapshot{d: d, ctx: ctx, spool: to, prefix: prefix, recorder: d.beginRecording(), latest: map[string]int{}}
 	err := i.readAll()
 	for pass := 1; pass < maxPasses && errors.Is(err, masters.ErrMoved); pass++ {
 		sleep.For(ctx, time.Second)
@@ -72,9 +74,15 @@ func (i *Snapshot) readAll() error {
 		return err
 	}
 	return i.d.Walk(i.ctx, func(keys []string) error {
+		keys = slices.DeleteFunc(keys, i.leavesOut)
+		if len(keys) == 0 {
+			return nil
+		}
 		return i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, false) })
 	})
 }
+
+func (i *Snapshot) leavesOut(key string) bool { return !strings.HasPrefix(key, i.prefix) }
 
 func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	for n := range elements {
@@ -124,6 +132,9 @@ func (i *Snapshot) apply(c recordedChanges) (read []string, _ error) {
 	i.ranges = append(i.ranges, c.ranges...)
 	var known []cache.Element
 	for key, e := range c.keys {
+		if i.leavesOut(key) {
+			continue
+		}
 		i.latest[key] = -1
 		if e == nil {
 			read = append(read, key)

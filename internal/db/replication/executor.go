@@ -87,6 +87,9 @@ type Request struct {
 	// The request still gets one complete attempt to run, even if it is postponed when the
 	// withdrawal arrives.
 	Blocks bool
+	// FromWitness marks a request from a witness, whose reply must reveal nothing about the keys'
+	// names or values.
+	FromWitness bool
 
 	executor *Executor
 	requestKey

@@ -81,6 +81,7 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		r.epochNumber = 0
 	}
 	r.forbidden = !r.service.permits(origin)
+	r.FromWitness = origin == role.Witness
 	e.core.queue.add(executorJob{request: r})
 	return nil
 }

@@ -39,4 +39,8 @@ type Outcome struct {
 
 	Point   string `json:"point,omitempty"`   // the name of the restore point that Request.Save has made
 	Failure string `json:"failure,omitempty"` // why the step could not be assessed, or its keys not be saved
+
+	// RestoreOn is a host on which lateral restore can load Point. It is "" if the host that was
+	// asked can do so, which a light host or a witness cannot.
+	RestoreOn string `json:"restore_on,omitempty"`
 }

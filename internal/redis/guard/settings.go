@@ -28,6 +28,9 @@ type Host struct {
 	UsedMemory int64 // bytes that count against the part of maxmemory that holds keys
 	// DataLimit returns the part of a value of maxmemory that holds keys.
 	DataLimit func(maxMemory int64) int64
+	// Full is true if the data has reached the limit of any host. The smallest in-sync replica
+	// limits the data of all hosts.
+	Full bool
 
 	IsReplica      bool // another host decides on evictions
 	InSyncReplicas int
@@ -183,7 +186,7 @@ func (a *assessment) checkDatabase(d *Database) {
 
 func (a *assessment) isHostFull() bool {
 	_, limit := a.numbers(setting.MaxMemory)
-	return limit > 0 && isFull(a.UsedMemory, a.DataLimit(limit))
+	return a.Full || (limit > 0 && isFull(a.UsedMemory, a.DataLimit(limit)))
 }
 
 // shortageText says what happens to a database that is larger than the limit of its rule.

@@ -45,6 +45,7 @@ func TestAssess(t *testing.T) {
 		{"", "maxmemory-policy allkeys-lru", nil, "", false},
 		{"maxmemory-db0 100000 maxmemory-policy noeviction", "maxmemory-policy volatile-ttl", nil, "that noeviction protects", true},
 		{"maxmemory 4000000", "maxmemory-policy-db0 allkeys-lru", nil, "that volatile-lru protects", true},
+		{"", "maxmemory-policy allkeys-lru", func(h *Host) { h.Full = true }, "that volatile-lru protects", true},
 		{"maxmemory 4000000", "maxmemory-policy-db1 allkeys-lru", nil, "", false},
 		{"maxmemory 4000000 maxmemory-policy allkeys-lfu", "maxmemory-policy allkeys-lru", nil, "", false},
 

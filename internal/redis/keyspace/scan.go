@@ -3,10 +3,12 @@
 package keyspace
 
 import (
+	"context"
 	"math"
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/storage/collection"
@@ -121,6 +123,34 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 	}
 	s.runListing(func() { keys, next = keyLister{s}.scan(cursor, count, kind, match) })
 	return keys, next
+}
+
+// CountPrefix returns about how many of the region's stored keys start with prefix, including the
+// keys that only a disk or a backing tier has. It reads no values.
+func (r *Region) CountPrefix(ctx context.Context, prefix string) (n int, err error) {
+	matches := func(name string) bool { return strings.HasPrefix(name, prefix) }
+	if r.tierHasAllKeys.Load() {
+		n, err = r.backing.Count(ctx, matches)
+		if !r.tierTurnedOff(err) {
+			return n, err
+		}
+		n = 0
+	}
+	page := ManyKeys
+	if r.mayHaveDisk() {
+		page = math.MaxInt
+	}
+	var position uint64
+	for more := true; more; more = position != 0 && ctx.Err() == nil {
+		var names []string
+		names, position = r.Scan(position, page)
+		for _, name := range names {
+			if matches(name) {
+				n++
+			}
+		}
+	}
+	return n, ctx.Err()
 }
 
 func (r *Region) mayHaveDisk() bool { return r.searchesOnMiss.Load() && !r.Forwarded }

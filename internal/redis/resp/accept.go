@@ -46,6 +46,7 @@ func (s *Server) wrapForEventLoops(listeners []net.Listener) (all []net.Listener
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	from := connectionOrigin{listener: s.config.Listeners[ln.Addr().String()]}
 	_, from.trusted = ln.(trustedListener)
+	from.unlimited = from.trusted
 	pause := minAcceptRetry
 	for {
 		conn, err := ln.Accept()
@@ -71,6 +72,9 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 type connectionOrigin struct {
 	listener string // the listener's name in Config.Listeners
 	trusted  bool
+	// unlimited exempts the connection from maxclients, so that an operator can still manage a host
+	// that refuses clients.
+	unlimited bool
 	// id and age (in seconds) are set only for a connection inherited from the previous process.
 	id  uint64
 	age int64
@@ -101,7 +105,7 @@ func (s *Server) serveClient(c *client) {
 func (s *Server) addClient(ctx context.Context, conn net.Conn, from connectionOrigin) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.clients) >= s.maxClients() {
+	if !from.unlimited && len(s.clients) >= s.maxClients() {
 		// Free a slot by closing the oldest unauthenticated connection. If there is none, refuse
 		// the new one.
 		if s.unauthenticated.Len() == 0 {

@@ -71,6 +71,9 @@ type Config struct {
 	Snapshot     backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
+	// SnapshotOfPrefix returns a source of snapshots that avoids copying the keys that do not start
+	// with prefix. It must be set if Archive is.
+	SnapshotOfPrefix func(prefix string) backup.Source
 	// Archive describes this host's stored backups, for "lateral restore" and scheduled backups. It
 	// may be nil. BackupDir is passed to archive.Config.
 	Archive   *archive.Host

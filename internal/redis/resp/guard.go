@@ -11,8 +11,10 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
@@ -48,12 +50,15 @@ func runGuard(c *client, args [][]byte) error {
 func (s *Server) serveGuard(request *replication.Request) {
 	var r guard.Request
 	err := json.Unmarshal(request.Payload, &r)
-	if err != nil || s.archive == nil {
+	// By counting the keys of one prefix after another, a witness could work out their names.
+	if err != nil || s.archive == nil || (r.Removal != nil && request.FromWitness) {
 		request.Decline()
 		return
 	}
 	request.AnswerAfter(func() []byte {
-		text, _ := json.Marshal(s.guardStepHere(s.stopped, r)) // cannot fail for strings
+		outcome := s.guardStepHere(s.stopped, r)
+		outcome.RestoreOn = s.config.Archive.Name
+		text, _ := json.Marshal(outcome) // cannot fail for strings
 		return text
 	})
 }
@@ -116,7 +121,13 @@ func (s *Server) guardStep(ctx context.Context, r guard.Request) guard.Outcome {
 		return s.guardStepHere(ctx, r)
 	}
 	outcome, err := s.guardStepOnPrimary(ctx, ofCluster)
+	// A replica that is catching up can load the primary's restore points itself.
+	if !s.isLight() && !s.isWitness() {
+		outcome.RestoreOn = ""
+	}
 	switch {
+	case errors.Is(err, replication.ErrUnsuited) && r.Removal != nil && s.isWitness():
+		return guard.Outcome{Failure: "this host is a witness, and has no access to keys"}
 	case errors.Is(err, replication.ErrUnsuited):
 		return guard.Outcome{Effects: []string{"The primary cannot tell whether this drops keys."},
 			NotKept: "the primary runs an earlier release, or serves no Redis clients"}
@@ -172,15 +183,13 @@ func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome gu
 	if !r.Save || outcome.NotKept != "" {
 		return outcome, nil
 	}
-	snapshot, err := backup.Take(ctx, s.space, backup.Subset(s.config.Snapshot, impact.Regions, ""))
-	if err != nil {
-		return outcome, err
+	var estimatedBytes int64
+	for _, d := range host.Databases {
+		if slices.Contains(impact.Regions, d.Region) {
+			estimatedBytes += d.Bytes
+		}
 	}
-	defer snapshot.Close()
-	plan, err := snapshot.Plan(ctx, backup.Options{})
-	if err == nil {
-		outcome.Point, err = s.keepSnapshot(ctx, archive.BeforeLimit, impact.Regions, snapshot, plan)
-	}
+	outcome.Point, err = s.saveKeys(ctx, archive.BeforeLimit, impact.Regions, "", estimatedBytes)
 	return outcome, err
 }
 
@@ -215,7 +224,7 @@ func (s *Server) valuesAfter(r guard.Request) map[string]string {
 func (s *Server) describeForGuard(ctx context.Context, changes map[string]string) (guard.Host, error) {
 	status := s.nodeStatus()
 	h := guard.Host{Now: s.config.Archive.Now(), Settings: s.reportedOptions(), UsedMemory: status.Memory.Used(), DataLimit: s.config.DataLimit,
-		Clients: len(s.allClients()) - 1} // the client that asks does not count
+		Full: status.Memory.Full || status.Memory.Refusing, Clients: len(s.allClients()) - 1} // the client that asks does not count
 	// Without a memory limit, CONFIG GET reports noeviction, although a database's own limit evicts.
 	h.Settings[eviction.PolicyName] = s.evictionSettings()[eviction.PolicyName].Value
 	h.Settings[setting.MaxMemory.Name] = strconv.FormatInt(status.Memory.Limit, 10)
@@ -309,23 +318,48 @@ func (s *Server) guardRemoval(ctx context.Context, r *guard.Removal, save bool) 
 	if len(r.Prefix) == 0 {
 		return s.guardFlush(r.Region), nil
 	}
-	// Count the keys in a snapshot, which includes the keys that only a tier holds.
-	regions := []string{r.Region}
-	snapshot, err := backup.Take(ctx, s.space, backup.Subset(s.config.Snapshot, regions, string(r.Prefix)))
+	return s.guardPrefix(ctx, region, string(r.Prefix), save)
+}
+
+func (s *Server) guardPrefix(ctx context.Context, region *keyspace.Region, prefix string, save bool) (outcome guard.Outcome, err error) {
+	keys, err := region.CountPrefix(ctx, prefix)
 	if err != nil {
 		return outcome, err
 	}
-	defer snapshot.Close()
-	plan, err := snapshot.Plan(ctx, backup.Options{})
-	if err != nil || plan.Keys == 0 {
-		return outcome, err
+	status := s.config.RegionStatus(region.Name())
+	removed := fmt.Sprintf("with the prefix %.100q from %s", prefix, textfmt.Region(region.Name()))
+	// The removal also reaches the keys that this host can neither count nor save.
+	holder := s.otherHolder(&status)
+	switch {
+	case keys == 0 && holder == "":
+		return outcome, nil
+	case keys == 0:
+		return guard.Outcome{Effects: []string{"This removes all keys " + removed + "."}, NotKept: "only " + holder + " may have such keys"}, nil
 	}
-	outcome.Effects = []string{fmt.Sprintf("This removes %s with the prefix %.100q from %s.", textfmt.Count(plan.Keys, "key"), r.Prefix, textfmt.Region(r.Region))}
+	outcome.Effects = []string{fmt.Sprintf("This removes %s %s.", textfmt.Count(keys, "key"), removed)}
+	if holder != "" {
+		outcome.Effects = append(outcome.Effects, "It also removes the matching keys that only "+holder+" has, which cannot be restored.")
+	}
 	outcome.NotKept = s.archive.WhyNotKept()
 	if save && outcome.NotKept == "" {
-		outcome.Point, err = s.keepSnapshot(ctx, archive.BeforeRemoval, regions, snapshot, plan)
+		meanBytes := status.Bytes / int64(max(status.Elements, 1))
+		outcome.Point, err = s.saveKeys(ctx, archive.BeforeRemoval, []string{region.Name()}, prefix, int64(keys)*meanBytes)
 	}
 	return outcome, err
+}
+
+// otherHolder says who may have keys of a region that are missing from this host's snapshots. It
+// returns "" if the snapshots are complete.
+func (s *Server) otherHolder(status *cache.RegionStatus) string {
+	switch {
+	case s.isBacked(status.Region):
+		return ""
+	case len(status.Remotes) > 0:
+		return "the remote tier"
+	case status.Incomplete != "", coherence.Mode(status.Mode).Invalidated():
+		return "another node"
+	}
+	return ""
 }
 
 func (s *Server) guardFlush(region string) (outcome guard.Outcome) {
@@ -339,19 +373,54 @@ func (s *Server) guardFlush(region string) (outcome guard.Outcome) {
 	case status.Exact != nil:
 		outcome.NotKept = "a flush saves nothing for an exact region"
 	default:
-		outcome.NotKept = s.archive.WhyNotKept()
+		var fileBytes int64
+		if files := s.nodeStatus().Persistence; files != nil {
+			fileBytes = files.Bytes
+		}
+		outcome.NotKept = s.archive.WhyFlushNotKept(fileBytes, status.Bytes)
 	}
 	outcome.Effects = []string{fmt.Sprintf("This empties %s, which has %s.", textfmt.Region(region), textfmt.Count(status.Elements, "key"))}
 	return outcome
 }
 
-// keepSnapshot stores a snapshot of the given regions as a restore point, and returns the name of
-// the point.
-func (s *Server) keepSnapshot(ctx context.Context, kind archive.Kind, regions []string, snapshot *backup.Snapshot, plan backup.Summary) (string, error) {
+// maxSnapshotWait limits how long a step waits for another snapshot, which a slow client may be
+// downloading.
+const maxSnapshotWait = time.Minute
+
+// saveKeys stores the regions' keys that start with prefix as a restore point, and returns the name
+// of the point. estimatedBytes is the approximate size of these keys.
+func (s *Server) saveKeys(ctx context.Context, kind archive.Kind, regions []string, prefix string, estimatedBytes int64) (string, error) {
+	select {
+	case s.sending <- struct{}{}:
+		defer func() { <-s.sending }()
+	case <-time.After(maxSnapshotWait):
+		return "", errors.New("another snapshot is still being written or sent")
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	// The snapshot copies the keys to a temporary file, which must not displace restore points either.
+	if err := s.archive.CheckSpace(estimatedBytes); err != nil {
+		return "", err
+	}
+	snapshot, err := backup.Take(ctx, s.space, backup.Subset(s.config.SnapshotOfPrefix(prefix), regions, prefix))
+	if err != nil {
+		return "", err
+	}
+	defer snapshot.Close()
+	plan, err := snapshot.Plan(ctx, backup.Options{})
+	if err != nil {
+		return "", err
+	}
+	// Measure the file first, so that nothing is written unless all of it fits.
+	write := func(to io.Writer) error { return snapshot.Write(ctx, to, backup.Options{}, plan) }
+	var size byteCounter
+	if err := write(&size); err != nil {
+		return "", err
+	}
 	dropped := archive.Replaced{Keys: &plan.Keys, Regions: regions}
 	for _, region := range regions {
 		dropped.Databases = append(dropped.Databases, s.numbersOf(region)...)
 	}
 	slices.Sort(dropped.Databases)
-	return s.archive.KeepDropped(ctx, kind, dropped, func(to io.Writer) error { return snapshot.Write(ctx, to, backup.Options{}, plan) })
+	return s.archive.KeepDropped(ctx, kind, dropped, int64(size), write)
 }

@@ -5,18 +5,25 @@
 package resp_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/db/backing"
 	"lateral/internal/redis/guard"
+	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
+	"lateral/internal/transfer/backup"
 )
 
 const guardedSessions = 200
@@ -95,5 +102,136 @@ func TestSavedPrefixIsHiddenFromTheLastRelease(t *testing.T) {
 		if err != nil || strings.Contains(listing, "before-rm") {
 			t.Errorf("%s: %v", listing, err)
 		}
+	})
+}
+
+// guardPrefixOn asks a host to save the keys of database 0 that start with prefix.
+func guardPrefixOn(c *cluster.Cluster, host int, prefix string) (outcome guard.Outcome) {
+	c.T.Helper()
+	request, _ := json.Marshal(guard.Request{Removal: &guard.Removal{Region: "RespDB0", Prefix: []byte(prefix)}, Save: true})
+	reply, err := recallOn(c, host).Conn.Do("LATERAL.GUARD", string(request))
+	if err == nil {
+		err = json.Unmarshal([]byte(reply.Text), &outcome)
+	}
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return outcome
+}
+
+func TestGuardOnHostsWithoutKeys(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+		storeSessions(c)
+		if o := guardPrefixOn(c, 3, "session:"); o.Point == "" || o.RestoreOn != "h1" {
+			t.Errorf("on a light host: %+v", o)
+		}
+		if o := guardPrefixOn(c, 2, "session:"); o.Point == "" || o.RestoreOn != "" {
+			t.Errorf("on a replica: %+v", o)
+		}
+	})
+	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		storeSessions(c)
+		if o := guardPrefixOn(c, 3, "session:"); len(o.Effects) > 0 || !strings.Contains(o.Failure, "witness") {
+			t.Errorf("on a witness: %+v", o)
+		}
+	})
+}
+
+func TestGuardWarnsOfKeysThatItCannotSave(t *testing.T) {
+	withRemoteTier := func(_ int, config *resp.Config) {
+		statusOf := config.RegionStatus
+		config.RegionStatus = func(region string) cache.RegionStatus {
+			status := statusOf(region)
+			status.Remotes = append(status.Remotes, cache.RemoteStatus{})
+			return status
+		}
+	}
+	cluster.Run(t, cluster.Options{ConfigureServer: withRemoteTier}, func(c *cluster.Cluster) {
+		storeSessions(c)
+		if o := guardPrefixOn(c, 2, "session:"); o.Point == "" || !strings.Contains(fmt.Sprint(o.Effects), "only the remote tier has") {
+			t.Errorf("with local keys: %+v", o)
+		}
+		if o := guardPrefixOn(c, 2, "other:"); len(o.Effects) == 0 || o.NotKept == "" {
+			t.Errorf("without local keys: %+v", o)
+		}
+	})
+}
+
+func TestMaxClientsDoesNotLockTheOperatorOut(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(2).Run("CONFIG SET maxclients 1")
+		if _, err := recallOn(c, 2).Conn.Do("LATERAL.CONFIG", "set", "maxclients", "100"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// leaveSessionsToTier turns a tier on, and evicts the sessions from the memory of both hosts.
+func leaveSessionsToTier(c *cluster.Cluster) {
+	_, addr := c.StartTier(9, 1)
+	turnOn := backing.Request{Action: backing.TurnOn}
+	turnOn.Server.Servers, turnOn.Server.KeyPrefix = []string{addr}, "lateral"
+	request, _ := json.Marshal(turnOn)
+	if _, err := node.OfNode(c.Nodes[2].Node).Tier().Ask(c.T.Context(), request); err != nil {
+		c.T.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+	for _, n := range c.Nodes {
+		opened, _ := n.Store("RespDB0")
+		table := node.OfStore(opened).DirectMemory().Table()
+		for i := range guardedSessions {
+			table.EvictOlder(opened.Now(), fmt.Sprint("session:", i), cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
+		}
+		if table.Len() > 0 {
+			c.T.Fatalf("%d keys stay in memory", table.Len())
+		}
+	}
+}
+
+func TestGuardSavesTheKeysOfATier(t *testing.T) {
+	var snapshotOfPrefix func(string) backup.Source
+	options := cluster.Options{SimulatesTier: true, ConfigureServer: func(_ int, config *resp.Config) { snapshotOfPrefix = config.SnapshotOfPrefix }}
+	// The keys are filtered before they are copied, both from memory and from the tier.
+	expectCopied := func(prefix string, want int) {
+		t.Helper()
+		snapshot, _, err := snapshotOfPrefix(prefix)(context.Background(), "RespDB0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer snapshot.Close()
+		snapshot.Take()
+		copied := 0
+		err = snapshot.Detach()
+		snapshot.Each(0, func(*cache.Element) bool { copied++; return true })
+		if err != nil || copied != want {
+			t.Errorf("%d keys are copied: %v", copied, err)
+		}
+	}
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		storeSessions(c)
+		expectCopied("session:19", 11)
+		leaveSessionsToTier(c)
+		expectCopied("session:19", 11)
+		client, allKeys := c.Client(2), fmt.Sprint("DBSIZE -> #", guardedSessions)
+
+		if o := guardPrefixOn(c, 2, "session:"); len(o.Effects) != 1 || !strings.Contains(o.Effects[0], "200 keys") {
+			t.Fatalf("%+v", o)
+		}
+		opened, _ := c.Nodes[2].Store("RespDB0")
+		if _, err := opened.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "session:"}); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(client, "DBSIZE -> #0")
+		restoreOn(c, 2, "before-rm")
+		dialogue(client, allKeys)
+
+		client.Run("CONFIG SET maxmemory-db0 512", "SET evicts 1 EX 9000")
+		time.Sleep(time.Minute)
+		if left, _ := number(client.Words("DBSIZE")); left > guardedSessions/2 {
+			t.Fatalf("%d keys are left", left)
+		}
+		client.Run("CONFIG SET maxmemory-db0 0", "DEL evicts")
+		restoreOn(c, 2, "before-limit")
+		dialogue(client, allKeys, fmt.Sprintf("GET session:7 -> %0100d", 7))
 	})
 }

@@ -67,9 +67,23 @@ type memorySnapshot struct {
 	failure error
 }
 
-func (m *Region) NewSnapshot() *memorySnapshot {
+// A prefixSink spools only the keys that start with prefix.
+type prefixSink struct {
+	*snapshots.Spool
+	prefix string
+}
+
+func (s prefixSink) Add(e *cache.Element) {
+	if strings.HasPrefix(e.Key, s.prefix) {
+		s.Spool.Add(e)
+	}
+}
+
+// NewSnapshot prepares a snapshot of the region. Of the keys in memory, it copies only those that
+// start with prefix. The caller must ignore all other keys, which may come from a disk.
+func (m *Region) NewSnapshot(prefix string) *memorySnapshot {
 	to := snapshots.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
-	return &memorySnapshot{region: m, memory: m.Region.NewSnapshot(to), spool: to}
+	return &memorySnapshot{region: m, memory: m.Region.NewSnapshot(prefixSink{to, prefix}), spool: to}
 }
 
 // Take captures memory and the disks at the same instant. Otherwise an element that moved between

@@ -156,13 +156,18 @@ func (a *Archive) pruneUndo() {
 }
 
 // leftByFlushes returns how many bytes remain for undo points within the size limit of the
-// keep-flushed setting, after subtracting the data kept from flushes. A file that several flushes
-// share is counted once.
+// keep-flushed setting, after subtracting the data kept from flushes.
 func (a *Archive) leftByFlushes() int64 {
 	setting := a.c.KeepFlushed()
 	if setting.For == 0 {
 		return math.MaxInt64
 	}
+	return setting.Max - a.flushedBytes()
+}
+
+// flushedBytes returns the size of the data kept from flushes. A file that several flushes share is
+// counted once.
+func (a *Archive) flushedBytes() (sum int64) {
 	sizes := map[string]int64{}
 	if a.c.Flushes != nil {
 		for _, s := range a.c.Flushes.States() {
@@ -171,11 +176,10 @@ func (a *Archive) leftByFlushes() int64 {
 			}
 		}
 	}
-	left := setting.Max
 	for _, size := range sizes {
-		left -= size
+		sum += size
 	}
-	return left
+	return sum
 }
 
 // A rankedPoint is an undo point with its place among the points of similar steps. The most

@@ -11,7 +11,7 @@ import (
 )
 
 // Subset returns a Source that has only the keys of the listed regions that start with prefix. It
-// takes no snapshot of any other region.
+// takes no snapshot of any other region. source may already have left out the other keys.
 func Subset(source Source, regions []string, prefix string) Source {
 	return func(ctx context.Context, region string) (DatabaseSnapshot, string, error) {
 		if !slices.Contains(regions, region) {

@@ -213,7 +213,7 @@ func (f *streamApplier) prepare(ctx context.Context, w *streamWrite) (s sentWrit
 	for i := 0; i < len(s.keys) && err == nil; i++ {
 		err = f.target.ensureDB(s.keys[i].database)
 		if err == nil {
-			err = cmp.Or(f.checkUnoccupied(s.keys[i]), f.origins.claim(f.target, s.keys[i]))
+			err = cmp.Or(f.claimRegion(s.keys[i]), f.origins.claim(f.target, s.keys[i]))
 		}
 	}
 	return s, err

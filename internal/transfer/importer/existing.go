@@ -43,15 +43,12 @@ func (c *fileCensus) affectedRegions(existing Policy) []string {
 func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 	j := c.job
 	regions := j.target.layout.Regions
-	j.occupied = map[string]bool{}
 	var names []string
 	present := 0
 	for _, name := range slices.Sorted(maps.Keys(regions)) {
 		keys := regions[name].Keys
 		switch {
-		case keys == 0:
-		case !slices.Contains(affected, name):
-			j.occupied[name] = existing != Merge
+		case keys == 0, !slices.Contains(affected, name):
 		case existing != Refuse:
 			names, present = append(names, textfmt.Region(name)), present+keys
 		// For a restore, the service refuses the load, with a remedy that suits lateral restore.

@@ -109,10 +109,8 @@ type importJob struct {
 	deadlines *deadlines  // nil except in Follow
 	origins   partOrigins // nil except in Follow
 	versions  versions
-	// the regions that have other keys, to which a followed source must not write; see checkUnoccupied
-	occupied map[string]bool
-	source   sourceState
-	settings *profile.Plan // the settings changes still to be applied, or nil
+	source    sourceState
+	settings  *profile.Plan // the settings changes still to be applied, or nil
 	// caughtUp is true once the CaughtUp phase has been reported. Applications may be writing to
 	// the target from then on.
 	caughtUp bool
@@ -124,7 +122,7 @@ type importJob struct {
 
 func run(c Config, work func(*importJob) error) (Result, error) {
 	j := &importJob{config: c, target: newTarget(c.Target)}
-	j.target.mayEvict = c.Evict
+	j.target.mayEvict, j.target.note = c.Evict, j.note
 	defer j.target.conn.Close()
 	err := j.target.readLayout()
 	if err == nil {

@@ -48,6 +48,12 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	if err := c.checkExisting(existing, affected); err != nil {
 		return err
 	}
+	if j.deadlines != nil {
+		j.target.written = map[string]bool{}
+		for region := range c.keys {
+			j.target.written[region] = true
+		}
+	}
 	if !j.target.layout.LoadsFiles {
 		err = j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
 	} else {

@@ -116,12 +116,24 @@ func (j *importJob) keepsOtherKeys() bool {
 	return j.config.Existing == Merge || len(j.config.Databases) > 0
 }
 
-// checkUnoccupied fails if the source writes to a region that held other keys when the import
-// began. Without that check, the keys of two servers would be mixed without --merge.
-func (j *importJob) checkUnoccupied(p dbKey) error {
-	if region, _ := j.target.regionOf(p); j.occupied[region] {
+// claimRegion must be called before each write from the replication stream. At the source's first
+// write to a region, it fails if the region has other keys, which a second import may have loaded
+// at any time. Without that check, the keys of two servers would be mixed without --merge.
+func (j *importJob) claimRegion(p dbKey) error {
+	t := j.target
+	region, _ := t.regionOf(p)
+	if t.written[region] {
+		return nil
+	}
+	if err := t.readLayout(); err != nil {
+		return err
+	}
+	present := t.layout.Regions[region]
+	if present.Keys > 0 && j.config.Existing != Merge {
 		return errorWithRemedy(fmt.Sprintf("import again with --map-db %d:N as well; %s", j.config.Databases.sourceOf(p.database), startOverRemedy),
 			"the source has written %v, and that database has other keys here", p)
 	}
+	// The region's earlier evictions have removed none of the source's keys.
+	t.written[region], t.lost[region] = true, present.Lost
 	return nil
 }

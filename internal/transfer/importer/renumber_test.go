@@ -3,9 +3,14 @@
 package importer
 
 import (
+	"encoding/json"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
+
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/respclient"
 )
 
 func TestRenumberedWrites(t *testing.T) {
@@ -53,4 +58,50 @@ func FuzzDatabaseMap(f *testing.F) {
 			}
 		}
 	})
+}
+
+// followingJob returns an import that has loaded keys into the first of two empty regions. From
+// then on, the service describes its regions as given.
+func followingJob(t *testing.T, existing Policy, first, second backup.Region) *importJob {
+	near, far := net.Pipe()
+	t.Cleanup(func() { near.Close() })
+	layout := backup.Layout{Databases: map[int]string{0: "RespDB0", 1: "RespDB1"}, Regions: map[string]backup.Region{"RespDB0": first, "RespDB1": second}}
+	text, _ := json.Marshal(layout)
+	go func() {
+		requests := respclient.NewReader(far)
+		for _, err := requests.Reply(); err == nil; _, err = requests.Reply() {
+			fmt.Fprintf(far, "$%d\r\n%s\r\n", len(text), text)
+		}
+	}()
+	j := &importJob{config: Config{Existing: existing, Note: func(string) {}}, target: newTarget(near)}
+	j.target.layout.Databases, j.target.note = layout.Databases, j.note
+	j.target.written, j.target.lost = map[string]bool{"RespDB0": true}, map[string]uint64{"RespDB0": 0, "RespDB1": 0}
+	return j
+}
+
+func TestKeysOfALaterImportAreNotOverwritten(t *testing.T) {
+	for _, c := range []struct {
+		existing            Policy
+		database, otherKeys int
+		refused             bool
+	}{{Refuse, 0, 5, false}, {Refuse, 1, 5, true}, {Flush, 1, 5, true}, {Merge, 1, 5, false}, {Refuse, 1, 0, false}} {
+		j := followingJob(t, c.existing, backup.Region{Keys: 9}, backup.Region{Keys: c.otherKeys})
+		if err := j.claimRegion(dbKey{c.database, "k"}); (err != nil) != c.refused {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestOnlyEvictionsOfImportedKeysStopAnImport(t *testing.T) {
+	j := followingJob(t, Merge, backup.Region{}, backup.Region{Lost: 3})
+	if err := j.target.checkEvictions(); err != nil || len(j.result.Notes) != 1 {
+		t.Errorf("in another database: %v, with the notes %q", err, j.result.Notes)
+	}
+	j.claimRegion(dbKey{1, "k"})
+	if err := j.target.checkEvictions(); err != nil {
+		t.Errorf("before the first write: %v", err)
+	}
+	if followingJob(t, Merge, backup.Region{Lost: 3}, backup.Region{}).target.checkEvictions() == nil {
+		t.Error("evictions of imported keys are ignored")
+	}
 }

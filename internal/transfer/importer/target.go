@@ -22,6 +22,10 @@ type target struct {
 	selected int // the selected database, or -1 if unknown
 	changed  bool
 	mayEvict bool
+	note     func(format string, args ...any)
+	// written holds the regions that have received keys from a followed source. It is nil for other
+	// imports, which are then held responsible for the evictions in all regions.
+	written map[string]bool
 
 	layout       backup.Layout
 	layoutReadAt time.Time
@@ -200,9 +204,9 @@ func (t *target) pollEvictions() error {
 	return t.checkEvictions()
 }
 
-// checkEvictions returns an error if a region has evicted keys since the import began, unless
-// evictions are allowed. It also waits until the disk tiers' write queues are short, because a full
-// queue drops keys.
+// checkEvictions returns an error if a region that the import writes to has evicted keys since the
+// import began, unless evictions are allowed. It also waits until the disk tiers' write queues are
+// short, because a full queue drops keys.
 func (t *target) checkEvictions() error {
 	const shortQueue, pause = batchCommands / 2, 2 * time.Millisecond
 	for began := time.Now(); ; time.Sleep(pause) {
@@ -211,7 +215,12 @@ func (t *target) checkEvictions() error {
 		}
 		queued := 0
 		for name, r := range t.layout.Regions {
-			if r.Lost > t.lost[name] && !t.mayEvict {
+			switch {
+			case r.Lost <= t.lost[name], t.mayEvict:
+			// The region may be another server's cache, for which evictions are normal.
+			case t.written != nil && !t.written[name]:
+				t.note("%s evicts keys, but holds none from this import", textfmt.Region(name))
+			default:
 				return errorWithRemedy(raiseLimitsRemedy, "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
 			}
 			queued = max(queued, r.Queued)

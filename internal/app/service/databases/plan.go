@@ -140,6 +140,11 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		}
 		return inner.CountRegions() // regions are never removed
 	}
+	snapshotOfPrefix := func(prefix string) backup.Source {
+		return func(ctx context.Context, name string) (backup.DatabaseSnapshot, string, error) {
+			return region(name).NewSnapshot(ctx, prefix)
+		}
+	}
 	return resp.Config{
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: exists, ExistsVersion: existsVersion, BeforeFirstChange: inner.BeforeFirstChange,
 		Vacant:  func(name string) bool { return d.inLogOnly && !exists(name) },
@@ -158,9 +163,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 			}
 			return nil
 		},
-		Snapshot: func(ctx context.Context, name string) (backup.DatabaseSnapshot, string, error) {
-			return region(name).NewSnapshot(ctx)
-		},
+		Snapshot: snapshotOfPrefix(""), SnapshotOfPrefix: snapshotOfPrefix,
 	}
 }
 

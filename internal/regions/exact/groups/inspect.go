@@ -53,8 +53,9 @@ const catchUpTime = 3 * time.Second
 
 // NewSnapshot prepares a snapshot of the region. It first does a read through the leader, which
 // brings this member's state up to date. Without a majority it uses the local state and returns a
-// caveat, since that is when a backup is needed most.
-func (x *Region) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
+// caveat, since that is when a backup is needed most. The snapshot copies no keys, so it ignores
+// the prefix.
+func (x *Region) NewSnapshot(ctx context.Context, _ string) (_ snapshots.Snapshot, caveat string, err error) {
 	if x.witness {
 		return nil, "", errors.New("this node is a witness, and holds no keys; use another node")
 	}
