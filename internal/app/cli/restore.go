@@ -124,9 +124,12 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "only restore points of another cluster begin with " + c.Name, Why: "nothing was changed", Do: "to use one of them, give its whole name"}
 	case len(matches) == 0:
 		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
-	case len(matches) > 1:
-		printPoints(s.Err, matches)
-		return &console.Problem{Saw: fmt.Sprintf("%d names begin with %s", len(matches), c.Name), Why: "nothing was changed", Do: "give one of those names"}
+	// Restore points of another cluster make a prefix ambiguous too. After all hosts were
+	// reinstalled, they are the ones that the user wants.
+	case len(matches)+len(foreign) > 1:
+		all := slices.Concat(matches, foreign)
+		printPoints(s.Err, all)
+		return &console.Problem{Saw: fmt.Sprintf("%d names begin with %s", len(all), c.Name), Why: "nothing was changed", Do: "give one of those names"}
 	case c.Delete:
 		return c.delete(ctx, s, client, &matches[0])
 	}
