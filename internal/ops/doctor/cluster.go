@@ -280,7 +280,7 @@ func (g *groupView) regionFindings() (all []Finding) {
 		if len(words) > 1 {
 			slices.Sort(words)
 			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("%s is %s", textfmt.Region(name), strings.Join(words, ", and ")), About: []string{name},
-				Why: "hosts treat it differently, so copies can be wrong",
+				Why: "the hosts treat the region differently, so they can serve wrong values",
 				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the hosts that differ: " + minorityMembers(modes[name])})
 		}
 		// A region that only some members have is not a problem, and is listed as a detail.

@@ -70,7 +70,7 @@ func (g *groupView) clockFindings() (all []Finding) {
 
 func clockFinding(saw, host string) Finding {
 	return Finding{Check: checkClocks, Severity: Warning, Saw: saw,
-		Why: "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link",
+		Why: "timestamps order concurrent writes, so a peer that is ahead by more than MaxClockSkew (500 ms) cannot connect",
 		Do:  fmt.Sprintf("on %s, set it by NTP with one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand check that it stays in sync: chronyc tracking, or timedatectl timesync-status", host)}
 }
 
