@@ -65,12 +65,13 @@ func (n *Node) openReplicator() error {
 		return nil
 	}
 	h := replication.Host{
-		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
+		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.replicationLog,
-		Spare: n.local.Limiter.BacklogLimit, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
+		Spare: n.local.Limiter.BacklogLimit,
 		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.HasShortfall,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
+	e.configureTakeover(&h)
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
 	// Only lateral run manages the heap, so without that the node is embedded in an application.
 	// The application may store a loaded value at any time, on this node only and bypassing the
@@ -120,6 +121,19 @@ func (n *Node) openReplicator() error {
 	// replicator, and which an embedded node does not have.
 	n.shared.Watch(func(shared.Change) { e.replicator.Views.SetClusterTakeoverAfter(n.clusterTakeoverAfter()) })
 	return nil
+}
+
+// configureTakeover sets this host's own wait for a takeover. The ccf key TakeoverAfter, which
+// --takeover-after sets too, also lets the host start alone with outdated data. A line of a
+// redis.conf sets only the wait.
+func (e *endpoint) configureTakeover(h *replication.Host) {
+	hasKey := e.c.Where["TakeoverAfter"] != ccf.Pos{}
+	directive, hasDirective := e.n.local.CCF.Directives[setting.TakeoverAfter.Name]
+	h.TakeoverAfter, h.TakeoverAtStart, h.HasOwnTakeoverAfter = e.c.TakeoverAfter, hasKey, hasKey || hasDirective
+	if hasDirective && !hasKey {
+		value, _ := setting.TakeoverAfter.Type.Parse(directive.Value) // checked when the file was read
+		h.TakeoverAfter = time.Duration(value.Number)
+	}
 }
 
 // clusterTakeoverAfter returns the cluster's setting takeover-after. It is 0 if that is not set, and

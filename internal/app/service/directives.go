@@ -34,12 +34,12 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 			all[f.name] = cache.Setting{Value: fmt.Sprint(f.value), Where: origin}
 		}
 	}
-	// The flag --takeover-after and the directive both end up in the ccf key TakeoverAfter, which
-	// may also be set directly.
+	// The flag --takeover-after ends up in the ccf key TakeoverAfter, which may also be set
+	// directly. That key takes precedence over the directive.
 	for _, a := range ccffiles.Endpoints(p.Config) {
 		if at := a.Lateral.Where["TakeoverAfter"]; at != (ccf.Pos{}) {
 			name := setting.TakeoverAfter.Name
-			all[name] = cache.Setting{Value: setting.WaitText(a.Lateral.TakeoverAfter), Where: cmp.Or(o.Origins[name], all[name].Where, at.String())}
+			all[name] = cache.Setting{Value: setting.WaitText(a.Lateral.TakeoverAfter), Where: cmp.Or(o.Origins[name], at.String())}
 		}
 	}
 	// Fill in the effective values of the settings that are still unset.

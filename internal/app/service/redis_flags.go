@@ -84,9 +84,6 @@ func (o *Options) applyRedisFlags() error {
 	}
 	o.findings = slices.Clone(o.redis.Findings)
 	o.applyLimits()
-	if o.redis.Has(setting.TakeoverAfter.Name) && o.TakeoverAfter == "" {
-		o.TakeoverAfter = o.redis.Get(setting.TakeoverAfter).Text
-	}
 	if err := o.applyStorage(); err != nil {
 		return err
 	}

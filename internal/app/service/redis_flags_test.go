@@ -183,6 +183,15 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	}
 }
 
+// The ccf key TakeoverAfter would let an outdated host start alone.
+func TestTakeoverDirectiveDoesNotSetTheCCFKey(t *testing.T) {
+	inScratch(t, "r", "takeover-after 45s\n")
+	o, p := resolved(t, "config=r")
+	if got := p.Config.Directives["takeover-after"].Value; got != "45s" || o.TakeoverAfter != "" {
+		t.Errorf("the directive is %q, and the value for the ccf key is %q", got, o.TakeoverAfter)
+	}
+}
+
 func TestPersistenceOfRedisFlags(t *testing.T) {
 	inScratch(t)
 	for words, want := range map[string]bool{

@@ -104,8 +104,10 @@ type Host struct {
 	Name               string
 	Witness, Ephemeral bool
 	TakeoverAfter      time.Duration // negative means never
-	// TakeoverAtStart means that the operator has set TakeoverAfter on this host. It then applies
-	// even if the other host was never reached, and the cluster's setting cannot shorten it.
+	// HasOwnTakeoverAfter means that the operator has set TakeoverAfter on this host, so the
+	// cluster's setting cannot shorten it.
+	HasOwnTakeoverAfter bool
+	// TakeoverAtStart makes TakeoverAfter apply even if the other host was never reached.
 	TakeoverAtStart bool
 	MaxRestartWait  time.Duration // how long a restarted host waits for missing hosts
 	Discovery       time.Duration // how long the other hosts may need to find a host that has started

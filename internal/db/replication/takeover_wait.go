@@ -36,7 +36,7 @@ func (v *Views) ownTakeoverAfter() time.Duration {
 	switch {
 	case v.clusterTakeoverAfter == 0:
 		return own
-	case v.core.host.TakeoverAtStart:
+	case v.core.host.HasOwnTakeoverAfter:
 		return max(own, bounded(v.clusterTakeoverAfter))
 	}
 	return bounded(v.clusterTakeoverAfter)
@@ -50,10 +50,12 @@ func (v *Views) takeoverOutlook() (wait time.Duration, here bool) {
 	defer v.core.mu.Unlock()
 	inForce := v.core.View()
 	wait = inForce.TakeoverWait(0)
-	include := func(who view.Identity, longerWait time.Duration) {
+	mayTakeOver := func(who view.Identity) bool {
 		h := inForce.Host(who.ID)
-		mayTakeOver := h.ID != 0 && !h.Witness && (h.Votes || !h.Ephemeral)
-		if mayTakeOver && who.Process != inForce.Epoch().Process {
+		return h.ID != 0 && !h.Witness && (h.Votes || !h.Ephemeral) && who.Process != inForce.Epoch().Process
+	}
+	include := func(who view.Identity, longerWait time.Duration) {
+		if mayTakeOver(who) {
 			wait = max(wait, inForce.TakeoverWait(longerWait))
 		}
 	}
@@ -65,6 +67,12 @@ func (v *Views) takeoverOutlook() (wait time.Duration, here bool) {
 	if v.core.runsRules() {
 		include(v.identity(v.core.self), v.machine.LongerWait())
 		here = v.machine.WillTakeOver()
+		// A disconnected replica keeps its old wait, even if the setting has been raised since.
+		for _, h := range inForce.Hosts {
+			if mayTakeOver(h.Identity) {
+				wait = min(wait, v.machine.ReportedWait(h.Process))
+			}
+		}
 	}
 	if !inForce.IsPair() || wait >= view.Never {
 		return 0, false

@@ -28,7 +28,11 @@ type site struct {
 
 func runSite(t *testing.T, o testcluster.Options, test func(site)) {
 	s := site{ahead: new([6]atomic.Int64)}
+	configure := o.ConfigureNode
 	o.ConfigureNode = func(host int, config *lateral.Config) {
+		if configure != nil {
+			configure(host, config)
+		}
 		config.Now = func() time.Time { return time.Now().Add(time.Duration(s.ahead[host].Load())) }
 	}
 	testcluster.Run(t, o, func(c *testcluster.Cluster) {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral"
+	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/health"
@@ -101,6 +103,38 @@ func TestClusterTakeoverWaitSurvivesRestarts(t *testing.T) {
 		s.awaitHealthy()
 		s.expectPrinted(1, "clients wait for lateral takeover")
 		s.Client(2).Expect("[takeover-after never]", "CONFIG", "GET", "takeover-after")
+	})
+}
+
+func TestDisconnectedReplicaKeepsItsWait(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		s.Partition(1, 2)
+		time.Sleep(10 * time.Second)
+		s.Client(1).Expect("OK", "CONFIG", "SET", "takeover-after", "never")
+		time.Sleep(5 * time.Second)
+		s.expectPrinted(1, "After a network partition of over 30s")
+		time.Sleep(2 * time.Minute)
+		s.expectPrinted(1, "After a network partition of over 30s")
+		if err := s.Nodes[2].Ready(); err != nil {
+			s.T.Errorf("h2 has not taken over: %v", err)
+		}
+	})
+}
+
+func TestTakeoverDirectiveDoesNotLetAHostStartAlone(t *testing.T) {
+	withDirective := func(_ int, config *lateral.Config) {
+		config.CCF.Directives = map[string]cache.Setting{"takeover-after": {Value: "45s", Where: "redis.conf:1"}}
+	}
+	runSite(t, testcluster.Options{ConfigureNode: withDirective}, func(s site) {
+		s.Client(2).Expect("OK", "CONFIG", "SET", "takeover-after", "10s")
+		time.Sleep(time.Second)
+		s.expectPrinted(2, "clients wait for 45s")
+		s.PowerFail(1, 2)
+		s.Start(2)
+		time.Sleep(90 * time.Second)
+		if s.Nodes[2].Ready() == nil {
+			s.T.Error("h2 serves alone, although its data may be outdated")
+		}
 	})
 }
 

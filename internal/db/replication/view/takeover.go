@@ -85,6 +85,18 @@ func (m *Machine) LongerWait() time.Duration {
 // relies on the view's value.
 func (m *Machine) SetTakeoverAfter(d time.Duration) { m.config.TakeoverAfter = d }
 
+// ReportedWait returns how long another host waits before it takes over from the current primary,
+// according to that host's last heartbeat. A disconnected host does not learn of a new view, so its
+// wait may be shorter than this view's. The result is Never for a host that has exited, or that has
+// not reported a view of the current epoch.
+func (m *Machine) ReportedWait(process Process) time.Duration {
+	p := m.peer(process)
+	if p == nil || p.ended || p.View == nil || p.View.Epoch() != m.View.Epoch() {
+		return Never
+	}
+	return p.View.TakeoverWait(p.LongerWait)
+}
+
 // earliestTakeover returns the shortest time for which the other host of a two-host cluster may
 // wait before it takes over from this primary. While TakeoverAfter changes, that host may still
 // have the previous view, or may already have the view that this host has proposed.
