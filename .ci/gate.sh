@@ -57,7 +57,7 @@ as_redis() {
     echo "skipped the comparisons with Redis 7.4: install micromamba"
     return
   fi
-  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,RelayedTypes,LightTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
+  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,RelayedTypes,LightTypes,Pipelines,Scenes,Messages,Scripts,Patterns,Fields}AsRedis || status=1
   named internal/redis/command TestScenariosAsRedis || status=1
   named internal/redis/script TestProgramsAsRedis TestCasesAsRedis || status=1
   return $status

@@ -24,7 +24,6 @@ import (
 var phpLeft = []struct{ why, tests string }{
 	{"SWAPDB", "SwapDB"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
-	{"INFO lacks rdb_changes_since_last_save", "Info"},
 }
 
 // phpSuite has the source of the php-redis that is installed, from Debian, and

@@ -20,7 +20,7 @@
 //	   20  Need other missing commands: SWAPDB …
 //	   11  Need settings that CONFIG lacks or cannot change
 //	   13  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
-//	    8  Read missing fields of INFO or CLIENT LIST
+//	    8  Read missing or cached fields of INFO or CLIENT LIST
 //	    6  Expect ~ to trim a stream inexactly
 //	   12  Expect SCRIPT KILL to spare a script that has written, or need SHUTDOWN
 //	   20  Need Valkey's internals or its own program

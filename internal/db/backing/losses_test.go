@@ -110,6 +110,18 @@ func TestTierOnTriesWhatItNeeds(t *testing.T) {
 	})
 }
 
+// Migration tools scan only the databases that INFO keyspace lists.
+func TestInfoListsADatabaseThatOnlyTheTierHolds(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(2).Run("SET a 1")
+		r.leaveToValkey("a")
+		if info := r.Client(2).Do("INFO", "keyspace"); !strings.Contains(info, "db0:keys=0,") {
+			t.Errorf("INFO keyspace: %s", info)
+		}
+	})
+}
+
 // A ccf file, or a setting of a released build, may name a master and its replica.
 func TestPairOfPlainServersKeepsItsKeys(t *testing.T) {
 	file := invitation.Regions + strings.Replace(tierLine, "\n", ",198.51.100.10:6379,198.51.100.9:6380\n", 1)

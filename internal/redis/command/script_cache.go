@@ -230,6 +230,13 @@ func (s *Scripts) Len() int {
 	return len(s.loaded.bySum) + len(s.cached.bySum)
 }
 
+// Bytes returns the estimated memory of the scripts.
+func (s *Scripts) Bytes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.loaded.bytes + s.cached.bytes
+}
+
 // Apply applies a change of the script cache, such as one received from another node.
 func (s *Scripts) Apply(change ScriptChange, source string) {
 	switch change {

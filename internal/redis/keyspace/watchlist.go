@@ -140,6 +140,9 @@ func (l *Watchlist) set(k Key, v watchedVersion) {
 	l.keys[k.Clone()] = v
 }
 
+// Len returns the number of watched keys.
+func (l *Watchlist) Len() int { return len(l.keys) }
+
 // Size estimates the memory of the list.
 func (l *Watchlist) Size() int {
 	const perKey = 128

@@ -24,7 +24,8 @@ import (
 
 func (s *Server) openArchive() {
 	if s.config.Archive != nil {
-		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, BackupDir: s.config.BackupDir, Log: s.log, Write: s.writeBackup})
+		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, BackupDir: s.config.BackupDir, Log: s.log,
+			Write: s.writeBackup, Finished: s.saver.endBackup})
 	}
 }
 
@@ -44,6 +45,7 @@ func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err e
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
+	s.saver.beginBackup()
 	snapshot, err := s.backupSnapshot(ctx)
 	if err != nil {
 		return 0, err

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -24,8 +25,8 @@ func backupCommands() []command.Command {
 			Summary: "writes all databases to dump.rdb, without blocking other clients"},
 		{Name: "BGSAVE", Arity: -1, Flags: connectionFlags, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "writes all databases to dump.rdb in the background"},
-		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags, Control: onServer(runLastSave),
-			Summary: "when that last succeeded, or else when the node started"},
+		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags, Control: runLastSave,
+			Summary: "returns the time of the last successful save or backup, or else of the host's start"},
 		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
 			Summary: "sends an RDB file to redis-cli --rdb, and closes the connection; Redis replicas are refused"},
 		{Name: "REPLCONF", Arity: -1, Flags: connectionFlags, Control: onClient(runReplicaConfig),
@@ -59,7 +60,8 @@ const (
 	errSaving    = wire.Error("ERR Background save already in progress")
 )
 
-// A saver implements SAVE and BGSAVE. Only one save runs at a time.
+// A saver implements SAVE and BGSAVE, of which only one runs at a time. It also records the host's
+// other backups, because they count as saves in LASTSAVE and INFO.
 type saver struct {
 	server     *Server
 	background sync.WaitGroup
@@ -70,7 +72,12 @@ type saver struct {
 	succeeded time.Time  // the end of the last successful save; zero if there was none
 	took      time.Duration
 	saves     int
-	failed    bool // the last save failed
+	timed     bool // took is valid, because a SAVE or BGSAVE has finished
+	failed    bool // the last save or backup failed
+
+	// The values of countChanges at the snapshots of the running save, of the latest backup, and
+	// of the last save or backup that succeeded.
+	changesAtSave, changesAtBackup, savedChanges uint64
 }
 
 // begin reserves the saver for a new save, and returns false if a save is already running. In that
@@ -93,15 +100,46 @@ func (v *saver) end(err error) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.failed, v.took = err != nil, time.Since(v.began)
+	v.took, v.timed = time.Since(v.began), true
 	v.saves++
-	if err == nil {
-		v.succeeded = time.Now()
-	}
+	v.recordLocked(err, v.changesAtSave)
 	v.began = time.Time{}
 	if v.scheduled {
 		v.began, v.scheduled = time.Now(), false
 		v.background.Go(func() { v.save() })
+	}
+}
+
+// recordLocked records the outcome of a save or backup whose snapshot included the given number of
+// changes.
+func (v *saver) recordLocked(err error, changes uint64) {
+	v.failed = err != nil
+	if err == nil {
+		v.succeeded, v.savedChanges = time.Now(), max(v.savedChanges, changes)
+	}
+}
+
+// noteChanges stores the current number of changes in a field of v. It is called just before a
+// snapshot is taken.
+func (v *saver) noteChanges(field *uint64) {
+	changes := countChanges(v.server.nodeStatus())
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	*field = changes
+}
+
+// beginBackup is called before the snapshot for a backup other than SAVE or BGSAVE is taken.
+func (v *saver) beginBackup() { v.noteChanges(&v.changesAtBackup) }
+
+// endBackup records the outcome of a backup other than SAVE or BGSAVE.
+func (v *saver) endBackup(err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.saves++
+	// Scripts send BGSAVE, wait until LASTSAVE changes, and then copy dump.rdb. If another backup
+	// changed LASTSAVE during that wait, they would copy the old file.
+	if v.began.IsZero() {
+		v.recordLocked(err, v.changesAtBackup)
 	}
 }
 
@@ -124,6 +162,7 @@ func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
 // take takes the snapshot for a save. If that fails, it ends the save.
 func (v *saver) take() (*backup.Snapshot, error) {
 	s := v.server
+	v.noteChanges(&v.changesAtSave)
 	snapshot, err := s.backupSnapshot(s.stopped)
 	if err != nil {
 		v.end(err)
@@ -161,36 +200,26 @@ func (v *saver) writeFile(ctx context.Context, snapshot *backup.Snapshot) error 
 	return err
 }
 
-func (v *saver) lastSave() int64 {
+// describe returns the part of INFO persistence that is about saves. changes is a recent result of
+// countChanges.
+func (v *saver) describe(changes uint64) persistenceInfo {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.succeeded.IsZero() {
-		return v.server.started.Unix()
+	p := persistenceInfo{
+		LastSave:       cmp.Or(v.succeeded, v.server.started).Unix(),
+		UnsavedChanges: changes - min(v.savedChanges, changes),
+		Saves:          v.saves,
+		SaveFailed:     v.failed,
+		LastSeconds:    -1,
+		RunningSeconds: -1,
 	}
-	return v.succeeded.Unix()
-}
-
-// describe writes the rdb_ fields of INFO.
-func (v *saver) describe(line func(string, any)) {
-	line("rdb_last_save_time", v.lastSave())
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	running, current := 0, int64(-1)
+	if v.timed {
+		p.LastSeconds = int64(v.took.Seconds())
+	}
 	if !v.began.IsZero() {
-		running, current = 1, int64(time.Since(v.began).Seconds())
+		p.RunningSeconds = int64(time.Since(v.began).Seconds())
 	}
-	status, last := "ok", int64(-1)
-	if v.failed {
-		status = "err"
-	}
-	if v.saves > 0 {
-		last = int64(v.took.Seconds())
-	}
-	line("rdb_bgsave_in_progress", running)
-	line("rdb_last_bgsave_status", status)
-	line("rdb_last_bgsave_time_sec", last)
-	line("rdb_current_bgsave_time_sec", current)
-	line("rdb_saves", v.saves)
+	return p
 }
 
 // beginLongCommand prepares the client for a command that takes long. It sends the earlier replies,
@@ -260,7 +289,12 @@ func runBackgroundSave(c *client, args [][]byte) error {
 	return finishLongCommand(c, "Background saving started", err)
 }
 
-func runLastSave(s *Server, w *wire.Writer, _ [][]byte) error {
-	w.Int(s.saver.lastSave())
+func runLastSave(r *command.Runner, w *wire.Writer, _ [][]byte) error {
+	s := serverOf(r)
+	if s.isLight() {
+		w.Int(s.currentClusterInfo(r.Session).Persistence.LastSave)
+	} else {
+		w.Int(s.saver.describe(0).LastSave)
+	}
 	return nil
 }

@@ -60,7 +60,14 @@ func runSync(c *client, _ [][]byte) error {
 	if c.sync.replica {
 		return errReplica
 	}
-	return sendSnapshot(c, backup.Options{}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error {
+	return sendSnapshot(c, backup.Options{}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) (failure error) {
+		// A complete transfer counts as a save. An interrupted transfer is the client's failure,
+		// and is not reported as a failed save.
+		defer func() {
+			if failure == nil {
+				c.server.saver.endBackup(nil)
+			}
+		}()
 		if c.sync.acceptsEOFMark {
 			mark := (rand.Text() + rand.Text())[:markSize]
 			fmt.Fprintf(to, "$EOF:%s\r\n", mark)
@@ -118,6 +125,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	if c.trusted {
 		take = s.backupSnapshot
 	}
+	s.saver.beginBackup()
 	snapshot, err := take(ctx)
 	if err != nil {
 		return finishLongCommand(c, "", err)

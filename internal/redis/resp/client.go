@@ -66,6 +66,7 @@ type client struct {
 	pushes      pushQueue
 	loopHandler loopHandler
 	memory      account
+	published   publishedState
 
 	restart restartState
 
@@ -148,6 +149,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)
 	}
 	c.lastActive.Store(c.born)
+	c.published.state = initialClientState
 	c.access.client = c
 	c.renames = s.config.Logins.Renames
 	c.access.markAuthenticated(c.access.logInAsDefault())
@@ -225,6 +227,7 @@ func (c *client) settleReplies() {
 		c.peers.await(c)
 	}
 	c.counters.flush(&c.server.counts, c.session, c.in.Arrived)
+	c.published.update(c)
 	c.session.SettleEvents()
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)

@@ -18,33 +18,34 @@ import (
 
 // This file implements CLIENT INFO, CLIENT LIST and CLIENT KILL.
 
-// describeClient returns a client's line in CLIENT LIST. own must be true only on the client's own
-// goroutine. Otherwise the line has only the fields that are safe to read concurrently.
+// describeClient returns a client's line in CLIENT LIST, with Redis's fields in Redis's order. own
+// must be true only on the client's own goroutine. Otherwise the line shows the client's state at
+// its last reply.
 func describeClient(c *client, own bool) string {
+	state, cmd, database := c.published.load(), c.counters.published.Load(), int(c.counters.database.Load())
+	if own {
+		state, cmd, database = stateOf(c), c.counters.command, c.session.Database().Index
+	}
+	name := "NULL" // as in Redis, before the first command
+	if cmd != nil {
+		name = strings.ToLower(cmd.Name)
+	}
+	buffers, events := buffersOf(c), "r"
+	if buffers.unsent > 0 {
+		events = "rw"
+	}
 	now := c.server.uptimeSeconds.Load()
 	var b strings.Builder
-	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s",
-		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load(), flagsOf(c))
-	cmd := c.counters.published.Load()
-	if own {
-		cmd = c.counters.command
-	}
-	if cmd != nil {
-		b.WriteString(" cmd=" + strings.ToLower(cmd.Name))
-	}
-	if own {
-		queued := -1
-		if c.tx.open {
-			queued = c.tx.length()
-		}
-		names := &c.subscriptions.names
-		fmt.Fprintf(&b, " db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d",
-			c.session.Database().Index, len(names[byChannel]), len(names[byPattern]), len(names[byShardChannel]),
-			queued, c.user(), c.track.redirectID(), c.protocolVersion())
-	} else {
-		fmt.Fprintf(&b, " db=%d user=%s", c.counters.database.Load(), c.user())
-	}
-	fmt.Fprintf(&b, " lib-name=%s lib-ver=%s\n", &c.libName, &c.libVersion)
+	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s db=%d",
+		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load(), state.addFlags(flagsOf(c)), database)
+	fmt.Fprintf(&b, " sub=%d psub=%d ssub=%d multi=%d watch=%d",
+		state.channels, state.patterns, state.shardChannels, state.queued, state.watched)
+	// Arguments point into the request buffer, and replies wait in the output queue, so argv-mem and
+	// obl are always 0.
+	fmt.Fprintf(&b, " qbuf=%d qbuf-free=0 argv-mem=0 multi-mem=%d rbs=%d rbp=%[3]d obl=0 oll=%d omem=%d tot-mem=%d",
+		buffers.input, state.queuedBytes, buffers.reply, buffers.segments, buffers.unsent, buffers.total)
+	fmt.Fprintf(&b, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
+		events, name, c.user(), state.redirect, state.protocol, &c.libName, &c.libVersion)
 	return b.String()
 }
 

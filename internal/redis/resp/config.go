@@ -101,6 +101,9 @@ type Config struct {
 	Version string
 	Node    string // the node's ID, for INFO
 
+	RedisFile    string // the absolute path of the service's redis.conf, or ""; for INFO
+	SystemMemory int64  // the machine's RAM in bytes, or 0 if unknown; for INFO
+
 	// Status returns the node's status. MeanTTL estimates the mean remaining TTL of a region's
 	// expiring keys. Both are used by INFO, and may be nil.
 	Status  func() cache.Status
@@ -122,6 +125,9 @@ type Config struct {
 	// Directives holds the settings from this host's flags and files, and where each was
 	// configured. It may be nil.
 	Directives map[string]cache.Setting
+	// HostSettings returns all settings that this host has started with, including Lateral's own
+	// flags and the defaults. "lateral config" shows them, but CONFIG GET does not. It may be nil.
+	HostSettings func() map[string]cache.Setting
 	// Report is called when settings change. It receives the settings that should be equal on all
 	// hosts, and the local passwords and users that the cluster overrides. It may be nil.
 	Report func(compared map[string]cache.Setting, overridden []cache.Override)

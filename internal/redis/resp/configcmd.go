@@ -15,35 +15,38 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-var errUnchangeable = errors.New("lateral does not let clients change it")
+var errUnchangeable = errors.New("it cannot be changed while the host is running")
 
 // equivalents lists Redis options that cannot be set, with a hint on what to do instead.
 var equivalents = []struct{ options, instead string }{
-	{"save", "the data is kept on disk by default, and backup-every writes RDB files regularly"},
-	{"appendonly", "the data is kept on disk by default; to change that, " + howToSetAtStart("appendonly")},
+	{"save", "data is kept on disk by default; backup-every writes RDB files regularly"},
+	{"appendonly", "data is kept on disk by default; to change that, set LATERAL_SAVE='\"\"' or LATERAL_APPENDONLY=yes " + whereVariablesGo},
 	{"dir dbfilename", "lateral backup writes an RDB file anywhere; to move the data, " + howToSetAtStart("dir")},
-	{"loglevel", "run lateral loglevel"},
+	{"loglevel log-level", "run lateral loglevel"},
 	{"maxmemory-clients", "the limits of clients follow maxmemory"},
+}
+
+const whereVariablesGo = "in /etc/lateral/flags or in the container's environment, and restart this host"
+
+// howToSetAtStart explains how to change a setting that a host reads when it starts.
+func howToSetAtStart(name string) string {
+	return "set " + setting.Variable(name) + " " + whereVariablesGo
 }
 
 // equivalentOf returns a hint to append to the error about an option that cannot be set, or "" if
 // there is none.
-func equivalentOf(name string) string {
+func (s *Server) equivalentOf(name string) string {
 	for _, e := range equivalents {
 		if slices.Contains(strings.Fields(e.options), name) {
 			return " (lateral: " + e.instead + ")"
 		}
 	}
-	if row := setting.Lookup(name); row != nil && row.Scope == setting.Start {
-		return " (lateral: it is read only at startup; " + howToSetAtStart(row.Name) + ")"
+	row := setting.Lookup(name)
+	_, isOwnFlag := s.hostSettings()[name]
+	if (row == nil && isOwnFlag) || (row != nil && row.Scope == setting.Start) {
+		return " (lateral: it is read only at startup; " + howToSetAtStart(setting.CurrentName(name)) + ")"
 	}
 	return ""
-}
-
-// howToSetAtStart says how to change a setting that a host reads only when it starts.
-func howToSetAtStart(name string) string {
-	variable := "LATERAL_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-	return "set " + variable + " in /etc/lateral/flags or the container's environment, and restart the host"
 }
 
 func (s *Server) countDatabases() (databases int) {

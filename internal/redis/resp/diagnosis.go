@@ -99,14 +99,14 @@ func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
 }
 
 func writeMemoryStats(w *wire.Writer, s *Server) {
-	used, mapped, largest := readHeap()
-	st := s.memoryStatus()
+	heap, st := readHeap(), s.memoryStatus()
+	used, largest := s.usedMemory(&st, heap.objects)
 	s.space.OpenUsed()
 	var keys int64
 	for _, r := range s.space.Regions() {
 		keys += int64(r.Len())
 	}
-	allocated, resident := int64(used), int64(mapped)
+	allocated := int64(used)
 	counts := []struct {
 		name  string
 		value int64
@@ -119,7 +119,7 @@ func writeMemoryStats(w *wire.Writer, s *Server) {
 		{"keys.count", keys},
 		{"keys.bytes-per-key", st.Used() / max(keys, 1)},
 		{"dataset.bytes", st.Used()},
-		{"fragmentation.bytes", resident - allocated},
+		{"fragmentation.bytes", int64(heap.resident - heap.objects)},
 	}
 	w.Map(len(counts) + 3)
 	for _, count := range counts {
@@ -131,7 +131,7 @@ func writeMemoryStats(w *wire.Writer, s *Server) {
 	w.Bulk("peak.percentage")
 	w.Double(100 * float64(allocated) / float64(largest))
 	w.Bulk("fragmentation")
-	w.Double(float64(resident) / float64(allocated))
+	w.Double(float64(heap.resident) / float64(heap.objects))
 }
 
 // memoryReport is the text of MEMORY DOCTOR.
@@ -156,3 +156,5 @@ func memoryReport(m *cache.MemoryStatus) string {
 	}
 	return b.String()
 }
+
+func megabytes(n uint64) string { return fmt.Sprintf("%.2fM", float64(n)/(1<<20)) }

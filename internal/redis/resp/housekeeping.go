@@ -25,6 +25,7 @@ func (s *Server) housekeeper() func() {
 		s.demand.dropIfUnused()
 		s.space.OpenUsed()
 		s.infoCache.renew(s)
+		s.samplePeakMemory()
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
 				warned[r] = true

@@ -7,14 +7,15 @@ import (
 	"maps"
 	"os"
 	"runtime"
-	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/eviction"
@@ -41,6 +42,10 @@ var infoSections = []infoSection{
 		r.line("server_time_usec", time.Now().UnixMicro())
 		r.line("uptime_in_seconds", up)
 		r.line("uptime_in_days", up/86400)
+		r.line("redis_build_id", s.config.Version)
+		r.line("executable", executable())
+		r.line("config_file", s.config.RedisFile)
+		r.lines(fixedServerFields)
 	}},
 	{"Clients", func(s *Server, r *infoReport) {
 		st := s.totals()
@@ -48,6 +53,12 @@ var infoSections = []infoSection{
 		r.line("maxclients", st.MaxClients)
 		r.line("blocked_clients", s.waiting.Load())
 		r.line("tracking_clients", st.Tracking)
+		census := r.clientCensus()
+		r.line("pubsub_clients", census.subscribers)
+		r.line("watching_clients", census.watchers)
+		r.line("client_recent_max_input_buffer", census.largestInput)
+		r.line("client_recent_max_output_buffer", census.largestOutput)
+		r.lines(fixedClientsFields)
 	}},
 	{"Memory", writeMemory},
 	{"Persistence", func(s *Server, r *infoReport) {
@@ -57,8 +68,7 @@ var infoSections = []infoSection{
 		} else {
 			r.line("loading", 0)
 		}
-		s.saver.describe(r.line)
-		writeLogOnDisk(r.snapshot().onDisk, r)
+		r.persistence().write(r)
 	}},
 	{"Stats", func(s *Server, r *infoReport) {
 		from, st := s.baseline(), s.totals()
@@ -67,8 +77,8 @@ var infoSections = []infoSection{
 		r.line("instantaneous_ops_per_sec", s.CommandRate())
 		r.line("total_net_input_bytes", st.In-from.In)
 		r.line("total_net_output_bytes", st.Out-from.Out)
-		r.line("instantaneous_input_kbps", fmt.Sprintf("%.2f", float64(s.rates.in.perSecond.Load())/1024))
-		r.line("instantaneous_output_kbps", fmt.Sprintf("%.2f", float64(s.rates.out.perSecond.Load())/1024))
+		r.line("instantaneous_input_kbps", float64(s.rates.in.perSecond.Load())/1024)
+		r.line("instantaneous_output_kbps", float64(s.rates.out.perSecond.Load())/1024)
 		r.line("rejected_connections", st.Refused-from.Refused)
 		var expired, evicted, expiredFields uint64
 		timedHashes := 0
@@ -86,6 +96,7 @@ var infoSections = []infoSection{
 		r.line("keyspace_misses", st.Misses-from.Misses)
 		r.line("pubsub_channels", st.Channels)
 		r.line("pubsub_patterns", st.Patterns)
+		r.line("pubsubshard_channels", s.subscribers.countShardChannels())
 		r.line("acl_access_denied_auth", s.users.denials.Count("auth"))
 		r.line("acl_access_denied_cmd", s.users.denials.Count("command"))
 		r.line("acl_access_denied_key", s.users.denials.Count("key"))
@@ -97,6 +108,7 @@ var infoSections = []infoSection{
 		r.line("tracking_total_keys", st.TrackedKeys)
 		r.line("tracking_total_items", st.TrackedPairs)
 		r.line("tracking_total_prefixes", s.tracking.countPrefixes())
+		r.lines(fixedStatsFields)
 		s.eachUsedDatabase(func(d *keyspace.Database, _ int) {
 			_, evicted := d.Base.Gone()
 			r.line(fmt.Sprint("lateral_database_", d.Index), fmt.Sprintf("region=%s,mode=%s,evicted=%d", d.Base.Name(), d.Base.Mode(), evicted))
@@ -107,6 +119,7 @@ var infoSections = []infoSection{
 		if system, user, known := cpuTime(); known {
 			r.line("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
 			r.line("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
+			r.lines(fixedCPUFields)
 		}
 	}},
 	{"Modules", func(*Server, *infoReport) {}},
@@ -126,13 +139,19 @@ var infoSections = []infoSection{
 		}
 		r.line("cluster_enabled", enabled)
 	}},
-	{"Keyspace", func(s *Server, r *infoReport) {
-		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
+	{"Keyspace", func(_ *Server, r *infoReport) {
+		for _, d := range r.databases() {
 			// Add no other field: metrics exporters would ignore the line.
-			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(r.snapshot().sizes.expiringIn(d), keys), r.snapshot().meanTTLs[d.Index]))
-		})
+			r.line("db"+strconv.Itoa(d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", d.Keys, d.Expires, d.MeanTTL))
+		}
 	}},
 }
+
+// executable returns the path of the running program, or "" if the system does not report it.
+var executable = sync.OnceValue(func() string {
+	path, _ := os.Executable()
+	return path
+})
 
 // eachUsedDatabase calls report for each database that has keys, in the order of their numbers.
 func (s *Server) eachUsedDatabase(report func(d *keyspace.Database, keys int)) {
@@ -152,23 +171,6 @@ func (s *Server) nodeStatus() *cache.Status {
 	return new(s.config.Status())
 }
 
-// writeLogOnDisk reports persistence under the names of Redis's append-only file. p may be nil.
-func writeLogOnDisk(p *cache.PersistenceStatus, r *infoReport) {
-	if p == nil {
-		r.line("aof_enabled", 0)
-		r.line("aof_last_write_status", "ok")
-		return
-	}
-	status := "ok"
-	if len(p.Problems) > 0 {
-		status = "err"
-	}
-	r.line("aof_enabled", 1)
-	r.line("aof_rewrites", p.Snapshots)
-	r.line("aof_last_write_status", status)
-	r.line("aof_current_size", p.Bytes)
-}
-
 // writeReplication writes the Replication section. connected_slaves is the number of peers that
 // WAIT can count in database 0. The peers are not listed, because clients would connect to their
 // addresses, which do not serve the Redis protocol.
@@ -185,7 +187,9 @@ func writeReplication(s *Server, r *infoReport) {
 	if st.replication != nil && st.replication.Light != nil {
 		r.line("lateral_local_reads", st.replication.Light.LocalReads)
 		r.line("lateral_relayed_reads", st.replication.Light.RelayedReads)
+		r.line("lateral_cached_keys", st.replication.Light.Keys)
 	}
+	r.lines(fixedReplicationFields)
 }
 
 func writeCommandStats(s *Server, r *infoReport) {
@@ -217,53 +221,26 @@ func writeLatencyStats(s *Server, r *infoReport) {
 	}
 }
 
-// readHeap returns the memory statistics for INFO. It avoids runtime.ReadMemStats, which stops the
-// world, because WordPress sends INFO for every page. largest is an estimate of the peak heap size.
-func readHeap() (used, resident, largest uint64) {
-	samples := []metrics.Sample{
-		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/total:bytes"},
-	}
-	metrics.Read(samples)
-	n := func(i int) uint64 { return samples[i].Value.Uint64() }
-	return n(0), n(4) - n(3), n(0) + n(1) + n(2) + n(3)
-}
-
-// usedMemory returns INFO's used_memory. It scales the size of the data by maxmemory divided by the
-// part of maxmemory that data may take. The value therefore reaches maxmemory when evictions or
-// refusals begin, which alerts written for Redis rely on. Without a limit, it is the heap size.
-func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
-	if st.DataLimit == 0 {
-		return heap
-	}
-	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts the records of keys cached by light hosts
-	return uint64(float64(counted) * float64(st.Limit) / float64(st.DataLimit))
-}
-
 func writeMemory(s *Server, r *infoReport) {
-	heap, resident, largest := readHeap()
-	st := r.memoryStatus()
-	used := s.usedMemory(&st, heap)
-	largest = max(largest, used, s.peakMemory.Load())
-	s.peakMemory.Store(largest)
-	r.line("used_memory", used)
-	r.line("used_memory_human", megabytes(used))
-	r.line("used_memory_rss", resident)
-	r.line("used_memory_rss_human", megabytes(resident))
-	r.line("used_memory_peak", largest)
-	r.line("used_memory_peak_human", megabytes(largest))
-	r.line("used_memory_dataset", st.Data+st.Tombstones)
-	r.line("number_of_cached_scripts", s.scripts.Len())
-	r.line("maxmemory", st.Limit)
-	if st.Limit == 0 {
-		r.line("maxmemory_human", "0B")
-	} else {
-		r.line("maxmemory_human", megabytes(uint64(st.Limit)))
-	}
+	heap, st := readHeap(), r.memoryStatus()
+	used, peak := s.usedMemory(&st, heap.objects)
+	dataset := uint64(st.Data + st.Tombstones)
+	r.size("used_memory", used)
+	r.size("used_memory_rss", heap.resident)
+	r.size("used_memory_peak", peak)
+	r.line("used_memory_peak_perc", percentage(used, peak))
+	r.line("used_memory_overhead", used-min(dataset, used))
+	r.line("used_memory_dataset", dataset)
+	r.line("used_memory_dataset_perc", percentage(min(dataset, used), used))
+	r.size("total_system_memory", uint64(s.config.SystemMemory))
+	writeScriptMemory(&s.scripts, r)
+	r.size("maxmemory", uint64(st.Limit))
 	r.line("maxmemory_policy", s.evictionPolicy(&st))
-	r.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(heap)))
+	heap.writeFragmentation(r)
 	r.line("mem_clients_normal", s.budget.used.Load())
 	r.line("mem_replication_backlog", st.Log)
+	r.line("mem_total_replication_buffers", st.Log)
+	r.lines(fixedMemoryFields)
 	r.line("lateral_dataset_limit", st.DataLimit)
 	r.line("lateral_memory_state", memoryState(&st))
 	databases := s.space.Databases()
@@ -302,8 +279,6 @@ func memoryState(m *cache.MemoryStatus) string {
 	return "ok"
 }
 
-func megabytes(n uint64) string { return fmt.Sprintf("%.2fM", float64(n)/(1<<20)) }
-
 func total(counts map[string]uint64) (n uint64) {
 	for _, v := range counts {
 		n += v
@@ -316,6 +291,8 @@ type infoReport struct {
 	server *Server
 	text   []byte
 	taken  *infoSnapshot // the expensive fields; nil until a section needs them
+	// cluster is set on a light host, if the request includes a section that describes the cluster.
+	cluster *clusterInfo
 }
 
 func (r *infoReport) snapshot() *infoSnapshot {
@@ -323,6 +300,49 @@ func (r *infoReport) snapshot() *infoSnapshot {
 		r.taken = takeInfoSnapshot(r.server)
 	}
 	return r.taken
+}
+
+// clientCensus returns the totals over all clients, from the snapshot if the report has one.
+func (r *infoReport) clientCensus() clientCensus {
+	if r.taken != nil {
+		return r.taken.clients
+	}
+	return r.server.takeClientCensus()
+}
+
+func (r *infoReport) persistence() *persistenceInfo {
+	if r.cluster != nil {
+		return &r.cluster.Persistence
+	}
+	return new(r.server.localPersistence(r.snapshot()))
+}
+
+func (r *infoReport) databases() []databaseInfo {
+	if r.cluster != nil {
+		return r.cluster.Databases
+	}
+	return r.server.localDatabases(r.snapshot())
+}
+
+// lines appends text that consists of complete lines.
+func (r *infoReport) lines(text string) { r.text = append(r.text, text...) }
+
+// size appends two lines: a number of bytes, and the same size for people, as NAME_human.
+func (r *infoReport) size(name string, bytes uint64) {
+	r.line(name, bytes)
+	r.text = append(append(r.text, name...), "_human:"...)
+	if bytes == 0 {
+		r.lines("0B\r\n")
+		return
+	}
+	r.text = append(appendHundredths(r.text, float64(bytes)/(1<<20)), "M\r\n"...)
+}
+
+// appendHundredths appends a number that is not negative, with two decimal places. It is several
+// times faster than strconv.AppendFloat with a fixed precision.
+func appendHundredths(b []byte, value float64) []byte {
+	n := uint64(value*100 + 0.5)
+	return append(strconv.AppendUint(b, n/100, 10), '.', byte('0'+n/10%10), byte('0'+n%10))
 }
 
 // line appends a name:value line. It formats common types itself, because package fmt would take
@@ -338,26 +358,35 @@ func (r *infoReport) line(name string, value any) {
 		b = strconv.AppendInt(b, v, 10)
 	case uint64:
 		b = strconv.AppendUint(b, v, 10)
+	case float64:
+		b = appendHundredths(b, v)
+	case percent:
+		b = append(appendHundredths(b, float64(v)), '%')
 	default:
 		b = fmt.Append(b, v)
 	}
 	r.text = append(b, "\r\n"...)
 }
 
-func runInfo(s *Server, w *wire.Writer, args [][]byte) error {
-	const usualSize = 4 << 10
-	r := &infoReport{server: s, text: borrow.Take(usualSize)}
+func runInfo(runner *command.Runner, w *wire.Writer, args [][]byte) error {
+	const usualSize = 8 << 10
+	s := serverOf(runner)
+	cluster, err := s.clusterInfoFor(runner.Session, args[1:])
+	if err != nil {
+		return err
+	}
+	r := &infoReport{server: s, text: borrow.Take(usualSize), cluster: cluster}
 	if len(args) == 1 {
 		r.taken = s.infoCache.recent(s)
 	}
 	for _, section := range infoSections {
-		if !section.selectedBy(args[1:]) {
+		if !selectsSection(args[1:], section.name) {
 			continue
 		}
 		if len(r.text) > 0 {
 			r.text = append(r.text, "\r\n"...)
 		}
-		r.text = append(r.text, "# "+section.name+"\r\n"...)
+		r.lines("# " + section.name + "\r\n")
 		section.write(s, r)
 	}
 	w.Verbatim(string(r.text))
@@ -365,8 +394,9 @@ func runInfo(s *Server, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-func (section *infoSection) selectedBy(names [][]byte) bool {
-	byDefault := section.name != "Commandstats" && section.name != "Latencystats" // as in Redis
+// selectsSection reports whether INFO with the given arguments includes a section.
+func selectsSection(names [][]byte, section string) bool {
+	byDefault := section != "Commandstats" && section != "Latencystats" // as in Redis
 	if len(names) == 0 {
 		return byDefault
 	}
@@ -374,6 +404,6 @@ func (section *infoSection) selectedBy(names [][]byte) bool {
 		if wire.IsWord(name, "default") {
 			return byDefault
 		}
-		return wire.IsWord(name, "all") || wire.IsWord(name, "everything") || wire.IsWord(name, section.name)
+		return wire.IsWord(name, "all") || wire.IsWord(name, "everything") || wire.IsWord(name, section)
 	})
 }

@@ -21,12 +21,15 @@ type infoSnapshot struct {
 	replication *cache.OrderStatus
 	replicas    int
 	meanTTLs    map[int]int64 // ms, by database
+	changes     uint64        // see countChanges
+	clients     clientCensus
 }
 
 func takeInfoSnapshot(s *Server) *infoSnapshot {
 	taken := &infoSnapshot{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
 	st := s.nodeStatus()
 	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
+	taken.changes, taken.clients = countChanges(st), s.takeClientCensus()
 	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
 	taken.sizes = measureManyDatabases(s)
 	return taken
@@ -96,9 +99,12 @@ func (ss *infoCache) recent(s *Server) *infoSnapshot {
 	return last
 }
 
+// isWanted reports whether INFO without arguments was called recently.
+func (ss *infoCache) isWanted(s *Server) bool { return s.uptimeSeconds.Load() < ss.wantedUntil.Load() }
+
 // renew refreshes the snapshot if INFO was called recently. It is called every second.
 func (ss *infoCache) renew(s *Server) {
-	if s.uptimeSeconds.Load() < ss.wantedUntil.Load() {
+	if ss.isWanted(s) {
 		ss.last.Store(takeInfoSnapshot(s))
 	}
 }

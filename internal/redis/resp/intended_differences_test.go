@@ -76,10 +76,10 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` has fewer fields, plus `lateral_…` and `protocol_errors`. Unless a section is named, `avg_ttl`, `aof_…` and the fields on replication may be two seconds old", func(args []string, theirs, ours string) bool {
+	{"`INFO` [omits some fields](#info), and adds `lateral_…` and `protocol_errors`", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors")
 	}},
-	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {
+	{"in `CLIENT LIST` and `CLIENT INFO`, `fd` is 0, `cmd` omits the subcommand, and buffers of up to 16 KiB count as 0", func(args []string, theirs, ours string) bool {
 		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs) &&
 			strings.Count(ours, "\n") == strings.Count(theirs, "\n") && told(ours) == told(theirs)
 	}},

@@ -101,6 +101,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, err)
 		return
 	}
+	prefetchClusterInfo(c, cmd)
 	listed, err := prefetchClientList(c, cmd, args)
 	if err != nil {
 		c.refuse(cmd, args, err)

@@ -25,6 +25,7 @@ const (
 	verbArchive = "archive" // a request about stored backups; see backup_archive.go
 	// a light host's PUBSUB query (a listingQuery), answered with a listing; both are JSON
 	verbListing = "listing"
+	verbInfo    = "info" // a light host's request for a clusterInfo, which is answered as JSON
 	// verbScript is followed by a command.ScriptChange. The request's text is the script's source.
 	verbScript = "script "
 )
@@ -79,6 +80,8 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 		reply("")
 	case verb == verbListing:
 		reply(s.Server.answerListing(text))
+	case verb == verbInfo:
+		go func() { reply(s.Server.answerClusterInfo()) }()
 	case verb == verbDrain:
 		go func() {
 			s.Server.broker.settle(context.Background())

@@ -229,6 +229,12 @@ func (s *subscribers) count() (channels, patterns int) {
 	return len(s.names[byChannel]), len(s.names[byPattern])
 }
 
+func (s *subscribers) countShardChannels() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.names[byShardChannel])
+}
+
 // announce tells the other nodes that a channel or pattern has n subscribers on this node.
 func (kind subscriptionKind) announce(c *client, name string, n int) bus.Receipt {
 	return c.server.config.Bus.SetSubscribers(kind.topic(name), n)

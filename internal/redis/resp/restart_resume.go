@@ -204,6 +204,7 @@ func (c *client) restoreTransaction(state *handover.Client) {
 
 // serveResumed releases the lock of a restored client, and serves it.
 func (c *client) serveResumed() {
+	c.published.update(c)
 	idle := c.early.Len() == 0
 	c.mu.Unlock()
 	s := c.server

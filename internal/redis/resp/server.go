@@ -67,7 +67,7 @@ type Server struct {
 
 	limits     atomic.Pointer[limits] // set by New
 	budget     bufferBudget
-	peakMemory atomic.Uint64 // the last used_memory_peak of INFO
+	peakMemory memoryPeak
 
 	broker       broker
 	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
@@ -92,6 +92,8 @@ type Server struct {
 	statsReset atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
 	waiting    atomic.Int64             // the number of clients that are blocked, paused or waiting for a load
 	infoCache  infoCache
+	// on a light host, the latest description of the cluster; nil before the first INFO
+	clusterInfo atomic.Pointer[clusterInfo]
 
 	changedSettings chan struct{} // wakes reportSettings; has capacity 1
 
@@ -232,6 +234,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { s.reportSettings(serving) })
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.checkLoading) })
+	if s.isLight() {
+		background.Go(func() { sleep.Every(serving, time.Second, func() { s.renewClusterInfo(serving) }) })
+	}
 	listeners = s.wrapForEventLoops(listeners)
 	// Learn the cluster's users, and resume the previous process's clients, before accepting new
 	// connections.

@@ -83,13 +83,13 @@ func (s *Server) followSettings(change shared.Change) {
 		own, hasFlag := s.config.Directives[name]
 		keepsOwn := name == setting.TakeoverAfter.Name && setting.IsLongerWait(own.Value, e.Value)
 		if hasFlag && !e.Unset && own.Value != e.Value && !keepsOwn {
-			s.log.Warn("the cluster's value takes the place of this host's, until lateral config unset", "setting", name, "value", e.Value, "own", own.Where)
+			s.log.Warn("the cluster's value overrides this host's value; lateral config unset removes it", "setting", name, "value", e.Value, "own", own.Where)
 		}
 		if e.Unset {
 			e.Value = s.settings.own[name]
 		}
 		if err := s.followSetting(setting.Lookup(name), e.Value); err != nil {
-			s.log.Warn("a setting of the cluster cannot be applied on this host", "setting", name, "error", err)
+			s.log.Warn("a cluster-wide setting cannot be applied on this host", "setting", name, "error", err)
 		}
 	}
 }
@@ -140,9 +140,9 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	number, ofDatabase := eviction.DatabaseOf(name)
 	switch {
 	case !changeable && !reported:
-		return a, wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, equivalentOf(name)))
+		return a, wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, s.equivalentOf(name)))
 	case !changeable, a.row == setting.MaxMemory && s.config.Limit == nil:
-		err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
+		err = fmt.Errorf("%w%s", errUnchangeable, s.equivalentOf(name))
 	case ofDatabase && number >= s.countDatabases():
 		err = errors.New("DB index is out of range")
 	case a.row == setting.MaxMemory: // The value may also be a share of the machine's memory.

@@ -118,6 +118,6 @@ func (s *Server) unlockSettings(lock *shared.Lock) {
 	ctx, cancel := context.WithTimeout(s.stopped, editTimeout)
 	defer cancel()
 	if err := lock.Unlock(ctx); err != nil {
-		s.log.Warn("a transaction has changed settings", "error", err)
+		s.log.Warn("a transaction has changed settings, but not all hosts have confirmed the change", "error", err)
 	}
 }

@@ -55,6 +55,26 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 	return all
 }
 
+// allSettings returns what "lateral config show" prints: the settings in force, and this host's
+// remaining flags and defaults.
+func (s *Server) allSettings() map[string]cache.Setting {
+	all := s.describeSettings()
+	for name, own := range s.hostSettings() {
+		// For CONFIG GET, dir is the directory of dump.rdb, which is inside the configured directory.
+		if _, inForce := all[name]; !inForce || name == setting.Dir.Name {
+			all[name] = own
+		}
+	}
+	return all
+}
+
+func (s *Server) hostSettings() map[string]cache.Setting {
+	if s.config.HostSettings == nil {
+		return nil
+	}
+	return s.config.HostSettings()
+}
+
 const untilRestart = "CONFIG SET on this host, until it restarts"
 
 // comparedSettings returns the settings that should be equal on all hosts.
@@ -98,12 +118,12 @@ func (s *Server) reportSettings(ctx context.Context) {
 // restart would undo a CONFIG SET.
 func (s *Server) checkPersistent() error {
 	if !s.config.Shared.IsPersisted() {
-		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
+		return wire.Error("ERR This host keeps nothing on disk, so the settings are lost when the last host stops")
 	}
 	settings := s.describeSettings()
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if settings[name].Where == untilRestart {
-			return wire.Error("ERR The cluster's settings are kept, but " + name + " belongs to this host: put it into its flags or redis.conf")
+			return wire.Error("ERR The cluster's settings are stored, but " + name + " belongs to this host: " + howToSetAtStart(name))
 		}
 	}
 	return nil
@@ -127,7 +147,7 @@ func runLateralConfig(c *client, args [][]byte) (err error) {
 	if err != nil {
 		return err
 	}
-	text, _ := json.Marshal(c.server.describeSettings()) // cannot fail for strings
+	text, _ := json.Marshal(c.server.allSettings()) // cannot fail for strings
 	c.out.Bytes(text)
 	return nil
 }
@@ -173,5 +193,5 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 	case row.Scope == setting.Cluster:
 		return []string{shared.ConfigPrefix + name}, nil
 	}
-	return nil, wire.Error(fmt.Sprintf("ERR %.64q is no setting of the cluster", name))
+	return nil, wire.Error(fmt.Sprintf("ERR %.64q is not a cluster-wide setting", name))
 }

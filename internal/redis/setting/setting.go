@@ -95,6 +95,12 @@ func Lookup(name string) *Setting {
 	return nil
 }
 
+// Variable returns the environment variable for a setting or flag, such as LATERAL_STATE_DIR for
+// state-dir.
+func Variable(name string) string {
+	return "LATERAL_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+}
+
 // CurrentName returns the current name of a setting if word is its alias. Otherwise it returns word
 // unchanged.
 func CurrentName(word string) string {

@@ -47,6 +47,9 @@ type Config struct {
 	Log       *slog.Logger
 	// Write writes all databases as an RDB file.
 	Write func(ctx context.Context, to io.Writer) (keys int, err error)
+	// Finished is called with the outcome of each backup, including a backup that lateral backup has
+	// written elsewhere. It may be nil.
+	Finished func(error)
 }
 
 // SaveFile is the name of the file that SAVE writes, like Redis's dbfilename.
@@ -73,6 +76,9 @@ type Archive struct {
 
 // New returns an Archive. Regular backups are off until SetBackups is called.
 func New(c Config) *Archive {
+	if c.Finished == nil {
+		c.Finished = func(error) {}
+	}
 	return &Archive{c: c, writing: make(chan struct{}, 1), savingDropped: make(chan struct{}, 1), hasUndo: true}
 }
 

@@ -141,6 +141,7 @@ func (a *Archive) Refresh() {
 
 func (a *Archive) noteExternal(r Record) error {
 	r.Time, r.Cluster = a.c.Now(), a.c.Lineage.Cluster
+	a.c.Finished(nil)
 	a.update(func(s *backupSchedule) { s.last = r })
 	if a.c.Dir == "" {
 		return nil
@@ -183,13 +184,14 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 }
 
 // backUp writes a backup of the given kind. It first waits for any other backup to finish.
-func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
+func (a *Archive) backUp(ctx context.Context, kind Kind) (_ Record, failure error) {
 	select {
 	case a.writing <- struct{}{}:
 		defer func() { <-a.writing }()
 	case <-ctx.Done():
 		return Record{}, context.Cause(ctx)
 	}
+	defer func() { a.c.Finished(failure) }()
 	if err := a.prepareBackupDir(); err != nil {
 		return Record{}, err
 	}
