@@ -9,10 +9,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"lateral/internal/base/servicename"
 	"lateral/internal/ops/sysinfo"
 )
 
@@ -31,8 +31,6 @@ const maxSocket = 103
 // bind creates a socket. Listen uses its length to check that the path fits.
 const tmpSocketPattern = "/.1234567890/s"
 
-var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
-
 // ErrRunning is wrapped when a second service with the same name is refused.
 var ErrRunning = errors.New("a service of this name is running")
 
@@ -40,8 +38,8 @@ var ErrRunning = errors.New("a service of this name is running")
 // Only this user can connect to the socket. If a service with that name is already running, the
 // error is a *Failure that wraps ErrRunning and includes the service's PID.
 func Listen(dir, service string) (net.Listener, error) {
-	if !serviceName.MatchString(service) {
-		return nil, fmt.Errorf("service name %.80q: it names a socket, so it has 1 to 64 letters, digits, dots, dashes and underscores, and starts with a letter or digit", service)
+	if err := servicename.Check(service); err != nil {
+		return nil, err
 	}
 	path := filepath.Join(dir, service+socketSuffix)
 	if n := max(len(path), len(dir)+len(tmpSocketPattern)); n > maxSocket {
@@ -131,7 +129,7 @@ func Discover(dir string) ([]*Client, error) {
 	var cs []*Client
 	for _, p := range paths {
 		name := strings.TrimSuffix(filepath.Base(p), socketSuffix)
-		if !serviceName.MatchString(name) {
+		if servicename.Check(name) != nil {
 			continue
 		}
 		switch _, err := sysinfo.ProbeUnixSocket(p); {

@@ -7,24 +7,22 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"slices"
 	"strings"
 
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/internal/app/service"
-	"lateral/internal/base/textfmt"
 	"lateral/secret"
 )
 
 type configCmd struct {
-	Check     checkCmd     `cmd:"" help:"Check the files of all services of a host, together."`
+	Check     checkCmd     `cmd:"" help:"Check this host's settings and files before a start."`
 	Show      showCmd      `cmd:"" help:"Print the effective value of every setting, and its source."`
-	Set       setCmd       `cmd:"" help:"Change a setting on all hosts, for good."`
-	Unset     unsetCmd     `cmd:"" help:"Let the flags of each host count again."`
-	Reference referenceCmd `cmd:"" help:"Print every key with its default and meaning."`
+	Get       configGetCmd `cmd:"" help:"Print the effective value of one setting."`
+	Set       setCmd       `cmd:"" help:"Change a setting permanently on all hosts."`
+	Unset     unsetCmd     `cmd:"" help:"Remove a cluster-wide value, so that each host uses its own."`
+	Reference referenceCmd `cmd:"" help:"Print every key of a cache.ccf, with its default and meaning."`
 }
 
 func (*configCmd) Help() string {
@@ -32,13 +30,14 @@ func (*configCmd) Help() string {
 
   lateral config check /etc/lateral/groupware
   lateral config show
+  lateral config get maxmemory
   lateral config set maxmemory-policy allkeys-lru
   lateral config reference`
 }
 
 // hostFiles holds the arguments that select the configuration files of a host's services.
 type hostFiles struct {
-	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services. Default: the services of the package, else those that run, else what lateral run would use."`
+	Paths   []string `arg:"" optional:"" name:"file" help:"Files or directories to check. The files in one directory belong to one service. Default: the package's services, else the running services, else what lateral run would use."`
 	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
 	ccffiles.Properties
 }
@@ -63,10 +62,11 @@ type checkCmd struct {
 }
 
 func (*checkCmd) Help() string {
-	return `Lints the files of one host: each by itself, those of a service together, and
-services against each other (equal ports, other groups on one port, regions that
-are wired differently). Of a packaged service it also checks the flags file, and
-what the user lateral may read and write. Exit status: 0 clean, 1 warnings, 2 errors.
+	return `Checks the flags, variables and files that a service would start with, and whether
+this machine has the directories and the memory that they ask for. It also finds
+conflicts between the services of a host, such as two services on one port. For a
+packaged service, it reads /etc/lateral/flags, and checks the permissions of the
+user lateral. Exit status: 0 no problems, 1 warnings, 2 errors.
 
 Examples:
 
@@ -180,61 +180,4 @@ func printLint(s *console.Screen, l lintReport) {
 		c = console.Yellow
 	}
 	s.Printf("%s\n", s.Paint(c, strings.Join([]string{console.Count(l.Errors, "error"), console.Count(l.Warnings, "warning"), console.Count(l.Notes, "note")}, ", ")))
-}
-
-type showCmd struct {
-	Paths []string `arg:"" optional:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory. Default: the service of this host."`
-	runningService
-	ccffiles.Properties
-	All     bool `help:"Also the keys of a cache.ccf, where there are only Redis databases."`
-	Written bool `help:"Only what is written in a file, not the defaults."`
-	JSON    bool `name:"json" help:"Print JSON."`
-}
-
-func (*showCmd) Help() string {
-	return `Prints each effective value as KEY=VALUE, followed by its source: file and line,
-a flag, "cluster" or "default". Secrets are not shown. Exit status 2 if there is an
-error in a file; what could be read is printed even then.
-
-Examples:
-
-  lateral config show
-  lateral config show /opt/open-xchange/etc/groupware
-  lateral config show cache.ccf sessioncache.ccf --written
-  lateral config show cache.ccf --json | jq '.[] | select(.source == "default").key'`
-}
-
-func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
-	// If the files have errors, configuration still returns what it could read. Print that first,
-	// and return the error last.
-	cfg, err := c.configuration(ctx, s)
-	if cfg == nil {
-		return err
-	}
-	list := []ccf.Setting{}
-	for _, e := range settingsOf(cfg) {
-		if !c.Written || e.Source != "default" {
-			list = append(list, e)
-		}
-	}
-	if c.JSON {
-		if e := s.Out.JSON(list); e != nil {
-			return e
-		}
-		return err
-	}
-	// Users of Redis databases do not need the jcs.* keys, so hide them unless files or --all were
-	// given.
-	if len(c.Paths) == 0 && !c.All && service.NounsOf(cfg) == textfmt.Redis {
-		list = slices.DeleteFunc(list, func(e ccf.Setting) bool { return strings.HasPrefix(e.Key, "jcs.") })
-	}
-	t := &console.Table{}
-	for _, e := range list {
-		t.Add(e.Key+"="+strings.ReplaceAll(e.Value, "\n", `\n`), console.Cell{Text: "# " + e.Source, Color: console.Faint})
-	}
-	s.Out.Table("", t)
-	if n := len(slices.DeleteFunc(cfg.Findings, func(f ccf.Finding) bool { return f.Severity == ccf.Note })); n > 0 && err == nil {
-		s.Err.Printf("%s: see lateral config check\n", console.Count(n, "warning"))
-	}
-	return err
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/internal/redis/setting"
 	"lateral/internal/testutil/lab"
 )
 
@@ -47,7 +48,7 @@ var guesses = []guess{
 	{"", "lateral run --join 10.77.0.2", "lateral invite"},
 	{"printf 'port 6380\\nrequirepass x\\n' > redis.conf; lateral run --config redis.conf", "redis-cli -p 6380 PING", "NOAUTH"},
 	{"", "printf 'hz 5\\n' > redis.conf; lateral config check redis.conf", "these have no effect in Lateral: hz"},
-	{fmt.Sprintf("lateral init; mv cache.ccf my.ccf; %s=web %s=my.ccf %s=6380 lateral run", variableOf("service"), variableOf("config"), variableOf("resp")),
+	{fmt.Sprintf("lateral init; mv cache.ccf my.ccf; %s=web %s=my.ccf %s=6380 lateral run", setting.Variable("service"), setting.Variable("config"), setting.Variable("resp")),
 		"redis-cli -p 6380 PING; lateral stats --service web --json", `(?s)PONG.*my\.ccf`},
 	{"", ccfOfPeers + "PEERS=10.77.0.2:7462 lateral config show cache.ccf", `TcpServers.*10\.77\.0\.2:7462`},
 	{"lateral run --resp 6380", "redis-cli -p 6380 PING", "PONG"},

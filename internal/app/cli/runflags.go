@@ -77,6 +77,7 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 		// flags.
 		run.RedisLine = append(directiveVariables(line.Selected(), origins, env), run.RedisLine...)
 		run.Origins, run.UnusedVariables = origins, unusedVariables(line.Selected(), origins, env)
+		run.OwnFlags = ownFlags(line.Selected(), origins)
 	}
 	// Check the enums again, because variables may have set further values.
 	return line, checkEnums(line.Selected())
@@ -167,11 +168,6 @@ func looksLikeFile(word string) bool {
 	return err != nil && fileName.MatchString(word)
 }
 
-// variableOf returns the environment variable for a flag, such as LATERAL_STATE_DIR for state-dir.
-func variableOf(flag string) string {
-	return "LATERAL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
 // declareVariables assigns an environment variable to each flag of lateral run, and to --service in
 // commands where it selects a running service. applyVariables reads the values, because kong reads
 // only variables declared in struct tags, and only from this process's environment.
@@ -182,7 +178,7 @@ func declareVariables(parser *kong.Kong) {
 			if command.Name != "run" && !selects {
 				continue
 			}
-			f.Envs = []string{variableOf(f.Name)}
+			f.Envs = []string{setting.Variable(f.Name)}
 			if !strings.Contains(f.Help, "$"+f.Envs[0]) {
 				f.Help += " [$" + f.Envs[0] + "]"
 			}
@@ -194,7 +190,7 @@ func declareVariables(parser *kong.Kong) {
 // called after declareVariables.
 func declareSettings(run *kong.Node) {
 	line := flagNamed(run, "redis-line")
-	ofCluster := &kong.Group{Key: "cluster", Title: "Settings of the cluster, usually changed with lateral config set:"}
+	ofCluster := &kong.Group{Key: "cluster", Title: "Cluster-wide settings, usually changed with lateral config set:"}
 	for _, row := range setting.All() {
 		f := flagNamed(run, row.Name)
 		// A setting without a struct field gets a flag only for the help. redisFlags turns that
@@ -217,7 +213,7 @@ func declareSettings(run *kong.Node) {
 			f.Help += " Default: " + row.Default + "."
 		}
 		if hasVariable(row.Name) {
-			f.Help += " [$" + variableOf(row.Name) + "]"
+			f.Help += " [$" + setting.Variable(row.Name) + "]"
 		}
 	}
 }
@@ -250,7 +246,7 @@ var linkAddress = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 func variableValue(flag string, origins, env map[string]string) string {
 	isFlag := func(name string) bool { return strings.HasPrefix(origins[name], "--") }
 	overrides := func(group []string) bool { return slices.Contains(group, flag) && slices.ContainsFunc(group, isFlag) }
-	value := env[variableOf(flag)]
+	value := env[setting.Variable(flag)]
 	injected := strings.HasSuffix(flag, "port") && linkAddress.MatchString(value)
 	if isFlag(flag) || slices.ContainsFunc(equivalentFlags, overrides) || injected {
 		return ""
@@ -301,7 +297,7 @@ func directiveVariables(run *kong.Node, origins, env map[string]string) (lines [
 			value = ""
 		}
 		lines = append(lines, name+" "+redisconf.Quote(value))
-		origins[name] = cmp.Or(origins[name], variableOf(name))
+		origins[name] = cmp.Or(origins[name], setting.Variable(name))
 	}
 	return lines
 }

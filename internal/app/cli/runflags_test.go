@@ -12,6 +12,7 @@ import (
 	"testing/fstest"
 
 	"lateral/internal/app/service"
+	"lateral/internal/redis/setting"
 )
 
 // environment takes words such as port=1, by the names of flags.
@@ -19,7 +20,7 @@ func environment(words string) map[string]string {
 	values := map[string]string{}
 	for _, word := range split(words) {
 		flag, value, _ := strings.Cut(word, "=")
-		values[variableOf(flag)] = value
+		values[setting.Variable(flag)] = value
 	}
 	return values
 }
@@ -59,7 +60,7 @@ func TestRunOptions(t *testing.T) {
 			t.Errorf("%s with %s: %s, want %s", c.args, c.env, got, c.want)
 		}
 	}
-	for env, want := range map[string]string{"log=xml": "must be one of", "resp-idle=soon": variableOf("resp-idle")} {
+	for env, want := range map[string]string{"log=xml": "must be one of", "resp-idle=soon": setting.Variable("resp-idle")} {
 		if _, err := RunOptions(nil, environment(env)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", env, err)
 		}
@@ -72,7 +73,7 @@ func TestHelpNamesTheVariableOfEachFlag(t *testing.T) {
 		name := strings.Replace(f.Name, "-dbN", "-db1", 1)
 		o, err := RunOptions(nil, environment(name+"=1"))
 		isRead := err != nil || o.Origins[name] != ""
-		if strings.Contains(f.Help, "$"+variableOf(f.Name)) != isRead {
+		if strings.Contains(f.Help, "$"+setting.Variable(f.Name)) != isRead {
 			t.Errorf("--%s: %s", f.Name, f.Help)
 		}
 	}
@@ -100,10 +101,10 @@ func TestUnusedVariablesAreNamed(t *testing.T) {
 		"max-memory=1G":       "LATERAL_MAXMEMORY?",
 		"require-pass=sesame": "LATERAL_REQUIREPASS?",
 		"password=sesame":     "LATERAL_REQUIREPASS?",
-		"max-memory-db3=1G":   variableOf("maxmemory-db3") + "?",
+		"max-memory-db3=1G":   setting.Variable("maxmemory-db3") + "?",
 		"timeout=300":         "--timeout",
 		"colour=red":          "no such variable",
-		"dir=/srv":            "a flag takes its place",
+		"dir=/srv":            "a flag overrides this variable",
 		"maxmemory-db1=1G flags=-x runtime-dir=/run bind=* misspelt=":                                                          "",
 		"service-host=10.0.0.1 service-port=6379 service-port-redis=6379 port=tcp://10.0.0.1:6379 port-6379-tcp-addr=10.0.0.1": "",
 		"peers-service-host=10.0.0.1 peers-port=tcp://10.0.0.1:7462 peers-port-7462-tcp-proto=tcp":                             "",

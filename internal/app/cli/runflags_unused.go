@@ -73,12 +73,12 @@ func unusedVariableFinding(run *kong.Node, name, flag string) ccf.Finding {
 	switch near := suggest("--"+flag, known); {
 	case !hasVariable(flag):
 		f.Do = "use the flag --" + flag + ", or a line in LATERAL_REDIS_LINE"
-	case slices.Contains(known, "--"+flag) && name == variableOf(flag):
-		f.Code, f.Severity, f.Saw, f.Do = "", ccf.Note, "a flag takes its place", "remove the flag or the variable"
+	case slices.Contains(known, "--"+flag) && name == setting.Variable(flag):
+		f.Code, f.Severity, f.Saw, f.Do = "", ccf.Note, "a flag overrides this variable", "remove the flag or the variable"
 	case slices.Contains(known, "--"+flag):
-		f.Saw += "; did you mean " + variableOf(flag) + "?"
+		f.Saw += "; did you mean " + setting.Variable(flag) + "?"
 	case near != "" && hasVariable(near[2:]):
-		f.Saw += "; did you mean " + variableOf(near[2:]) + "?"
+		f.Saw += "; did you mean " + setting.Variable(near[2:]) + "?"
 	}
 	return f
 }

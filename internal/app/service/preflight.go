@@ -3,9 +3,12 @@
 package service
 
 import (
+	"cmp"
 	"slices"
 
+	"lateral/internal/base/servicename"
 	"lateral/internal/cluster/local"
+	"lateral/internal/redis/setting"
 )
 
 // The methods in this file perform the startup steps that follow Resolve, for commands that check a
@@ -21,13 +24,25 @@ func (o *Options) CredentialFiles() (paths []string) {
 
 // OpenCredentials reads the passwords, tokens and certificates of the listeners, and returns the first error.
 func (o *Options) OpenCredentials() error {
-	for _, l := range []listenerOptions{o.respListeners(), o.httpListeners()} {
-		if _, err := l.open(); err != nil {
-			return err
-		}
+	clients, err := o.respListeners().open()
+	if err == nil && clients.cert != nil {
+		_, err = clientTLS(clients.cert, o.redis.TLS)
 	}
-	return nil
+	if err == nil {
+		_, err = o.httpListeners().open()
+	}
+	return err
 }
+
+// CheckFlags returns the first error in the flags that Resolve does not interpret.
+func (o *Options) CheckFlags() error {
+	_, levelErr := o.readLevel()
+	_, pollErr := busyPollTime(o.BusyPoll, 0)
+	return cmp.Or(servicename.Check(o.Service), levelErr, pollErr)
+}
+
+// BackupDir returns the value of backup-dir, or "".
+func (o *Options) BackupDir() string { return o.redis.Get(setting.BackupDir).Text }
 
 // PersistenceDirs returns the state directory and the service's data directory inside it, or
 // nothing if no region is persistent. It creates no directory.

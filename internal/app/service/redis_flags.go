@@ -42,7 +42,7 @@ type redisFlagOptions struct {
 	UnixSocketGroup string   `name:"unixsocketgroup"`
 	BackupEvery     string
 	KeepFlushed     string
-	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --save 60 1."`
+	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. A line can also be written as a flag, such as --save 60 1."`
 }
 
 // redisFlags holds what Resolve derives from the Redis-style flags, the redis.conf files and the
@@ -210,16 +210,16 @@ func (o *Options) applyStorage() error {
 	case s.Dir == "":
 	case o.StateDir != "":
 		if s.HasFlag("dir") && filepath.Clean(s.Dir) != filepath.Clean(o.StateDir) {
-			return &console.Problem{Saw: "--dir and --state-dir name different directories", Why: "they are one setting", Do: "give one of them"}
+			return &console.Problem{Saw: "--dir and --state-dir are different directories", Why: "they are two names for one setting", Do: "give one of them"}
 		}
 	case o.keepsStateDir():
-		o.addFinding(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
+		o.addFinding(ccf.Warning, "dir", "the service already has data in its default state directory, and keeps using that directory", "to use this directory instead, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
 	// This happens, for example, with the directory of a packaged Redis, which belongs to the redis
 	// user.
 	default:
-		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
+		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "choose another directory with --dir")
 	}
 	if s.Has("dir") || len(o.RedisFiles) > 0 {
 		o.findRedisData()
@@ -313,13 +313,13 @@ func (o *Options) checkAgainstCCF(p *Plan) error {
 			return err
 		}
 		if ofRedis {
-			return &console.Problem{Saw: path + " is a redis.conf", Why: "among the *.ccf of a directory its lines would be skipped",
-				Do: "rename it, and name it with --config"}
+			return &console.Problem{Saw: path + " is a redis.conf", Why: "it would be read as a cache.ccf, and its lines would be skipped",
+				Do: "rename the file, and pass it with --config"}
 		}
 	}
 	inClear := func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone && !a.Lateral.Secured() }
 	if directive := o.redis.EncryptsPeers(); directive != "" && slices.ContainsFunc(p.Config.Auxiliaries, inClear) {
-		return o.directiveError(directive, "the links between hosts are not encrypted", "the cluster has no secret", "make one with lateral invite or lateral keygen")
+		return o.directiveError(directive, "the links between hosts are not encrypted", "the cluster has no secret", "create a secret with lateral invite or lateral keygen")
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (o *Options) choosePassword(named []address) error {
 	case o.RespPasswordFile != "":
 		o.password = nil
 		o.findings = append(o.findings, ccf.Finding{File: o.origin("resp-password-file"), Severity: ccf.Note,
-			Saw: "it takes the place of the password in Redis's files"})
+			Saw: "it overrides the password in Redis's files"})
 	case strings.HasPrefix(origin, "--"):
 		o.findings = append(o.findings, ccf.Finding{File: origin, Severity: ccf.Warning,
 			Saw: "other users of this host can see the password among the arguments", Do: "use lateral config set requirepass -, or in a container LATERAL_REQUIREPASS"})
@@ -109,9 +109,9 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	// Reject contradictory flags, and return early if the directives add no TCP listener.
 	switch {
 	case hasTCP && s.HasFlag("port") && port+s.TLS.Port == 0:
-		return nil, o.directiveError("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
+		return nil, o.directiveError("port", "0 turns TCP off, and --resp has a TCP port", "", "give one of them")
 	case hasTCP && s.HasFlag("bind") && !portFlag:
-		return nil, o.directiveError("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
+		return nil, o.directiveError("bind", "bind applies to --port, and not to --resp", "", "write --port, or --resp HOST:PORT")
 	case hasTCP && !portFlag:
 		return list, nil
 	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind") && !(o.bindsAll() && o.hasDefaultPort(named)):
@@ -194,7 +194,7 @@ func (o *Options) noteExposure() {
 			Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
 	case !exposed, o.HasPassword(), o.stored["requirepass"] != "":
 	case o.redis.Unprotected:
-		o.addFinding(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
+		o.addFinding(ccf.Warning, "protected-mode", "unless the cluster has a password, anyone who can reach the port can read and change everything", do)
 	case o.redis.Has("bind"):
 		o.addFinding(ccf.Warning, "bind", "unless the cluster has a password, clients on other hosts are refused, as in Redis's protected mode", do)
 	}

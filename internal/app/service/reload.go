@@ -19,19 +19,23 @@ import (
 
 // setLevel applies --log-level. A value of the form @FILE is read from that file.
 func (v *service) setLevel() error {
-	word := v.options.LogLevel
-	if file, ok := strings.CutPrefix(word, "@"); ok {
-		b, err := os.ReadFile(file)
-		if err != nil {
-			return &console.Problem{Saw: "--log-level: " + err.Error(), Do: "write one word into the file: debug, info, warn or error", Err: err}
-		}
-		word = strings.TrimSpace(string(b))
-	}
-	l, err := ParseLevel("--log-level", word)
+	l, err := v.options.readLevel()
 	if err == nil {
 		v.level.Set(l)
 	}
 	return err
+}
+
+func (o *Options) readLevel() (slog.Level, error) {
+	word := o.LogLevel
+	if file, ok := strings.CutPrefix(word, "@"); ok {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			return 0, &console.Problem{Saw: "--log-level: " + err.Error(), Do: "write one word into the file: debug, info, warn or error", Err: err}
+		}
+		word = strings.TrimSpace(string(b))
+	}
+	return ParseLevel("--log-level", word)
 }
 
 // reload handles SIGHUP. It applies the log level, rereads the configuration files, and logs what

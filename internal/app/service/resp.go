@@ -23,6 +23,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
@@ -172,6 +173,7 @@ func (v *service) openRESP(listeners map[string]string, cluster *topology.Direct
 	if err != nil {
 		return nil, err
 	}
+	c.HostSettings, c.RedisFile, c.SystemMemory = v.hostSettings, o.redisFile(), sysinfo.RAM()
 	c.Logins, c.Cluster = v.logins(), cluster
 	c.Notify = notify
 	if !c.Shared.IsPersisted() {

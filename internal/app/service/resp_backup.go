@@ -8,7 +8,6 @@ import (
 
 	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/resp"
-	"lateral/internal/redis/setting"
 )
 
 // listenForCommands opens the Unix socket through which lateral backup and lateral import reach the
@@ -43,7 +42,7 @@ func (v *service) saveDir() string {
 // backupDir returns the configured backup directory, or "". The path is absolute, because lateral
 // restore opens the files from another working directory.
 func (v *service) backupDir() (string, error) {
-	dir := v.options.redis.Get(setting.BackupDir).Text
+	dir := v.options.BackupDir()
 	if dir == "" {
 		return "", nil
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service/databases"
@@ -43,9 +44,11 @@ type Options struct {
 	httpOptions      `group:"HTTP API and dashboard:"`
 
 	// Origins maps the name of a flag to the flag or environment variable that set it.
-	Origins    map[string]string `kong:"-"`
-	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
-	RedisTexts map[string][]byte `kong:"-"` // the contents of the RedisFiles that the caller has already read
+	Origins map[string]string `kong:"-"`
+	// OwnFlags holds the value and source of each flag that is not a row of package setting.
+	OwnFlags   map[string]cache.Setting `kong:"-"`
+	RedisFiles []string                 `kong:"-"` // Resolve moves each redis.conf from Config to here
+	RedisTexts map[string][]byte        `kong:"-"` // the contents of the RedisFiles that the caller has already read
 	redisFlags `kong:"-"`
 
 	UnusedVariables []ccf.Finding `kong:"-"` // environment variables that have Lateral's prefix but no effect

@@ -19,7 +19,7 @@ const (
 
 var (
 	errClass  = errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
-	errMisses = errors.New("lateral tells of no misses (m). Use 'Ag$lshzxeKEtdn'.")
+	errMisses = errors.New("lateral does not report key misses (m). Use 'Ag$lshzxeKEtdn'.")
 )
 
 // Classes parses a value of notify-keyspace-events. It returns each selected class once, with the

@@ -12,21 +12,21 @@ import (
 // Clients and commands.
 var (
 	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster,
-		Help: "Password of Redis clients. Other users can see arguments, so use lateral config set requirepass -, or in a container the variable."})
+		Help: "Password for Redis clients. Other users can see command-line arguments, so use lateral config set requirepass -, or the variable in a container."})
 	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Harmless: true,
-		Help: "Most clients of this host, as far as open files and memory allow."})
+		Help: "Maximum number of clients on this host. It is lowered to what the open-file limit and maxmemory allow."})
 	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,
-		Help: "Seconds after which an idle client is disconnected; 0 is never."})
+		Help: "Seconds after which an idle client is disconnected; 0 means never."})
 	OutputLimits = add(Setting{Name: "client-output-buffer-limit", Type: outputLimits, Default: "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60", Scope: Cluster,
-		Help: "Unread output at which a client is disconnected: class, hard limit, soft limit and its seconds."})
+		Help: "Disconnect a client that has this much unread output. For each class, give a hard limit, a soft limit, and the seconds for which the soft limit may be exceeded."})
 	Notify = add(Setting{Name: "notify-keyspace-events", Type: classes, Scope: Cluster,
 		Help: "Classes of keyspace notifications, such as Egx."})
 	TrackedKeys = add(Setting{Name: "tracking-table-max-keys", Type: integer(1, MaxTrackedKeys), Default: "1000000", Scope: Cluster, Harmless: true,
-		Help: "Most keys in the caches of clients."})
+		Help: "Maximum number of keys that are tracked for client-side caching."})
 	BusyThreshold = add(Setting{Name: "busy-reply-threshold", Alias: "lua-time-limit", Type: integer(0, math.MaxInt64), Default: "5000", Scope: Cluster,
-		Help: "Milliseconds of a script after which other clients get BUSY."})
+		Help: "Milliseconds that a script may run before other clients get the error BUSY."})
 	ChannelDefault = add(Setting{Name: "acl-pubsub-default", Type: oneOf("allchannels resetchannels"), Default: "resetchannels", Scope: Cluster,
-		Help: "Whether new users have all channels."})
+		Help: "Whether new ACL users may use all pub/sub channels."})
 )
 
 // MaxTrackedKeys is the largest value of TrackedKeys.
@@ -37,39 +37,39 @@ var (
 	MaxMemory = add(Setting{Name: "maxmemory", Type: size, Scope: Host, Harmless: true,
 		Help: "Memory limit of the process."})
 	_ = add(Setting{Name: eviction.PolicyName, Type: ofEviction(eviction.PolicyName, "POLICY"), Default: eviction.Defaults[eviction.PolicyName], Scope: Cluster, Published: true,
-		Help: "Which keys are evicted at the limit."})
+		Help: "Which keys are evicted when memory is full."})
 	_ = add(Setting{Name: eviction.DatabasePolicy + anyDatabase, Type: ofEviction(eviction.DatabasePolicy, "POLICY"), Scope: Cluster, Published: true,
-		Help: "The policy of database N."})
+		Help: "Eviction policy of database N. Default: the value of maxmemory-policy."})
 	_ = add(Setting{Name: eviction.DatabaseLimit + anyDatabase, Type: ofEviction(eviction.DatabaseLimit, "SIZE"), Default: "0", Scope: Cluster, Published: true,
-		Help: "Limit of the data of database N; 0 is none."})
+		Help: "Memory limit for the keys of database N; 0 means no limit."})
 	_ = add(Setting{Name: eviction.LogFactorName, Type: ofEviction(eviction.LogFactorName, "N"), Default: eviction.Defaults[eviction.LogFactorName], Scope: Cluster, Published: true,
-		Help: "How slowly a key's counter for the lfu policies grows with its uses."})
+		Help: "How slowly a key's access counter grows, for the LFU policies."})
 	_ = add(Setting{Name: eviction.DecayName, Type: ofEviction(eviction.DecayName, "N"), Default: eviction.Defaults[eviction.DecayName], Scope: Cluster, Published: true,
-		Help: "Minutes without a use after which a key's counter for the lfu policies falls by one."})
+		Help: "Minutes without an access after which a key's LFU counter is decremented."})
 )
 
 // Replication and persistence.
 var (
 	MinReplicas = add(Setting{Name: "min-replicas-to-write", Alias: "min-slaves-to-write", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,
-		Help: "Current copies beside the primary without which writes are refused."})
+		Help: "Refuse writes while there are fewer in-sync replicas than this."})
 	MaxLag = add(Setting{Name: "min-replicas-max-lag", Alias: "min-slaves-max-lag", Type: integer(0, math.MaxInt32), Default: "10", Scope: Cluster,
-		Help: "0 turns min-replicas-to-write off."})
+		Help: "0 turns min-replicas-to-write off. All other values are equivalent."})
 	LastCopyDelay = add(Setting{Name: "last-copy-max-delay", Type: integer(0, 1000), Default: "1000", Scope: Cluster,
-		Help: "Milliseconds by which the last other copy may delay writes."})
+		Help: "Milliseconds by which the last in-sync replica may delay writes."})
 	TakeoverAfter = add(Setting{Name: "takeover-after", Type: waitOrNever, Default: "30s", Scope: Cluster,
 		Help: "In a cluster of two hosts, how long the replica waits for an unresponsive primary before it takes over, or never. If a host's own value is longer, that host uses its own value."})
 	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,
-		Help: "With always, a write is synced before its reply."})
+		Help: "With always, a write is synced to disk before it is acknowledged."})
 	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Harmless: true,
-		Help: "Make regular backups, and keep the last 7: 6h, or 1d,keep=30."})
+		Help: "Interval of regular backups, such as 6h. The last 7 are kept; 1d,keep=30 keeps 30."})
 	BackupDir = add(Setting{Name: "backup-dir", Type: directory, Scope: Start,
-		Help: "An existing directory for regular backups, which hosts may share; default the state directory."})
+		Help: "An existing directory for backups, which hosts may share. Default: inside --dir."})
 	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Harmless: true,
-		Help: "For how long lateral restore can undo a flush: 24h, 24h,max=2gb or off."})
+		Help: "How long lateral restore can undo a flush, such as 24h, 24h,max=2gb or off."})
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
 		Help: "With yes, the data is kept on disk."})
 	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start,
-		Help: "Where the data is kept; default $STATE_DIRECTORY, else ~/.local/state/lateral."})
+		Help: "Directory for the data. Default: $STATE_DIRECTORY, else ~/.local/state/lateral."})
 	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start,
 		Help: "Number of databases."})
 )
@@ -77,67 +77,67 @@ var (
 // Logs.
 var (
 	SlowMicros = add(Setting{Name: "slowlog-log-slower-than", Type: integer(-1, math.MaxInt64), Default: "10000", Scope: Cluster, Harmless: true,
-		Help: "Microseconds from which a command is in the slow log; -1 is never."})
+		Help: "Add commands that take at least this many microseconds to the slow log; -1 turns the slow log off."})
 	SlowLength = add(Setting{Name: "slowlog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Harmless: true,
-		Help: "Entries of the slow log."})
+		Help: "Maximum number of entries in the slow log."})
 	SpikeMillis = add(Setting{Name: "latency-monitor-threshold", Type: integer(0, math.MaxInt64), Default: "0", Scope: Cluster, Harmless: true,
-		Help: "Milliseconds from which LATENCY records an event; 0 is never."})
+		Help: "Record events that take at least this many milliseconds for LATENCY; 0 turns the monitor off."})
 	DenialsLength = add(Setting{Name: "acllog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Harmless: true,
-		Help: "Entries of ACL LOG."})
+		Help: "Maximum number of entries in ACL LOG."})
 	LogLevel = add(Setting{Name: "loglevel", Type: oneOf("debug verbose notice warning nothing info warn error"), Scope: Start,
-		Help: "As --log-level, also with Redis's words."})
+		Help: "The same as --log-level, but also accepts Redis's level names."})
 	LogFormat = add(Setting{Name: "log-format", Type: oneOf("legacy logfmt json"), Scope: Start,
-		Help: "As --log, with Valkey's words."})
+		Help: "The same as --log, but with Valkey's format names."})
 	HideUserData = add(Setting{Name: "hide-user-data-from-log", Type: yesOrNo, Default: "no", Scope: Start,
-		Help: "Keep keys and other texts of clients out of the log."})
+		Help: "Keep key names and other client data out of the log."})
 )
 
 // Listeners.
 var (
 	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start,
-		Help: "Port for Redis clients; 0 is no TCP."})
+		Help: "Port for Redis clients; 0 turns TCP off."})
 	Bind = add(Setting{Name: "bind", Type: addresses, Scope: Start,
-		Help: "Addresses of --port; default 127.0.0.1, or all with --requirepass or --protected-mode no. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Other hosts need a password."})
+		Help: "Addresses to listen on. * means all IPv4 addresses, ::* all IPv6 addresses, and -ADDR is skipped if the host lacks it. Clients on other machines need a password. Default: 127.0.0.1, or all addresses with --requirepass or --protected-mode no."})
 	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start,
-		Help: "With no, clients on other hosts are served without a password."})
+		Help: "With no, clients on other machines are served even without a password."})
 	UsersFile = add(Setting{Name: "aclfile", Type: file, Scope: Start,
-		Help: "A file with users."})
+		Help: "A file with ACL users, in Redis's format."})
 	Socket = add(Setting{Name: "unixsocket", Type: file, Scope: Start,
-		Help: "Serve Redis clients at a unix socket; with --port at both."})
+		Help: "Serve Redis clients on a unix socket. Add --port to serve TCP as well."})
 	SocketMode = add(Setting{Name: "unixsocketperm", Type: mode, Scope: Start,
-		Help: "Octal mode of --unixsocket and of the sockets of --resp; default 600."})
+		Help: "Permissions of the unix sockets for Redis clients, in octal. Default: 600."})
 	SocketGroup = add(Setting{Name: "unixsocketgroup", Type: text("GROUP"), Scope: Start,
-		Help: "Group of the sockets of Redis clients, one that this user is in."})
+		Help: "Group that owns the unix sockets for Redis clients. The service's user must be a member."})
 	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port for Redis clients with TLS; 0 is none."})
+		Help: "Port for Redis clients with TLS; 0 turns TLS off."})
 	TLSCertFile = add(Setting{Name: "tls-cert-file", Type: file, Scope: Start,
-		Help: "Certificate (PEM) of --tls-port."})
+		Help: "Server certificate (PEM) for --tls-port."})
 	TLSKeyFile = add(Setting{Name: "tls-key-file", Type: file, Scope: Start,
-		Help: "Key of --tls-cert-file, a private file."})
+		Help: "Private key for --tls-cert-file. Other users must not be able to read the file."})
 	TLSCAFile = add(Setting{Name: "tls-ca-cert-file", Type: file, Scope: Start,
-		Help: "Authorities of the clients' certificates."})
+		Help: "CA certificates (PEM) for verifying client certificates."})
 	TLSCADir = add(Setting{Name: "tls-ca-cert-dir", Type: directory, Scope: Start,
-		Help: "A directory with authorities of the clients' certificates."})
+		Help: "A directory of CA certificates for verifying client certificates."})
 	TLSAuthClients = add(Setting{Name: "tls-auth-clients", Type: oneOf("yes no optional"), Default: "yes", Scope: Start,
-		Help: "Whether clients must show a certificate."})
+		Help: "Whether TLS clients must present a certificate."})
 	TLSProtocols = add(Setting{Name: "tls-protocols", Type: text("VERSIONS"), Scope: Start,
-		Help: "TLSv1.3 refuses clients of TLS 1.2."})
+		Help: "Allowed TLS versions. With only TLSv1.3, clients that use TLS 1.2 are refused."})
 )
 
 // Failover of Sentinel and Cluster clients.
 var (
 	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 is none."})
+		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 turns it off."})
 	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start,
 		Help: "Master names for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
 	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start,
 		Help: "With yes, Cluster clients see the hosts as one shard."})
 	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start,
-		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host; default that of --bind, or of its links."})
+		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host. Default: the address of --bind, or else the address that the other hosts use."})
 	AnnouncePort = add(Setting{Name: "announce-port", Alias: "cluster-announce-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port at which those clients reach --port through NAT, or --tls-port if there is only that; 0 is the same port."})
+		Help: "Port at which Sentinel and Cluster clients reach --port through NAT, or --tls-port if that is the only port; 0 means the same port."})
 	AnnounceTLSPort = add(Setting{Name: "announce-tls-port", Alias: "cluster-announce-tls-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port at which those clients reach --tls-port through NAT; 0 is the same port."})
+		Help: "Port at which Sentinel and Cluster clients reach --tls-port through NAT; 0 means the same port."})
 	AnnounceSentinelPort = add(Setting{Name: "announce-sentinel-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port at which clients reach --sentinel-port through NAT; 0 is the same port."})
+		Help: "Port at which clients reach --sentinel-port through NAT; 0 means the same port."})
 )

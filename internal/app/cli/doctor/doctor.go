@@ -103,6 +103,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	for _, v := range list {
 		o.Config = append(o.Config, startFindings(v.Flags)...)
+		o.Config = append(o.Config, startFindings(v.Resources)...)
 		addListeners(&o, v)
 		for _, a := range ccffiles.LinkingEndpoints(v.Config) {
 			addAuxiliary(&o, v.Name, a, running)

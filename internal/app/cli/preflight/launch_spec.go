@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net"
 	"os"
@@ -104,7 +105,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 		return err
 	}
 	v.Files, v.Config, v.Stored, v.Invited = plan.Files, plan.Config, plan.Stored, o.Join != ""
-	v.StoredNames = plan.StoredNames
+	v.StoredNames, v.Settings = plan.StoredNames, o.Settings(plan)
 	// ccf.CheckHost reports errors in the files, so do not report them twice.
 	if inFiles := (ccf.Errors)(nil); errors.As(err, &inFiles) && len(ccf.CheckHost(v.Service)) > 0 {
 		return nil
@@ -116,11 +117,16 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 		listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
-			Why: "the keys go to another region than on hosts with the right name", Do: "correct the name, or declare the region"})
+			Why: "this host would put the keys in a different region than hosts with the correct name", Do: "correct the name, or declare the region"})
 	}
 	s.checkSecrets(v, o)
 	s.checkDirectories(v, o, plan)
-	return nil
+	s.checkResources(v, o, plan)
+	err = o.CheckFlags()
+	if s.forOtherHost() && errors.Is(err, fs.ErrNotExist) {
+		return nil // the file of --log-level may exist on that host
+	}
+	return err
 }
 
 // findings converts a startup error to findings. An error without a position is attributed to the
@@ -135,7 +141,7 @@ func (s launchSpec) findings(err error) []ccf.Finding {
 func finding(at ccf.Pos, err error) ccf.Finding {
 	p := console.ProblemOf(err)
 	return ccf.Finding{File: at.File, Line: at.Line, Severity: ccf.Error, Saw: p.Saw,
-		Why: cmp.Or(p.Why, "the service does not start with it"), Do: cmp.Or(p.Do, "follow the message")}
+		Why: cmp.Or(p.Why, "the service will not start"), Do: cmp.Or(p.Do, "follow the message")}
 }
 
 // Values of Listener.API.
@@ -189,7 +195,7 @@ func addListenerConflicts(list []Service) []Service {
 				if slices.ContainsFunc(earlier.Listeners, l.overlaps) {
 					list[i].Flags = append(list[i].Flags, ccf.Finding{File: l.At, Severity: ccf.Error,
 						Saw: fmt.Sprintf("%s, which service %s has too", l, earlier.Name),
-						Why: "the service that starts second fails", Do: "give one of them another, or disable it"})
+						Why: "the service that starts second fails", Do: "give one of the services a different address, or disable one service"})
 				}
 			}
 		}

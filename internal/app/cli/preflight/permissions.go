@@ -190,7 +190,7 @@ func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *servi
 		}
 		if err := s.checkWritable(a.Disk.Path); err != nil {
 			f := finding(a.Where, err)
-			f.Severity, f.Why = ccf.Warning, "the regions that name "+a.Name+" stay in memory"
+			f.Severity, f.Why = ccf.Warning, "the regions that use "+a.Name+" keep their data only in memory"
 			v.Disks = append(v.Disks, f)
 		}
 	}

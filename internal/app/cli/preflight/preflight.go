@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
@@ -48,17 +49,21 @@ type Service struct {
 	Stored      map[string]string // stored cluster settings; see service.Plan
 	StoredNames []string          // names of the stored settings and users
 	Invited     bool              // the cluster comes from --join or LATERAL_JOIN
+	// Settings holds all settings except the keys in Config; see service.Options.Settings.
+	Settings map[string]cache.Setting
 
 	// These findings are in addition to the findings in Config.
 	Flags   []ccf.Finding
 	Secrets []ccf.Finding // files of secrets, passwords and certificates
 	State   []ccf.Finding // the state directory
 	Disks   []ccf.Finding // the directories of disk tiers
+	// Resources reports settings that ask for something that this machine lacks.
+	Resources []ccf.Finding
 }
 
 // Findings returns all findings that are not part of Config.
 func (s *Service) Findings() []ccf.Finding {
-	return slices.Concat(s.Flags, s.Secrets, s.State, s.Disks)
+	return slices.Concat(s.Flags, s.Secrets, s.State, s.Disks, s.Resources)
 }
 
 // Configs returns the ccf.Service of each service, as ccf.CheckHost takes them.
@@ -219,7 +224,7 @@ func (f Finder) resolveUnit(u systemdUnit) Service {
 		for _, list := range [][]ccf.Finding{v.Flags, v.Secrets, v.State, v.Disks} {
 			for i := range list {
 				list[i].Severity = ccf.Note
-				list[i].Why = "unless " + file + " provides for it, " + list[i].Why
+				list[i].Why = "unless " + file + " solves this, " + list[i].Why
 			}
 		}
 	}

@@ -147,7 +147,7 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 	found := Service{Service: ccf.Service{Name: st.Service}, Files: files}
 	_ = s.runAs(func() { // errors in the files end up in Config's findings
 		if plan, _ := o.Resolve(); plan != nil {
-			found.Config = plan.Config
+			found.Config, found.Settings = plan.Config, o.Settings(plan)
 		}
 	})
 	if found.Config == nil {
