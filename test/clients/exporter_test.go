@@ -50,15 +50,21 @@ func TestRedisExporter(t *testing.T) {
 	write(t, config, scrapeExporter)
 	s.a.Start(exporter, "-web.listen-address=127.0.0.1:9121")
 	s.a.Start(prometheus, "--config.file="+config, "--web.listen-address=127.0.0.1:9090", "--storage.tsdb.path="+filepath.Join(s.a.Dir, "tsdb"))
-	sample := regexp.MustCompile(`=> \S+ @`)
 	for panel, query := range panels {
 		eventually(t, func() error {
 			s.cli(s.a, "-n", "1", "get", "a")
-			out, err := s.a.Command("promtool", "query", "instant", "http://127.0.0.1:9090", query).CombinedOutput()
-			if err != nil || !sample.Match(out) {
-				return fmt.Errorf("%s: %s has no result: %v %s", panel, query, err, out)
-			}
-			return nil
+			return s.expectSample(panel, query)
 		})
 	}
+}
+
+var promSample = regexp.MustCompile(`=> \S+ @`)
+
+// expectSample returns an error unless a query has a result in the Prometheus on the first host.
+func (s *site) expectSample(what, query string) error {
+	out, err := s.a.Command("promtool", "query", "instant", "http://127.0.0.1:9090", query).CombinedOutput()
+	if err != nil || !promSample.Match(out) {
+		return fmt.Errorf("%s: %s has no result: %v %s", what, query, err, out)
+	}
+	return nil
 }
