@@ -86,7 +86,7 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("neither has a link to any peer: check that %s and %s are running and connected to the network (run lateral doctor on both)", health.PartyText(a.Party), health.PartyText(b.Party))
+		return fmt.Sprintf("no peer is linked with either of them: check that %s and %s are running and connected to the network (run lateral doctor on both)", health.PartyText(a.Party), health.PartyText(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):

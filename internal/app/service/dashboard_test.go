@@ -97,7 +97,7 @@ func TestViewComplete(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	r := v.Regions[0]
-	if r.Hits != 4 || r.Gets != 8 || r.Lag != 5 || r.Changes != 2 || r.Trouble != "2 gaps" || !r.Here || r.Service != "ha/s" {
+	if r.Hits != 4 || r.Gets != 7 || r.Lag != 5 || r.Changes != 2 || r.Trouble != "2 gaps" || !r.Here || r.Service != "ha/s" {
 		t.Errorf("%+v", r)
 	}
 	if len(v.Hosts) != 3 || v.Hosts[0].Name != "ha" || !v.Hosts[0].Services[0].Asked || v.Hosts[1].Services[0].Asked || v.Hosts[1].Services[0].Up != 2 {

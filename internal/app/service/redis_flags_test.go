@@ -142,7 +142,7 @@ func TestWrongRedisFlagsFailInResolve(t *testing.T) {
 		"resp=0.0.0.0:7":                           "--resp 0.0.0.0:7 without a password",
 		"bind=192.0.2.1 requirepass=hunter2":       "not an address of this host",
 		"port=0 resp=7":                            "turns TCP off",
-		"bind=127.0.0.1 resp=7":                    "addresses of --port",
+		"bind=127.0.0.1 resp=7":                    "applies to --port",
 		"requirepass=hunter2 resp-password-file=f": "both set the password",
 		"requirepass=a resp=redis://:hunter2@":     "both set the password",
 		"unixsocket=none/s":                        "no directory none",
@@ -216,7 +216,7 @@ func TestChoiceOfRedisData(t *testing.T) {
 
 func TestOnlyAnExplicitLineEndsProtectedMode(t *testing.T) {
 	inScratch(t)
-	for words, warning := range map[string]string{"bind=*": "are refused", "bind=* protected-mode=no": "whoever reaches"} {
+	for words, warning := range map[string]string{"bind=*": "are refused", "bind=* protected-mode=no": "anyone who can reach"} {
 		o, p := resolved(t, words)
 		protected := (&service{options: o, clients: &listeners{}}).logins().Protected
 		if protected != (words == "bind=*") || !strings.Contains(fmt.Sprint(p.Config.Findings), warning) {
