@@ -127,6 +127,8 @@ const (
 	Connection // needs the client's connection, so it cannot be forwarded
 	Fast       // takes constant or logarithmic time; set by NewTable
 	NoACL      // every authenticated user may run it, and ACL rules do not know it
+	// A DescribesCluster command reports figures that a light host has to fetch from the primary.
+	DescribesCluster
 )
 
 // Has reports whether the command has at least one of the given flags.

@@ -25,7 +25,7 @@ func backupCommands() []command.Command {
 			Summary: "writes all databases to dump.rdb, without blocking other clients"},
 		{Name: "BGSAVE", Arity: -1, Flags: connectionFlags, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "writes all databases to dump.rdb in the background"},
-		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags, Control: runLastSave,
+		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags | command.DescribesCluster, Control: runLastSave,
 			Summary: "returns the time of the last successful save or backup, or else of the host's start"},
 		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
 			Summary: "sends an RDB file to redis-cli --rdb, and closes the connection; Redis replicas are refused"},

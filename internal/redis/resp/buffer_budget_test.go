@@ -255,7 +255,7 @@ func TestExactRepliesFollowMaxMemory(t *testing.T) {
 	c := s.client(0, "0")
 	c.Until("OK", "SET", "k", strings.Repeat("v", 50_000))
 	many := strings.Fields("MGET" + strings.Repeat(" k", 60))
-	expectError(c, "more than 2 MiB", many...)
+	expectError(c, "would exceed 2 MiB", many...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(many...); len(got) < 60*50_000 {
 		t.Errorf("without a limit: %.100s", got)

@@ -30,7 +30,7 @@ func connectionCommands() []command.Command {
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "describes the commands"},
 		{Name: "CONFIG", Arity: -2, Flags: container | command.Configures, Control: onClient(runConfig),
 			Usage: "GET|SET|REWRITE|RESETSTAT …", Summary: "reads settings, and changes them for all hosts"},
-		{Name: "INFO", Arity: -1, Flags: serverFlags, Control: runInfo,
+		{Name: "INFO", Arity: -1, Flags: serverFlags | command.DescribesCluster, Control: runInfo,
 			Usage: "[section …]", Summary: "returns information and statistics about the server"},
 	}
 }

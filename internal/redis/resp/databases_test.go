@@ -92,7 +92,7 @@ func TestNotifyFromTheStart(t *testing.T) {
 		expectNext(listens, "[pmessage __keyevent@0__:* __keyevent@0__:"+event+" k]")
 	}
 	c.Expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KEA")
-	if got := c.Do("CONFIG", "SET", "notify-keyspace-events", "Em"); !strings.Contains(got, "no misses") {
+	if got := c.Do("CONFIG", "SET", "notify-keyspace-events", "Em"); !strings.Contains(got, "does not report key misses") {
 		t.Errorf("misses are not reported, and accepted: %s", got)
 	}
 	if got := <-chosen; got != "AKE" || len(chosen) > 0 {

@@ -184,7 +184,7 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 		client.Run("PERSIST page300")
 		read := func(pages int) (reply string, evicted int) {
 			evicted = evictedBy(c, func() {
-				fmt.Fprint(client, "DEL k\r\nMGET", strings.Repeat(" page300", pages), "\r\nDEL k\r\n")
+				fmt.Fprint(client, "SET k v\r\nMGET", strings.Repeat(" page300", pages), "\r\nDEL k\r\n")
 				client.Receive()
 				reply = client.Receive()
 				client.Receive()

@@ -90,7 +90,7 @@ func (s *Server) currentClusterInfo(ks *keyspace.Session) *clusterInfo {
 // prefetchClusterInfo asks the primary when INFO or LASTSAVE is queued in a transaction on a light
 // host, because EXEC cannot wait for the answer. It does nothing for other commands.
 func prefetchClusterInfo(c *client, cmd *command.Command) {
-	if cmd.Has(serverFlags) && (cmd.Name == "INFO" || cmd.Name == "LASTSAVE") && c.server.isLight() {
+	if cmd.Has(command.DescribesCluster) && c.server.isLight() {
 		c.server.currentClusterInfo(c.session)
 	}
 }

@@ -88,9 +88,13 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 		if reply, took := timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
 			t.Errorf("another read of a held key: %s in %v", reply, took)
 		}
+		// The light host caches nothing of a database until some host has created it.
 		light.Run("SELECT 1")
+		light.Expect("nil", "GET", "s")
+		one.Run("SELECT 1", "SET other v")
+		time.Sleep(time.Second)
 		expectLocal(c, light, "nil", "GET s")
-		if st := lightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 12 {
+		if st := lightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 13 {
 			t.Errorf("%+v", st)
 		}
 	})
