@@ -90,7 +90,7 @@ func LargestRegions(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
 		if size := r.Data + r.Tombstones; size > 0 && size >= m.Used()/100 {
-			parts = append(parts, textfmt.Escape(textfmt.Database(r.Region))+" "+textfmt.Bytes(shownSize(r)))
+			parts = append(parts, textfmt.Escape(textfmt.Database(r.Region))+" "+textfmt.Bytes(countedBytes(r)))
 		}
 	}
 	text := strings.Join(parts, ", ")

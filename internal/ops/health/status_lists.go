@@ -145,9 +145,7 @@ func databasesOf(n *cache.Status) []Database {
 		used := memory[r.Region]
 		d := Database{Name: cmp.Or(numbers[r.Region], r.Region), Region: r.Region, Service: n.Service, Mode: r.Mode, Policy: r.Policy,
 			Keys: r.Elements, Memory: used.Data + used.Tombstones, OnDisk: disk != nil && slices.Contains(disk.Regions, r.Region), Limit: used.Limit}
-		if r.Elements > 0 {
-			d.Size = shownSize(used)
-		}
+		d.Size = ShownSize(r, used)
 		if len(r.Disks)+len(r.Remotes) == 0 {
 			d.Evictions = r.Stats.Evictions
 		}
@@ -163,10 +161,6 @@ func databasesOf(n *cache.Status) []Database {
 	})
 	return list
 }
-
-// shownSize returns the size of a region that is shown to people. For a Redis database, that is the
-// memory that counts against its own limit.
-func shownSize(r cache.RegionMemory) int64 { return cmp.Or(r.Size, r.Data+r.Tombstones) }
 
 // databaseRank returns a sort key that puts database numbers in numeric order, before all other
 // names.

@@ -163,10 +163,10 @@ func FuzzExchange(f *testing.F) {
 
 func TestExactRegionWithoutMajority(t *testing.T) {
 	r := recorder{regions: map[string]regionTotals{}, values: map[seriesKey]float32{}}
-	r.recordRegion(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}}, new(cache.Status))
+	r.recordRegion(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}}, 0, nil)
 	for range 2 {
-		r.recordRegion(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}}, new(cache.Status))
-		r.recordRegion(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}}, new(cache.Status))
+		r.recordRegion(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}}, 0, nil)
+		r.recordRegion(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}}, 0, nil)
 	}
 	got := mergeFindings(observedBy("a", r.findings), textfmt.JCS)
 	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {

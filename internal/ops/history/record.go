@@ -84,9 +84,13 @@ func (m *Monitor) record() {
 	clear(r.values)
 	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
 	r.values[seriesKey{metric: metricUp}], r.values[seriesKey{metric: metricProcess}] = 1, processBytes()
+	memory := make(map[string]cache.RegionMemory, len(regions))
+	for _, used := range status.Memory.Regions {
+		memory[used.Region] = used
+	}
 	for _, region := range regions {
 		st := region.Counters()
-		r.recordRegion(&st, &status)
+		r.recordRegion(&st, health.ShownSize(&st, memory[st.Region]), status.Order)
 	}
 	r.recordMesh(endpoints)
 	r.recordDepartures(endpoints, &status)
@@ -162,8 +166,8 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 }
 
 // recordRegion adds a region's counters to the current sample, and raises the conditions that they
-// reveal. node is the status of the region's node.
-func (r *recorder) recordRegion(st *cache.RegionStatus, node *cache.Status) {
+// reveal. order is nil if the node has no databases.
+func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache.OrderStatus) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
 	if x := st.Exact; x != nil {
@@ -171,7 +175,6 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, node *cache.Status) {
 		is.fragile = is.robust && x.Problem == "" && x.SurvivesHosts == 0
 	}
 	r.regions[name] = is
-	size, _ := health.SizeOf(node, st)
 	r.values[seriesKey{metricSize, name}] = float32(size)
 	r.rate(seriesKey{metricGets, name}, is.gets, was.gets)
 	r.rate(seriesKey{metricHits, name}, is.hits, was.hits)
@@ -192,7 +195,7 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, node *cache.Status) {
 	// allkeys-lru, for the region. The charts add up all hosts, so a replica must not count the
 	// evictions that it repeats for the primary.
 	unexpected := is.evicted > was.evicted && !health.HasEvictingPolicy(st)
-	if !followsPrimary(st, node) {
+	if !followsPrimary(st, order) {
 		r.rate(seriesKey{metricEvicted, name}, is.evicted, was.evicted)
 		if unexpected {
 			r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted)
@@ -232,9 +235,9 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, node *cache.Status) {
 
 // followsPrimary reports whether a region is a database on a host other than the primary, and has
 // no disk or remote tier. With such a tier, each host evicts keys independently.
-func followsPrimary(st *cache.RegionStatus, node *cache.Status) bool {
+func followsPrimary(st *cache.RegionStatus, order *cache.OrderStatus) bool {
 	isDatabase := coherence.Mode(st.Mode) == coherence.Ordered && len(st.Disks)+len(st.Remotes) == 0
-	return isDatabase && node.Order != nil && !node.Order.IsPrimary
+	return isDatabase && order != nil && !order.IsPrimary
 }
 
 // countDiscardedWrites adds the keys whose writes this node discarded after a partition to the
