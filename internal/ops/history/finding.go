@@ -50,10 +50,19 @@ func sampledFinding(code, subject, value, cause string) Finding {
 // that samples do not.
 type Reporter interface{ Status() cache.Status }
 
+// linkingTime is how long a node that has just started may take to link with its peers.
+const linkingTime = 3 * time.Second
+
 // statusFindings converts the problems in a node's status into findings, so that they appear in
 // every member's overview.
 func statusFindings(st *cache.Status) (out []Finding) {
-	wanted := func(c *health.Condition) bool { return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) }
+	// Until a new process has links, all other hosts appear to be down. Do not record that as their
+	// failure.
+	linking := st.Now.Sub(st.Started) < linkingTime
+	wanted := func(c *health.Condition) bool {
+		ofStart := linking && (c.Code == health.HostMissing || c.UsualAtStart > 0)
+		return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) && !ofStart
+	}
 	for _, p := range health.Of(*st).Select(wanted) {
 		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text, Cause: strings.Join(p.Details, "; ")})
 	}

@@ -282,3 +282,14 @@ func TestRecentLatency(t *testing.T) {
 		t.Errorf("without recent requests: %+v", l)
 	}
 }
+
+func TestStartIsNoFailureOfTheOtherHosts(t *testing.T) {
+	started := time.Unix(epoch, 0)
+	order := &cache.OrderStatus{Hosts: []cache.HostStatus{{ID: "1", Name: "b/lateral", State: cache.HostMissing}}}
+	for uptime, want := range map[time.Duration]bool{time.Second: false, linkingTime: true} {
+		found := statusFindings(&cache.Status{Started: started, Now: started.Add(uptime), Order: order})
+		if slices.ContainsFunc(found, func(f Finding) bool { return f.Kind == health.HostMissing }) != want {
+			t.Errorf("after %v: %+v", uptime, found)
+		}
+	}
+}
