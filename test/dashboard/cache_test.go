@@ -44,7 +44,7 @@ func TestFullCacheAndStoppedHost(t *testing.T) {
 	const size = `2\.0 MiB of 2\.0 MiB`
 	p.open(replica.url()+"dashboard/", 1280, 1200, false, false)
 	visit("overview", strings.Join([]string{healthy, shows("#status-databases", ` 1 209 `+size+` 92 allkeys-lru`),
-		shows("#tile-loss", `✓ No problem 92 keys evicted from database 1`), shows("#figure-latency", `\d \S*s p50, \S+ \S*s p99`),
+		shows("#tile-loss", `✓ No problem 92 keys evicted from database 1`), shows("#figure-latency", `\d \S*s p99 \S+ \S*s, last minute`),
 		shows("#load [data-chart=size]", `database 1 2 MiB`), shows("#load [data-chart=latency]", "p99")}, "&&"))
 	visit("history", shows("#charts .plot", "^Operations")+"&&"+shows("#charts [data-chart=evictions] .series", "database 1"))
 	visit("regions", shows("#regions-table", `database 1 ready 209 `+size+` .* 92 `))

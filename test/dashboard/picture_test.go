@@ -98,10 +98,11 @@ func browse(ctx context.Context, c *respclient.Conn) {
 			n++
 			batch = append(batch, []string{"SET", session(n), strings.Repeat("s", 600+n%1900), "EX", "3600"})
 		}
-		for i := range 2 * visitors {
-			batch = append(batch, []string{"GET", session(rand.N(n + n/10))}, []string{"GET", fmt.Sprint("product:", rand.N(1+i%8))})
-		}
 		c.Pipeline(batch...) // a failure shows in the pictures
+		// Read as a page would. In the batch, each read would wait for all the writes before it.
+		for i := range 2 * visitors {
+			c.Pipeline([]string{"GET", session(rand.N(n + n/10))}, []string{"GET", fmt.Sprint("product:", rand.N(1+i%8))})
+		}
 		time.Sleep(time.Until(time.Now().Truncate(time.Second / 4).Add(time.Second / 4)))
 	}
 }
@@ -140,7 +141,7 @@ func TestPictures(t *testing.T) {
 		sleep.For(t.Context(), 4*time.Second) // loading the page takes the CPU from the hosts, which shows as lag
 		p.save(name)
 	}
-	take("live.png", "overview", 1280, 740, loaded("overview")+"&&"+healthy)
+	take("live.png", "overview", 1280, 790, loaded("overview")+"&&"+healthy)
 	take("overview-phone.png", "overview", 390, 844, loaded("overview"))
 	take("hosts.png", "nodes", 1280, 720, shows("#clients", "reports")+"&&"+shows("#loads", "primary"))
 	take("activity.png", "activity", 1280, 900, shows("#slow", "KEYS")+"&&"+shows("#top-read", "product:"))
@@ -155,7 +156,7 @@ func TestPictures(t *testing.T) {
 
 	d.enter("k")
 	sleep.For(t.Context(), 15*time.Second)
-	take("overview.png", "overview", 1280, 860, loaded("overview"))
+	take("overview.png", "overview", 1280, 900, loaded("overview"))
 	take("hosts-failed.png", "nodes", 1280, 520, shows("#loads", "unreachable")+"&&"+shows("#clients", "shop"))
 	d.enter("")
 	sleep.For(t.Context(), 25*time.Second)

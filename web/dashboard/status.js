@@ -101,7 +101,7 @@ function showFigures({ hosts, databases }) {
 }
 
 /** @param {Latency | undefined} l */
-export const showLatency = l => figure('latency', l ? format(l.p50, 'seconds') : '–', l ? `p50, ${format(l.p99, 'seconds')} p99` : 'no request was sampled')
+export const showLatency = l => figure('latency', l ? format(l.p50, 'seconds') : '–', l ? `p99 ${format(l.p99, 'seconds')}, last minute` : 'no request was sampled')
 
 /** @param {StatusHost[]} hosts */
 function showHosts(hosts) {
