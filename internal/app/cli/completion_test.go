@@ -23,7 +23,7 @@ func TestOffers(t *testing.T) {
 	for line, want := range map[string]string{
 		"me":                                "mesh",
 		"co":                                "config completion",
-		"config ":                           "check show set unset reference",
+		"config ":                           "check show get set unset reference",
 		"config s":                          "show set",
 		"nothing ":                          "",
 		"mesh --w":                          "--wait=",
