@@ -92,3 +92,32 @@ func TestReplicaIsStuckOnlyIfThePrimaryCannotEvict(t *testing.T) {
 		}
 	}
 }
+
+// switchableOrder is the Order of a primary that may not evict while it hands over its role.
+type switchableOrder struct{ role Role }
+
+func (o *switchableOrder) Role() Role  { return o.role }
+func (o *switchableOrder) Enter() bool { return o.role == Primary }
+func (*switchableOrder) Leave()        {}
+
+// A transaction cannot evict, so it relies on the last search for a victim. A search during a
+// failover finds none, although the cache has plenty.
+func TestPausedEvictionRefusesNoLaterTransaction(t *testing.T) {
+	for _, x := range []struct {
+		attr *cache.Attributes
+		want bool
+	}{{forAnHour, true}, {&cache.Attributes{Eternal: true}, false}} {
+		order := &switchableOrder{Replica}
+		b := NewBudget(func() int64 { return base })
+		g := open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: b, Order: order})
+		g.putMany("page", 100, 10_000, x.attr)
+		b.SetReplicaCapacity(900_000)
+		b.Reconcile()
+		order.role = Primary
+		b.Freeze()
+		if got := b.Admit() && b.AdmitForReplica(); got != x.want {
+			t.Errorf("%+v: admitted is %v", x.attr, got)
+		}
+		b.Thaw()
+	}
+}

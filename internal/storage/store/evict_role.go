@@ -2,7 +2,11 @@
 
 package store
 
-import "lateral/cache"
+import (
+	"slices"
+
+	"lateral/cache"
+)
 
 // A Role says which replica decides to remove a table's elements when memory is short or they are
 // idle. Replicas that follow one log stay identical only if a single replica makes these decisions.
@@ -171,7 +175,15 @@ func (b *Budget) evictForReplica() {
 	for more && b.ExceedsReplicaCapacity() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {
 		more = b.evictOne(b.now(), replicatedCaches) || b.evictOne(b.now(), replicatedSessions)
 	}
-	b.noVictimForReplica.Store(!more)
+	b.noVictimForReplica.Store(!more && !b.awaitsPermissionToEvict())
+}
+
+// awaitsPermissionToEvict reports whether a replicated table has evictable data, but this host is
+// not allowed to evict it at the moment, as during a failover. A search that finds no victim then
+// says nothing about later writes. Its result must not be kept, because a transaction cannot search
+// again (see Freeze), and would be refused.
+func (b *Budget) awaitsPermissionToEvict() bool {
+	return slices.ContainsFunc(*b.tables.Load(), func(t *Table) bool { return !t.IfMayEvict(func() {}) && t.evictableBytes() > 0 })
 }
 
 // belongsTo reports whether the table is in class c and is currently allowed to evict.
