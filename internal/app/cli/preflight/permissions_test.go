@@ -43,7 +43,7 @@ func TestPermissions(t *testing.T) {
 		os.WriteFile(in("cache.ccf"), []byte(files), 0o644), errorOf(secret.Create(in("keys/secret"), time.Now())))
 	nobody := &Account{Name: "nobody", UID: 65534, GID: 65534}
 	finder := Finder{Parse: func([]string, map[string]string) (*service.Options, error) {
-		return &service.Options{StateDir: in("data/state"), Config: []string{dir}}, nil
+		return &service.Options{LogLevel: "info", StateDir: in("data/state"), Config: []string{dir}}, nil
 	}}
 	expect := func(want ...string) {
 		t.Helper()
