@@ -169,6 +169,11 @@ func runLayout(c *client, _ [][]byte) error {
 	if c.server.config.RegionStatus == nil {
 		return errNoBackups
 	}
+	// The layout lists only open databases. An import selects a database and then asks for its
+	// region, but SELECT does not open a database that has never been written.
+	if c.session.InVacant() {
+		c.session.OpenSelected()
+	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
 	layout.Renumbers = layout.LoadsFiles

@@ -36,6 +36,15 @@ func expectRegions(c *cluster.Cluster, want int) {
 	}
 }
 
+// The import of every release finds a database's region by SELECT and LATERAL.LAYOUT.
+func TestLayoutListsTheSelectedDatabase(t *testing.T) {
+	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
+		if got := clientOfDatabase(c, 2, 42).Do("LATERAL.LAYOUT"); !strings.Contains(got, `"RespDB42"`) {
+			t.Errorf("the layout lacks database 42: %s", got)
+		}
+	})
+}
+
 func TestReadsCreateNoDatabase(t *testing.T) {
 	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET 1 v") // database 0 must not show through

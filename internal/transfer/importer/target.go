@@ -105,7 +105,7 @@ func (t *target) selectDB(database int) error {
 	return err
 }
 
-// ensureDB makes sure that t.layout includes the database, by opening it and reading the layout
+// ensureDB makes sure that t.layout includes the database, by selecting it and reading the layout
 // again if necessary.
 func (t *target) ensureDB(database int) error {
 	if t.layout.Databases[database] != "" {
@@ -113,13 +113,6 @@ func (t *target) ensureDB(database int) error {
 	}
 	if err := t.selectDB(database); err != nil {
 		return err
-	}
-	// SELECT does not open a database that has never been written, and the layout lists only open
-	// databases. Starting a transaction opens the database without changing any key.
-	for _, request := range []string{"MULTI", "DISCARD"} {
-		if _, err := t.do(request); err != nil {
-			return err
-		}
 	}
 	return t.readLayout()
 }
