@@ -34,6 +34,10 @@ type Export struct {
 func BeginExport(s *Session) (*Export, error) {
 	s.MayWait()
 	s.WritePermit.Release()
+	// The export describes only open databases, and the primary needs the selected one's settings.
+	if s.InVacant() {
+		s.OpenSelected()
+	}
 	s.space.OpenUsed()
 	x := &Export{session: s, keys: map[Key]bool{}, ended: make(chan struct{})}
 	return x, x.reserve()

@@ -321,7 +321,13 @@ func (r *infoReport) databases() []databaseInfo {
 	if r.cluster != nil {
 		return r.cluster.Databases
 	}
-	return r.server.localDatabases(r.snapshot())
+	local := r.server.localDatabases(r.snapshot())
+	// A replica that is loading or syncing answers from the primary, and may not have a database's
+	// keys yet. List every database, so that a migration tool skips none.
+	if r.server.relays() {
+		return r.server.translateDatabases(local, false)
+	}
+	return local
 }
 
 // lines appends text that consists of complete lines.

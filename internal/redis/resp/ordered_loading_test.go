@@ -342,3 +342,18 @@ func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
 		c.Client(2).Expect("2", "GET", "n")
 	})
 }
+
+// A migration tool copies only the databases that INFO lists.
+func TestHostThatLoadsListsEveryDatabase(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Client(1).Run("SELECT 3", "SET k v")
+		startSlowly(c, 2)
+		two := c.Client(2)
+		two.Run("SELECT 3")
+		two.Expect("#1", "DBSIZE")
+		if got := two.Do("INFO", "keyspace"); !strings.Contains(got, "db3:") {
+			t.Errorf("database 3 is missing: %s", got)
+		}
+	})
+}

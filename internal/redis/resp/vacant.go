@@ -16,7 +16,7 @@ func (c *client) openVacantFor(cmd *command.Command) {
 	}
 	needed := cmd.TouchesData() || cmd.Has(command.Queues|command.Script|command.MayReplicate)
 	// Client-side caching registers each read with the key's region.
-	if cmd.OnlyLooksUp() && !c.track.on {
+	if cmd.Has(command.Probe) || (cmd.OnlyLooksUp() && !c.track.on) {
 		needed = !ks.MayReadVacant()
 	}
 	if needed {
