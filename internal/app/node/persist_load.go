@@ -187,6 +187,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 // the endpoint's members, and each region's version vector and crash note.
 func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 	s := repair.Stored{End: loaded.End, Coverages: map[string]converge.Coverage{}, CrashNotes: map[string]string{}}
+	s.LacksRecords = loaded.SnapshotDamaged
 	s.LastRun = repair.LastRun{Node: loaded.NotesOwner, End: loaded.NotesEnd, Clean: loaded.NotesClean}
 	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // the note is empty if the endpoint is new
 	for i, member := range s.Members {

@@ -27,7 +27,9 @@ type denier struct {
 	// own records the writes that this node claims to have received.
 	own   converge.Coverage
 	known int64 // time (Unix ms) up to which this node has received the peer's changes
-	// this node has received every write that the peer has, including every TTL change
+	// theirs records the writes that the peer claims to have received.
+	theirs converge.Coverage
+	// this node has received every write that the peer claims, including every TTL change
 	current bool
 	// the peer's files are so old that an element absent here counts as removed, even if it may
 	// have been evicted
@@ -61,7 +63,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) {
 		return nil
 	}
-	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
+	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name], theirs: latest.Coverage}
 	// A merged peer may be passing on a third node's TTL changes that its coverage does not show yet.
 	d.current = !merged && !latest.Exceeds(&d.own)
 	d.limitToRestored(theirs)
@@ -120,7 +122,9 @@ func (d *denier) limitToRestored(theirs *peerCoverage) {
 // enough for an element with an idle timeout.
 func (d *denier) knownOf(e *cache.Element) int64 {
 	idles := e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxIdle > 0
-	if d.current && !idles {
+	// A peer with damaged files holds writes that it does not claim. Its claim then says nothing
+	// about the TTL changes of such an element either.
+	if d.current && !idles && d.theirs.Covers(e.Stamp) {
 		return max(d.known, cache.Stamp{Time: d.own.Newest()}.UnixMilli())
 	}
 	return d.known

@@ -25,8 +25,10 @@ func TestLastTogetherAfterARestart(t *testing.T) {
 	for name, test := range map[string]struct {
 		members   []StoredMember
 		lastWrite int64 // the peer's newest write in the files
+		damaged   bool
 		want      int64
 	}{
+		"damaged snapshot":             {members: []StoredMember{peer(end, end)}, damaged: true, want: nothingReceived},
 		"link closed before a round":   {members: []StoredMember{peer(end, 70_000)}, want: 70_000},
 		"crash before a round":         {members: []StoredMember{peer(0, 70_000)}, lastWrite: 99_000, want: 70_000},
 		"crash with a silent peer":     {members: []StoredMember{peer(0, 0)}, lastWrite: 10_000, want: 90_000},
@@ -40,7 +42,7 @@ func TestLastTogetherAfterARestart(t *testing.T) {
 			rp := &Repairer{c: &mesh.Config{LinkTimeout: 5 * time.Second}}
 			var coverage converge.Coverage
 			coverage.Raise(earlier, cache.StampAt(test.lastWrite, 0).Time)
-			rp.Restore(Stored{End: time.UnixMilli(end), Members: test.members, Coverages: map[string]converge.Coverage{"r": coverage}})
+			rp.Restore(Stored{End: time.UnixMilli(end), Members: test.members, LacksRecords: test.damaged, Coverages: map[string]converge.Coverage{"r": coverage}})
 			l := &link{rp: rp}
 			l.process.Host, l.process.Service, l.process.Node = "peer", "s", later
 			l.process.Persists, l.process.Receive = true, true

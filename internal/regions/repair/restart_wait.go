@@ -40,6 +40,9 @@ type Stored struct {
 	Wait      time.Duration
 	Members   []StoredMember
 	Coverages map[string]converge.Coverage // the writes that the files contain, for each restored region
+	// LacksRecords means that the snapshot was damaged. The files then lack changes that Members
+	// lists as received.
+	LacksRecords bool
 
 	LastRun    LastRun
 	CrashNotes map[string]string // by region: the last result of Repairer.CrashNote
@@ -139,6 +142,9 @@ func (u *restartWait) restore(s *Stored, self string) {
 		}
 		if member.Until == 0 {
 			member.Until = s.End.UnixMilli()
+		}
+		if s.LacksRecords {
+			member.Received = nothingReceived
 		}
 		u.add(member)
 		if !member.Missing {
