@@ -112,7 +112,7 @@ func isMaster(s *redistest.Server) bool { return strings.HasPrefix(s.CLI("ROLE")
 
 func awaitRoles(master, replica *redistest.Server) {
 	replica.Until("it follows the new master", func() bool {
-		info := replica.CLI("INFO", "replication")
+		info := replica.TryCLI("INFO", "replication")
 		return strings.Contains(info, "master_link_status:up") && strings.Contains(info, fmt.Sprintf("master_port:%d\r", master.Port))
 	})
 }

@@ -106,6 +106,16 @@ func (s *Server) CLI(args ...string) string {
 	return out
 }
 
+// TryCLI runs redis-cli and returns what it prints, or "" if it fails. Use it to poll a server that
+// may close its clients' connections, as Sentinel makes it do in a failover.
+func (s *Server) TryCLI(args ...string) string {
+	out, err := s.cli(args...)
+	if err != nil {
+		return ""
+	}
+	return out
+}
+
 // Pipe sends commands, one per line, through a single redis-cli connection, and returns the output.
 func (s *Server) Pipe(lines ...string) string {
 	s.t.Helper()
