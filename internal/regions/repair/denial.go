@@ -27,9 +27,7 @@ type denier struct {
 	// own records the writes that this node claims to have received.
 	own   converge.Coverage
 	known int64 // time (Unix ms) up to which this node has received the peer's changes
-	// theirs records the writes that the peer claims to have received.
-	theirs converge.Coverage
-	// this node has received every write that the peer claims, including every TTL change
+	// this node has received every write that the peer has, including every TTL change
 	current bool
 	// the peer's files are so old that an element absent here counts as removed, even if it may
 	// have been evicted
@@ -63,9 +61,9 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) {
 		return nil
 	}
-	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name], theirs: latest.Coverage}
+	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
 	// A merged peer may be passing on a third node's TTL changes that its coverage does not show yet.
-	d.current = !merged && !latest.Exceeds(&d.own)
+	d.current = !merged && !latest.Exceeds(&d.own) && !lostCoverage(&theirs.Coverage, l.process.Node)
 	d.limitToRestored(theirs)
 	// Normally there is nothing to deny if the peer has received every write that this node has.
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
@@ -78,6 +76,18 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
 	d.peerFilesStale = stale && persistent.Persists()
 	return d
+}
+
+// lostCoverage reports whether a peer has restored its region from files, but claims only writes of
+// its current process. A peer does so if its snapshot was damaged. Its log may still hold writes and
+// TTL changes that this node lacks.
+func lostCoverage(c *converge.Coverage, process cache.NodeID) bool {
+	for writer := range c.Writers {
+		if writer != process {
+			return false
+		}
+	}
+	return c.Restored
 }
 
 // completeUntil returns a time (Unix ms) up to which this node has received all writes that the
@@ -122,9 +132,7 @@ func (d *denier) limitToRestored(theirs *peerCoverage) {
 // enough for an element with an idle timeout.
 func (d *denier) knownOf(e *cache.Element) int64 {
 	idles := e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxIdle > 0
-	// A peer with damaged files holds writes that it does not claim. Its claim then says nothing
-	// about the TTL changes of such an element either.
-	if d.current && !idles && d.theirs.Covers(e.Stamp) {
+	if d.current && !idles {
 		return max(d.known, cache.Stamp{Time: d.own.Newest()}.UnixMilli())
 	}
 	return d.known
