@@ -63,7 +63,7 @@ func (b *bench) open(r *harness.Run) (err error) {
 	}
 	harness.PrintMachine()
 	if len(b.servers) > 0 {
-		fmt.Println("beside", b.serverVersions())
+		fmt.Println("compared with", b.serverVersions())
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func (j *capacityJob) peaksOfSmallKeys(t *tank) error {
 	if err := t.addHost(); err != nil {
 		return err
 	}
-	during("a fill", func() bool { return t.operate(t.hosts[2], "ready") == nil })
+	during("a full sync", func() bool { return t.operate(t.hosts[2], "ready") == nil })
 	return j.checkFlush(t, n)
 }
 

@@ -44,7 +44,7 @@ func (j *clusterJob) Flags(flags *flag.FlagSet) {
 	harness.Count(flags, &j.rounds, "rounds", 5, "rounds of each rate, whose median counts; one more warms up")
 	flags.DurationVar(&j.duration, "time", 400*time.Millisecond, "length of each measurement of a rate")
 	harness.Count(flags, &j.keys, "keys", 10_000_000, "size of the large data set; the default needs 10 GB of memory and 15 GB of disk")
-	flags.StringVar(&j.profiles, "profile", "", "a directory for CPU profiles of the rates, with the clients on a follower")
+	flags.StringVar(&j.profiles, "profile", "", "a directory for CPU profiles of the rates, with the clients on a replica")
 	flags.StringVar(&j.profileKind, "kind", "profile", "with -profile: \"block\" for the waits for locks, or \"allocs\" for garbage, in place of CPU time")
 	flags.BoolVar(&j.write, "write", false, "replace the table of "+pagePath+" and its plot")
 }
@@ -104,5 +104,5 @@ func (j *clusterJob) report(r result) {
 }
 
 func (j *clusterJob) conditions() string {
-	return fmt.Sprintf("Measured on %s, beside %s. Rates are medians of %d rounds of %v.", harness.Machine(), j.serverVersions(), j.rounds, j.duration)
+	return fmt.Sprintf("Measured on %s, with %s. Rates are medians of %d rounds of %v.", harness.Machine(), j.serverVersions(), j.rounds, j.duration)
 }

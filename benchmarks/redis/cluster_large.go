@@ -49,7 +49,7 @@ func (j *clusterJob) compareLarge() error {
 		}
 	}
 	if j.chosen(fill) {
-		row("filling an empty host", "s", rival.name, ours[fill].took.Seconds(), theirs[fill].took.Seconds())
+		row("full sync of an empty host", "s", rival.name, ours[fill].took.Seconds(), theirs[fill].took.Seconds())
 	}
 	if j.chosen(growth) {
 		n, many, few := float64(j.keys), figure(float64(j.keys)), "at "+figure(float64(j.keys/10))

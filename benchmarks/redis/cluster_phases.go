@@ -33,7 +33,7 @@ var phases = []phase{
 	{growth, "growth", nil, (*dataSet).grow},
 	{snapshot, "a snapshot", nil, (*dataSet).snapshot},
 	{backup, "a backup", nil, (*dataSet).backup},
-	{fill, "a fill", (*dataSet).wipeReplica, (*dataSet).fill},
+	{fill, "a full sync", (*dataSet).wipeReplica, (*dataSet).fill},
 	{"unlink", "UNLINK of a huge set", (*dataSet).writeHugeSet, (*dataSet).unlink},
 	{"expiry", "mass expiry", (*dataSet).writeExpiring, (*dataSet).expire},
 	{"delete", "mass deletion", nil, (*dataSet).deleteMany},
@@ -75,7 +75,7 @@ func (d *dataSet) awaitCopy() error {
 	c := dial(d.hosts[1].addr)
 	defer c.close()
 	if n := c.send("DBSIZE").reply().Int(); n < int64(d.keys) {
-		c.fail("the follower has %d of %d keys", n, d.keys)
+		c.fail("the replica has %d of %d keys", n, d.keys)
 	}
 	for i := d.keys - 1; i >= 0; i -= d.keys / 100 {
 		c.send("GET", key(i)).expectValue(value(i))

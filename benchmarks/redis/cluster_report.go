@@ -21,7 +21,7 @@ const (
 
 var clusterSection = harness.Section{Name: "cluster", Command: "go run ./benchmarks/redis cluster -write"}
 
-var resultHead = []string{"on the slowest host", "Lateral", "beside", "ratio", "on the primary", "CPU ratio"}
+var resultHead = []string{"on the slowest host", "Lateral", "compared with", "ratio", "on the primary", "CPU ratio"}
 
 // A result is a row of the table. A figure that it lacks is 0.
 type result struct {

@@ -38,7 +38,7 @@ func scenarios() []harness.Scenario {
 		{Name: "large", About: "each command with a twentieth of maxmemory, in a full cache", Dir: disk, Job: new(largeJob)},
 		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},
 		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{tests: "TestBytesOf.*"}},
-		{Name: "failover", About: "seconds without service and lost writes, beside Sentinel; needs root", Job: &testJob{tests: "TestFailover.*"}},
+		{Name: "failover", About: "seconds without service and lost writes, compared with Sentinel; needs root", Job: &testJob{tests: "TestFailover.*"}},
 	}
 }
 

@@ -35,7 +35,7 @@ func (j *pagesJob) Flags(flags *flag.FlagSet) {
 	j.productFlags(flags, "valkey9")
 	j.wordpress.flags(flags)
 	harness.Choice(flags, &j.parts, "parts", []string{"model", "wordpress"}, "the pages")
-	harness.Counts(flags, &j.micros, "micros", []int{250, 500, 1000, 2000}, "round trips in µs beside that of loopback, as the time of a PING to a server on another host")
+	harness.Counts(flags, &j.micros, "micros", []int{250, 500, 1000, 2000}, "round trips in µs in addition to that of loopback, as the time of a PING to a server on another host")
 	harness.Count(flags, &j.rounds, "rounds", 21, "rounds at each round trip, whose median counts")
 	flags.BoolVar(&j.write, "write", false, "replace the tables of "+pagePath+" and their plot")
 }
@@ -123,7 +123,7 @@ func (j *pagesJob) measureOn(n *network, micros []int) (err error) {
 }
 
 func (j *pagesJob) conditions() string {
-	text := fmt.Sprintf("Measured on %s, beside %s. Times are medians of %d rounds.", harness.Machine(), j.serverVersions(), j.rounds)
+	text := fmt.Sprintf("Measured on %s, with %s. Times are medians of %d rounds.", harness.Machine(), j.serverVersions(), j.rounds)
 	if j.wordpress.about != "" {
 		text += " " + j.wordpress.about
 	}

@@ -83,7 +83,7 @@ func (j *requestsJob) Measure(r *harness.Run) error {
 	if !j.write {
 		return nil
 	}
-	return requestsSection.Replace(pagePath, fmt.Sprintf("\n%s\nMeasured on %s, beside %s. Figures are medians of %d rounds of %v.\n\n",
+	return requestsSection.Replace(pagePath, fmt.Sprintf("\n%s\nMeasured on %s, with %s. Figures are medians of %d rounds of %v.\n\n",
 		harness.Table(j.table), harness.Machine(), j.serverVersions(), j.rounds, j.duration))
 }
 

@@ -53,7 +53,7 @@ return n`
 func workloads(tools string) []workload {
 	all := []workload{
 		{name: "get-16", title: "GET, pipelined", prepare: seed, step: reads},
-		{name: "mixed-16", title: "the same while 10 clients write", prepare: seed, step: mixed},
+		{name: "mixed-16", title: "GET while 10 clients write", prepare: seed, step: mixed},
 	}
 	for _, r := range writes {
 		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", step: r.times(pipeline)})
@@ -61,14 +61,14 @@ func workloads(tools string) []workload {
 	all = append(all, workload{name: "expire-16", title: "EXPIRE, pipelined", enter: seedSpread, step: renewal.times(pipeline)})
 	all = append(all, statesOfProduction()...)
 	for _, r := range writes {
-		all = append(all, workload{name: strings.ToLower(r.name) + "-1", title: r.name + ", beside WAIT 1 0", waits: true, step: r.times(1)})
+		all = append(all, workload{name: strings.ToLower(r.name) + "-1", title: r.name + ", versus WAIT 1 0", waits: true, step: r.times(1)})
 	}
 	var limiter script
 	load := func(c *client) { limiter = c.load(limiterScript) }
 	limit := request{reply: ":", send: func(c *client, n int) { c.send("EVALSHA", string(limiter), "1", key(n), "60000") }}
 	jobs := &queue{tools: tools}
 	all = append(all,
-		workload{name: "set-nowait", title: "SET, beside no WAIT", step: writes[0].times(1)},
+		workload{name: "set-nowait", title: "SET, versus no WAIT", step: writes[0].times(1)},
 		workload{name: "limiter-16", title: "limiter script, pipelined", prepare: load, step: limit.times(pipeline)},
 		workload{name: "limiter-1", title: "limiter script", prepare: load, step: limit.times(1)},
 		workload{name: "bullmq", title: "BullMQ jobs", prepare: jobs.prepare, step: jobs.step},

@@ -18,9 +18,9 @@ func statesOfProduction() []workload {
 	const fullMiB = 256
 	full := []string{"--maxmemory", fmt.Sprint(fullMiB, "mb"), "--maxmemory-policy", "allkeys-lru"}
 	all := []workload{
-		{name: "full-16", title: "these five, into a full cache", settings: full, enter: fillCache, step: allWrites(manyKeys)},
-		{name: "notify-16", title: "these five, with notifications", enter: (*subject).subscribe, step: allWrites(spread)},
-		{name: "track-16", title: "these five, with tracking", enter: seedAndTrack, step: allWrites(spread)},
+		{name: "full-16", title: "mixed writes into a full cache", settings: full, enter: fillCache, step: allWrites(manyKeys)},
+		{name: "notify-16", title: "mixed writes with a subscriber", enter: (*subject).subscribe, step: allWrites(spread)},
+		{name: "track-16", title: "mixed writes with tracking", enter: seedAndTrack, step: allWrites(spread)},
 	}
 	for _, kB := range []int{4, 100} {
 		text := longValue(kB * 1000)
@@ -32,7 +32,7 @@ func statesOfProduction() []workload {
 		}
 		all = append(all,
 			workload{name: fmt.Sprint("get-", kB, "k"), title: fmt.Sprint("GET of ", kB, " kB"), prepare: store, step: read},
-			workload{name: fmt.Sprint("set-", kB, "k"), title: fmt.Sprint("SET of ", kB, " kB, beside WAIT 1 0"), waits: true, step: write.times(1)})
+			workload{name: fmt.Sprint("set-", kB, "k"), title: fmt.Sprint("SET of ", kB, " kB, versus WAIT 1 0"), waits: true, step: write.times(1)})
 	}
 	return all
 }
