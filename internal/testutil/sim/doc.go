@@ -171,7 +171,6 @@
 //
 // The search for a linearization is bounded (maxSearch). A history that cannot be decided within
 // the bound counts as a failure.
-// The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
 //
 // # Exceptions
 //
@@ -194,7 +193,7 @@
 //     "Without a witness, both hosts accept writes once they have been partitioned for 30 seconds."
 //   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all hosts lose power at once, at most the last second of writes is lost." The same holds if "The disks of all hosts with the latest writes
 //     are lost or damaged".
-//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "one host loses power while all other hosts with the latest writes crash. The crashed hosts then stay down or have failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
+//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "Host A loses power just as Lateral crashes on every other host with the latest writes. (2) The crashed hosts stay down or have failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "A host that you stop hands its vote over".
