@@ -189,6 +189,12 @@ Examples:
 }
 
 func (c *unsetCmd) Run(ctx context.Context, s *console.Streams) error {
+	if strings.EqualFold(c.Name, "users") {
+		err := c.confirm(ctx, s, "This deletes the users and rules that ACL commands have created, on all hosts.", irreversible(""))
+		if err != nil {
+			return err
+		}
+	}
 	err := c.change(ctx, s, "unset", c.Name)
 	if err == nil && strings.EqualFold(c.Name, setting.RequirePass.Name) {
 		s.Err.Printf("The cluster's password is removed. A host without one in its own flags or files needs no login.\n")

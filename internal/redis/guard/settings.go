@@ -65,7 +65,7 @@ func MayEvict(name string) bool {
 
 // Watches reports whether Assess can find an effect of the named setting.
 func Watches(name string) bool {
-	others := []*setting.Setting{setting.KeepFlushed, setting.BackupEvery, setting.MinReplicas, setting.MaxClients}
+	others := []*setting.Setting{setting.KeepFlushed, setting.BackupEvery, setting.MinReplicas, setting.MaxLag, setting.MaxClients}
 	return MayEvict(name) || slices.Contains(others, setting.Lookup(name))
 }
 
@@ -136,10 +136,6 @@ func (a *assessment) checkHostLimit() {
 	}
 	facts := fmt.Sprintf("The data takes %s, and a maxmemory of %s leaves %s for it.",
 		textfmt.Bytes(a.UsedMemory), textfmt.Bytes(after), textfmt.Bytes(a.DataLimit(after)))
-	if a.IsReplica {
-		a.addEffect("%s This replica refuses writes, and stops being in sync.", facts)
-		return
-	}
 	for i := range a.Databases {
 		d := &a.Databases[i]
 		_, rule := a.rules(d)
@@ -147,11 +143,19 @@ func (a *assessment) checkHostLimit() {
 			a.endanger(d)
 		}
 	}
-	if len(a.impact.Regions) == 0 {
+	evicts, percent := len(a.impact.Regions) > 0, 100-100*a.DataLimit(after)/a.UsedMemory
+	switch {
+	// The primary evicts keys for a replica that is only a little too small. A replica also evicts
+	// down to its own limit if it becomes the primary while it is still in sync.
+	case a.IsReplica && evicts:
+		a.addEffect("%s Either up to %d%% of the data is evicted on all hosts, or this replica refuses writes and stops being in sync.", facts, percent)
+	case a.IsReplica:
+		a.addEffect("%s This replica refuses writes, and stops being in sync.", facts)
+	case evicts:
+		a.addEffect("%s Up to %d%% of the data is evicted on all hosts.", facts, percent)
+	default:
 		a.addEffect("%s No key may be evicted, so writes fail.", facts)
-		return
 	}
-	a.addEffect("%s Up to %d%% of the data is evicted on all hosts.", facts, 100-100*a.DataLimit(after)/a.UsedMemory)
 }
 
 // minPlausibleLimit is the limit of a database, in bytes, below which the operator has probably
@@ -233,7 +237,7 @@ func (a *assessment) checkBackups() {
 	after, _ := retention.ParseBackups(a.after[setting.BackupEvery.Name])
 	backups := 0
 	for _, p := range a.Points {
-		if p.Kind == archive.Regular {
+		if p.Kind == archive.Regular && !p.Foreign { // Another cluster's backups are never pruned.
 			backups++
 		}
 	}
@@ -245,7 +249,10 @@ func (a *assessment) checkBackups() {
 // checkAvailability assesses the settings that can lock clients out.
 func (a *assessment) checkAvailability() {
 	before, after := a.numbers(setting.MinReplicas)
-	_, maxLag := a.numbers(setting.MaxLag)
+	oldMaxLag, maxLag := a.numbers(setting.MaxLag)
+	if oldMaxLag == 0 { // A lag of 0 turns min-replicas-to-write off.
+		before = 0
+	}
 	if after > before && after > int64(a.InSyncReplicas) && maxLag > 0 {
 		a.addEffect("All writes fail, because the cluster has %s, and min-replicas-to-write demands %d.", textfmt.Count(a.InSyncReplicas, "in-sync replica"), after)
 	}

@@ -24,6 +24,7 @@ func TestAssess(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	points := slices.Repeat([]archive.Summary{{Kind: archive.Regular}}, 9)
 	points = append(points, archive.Summary{Kind: archive.Flush, Time: now.Add(-time.Hour), Expires: now.Add(5 * time.Hour), Bytes: 5000})
+	points = append(points, archive.Summary{Kind: archive.Regular, Foreign: true})
 	replica := func(h *Host) { h.IsReplica = true }
 	backed := func(h *Host) { h.Databases[0].Backed = true }
 	for _, c := range []struct {
@@ -50,7 +51,9 @@ func TestAssess(t *testing.T) {
 		{"maxmemory 4000000 maxmemory-policy allkeys-lfu", "maxmemory-policy allkeys-lru", nil, "", false},
 
 		{"", "maxmemory 1000000", nil, "Up to 75% of the data", true},
-		{"", "maxmemory 1000000", replica, "stops being in sync", false},
+		{"", "maxmemory 1000000", replica, "stops being in sync", true},
+		{"", "maxmemory 3600000", replica, "up to 10% of the data", true},
+		{"maxmemory-policy noeviction", "maxmemory 1000000", replica, "This replica refuses writes", false},
 		{"", "maxmemory 1000000", backed, "", false},
 		{"maxmemory-policy noeviction", "maxmemory 1000000", nil, "so writes fail", false},
 		{"", "maxmemory 4000000", nil, "", false},
@@ -64,6 +67,8 @@ func TestAssess(t *testing.T) {
 		{"", "backup-every 6h,keep=9", nil, "", false},
 		{"", "min-replicas-to-write 2", nil, "All writes fail", false},
 		{"", "min-replicas-to-write 1", nil, "", false},
+		{"min-replicas-to-write 2 min-replicas-max-lag 0", "min-replicas-max-lag 10", nil, "All writes fail", false},
+		{"min-replicas-to-write 1", "min-replicas-max-lag 5", nil, "", false},
 		{"", "maxclients 10", nil, "refuses new clients", false},
 		{"", "maxclients 50", nil, "", false},
 	} {
