@@ -65,6 +65,9 @@ func (r requestTarget) DoHere(ctx context.Context, c cache.Command) (cache.Reply
 			return cache.Reply{}, err
 		}
 	}
+	if store.Writes(c.Op) {
+		r.m.reportFirstChange()
+	}
 	return r.m.Execute(ctx, c, false)
 }
 

@@ -66,10 +66,7 @@ func (e *endpoint) CheckShared(name string) error {
 
 // ApplyLogged applies a batch of changes from the primary's log.
 func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
-	if report := m.n.regions.beforeFirstChange.Load(); report != m.reportedTo.Load() {
-		(*report)(m.Region.Name())
-		m.reportedTo.Store(report)
-	}
+	m.reportFirstChange()
 	if m.diskProtection() != disk.ProtectNone {
 		m.cached.AwaitDisks(diskTimeout)
 	}

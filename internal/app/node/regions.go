@@ -165,10 +165,20 @@ func (rs *regions) indexConfig(c *ccf.Config) {
 // CountRegions returns the number of regions that have been created.
 func (n *Node) CountRegions() int { return len(n.regions.all()) }
 
-// BeforeFirstChange sets a function that this node calls, as a replica, before it applies the next
-// change from the primary's log to a database. The function is called once for each database, and
-// may run under the command lock.
+// BeforeFirstChange sets a function that this node calls before the next change of a database that
+// does not come from a Redis client: a change from the primary's log, or a write through the Go or
+// HTTP API. The function is called at least once for each such database, and may run under the
+// command lock.
 func (n *Node) BeforeFirstChange(f func(region string)) { n.regions.beforeFirstChange.Store(&f) }
+
+// reportFirstChange calls the function of Node.BeforeFirstChange, unless that function has already
+// returned for this region.
+func (m *memoryEngine) reportFirstChange() {
+	if report := m.n.regions.beforeFirstChange.Load(); report != m.reportedTo.Load() {
+		(*report)(m.Region.Name())
+		m.reportedTo.Store(report)
+	}
+}
 
 // Attributes returns a region's default attributes, for elements that are put without their own.
 func (n *Node) Attributes(name string) (cache.Attributes, error) {

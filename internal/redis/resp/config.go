@@ -89,8 +89,8 @@ type Config struct {
 	Exists        func(region string) bool
 	ExistsVersion func() int
 	Vacant        func(region string) bool
-	// BeforeFirstChange registers a function that the node calls before it applies the primary's
-	// first change to a region. It may be nil.
+	// BeforeFirstChange registers a function that the node calls before the first change to a region
+	// that does not come from this server's clients. It may be nil.
 	BeforeFirstChange func(func(region string))
 
 	// Cluster provides the hosts for the CLUSTER command. It is nil without cluster-enabled.

@@ -203,6 +203,31 @@ func TestFirstWriteToADatabaseReachesThoseWhoWait(t *testing.T) {
 	})
 }
 
+func TestFirstWriteThroughTheGoAPIIsNotified(t *testing.T) {
+	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
+		c.Client(1).Run("CONFIG SET notify-keyspace-events E$")
+		var subscribers []*respconn.Conn
+		for _, host := range c.Running() {
+			subscribers = append(subscribers, c.Client(host))
+			subscribers[host-1].Run("PSUBSCRIBE __keyevent@*__:set")
+		}
+		for _, writer := range c.Running() {
+			database, err := c.Nodes[writer].Store(fmt.Sprint("RespDB", writer))
+			if err != nil {
+				c.T.Fatal(err)
+			}
+			if _, err := database.Do(c.T.Context(), cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}}); err != nil {
+				c.T.Fatal(err)
+			}
+			for i, subscriber := range subscribers {
+				if got := subscriber.Receive(); !strings.Contains(got, fmt.Sprintf("__keyevent@%d__:set k", writer)) {
+					c.T.Errorf("host %d got %s for the write on host %d", i+1, got, writer)
+				}
+			}
+		}
+	})
+}
+
 func TestUnusedDatabasesCostNoWork(t *testing.T) {
 	cost := func(databases int) (allocated uint64, lookups int64) {
 		var calls atomic.Int64
