@@ -324,9 +324,9 @@ func (hl *List) takeoverRisk() (string, error) {
 		loss = "this host is outdated, so all that " + others + " wrote without it is lost"
 	}
 	if self.Position.Time != 0 {
-		loss += "; the copy here is of " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")
+		loss += "; this host's data is from " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")
 	}
-	return loss + ". If a missing host returns with more writes than were made here, those made here are set aside", nil
+	return loss + ". If a missing host returns with more writes than were made here, this host's writes are discarded", nil
 }
 
 // MissingHosts returns the hosts that are neither connected nor known to be loading their files.

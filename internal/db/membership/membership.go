@@ -228,7 +228,7 @@ func (reg *Registry) setDataDirAside() error {
 		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 	}
 	reg.DropFlushes(aside)
-	reg.Process.Log.Warn("this host starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
+	reg.Process.Log.Warn("this host starts as a new host; its previous data has been moved to a backup directory, and lateral restore brings back any keys", "kept_in", aside)
 	if err := reg.Process.LockDataDir(); err != nil {
 		return err
 	}

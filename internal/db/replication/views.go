@@ -224,7 +224,7 @@ func (v *Views) logView(was, next *view.View) {
 		case h.Current && !old.Current:
 			log.Info("a host is current again", "host", h.Name)
 		case old.Current && !h.Current:
-			log.Info("writes go on without a host", "host", h.Name)
+			log.Info("writes continue without a host", "host", h.Name)
 		}
 	}
 	for _, h := range was.Hosts {

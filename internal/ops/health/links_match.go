@@ -271,7 +271,7 @@ func (v *linkMatcher) missingReason(a, b cache.Member, ra, rb cache.Row, aSays, 
 	case aSays != bSays && aKnown && bKnown:
 		why = "only one end reports the link: it is being set up, or one direction is cut"
 	case !aKnown && !bKnown:
-		why = "neither end has reported: both are cut off from the hosts asked"
+		why = "neither end has reported: both are disconnected from the hosts that were asked"
 	default:
 		why = "not linked yet"
 	}

@@ -50,7 +50,7 @@ func (c *fileCensus) checkCounts(existing Policy) error {
 			return errorWithRemedy("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
 		case existing == Merge && r.Keys+keys > r.MaxKeys: // the region would evict its existing keys
 			return errorWithRemedy("raise its MaxObjects, or use --flush",
-				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
+				"region %s has MaxObjects=%d, and would get up to %d keys in addition to its %d", name, r.MaxKeys, keys, r.Keys)
 		}
 	}
 	return nil

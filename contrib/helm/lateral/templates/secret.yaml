@@ -1,6 +1,6 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */}}
 {{- if and .Values.existingSecret .Values.password }}
-{{- fail "password has no effect beside existingSecret: put it into that Secret" }}
+{{- fail "password has no effect together with existingSecret: put it into that Secret" }}
 {{- end }}
 {{- if not .Values.existingSecret }}
 {{- $name := include "lateral.name" . }}

@@ -5,7 +5,7 @@
 {{- fail "two pods would both take writes while the network between them is cut: set witness.enabled=true, or replicas=3" }}
 {{- end }}
 {{- if and $values.witness.enabled (not $two) }}
-{{- fail "the witness is the third voter beside two pods: set replicas=2" }}
+{{- fail "the witness is the third voter of a cluster with two data pods: set replicas=2" }}
 {{- end }}
 {{- $repository := required "set image.repository to where you have pushed the image of contrib/container/Containerfile" $values.image.repository }}
 {{- $name := include "lateral.name" . }}
