@@ -108,7 +108,7 @@ func TestShells(t *testing.T) {
 			}
 			for line, want := range map[string][]string{
 				"lateral me":              {"mesh"},
-				"lateral config ":         {"check", "reference", "set", "show", "unset"},
+				"lateral config ":         {"check", "get", "reference", "set", "show", "unset"},
 				"lateral mesh --wa":       {"--wait="},
 				"lateral put --as d":      {"date", "double", "duration"},
 				"lateral config check so": {"some.ccf"},
