@@ -90,7 +90,7 @@ func TestFullMemory(t *testing.T) {
 	}
 	lab.Eventually(t, time.Minute, func() error {
 		fill() // again, since the room that was set aside for gaps in the heap comes back
-		return says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "remove keys")()
+		return says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "delete keys")()
 	})
 	_, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: "Jobs"})
 	must(t, err)
