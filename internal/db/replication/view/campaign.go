@@ -102,7 +102,8 @@ func (m *Machine) Vote(now Time, from Process, ballotView ID, request bool) (all
 	case m.free && m.promisesHaveEnded():
 		// Any other campaign may replace the primary, so this host stops following the current one.
 		m.sealed = true
-		m.retryAt = max(m.retryAt, now+m.config.Lease/8)
+		m.yieldUntil = now + m.config.Lease/8
+		m.retryAt = max(m.retryAt, m.yieldUntil)
 	default:
 		return false
 	}

@@ -88,7 +88,9 @@ func (m *Machine) stepElection(out *Output) {
 		}
 	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
 		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
-			m.proposal, m.retryAt, m.attempts = m.electionView(false), 0, 0 // the earlier attempts were for another proposal
+			// The earlier attempts were for another proposal, so forget their backoff. Keep yielding to
+			// another host's campaign, which a new term would interrupt just before it ends.
+			m.proposal, m.retryAt, m.attempts = m.electionView(false), m.yieldUntil, 0
 		}
 		m.sealed = true
 		out.After = m.latestTerm()

@@ -187,6 +187,8 @@ type viewState struct {
 	// attempts counts this host's campaigns, and retryAt is the earliest time for the next one.
 	attempts int
 	retryAt  Time
+	// yieldUntil is the time until which this host lets another host's campaign run undisturbed.
+	yieldUntil Time
 }
 
 // New returns the Machine for a starting process, with the record r from its disk. self.ID is used
