@@ -179,8 +179,8 @@
 // the quotations up, and keeps the list from growing.
 //
 //   - Commands wait or are refused on the host that has the fault (trouble.sick, isAble), since it cannot reach a
-//     quorum: "A host that is paused or disconnected from the primary serves again within five seconds of the end of that
-//     fault."
+//     quorum: "A paused host serves again within five seconds after it resumes." "A host that was disconnected from the
+//     primary serves again within five seconds after the network recovers."
 //   - They do so on all hosts while faults overlap (episode.excuses), since no healthy majority may be left: "After overlapping faults, all hosts serve again within five seconds of the end of the last fault."
 //   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
 //     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
