@@ -33,8 +33,14 @@ func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e ca
 		return m.findAtPrimary(ctx, key)
 	}
 	for range maxFinds {
-		generation := m.Region.Generation(key)
+		generation, wasBacked := m.Region.Generation(key), m.isBacked()
 		e, found, err = m.cached.FindOnce(ctx, key, peers)
+		// Turning the backing tier off closes its connections, which fails the reads in flight.
+		// Memory holds all keys by then.
+		if err != nil && wasBacked && !m.isBacked() {
+			e, found = m.cached.Peeker(key)()
+			return e, found, nil
+		}
 		if found || err != nil || generation == 0 {
 			return e, found, err
 		}
@@ -55,6 +61,8 @@ func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e ca
 	}
 	return cache.Element{}, false, nil
 }
+
+func (m *memoryEngine) isBacked() bool { return m.localDB.Backed.Load() != nil }
 
 func (m *memoryEngine) Load(ctx context.Context, key string, from cached.Source) (cache.Element, error) {
 	if m.n.local.Closed.Load() {
