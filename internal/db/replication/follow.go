@@ -46,6 +46,8 @@ type Following struct {
 	acked uint64 // the last index acknowledged to the primary
 
 	epoch view.EpochID // the epoch of the subscription
+	// subscribedAt is the log position from which the subscription asked to resume.
+	subscribedAt view.Position
 
 	cleared bool // the data has been discarded for a full sync
 	// cancelFilled cancels the work that completes a full sync (Copy.Filled). It is nil if none is
@@ -107,7 +109,7 @@ func (f *Following) reconcile() {
 		position, f.wantsFullSync = view.Position{}, false
 	}
 	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
-	f.cleared = false
+	f.cleared, f.subscribedAt = false, position
 }
 
 func (f *Following) sendSubscribe(s subscribeRequest) {
@@ -286,11 +288,21 @@ func (f *Following) ack() []byte {
 	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.core.followed.fullSyncPending)))
 }
 
+// outcomesSeenFrom returns the log position after which the subscription has delivered the outcome
+// of every request. A resumed subscription skips no outcome, whereas a full sync contains none.
+func (f *Following) outcomesSeenFrom() logPlace {
+	from := f.subscribedAt
+	if f.core.followed.fullSyncPending || from.Inexact || from.Epoch == (view.EpochID{}) {
+		return logPlace{f.core.followed.appliedEpoch, f.core.followed.applied}
+	}
+	return logPlace{from.Epoch.First, from.Index}
+}
+
 // onDataComplete is called when the local data starts to match the primary's log: after the first
 // frame of a resumed subscription, or after the last frame of a full sync.
 func (f *Following) onDataComplete() {
 	f.core.marker.mark(f.core.log, true)
-	f.core.ledger.begin(logPlace{f.core.followed.appliedEpoch, f.core.followed.applied})
+	f.core.ledger.begin(f.outcomesSeenFrom())
 	f.core.state.Refused = ""
 	f.core.wake()
 	if !f.core.followed.fullSyncPending {
