@@ -31,10 +31,11 @@ type Grants struct {
 func (g *Grants) begin() {
 	g.terms, g.linked = partial.Terms{}, nil
 	inherited := g.core.View().Lights
-	if g.views.out.LeasesEnded {
+	remaining := g.core.config.Silence - g.views.out.LeasesAge
+	if g.views.out.LeasesEnded || remaining <= 0 {
 		inherited = nil
 	}
-	g.directory.Begin(g.now, g.core.config.Silence, inherited)
+	g.directory.Begin(g.now, remaining, inherited)
 }
 
 func (g *Grants) now() view.Time { return time.Since(g.core.clock.began) }

@@ -2,7 +2,10 @@
 
 package view
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Light hosts are not in the host list, and their leases are managed by package partial. But an
 // election can finish before those leases expire. So the view lists the light host processes that
@@ -43,6 +46,22 @@ func (m *Machine) HasEnded(process Process) bool {
 func (v *View) Precedes(later *View) bool {
 	descends, contested := later.descendsFrom(v)
 	return descends && !contested
+}
+
+// minLeaseAge returns for how long no primary can have granted a lease, at the moment when next
+// replaces the current view. It returns 0 unless the current view's primary is an earlier process of
+// this host, which had exited before this process learned of the view.
+func (m *Machine) minLeaseAge(next *View) time.Duration {
+	v := m.View
+	if v == nil || next.Number != v.Number+1 {
+		return 0
+	}
+	// A process with a new name or address may be a clone of a primary that still runs.
+	if v.Primary != m.Host || v.Epoch().Process == m.self.Process || m.in.Moved {
+		return 0
+	}
+	age := m.now - m.installedAt
+	return age - age/64 // this host's clock may run faster than the lease holder's
 }
 
 // outlastsLeases reports whether the given view was decided after the current primary's lease had

@@ -40,7 +40,7 @@ func (w *world) inheritLights(h *host) {
 		return
 	}
 	for _, process := range h.machine.View.Lights {
-		h.waitsUntil[process-firstLight] = w.now + lease
+		h.waitsUntil[process-firstLight] = w.now + lease - h.out.LeasesAge
 	}
 }
 

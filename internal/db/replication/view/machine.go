@@ -100,6 +100,8 @@ type Output struct {
 	// LeasesEnded means that the leases of all earlier primaries had expired when this primary was
 	// elected.
 	LeasesEnded bool
+	// LeasesAge is the minimum age of the earlier primaries' leases when this primary was elected.
+	LeasesAge time.Duration
 
 	// SoleCopy means that the host is, or may become, the primary of several hosts, with no in-sync
 	// replica that could replace it (standby.go).
@@ -159,8 +161,9 @@ type epochState struct {
 	// lease is the time at which this host's lease expires.
 	lease Time
 
-	leasesEnded bool   // all earlier leases had expired when this primary was elected
-	successor   HostID // the host that the primary was asked to hand over to, or 0
+	leasesEnded bool          // all earlier leases had expired when this primary was elected
+	leasesAge   time.Duration // see Output.LeasesAge
+	successor   HostID        // the host that the primary was asked to hand over to, or 0
 
 }
 
@@ -279,7 +282,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
 	}
 	out.Unsteady, out.LeasesEnded = lateLinks > 1 && m.isUnsteady(m.config.Lease/2), m.leasesEnded
-	out.Refused = m.wasRefused()
+	out.Refused, out.LeasesAge = m.wasRefused(), m.leasesAge
 	if out.Leads {
 		m.lease = m.primaryLease()
 		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover
@@ -323,7 +326,7 @@ func (m *Machine) Decided(now Time, v *View) {
 // because v's primary may still hold a lease from the voters of the previous view.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
-		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
+		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v), leasesAge: m.minLeaseAge(v)}
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}
