@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/quorum"
 	"lateral/internal/base/textfmt"
 )
 
@@ -105,6 +106,30 @@ func votesOf(o *cache.OrderStatus) (v voteCounts) {
 	return v
 }
 
+// upcomingVotes counts the voters that the primary is about to appoint. Hosts that have stopped get
+// their votes back as soon as the running hosts outnumber them, so the return of one host can use up
+// the spare votes.
+func upcomingVotes(o *cache.OrderStatus) voteCounts {
+	permanent, running := 0, 0
+	for _, h := range o.Hosts {
+		if h.Ephemeral {
+			continue
+		}
+		permanent++
+		if h.State != cache.HostMissing {
+			running++
+		}
+	}
+	votes, all := votesOf(o), quorum.MaxVotes(permanent, running)
+	if all%2 == 0 && all > running {
+		all-- // a missing host gets no vote that would make the number of voters even
+	}
+	if all > votes.all {
+		votes.all, votes.missing = all, max(all-running, 0)
+	}
+	return votes
+}
+
 // spare returns how many more voters can fail without losing the quorum. It is negative if the
 // quorum is already lost.
 func (v voteCounts) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
@@ -141,7 +166,7 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 	// that has no member list yet does not know that setting, and so promises nothing.
 	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0}
 	var text string
-	switch spare := min(heirs, votes.spare()); {
+	switch spare := min(heirs, votes.spare(), upcomingVotes(o).spare()); {
 	case primary == "":
 		text = "This host has no primary, so it cannot tell which failures the cluster survives."
 	case len(o.Hosts) == 1:

@@ -5,10 +5,9 @@ package view
 import (
 	"cmp"
 	"slices"
-)
 
-// maxVoters limits the heartbeat traffic, since all voters send heartbeats to each other.
-const maxVoters = 7
+	"lateral/internal/base/quorum"
+)
 
 // assignVotes decides which hosts vote in a view that is being built. It gives out as many votes as
 // possible, provided that the hosts that keep running have a majority. For example, if three of
@@ -47,7 +46,7 @@ func (m *Machine) assignVotes(next *View) {
 			prefer(b.Votes, a.Votes),
 		)
 	})
-	seats := min(len(candidates), 2*staying-1, maxVoters)
+	seats := quorum.MaxVotes(len(candidates), staying)
 	if lasting == 1 {
 		seats = min(seats, 3)
 	}

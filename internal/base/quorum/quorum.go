@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package quorum has the rule for how many hosts vote. The primary assigns votes by this rule, and
+// status uses it to predict which failures the cluster survives.
+package quorum
+
+// maxVoters limits the heartbeat traffic, since all voters send heartbeats to each other.
+const maxVoters = 7
+
+// MaxVotes returns how many of the hosts can have a vote, so that the running hosts have a majority.
+func MaxVotes(hosts, running int) int { return min(hosts, 2*running-1, maxVoters) }
