@@ -105,8 +105,23 @@ func (s *survivalRun) checkProgress() {
 		if len(s.where(func(h *survivalHost) bool { return h.runs() && h.links.loss > heavyLoss })) > 0 {
 			limit = badLinksTime
 		}
-		s.demandService("progress", hosts, limit)
+		if failure := s.awaitService(hosts, limit); failure != "" && !s.onlyCopyIsDown() {
+			s.reportViolation("progress: %s", failure)
+		}
 	}
+}
+
+// onlyCopyIsDown reports whether the newest view lists only its primary as in sync, and that host is
+// down. A check can begin without knowing this view: if the primary died just after a majority had
+// voted for it, the view shows up only when the voters complete the ballot. The voters must then
+// wait, because they cannot know whether the primary has acknowledged writes.
+func (s *survivalRun) onlyCopyIsDown() bool {
+	s.observe()
+	s.state.Lock()
+	defer s.state.Unlock()
+	v := s.newest
+	hasReplica := slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.Current && h.ID != v.Primary })
+	return !hasReplica && len(s.whereLocked(func(h *survivalHost) bool { return h.id == v.Primary && h.runs() })) == 0
 }
 
 // checkRecovery heals all faults, starts all hosts, and checks that the cluster recovers. A

@@ -156,6 +156,14 @@ func (s *survivalRun) fillMemory(a *application) {
 // demandService checks that each of the hosts acknowledges a new write and answers a read within
 // limit. check labels the violation.
 func (s *survivalRun) demandService(check string, hosts []*survivalHost, limit time.Duration) {
+	if failure := s.awaitService(hosts, limit); failure != "" {
+		s.reportViolation("%s: %s", check, failure)
+	}
+}
+
+// awaitService waits until each of the hosts has acknowledged a new write and answered a read. It
+// describes the failure if that takes longer than limit, and otherwise returns "".
+func (s *survivalRun) awaitService(hosts []*survivalHost, limit time.Duration) string {
 	began := s.now()
 	why := s.await(limit, func() string {
 		waiting := s.where(func(h *survivalHost) bool {
@@ -167,9 +175,10 @@ func (s *survivalRun) demandService(check string, hosts []*survivalHost, limit t
 		s.probe(waiting, true)
 		return fmt.Sprint(waiting)
 	})
-	if why != "" {
-		s.reportViolation("%s: from %v to %v %s did not serve\n%s", check, began, s.now(), why, s.describe())
+	if why == "" {
+		return ""
 	}
+	return fmt.Sprintf("from %v to %v %s did not serve\n%s", began, s.now(), why, s.describe())
 }
 
 // describe says what each running host knows.
