@@ -91,14 +91,14 @@ func TestFailover(t *testing.T) {
 	for _, f := range faults {
 		rows = append(rows, []string{f.name})
 	}
-	for _, kind := range sites {
+	for column, kind := range sites {
 		rows[0] = append(rows[0], kind.name)
 		var running sync.WaitGroup
 		for i, f := range faults {
 			running.Go(func() {
 				cell := "–"
-				// A fault has its number, since the name of a test becomes part of socket paths, which must be short.
-				t.Run(fmt.Sprint(kind.name, "/", i), func(t *testing.T) { cell = kind.undergo(t, f).String() })
+				// Subtests are numbered, because the name of a test becomes part of socket paths, which must be short.
+				t.Run(fmt.Sprint(column, "/", i), func(t *testing.T) { cell = kind.undergo(t, f).String() })
 				rows[1+i] = append(rows[1+i], cell)
 			})
 		}
@@ -109,7 +109,7 @@ func TestFailover(t *testing.T) {
 
 // undergo starts a site, measures a fault, and judges the lost writes if the site is Lateral's.
 func (k siteKind) undergo(t *testing.T, f fault) faultResult {
-	t.Log(f.name)
+	t.Logf("%s: %s", k.name, f.name)
 	if k.promised == nil {
 		if f.lasts >= blip {
 			lab.OnlyExhaustive(t, "only measures Sentinel")
