@@ -26,8 +26,10 @@ func (m *Machine) stepPrimary(out *Output) {
 	}
 	m.blockedFor = m.now - m.unblockedAt
 	// Other voters may have begun an election. Resign if this host is unlikely to win a campaign of
-	// its own, which would then only interrupt theirs.
-	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
+	// its own, which would then only interrupt theirs. Also resign if the view change is held back,
+	// because writes would wait in vain for the voter that no longer accepts the log.
+	heldBack := unfit && m.proposal == nil
+	hopeless := heldBack || m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
 	// A primary that cannot store its vote cannot drop a replica, so it resigns and lets an
 	// election do that. But an election would keep a replica that is merely late. For such a
@@ -37,7 +39,7 @@ func (m *Machine) stepPrimary(out *Output) {
 	switch {
 	case blocked, needsOthers, m.resigns():
 		m.epochEnded = true
-	case !due, unfit && m.proposal == nil:
+	case !due, heldBack:
 	case m.decidesAlone(next):
 		m.decideAlone(next)
 	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.canVote):
