@@ -8,4 +8,13 @@ package quorum
 const maxVoters = 7
 
 // MaxVotes returns how many of the hosts can have a vote, so that the running hosts have a majority.
-func MaxVotes(hosts, running int) int { return min(hosts, 2*running-1, maxVoters) }
+// The running hosts get their votes first.
+func MaxVotes(hosts, running int) int {
+	votes := min(hosts, 2*running-1, maxVoters)
+	// An even number of voters survives no more failures than one voter fewer, so an absent host gets
+	// no vote that would make the number even.
+	if votes%2 == 0 && votes > running {
+		votes--
+	}
+	return votes
+}

@@ -121,9 +121,6 @@ func upcomingVotes(o *cache.OrderStatus) voteCounts {
 		}
 	}
 	votes, all := votesOf(o), quorum.MaxVotes(permanent, running)
-	if all%2 == 0 && all > running {
-		all-- // a missing host gets no vote that would make the number of voters even
-	}
 	if all > votes.all {
 		votes.all, votes.missing = all, max(all-running, 0)
 	}

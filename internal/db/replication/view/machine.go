@@ -162,7 +162,7 @@ type epochState struct {
 	lease Time
 
 	leasesEnded bool          // all earlier leases had expired when this primary was elected
-	leasesAge   time.Duration // see Output.LeasesAge
+	leasesAge   time.Duration // minimum age of the earlier primaries' leases at the election
 	successor   HostID        // the host that the primary was asked to hand over to, or 0
 
 }

@@ -50,12 +50,9 @@ func (m *Machine) assignVotes(next *View) {
 	if lasting == 1 {
 		seats = min(seats, 3)
 	}
-	// An even number of voters survives no more failures than one voter fewer, so take the last
-	// vote away if its host is absent. With two voters, also take it from a host that is not in
-	// sync: that host could not take over, and the primary would have to wait for it after a
-	// restart.
-	last := candidates[seats-1]
-	if seats%2 == 0 && (!last.stays || (seats == 2 && !last.Current)) {
+	// The second of two voters must be in sync. Otherwise it could not take over, and the primary
+	// would have to wait for it after a restart.
+	if seats == 2 && !candidates[1].Current {
 		seats--
 	}
 	for i, c := range candidates {
