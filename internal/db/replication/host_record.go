@@ -71,12 +71,6 @@ func decodeLine(text []byte) (r hostRecord, err error) {
 	return r, nil
 }
 
-// ReadRecord decodes the bytes that were passed to Host.Save.
-func ReadRecord(text []byte) (view.Record, error) {
-	r, err := decodeRecord(text)
-	return r.Record, err
-}
-
 // A recordWriter stores the hostRecord in the background. A slow disk delays a reconcile pass only
 // briefly: the host keeps working while the write is in progress, and only its votes wait. Only the
 // reconcile goroutine may use a recordWriter, except for the field problem.

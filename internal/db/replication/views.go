@@ -197,6 +197,23 @@ func (v *Views) campaign(after uint64, proposal *view.View) {
 	v.ensureBallot().Campaign(after, value)
 }
 
+// Accepted returns the proposals for the next view that this host has voted for. Any of them may
+// already be decided without this host knowing. The fault simulator uses it to check progress.
+func (v *Views) Accepted() (ids []view.ID) {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	if v.ballot == nil || v.ballot.State() == nil {
+		return nil
+	}
+	for _, entry := range v.ballot.State().Entries {
+		var proposal view.View
+		if json.Unmarshal(entry.Value, &proposal) == nil && proposal.Check() == nil {
+			ids = append(ids, proposal.ID())
+		}
+	}
+	return ids
+}
+
 func (v *Views) record() hostRecord {
 	if v.machine.View == nil {
 		return v.recorder.latest

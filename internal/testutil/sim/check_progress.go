@@ -105,21 +105,35 @@ func (s *survivalRun) checkProgress() {
 		if len(s.where(func(h *survivalHost) bool { return h.runs() && h.links.loss > heavyLoss })) > 0 {
 			limit = badLinksTime
 		}
-		if failure := s.awaitService(hosts, limit); failure != "" && !s.onlyCopyIsDown() {
+		accepted := s.acceptedViews()
+		if failure := s.awaitService(hosts, limit); failure != "" && !s.electedHostIsDown(accepted) {
 			s.reportViolation("progress: %s", failure)
 		}
 	}
 }
 
-// onlyCopyIsDown reports whether the newest view lists only its primary as in sync, and that host is
-// down. A check can begin without knowing this view: if the primary died just after a majority had
-// voted for it, the view shows up only when the voters complete the ballot. The voters must then
-// wait, because they cannot know whether the primary has acknowledged writes.
-func (s *survivalRun) onlyCopyIsDown() bool {
+// acceptedViews returns the proposals for a next view that some host has voted for. It includes the
+// votes of hosts that have just died, because their messages may still arrive.
+func (s *survivalRun) acceptedViews() (ids []view.ID) {
+	for _, h := range s.where(func(h *survivalHost) bool { return h.life != nil }) {
+		ids = append(ids, h.life.replicator().Views.Accepted()...)
+	}
+	return ids
+}
+
+// electedHostIsDown reports whether the newest view is one of the accepted proposals, and its only
+// in-sync host is down. If a host dies just after a majority has voted for it, its view shows up
+// only when the voters complete the ballot. The voters must then wait, because they cannot know
+// whether the host has acknowledged writes. A view that was first proposed during the check is no
+// excuse.
+func (s *survivalRun) electedHostIsDown(accepted []view.ID) bool {
 	s.observe()
 	s.state.Lock()
 	defer s.state.Unlock()
 	v := s.newest
+	if !slices.Contains(accepted, v.ID()) {
+		return false
+	}
 	hasReplica := slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.Current && h.ID != v.Primary })
 	return !hasReplica && len(s.whereLocked(func(h *survivalHost) bool { return h.id == v.Primary && h.runs() })) == 0
 }

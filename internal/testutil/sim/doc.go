@@ -196,7 +196,10 @@
 //   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "Host A loses power. At the same moment, Lateral crashes on all other hosts that have the latest writes. (2) The crashed hosts stay down or have failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
-//   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "A host that you stop hands its vote over".
+//   - No progress is required while a host is away that may have served alone (canGoOn,
+//     electedHostIsDown). It was either handed the votes, or elected as the only in-sync host: "A host
+//     that you stop hands its vote over". "If the primary fails while it has no in-sync replica, the
+//     other hosts wait for it".
 //   - No progress is required of a host with an old disk or a new address (isAble), since it may
 //     have forgotten a vote or be a clone: "A host that cannot know that it has the newest data".
 //   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are
