@@ -187,6 +187,12 @@ func (m *member) isStayingHost() bool {
 	return m.participates() && !m.received.Stopping && !m.state.Light
 }
 
+// PrepareStop records that this host will stop once its clients' commands have finished. From then
+// on, the host does not take over from a primary that merely stopped responding.
+func (v *Views) PrepareStop() {
+	v.core.update(func() { v.stopsSoon = true })
+}
+
 // Stop announces that this host is stopping, and waits briefly until the other hosts can continue
 // without it.
 func (v *Views) Stop(ctx context.Context) {

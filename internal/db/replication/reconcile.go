@@ -140,7 +140,7 @@ func (o *Replicator) stepViews() view.Output {
 // input collects this host's state for a step of the view state machine.
 func (o *Replicator) input() view.Input {
 	v := &o.Views
-	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, StopsSoon: v.stopsSoon, Remove: v.removals, Takeover: v.takeover}
 	in.Failover = o.Failovers.due()
 	in.Moved, in.Vacated = v.reconcileAddresses()
 	in.Behind = o.filesLag()

@@ -41,6 +41,8 @@ type Views struct {
 	stopping bool
 	removals []view.HostID
 	takeover bool
+	// stopsSoon is set when a shutdown begins, before the other hosts learn of it.
+	stopsSoon bool
 	// clusterTakeoverAfter is the cluster's setting takeover-after. It is 0 if that is not set, and
 	// negative for never.
 	clusterTakeoverAfter time.Duration

@@ -6,6 +6,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"lateral/internal/app/node"
 )
 
 // Stop shuts a host down cleanly, in the same sequence of steps as "lateral run".
@@ -13,7 +15,7 @@ func (c *Cluster) Stop(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
 	delete(c.Nodes, host)
-	n.AwaitSuccessors(context.Background())
+	node.OfNode(n.Node).BeginShutdown(context.Background())
 	n.StopServer()
 	if err := n.Close(); err != nil {
 		c.T.Errorf("the stop of h%d: %v", host, err)

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 
+	"lateral/internal/app/node"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/resp/handover"
 )
@@ -15,7 +16,7 @@ import (
 func (c *Cluster) StopForRestart(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
-	n.AwaitSuccessors(context.Background())
+	node.OfNode(n.Node).BeginShutdown(context.Background())
 	n.Server.ParkClients()
 	c.Stop(host)
 	c.parked[host] = n.HandOver()

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/app/node"
 	"lateral/internal/storage/persist"
 	"lateral/internal/testutil/memfs"
 )
@@ -105,7 +106,7 @@ func (c *cluster) endService(l *incarnation, how string) {
 		how = "crash"
 	}
 	if how == "stop" {
-		l.node.AwaitSuccessors(c.ctx())
+		node.OfNode(l.node).BeginShutdown(c.ctx())
 		l.closing.Store(int64(c.now()))
 		l.stopRESP()
 	} else if disk := c.power.disks[l.host]; disk != nil {

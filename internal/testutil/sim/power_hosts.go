@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/ccf"
+	"lateral/internal/app/node"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
@@ -192,7 +193,7 @@ func (c *cluster) shutDown(n int) {
 	l.power.stopping = c.now()
 	c.mu.Unlock()
 	c.working.Go(func() {
-		l.node.AwaitSuccessors(c.ctx())
+		node.OfNode(l.node).BeginShutdown(c.ctx())
 		l.stopRESP()
 		c.recordDurableState(l)
 		c.end(n, "stop")

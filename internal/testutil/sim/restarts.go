@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"time"
+
+	"lateral/internal/app/node"
 )
 
 // This file generates plans in which clients keep sending while hosts restart or have faults.
@@ -207,7 +209,7 @@ func (c *cluster) roll(s Step) {
 			continue
 		}
 		if s.Args[0] == "stop" {
-			old.node.AwaitSuccessors(c.ctx())
+			node.OfNode(old.node).BeginShutdown(c.ctx())
 		}
 		c.end(n, s.Args[0])
 		<-old.gone

@@ -58,6 +58,9 @@ type Input struct {
 	Behind   bool // the files have stopped keeping up with the writes
 	Unsaved  bool // the Record of the last step is not on disk yet
 	Stopping bool
+	// StopsSoon means that a shutdown has begun. The host finishes its clients' commands before it
+	// sets Stopping.
+	StopsSoon bool
 	// Preferred favors the host as the primary, for example because it serves Redis clients.
 	Preferred bool
 

@@ -46,10 +46,11 @@ func (m *Machine) takeoverIsDue(other Host) bool {
 // timesTakeover reports whether the silence of the other host can lead to a takeover by this host.
 // A process that has just started does not take over unless Config.TakeoverAtStart is set. It has
 // not seen the other host stop responding, and cannot know for how long that host has been serving
-// alone.
+// alone. A host that is shutting down does not take over either, because it would risk a split brain
+// for a few seconds of service.
 func (m *Machine) timesTakeover() bool {
 	informed := m.View.IsInSync(m.self.Process) || m.config.TakeoverAtStart
-	return informed && m.View.IsPair()
+	return informed && m.View.IsPair() && !m.in.StopsSoon && !m.in.Stopping
 }
 
 // WillTakeOver reports whether this host becomes the primary without an operator, if the other host

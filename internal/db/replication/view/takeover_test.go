@@ -50,3 +50,16 @@ func TestChangeOfTheWaitKeepsTheLeaseSafe(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppingReplicaDoesNotTakeOverFromASilentPrimary(t *testing.T) {
+	w := newWorld("dd")
+	for _, step := range []string{"1s", "is Pf", "isolate 1", "3s", "stop 1", "60s"} {
+		w.play(step)
+	}
+	if w.failure != "" {
+		t.Error(w.failure)
+	}
+	if w.hosts[1].machine.leads() {
+		t.Error("the replica has become a second primary during its shutdown")
+	}
+}
