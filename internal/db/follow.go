@@ -219,6 +219,7 @@ func (d *DB) BeginImport() { d.watchers.SendMissed() }
 
 // Import stores one record of a full sync. Nothing is written to the files.
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
+	d.table.SetLoading(true)
 	// Evict only before the start of a value, not between the parts of a collection.
 	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) {
 		d.table.Evict()
@@ -240,6 +241,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 // EndImport must be called after the last record of a full sync.
 func (d *DB) EndImport() {
 	d.partial.inFullSync.Store(false)
+	d.table.SetLoading(false)
 	if d.tiered.Load() {
 		d.table.Evict()
 	}

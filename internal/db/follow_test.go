@@ -88,6 +88,44 @@ func TestEffectsGiveEqualCopies(t *testing.T) {
 	})
 }
 
+// Under a ulimit, a host evicts for heap fragmentation only while Budget.Stored rises. A host that
+// merely restarts or does a full sync must keep all keys.
+func TestOnlyNewWritesCountAsStored(t *testing.T) {
+	p := newPlayer(t, 1, setup{})
+	write := func(key string) {
+		p.apply(cache.Command{Op: cache.Put, Key: key, Value: cache.Value{Bytes: strings.Repeat("v", 1000)}})
+	}
+	for i := range 100 {
+		write(fmt.Sprint("old", i))
+	}
+	var snapshot tape
+	p.export(&snapshot, func() {})
+	p.log = nil
+	write("new")
+
+	for name, load := range map[string]func(*host){
+		"files": func(h *host) { h.must(h.restore(snapshot, journal.Files)) },
+		"full sync": func(h *host) {
+			h.must(h.follow(snapshot))
+			for _, d := range h.dbs {
+				d.EndImport()
+			}
+		},
+	} {
+		replica := p.newCopy()
+		load(replica)
+		replica.budget.SetLimit(1 << 30)
+		if used, stored := replica.budget.Used(), replica.budget.Stored(); used < 100*1000 || stored != 0 {
+			t.Errorf("%s: loading has used %d bytes, of which %d count as stored", name, used, stored)
+		}
+		replica.must(replica.follow(p.log))
+		replica.budget.Reconcile()
+		if stored := replica.budget.Stored(); stored < 1000 || stored >= 2000 {
+			t.Errorf("%s: a later write of 1000 bytes counts as %d", name, stored)
+		}
+	}
+}
+
 func TestFilesRestoreALocalDatabase(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](10, 2000), func(seed uint64) {
 		s := sometimesBounded(seed)

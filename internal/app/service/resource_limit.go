@@ -55,7 +55,8 @@ type mappedHeap struct {
 // allocation.
 //
 // A higher estimate causes evictions. It therefore rises only while ordinary writes are storing
-// values, and not because of the space that deletions leave or the buffers of a large command.
+// values. It does not rise because of the space that deletions leave, the buffers of a large command,
+// or the data that a host loads from its files or in a full sync.
 func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, largest int64) {
 	if p.mappable == 0 {
 		a.unusable = 0

@@ -373,7 +373,8 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 // Used returns the memory in use, in bytes.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// Stored returns roughly how many bytes writes have added since startup. Removals do not reduce it.
+// Stored returns roughly how many bytes writes have added since startup. Removals do not reduce it,
+// and loading existing data (see Table.SetLoading) does not raise it.
 func (b *Budget) Stored() int64 { return b.stored.Load() }
 
 // Limited reports whether there is a limit.

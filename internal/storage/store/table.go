@@ -80,7 +80,8 @@ type Table struct {
 	evictions atomic.Uint64 // number of live entries evicted
 	expiredAt HighWater     // the latest time passed to NoteExpiry, in Unix ms
 
-	restoring bool // the table is being loaded from files
+	restoring bool        // the table is being loaded from files
+	loading   atomic.Bool // the table is being loaded from files or by a full sync
 
 	timedHashes   atomic.Int64 // total number of hashes in the shards' deadline indexes
 	expiredFields atomic.Uint64
@@ -121,7 +122,10 @@ func (t *Table) Budget() *Budget { return t.budget }
 // SetRestoring sets whether the table is being loaded from files. The files record their own
 // evictions, so the table does not evict on insertion meanwhile. SetRestoring must not be called
 // while the table is in use.
-func (t *Table) SetRestoring(restoring bool) { t.restoring = restoring }
+func (t *Table) SetRestoring(restoring bool) {
+	t.restoring = restoring
+	t.SetLoading(restoring)
+}
 
 func shardsFor(maxObjects int) int {
 	if maxObjects >= 0 && maxObjects <= fewObjects {

@@ -128,15 +128,36 @@ func (t *Table) addWeight(s *shard, e *Entry, delta int64) {
 	}
 }
 
+// reportWeight passes the unreported change in the weight of a shard's entries to the Budget.
 func (t *Table) reportWeight(s *shard) {
-	t.budget.Add(s.tally.unreported)
-	if s.tally.unreported > 0 {
+	if s.tally.unreported > 0 && !t.loading.Load() {
 		t.budget.stored.Add(s.tally.unreported)
 	}
-	if t.replicationLog != nil {
-		t.budget.addReplicated(s.tally.unreported)
-	}
+	t.addToBudget(s.tally.unreported)
 	s.tally.unreported = 0
+}
+
+func (t *Table) addToBudget(bytes int64) {
+	t.budget.Add(bytes)
+	if t.replicationLog != nil {
+		t.budget.addReplicated(bytes)
+	}
+}
+
+// SetLoading sets whether the table is being filled with existing data, from files or by a full
+// sync. Budget.Stored does not count that data. SetLoading must not be called under a shard's lock.
+func (t *Table) SetLoading(loading bool) {
+	if t.loading.Load() == loading {
+		return
+	}
+	// Report the pending weights first, so that they are attributed to the phase that is ending.
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		t.reportWeight(s)
+		s.mu.Unlock()
+	}
+	t.loading.Store(loading)
 }
 
 // reweigh recomputes each shard's overhead (memory that belongs to no entry), and reports the
@@ -167,7 +188,7 @@ func (t *Table) reweigh() {
 		}
 		spare += min(int64(len(s.free))*perSlot, mostUnused)
 		spare += s.spareIndex()
-		s.tally.unreported += spare - s.tally.overhead
+		t.addToBudget(spare - s.tally.overhead)
 		s.tally.overhead = spare
 		t.reportWeight(s)
 		s.mu.Unlock()
