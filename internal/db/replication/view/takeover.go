@@ -115,6 +115,9 @@ func (m *Machine) earliestTakeover(other Host) time.Duration {
 // isStranded reports whether this host should take over because an election would need hosts that
 // will not return. It is false if a reachable peer would be a better primary, or still supports the
 // current one.
+//
+// This also applies to a host that is shutting down. The missing hosts count as lost for good, so
+// postponing the takeover until the restart would save none of their writes.
 func (m *Machine) isStranded() bool {
 	better := func(p peer) bool { return m.sharesView(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
 	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
