@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"lateral/internal/db/replication/view"
 )
 
 func TestUndecidedHistoryFails(t *testing.T) {
@@ -143,6 +145,28 @@ func TestExceptions(t *testing.T) {
 	for i := 1; i < len(parts); i += 2 {
 		if !strings.Contains(manual, parts[i]) {
 			t.Errorf("the manual lacks %q", parts[i])
+		}
+	}
+}
+
+func TestDeadPrimaryExcusesOnlyAnEarlierElection(t *testing.T) {
+	elected := func(number uint64, replicaInSync bool) *view.View {
+		hosts := []view.Host{{Current: true}, {Current: replicaInSync}}
+		hosts[0].ID, hosts[1].ID = 1, 2
+		return &view.View{Number: number, Primary: 1, Hosts: hosts, Epochs: make([]view.Epoch, 1)}
+	}
+	acceptedBeforeCheck := []view.ID{elected(5, false).ID()}
+	for name, c := range map[string]struct {
+		newest  *view.View
+		excused bool
+	}{
+		"elected before the check":     {elected(5, false), true},
+		"elected during the check":     {elected(6, false), false},
+		"an in-sync replica is listed": {elected(5, true), false},
+	} {
+		s := survivalRun{sites: []*survivalHost{nil}, newest: c.newest} // no host runs
+		if got := s.electedHostIsDown(acceptedBeforeCheck); got != c.excused {
+			t.Errorf("%s: excused is %v, want %v", name, got, c.excused)
 		}
 	}
 }
