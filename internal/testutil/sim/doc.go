@@ -199,7 +199,7 @@
 //   - No progress is required while a host is away that may have served alone (canGoOn,
 //     electedHostIsDown). It was either handed the votes, or elected as the only in-sync host: "A host
 //     that you stop hands its vote over". "If the primary fails while it has no in-sync replica, the
-//     other hosts wait for it".
+//     other hosts wait for that primary to return".
 //   - No progress is required of a host with an old disk or a new address (isAble), since it may
 //     have forgotten a vote or be a clone: "A host that cannot know that it has the newest data".
 //   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are
