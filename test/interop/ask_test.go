@@ -231,10 +231,20 @@ func askMany(t *testing.T, j *jvm, l *lateral.Node) {
 	t.Helper()
 	const many = 20_000
 	j.ask("fill beta many %d 200", many)
-	if h := askJava(t, l, time.Minute, cache.Command{Op: cache.Keys, Region: "beta"}); h.Err != "" || len(h.Keys) != many {
+	// Lateral waits ten seconds for a listing. On a busy machine, a JVM that has not compiled its
+	// serialization code yet can need longer.
+	askUntilAnswered := func(c cache.Command) (h cache.JavaHeld) {
+		t.Helper()
+		eventually(t, fmt.Sprint(c.Op, " is answered"), func() bool {
+			h = askJava(t, l, time.Minute, c)
+			return !strings.Contains(h.Err, "not answered in time")
+		})
+		return h
+	}
+	if h := askUntilAnswered(cache.Command{Op: cache.Keys, Region: "beta"}); h.Err != "" || len(h.Keys) != many {
 		t.Errorf("%d keys, %s", len(h.Keys), h.Err)
 	}
-	h := askJava(t, l, time.Minute, cache.Command{Op: cache.GetMatching, Region: "beta", Pattern: "many.*"})
+	h := askUntilAnswered(cache.Command{Op: cache.GetMatching, Region: "beta", Pattern: "many.*"})
 	if h.Err != "" || len(h.Elements) != many || !strings.HasPrefix(h.Elements[many-1].Value.Bytes, "xxx") {
 		t.Errorf("%d elements, %s", len(h.Elements), h.Err)
 	}
