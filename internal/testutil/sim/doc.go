@@ -193,7 +193,9 @@
 //     "Without a witness, both hosts accept writes once they have been partitioned for 30 seconds."
 //   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all hosts lose power at once, at most the last second of writes is lost." The same holds if "The disks of all hosts with the latest writes
 //     are lost or damaged".
-//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "Host A loses power. At the same moment, Lateral crashes on all other hosts that have the latest writes. (2) The crashed hosts stay down or have failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
+//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever:
+//     "One host loses power, and Lateral crashes at the same moment on all other hosts that have the latest writes",
+//     and each crashed host "stays down or has failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host is away that may have served alone (canGoOn,
