@@ -20,7 +20,29 @@ type throttle struct {
 	mu    sync.Mutex // guards began
 	began heapState  // the first measurement since the last collection ended
 
-	failedAt atomic.Int64 // heapState.allocated when Throttle last failed to free enough memory
+	failedAt atomic.Int64                     // heapState.allocated when Throttle last failed to free enough memory
+	forced   atomic.Pointer[forcedCollection] // the last collection that makeSpace forced, or nil
+}
+
+// A forcedCollection records the end of a garbage collection that makeSpace has forced.
+type forcedCollection struct {
+	at        time.Time
+	allocated int64 // heapState.allocated
+}
+
+// suffices reports whether size bytes fit, and another collection is unlikely to find a better place
+// for them: this collection is recent, and less than size bytes have been allocated since.
+//
+// This matters under a resource limit (ulimit), where hasSpace stays false for as long as the heap
+// has no run of size bytes. A replica checks its memory after each MiB of a large transaction. With a
+// collection for each check, the replica would read no heartbeat for a whole lease period, and would
+// have to receive the transaction again from its start.
+func (c *forcedCollection) suffices(p *heapPlan, h heapState, size int64, now time.Time) bool {
+	const recent = time.Second
+	if c == nil || now.Sub(c.at) >= recent || h.allocated-c.allocated >= size {
+		return false
+	}
+	return h.resident+size <= p.ceiling && p.hasSpaceAfterGC(h, size)
 }
 
 // The throttle's waits add up to less than the duration of a lease. The waiting goroutine may be
@@ -106,13 +128,14 @@ func (k *heapKeeper) Fits(size int64) bool {
 // makeSpace tries to free enough memory for size bytes, and reports whether they fit. It waits at
 // most maxWait for a defragmentation, which then continues in the background.
 func (k *heapKeeper) makeSpace(size int64, maxWait time.Duration) bool {
-	p := k.plan.Load()
-	if p.hasSpace(readHeap(), size) {
+	p, h := k.plan.Load(), readHeap()
+	if p.hasSpace(h, size) || k.throttle.forced.Load().suffices(p, h, size, time.Now()) {
 		return true
 	}
 	trimProgram()
 	debug.FreeOSMemory()
-	h := readHeap()
+	h = readHeap()
+	k.throttle.forced.Store(&forcedCollection{time.Now(), h.allocated})
 	// Defragment only if reclaiming all unused space within pages would be enough.
 	if !p.hasSpaceAfterGC(h, size) && h.inUse()-h.gaps+size <= p.maxInUse() {
 		k.awaitDefragmentation(maxWait)

@@ -3,7 +3,9 @@
 package service
 
 import (
+	"runtime/metrics"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -32,4 +34,54 @@ func TestThrottle(t *testing.T) {
 			t.Errorf("step %d: %v", i, got)
 		}
 	}
+}
+
+// A recent collection replaces another one only if the allocation stays within all bounds.
+func TestRecentCollectionSuffices(t *testing.T) {
+	const mib = 1 << 20
+	const size = 1 << 40 // longer than any run of free pages in this process
+	p := &heapPlan{usual: size, ceiling: 2 * size, mappable: 3 * size}
+	collected := &forcedCollection{at: time.Unix(100, 0), allocated: 500 * mib}
+	for _, c := range []struct {
+		name      string
+		collected *forcedCollection
+		heap      heapState
+		age       time.Duration
+		want      bool
+	}{
+		{"the next check of a transaction", collected, heapState{mapped: mib, resident: mib, allocated: 502 * mib}, time.Millisecond, true},
+		{"no collection yet", nil, heapState{mapped: mib, resident: mib}, 0, false},
+		{"an old collection", collected, heapState{mapped: mib, resident: mib, allocated: 502 * mib}, time.Second, false},
+		{"enough new garbage for a run", collected, heapState{mapped: mib, resident: mib, allocated: 500*mib + size}, 0, false},
+		{"too many resident pages", collected, heapState{mapped: size + mib, free: size, resident: size + mib, allocated: 502 * mib}, 0, false},
+		{"too little left to map", collected, heapState{mapped: 2 * size, free: 2*size - mib, resident: mib, allocated: 502 * mib}, 0, false},
+	} {
+		if got := c.collected.suffices(p, c.heap, size, collected.at.Add(c.age)); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+// A replica checks its memory after each MiB of a large transaction, while it reads no heartbeats.
+// Under a ulimit, these checks must share a collection.
+func TestRepeatedChecksShareACollection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 40 // longer than any run of free pages in this process
+		k := new(heapKeeper)
+		k.plan.Store(&heapPlan{usual: size, ceiling: 2 * size, mappable: 3 * size})
+		forced := func() uint64 {
+			sample := []metrics.Sample{{Name: "/gc/cycles/forced:gc-cycles"}}
+			metrics.Read(sample)
+			return sample[0].Value.Uint64()
+		}
+		before := forced()
+		for i := range int64(20) {
+			if !k.makeSpace(size+i<<20, 0) {
+				t.Fatalf("check %d has failed", i)
+			}
+		}
+		if n := forced() - before; n != 1 {
+			t.Errorf("20 checks have forced %d collections, want 1", n)
+		}
+	})
 }
