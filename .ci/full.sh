@@ -89,7 +89,7 @@ step_packages() { real_processes; gotest ./packaging -skip '^(TestSystemd|TestCo
 
 # What needs Helm: the chart's lint, the schemas of Kubernetes and compose, the pods as processes, and the files of a release.
 step_chart() {
-  local values
+  local values tests
   export PATH=$tools/helm/bin:$PATH
   for values in packaging/testdata/values/*.yaml; do
     helm lint --strict --kube-version 1.30.0 --values "$values" contrib/helm/lateral
@@ -97,7 +97,9 @@ step_chart() {
   (unoptimized k8s.io/... sigs.k8s.io/...
     cd packaging/schema && gotest ./...)
   real_processes
-  named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
+  # Step packages skips every TestChart*, so take the names from the source: a new test needs no entry here.
+  mapfile -t tests < <(grep -ohP '^func \K(?!TestChartTakesReleasedValues\()TestChart\w*' packaging/*_test.go)
+  named packaging "${tests[@]}" TestRelease
   LATERAL_EXHAUSTIVE=1 named packaging TestChartTakesReleasedValues
 }
 
