@@ -97,7 +97,8 @@ step_chart() {
   (unoptimized k8s.io/... sigs.k8s.io/...
     cd packaging/schema && gotest ./...)
   real_processes
-  # Step packages skips every TestChart*, so take the names from the source: a new test needs no entry here.
+  # Step packages skips every TestChart*, so this step must run them all. It reads their names from the source,
+  # and leaves out only TestChartTakesReleasedValues, which runs below with LATERAL_EXHAUSTIVE set.
   mapfile -t tests < <(grep -ohP '^func \K(?!TestChartTakesReleasedValues\()TestChart\w*' packaging/*_test.go)
   named packaging "${tests[@]}" TestRelease
   LATERAL_EXHAUSTIVE=1 named packaging TestChartTakesReleasedValues
