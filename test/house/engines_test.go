@@ -24,6 +24,12 @@ var engineNames = map[string][]string{
 	"DirectMemory": {"region.go"},
 }
 
+// A finding is a place in the source that breaks a rule.
+type finding struct {
+	at  token.Pos
+	why string
+}
+
 // engineTests finds the places in a file that could depend on the kind of an engine.
 func engineTests(name string, f *ast.File) (found []finding) {
 	for node := range ast.Preorder(f) {
