@@ -22,15 +22,15 @@ var notFromOthers = map[string]string{
 	"internal/base/textfmt": "it reads local files, and is fuzzed through ccf",
 }
 
-// TestDecoders: what reads bytes of others is in the table of CONTRIBUTING.md,
+// TestDecoders: what reads bytes of others is in the table of docs/contributing/decoders.md,
 // with fuzz targets that there are, and limits in one block, each with a reason.
 func TestDecoders(t *testing.T) {
 	inRoot(t)
-	doc, err := os.ReadFile("CONTRIBUTING.md")
+	doc, err := os.ReadFile("docs/contributing/decoders.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, ok := strings.Cut(string(doc), "## Decoders")
+	_, table, ok := strings.Cut(string(doc), "# Decoders")
 	if !ok {
 		t.Fatal("there is no table")
 	}
@@ -87,7 +87,7 @@ func TestDecoders(t *testing.T) {
 	}
 	for pkg, name := range readers {
 		if notFromOthers[pkg] == "" && !listed[pkg] {
-			t.Errorf("%s: %s reads bytes, and the package is not in the table of decoders in CONTRIBUTING.md: give it limits and a fuzz target", pkg, name)
+			t.Errorf("%s: %s reads bytes, and the package is not in the table of decoders in docs/contributing/decoders.md: give it limits and a fuzz target", pkg, name)
 		}
 	}
 	if len(listed) < 13 {
