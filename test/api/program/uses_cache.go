@@ -46,7 +46,9 @@ var _ = func(x *cache.Change) (cache.Op, string, cache.Element, uint64, cache.St
 }
 var _ func(string) error = cache.CheckTag
 var _ func(string) error = cache.CheckTags
-var _ = func(x *cache.ClientAccess) (bool, []string) { return x.Password, x.OpenHTTP }
+var _ = func(x *cache.ClientAccess) (bool, []string, string) {
+	return x.Password, x.OpenHTTP, x.FailoverObstacle
+}
 var _ = func(x *cache.Clock) (cache.NodeID, time.Duration) { return x.Node, x.MaxAhead }
 var _ func(*cache.Clock, int64) int64 = (*cache.Clock).Ahead
 var _ func(*cache.Clock) uint64 = (*cache.Clock).Begin
@@ -60,8 +62,8 @@ var _ func(*cache.Clock) uint64 = (*cache.Clock).Skewed
 var _ = func(x *cache.Collision) (string, string, uint64, time.Time) { return x.Kind, x.Prefix, x.Count, x.Last }
 var _ func(cache.Collision) string = cache.Collision.Action
 var _ func(cache.Collision) string = cache.Collision.Effect
-var _ = func(x *cache.Command) (cache.Op, cache.Origin, cache.Dependency, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, *cache.Attributes, uint64, uint64, bool, bool, int64, cache.Stamp, int64, cache.State) {
-	return x.Op, x.Origin, x.Depends, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.SeenAttr, x.SeenGeneration, x.Caller, x.More, x.Checked, x.Now, x.Replaced, x.Accessed, x.State
+var _ = func(x *cache.Command) (cache.Op, cache.Origin, cache.Dependency, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, *cache.Attributes, uint64, uint64, bool, bool, bool, int64, cache.Stamp, int64, cache.State) {
+	return x.Op, x.Origin, x.Depends, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.SeenAttr, x.SeenGeneration, x.Caller, x.More, x.Checked, x.AllowOOM, x.Now, x.Replaced, x.Accessed, x.State
 }
 
 const _ = cache.Crossed
@@ -110,8 +112,8 @@ var _ func(*cache.Element) uint64 = (*cache.Element).LifeTime
 var _ func(*cache.Element) *cache.Attributes = (*cache.Element).PlainAttr
 var _ func(*cache.Element) cache.Stamp = (*cache.Element).Version
 var _ func(*cache.Element) cache.Stamp = (*cache.Element).Written
-var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.JavaNode, bool, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, string, bool, map[string]string, string) {
-	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaNodes, x.ListenOnly, x.Standalone, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Apart, x.Served, x.Others, x.MissingRoute
+var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.UnconnectedJavaNode, map[string]string, []cache.JavaNode, bool, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, string, bool, map[string]string, string) {
+	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaUnconnected, x.JavaRejectedPuts, x.JavaNodes, x.ListenOnly, x.Standalone, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Apart, x.Served, x.Others, x.MissingRoute
 }
 
 const _ cache.Sameness = cache.Equal
@@ -209,8 +211,8 @@ var _ = func(x *cache.HostDifference) (string, cache.Party, cache.Setting, cache
 const _ = cache.HostMissing
 const _ = cache.HostRefused
 
-var _ = func(x *cache.HostStatus) (string, string, []string, string, bool, bool, bool, bool, bool, bool, bool, bool) {
-	return x.ID, x.Name, x.Addrs, x.State, x.Self, x.Primary, x.Witness, x.Ephemeral, x.Light, x.Votes, x.CannotVote, x.Slow
+var _ = func(x *cache.HostStatus) (string, string, []string, string, bool, bool, bool, bool, bool, bool, bool, bool, bool, bool) {
+	return x.ID, x.Name, x.Addrs, x.State, x.Self, x.Primary, x.Witness, x.Ephemeral, x.Light, x.Votes, x.CannotVote, x.Slow, x.Loading, x.Stopping
 }
 var _ func(*cache.HostStatus) string = (*cache.HostStatus).Role
 
@@ -348,8 +350,8 @@ const _ = cache.ObstacleUnrelated
 
 var _ = func(a cache.Op) uint8 { return uint8(a) }
 var _ func(cache.Op) string = cache.Op.String
-var _ = func(x *cache.OrderStatus) (string, string, bool, string, bool, uint64, []cache.HostStatus, []cache.HostStatus, *cache.LightStatus, int, int, int, time.Duration, string, string, bool, []cache.Partition, string, *cache.BroughtSettings) {
-	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Relays, x.View, x.Hosts, x.LightHosts, x.Light, x.GrantedKeys, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions, x.TierLoss, x.Brought
+var _ = func(x *cache.OrderStatus) (string, string, bool, string, bool, uint64, []cache.HostStatus, []cache.HostStatus, *cache.LightStatus, int, int, int, time.Duration, bool, []string, string, string, bool, []cache.Partition, string, *cache.BroughtSettings) {
+	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Relays, x.View, x.Hosts, x.LightHosts, x.Light, x.GrantedKeys, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.TakeoverPending, x.RemovedHosts, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions, x.TierLoss, x.Brought
 }
 var _ func(*cache.OrderStatus) string = (*cache.OrderStatus).PrimaryText
 var _ func(string) string = cache.OrderedLine
@@ -398,7 +400,9 @@ var _ = func(x *cache.Refused) (cache.Stamp, time.Time, string) { return x.Stamp
 const _ cache.Acks = cache.RegionAcks
 
 var _ = func(x *cache.RegionLag) (uint64, uint64, int64) { return x.Changes, x.Bytes, x.Millis }
-var _ = func(x *cache.RegionMemory) (string, int64, int64) { return x.Region, x.Data, x.Tombstones }
+var _ = func(x *cache.RegionMemory) (string, int64, int64, int64, int64) {
+	return x.Region, x.Data, x.Tombstones, x.Size, x.Limit
+}
 var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
 	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.MergesWith, x.Full, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
 }
@@ -406,8 +410,8 @@ var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time,
 	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why, x.Settings
 }
 var _ = func(x *cache.Relayed) (string, string, int64) { return x.From, x.To, x.Changes }
-var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, string, []string, string, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Stage, x.Denied, x.Evicts, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
+var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, string, []string, string, []string, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Stage, x.Denied, x.Evicts, x.LacksReplica, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
 }
 
 const _ cache.Kind = cache.RemoteTier
@@ -420,7 +424,9 @@ const _ cache.EventKind = cache.Removed
 var _ = func(x *cache.Reply) (bool, cache.Element, []cache.Element, []string, int, cache.Stamp, bool, cache.Stamp) {
 	return x.Found, x.Element, x.Elements, x.Keys, x.Count, x.Stamp, x.Conflict, x.Gone
 }
-var _ = func(x *cache.Resolution) ([]string, int, int, string) { return x.Keys, x.Java, x.JavaDown, x.Unmatched }
+var _ = func(x *cache.Resolution) ([]string, []string, int, int, string, bool) {
+	return x.Keys, x.Groups, x.Java, x.JavaDown, x.Unmatched, x.Uncertain
+}
 var _ = func(x *cache.RespStatus) (int, int, int, int, int, int, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, map[string]uint64, map[string]uint64) {
 	return x.Clients, x.MaxClients, x.Tracking, x.TrackedKeys, x.TrackedPairs, x.Channels, x.Patterns, x.Connections, x.Refused, x.Slow, x.Protocol, x.Over, x.Hits, x.Misses, x.In, x.Out, x.Commands, x.Errors
 }
@@ -519,6 +525,7 @@ var _ = func(a cache.Toucher, b interface {
 	a, b = b, a
 }
 var _ *[16]time.Duration = &cache.TravelBounds
+var _ = func(x *cache.UnconnectedJavaNode) (string, bool, bool) { return x.Addr, x.Discovered, x.Ambiguous }
 
 const _ cache.Sameness = cache.Unknown
 const _ cache.Op = cache.Update

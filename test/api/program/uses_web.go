@@ -74,8 +74,8 @@ var _ func(string) ([]*web.Client, error) = web.Discover
 var _ = func(x *web.DisputeView) (string, string, string, []string, int64, time.Time) {
 	return x.Service, x.Region, x.Key, x.Nodes, x.Gap, x.Last
 }
-var _ = func(x *web.Done) (bool, int, string, string, int, int, string) {
-	return x.Found, x.Count, x.Stamp, x.Token, x.Java, x.JavaDown, x.Unmatched
+var _ = func(x *web.Done) (bool, int, string, string, int, int, string, bool) {
+	return x.Found, x.Count, x.Stamp, x.Token, x.Java, x.JavaDown, x.Unmatched, x.Uncertain
 }
 var _ func(cache.Op, *cache.Reply) web.Done = web.DoneOf
 var _ = func(x *web.Element) (string, string, string, *string, string, string, string, string, int, string, time.Time, time.Time, bool, float64, float64, bool, []string) {
@@ -86,7 +86,7 @@ var _ func(cache.Element) web.Element = web.ElementOf
 var _ = func(x *web.Entrance) (*secret.Door, *tls.Config) { return x.Door, x.TLS }
 var _ *error = &web.ErrRequest
 var _ *error = &web.ErrRunning
-var _ = func(x *web.Facts) (web.Contents, int, *int64) { return x.Contents, x.Bytes, x.Left }
+var _ = func(x *web.Facts) (web.Contents, int, int, *int64) { return x.Contents, x.Bytes, x.Size, x.Left }
 var _ = func(x *web.Failure) (int, string, string, string, string) {
 	return x.Status, x.Code, x.Saw, x.Why, x.Do
 }
@@ -171,8 +171,8 @@ var _ = func(x *web.Recovery) (bool, string) { return x.Recovered, x.Risk }
 var _ = func(x *web.RedisClients) (bool, int, []web.ClientView, []web.SlowCommand) {
 	return x.Served, x.Total, x.Clients, x.Slow
 }
-var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string, bool, bool, *cache.ExactStatus, string, *[]string) {
-	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble, x.Remarkable, x.Persists, x.Exact, x.Recovery, x.Databases
+var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string, bool, int64, int64, bool, *cache.ExactStatus, string, *[]string) {
+	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble, x.Remarkable, x.Size, x.Limit, x.Persists, x.Exact, x.Recovery, x.Databases
 }
 var _ = func(x *web.Relay) (string, string, string, bool) { return x.Dir, x.Service, x.Token, x.Writes }
 var _ func(web.Relay, *slog.Logger) http.Handler = web.Relay.Handler
