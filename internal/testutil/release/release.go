@@ -64,6 +64,8 @@ var All = []Release{
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases},
 	{Name: "86bf055d", Commit: "86bf055dd6fde03f972183c7b20390c58c25a08b", // mesh protocol 9; tier positions, log mark 5, file note 4
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions},
+	{Name: "ac8f50ed", Commit: "ac8f50ed0617c3413befbea11f4375ee2bbf2886", // mesh protocol 9
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions},
 }
 
 // Latest returns the newest release.
