@@ -2,6 +2,12 @@ module lateral
 
 go 1.26.0
 
+// Keep "go test ./..." quick. These packages build when they are named, and .ci/run tests them.
+ignore (
+	./benchmarks
+	./examples
+)
+
 require (
 	github.com/alecthomas/kong v1.17.0
 	github.com/alexedwards/scs/v2 v2.9.0

@@ -18,13 +18,10 @@ step_test() {
   tags='' gotest -exec 'env GOFLAGS=-toolexec=false' ./...
 }
 
-# The tests that the build tag ci adds or extends. Steps released and schedules have two more packages of them.
+# All tests again, with those that the build tag ci adds. Step schedules tests the simulator.
 step_slow() {
-  local tagged tests paths=('*_test.go' ':!test/released' ':!internal/testutil/sim')
   seeded
-  mapfile -t tagged < <(git grep --untracked -lE '^//go:build .*\bci\b' -- "${paths[@]}")
-  tests=$({ grep -H ^func "${tagged[@]}"; git grep --untracked -pE '\blab\.(Slow|CI)\(' -- "${paths[@]}"; } | as_tests)
-  listed "$tests" ./internal/redis/resp
+  gotest ./internal/redis/resp $(packages_outside test/released internal/testutil/sim) # the slowest package starts first
 }
 
 step_demo() {
@@ -44,39 +41,26 @@ step_smoke() {
   local status=0
   real_processes
   seeded
-  named test/acceptance TestPage TestInvalidate TestReplicate || status=1
-  as_redis || status=1
-  subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1
-  return $status
-}
-
-# The comparisons with Redis 7.4, the version that Lateral reports. Debian has none, so they need micromamba.
-as_redis() {
-  local status=0
-  if ! command -v micromamba >/dev/null && [ ! -d "$tools/servers/redis7" ]; then
+  must_pass "$(marked smoke . ':!internal/redis' ':!test/interop')" -p 1 || status=1
+  subtests=JCS_3.2.1 must_pass "$(marked smoke test/interop)" || status=1
+  # Replies are compared with Redis 7.4, the version that Lateral reports. Debian does not have that version.
+  if command -v micromamba >/dev/null || [ -d "$tools/servers/redis7" ]; then
+    must_pass "$(marked smoke internal/redis)" -p 1 || status=1
+  else
     echo "skipped the comparisons with Redis 7.4: install micromamba"
-    return
   fi
-  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,RelayedTypes,LightTypes,Pipelines,Scenes,Messages,Scripts,Patterns,Fields}AsRedis || status=1
-  named internal/redis/command TestScenariosAsRedis || status=1
-  named internal/redis/script TestProgramsAsRedis TestCasesAsRedis || status=1
   return $status
 }
 
-# The packages whose work is to coordinate goroutines, and of the two with whole clusters the tests in which clients
-# and nodes act at once. The search runs all tests under the detector, which takes ten times as long as without.
+# The packages that coordinate goroutines, and the marked tests of other packages. The race detector makes
+# a test ten times slower, so only the search uses it on all tests.
 step_race() {
   local status=0 race=yes
-  local clients='Loop|Concurrent|Track|Subscriber|Monitor|BlockedRead|Stop[DR]|CommandLock|Password|UsersAre|DefaultCluster|SnapshotHas|HalfWritten|TakeTurns'
-  clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|ReplicaCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
-  local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
   gotest -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
     ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{replication,replication/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
-  gotest -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
-  named internal/db/backing Test{HandoverLosesNoReply,LossIsReportedUntilAcknowledged,KeysOfOtherClustersNeedAChoice} -cpu 1 || status=1
-  named internal/storage/collection TestKeptValuesAreOverwritten || status=1 # only this build overwrites what was lent
+  listed "$(marked race .)" -cpu 1 || status=1
   return $status
 }
 
@@ -84,16 +68,17 @@ step_lint() {
   local status=0
   none "gofmt would change" "$(git ls-files -z '*.go' | xargs -0 gofmt -l 2>&1)" || status=1
   go mod tidy -diff || status=1
-  go vet -tags ci ./... || status=1
+  go vet -tags ci $(all_packages) || status=1
+  go build $(packages_in benchmarks examples) || status=1 # without the tag, as the manual runs them
   go -C test/api/program vet ./... || status=1 # uses the whole public API
   npm_install tsc "$typescript" && "$tools/tsc/node_modules/.bin/tsc" -p web || status=1
-  go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" -tags ci ./... || status=1
+  go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" -tags ci $(all_packages) || status=1
   return $status
 }
 
 # Clusters in the fault simulator, in a checking build: all saved plans, and then fixed seeds.
 step_schedules() {
   gotest ./internal/testutil/sim -skip '^TestSchedules$'
-  passed internal/testutil/sim TestRegressions
-  named internal/testutil/sim TestSchedules -rounds 1200
+  passed ./internal/testutil/sim TestRegressions
+  must_pass './internal/testutil/sim TestSchedules' -rounds 1200
 }

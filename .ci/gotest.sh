@@ -31,29 +31,43 @@ gotest() {
 # real_processes lets the current step start them, and makes a missing tool a failure.
 real_processes() { export LATERAL_FULL=1 LATERAL_REQUIRE=1; }
 
-# named PACKAGE TEST... [-FLAG...] runs top-level tests, each of which must pass: one that was
-# renamed or is skipped would drop out of the gate unnoticed. $subtests selects among their subtests.
-named() {
-  local package=$1 name names=()
-  shift
-  while [[ "${1:-}" == Test* ]]; do names+=("$1"); shift; done
-  gotest "./$package" -run "^($(IFS='|'; echo "${names[*]}"))\$${subtests:+/$subtests}" "$@" || return
-  ! is_cut || return 0
-  for name in "${names[@]}"; do
-    passed "$package" "$name${subtests:+/$subtests}" || return
-  done
+# all_packages prints each package of the module as ./DIRECTORY. The pattern ./... omits those that go.mod ignores.
+all_packages() {
+  local other_modules
+  other_modules=$(git ls-files -co --exclude-standard '*/go.mod' | sed 's,^,:!,; s,go.mod$,,')
+  git ls-files -co --exclude-standard '*.go' ':!.ci' ':!*/testdata/*' $other_modules | sed 's,^,./,; s,/[^/]*$,,' | sort -u
 }
 
+# packages_in DIRECTORY... prints the packages in or below the directories, and packages_outside prints all others.
+packages_in() { all_packages | grep -E "^\./($(tr ' ' '|' <<<"$*"))(/|\$)"; }
+packages_outside() { all_packages | grep -vxFf <(packages_in "$@"); }
+
 # as_tests prints "./DIRECTORY TEST" for each declaration of a test among lines of grep, which begin with their files.
-as_tests() { sed -nE 's,^,./,; s,/[^/]*_test\.go[:=]func ((Test|Fuzz|Example)\w*)\(.*, \1,p'; }
+as_tests() { sed -nE 's,^,./,; s,/[^/]*_test\.go[-:=]func ((Test|Fuzz|Example)\w*)\(.*, \1,p'; }
 
-# listed LINES ARGUMENT... runs the tests of lines "PACKAGE TEST", and tests of the same names in the other listed packages.
-# Packages among the arguments begin first. Name the longest there, so that they do not run alone at the end.
-listed() { gotest -run "^($(cut -d' ' -f2 <<<"$1" | sort -u | paste -sd'|'))\$" "${@:2}" $(cut -d' ' -f1 <<<"$1" | sort -u); }
+# marked MARK PATH... prints "./DIRECTORY TEST" for each test whose comment ends with the directive //ci:MARK.
+marked() { git grep --untracked -A2 "^//ci:$1\$" -- "${@:2}" | as_tests; }
 
-# passed PACKAGE TEST fails unless the test has passed in the current step.
+# listed LINES FLAG... runs the tests of lines "./DIRECTORY TEST", and tests of the same names in the other listed packages.
+# $subtests selects among their subtests.
+listed() {
+  [ -n "$1" ] || { echo "no test is selected"; return 1; }
+  gotest $(cut -d' ' -f1 <<<"$1" | sort -u) -run "^($(cut -d' ' -f2 <<<"$1" | sort -u | paste -sd'|'))\$${subtests:+/$subtests}" "${@:2}"
+}
+
+# must_pass LINES FLAG... runs the listed tests, and also fails if one of them is missing or skipped.
+must_pass() {
+  local package name
+  listed "$@" || return
+  ! is_cut || return 0
+  while read -r package name; do
+    passed "$package" "$name${subtests:+/$subtests}" || return
+  done <<<"$1"
+}
+
+# passed ./DIRECTORY TEST fails unless the test has passed in the current step.
 passed() {
-  grep -qxF "pass lateral/$1 $2" <<<"$(results "$step")" || { echo "$2 of $1 did not run"; return 1; }
+  grep -qxF "pass lateral${1#.} $2" <<<"$(results "$step")" || { echo "$2 of $1 did not run"; return 1; }
 }
 
 # results STEP... prints "pass|fail|skip PACKAGE TEST" once for each test. It has failed if it

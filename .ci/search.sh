@@ -2,11 +2,11 @@
 # on a commit. A failure prints how to repeat it.
 
 # The steps in the order in which they run. Time that one leaves goes to the later ones, and the last takes any amount.
-search=(mutants races exhaustive variants fuzz soaks walks plans seeds)
+search=(races exhaustive variants fuzz soaks walks plans seeds)
 # Their shares of the time. The simulator (seeds, plans) and the soak runs have found most of the faults that lost data.
-declare -A share=([mutants]=7 [races]=16 [exhaustive]=7 [variants]=10 [fuzz]=4 [soaks]=20 [walks]=2 [plans]=4 [seeds]=30)
+declare -A share=([races]=16 [exhaustive]=7 [variants]=10 [fuzz]=4 [soaks]=20 [walks]=2 [plans]=4 [seeds]=30)
 # With fewer minutes than these a step would do little but compile. It is then left out, unless it was named.
-declare -A least_minutes=([mutants]=8 [races]=10 [exhaustive]=5 [variants]=10 [fuzz]=3 [soaks]=15 [walks]=1 [plans]=3 [seeds]=0)
+declare -A least_minutes=([races]=10 [exhaustive]=5 [variants]=10 [fuzz]=3 [soaks]=15 [walks]=1 [plans]=3 [seeds]=0)
 
 # seconds_of DURATION converts a text such as 1h30m. It fails for any other text, and for zero.
 seconds_of() {
@@ -17,7 +17,7 @@ seconds_of() {
 
 # run_search SECONDS divides that time among the wanted steps, or among all.
 run_search() {
-  local name allowed missed shares=0 chosen=("${wanted[@]}") steps=()
+  local name allowed shares=0 chosen=("${wanted[@]}") steps=()
   for name in "${search[@]}"; do
     has "$name" "${chosen[@]:-$name}" || continue
     steps+=("$name")
@@ -35,8 +35,6 @@ run_search() {
     wanted+=("$name")
     deadline=$((SECONDS + allowed)) test_timeout=2h run "$name"
   done
-  missed=$(tests_elsewhere search | grep -vxFf <(tests_passed "${wanted[@]}"))
-  [ -z "$missed" ] || printf '== tests that only the search runs, and that have not passed in this one:\n%s\n' "$missed"
 }
 
 # seconds_left prints the time until the step's deadline. It is at least 1, because 0 would mean no limit.
@@ -72,47 +70,39 @@ shuffled() {
   return $status
 }
 
-# Each rule that has a switch in internal/testutil/mutant is turned off in turn, and a test must notice.
-step_mutants() {
-  real_processes
-  shuffled 'named internal/testutil/sim TestMutants'{,Proven} 'named internal/regions/exact/consensus TestMutants'
-  none "skipped" "$(results mutants | grep ^skip)"
-}
-
 # The unit tests and the tests of real processes under the race detector.
 step_races() {
-  level=full step_install
-  real_processes
-  race=yes shuffled common_tests step_{faults,browser,jcs,transfer}
+  all_tools=yes step_install
+  race=yes shuffled 'real_processes; gotest $(packages_of '{processes,acceptance,exact,faults,browser,jcs,transfer}' | shuf)' \
+    'gotest $(packages_of '{tier,mutants}')' # their long tests would take hours
 }
-
-common_tests() { gotest -skip "$own_tests" $(go list -tags ci ./... | grep -vE "$own_packages" | shuf); }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
-step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest $(go list -tags ci ./... | shuf); }
+step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest $(all_packages | shuf); }
 
-# The cases and rounds of real processes that the full suite leaves out, and the benchmark programs with tiny counts,
-# beside Redis, Sentinel, Hazelcast, Infinispan and otter.
+# The cases and rounds of real processes that the release check and the nightly steps leave out.
 step_variants() {
-  level=full step_install
+  all_tools=yes step_install
   real_processes
-  shuffled 'LATERAL_EXHAUSTIVE=1 named '{'benchmarks/redis Test'{LargeCommands,Failover,FailoverOfSlowHosts},'test/acceptance TestOneOrder'} \
-    'tags=ci,otter gotest -p 1 ./benchmarks/... -skip "^($judging_benchmarks)\$"'
+  LATERAL_EXHAUSTIVE=1 shuffled 'gotest -p 1 $(packages_of '{faults,failover,benchmarks}')'
 }
+
+# fuzz_targets prints "./DIRECTORY TARGET" for each fuzz target.
+fuzz_targets() { git grep --untracked '^func Fuzz' -- '*_test.go' | as_tests | sort; }
 
 # Random inputs, FUZZTIME for each target in turn. Give a number: with a duration, fuzzing may fail at its own deadline.
 step_fuzz() {
   local packages
   unoptimized lateral/...
-  mapfile -t packages < <(tests_in_source | awk '$2 ~ /^Fuzz/ { print "fuzz_package", $1 }' | uniq)
+  mapfile -t packages < <(fuzz_targets | awk '{ print "fuzz_package", $1 }' | uniq)
   until is_cut; do shuffled "${packages[@]}"; done
 }
 
 # fuzz_package DIRECTORY keeps the inputs that reach new code, so that the next search goes on from them.
 fuzz_package() {
   local target status=0
-  until_deadline go test -c -tags ci -vet=off -ldflags='-s -w' -fuzz . -o "$logs/fuzz.test" "./$1" || return
-  for target in $(tests_in_source | awk -v dir="$1" '$1 == dir && $2 ~ /^Fuzz/ { print $2 }' | shuf); do
+  until_deadline go test -c -tags ci -vet=off -ldflags='-s -w' -fuzz . -o "$logs/fuzz.test" "$1" || return
+  for target in $(fuzz_targets | awk -v dir="$1" '$1 == dir { print $2 }' | shuf); do
     ! is_cut || break
     until_deadline env -C "$1" "$logs/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "${FUZZTIME:-20000x}" \
       -test.fuzzcachedir "$tools/corpus/$1" >"$logs/fuzz.out" 2>&1 || { cat "$logs/fuzz.out"; status=1; }
@@ -124,19 +114,19 @@ fuzz_package() {
 # Soak runs of up to an hour, from new seeds. A run is never cut, because it has to take its machines down.
 step_soaks() {
   local seconds setup=420
-  level=full step_install
+  all_tools=yes step_install
   real_processes
   while seconds=$(($(seconds_left) - setup)); [ $seconds -ge 60 ]; do
-    deadline='' named test/soak TestSoak -duration $((seconds < 3600 ? seconds : 3600))s
+    deadline='' must_pass "./test/soak TestSoak" -duration $((seconds < 3600 ? seconds : 3600))s
   done
-  passed test/soak TestSoak || { echo "a soak run needs 9 minutes"; return 1; }
+  passed ./test/soak TestSoak || { echo "a soak run needs 9 minutes"; return 1; }
 }
 
 # Random walks through the rules of views.
 step_walks() {
   local clean=0 batch=200
   until is_cut; do
-    named internal/db/replication/view TestRandomWalks -first-walk "$SRANDOM" -walks $batch
+    must_pass "./internal/db/replication/view TestRandomWalks" -first-walk "$SRANDOM" -walks $batch
     is_cut || clean=$((clean + batch))
   done
   echo "$clean clean walks for each kind of cluster"
@@ -153,7 +143,7 @@ simulate() {
   local status=0 seconds
   go test -c -tags ci -vet=off -o /dev/null ./internal/testutil/sim # so that compiling counts against the time
   seconds=$(seconds_left)
-  deadline='' test_timeout=$((seconds + 1800))s named internal/testutil/sim "$1" -duration "${seconds}s" || status=$?
+  deadline='' test_timeout=$((seconds + 1800))s must_pass "./internal/testutil/sim $1" -duration "${seconds}s" || status=$?
   sed -nE 's/.*"Output":"sim: (.*)\\n".*/\1/p' "$logs/$step.json"
   return $status
 }

@@ -42,13 +42,13 @@ step_install() {
   need git git; need gcc build-essential; need ip iproute2; need nft nftables; need unshare util-linux
   need redis-server redis-server; need redis-cli redis-tools
   need javac default-jdk-headless; need mvn maven; need node nodejs; need npm npm
-  if [ $level = full ]; then need_for_full; fi
+  if [ $all_tools = yes ]; then need_for_long_steps; fi
   if [ ${#missing[@]} -gt 0 ]; then
     as_root apt-get update -q >/dev/null
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}" >/dev/null
   fi
   if command -v micromamba >/dev/null; then install_server redis7; fi
-  if [ $level = full ]; then
+  if [ $all_tools = yes ]; then
     unpack_network_tools
     npm_install npm "$axe"
     install_queues
@@ -57,7 +57,7 @@ step_install() {
   fi
 }
 
-need_for_full() {
+need_for_long_steps() {
   need iptables iptables; need netstat net-tools; need tcpdump tcpdump; need sysctl procps; need mkfs.ext4 e2fsprogs
   need promtool prometheus; need chromium chromium; need tclsh tcl; need prometheus-redis-exporter prometheus-redis-exporter
   need systemd-analyze systemd; need dbus-daemon dbus; need rpm rpm; need buildah buildah; need xz xz-utils

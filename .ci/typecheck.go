@@ -48,7 +48,7 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 func check(platform string) error {
 	goos, goarch, _ := strings.Cut(platform, "/")
-	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,DepOnly", "./...")
+	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,DepOnly", "./...", "./examples/dashboard", "./examples/sessions")
 	list.Env, list.Stderr = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+goarch), os.Stderr
 	out, err := list.Output()
 	if err != nil {

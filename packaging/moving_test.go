@@ -6,17 +6,21 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/packagetest"
 )
 
 // machines boots hosts on which the package is not installed yet, and returns them with the package.
 func machines(t *testing.T, hosts int) (list []*process.Machine, deb string) {
 	t.Helper()
-	deb = packagesForSystemd(t, "/lib/systemd/system/redis-server.service")[0]
+	packagetest.NeedSystemd(t, "/lib/systemd/system/redis-server.service")
+	dist, _ := versions(t)
+	deb = filepath.Join(dist, "lateral_1.0.0_amd64.deb")
 	for _, h := range process.New(t, process.Options{Program: "lateral", Hosts: hosts, NoMulticast: true}).Hosts {
 		list = append(list, process.NewMachine(h))
 	}

@@ -244,3 +244,13 @@ func runHelp(t *testing.T) string {
 	}
 	return help
 }
+
+// settings are the lines of a unit that say something.
+func settings(text string) (out []string) {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			out = append(out, line)
+		}
+	}
+	return out
+}

@@ -19,6 +19,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
+const password = "0123456789abcdef"
+
 var setupSeed = flag.Uint64("setup-seed", 1, "the first seed of TestSetUpInAnyOrder")
 
 // A setupHost is a machine, and what its operator may expect of it by now.

@@ -13,13 +13,33 @@ permissions:
   contents: read
 
 jobs:
+  # A change gets the gate, and a tag gets the release check. At night and on request, the release check,
+  # the search and each nightly step run as separate jobs.
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      checks: ${{ steps.plan.outputs.checks }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: plan
+        run: |
+          case $GITHUB_EVENT_NAME/$GITHUB_REF_TYPE in
+          push/tag) checks=release ;;
+          push/* | pull_request/*) checks=gate ;;
+          *) checks="release search $(.ci/run --list | sed -n 's/^nightly: //p')" ;;
+          esac
+          echo "checks=$(jq -cR 'split(" ")' <<<"$checks")" >>"$GITHUB_OUTPUT"
+
   check:
-    name: ${{ matrix.level }}
-    # Each change gets the gate. At night, and on request, the full suite and the search run on a machine each.
+    name: ${{ matrix.check }}
+    needs: plan
     strategy:
       fail-fast: false
       matrix:
-        level: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["gate"]' || '["full", "search"]') }}
+        check: ${{ fromJSON(needs.plan.outputs.checks) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The checks install Debian's packages, and make namespaces, mounts and control groups.
@@ -53,23 +73,21 @@ jobs:
           path: |
             ${{ steps.go.outputs.build }}
             ${{ steps.go.outputs.modules }}
-          key: go-${{ matrix.level }}-${{ hashFiles('go.sum', '.ci/versions') }}-${{ github.sha }}
-          restore-keys: go-${{ matrix.level }}-${{ hashFiles('go.sum', '.ci/versions') }}-
-      - name: Gate
-        if: matrix.level == 'gate'
-        run: .ci/run
-      - name: Full suite
-        if: matrix.level == 'full'
+          key: go-${{ hashFiles('go.sum', '.ci/versions') }}-${{ github.sha }}
+          restore-keys: go-${{ hashFiles('go.sum', '.ci/versions') }}-
+      - name: Run the check
+        env:
+          CHECK: ${{ matrix.check }}
         run: |
-          .ci/run checkouts
-          .ci/run full
-      - name: Search
-        if: matrix.level == 'search'
-        run: .ci/run search 5h30m
+          case $CHECK in
+          search) .ci/run search 5h30m ;;
+          valkey | clients | drivers | benchmarks) .ci/run checkouts "$CHECK" ;;
+          *) .ci/run "$CHECK" ;;
+          esac
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs-${{ matrix.level }}
+          name: logs-${{ matrix.check }}
           include-hidden-files: true
           path: |
             .ci/.logs/*.log

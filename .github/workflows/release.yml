@@ -8,7 +8,7 @@ permissions:
   contents: read
 
 jobs:
-  gate:
+  check:
     uses: ./.github/workflows/ci.yml
 
   build:
@@ -36,7 +36,7 @@ jobs:
 
   # The only job that may write runs no code of the repository.
   publish:
-    needs: [gate, build]
+    needs: [check, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -4,7 +4,7 @@
 
 package main
 
-// hasRespClient is false without the build tag ci, so that "go test ./..." does not compile go-redis for one scenario.
+// hasRespClient is false without the build tag ci, so that a plain build does not compile go-redis for one scenario.
 const hasRespClient = false
 
 var respClient func(addr string, wait bool) operation

@@ -37,26 +37,27 @@ func scenarios() []harness.Scenario {
 		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},
 		{Name: "large", About: "each command with a twentieth of maxmemory, in a full cache", Dir: disk, Job: new(largeJob)},
 		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},
-		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{tests: "TestBytesOf.*"}},
-		{Name: "failover", About: "seconds without service and lost writes, compared with Sentinel; needs root", Job: &testJob{tests: "TestFailover.*"}},
+		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{pkg: "redis", tests: "TestBytesOf.*"}},
+		{Name: "failover", About: "seconds without service and lost writes, compared with Sentinel; needs root", Job: &testJob{pkg: "failover", tests: "TestFailover.*"}},
 	}
 }
 
 func main() { harness.Main("redis", scenarios()) }
 
-// A testJob is a scenario that is written as tests of this package. Its hosts are the fixtures of internal/testutil,
+// A testJob is a scenario that is written as tests. Its hosts are the fixtures of internal/testutil,
 // which need a testing.T: network namespaces with faults, or a simulated network and disks that count every byte.
 type testJob struct {
+	pkg   string // a directory in benchmarks
 	tests string
 	short bool
 }
 
 func (j *testJob) Flags(flags *flag.FlagSet) {
-	flags.BoolVar(&j.short, "short", false, "only what .ci/run full checks: few keys, one slowdown, and one of Sentinel's faults")
+	flags.BoolVar(&j.short, "short", false, "only what .ci/run checks: few keys, one slowdown, and one of Sentinel's faults")
 }
 
 func (j *testJob) Measure(r *harness.Run) error {
-	cmd := exec.Command("go", "test", "-tags=ci", "-v", "-count=1", "-timeout=0", "-run", "^("+j.tests+")$", "lateral/benchmarks/redis")
+	cmd := exec.Command("go", "test", "-tags=ci", "-v", "-count=1", "-timeout=0", "-run", "^("+j.tests+")$", "lateral/benchmarks/"+j.pkg)
 	cmd.Env = append(os.Environ(), "LATERAL_FULL=1", "LATERAL_REQUIRE=1", "GOTMPDIR="+r.Dir, "TMPDIR="+r.Dir)
 	if !j.short {
 		cmd.Env = append(cmd.Env, "LATERAL_EXHAUSTIVE=1")

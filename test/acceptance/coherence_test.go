@@ -56,6 +56,8 @@ func (s *site) status(p place) cache.Status {
 // hold, for every region with an auxiliary (row 24); regions
 // without one are untouched; no value crosses the wire (row 25); what is
 // received is never sent on (row 26).
+//
+//ci:smoke
 func TestInvalidate(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.runAll()
@@ -122,6 +124,8 @@ func TestInvalidate(t *testing.T) {
 
 // TestReplicate puts a session on one host and reads it on the other, removes
 // it there and misses it here (rows 25, 27).
+//
+//ci:smoke
 func TestReplicate(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.runAll()

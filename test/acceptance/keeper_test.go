@@ -52,7 +52,7 @@ func (n *keeper) start() {
 	n.Launch()
 	n.AwaitStarted()
 	for db := range n.dbs {
-		client := goRedis(n.Host, db)
+		client := n.Host.GoRedis(db)
 		n.T.Cleanup(func() { client.Close() })
 		n.dbs[db] = client
 	}

@@ -40,6 +40,7 @@ const (
 // TestMemoryCap gives three services with the file of lateral init ten times their cap in cache
 // entries. The cap is RLIMIT_DATA, so a service that exceeds it dies.
 func TestMemoryCap(t *testing.T) {
+	lab.SkipUnderRace(t)
 	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})
 	a, b := startCapped(t, l.Hosts[0], memoryCap), startCapped(t, l.Hosts[1], memoryCap)
 	a.awaitMesh(2)

@@ -219,6 +219,8 @@ func (s *site) differ(h *lab.Host, procs map[string]*lab.Proc) error {
 
 // TestPage starts the page's cluster with 1 to 4 hosts (rows 1, 2, 8–11,
 // 15–19, 22, 23): no peer list, only the route that the page adds.
+//
+//ci:smoke
 func TestPage(t *testing.T) {
 	for n := 1; n <= 4; n++ {
 		t.Run(fmt.Sprintf("%dhosts", n), func(t *testing.T) {

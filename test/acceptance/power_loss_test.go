@@ -18,6 +18,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
+const diskPairPassword = "correct-horse-battery"
+
 // A diskPair is the default cluster of two hosts with a password. Each host has its state directory on its own ext4.
 type diskPair struct {
 	*process.Cluster
@@ -41,7 +43,7 @@ func startDiskPair(t *testing.T) *diskPair {
 		_, err := os.Stat(disk.Path("lateral.data/view.json")) // the data must really be on this disk
 		must(t, err)
 	}
-	p.replica.Type("echo " + smallPassword + " | lateral config set requirepass -")
+	p.replica.Type("echo " + diskPairPassword + " | lateral config set requirepass -")
 	return p
 }
 
@@ -59,7 +61,7 @@ func (p *diskPair) awaitHealthy() {
 func (p *diskPair) client(h *process.Host) *respconn.Conn {
 	p.T.Helper()
 	client := h.Client()
-	client.Until("OK", "AUTH", smallPassword)
+	client.Until("OK", "AUTH", diskPairPassword)
 	return client
 }
 

@@ -161,7 +161,7 @@ type databases [3]*redis.Client
 
 func (u *unit) connect() (dbs databases) {
 	for i := range dbs {
-		dbs[i] = goRedis(u.Host, i)
+		dbs[i] = u.Host.GoRedis(i)
 	}
 	return dbs
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -139,6 +138,7 @@ func (d tierData) checkCount(hosts ...*process.Host) {
 // TestBeyondMemory gives a default cluster the line of the manual, and then ten times its memory. No failure
 // and no task of the guide loses a key.
 func TestBeyondMemory(t *testing.T) {
+	lab.SkipUnderRace(t)
 	redistest.Valkey9.Program(t)
 	c := process.Start(t, process.Options{})
 	a, b, machine := c.Hosts[0], c.Hosts[1], c.Lab.AddHost()
@@ -166,7 +166,7 @@ func TestBeyondMemory(t *testing.T) {
 	d.checkScan(a.Client(), b.Client())
 	d.checkCount(a, b)
 
-	checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
+	c.CheckPeaks(t, max(*tierMemory, defaultTierMemory))
 	t.Log("the primary fails")
 	primary := c.AwaitPrimary()
 	primary.Kill()
@@ -190,7 +190,7 @@ func TestBeyondMemory(t *testing.T) {
 	eachKey(a, b, 17, d.change)
 
 	a, b = d.followGuide(c, a, b)
-	checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
+	c.CheckPeaks(t, max(*tierMemory, defaultTierMemory))
 	t.Log("both hosts restart")
 	a.Kill()
 	b.Kill()
@@ -201,7 +201,7 @@ func TestBeyondMemory(t *testing.T) {
 	machine.Do(func() { // of a database that no host has used
 		servers[2].CLI("-c", "HSET", "lateral:RespDB5:k", cache.StampAt(1, 1).String(), "v")
 	})
-	defer checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
+	defer c.CheckPeaks(t, max(*tierMemory, defaultTierMemory))
 	c.After(c.AwaitPrimary()).Client().Run("FLUSHALL")
 	clear(d)
 	a.Client().Expect("#0", "EVAL", "redis.call('select', 5) return redis.call('exists', 'k')", "0")
@@ -276,17 +276,4 @@ func launchAll(c *process.Cluster) {
 		h.AwaitStarted()
 	}
 	c.AwaitPrimary()
-}
-
-func checkPeaks(t *testing.T, c *process.Cluster, limitMiB int) {
-	for _, h := range c.Hosts {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.Proc.PID))
-		_, line, _ := strings.Cut(string(status), "VmHWM:")
-		var peakKiB int
-		fmt.Sscan(line, &peakKiB)
-		t.Logf("%s has used %d MiB at most", h.Name, peakKiB>>10)
-		if peakKiB == 0 || peakKiB>>10 > limitMiB+limitMiB/10 { // as docs/reference/limits.md says
-			t.Errorf("%s has a limit of %d MiB", h.Name, limitMiB)
-		}
-	}
 }

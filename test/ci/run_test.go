@@ -24,10 +24,6 @@ func TestRun(t *testing.T) {
 	}
 	scripts := filepath.Join(lab.Root(t), ".ci")
 	testscript.Run(t, testscript.Params{Dir: "testdata", RequireExplicitExec: true, Setup: func(e *testscript.Env) error {
-		for _, role := range []string{"AUTHOR", "COMMITTER"} {
-			e.Setenv("GIT_"+role+"_NAME", "test")
-			e.Setenv("GIT_"+role+"_EMAIL", "test@example.com")
-		}
 		return install(scripts, filepath.Join(e.WorkDir, ".ci"))
 	}})
 }
@@ -38,7 +34,7 @@ func install(from, to string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{"run", "versions", "steps.sh", "gotest.sh", "census.sh", "search.sh"} {
+	for _, name := range []string{"run", "versions", "steps.sh", "gotest.sh", "search.sh"} {
 		text, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
 			return err
@@ -48,5 +44,5 @@ func install(from, to string) error {
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(to, ".gitignore"), []byte("/.*/\n*.switch\n"), 0o644)
+	return nil
 }

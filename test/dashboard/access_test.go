@@ -27,7 +27,7 @@ func readAxe(t *testing.T) axe {
 	t.Helper()
 	b, err := os.ReadFile(lab.Tool(t, "npm/node_modules/axe-core/axe.min.js"))
 	if errors.Is(err, fs.ErrNotExist) {
-		lab.Missing(t, "needs the npm package axe-core, as .ci/run full install fetches it")
+		lab.Missing(t, "needs the npm package axe-core, as .ci/run install fetches it")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,7 @@
 
 // Package exact tests regions with Mode=exact, using real processes in network namespaces. The
 // tests need LATERAL_FULL=1. The flag -duration, such as 2h, makes TestFaults run longer.
-// TestQueues needs Celery, RQ, Sidekiq and BullMQ, which ".ci/run full install" provides.
+// TestQueues needs Celery, RQ, Sidekiq and BullMQ, which ".ci/run install" provides.
 //
 // Package consensus complements these tests with a simulator that checks linearizability under
 // random faults. With Persist, the faults include power failures in the middle of a write, disks

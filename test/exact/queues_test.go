@@ -16,10 +16,11 @@ import (
 
 // TestQueues runs a producer and a worker on each host, and wants every job done once.
 func TestQueues(t *testing.T) {
+	lab.SkipUnderRace(t)
 	lab.Long(t)
 	packages := lab.Tool(t, "queues")
 	if _, err := os.Stat(packages); err != nil {
-		lab.Missing(t, "needs Celery, RQ, Sidekiq and BullMQ, as .ci/run full install provides them")
+		lab.Missing(t, "needs Celery, RQ, Sidekiq and BullMQ, as .ci/run install provides them")
 	}
 	const jobs = 30
 	source, _ := filepath.Abs("testdata/jobs")

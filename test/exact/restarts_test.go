@@ -225,6 +225,7 @@ func memoryOf(c *process.Cluster, i int) (resident, peak int) {
 
 // The donor may grow by half the data. The joiner holds the data too, and what an empty process does.
 func TestMemoryOfAJoin(t *testing.T) {
+	lab.SkipUnderRace(t)
 	if raceDetector {
 		t.Skip("the race detector multiplies the memory of the services")
 	}

@@ -25,7 +25,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 	lab.Long(t)
 	packages := lab.Tool(t, "queues")
 	if _, err := os.Stat(packages); err != nil {
-		lab.Missing(t, "needs Celery, RQ, Sidekiq and BullMQ, as .ci/run full install provides them")
+		lab.Missing(t, "needs Celery, RQ, Sidekiq and BullMQ, as .ci/run install provides them")
 	}
 	source, _ := filepath.Abs("testdata/jobs")
 	for _, busy := range []bool{false, true} {

@@ -346,7 +346,7 @@ func TestPackageComments(t *testing.T) {
 // one package is a flag of its tests.
 func TestSwitches(t *testing.T) {
 	inRoot(t)
-	guide, err := os.ReadFile("CONTRIBUTING.md")
+	guide, err := os.ReadFile("docs/contributing/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -366,7 +366,7 @@ func TestSwitches(t *testing.T) {
 			}
 			for _, name := range variable.FindAllString(literal.Value, -1) {
 				if !slices.Contains(known, name) {
-					t.Errorf("%s: %s is no switch that CONTRIBUTING.md lists; use one of those, or a flag", path, name)
+					t.Errorf("%s: %s is no switch that docs/contributing/testing.md lists; use one of those, or a flag", path, name)
 				}
 			}
 		}

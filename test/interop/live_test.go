@@ -127,6 +127,8 @@ var values = map[string]any{
 
 // TestValues: what one side puts the other reads, and the same put by the
 // other is the same to the one.
+//
+//ci:smoke
 func TestValues(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
@@ -184,6 +186,8 @@ func TestValues(t *testing.T) {
 }
 
 // TestCommands: everything that can be said, both ways.
+//
+//ci:smoke
 func TestCommands(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {

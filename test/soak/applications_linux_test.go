@@ -33,7 +33,7 @@ const (
 func needApplications(t *testing.T) {
 	for _, file := range []string{"/usr/bin/php", "/usr/bin/sidekiq", "/usr/bin/node", "/usr/bin/redis-server", lab.Tool(t, "queues/node/node_modules/bullmq")} {
 		if _, err := os.Stat(file); err != nil {
-			lab.Missing(t, "needs "+file+", which .ci/run full install provides")
+			lab.Missing(t, "needs "+file+", which .ci/run install provides")
 		}
 	}
 }

@@ -27,6 +27,8 @@ func (c *services) sessions(name string) *lateral.Region[string] {
 // TestAcks is the promise of Acks: an acknowledged put is on as many other
 // nodes, so it survives the death of its writer; what cannot be promised is an
 // error, at once or after AckTimeout, and never a pretence.
+//
+//ci:race
 func TestAcks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

@@ -125,6 +125,7 @@ func (c *services) get(name, region, key string) string {
 	return rep.Element.Value.Bytes
 }
 
+//ci:race
 func TestThePage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

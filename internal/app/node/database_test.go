@@ -87,6 +87,7 @@ func TestGoReadsSeeNoPartOfATransaction(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestSnapshotHasNoPartOfATransaction(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
 		c.Client(1).Run("MSET changed whole removed whole")

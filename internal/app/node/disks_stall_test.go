@@ -14,6 +14,8 @@ import (
 )
 
 // The writer hangs when it reads the clock, at its first search for expired elements.
+//
+//ci:race
 func TestStalledDiskWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()

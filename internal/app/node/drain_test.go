@@ -16,6 +16,8 @@ import (
 
 // A node that stops is unready at once, takes no new sessions, and waits until
 // its peers hold those it has.
+//
+//ci:race
 func TestDrain(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, sessionRegion)

@@ -179,6 +179,8 @@ func (c *services) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}
 
 // Under leases single keys are linearizable, whatever happens to links and
 // processes: Update is one write, GetOrLoad one read.
+//
+//ci:race
 func TestLinearizable(t *testing.T) {
 	found := uint64(0)
 	for seed := range uint64(*histories) {

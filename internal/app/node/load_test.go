@@ -54,6 +54,8 @@ func (c *services) load(name, region, key string, d *database, want string) {
 }
 
 // One loader per key, for all callers and modes, and none for what is held.
+//
+//ci:race
 func TestOneLoader(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -286,6 +288,8 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 
 // Update commits first and invalidates after. An error that says that nothing
 // was changed invalidates nothing; one that leaves it open does.
+//
+//ci:race
 func TestUpdate(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, attribute("Rep", "Acks=1"))

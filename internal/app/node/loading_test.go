@@ -122,6 +122,8 @@ func TestWaitForALoadIsBounded(t *testing.T) {
 }
 
 // Writes do not wait for a peer that is being filled, and it misses none of them when it serves.
+//
+//ci:race
 func TestJoinerMissesNoWrite(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, linkedRegion)

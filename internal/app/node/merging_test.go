@@ -50,6 +50,7 @@ func withLayer(c *cluster.Cluster) (list []string) {
 	return list
 }
 
+//ci:race
 func TestDefaultClusterBuildsNoMergeLayer(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		work := func(when string) {

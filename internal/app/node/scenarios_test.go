@@ -70,6 +70,8 @@ func TestLateStarter(t *testing.T) {
 
 // One service restarts, with a goodbye or killed: the others have the new one
 // within a second, and no row of the old.
+//
+//ci:race
 func TestRestart(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		inBubble(t, func(c *services) {

@@ -61,6 +61,8 @@ func (c *services) takers(rnd *rand.Rand, n int, key string) (winners int64, ref
 }
 
 // Of all callers that take an element at once, exactly one gets it, whatever the delays.
+//
+//ci:race
 func TestTakeOnce(t *testing.T) {
 	for seed := range lab.Count[uint64](3, 20) {
 		inBubble(t, func(c *services) {

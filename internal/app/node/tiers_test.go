@@ -37,6 +37,8 @@ func (c *services) toDisk(name, region string) {
 }
 
 // A miss asks disk, peers and server in the order of the ccf, and none behind the one that has it.
+//
+//ci:race
 func TestTiersInOrder(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

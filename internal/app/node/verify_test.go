@@ -109,6 +109,8 @@ func storm(c *services, pause time.Duration) (stop func()) {
 
 // While all nodes write and remove, and forget removals that all have, nothing
 // is ever taken for a difference.
+//
+//ci:race
 func TestVerifyWhileWriting(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c)

@@ -33,6 +33,7 @@ func (c *services) watch(ctx context.Context, name, region string) (told *[]stri
 	return told, ended
 }
 
+//ci:race
 func TestWatch(t *testing.T) {
 	inBubble(t, func(c *services) {
 		t := c.T

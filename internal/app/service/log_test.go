@@ -10,7 +10,7 @@ import (
 )
 
 // TestPriorities: each record is one line behind its priority, also if several
-// goroutines write. TestSystemd of packaging has the journal read it.
+// goroutines write. TestSystemd in test/systemd has the journal read it.
 func TestPriorities(t *testing.T) {
 	var b strings.Builder
 	out := &prefixWriter{Writer: &b}

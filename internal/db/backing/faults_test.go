@@ -93,6 +93,7 @@ func TestReplyWaitsForValkeyButNeverFailsByIt(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestHandoverLosesNoReply(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		for host := range r.Nodes {

@@ -34,6 +34,7 @@ func (r rig) expectProblems(host int, want ...string) {
 	}
 }
 
+//ci:race
 func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 	losses := map[string]func(r rig){
 		"has reverted":     func(r rig) { r.valkey.Restart(1, 3*time.Second) },

@@ -152,6 +152,7 @@ func TestCopyingWaitsForEveryHost(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestKeysOfOtherClustersNeedAChoice(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		conn := r.Client(2)

@@ -46,7 +46,7 @@ func onHost(t *testing.T, script string) string {
 	lab.Long(t)
 	dir := lab.Tool(t, netTools)
 	if _, err := os.Stat(dir); err != nil {
-		lab.Missing(t, "needs the packages network-manager, firewalld, ufw and ifupdown, as .ci/run full install unpacks them")
+		lab.Missing(t, "needs the packages network-manager, firewalld, ufw and ifupdown, as .ci/run install unpacks them")
 	}
 	cmd := exec.Command("unshare", "-mn", "--pid", "--fork", "--mount-proc", "sh", "-ec", furnish+script)
 	cmd.Env = append(os.Environ(), "dir="+t.TempDir(), "tools="+dir, "LC_ALL=C")

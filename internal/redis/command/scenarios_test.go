@@ -102,6 +102,8 @@ func TestEveryCommandHasAScenario(t *testing.T) {
 }
 
 // The replies that the scenarios expect are those of redis-server.
+//
+//ci:smoke
 func TestScenariosAsRedis(t *testing.T) {
 	lab.Long(t)
 	conn, err := net.Dial("tcp", redistest.Redis74.Start(t, "--databases", "2").Addr())

@@ -97,6 +97,7 @@ func TestBackupRebuildsTheCluster(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOnlyTrustedClientsGetTheHashesOfPasswords(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET k v", "ACL SETUSER shop on >cart")
@@ -109,6 +110,7 @@ func TestOnlyTrustedClientsGetTheHashesOfPasswords(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOpenSourceRemovesNoPassword(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("CONFIG SET requirepass main")

@@ -57,6 +57,8 @@ func (s *site) snapshot(node int) map[string]string {
 }
 
 // Transactions on one node move a sum between keys of two regions, or of an exact one, while the other node is copied.
+//
+//ci:race
 func TestSnapshotHasWholeTransactions(t *testing.T) {
 	t.Parallel()
 	s := emptySite(t, "jcs.default.cacheattributes.Founders=2\njcs.region.X.cacheattributes.Mode=exact\n"+
@@ -97,6 +99,8 @@ func TestSnapshotHasWholeTransactions(t *testing.T) {
 }
 
 // Memory holds two keys. The others are on the disk or in its queue, and so are their removals.
+//
+//ci:race
 func TestSnapshotHasTheKeysOnDisk(t *testing.T) {
 	t.Parallel()
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"

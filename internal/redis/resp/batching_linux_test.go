@@ -148,6 +148,8 @@ func TestGatheredBeforeWait(t *testing.T) {
 }
 
 // Writes are sent to peers before a loop waits for the transaction of another client.
+//
+//ci:race
 func TestGatheredBeforeCommandLock(t *testing.T) {
 	for _, requests := range []string{"SET a 1\r\nMSET b 2 c 3\r\n", "SET a 1\r\nPING\r\nSET b 2\r\n"} {
 		t.Run(strings.ReplaceAll(strings.TrimSpace(requests), "\r\n", "|"), func(t *testing.T) {

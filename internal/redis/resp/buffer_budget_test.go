@@ -129,6 +129,8 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 }
 
 // Clients that need more memory together than there is take turns, and none fails.
+//
+//ci:race
 func TestLargeRequestsTakeTurns(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		value := strings.Repeat("v", share/4)
@@ -185,6 +187,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestBlockedReadersOfOneEntryTakeTurns(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		writer, value := h.connect(), strings.Repeat("v", share/8)
@@ -209,6 +212,7 @@ func TestBlockedReadersOfOneEntryTakeTurns(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestSlowSubscribersShareOneLimit(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		publisher, reader := h.connect(), h.connect()
@@ -230,6 +234,7 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestTrackingFitsMemoryLimit(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c, observer := h.connect(), h.connect()

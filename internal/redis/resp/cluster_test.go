@@ -11,6 +11,8 @@ import (
 )
 
 // TestDefaultCluster takes the cluster of invite and join through the events of its life.
+//
+//ci:race
 func TestDefaultCluster(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		count := 0

@@ -38,6 +38,7 @@ func expectShown(c *respconn.Conn, lines ...string) {
 	}
 }
 
+//ci:race
 func TestMonitorShowsWhatRuns(t *testing.T) {
 	s := newSite(t, 1)
 	monitor, c := s.client(0, "0"), s.client(0, "2")
@@ -62,6 +63,7 @@ func TestMonitorShowsWhatRuns(t *testing.T) {
 	monitor.Expect("PONG", "PING")
 }
 
+//ci:race
 func TestMonitorAndSlowLogHaveNoPasswords(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	monitor, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
@@ -81,6 +83,7 @@ func TestMonitorAndSlowLogHaveNoPasswords(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestReaderMayNotMonitor(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	reader, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
@@ -99,6 +102,7 @@ func TestReaderMayNotMonitor(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestMonitorThatDoesNotReadIsClosed(t *testing.T) {
 	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 256kb 8mb 60"))
 	monitor, c := s.client(0, "0"), s.client(0, "0")
@@ -137,6 +141,7 @@ func TestSlowLog(t *testing.T) {
 const busy = `local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end
 local from = now() while now() - from < 3000 do end`
 
+//ci:race
 func TestLatencyMonitor(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	c.Do("EVAL", busy, "0")

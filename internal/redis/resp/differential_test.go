@@ -138,6 +138,8 @@ ZREM K V|ZREMRANGEBYSCORE K 0 N|ZREMRANGEBYRANK K N N|ZREMRANGEBYLEX K - +|XLEN 
 PUBLISH V V|PUBSUB NUMPAT|PUBSUB CHANNELS|PUBSUB NUMSUB V|SCRIPT EXISTS V|EVALSHA V 1 K|CONFIG GET proto-nosuch|CONFIG SET nosuch V|CONFIG SET notify-keyspace-events Q|HELLO 4|HELLO x|AUTH V|WAIT 0 0|WAIT x 0|COMMAND GETKEYS GET K|COMMAND GETKEYS PING|RESET`, func(r rune) bool { return r == '|' || r == '\n' })
 
 // TestAnswersAsRedisDoes: random requests to one node are answered as Redis answers them.
+//
+//ci:smoke
 func TestAnswersAsRedisDoes(t *testing.T) {
 	real := redis(t)
 	for _, db := range []string{"0", "2"} { // a region of this node, and a replicated one

@@ -43,6 +43,8 @@ func watched(s *site, want int) {
 
 // A client that does not read its answers does not block the others of its loop, and gets all
 // answers, in order, when it reads.
+//
+//ci:race
 func TestLoopAndDeafClient(t *testing.T) {
 	s := newSite(t, 1)
 	deaf := s.client(0, "0")
@@ -63,6 +65,8 @@ func TestLoopAndDeafClient(t *testing.T) {
 }
 
 // Requests that wait for a peer, or scan a region, are carried out beside the loop.
+//
+//ci:race
 func TestLoopAndWaiting(t *testing.T) {
 	for _, request := range []string{"WAIT 1 0", "KEYS *", "DBSIZE", "MGET" + strings.Repeat(" k", 600)} {
 		t.Run(strings.Fields(request)[0], func(t *testing.T) {
@@ -85,6 +89,8 @@ func TestLoopAndWaiting(t *testing.T) {
 }
 
 // A paused client waits beside the loop.
+//
+//ci:race
 func TestLoopAndPause(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
@@ -103,6 +109,8 @@ func TestLoopAndPause(t *testing.T) {
 
 // A subscriber with pending messages is served by its own goroutine when it sends a request:
 // the loop does not wait until they are written.
+//
+//ci:race
 func TestLoopAndDeafSubscriber(t *testing.T) {
 	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 64mb 8mb 60"))
 	deaf := s.client(0, "0")
@@ -130,6 +138,8 @@ func TestLoopAndDeafSubscriber(t *testing.T) {
 }
 
 // No connection leaves a descriptor open, whether or not a loop served it.
+//
+//ci:race
 func TestLoopDescriptors(t *testing.T) {
 	s := newSite(t, 1)
 	s.client(0, "0").Expect("PONG", "PING") // opens the loops
@@ -162,6 +172,8 @@ func descriptors(t *testing.T) int {
 }
 
 // Many clients, some of which leave the loop, get their own answers.
+//
+//ci:race
 func TestLoopManyClients(t *testing.T) {
 	s := newSite(t, 1)
 	done := make(chan error)
@@ -198,6 +210,8 @@ func TestLoopManyClients(t *testing.T) {
 }
 
 // A request that arrives while a busy loop turns idle is answered.
+//
+//ci:race
 func TestLoopAfterBursts(t *testing.T) {
 	s := newSite(t, 1)
 	clients := make([]*respconn.Conn, 16)
@@ -215,6 +229,7 @@ func TestLoopAfterBursts(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestClientReturnsToItsLoop(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")

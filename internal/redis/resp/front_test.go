@@ -280,6 +280,7 @@ func TestGuessing(t *testing.T) {
 	in.Expect("nil", "GET", "k")
 }
 
+//ci:race
 func TestPassword(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	c := respconn.Dial(t, s.socks[0])
@@ -314,6 +315,8 @@ func TestMaxClients(t *testing.T) {
 }
 
 // A subscriber that does not read costs its output limit at most, and is then disconnected.
+//
+//ci:race
 func TestSlowSubscriber(t *testing.T) {
 	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 64kb 8mb 60"))
 	slow, fast := s.client(0, "0"), s.client(0, "0")

@@ -21,6 +21,8 @@ func additions(key string, from, to int) []string {
 }
 
 // Both servers make the same bytes of the same elements, and each continues a sketch of the other.
+//
+//ci:smoke
 func TestSketchesAsRedis(t *testing.T) {
 	theirs, ours := respconn.Dial(t, redis(t)), newSite(t, 2).client(0, "2")
 	both := func(args ...string) {
@@ -57,6 +59,8 @@ func TestSketchesAsRedis(t *testing.T) {
 }
 
 // In an ordered region no element is lost, while the sketch is sparse, becomes dense and is dense.
+//
+//ci:race
 func TestConcurrentAdditionsToASketch(t *testing.T) {
 	t.Parallel()
 	const clients, each, atOnce = 4, 800, 8

@@ -339,6 +339,7 @@ func TestImportThatFailsMidwayIsUndone(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestImportsTakeTurnsBesideWriters(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
 		var running sync.WaitGroup

@@ -104,6 +104,7 @@ func expectInfoFields(t *testing.T, ours, theirs map[string]string) {
 	}
 }
 
+//ci:smoke
 func TestFieldsAsRedis(t *testing.T) {
 	redis := respconn.Dial(t, redistest.Redis74.Start(t, "--appendonly", "yes").Addr())
 	redis.Run("SET k v")

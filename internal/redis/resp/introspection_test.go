@@ -23,6 +23,7 @@ func TestClientListNamesTheLastCommand(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestSmallerTrackingTableDropsKeys(t *testing.T) {
 	s := newSite(t, 1)
 	c, tracker := s.client(0, "0"), s.client(0, "0")

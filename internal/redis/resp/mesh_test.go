@@ -194,6 +194,8 @@ func TestNoReplicas(t *testing.T) {
 
 // TestSubscribersOfAllNodes: subscribers are counted in the whole cluster, a pattern on two
 // nodes once, as with a single Redis.
+//
+//ci:race
 func TestSubscribersOfAllNodes(t *testing.T) {
 	s := newSite(t, 3)
 	a, b, c := s.client(0, "0"), s.client(1, "0"), s.client(1, "0")

@@ -78,6 +78,8 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 }
 
 // The primary has made a write without an event name, which reaches the replica only after SUBSCRIBE.
+//
+//ci:race
 func TestSubscriberGetsNoEventWithoutItsName(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary := c.Client(1)
@@ -92,6 +94,7 @@ func TestSubscriberGetsNoEventWithoutItsName(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestSubscriberGetsNoExpiryFromLongBefore(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		client := c.Client(2)

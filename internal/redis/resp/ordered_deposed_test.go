@@ -112,6 +112,8 @@ func TestOutcomesReachAHostThatWasCutOff(t *testing.T) {
 }
 
 // The successor has the first writes of the deposed primary, whose acknowledgements were lost, and not the later ones.
+//
+//ci:race
 func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 	for _, cut := range []time.Duration{5 * time.Second, 2 * time.Minute} {
 		onThreeSmallHosts(t, func(c *cluster.Cluster) {

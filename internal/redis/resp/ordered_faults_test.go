@@ -48,6 +48,8 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 }
 
 // The primary's last changes reach one host only.
+//
+//ci:race
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	for _, behind := range []int{2, 3} {
 		inOrderedCluster(t, 3, func(c *cluster.Cluster) {
@@ -66,6 +68,8 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 }
 
 // The primary has gone on without a slow host, which gets the rest from the next.
+//
+//ci:race
 func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		const keys = 20
@@ -123,6 +127,7 @@ func TestOrderedTransactionArrivesInParts(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedReplicaCrashes(t *testing.T) {
 	forClusterSizes(t, func(c *cluster.Cluster, n int) {
 		r := newRace(c, cluster.UpTo(n)...)
@@ -134,6 +139,7 @@ func TestOrderedReplicaCrashes(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedRollingRestart(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		inOrderedCluster(t, n, func(c *cluster.Cluster) {

@@ -103,6 +103,7 @@ func TestWatchWithoutACopy(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestBlockedReadWithoutACopy(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		two.Expect("nil", "XREAD", "BLOCK", "100", "STREAMS", "s", "$")
@@ -137,6 +138,7 @@ func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestTrackingWithoutACopy(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		time.Sleep(time.Second) // the beginning of a full sync clears all caches
@@ -170,6 +172,8 @@ func TestNotificationsWithoutACopy(t *testing.T) {
 }
 
 // The second subscription comes after the copy is cleared, but before the primary has fixed where its log begins.
+//
+//ci:race
 func TestSubscriberMissesNothingBeforeAFullSync(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		one := c.Client(1)

@@ -104,6 +104,8 @@ func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 }
 
 // The primary holds message 1 for a commit that only the publisher's host learns of.
+//
+//ci:race
 func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		publisher, earlier := c.Client(3), subscriberAt(c, 2)
@@ -133,6 +135,7 @@ func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestSubscribersOutlastAHandover(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		subscriber, publisher := subscriberAt(c, 2), c.Client(3)

@@ -175,6 +175,7 @@ func TestMinReplicasToWrite(t *testing.T) {
 	}, withPrefixes)
 }
 
+//ci:race
 func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, reader := c.Client(1), c.Client(2)

@@ -61,6 +61,7 @@ func (s *site) swap() {
 	slices.Reverse(s.ports)
 }
 
+//ci:race
 func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 	t.Parallel()
 	s := orderedSite(t)
@@ -69,6 +70,7 @@ func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestOrderedPipelinesThroughAHandover(t *testing.T) {
 	t.Parallel()
 	const clients, rounds, depth = 4, 15, 100
@@ -96,6 +98,8 @@ func TestOrderedPipelinesThroughAHandover(t *testing.T) {
 }
 
 // The readers stay in event loops, also with a forwarded command behind the read.
+//
+//ci:race
 func TestOrderedReadsNeverGoBack(t *testing.T) {
 	t.Parallel()
 	s := orderedSite(t)

@@ -125,6 +125,7 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestReadPassesTheCommandLock(t *testing.T) {
 	orders := map[int]*replication.Replicator{}
 	note := func(host int, c *resp.Config) { orders[host] = c.Replicator }
@@ -142,6 +143,7 @@ func TestReadPassesTheCommandLock(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestReadBesideTheCommandLockSeesNoPartOfATransaction(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		writer, passing := c.Client(c.Replicas()[0]), make(chan string, 2)
@@ -225,6 +227,8 @@ func (h logHook) Handle(ctx context.Context, r slog.Record) error {
 }
 
 // The log has nothing of a script until it ends.
+//
+//ci:race
 func TestReadBesideTheCommandLockSeesNoPartOfAScript(t *testing.T) {
 	var logged func()
 	hook := func(_ int, c *resp.Config) { c.Logger = slog.New(logHook{c.Logger.Handler(), &logged}) }

@@ -127,6 +127,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedWatch(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		one, two := c.Client(1), c.Client(2)
@@ -227,6 +228,7 @@ func TestOrderedMessageFollowsItsWrites(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestOrderedScriptCountsSubscribers(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for host := range c.Nodes {
@@ -252,6 +254,7 @@ func TestOrderedEventsHaveTheirNames(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedNoLoop(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		two := c.Client(2)
@@ -264,6 +267,7 @@ func TestOrderedNoLoop(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedScriptIsTracked(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		two := c.Client(2)
@@ -275,6 +279,7 @@ func TestOrderedScriptIsTracked(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOrderedGoAPI(t *testing.T) {
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		ctx := context.Background()
@@ -329,6 +334,8 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 }
 
 // The scenarios of all commands are answered by a node that forwards as they are by one alone.
+//
+//ci:race
 func TestOrderedScenarios(t *testing.T) {
 	inOrderedCluster(t, 2, compareScenarios, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
 }

@@ -31,6 +31,7 @@ func expectClosed(t *testing.T, subscriber *respconn.Conn) {
 	}
 }
 
+//ci:race
 func TestSubscriberBeforeTheFirstLink(t *testing.T) {
 	startApart(t, func(c *cluster.Cluster) {
 		subscriber := c.Client(3)

@@ -100,6 +100,7 @@ func TestMessagesFollowTheirWrites(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
 		subscriber := subscriberAt(c, 1)
@@ -132,6 +133,8 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 }
 
 // A host sends no message that it believes no one wants, and so leaves no gap either.
+//
+//ci:race
 func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 	expectMessageOrEnd := func(c *cluster.Cluster, subscriber *respconn.Conn) {
 		c.Client(1).Run("PUBLISH c later")
@@ -234,6 +237,7 @@ func TestHostThatDiesBehindACutLosesNoMessageSilently(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestLightHostThatFallsBehindClosesSubscribersOfNotifications(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
 		awaitLeases(c)

@@ -103,6 +103,7 @@ var everyType = []string{"SET text 1", "INCRBY text 41", "SET gone 1", "DEL gone
 	"ZADD zset 1 a 2 b", "ZINCRBY zset 5 a", "RPUSH list a b c", "LPOP list", "RPUSH refilled a", "LPOP refilled", "RPUSH refilled b",
 	"XADD stream 1-1 f v", "RPUSH replaced a", "SET replaced text", "RPUSH emptied a", "RPOP emptied"}
 
+//ci:race
 func TestDataOutlastsAnyStop(t *testing.T) {
 	stops := map[string]func(c *cluster.Cluster){
 		"in turn": func(c *cluster.Cluster) { c.Stop(1); c.Stop(2) },

@@ -264,6 +264,7 @@ func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestSkippedMessageDisconnectsOnlyItsSubscribers(t *testing.T) {
 	t.Parallel()
 	cluster.Run(t, withSmallSecondHost(cluster.Options{Light: 2}), func(c *cluster.Cluster) {

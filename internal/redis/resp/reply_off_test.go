@@ -40,6 +40,8 @@ func TestRepliesOffKeepsPipelining(t *testing.T) {
 }
 
 // With real sockets, an event loop receives the replies after the client's turn has ended.
+//
+//ci:race
 func TestRepliesOffInAnEventLoop(t *testing.T) {
 	s := orderedSite(t)
 	loader, reader := s.client(1, "0"), s.client(0, "0")

@@ -86,6 +86,7 @@ func TestRestartKeepsSessions(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestRestartKeepsBlockedReads(t *testing.T) {
 	renames := acl.Renames{}
 	if err := resp.Catalog().Rename(renames, "DECR", "down"); err != nil {
@@ -336,6 +337,7 @@ func TestRestartClearsClientCaches(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestRestartClosesSubscribersThatMissedMessages(t *testing.T) {
 	restartInEachRole(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster, host, other int) {
 		subscribe := func(request string) *respconn.Conn {
@@ -364,6 +366,7 @@ func TestRestartClosesSubscribersThatMissedMessages(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestRestartClosesSubscribersWithoutRecord(t *testing.T) {
 	for name, meanwhile := range map[string]func(*cluster.Cluster){
 		"peer restarted": func(c *cluster.Cluster) { c.Restart(3) },

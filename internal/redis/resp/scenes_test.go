@@ -149,6 +149,7 @@ var pipelines = []string{
 	`SET k v|QUIT|SET k w`,
 }
 
+//ci:smoke
 func TestPipelinesAsRedis(t *testing.T) {
 	real := redis(t)
 	s := newSite(t, 1)
@@ -183,6 +184,8 @@ func TestPipelinesAsRedis(t *testing.T) {
 }
 
 // The effects of connections on each other are as in Redis.
+//
+//ci:smoke
 func TestScenesAsRedis(t *testing.T) {
 	real := redis(t)
 	s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
@@ -215,6 +218,8 @@ func TestScenesAsRedis(t *testing.T) {
 var messageShapes = strings.Split(`SUBSCRIBE C|SUBSCRIBE C C|PSUBSCRIBE G|PSUBSCRIBE G G|UNSUBSCRIBE C|UNSUBSCRIBE|PUNSUBSCRIBE G|PUNSUBSCRIBE|PUBLISH C V|PUBLISH C V|PUBLISH C V|PUBSUB CHANNELS|PUBSUB CHANNELS G|PUBSUB NUMSUB C C|PUBSUB NUMSUB|PUBSUB NUMPAT|SSUBSCRIBE C|SSUBSCRIBE C C|SUNSUBSCRIBE C|SUNSUBSCRIBE|SPUBLISH C V|SPUBLISH C V|PUBSUB SHARDCHANNELS|PUBSUB SHARDCHANNELS G|PUBSUB SHARDNUMSUB C C|PING|PING V|GET C|RESET|SUBSCRIBE|PUBLISH C`, "|")
 
 // Two connections that subscribe and publish at random read the same as from Redis.
+//
+//ci:smoke
 func TestMessagesAsRedis(t *testing.T) {
 	real := redis(t)
 	s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Loc"}} })

@@ -149,6 +149,8 @@ var luaTexts = []string{
 }
 
 // TestScriptsAsRedis: each script returns the same as in Redis, and leaves the same data.
+//
+//ci:smoke
 func TestScriptsAsRedis(t *testing.T) {
 	theirs, s := respconn.Dial(t, redis(t)), newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Rep"}} })
 	ours := respconn.Dial(t, s.socks[0])
@@ -270,6 +272,8 @@ func TestLoadedScriptsStay(t *testing.T) {
 }
 
 // TestPatternsAsRedis: patterns find, capture and replace the same as in Redis.
+//
+//ci:smoke
 func TestPatternsAsRedis(t *testing.T) {
 	theirs, ours := respconn.Dial(t, redis(t)), respconn.Dial(t, newSite(t, 1).socks[0])
 	item := rapid.SampledFrom(strings.Fields(`a b . %a %d %s %w %p %l %u %x %c %z %A %D %W [ab] [^a] [a-c] [%d_] [^%s] []] [^]] [a-] [%a-z] %. %% %[ %bab %b() %f[%w] %f[^a] %1 ( ) () ^ $ (a) (.-) (%w+) - [ %`))

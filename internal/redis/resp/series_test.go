@@ -56,6 +56,8 @@ func TestSeriesAsSingleCommands(t *testing.T) {
 }
 
 // Writes reuse the memory of values, of which no reader may see a part.
+//
+//ci:race
 func TestNoValueIsReadHalfWritten(t *testing.T) {
 	s := newSite(t, 2)
 	c, wg := s.client(0, "2"), sync.WaitGroup{}
@@ -79,6 +81,7 @@ func TestNoValueIsReadHalfWritten(t *testing.T) {
 	wg.Wait()
 }
 
+//ci:race
 func TestBlockedReadSeesEachWriteOfASeries(t *testing.T) {
 	s := newSite(t, 1)
 	writer, reader := s.client(0, "2"), s.client(0, "2")

@@ -125,6 +125,7 @@ func TestConfigKnowsEachRow(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestLightHostWithoutThePasswordIsReported(t *testing.T) {
 	flags := func(host int, c *resp.Config) {
 		if host < 3 {

@@ -24,6 +24,8 @@ import (
 )
 
 // Workers pop jobs while the Front stops. Each job is delivered or stays in the queue.
+//
+//ci:race
 func TestStopDeliversPoppedJobs(t *testing.T) {
 	t.Parallel()
 	const jobs = 20000
@@ -100,6 +102,8 @@ func work(c *respconn.Conn, requests string, delivered *atomic.Int64) error {
 }
 
 // The answer is larger than the buffers of the sockets, and further requests arrive unread.
+//
+//ci:race
 func TestStopDoesNotResetConnections(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
@@ -121,6 +125,7 @@ func TestStopDoesNotResetConnections(t *testing.T) {
 	c.Close()
 }
 
+//ci:race
 func TestStopReleasesWaitingClients(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		idle, blocked, paused, loader, waiting := h.connect(), h.connect(), h.connect(), h.connect(), h.connect()

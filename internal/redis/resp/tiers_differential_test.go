@@ -29,6 +29,8 @@ RENAME $K $K|COPY $K $K REPLACE|SADD $S $M|SPOP $S 100|RPUSH $L $M|LPOP $L 100|F
 var remoteTiers = []string{"VC", "LTCP,VC"}
 
 // Memory holds two of some twenty keys. The replies are those of Redis, whenever the tier is written.
+//
+//ci:smoke
 func TestTiersAsRedis(t *testing.T) {
 	for i, tier := range slices.Concat(diskTiers, remoteTiers) {
 		t.Run(tier, func(t *testing.T) {
@@ -170,6 +172,8 @@ func (r *tierRun) compareTTLs() {
 }
 
 // Two nodes that share nothing but the server add and remove different members.
+//
+//ci:smoke
 func TestRemoteTierMergesAsRedis(t *testing.T) {
 	for _, tier := range remoteTiers {
 		t.Run(tier, func(t *testing.T) {

@@ -70,6 +70,8 @@ func TestKeyLeavesMemoryDuringARequest(t *testing.T) {
 }
 
 // Clients change the same keys while their writes evict them.
+//
+//ci:race
 func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
 	const clients, rounds = 3, 100
 	for _, tier := range diskTiers {

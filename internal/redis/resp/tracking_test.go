@@ -39,6 +39,8 @@ func later() {
 
 // A value cached by a client of one node is invalidated by a write through another, in every
 // region that replicates or invalidates.
+//
+//ci:race
 func TestTrackingAcrossNodes(t *testing.T) {
 	s := newSite(t, 2)
 	for _, db := range []string{"1", "2", "3"} {
@@ -64,6 +66,7 @@ func TestTrackingAcrossNodes(t *testing.T) {
 	}
 }
 
+//ci:race
 func TestTrackingModes(t *testing.T) {
 	s := newSite(t, 1)
 	w := s.client(0, "2")
@@ -165,6 +168,8 @@ func TestTrackingModes(t *testing.T) {
 
 // If there are more tracked keys than the limit, a client gets an invalidation for one of
 // them.
+//
+//ci:race
 func TestTrackedKeysAreBounded(t *testing.T) {
 	s := newSite(t, 1, withSetting("tracking-table-max-keys", "3"))
 	c := s.client(0, "2")
@@ -182,6 +187,8 @@ func TestTrackedKeysAreBounded(t *testing.T) {
 
 // A client that caches what it has read until it is invalidated never keeps an old value for
 // good, in whatever order reads and writes happen.
+//
+//ci:race
 func TestTrackingHasNoGap(t *testing.T) {
 	s := newSite(t, 2)
 	r, w := s.client(0, "2"), s.client(1, "2")
@@ -249,6 +256,8 @@ func TestInvalidationBeforeAnswer(t *testing.T) {
 }
 
 // The invalidation for the write that ends a blocked read comes before its reply, so another must follow.
+//
+//ci:race
 func TestBlockedReadIsNotLeftInACache(t *testing.T) {
 	t.Parallel()
 	for name, s := range map[string]*site{"local": newSite(t, 1), "exact": exactSite(t, 1, "0=X,2=Near")} {

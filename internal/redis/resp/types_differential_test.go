@@ -70,10 +70,13 @@ func splitShapes(s string) []string {
 
 // Random requests on values of all types are answered as Redis answers them, and a second node
 // then holds the same.
+//
+//ci:smoke
 func TestTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, respconn.Dial(t, redis(t)), newSite(t, 2), "0", "2")
 }
 
+//ci:smoke
 func TestExactTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, respconn.Dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
 }
@@ -84,6 +87,8 @@ func TestOrderedTypesAsRedis(t *testing.T) {
 }
 
 // The first node has given up its copy, so the primary answers its reads too.
+//
+//ci:smoke
 func TestRelayedTypesAsRedis(t *testing.T) {
 	s := mappedOrderedSite(t, "0=O,1=X")
 	s.swap()
@@ -101,6 +106,8 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 }
 
 // The first node is light.
+//
+//ci:smoke
 func TestLightTypesAsRedis(t *testing.T) {
 	theirs, s := respconn.Dial(t, redis(t)), siteWithLight(t)
 	s.nodes[0], s.nodes[2], s.socks[0], s.socks[2] = s.nodes[2], s.nodes[0], s.socks[2], s.socks[0]

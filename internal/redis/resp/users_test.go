@@ -49,6 +49,7 @@ func expectExpelled(conn *respconn.Conn) {
 	}
 }
 
+//ci:race
 func TestUsersAreTheClusters(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		admin := c.Client(2)
@@ -131,6 +132,7 @@ func TestNewRulesReachConnectedClients(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestPasswordChangesWithoutALockout(t *testing.T) {
 	old := resp.Passwords{Default: new(sha256.Sum256([]byte("old")))}
 	cluster.Run(t, withLogins(resp.Logins{Passwords: old}), func(c *cluster.Cluster) {
@@ -243,6 +245,7 @@ func TestDeletedUserDoesNotReturnByAnAbsentHost(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestPasswordFilesOutlastChangesOfRules(t *testing.T) {
 	files := func(suffix string) resp.Passwords {
 		return resp.Passwords{Default: new(sha256.Sum256([]byte("all" + suffix))), Reader: new(sha256.Sum256([]byte("read" + suffix))), OfFile: true}
@@ -311,6 +314,7 @@ func TestSimultaneousEditsOfAUserAllHold(t *testing.T) {
 	})
 }
 
+//ci:race
 func TestOnlyACommandThatNamesThePasswordRemovesIt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "users.acl")
 	cluster.Run(t, withLogins(resp.Logins{File: path}), func(c *cluster.Cluster) {

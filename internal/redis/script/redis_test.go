@@ -57,6 +57,8 @@ func firstDifference(got, want string) string {
 }
 
 // TestProgramsAsRedis: random programs give the same results as in redis-server.
+//
+//ci:smoke
 func TestProgramsAsRedis(t *testing.T) {
 	ask := startReference(t)
 	var completed, different uint64
@@ -93,6 +95,8 @@ end
 return lengths`
 
 // TestCasesAsRedis: the results that TestLua51 and TestNumbersInCommands expect are those of redis-server, as are those of holes.
+//
+//ci:smoke
 func TestCasesAsRedis(t *testing.T) {
 	ask := startReference(t)
 	eval := func(script string) string { return ask("EVAL", script, "0", argument) }

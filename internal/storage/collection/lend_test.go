@@ -40,6 +40,7 @@ var readers = map[string]func(c *Collection) string{
 	},
 }
 
+//ci:race
 func TestKeptValuesAreOverwritten(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")

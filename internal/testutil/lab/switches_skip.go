@@ -13,3 +13,11 @@ func OnlyExhaustive(t testing.TB, reason string) {
 		t.Skip(reason + ": run it with LATERAL_EXHAUSTIVE=1")
 	}
 }
+
+// SkipUnderRace skips a test that measures memory or needs full speed, if the race detector is on.
+func SkipUnderRace(t testing.TB) {
+	t.Helper()
+	if Race() {
+		t.Skip("depends on memory use or speed: run it without -race")
+	}
+}

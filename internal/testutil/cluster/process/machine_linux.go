@@ -53,7 +53,7 @@ func NewMachine(h *Host) *Machine {
 	h.T.Helper()
 	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/dbus-daemon", "/usr/bin/dpkg"} {
 		if _, err := os.Stat(file); err != nil {
-			lab.Missing(h.T, "needs "+file+", which .ci/run full install provides")
+			lab.Missing(h.T, "needs "+file+", which .ci/run install provides")
 		}
 	}
 	m := &Machine{Host: h, group: lab.Cgroup(h.T).Name()}

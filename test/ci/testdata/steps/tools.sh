@@ -1,5 +1,5 @@
 use_toolchain() { :; }
-step_install() { :; }
+step_install() { echo "all tools: $all_tools"; }
 step_build() { :; }
 
 # result ACTION TEST adds a result of package p to the current step, in the form of go test.

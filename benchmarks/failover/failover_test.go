@@ -1,0 +1,252 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package failover
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/benchmarks/internal/harness"
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+const (
+	blip   = 10 * time.Second
+	outage = 45 * time.Second // longer than any of the systems waits for a primary
+
+	pace         = 50 * time.Millisecond // of each application's writes
+	dialTimeout  = 250 * time.Millisecond
+	replyTimeout = time.Second
+)
+
+type fault struct {
+	name  string
+	lasts time.Duration
+	// pair and witnessed are the hosts of Lateral that docs/guide/guarantees.md promises to go on during the fault,
+	// without a witness and with one.
+	pair, witnessed survivors
+	begin           func(*site)
+	end             func(*site) // after the network has been healed; may be nil
+}
+
+// survivors are the hosts that take writes during a fault, named by their roles before it.
+type survivors struct{ primary, replica bool }
+
+var (
+	neither    = survivors{}
+	thePrimary = survivors{primary: true}
+	theReplica = survivors{replica: true}
+	bothApart  = survivors{primary: true, replica: true} // the only case in which acknowledged writes are lost
+)
+
+// stopsOnlyServer reports whether the fault stops the primary's server, but leaves its machine able to
+// reach the other host.
+func (f fault) stopsOnlyServer() bool {
+	return slices.Contains([]string{primaryStopped, primaryKilled, primaryPaused}, f.name)
+}
+
+const (
+	primaryStopped = "primary stopped for 45 s"
+	primaryKilled  = "`kill -9` of the primary, for 45 s"
+	primaryPaused  = "primary paused for 10 s"
+)
+
+func launchPrimary(s *site) { s.launch(s.primary) }
+func launchReplica(s *site) { s.launch(s.replica) }
+
+var faults = []fault{
+	{"`kill -9` of both, for 1 s", time.Second, neither, neither,
+		func(s *site) { s.primary.Kill(); s.replica.Kill() }, func(s *site) { launchPrimary(s); launchReplica(s) }},
+	{primaryStopped, outage, theReplica, theReplica, func(s *site) { s.primary.Stop() }, launchPrimary},
+	{primaryKilled, outage, theReplica, theReplica, func(s *site) { s.primary.Kill() }, launchPrimary},
+	{"primary's host dead for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.PowerOff() }, launchPrimary},
+	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.replica.PowerOff() }, launchReplica},
+	{primaryPaused, blip, neither, theReplica, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
+	{"primary's firewall rejects for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Reject(s.primary) }, nil},
+	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.replica) }, nil},
+	{"primary cut off for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
+	{"primary cut off for 45 s", outage, bothApart, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
+}
+
+// TestFailover measures, for each fault, the answered writes that are lost and the seconds without service: of Lateral
+// on two hosts and with a witness, and of Redis with Sentinel on three. The faults of a system run at once, each on a
+// network of its own.
+//
+// Lateral has to go on where the manual says so, and to keep its answered writes. The seconds are only printed, since
+// ten clusters share the machine. TestOneOrder of test/faults judges them.
+func TestFailover(t *testing.T) {
+	lab.Long(t)
+	rows := [][]string{{"fault"}}
+	for _, f := range faults {
+		rows = append(rows, []string{f.name})
+	}
+	for column, kind := range sites {
+		rows[0] = append(rows[0], kind.name)
+		var running sync.WaitGroup
+		for i, f := range faults {
+			running.Go(func() {
+				cell := "–"
+				// Subtests are numbered, because the name of a test becomes part of socket paths, which must be short.
+				t.Run(fmt.Sprint(column, "/", i), func(t *testing.T) { cell = kind.undergo(t, f).String() })
+				rows[1+i] = append(rows[1+i], cell)
+			})
+		}
+		running.Wait()
+	}
+	fmt.Print("\n", harness.Table(rows))
+}
+
+// undergo starts a site, measures a fault, and judges the lost writes if the site is Lateral's.
+func (k siteKind) undergo(t *testing.T, f fault) faultResult {
+	t.Logf("%s: %s", k.name, f.name)
+	if k.promised == nil {
+		if f.lasts >= blip {
+			lab.OnlyExhaustive(t, "only measures Sentinel")
+		}
+		return measureFault(k.start(t), f, neither)
+	}
+	goOn := k.promised(f)
+	r := measureFault(k.start(t), f, goOn)
+	// Of two hosts that were apart, the one with more writes keeps them. The primary has a lead of 30 seconds.
+	if r.primary.lost > 0 {
+		t.Errorf("%d writes are lost that the primary has answered", r.primary.lost)
+	}
+	switch {
+	case goOn != bothApart && r.replica.lost > 0:
+		t.Errorf("%d writes are lost that the follower has answered", r.replica.lost)
+	case goOn == bothApart && r.replica.lost == 0:
+		t.Error("no write is lost, but the manual says that one host's writes are given up")
+	}
+	return r
+}
+
+// A harm is what a fault has done to the application on one host.
+type harm struct {
+	unserved time.Duration
+	lost     int // answered writes
+}
+
+type faultResult struct{ primary, replica harm }
+
+func (r faultResult) String() string {
+	cell := fmt.Sprintf("%.1f / %.1f", r.primary.unserved.Seconds(), r.replica.unserved.Seconds())
+	if lost := r.primary.lost + r.replica.lost; lost > 0 {
+		cell += fmt.Sprintf(", **%d lost**", lost)
+	}
+	return cell
+}
+
+// measureFault ends a fault only when the hosts that have to go on answer writes, and fails if they never do.
+func measureFault(s *site, f fault, goOn survivors) faultResult {
+	atPrimary := &application{site: s, host: s.primary}
+	atReplica := &application{site: s, host: s.replica}
+	ctx, stop := context.WithCancel(s.T.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() { atPrimary.run(ctx) })
+	running.Go(func() { atReplica.run(ctx) })
+	awaitWrites(atPrimary, atReplica)
+	f.begin(s)
+	over := time.After(f.lasts)
+	if goOn.primary || (s.clientsMove && f.stopsOnlyServer()) {
+		awaitWrites(atPrimary)
+	}
+	if goOn.replica {
+		awaitWrites(atReplica)
+	}
+	<-over
+	s.Heal()
+	if f.end != nil {
+		f.end(s)
+	}
+	awaitWrites(atPrimary, atReplica)
+	s.settle()
+	awaitWrites(atPrimary, atReplica)
+	stop()
+	running.Wait()
+	return faultResult{harm{atPrimary.unserved, atPrimary.lost()}, harm{atReplica.unserved, atReplica.lost()}}
+}
+
+func awaitWrites(apps ...*application) {
+	for _, a := range apps {
+		goal := a.count.Load() + 20
+		lab.Eventually(a.T, lab.MaxWait, func() error {
+			if a.count.Load() < goal {
+				return fmt.Errorf("the application on %s is not served", a.host.Name)
+			}
+			return nil
+		})
+	}
+}
+
+// An application adds numbers to a set of its own. It connects anew after an error or a timeout.
+type application struct {
+	*site
+	host  *process.Host
+	conn  *respconn.Conn
+	count atomic.Int64 // of answered
+
+	answered []string
+	unserved time.Duration // the sum of the waits for an answer that were longer than pace
+}
+
+func (a *application) run(ctx context.Context) {
+	last := time.Now()
+	for n := 0; ctx.Err() == nil; n++ {
+		time.Sleep(pace)
+		if a.try(fmt.Sprint("SADD ", a.host.Name, " ", n)) != "#1" {
+			continue
+		}
+		if wait := time.Since(last) - pace; wait > pace {
+			a.unserved += wait
+		}
+		last, a.answered = time.Now(), append(a.answered, strconv.Itoa(n))
+		a.count.Add(1)
+	}
+}
+
+// try returns the reply to a request, or "".
+func (a *application) try(request string) string {
+	if a.conn == nil {
+		ctx, cancel := context.WithTimeout(a.T.Context(), dialTimeout)
+		defer cancel()
+		conn, err := a.dial(ctx, a.host)
+		if err != nil {
+			return ""
+		}
+		a.conn = respconn.New(a.T, conn)
+	}
+	a.conn.SetDeadline(time.Now().Add(replyTimeout))
+	reply := a.conn.Try(request)
+	if reply == "" || reply[0] == '-' {
+		a.conn.Close()
+		a.conn = nil
+		return ""
+	}
+	return reply
+}
+
+// lost repeats its request, which may miss replyTimeout on a busy machine.
+func (a *application) lost() int {
+	var reply string
+	lab.Eventually(a.T, lab.MaxWait, func() error {
+		reply = a.try("SMISMEMBER " + a.host.Name + " " + strings.Join(a.answered, " "))
+		if reply == "" {
+			return fmt.Errorf("the set of %s cannot be read", a.host.Name)
+		}
+		return nil
+	})
+	return len(a.answered) - strings.Count(reply, "#1")
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package faults
+
+import (
+	"errors"
+	"flag"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+
+	"lateral/internal/testutil/cluster/process"
+)
+
+var rounds = flag.Int("rounds", 1, "how often TestOneOrder injects each fault")
+
+// defaultsCCF maps and describes no Redis database. Its region only makes the service join a mesh.
+const defaultsCCF = "jcs.region.Other.cacheattributes.Mode=replicate\n"
+
+// inMemory sets a host up without an invitation. Its databases are not on disk, so it returns empty.
+func inMemory(h *process.Host) {
+	h.Write("cache.ccf", defaultsCCF)
+	h.UseFile("web", "cache.ccf")
+}
+
+// TestOneOrder has clients on every host race for the same keys, through one fault after the other.
+func TestOneOrder(t *testing.T) {
+	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
+	for name, x := range map[string]struct {
+		options process.Options
+		add     func(*process.Cluster) *process.Host // the last host, which joins under load
+	}{
+		"2 hosts":               {process.Options{Hosts: 1}, (*process.Cluster).AddHost},
+		"2 hosts and a witness": {process.Options{Hosts: 2}, (*process.Cluster).AddWitness},
+		"3 hosts":               {process.Options{Hosts: 2}, (*process.Cluster).AddHost},
+		"5 hosts in memory":     {process.Options{Hosts: 4, Setup: inMemory}, (*process.Cluster).AddHost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			x.options.Clocks = true
+			r := &trial{Cluster: process.Start(t, x.options), race: newRace(t)}
+			defer r.stop()
+			for _, h := range r.Hosts {
+				r.addClients(h)
+			}
+			r.awaitProgress()
+			r.undergo(x.add(r.Cluster), fault{"join", afterExit, itself, r.join})
+			for range *rounds {
+				r.undergoAll(t, x.options.Setup == nil)
+			}
+			r.stop()
+			calls, inDoubt := r.history.Check(t)
+			t.Logf("%d calls, of which %d are in doubt", calls, inDoubt)
+			for _, h := range r.Copies() {
+				h.Lateral("verify", "RespDB0")
+			}
+			if err := errors.Join(r.late...); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// TestPausedPrimaryDoesNotAnswer pauses the primary with a write that it has run and could not send. When it
+// wakes, it reaches only the host that follows its successor.
+func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
+	c := process.Start(t, process.Options{Hosts: 3})
+	old := c.AwaitPrimary()
+	client := old.GoRedis(0)
+	defer client.Close()
+	old.CableOut()
+	result := make(chan *redis.IntCmd, 1)
+	go func() { result <- client.Incr(t.Context(), "tickets") }()
+	time.Sleep(100 * time.Millisecond) // no read shows that the write has run
+	old.Pause()
+
+	successor := c.After(old)
+	other := successor.GoRedis(0)
+	defer other.Close()
+	if ticket, err := other.Incr(t.Context(), "tickets").Result(); ticket != 1 {
+		t.Fatalf("the others begin with ticket %d: %v", ticket, err)
+	}
+	if !successor.Replication().IsPrimary {
+		successor = c.After(successor)
+	}
+	c.Partition(old, successor)
+	old.CableIn()
+	old.Resume()
+	time.Sleep(cutTime)
+	c.Heal()
+	ticket, err := (<-result).Result()
+	if err == nil && ticket != 2 {
+		t.Fatalf("the paused primary has given out ticket %d", ticket)
+	}
+	c.AwaitPrimary()
+	old.Client().Expect(other.Get(t.Context(), "tickets").Val(), "GET", "tickets")
+}

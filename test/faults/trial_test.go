@@ -1,0 +1,321 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package faults
+
+import (
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+)
+
+// A trial is a race on a cluster that has faults. No command of an operator helps it.
+type trial struct {
+	*process.Cluster
+	*race
+	primary *process.Host // before the present fault
+	late    []error       // reported at the end, so that the other faults are still judged
+}
+
+// The longest waits that the product promises on the hosts that go on.
+const (
+	afterExit     = time.Second // of a process that has provably ended
+	afterSilence  = 3 * time.Second
+	takeoverAfter = 30 * time.Second // of the replica of two hosts
+)
+
+// cutTime is long enough for the others to go on without a host.
+const cutTime = 4 * time.Second
+
+// A fault happens to one host, and has ended when run returns.
+type fault struct {
+	name  string
+	wait  time.Duration
+	reach reach
+	run   func(*process.Host)
+}
+
+// A reach says which hosts need not serve during a fault.
+type reach int
+
+const (
+	nobody   reach = iota
+	itself         // the host of the fault
+	minority       // that host, or of two the replica
+	silent         // that host, and of two the replica
+	linkEnd        // of that host and the next, the one that loses its link with the primary
+	everybody
+)
+
+func (r *trial) excused(h *process.Host, far reach) []*process.Host {
+	decides := h == r.primary && len(r.Hosts) == 2
+	switch {
+	case far == nobody:
+		return nil
+	case far == everybody, far == silent && decides:
+		return r.Hosts
+	case far == minority && decides, far == linkEnd && h == r.primary:
+		return []*process.Host{r.After(h)}
+	case far == linkEnd && r.After(h) != r.primary:
+		return nil
+	}
+	return []*process.Host{h}
+}
+
+// undergoAll has a subtest for each fault of a replica, so that the results show which of them a run leaves out.
+// All faults share one cluster and one history, so a failure is reported for the whole trial.
+func (r *trial) undergoAll(t *testing.T, onDisk bool) {
+	stop, kill := r.restart((*process.Host).Stop), (*process.Host).Kill
+	if !onDisk {
+		stop = r.leaveAndReturn
+	}
+	faults := []fault{
+		{"clean stop", afterExit, itself, stop},
+		{"kill", afterExit, itself, r.restart(kill)},
+		{"kill beside a slow host", afterSilence, itself, r.restart(r.killBesideSlowHost)},
+		{"power failure", afterSilence, silent, r.restart((*process.Host).PowerOff)},
+		{"pause", afterSilence, silent, r.pause},
+		{"cut", afterSilence, minority, r.cut(r.Isolate)},
+		{"one-way cut", afterSilence, minority, r.cut(r.mute)},
+		{"cut of one link", afterSilence, linkEnd, r.cut(func(h *process.Host) { r.Partition(h, r.After(h)) })},
+		{"rejecting firewall", afterSilence, minority, r.cut(r.Reject)},
+		{"flapping link", afterSilence, linkEnd, r.flap},
+		{"clock steps", afterExit, nobody, r.stepClock},
+	}
+	if onDisk {
+		faults = append(faults,
+			fault{"old disk", afterExit, itself, r.restoreOldDisk},
+			fault{"empty disk", afterExit, itself, r.restart(erase)},
+			fault{"cloned disk", afterExit, itself, r.restart(r.clone)},
+			fault{"kill of all", afterExit, everybody, r.killAll})
+	}
+	for _, f := range faults {
+		r.undergo(r.primary, f)
+		t.Run("follower/"+f.name, func(t *testing.T) {
+			if len(r.Hosts) > 2 {
+				lab.OnlyExhaustive(t, "faults of followers double the time of a trial")
+			}
+			r.undergo(r.After(r.primary), f)
+		})
+	}
+	if len(r.Hosts) == 2 {
+		r.undergo(r.primary, fault{"pause beyond TakeoverAfter", afterExit, itself, r.pauseLong})
+	}
+	r.dwindle()
+}
+
+// undergo lets a fault happen while the clients work.
+func (r *trial) undergo(h *process.Host, f fault) {
+	name := fmt.Sprintf("%s, %s (primary: %t)", f.name, h.Name, h == r.primary)
+	r.T.Logf("%s: %s", time.Now().UTC().Format("15:04:05.000"), name)
+	excused := r.excused(h, f.reach)
+	r.toggle(excused...)
+	r.rush()
+	f.run(h)
+	r.awaitRecovery(name, f.wait, excused)
+}
+
+// toggle begins or ends the time in which hosts need not serve.
+func (r *trial) toggle(hosts ...*process.Host) {
+	for _, h := range hosts {
+		r.epochOf(h).Add(1)
+	}
+}
+
+func (r *trial) awaitRecovery(name string, limit time.Duration, excused []*process.Host) {
+	lab.Eventually(r.T, lab.MaxWait, r.findPrimary)
+	r.toggle(excused...)
+	r.After(r.primary).AwaitHealthy()
+	r.awaitProgress()
+	r.history.EndDoubts()
+	wait, stalled := r.takeSlowest()
+	r.T.Logf("the slowest call took %v; the machine stalled for %v", wait, stalled)
+	if wait > limit+stalled {
+		r.late = append(r.late, fmt.Errorf("%s: a call on a host that has to serve took %v, want at most %v", name, wait, limit))
+	}
+}
+
+// findPrimary fails unless every host is ready, and lists all as current.
+func (r *trial) findPrimary() error {
+	for _, h := range r.Hosts {
+		st, err := h.HTTP.Status(r.T.Context())
+		if err != nil {
+			return err
+		}
+		lacks := func(o cache.HostStatus) bool { return o.State != cache.HostCurrent }
+		if st.Order.Primary == "" || len(st.Order.Hosts) != len(r.Hosts) || slices.ContainsFunc(st.Order.Hosts, lacks) {
+			return fmt.Errorf("%s has %+v", h.Name, st.Order)
+		}
+		h.AwaitReady()
+		if st.Order.IsPrimary {
+			r.primary = h
+		}
+	}
+	return nil
+}
+
+func (r *trial) join(h *process.Host) {
+	if !h.Witness {
+		r.addClients(h)
+	}
+	h.Boot()
+}
+
+func (r *trial) restart(end func(*process.Host)) func(*process.Host) {
+	return func(h *process.Host) {
+		end(h)
+		r.After(h).AwaitProblem(h)
+		r.awaitProgress()
+		r.Heal()
+		h.Boot()
+	}
+}
+
+// leaveAndReturn stops an ephemeral host, which is no problem for the others.
+func (r *trial) leaveAndReturn(h *process.Host) {
+	h.Stop()
+	r.After(h).AwaitHealthy()
+	r.awaitProgress()
+	h.Boot()
+}
+
+// killBesideSlowHost leaves the survivors with different parts of a primary's log.
+func (r *trial) killBesideSlowHost(h *process.Host) {
+	r.After(h).Wire(lab.Wire{Delay: 20 * time.Millisecond})
+	r.awaitProgress()
+	h.Kill()
+}
+
+func (r *trial) pause(h *process.Host) {
+	late := r.connectLate(h)
+	h.Pause()
+	time.Sleep(cutTime)
+	r.resume(h, late)
+}
+
+// pauseLong lets the replica of two hosts take over. The primary must answer nothing by itself when it wakes.
+func (r *trial) pauseLong(h *process.Host) {
+	late := r.connectLate(h)
+	r.toggle(r.After(h))
+	h.Pause()
+	time.Sleep(takeoverAfter + afterExit)
+	r.toggle(r.After(h))
+	r.resume(h, late)
+}
+
+func (r *trial) resume(h *process.Host, late lateRequests) {
+	r.After(h).AwaitProblem(h)
+	r.awaitProgress()
+	late.send()
+	time.Sleep(20 * time.Millisecond)
+	h.Resume()
+}
+
+func (r *trial) cut(begin func(*process.Host)) func(*process.Host) {
+	return func(h *process.Host) {
+		begin(h)
+		time.Sleep(cutTime)
+		r.After(h).AwaitProblem(h)
+		r.awaitProgress()
+		r.Heal()
+	}
+}
+
+func (r *trial) mute(h *process.Host) {
+	for _, other := range r.Others(h) {
+		r.Block(h, other)
+	}
+}
+
+func (r *trial) flap(h *process.Host) {
+	for _, lasts := range []time.Duration{300, 2100, 100, 1100} {
+		r.Partition(h, r.After(h))
+		time.Sleep(lasts * time.Millisecond)
+		if lasts > 2000 { // a shorter cut costs no lease
+			r.After(h).AwaitProblem(h)
+		}
+		r.Heal()
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+func (r *trial) stepClock(h *process.Host) {
+	for _, ahead := range []time.Duration{2 * time.Hour, -time.Hour, 0} {
+		h.SetClock(ahead)
+		time.Sleep(500 * time.Millisecond)
+		if ahead != 0 {
+			r.After(h).AwaitProblem(h)
+		}
+		r.awaitProgress()
+	}
+}
+
+// dataDir is that of an invited host.
+const dataDir = "run/lateral.data"
+
+func erase(h *process.Host) {
+	h.Kill()
+	h.Run("rm", "-r", dataDir)
+}
+
+// copyDisk takes a snapshot of the files of a service that runs.
+func copyDisk(h *process.Host, to string) {
+	h.Pause()
+	h.Run("cp", "-a", dataDir, to)
+	h.Resume()
+}
+
+func (r *trial) restoreOldDisk(h *process.Host) {
+	copyDisk(h, "backup")
+	r.awaitProgress()
+	erase(h)
+	r.After(h).AwaitProblem(h)
+	h.Run("mv", "backup", dataDir)
+	h.Boot()
+}
+
+func (r *trial) clone(h *process.Host) {
+	erase(h)
+	copyDisk(r.After(h), h.Path(dataDir))
+}
+
+// killAll starts one host ahead of the others.
+func (r *trial) killAll(first *process.Host) {
+	for _, h := range r.Hosts {
+		h.Proc.Signal(syscall.SIGKILL)
+	}
+	for _, h := range append([]*process.Host{first}, r.Others(first)...) {
+		h.AwaitExit()
+		h.Launch()
+		h.AwaitStarted()
+		if h == first {
+			h.AwaitProblem(r.After(h))
+		}
+	}
+}
+
+// dwindle kills one host after the other, the primary first. The majority, or the last of two, has to serve.
+func (r *trial) dwindle() {
+	killed := []*process.Host{r.primary}
+	for len(killed) < (len(r.Hosts)-1)/2 {
+		killed = append(killed, r.After(r.After(killed[len(killed)-1])))
+	}
+	for _, h := range killed {
+		r.T.Logf("%s: kill in turn, %s", time.Now().UTC().Format("15:04:05.000"), h.Name)
+		r.toggle(h)
+		h.Kill()
+		r.awaitProgress()
+	}
+	for _, h := range killed {
+		r.After(r.primary).AwaitProblem(h)
+		h.Boot()
+	}
+	r.awaitRecovery("kills in turn", afterExit, killed)
+}
