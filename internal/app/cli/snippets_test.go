@@ -80,7 +80,10 @@ func pages() (list []string) {
 			list = append(list, filepath.ToSlash(name))
 		}
 	}
-	return list
+	// These pages show code that is not in the product, and commands that run the tests themselves.
+	return slices.DeleteFunc(list, func(page string) bool {
+		return page == "docs/contributing/recipes.md" || page == "docs/contributing/testing.md"
+	})
 }
 
 // blocks returns the blocks of a page, and errors in their form.
