@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
@@ -20,10 +19,10 @@ import (
 // constant time.
 type state struct {
 	// byHash holds all elements, ordered by hashOf their key.
-	byHash   *btree.BTreeG[indexEntry]
-	byExpiry *btree.BTreeG[indexEntry] // the elements that expire, ordered by expiry time
+	byHash   elementIndex
+	byExpiry elementIndex // the elements that expire, ordered by expiry time
 	// the hashes that have fields with a TTL, ordered by their earliest field expiry
-	byFieldExpiry *btree.BTreeG[indexEntry]
+	byFieldExpiry elementIndex
 	// bytes is the total size of keys and values.
 	bytes     int64
 	weight    int64                      // estimated heap memory of the elements, in bytes
@@ -39,20 +38,8 @@ type state struct {
 	expiredFields   uint64
 }
 
-// An indexEntry is an item in one of the state's B-trees. order is the hash of the key or an expiry
-// time, depending on the tree.
-type indexEntry struct {
-	order uint64
-	key   string
-	*cache.Element
-}
-
 func newState() *state {
-	tree := func() *btree.BTreeG[indexEntry] {
-		return btree.NewBTreeGOptions(func(a, b indexEntry) bool { return a.order < b.order || a.order == b.order && a.key < b.key },
-			btree.Options{Degree: 16, NoLocks: true})
-	}
-	return &state{byHash: tree(), byExpiry: tree(), byFieldExpiry: tree()}
+	return &state{byHash: newElementIndex(), byExpiry: newElementIndex(), byFieldExpiry: newElementIndex()}
 }
 
 // clone returns a copy-on-write copy of s. Copying a B-tree modifies the original, so the caller

@@ -2,18 +2,6 @@
 
 package store
 
-import "github.com/tidwall/btree"
-
-// A fieldDeadline is an item of shard.deadlines, the index of hashes that have fields with a TTL.
-type fieldDeadline struct {
-	at  int64 // when the hash's next field expires, in Unix ms
-	key string
-}
-
-func (a fieldDeadline) before(b fieldDeadline) bool {
-	return a.at < b.at || (a.at == b.at && a.key < b.key)
-}
-
 // FieldsDue reports whether the entry is a hash with an expired field.
 func (e *Entry) FieldsDue(now int64) bool {
 	c := e.boxedCollection()
@@ -27,17 +15,17 @@ func (t *Table) moveDeadline(s *shard, key string, from, to int64) {
 		return
 	}
 	if s.deadlines == nil {
-		s.deadlines = btree.NewBTreeGOptions(fieldDeadline.before, btree.Options{Degree: 16, NoLocks: true})
+		s.deadlines = newTimedKeys(16)
 	}
 	if from == 0 {
 		t.timedHashes.Add(1)
 	} else {
-		s.deadlines.Delete(fieldDeadline{from, key})
+		s.deadlines.Delete(timedKey{from, key})
 	}
 	if to == 0 {
 		t.timedHashes.Add(-1)
 	} else {
-		s.deadlines.Set(fieldDeadline{to, key})
+		s.deadlines.Set(timedKey{to, key})
 	}
 }
 

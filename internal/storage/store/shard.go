@@ -10,7 +10,6 @@ import (
 
 	"lateral/cache"
 
-	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 )
 
@@ -62,7 +61,7 @@ type shard struct {
 	lfu        lfuState   // used only with ByFrequency
 	byTime     *timeIndex // the table's time index, or nil if there is none
 
-	deadlines *btree.BTreeG[fieldDeadline] // live hashes that have a field with a TTL; created on first use
+	deadlines *timedKeys // live hashes by the time at which their next field expires; created on first use
 
 	snapshots []*snapshotPart // the snapshots in progress
 	newest    uint64          // upper bound on the stamp times of all entries

@@ -6,8 +6,6 @@ import (
 	"math"
 	"sync"
 
-	"github.com/tidwall/btree"
-
 	"lateral/cache"
 )
 
@@ -19,21 +17,11 @@ type timeIndex struct {
 	use      sync.Mutex // held by Since and DropIdleTimeIndex; taken before a shard's lock
 	lastUsed int64      // when Since last used the index, in Unix ms; guarded by use
 
-	mu   sync.Mutex                   // taken under a shard's lock
-	keys *btree.BTreeG[timeIndexItem] // covers the shards whose byTime is set; nil if there is no index
+	mu   sync.Mutex // taken under a shard's lock
+	keys *timedKeys // covers the shards whose byTime is set; nil if there is no index
 }
 
-// A timeIndexItem is a key together with the time of its stamp, in Unix ms.
-type timeIndexItem struct {
-	at  int64
-	key string
-}
-
-func (a timeIndexItem) before(b timeIndexItem) bool {
-	return a.at < b.at || (a.at == b.at && a.key < b.key)
-}
-
-func (e *Entry) timeIndexKey() timeIndexItem { return timeIndexItem{e.Stamp().UnixMilli(), e.Key()} }
+func (e *Entry) timeIndexKey() timedKey { return timedKey{e.Stamp().UnixMilli(), e.Key()} }
 
 // timeIndexIdle is how long an unused time index is kept, in ms.
 const timeIndexIdle = 60_000
@@ -62,7 +50,7 @@ func (t *Table) expiredInMemory(now int64, key string) bool {
 	return e != nil && e.state == cache.Live && e.Expired(now)
 }
 
-func (t *Table) since(now, from int64, n int) (found []timeIndexItem, next int64) {
+func (t *Table) since(now, from int64, n int) (found []timedKey, next int64) {
 	x := &t.byTime
 	x.use.Lock()
 	defer x.use.Unlock()
@@ -73,7 +61,7 @@ func (t *Table) since(now, from int64, n int) (found []timeIndexItem, next int64
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	next = math.MaxInt64
-	x.keys.Ascend(timeIndexItem{at: from}, func(d timeIndexItem) (more bool) {
+	x.keys.Ascend(timedKey{at: from}, func(d timedKey) (more bool) {
 		if len(found) >= n && d.at != found[len(found)-1].at {
 			next = d.at
 			return false
@@ -85,7 +73,7 @@ func (t *Table) since(now, from int64, n int) (found []timeIndexItem, next int64
 }
 
 func (t *Table) indexByTime() {
-	t.byTime.keys = btree.NewBTreeGOptions(timeIndexItem.before, btree.Options{NoLocks: true})
+	t.byTime.keys = newTimedKeys(32)
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
