@@ -8,14 +8,21 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
+// CheckGrowth returns an error if the data has outgrown this host's memory. The primary evicts keys
+// and refuses writes only for the sake of in-sync replicas, so any other replica has to watch the
+// growth itself.
+func (t subscriptionTarget) CheckGrowth() error {
+	if t.core.View().IsInSync(t.core.config.Node) {
+		return nil
+	}
+	return t.core.host.Copy.CheckGrowth()
+}
+
 // receiveWithinMemory passes a log frame to a subscription, unless the data has outgrown this
-// host's memory. The primary evicts keys and refuses writes only for the sake of in-sync replicas,
-// so any other replica has to watch the growth itself.
+// host's memory.
 func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) error {
-	if !f.core.View().IsInSync(f.core.config.Node) {
-		if err := f.core.host.Copy.CheckGrowth(); err != nil {
-			return replica.Refusal{Cause: err}
-		}
+	if err := (subscriptionTarget{f}).CheckGrowth(); err != nil {
+		return replica.Refusal{Cause: err}
 	}
 	return s.Receive(frame)
 }

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
 )
 
 // An effect is a put that describes how to compute the new value instead of containing it. It
@@ -175,4 +176,14 @@ const MaxCopied = 64 << 10
 // once while it waits to be read.
 func SharesValue(c *cache.Change, head string) bool {
 	return len(c.Element.Value.Bytes) == PartSize && head != "" && IsPart(c)
+}
+
+// SourceOf returns the region and key that a record copies its value from. copies is false if the
+// record is not a copy.
+func SourceOf(c *cache.Change) (region, key string, copies bool) {
+	if c.Op != cache.Put || c.Element.Value.Form != FormCopy {
+		return "", "", false
+	}
+	in := valuecodec.Reader{Rest: c.Element.Value.Bytes}
+	return in.Text(), in.Text(), true
 }

@@ -43,16 +43,6 @@ func (s *Source) Effect() string {
 	return string(valuecodec.AppendStamp(b, s.Element.Stamp))
 }
 
-// SourceOf returns the region and key that a record copies its value from. copies is false if the
-// record is not a copy.
-func SourceOf(c *cache.Change) (region, key string, copies bool) {
-	if c.Op != cache.Put || c.Element.Value.Form != changelog.FormCopy {
-		return "", "", false
-	}
-	in := valuecodec.Reader{Rest: c.Element.Value.Bytes}
-	return in.Text(), in.Text(), true
-}
-
 // Copies lets the datasets of a node find each other, so that a COPY can be logged as a reference
 // to its source key.
 //

@@ -19,11 +19,14 @@ func AnnouncedSize(kind byte, c *cache.Change) int {
 	return size
 }
 
+// maxUncountedPatch is the length up to which a patched string costs little more than any other key.
+const maxUncountedPatch = 512
+
 // EffectCost returns the size of the string that Replay would allocate for a patch or a copy. Such
 // a record is short however long its result is: SETRANGE at an offset of 100 MB takes a few bytes
 // in the log. The cost is 0 for any other record, and for a patch whose result is short.
 func (d *Dataset) EffectCost(c *cache.Change) int {
-	if region, key, copies := SourceOf(c); copies {
+	if region, key, copies := changelog.SourceOf(c); copies {
 		return d.Copies.stringLength(region, key)
 	}
 	if c.Element.Value.Form != changelog.FormPatch {
@@ -31,7 +34,7 @@ func (d *Dataset) EffectCost(c *cache.Change) int {
 	}
 	patch := valuecodec.Reader{Rest: c.Element.Value.Bytes}
 	length := int(min(patch.Uvarint(), changelog.MaxString))
-	if length <= changelog.PartSize {
+	if length <= maxUncountedPatch {
 		return 0
 	}
 	return d.measure(c.Element.Key, func(at *store.Cursor) int { return at.PatchCost(length) })

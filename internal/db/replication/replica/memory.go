@@ -28,7 +28,7 @@ const (
 	// reserve that a host leaves below the system's memory limit, and is not worth the loss of an
 	// in-sync replica.
 	MinRefusedSize = 4 << 20
-	// checkStep is how many bytes an atomic group may grow between two memory checks.
+	// checkStep is how many bytes may be allocated between two memory checks.
 	checkStep = 1 << 20
 )
 
@@ -40,14 +40,24 @@ type memoryForecast struct {
 	// rebuilt holds the largest Target.EffectCost for each key. Each of many APPENDs to one key
 	// reports the size of the whole string, but that string exists only once.
 	rebuilt map[string]int
+	// applied is the estimate for the records that were applied since the last Target.CheckGrowth.
+	applied int
 }
 
-func (f *memoryForecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
+// reset starts the forecast for the next records, when the earlier records are applied.
+func (f *memoryForecast) reset() { *f = memoryForecast{applied: f.applied + f.bytes} }
 
 // checkMemory adds a record to the forecast, and returns an error if this host has no memory for
 // it.
 func (s *Subscription) checkMemory(c *cache.Change, head string) error {
 	f, value := &s.forecast, &c.Element.Value
+	// Small writes add up, and one frame can hold thousands of records that each copy a large value.
+	if f.applied >= checkStep {
+		f.applied = 0
+		if err := s.target.CheckGrowth(); err != nil {
+			return err
+		}
+	}
 	// gathered is the size of a buffer for a long value, which is allocated right away and becomes
 	// the stored value.
 	gathered := 0
@@ -98,7 +108,10 @@ func (s *Subscription) forecastEffect(c cache.Change) {
 		c.Element.Value.Bytes = s.log.partsBegin
 	}
 	cost, counted := s.target.EffectCost(c), f.rebuilt[c.Element.Key]
-	if cost <= max(counted, changelog.PartSize) {
+	if _, source, copies := changelog.SourceOf(&c); copies {
+		cost = max(cost, s.unappliedSize(source))
+	}
+	if cost <= counted {
 		return
 	}
 	if f.rebuilt == nil {
@@ -106,4 +119,21 @@ func (s *Subscription) forecastEffect(c cache.Change) {
 	}
 	f.rebuilt[strings.Clone(c.Element.Key)] = cost
 	f.bytes += cost - counted
+}
+
+// unappliedSize estimates the length of the string that the staged records will store under key.
+// Target.EffectCost cannot see that string yet.
+func (s *Subscription) unappliedSize(key string) int {
+	size := s.forecast.rebuilt[key]
+	for i := range s.staged {
+		c := &s.staged[i].Change
+		if c.Element.Key != key || c.Element.Value.Form != cache.FormBytes {
+			continue
+		}
+		size = max(size, len(c.Element.Value.Bytes))
+		if whole, first := changelog.FirstPart(c.Hash); first && changelog.IsPart(c) {
+			size = max(size, whole)
+		}
+	}
+	return size
 }

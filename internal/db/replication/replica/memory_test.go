@@ -65,6 +65,17 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 			}
 			s.writeInParts("k", cache.FormBytes, strings.Repeat("v", free))
 		}, true},
+		"many short patches": {func(s *store) {
+			for i := range 1000 {
+				s.writeInParts(fmt.Sprint(i), changelog.FormPatch, patch(free/500))
+			}
+		}, true},
+		"copies of a value of the same group": {func(s *store) {
+			s.writeInParts("k", cache.FormBytes, strings.Repeat("v", free/8))
+			for i := range 10 {
+				s.writeInParts(fmt.Sprint(i), changelog.FormCopy, "\x01r\x01k")
+			}
+		}, true},
 		"patches of one key": {func(s *store) {
 			for i := range 10 {
 				s.writeInParts("k", changelog.FormPatch, patch(free/2+i))
@@ -106,6 +117,24 @@ func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
 	for attempt := range 2 {
 		if _, refused := errors.AsType[Refusal](replica.tryToFollow(t, primary)); !refused || replica.log.Index() == 0 {
 			t.Errorf("attempt %d: refused %v, with the log up to %d", attempt, refused, replica.log.Index())
+		}
+	}
+}
+
+// One frame can hold many writes that are each too small to be refused.
+func TestSubscriptionChecksGrowthWithinAFrame(t *testing.T) {
+	const maxKeys = 20
+	for _, size := range []int{checkStep / 8, MinRefusedSize * 3 / 4} {
+		primary, replica := newStore(7, checkStep), newStore(8, 0)
+		for i := range 120 {
+			primary.mark(BeginMark)
+			primary.writeInParts(fmt.Sprint(i), changelog.FormPatch, string(binary.AppendUvarint(nil, uint64(size))))
+			primary.mark(EndMark)
+		}
+		replica.maxKeys = maxKeys
+		_, refused := errors.AsType[Refusal](replica.tryToFollow(t, primary))
+		if most := maxKeys + 1 + checkStep/size; !refused || len(replica.values) > most {
+			t.Errorf("values of %d bytes: refused = %t with %d keys, want a refusal with at most %d", size, refused, len(replica.values), most)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type store struct {
 	groups   []int
 	requests map[uint64]string
 	free     int // the most that Admit allows; 0 is no limit
+	maxKeys  int // CheckGrowth fails beyond this number of keys; 0 is no limit
 }
 
 func newStore(owner cache.NodeID, limit int) *store {
@@ -78,6 +79,13 @@ func (*store) Prepare(int) {}
 
 func (s *store) Admit(size int) error {
 	if s.free > 0 && size > s.free {
+		return cache.ErrMemory
+	}
+	return nil
+}
+
+func (s *store) CheckGrowth() error {
+	if s.maxKeys > 0 && len(s.values) > s.maxKeys {
 		return cache.ErrMemory
 	}
 	return nil

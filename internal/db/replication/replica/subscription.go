@@ -45,6 +45,8 @@ type Target interface {
 	// Admit returns an error if this host has no memory for size more bytes. It may wait for the
 	// garbage collector.
 	Admit(size int) error
+	// CheckGrowth returns an error if the data has outgrown this host's memory.
+	CheckGrowth() error
 	// EffectCost returns the size of the string that applying a patch or a copy would allocate at present.
 	EffectCost(c cache.Change) int
 	// BeginFullSync is called before the records of a full sync. The changes before that point

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/store"
@@ -63,7 +64,7 @@ func (r *flushReplay) survey(ctx context.Context) (bytes int64, err error) {
 	r.sources = map[regionKey]bool{}
 	err = r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(_ byte, c *cache.Change) error {
-			if from, key, copies := journal.SourceOf(c); copies {
+			if from, key, copies := changelog.SourceOf(c); copies {
 				r.sources[regionKey{strings.Clone(from), strings.Clone(key)}] = true
 			}
 			if name == r.flush.Region {
