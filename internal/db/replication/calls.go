@@ -83,6 +83,9 @@ type Calls struct {
 	orphans []*Call
 	buffer  []byte
 
+	// releasing is true while a request of releaseIfDropped is in progress.
+	releasing bool
+
 	ended       uint64 // the number of attempts that have ended
 	confirmedAt time.Time
 
@@ -469,6 +472,7 @@ func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 	}
 	cs.abandonBarriers(then)
 	cs.deliverAnswered(then)
+	cs.releaseIfDropped(now)
 	cs.sendWaiting(now)
 	maxWait, why := maxNoPrimaryWait, errNoPrimary
 	if cs.core.isRemoved() {

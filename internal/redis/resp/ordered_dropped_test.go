@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/cluster"
+)
+
+// The primary drops a replica that needs too long for a large value. The replica's clients must
+// then be served without waiting for that value.
+func TestDroppedReplicaAnswersDuringALargeTransfer(t *testing.T) {
+	const size = 8 << 20
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, replica := c.Client(1), c.Client(2)
+		from, to := cluster.Addr(1), cluster.Addr(2)
+		c.Net.SetRate(from, to, 1<<20)
+		primary.Send("SET", "large", strings.Repeat("x", size))
+		settle()
+		replica.Expect("#1", "INCR", "n")
+		replica.Expect("1", "GET", "n")
+		if sent := c.Net.Traffic(from, to).Bytes; sent > size*3/4 {
+			t.Errorf("the replica answered after %d bytes had been sent, want at most %d", sent, size*3/4)
+		}
+	})
+}
