@@ -287,6 +287,7 @@ func (n *Node) Close() error {
 		n.tier.Drain()
 		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveReplication())
 		left = n.drain()
+		n.channels.bus.Flush()
 		n.stop()
 	}
 	<-n.local.Done

@@ -274,6 +274,8 @@ type goaway struct {
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
 	ID        id     `json:"id,omitempty"`        // the sender's ID, if this frame is sent instead of a hello
 	Ended     []byte `json:"ended,omitempty"`     // IDs, 8 bytes each, of other members that are known to have exited
+	// Messages is the number of the sender's last pub/sub message for the receiver.
+	Messages uint64 `json:"messages,omitempty"`
 }
 
 // Party describes the peer.

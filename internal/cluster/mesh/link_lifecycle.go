@@ -99,7 +99,8 @@ func (m *Mesh) releaseLink(l *Link) bool {
 	if current {
 		m.row.unlinked(p.id)
 		m.dialer.linkDown(p.id, l.endReason())
-		m.On.Unlinked.emit(Unlinking{p, left})
+		bye, _ := errors.AsType[errGoodbye](l.endReason())
+		m.On.Unlinked.emit(Unlinking{Member: p, Left: left, Messages: bye.Messages})
 		m.frontier.Unlinked(p.id)
 		m.c.Directory.Linked(p.id, false)
 		if left {

@@ -98,6 +98,7 @@ func (m *Mesh) closeAll() {
 		if l.peerHello.Version >= endedVersion {
 			g.Ended = ended
 		}
+		m.On.Goodbye.emit(Goodbye{Link: l, Messages: &g.Messages})
 		l.goaway(g)
 		links = append(links, l)
 	}

@@ -155,10 +155,17 @@ type Events struct {
 
 	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
 	Leaving   Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin
+	Goodbye   Event[Goodbye]         // a subscriber adds its part to the goodbye on one link
 	Rejoining Signal                 // all links have ended for a rejoin, and elements are about to be dropped
 	Rejoined  Signal                 // the endpoint has its new id
 
 	Status Event[*cache.EndpointStatus] // a subscriber adds its part
+}
+
+// A Goodbye is about to be sent on a link.
+type Goodbye struct {
+	Link     *Link
+	Messages *uint64 // set to the number of the last pub/sub message for the peer
 }
 
 // An Unlinking describes the loss of a member's link.
@@ -166,6 +173,8 @@ type Unlinking struct {
 	Member *Member
 	// the member said goodbye, or is a light peer, whose lost link counts as a goodbye
 	Left bool
+	// the number of the member's last pub/sub message for this node, if its goodbye gave one
+	Messages uint64
 }
 
 // PerLink attaches protocol state of type T to each link, and returns a function that looks up a

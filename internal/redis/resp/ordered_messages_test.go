@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -155,4 +156,39 @@ func TestSubscribersOutlastAHandover(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A host exits while messages that were published during a link reset are still on their way. The
+// subscriber on the other host must get all of them, or be disconnected.
+func TestExitHidesNoLostMessage(t *testing.T) {
+	const messages = 90
+	exits := map[string]func(*cluster.Cluster, int){"stop": (*cluster.Cluster).Stop, "crash": (*cluster.Cluster).Kill}
+	for name, exit := range exits {
+		for _, rate := range []int{100_000, 250_000, 500_000} {
+			t.Run(fmt.Sprint(name, "/", rate), func(t *testing.T) {
+				cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+					subscriber, publisher := subscriberAt(c, 2), c.Client(1)
+					a, b := cluster.Addr(1), cluster.Addr(2)
+					c.Net.Cut(a, b)
+					c.Partition(1, 2)
+					for range messages {
+						publisher.Do("PUBLISH", "c", strings.Repeat("x", 10_000))
+					}
+					c.Heal()
+					c.Net.SetRate(a, b, rate)
+					subscriber.Receive()
+					exit(c, 1)
+					for got := 1; got < messages; got++ {
+						_, err := subscriber.TryReceive()
+						if errors.Is(err, os.ErrDeadlineExceeded) {
+							t.Fatalf("the subscriber is still connected with %d messages, want %d or a disconnect", got, messages)
+						}
+						if err != nil {
+							return
+						}
+					}
+				})
+			})
+		}
+	}
 }

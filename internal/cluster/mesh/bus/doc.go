@@ -14,6 +14,7 @@
 // that subscribers may have missed messages. This happens:
 //
 //   - after a longer disconnection, or a gap in the message numbers;
+//   - when a peer exits before the messages that it has announced have arrived (shutdown.go);
 //   - before a message that may have overtaken an earlier message from the same publisher, sent by
 //     another node (message_order.go);
 //   - when a peer that never learned of a subscription reconnects or exits (topics.go).
@@ -41,7 +42,7 @@
 // body), the name and the body.
 //
 //	kind         byte  number              name                 body
-//	open         1     preceding messages  stream ID
+//	open         1     preceding messages  stream ID            uvarint number of the last queued message
 //	subscribers  2     subscriber count    topic
 //	complete     3                                                    all subscribers have been reported
 //	serving      4                                                    the node has a Server

@@ -47,6 +47,7 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 		}
 	})
 	m.On.LinkEnding.Add(func(l *mesh.Link) { b.linkEnding(of(l)) })
+	m.On.Goodbye.Add(func(g mesh.Goodbye) { *g.Messages = of(g.Link).lastPublished() })
 	m.On.Unlinked.Add(b.unlinked)
 	m.On.ProcessEnded.Add(b.processEnded)
 	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendFrame(buf) })
@@ -208,6 +209,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 			p.received = 0
 		}
 		p.theirStream = strings.Clone(r.name)
+		p.announced, _ = binary.Uvarint([]byte(r.body)) // 0 from a release that sends no body
 		// Messages were lost if the numbering restarted, or if the stream resumes beyond the last
 		// message received.
 		news = restarted || r.number > p.received

@@ -3,6 +3,7 @@
 package bus
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -50,6 +51,7 @@ type peer struct {
 	from        *link // the link on which the peer sends its stream
 	theirStream string
 	received    uint64 // number of the last message received from the peer
+	announced   uint64 // number of the last message that the peer is known to have published for this node
 	subscribers subscriberCounts
 	complete    bool // the peer has reported all its subscribers
 	serves      bool
@@ -60,7 +62,7 @@ type peer struct {
 	// exits.
 	missedSubscription bool
 	excluded           bool // the peer's role bars it from the bus; see isExcluded
-	left               bool // its last link has ended with a goodbye
+	left               bool // its last link has ended with a goodbye, and all its messages have arrived
 	// fence is the ID of a pending flush request, or 0. Until the reply arrives, the peer's
 	// messages may be out of order, and are reported as missed instead of being delivered.
 	fence uint64
@@ -94,6 +96,9 @@ func (p *peer) hasUnacked(r Receipt) bool {
 	passing := len(p.onward) > 0 && p.onward[0] <= r.serial
 	return r.peers&p.bit != 0 && p.linked() && (queued || passing)
 }
+
+// hasUndelivered reports whether the peer has announced messages that have not arrived.
+func (p *peer) hasUndelivered() bool { return p.received < p.announced }
 
 func isControl(r record) bool { return r.kind != messageRecord }
 
@@ -164,7 +169,8 @@ func (b *Bus) openStream(p *peer) {
 	if p.isExcluded() {
 		own, serves, p.queue = subscriberCounts{}, false, nil
 	}
-	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue))}}
+	last := string(binary.AppendUvarint(nil, p.published))
+	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue)), body: last}}
 	for kind, names := range own.names {
 		for name, n := range names {
 			head = append(head, record{kind: subscribersRecord, number: uint64(n), name: Topic{Kind(kind), name}.encode()})
@@ -223,16 +229,17 @@ func (b *Bus) linkEnding(l *link) {
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
 }
 
-// unlinked records whether a peer's last link closed with a goodbye, in which case all its messages
-// have arrived.
+// unlinked records whether a peer's last link closed with a goodbye after all its messages had
+// arrived.
 func (b *Bus) unlinked(u mesh.Unlinking) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Link.Member() == u.Member {
+			p.announced = max(p.announced, u.Messages)
 			// The mesh reports every closed link of a light peer as a goodbye, even after a crash.
 			// So for a light peer, u.Left does not show that all messages have arrived.
-			p.left, p.absence.reported = u.Left && !p.lightPeer, true
+			p.left, p.absence.reported = u.Left && !p.lightPeer && !p.hasUndelivered(), true
 			b.wake()
 		}
 	}
@@ -268,7 +275,7 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	// Report a loss even if the peer has published nothing so far. It may be publishing right now,
 	// and this node would detect the missing messages only if the peer reconnected.
 	awaitedAll := p.ended && !p.holding && !a.silent // If this holds, the process exited while its publishers were still waiting for this node, so no client was told that a lost message had been delivered.
-	harmless := !p.mayPublish() || p.left || awaitedAll
+	harmless := !p.mayPublish() || p.left || (awaitedAll && !p.hasUndelivered())
 	harmless = harmless || b.recorded || p.excluded
 	if !harmless {
 		b.fenceAll()
