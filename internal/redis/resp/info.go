@@ -80,27 +80,20 @@ var infoSections = []infoSection{
 		r.line("instantaneous_input_kbps", float64(s.rates.in.perSecond.Load())/1024)
 		r.line("instantaneous_output_kbps", float64(s.rates.out.perSecond.Load())/1024)
 		r.line("rejected_connections", st.Refused-from.Refused)
-		var expired, evicted, expiredFields uint64
-		timedHashes := 0
-		for _, region := range s.space.Regions() {
-			e, o := region.Gone()
-			expired, evicted = expired+e, evicted+o
-			hashes, fields := region.FieldStats()
-			timedHashes, expiredFields = timedHashes+hashes, expiredFields+fields
-		}
+		removed, timedHashes := s.removals()
 		r.line("lateral_subexpiry", timedHashes)
-		r.line("expired_subkeys", expiredFields)
-		r.line("expired_keys", expired)
-		r.line("evicted_keys", evicted)
+		r.line("expired_subkeys", sinceReset(removed.expiredFields, from.expiredFields))
+		r.line("expired_keys", sinceReset(removed.expired, from.expired))
+		r.line("evicted_keys", sinceReset(removed.evicted, from.evicted))
 		r.line("keyspace_hits", st.Hits-from.Hits)
 		r.line("keyspace_misses", st.Misses-from.Misses)
 		r.line("pubsub_channels", st.Channels)
 		r.line("pubsub_patterns", st.Patterns)
 		r.line("pubsubshard_channels", s.subscribers.countShardChannels())
-		r.line("acl_access_denied_auth", s.users.denials.Count("auth"))
-		r.line("acl_access_denied_cmd", s.users.denials.Count("command"))
-		r.line("acl_access_denied_key", s.users.denials.Count("key"))
-		r.line("acl_access_denied_channel", s.users.denials.Count("channel"))
+		r.line("acl_access_denied_auth", s.users.denials.Count("auth")-from.denials["auth"])
+		r.line("acl_access_denied_cmd", s.users.denials.Count("command")-from.denials["command"])
+		r.line("acl_access_denied_key", s.users.denials.Count("key")-from.denials["key"])
+		r.line("acl_access_denied_channel", s.users.denials.Count("channel")-from.denials["channel"])
 		r.line("total_error_replies", total(s.errorsSinceReset()))
 		r.line("client_output_buffer_limit_disconnections", st.Slow-from.Slow)
 		r.line("protocol_errors", st.Protocol-from.Protocol)

@@ -46,9 +46,9 @@ func (p *persistenceInfo) write(r *infoReport) {
 	r.line("rdb_last_bgsave_status", okUnless(p.SaveFailed))
 	r.line("rdb_last_bgsave_time_sec", p.LastSeconds)
 	r.line("rdb_current_bgsave_time_sec", p.RunningSeconds)
-	r.line("rdb_saves", p.Saves)
+	r.line("rdb_saves", sinceReset(uint64(p.Saves), r.server.baseline().saves))
 	r.line("aof_enabled", oneIf(p.OnDisk))
-	r.line("aof_rewrites", p.Compactions)
+	r.line("aof_rewrites", sinceReset(uint64(p.Compactions), r.server.baseline().compactions))
 	r.line("aof_last_write_status", okUnless(p.DiskFailed))
 	if p.OnDisk { // as in Redis
 		r.line("aof_current_size", p.FileBytes)

@@ -179,7 +179,29 @@ func (s *Server) totals() *cache.RespStatus {
 type baseline struct {
 	cache.RespStatus
 	requests uint64 // the sum of Commands
+	removalCounts
+	denials            map[string]int64 // by the kind of the ACL denial
+	saves, compactions uint64
 }
+
+// removalCounts counts the keys and hash fields that were removed without a client's request.
+type removalCounts struct{ expired, evicted, expiredFields uint64 }
+
+// removals returns the totals of all regions, and the number of hashes that have a field with a TTL.
+func (s *Server) removals() (all removalCounts, timedHashes int) {
+	for _, region := range s.space.Regions() {
+		expired, evicted := region.Gone()
+		hashes, fields := region.FieldStats()
+		all.expired += expired
+		all.evicted += evicted
+		all.expiredFields += fields
+		timedHashes += hashes
+	}
+	return all, timedHashes
+}
+
+// sinceReset subtracts the baseline from a counter that may have been read before the reset.
+func sinceReset(counter, atReset uint64) uint64 { return counter - min(counter, atReset) }
 
 // baseline returns the counters at the last reset. Call it before reading the current counters, so
 // that no difference is negative.
@@ -189,7 +211,14 @@ var noBaseline baseline
 
 func (s *Server) resetStats() {
 	st := s.Status()
-	s.statsReset.Store(&baseline{*st, total(st.Commands)})
+	from := &baseline{RespStatus: *st, requests: total(st.Commands), denials: map[string]int64{}}
+	from.removalCounts, _ = s.removals()
+	for _, kind := range []string{"auth", "command", "key", "channel"} {
+		from.denials[kind] = s.users.denials.Count(kind)
+	}
+	files := (&infoReport{server: s}).persistence()
+	from.saves, from.compactions = uint64(files.Saves), uint64(files.Compactions)
+	s.statsReset.Store(from)
 	for _, stats := range s.counts.commands {
 		stats.reset()
 	}
