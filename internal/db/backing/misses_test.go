@@ -177,6 +177,29 @@ func TestScriptThatNamesOtherKeysEachTime(t *testing.T) {
 	})
 }
 
+// A script restarts after it has fetched a key from the tier. If it drew a new random number then,
+// the branch that needs the key would be taken in a quarter of the runs instead of half.
+func TestRestartedScriptRepeatsItsRandomNumbers(t *testing.T) {
+	const (
+		script = "if math.random() < 0.5 then return redis.call('INCR', ARGV[1]) end return 0"
+		runs   = 1000
+	)
+	runWithFewKeys(t, func(r rig) {
+		for host := range r.Nodes {
+			conn, writes := r.Client(host), 0
+			for i := range runs {
+				if conn.Do("EVAL", script, "0", fmt.Sprint(host, "-", i)) == "#1" {
+					writes++
+				}
+			}
+			// These bounds are eight standard deviations from the mean.
+			if writes < 375 || writes > 625 {
+				t.Errorf("host %d: %d of %d runs wrote, want about half", host, writes, runs)
+			}
+		}
+	})
+}
+
 func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	runWithFewKeys(t, func(r rig) {
 		primary := r.Client(1)

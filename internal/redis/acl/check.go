@@ -170,7 +170,7 @@ func numKeysTooLarge(args [][]byte) bool {
 // that depends on the options.
 func (a *action) accessToFirstKey(args [][]byte) access {
 	switch {
-	case a.Name == "set" && !hasWord(args[3:], "get", "ifeq", "ifne"):
+	case a.Name == "set" && !command.SetReadsValue(args):
 		return write
 	case a.Name == "bitfield" && !hasWord(args[2:], "set", "incrby"):
 		return read

@@ -18,7 +18,7 @@ const conditionalWrites nameList = `del delifeq getdel getex hdel hgetdel hsetnx
 func conditionOf(lowerName string) func(args [][]byte) bool {
 	switch lowerName {
 	case "set":
-		return func(args [][]byte) bool { return hasAnyWord(args[3:], "nx", "xx", "ifeq") }
+		return setIsConditional
 	case "zadd":
 		return func(args [][]byte) bool { return hasAnyWord(args[2:3], "nx", "xx", "gt", "lt") }
 	// GT and LT compare the TTL with a time that is computed from the host's clock.
@@ -44,12 +44,11 @@ func (cmd *Command) MayChangeNothing(args [][]byte) bool {
 	return cmd.isConditional != nil && cmd.isConditional(args) && !cmd.IsSlow(args)
 }
 
-// RunsInAttempt reports whether a script may call a command during an attempt. The command's result
-// must depend only on the keys in its arguments. That rules out PUBLISH, TIME, SELECT, KEYS and
-// OBJECT, for example.
+// RunsInAttempt reports whether a script may call a command during an attempt.
+//
+// The primary repeats an abandoned attempt, so whether an attempt is abandoned must not depend on
+// chance. A script that wrote after one in ten results of SRANDMEMBER would draw again on the
+// primary, and so write in only one of a hundred runs.
 func (cmd *Command) RunsInAttempt(args [][]byte) bool {
-	if !cmd.Has(ReadOnly) {
-		return cmd.MayChangeNothing(args)
-	}
-	return cmd.Keys.Any() && !cmd.Has(Indirect|Blocking|Container|OtherDatabases|Connection) && !cmd.IsSlow(args)
+	return (cmd.Has(Determined) && !cmd.IsSlow(args)) || cmd.MayChangeNothing(args)
 }

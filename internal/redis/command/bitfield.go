@@ -13,7 +13,7 @@ var bitfieldCommands = []Command{
 	{Name: "BITFIELD", Arity: -2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runBitField,
 		Usage:   "key [GET type offset|SET type offset n|INCRBY type offset n|OVERFLOW WRAP|SAT|FAIL …]",
 		Summary: "reads and writes integers of any width"},
-	{Name: "BITFIELD_RO", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: runBitFieldRO,
+	{Name: "BITFIELD_RO", Arity: -2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runBitFieldRO,
 		Usage: "key [GET type offset …]", Summary: "reads integers of any width"},
 }
 

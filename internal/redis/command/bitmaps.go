@@ -12,13 +12,13 @@ import (
 
 // A bitmap is stored as a string. Bit 0 is the most significant bit of the first byte.
 var bitmapCommands = []Command{
-	{Name: "GETBIT", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runGetBit,
+	{Name: "GETBIT", Arity: 3, Flags: ReadOnly | Determined, Keys: oneKey, Run: runGetBit,
 		Usage: "key offset", Summary: "returns one bit of a string"},
 	{Name: "SETBIT", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runSetBit,
 		Usage: "key offset bit", Summary: "writes one bit"},
-	{Name: "BITCOUNT", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: runBitCount,
+	{Name: "BITCOUNT", Arity: -2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runBitCount,
 		Usage: "key [start [end [BYTE|BIT]]]", Summary: "counts the bits that are set"},
-	{Name: "BITPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runBitPos,
+	{Name: "BITPOS", Arity: -3, Flags: ReadOnly | Determined, Keys: oneKey, Run: runBitPos,
 		Usage: "key bit [start [end [BYTE|BIT]]]", Summary: "returns the position of the first set or clear bit"},
 	{Name: "BITOP", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: Keys{First: 2, Last: -1, Step: 1}, Run: runBitOp,
 		Usage: "AND|OR|XOR|NOT destination key [key …]", Summary: "stores a bitwise combination"},

@@ -106,6 +106,9 @@ const (
 	// A DenyOOM command may need more memory, so it is refused at the memory limit. Unlike in
 	// Redis, commands that only move data do not have this flag.
 	DenyOOM
+	// A Determined command is a read whose reply depends only on its arguments and on its keys'
+	// values, and not on chance, the clock or the host. Only such reads run in a replica's attempt.
+	Determined
 
 	// The second group describes where a command is allowed, and how it affects the connection.
 	NoAuth           // allowed before AUTH

@@ -7,7 +7,7 @@
 // functions that the rows refer to. A function parses its arguments, calls the keyspace, and either
 // writes one reply or returns an error:
 //
-//	{Name: "STRLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runStrlen,
+//	{Name: "STRLEN", Arity: 2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runStrlen,
 //		Usage: "key", Summary: "the length of a text"},
 //
 //	func runStrlen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -18,11 +18,11 @@ import (
 var geoCommands = []Command{
 	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
 		Usage: "key [NX|XX] [CH] longitude latitude member [longitude latitude member …]", Summary: "adds or moves members of a geospatial index"},
-	{Name: "GEOPOS", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: describePlaces(writePoint, (*wire.Writer).NullArray),
+	{Name: "GEOPOS", Arity: -2, Flags: ReadOnly | Determined, Keys: oneKey, Run: describePlaces(writePoint, (*wire.Writer).NullArray),
 		Usage: "key [member …]", Summary: "returns the longitudes and latitudes of members"},
-	{Name: "GEOHASH", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: describePlaces(writeGeohash, (*wire.Writer).Null),
+	{Name: "GEOHASH", Arity: -2, Flags: ReadOnly | Determined, Keys: oneKey, Run: describePlaces(writeGeohash, (*wire.Writer).Null),
 		Usage: "key [member …]", Summary: "returns the geohashes of members"},
-	{Name: "GEODIST", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: runGeoDist,
+	{Name: "GEODIST", Arity: -4, Flags: ReadOnly | Determined, Keys: oneKey, Run: runGeoDist,
 		Usage: "key member member [" + unitUsage + "]", Summary: "returns the distance between two members"},
 }
 

@@ -23,19 +23,19 @@ const (
 )
 
 var geoSearchCommands = []Command{
-	{Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: areaInOptions}.run,
+	{Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly | Determined, Keys: oneKey, Run: geoSearch{form: areaInOptions}.run,
 		Usage: areaUsage + geoReplyUsage, Summary: "returns the members in a circle or a box"},
 	{Name: "GEOSEARCHSTORE", Arity: -8, Flags: Write | DenyOOM | Atomic, Keys: twoKeys, Run: runGeoSearchStore,
 		Usage: "destination " + areaUsage + geoOrderUsage + " [STOREDIST]", Summary: "stores the members in a circle or a box"},
 	{Name: "GEORADIUS", Arity: -6, Flags: Write | DenyOOM | Atomic, Keys: radiusKeys(6),
 		Run:   geoSearch{form: aroundPoint, mayStore: true}.run,
 		Usage: "key longitude latitude" + radiusUsage + geoStoreUsage, Summary: "GEOSEARCH with FROMLONLAT and BYRADIUS"},
-	{Name: "GEORADIUS_RO", Arity: -6, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: aroundPoint}.run,
+	{Name: "GEORADIUS_RO", Arity: -6, Flags: ReadOnly | Determined, Keys: oneKey, Run: geoSearch{form: aroundPoint}.run,
 		Usage: "key longitude latitude" + radiusUsage, Summary: "GEORADIUS without STORE"},
 	{Name: "GEORADIUSBYMEMBER", Arity: -5, Flags: Write | DenyOOM | Atomic, Keys: radiusKeys(5),
 		Run:   geoSearch{form: aroundMember, mayStore: true}.run,
 		Usage: "key member" + radiusUsage + geoStoreUsage, Summary: "GEOSEARCH with FROMMEMBER and BYRADIUS"},
-	{Name: "GEORADIUSBYMEMBER_RO", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: aroundMember}.run,
+	{Name: "GEORADIUSBYMEMBER_RO", Arity: -5, Flags: ReadOnly | Determined, Keys: oneKey, Run: geoSearch{form: aroundMember}.run,
 		Usage: "key member" + radiusUsage, Summary: "GEORADIUSBYMEMBER without STORE"},
 }
 

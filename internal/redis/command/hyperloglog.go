@@ -16,7 +16,7 @@ import (
 var hyperLogLogCommands = []Command{
 	{Name: "PFADD", Arity: -2, Flags: Write | DenyOOM, Keys: oneKey, Run: runPFAdd,
 		Usage: "key [element …]", Summary: "adds elements to a HyperLogLog"},
-	{Name: "PFCOUNT", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runPFCount,
+	{Name: "PFCOUNT", Arity: -2, Flags: ReadOnly | Determined, Keys: allKeys, Run: runPFCount,
 		Usage: "key [key …]", Summary: "estimates the number of distinct elements"},
 	{Name: "PFMERGE", Arity: -2, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: runPFMerge,
 		Usage: "destination [key …]", Summary: "merges HyperLogLogs into one"},

@@ -134,17 +134,23 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	// Prepare the first attempt before the transaction takes the command lock.
 	prepare()
 	tx, repeats := ks.Transaction(), false
-	return tx.Run(true, func() {
+	err := tx.Run(true, func() {
 		// The transaction may be restarted. Each further attempt needs a fresh interpreter state,
 		// and drops the previous reply.
 		if repeats {
 			w.Truncate(from)
+			host.run.ReturnSeed()
 			prepare()
 		}
 		repeats = true
 		killed := host.Run(ks, &host.run, func() { host.run.Do(w, r.ScriptTime) })
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
 	})
+	// The primary will get this request again.
+	if (tx.Cancelled() || ks.Missed()) && ks.WritePermit.Held() {
+		host.run.ReturnSeed()
+	}
+	return err
 }
 
 // checkFlags runs before a script whose shebang line allows writes. It refuses the script in these
@@ -237,6 +243,13 @@ func (h *scriptHost) Log(level int, text string) {
 	}
 }
 
+// NoteUndetermined implements script.Host. See Command.RunsInAttempt for why it abandons an attempt.
+func (h *scriptHost) NoteUndetermined() {
+	if attempt := h.runner.Session.Attempt(); attempt.Active() {
+		attempt.Abandon()
+	}
+}
+
 // Call implements script.Host. It runs one command of the script, and returns the encoded reply.
 func (h *scriptHost) Call(args [][]byte) []byte {
 	// Drop a large reply buffer. The script has copied the reply, and may need the memory.
@@ -245,10 +258,7 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 	}
 	h.reply.Truncate(0)
 	h.reply.RESP3 = h.run.RESP3()
-	cmd := h.resolve(args)
-	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
-		cmd = cmd.Keyless
-	}
+	cmd := h.resolve(args).RowFor(args)
 	err := h.admit(cmd, args)
 	if err != nil {
 		h.runner.Fail(&h.reply, err)
@@ -293,8 +303,8 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	}
 	// Check the memory limit only until the first write. As in Redis, a script that has written is
 	// not stopped halfway.
-	if cmd.Has(DenyOOM) && !h.wrote && !h.declared {
-		if err := ks.CheckMemory(); err != nil {
+	if !h.wrote && !h.declared {
+		if err := cmd.CheckMemory(ks); err != nil {
 			return err
 		}
 	}

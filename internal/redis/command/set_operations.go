@@ -12,19 +12,19 @@ import (
 )
 
 var setOperationCommands = []Command{
-	{Name: "SUNION", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: union.runOnSets,
+	{Name: "SUNION", Arity: -2, Flags: ReadOnly | Determined, Keys: allKeys, Run: union.runOnSets,
 		Usage: "key [key …]", Summary: "returns the union of sets"},
 	{Name: "SUNIONSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: union.storeSets("sunionstore"),
 		Usage: "destination key [key …]", Summary: "stores the union of sets"},
-	{Name: "SINTER", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: intersection.runOnSets,
+	{Name: "SINTER", Arity: -2, Flags: ReadOnly | Determined, Keys: allKeys, Run: intersection.runOnSets,
 		Usage: "key [key …]", Summary: "returns the intersection of sets"},
 	{Name: "SINTERSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: intersection.storeSets("sinterstore"),
 		Usage: "destination key [key …]", Summary: "stores the intersection of sets"},
-	{Name: "SDIFF", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: difference.runOnSets,
+	{Name: "SDIFF", Arity: -2, Flags: ReadOnly | Determined, Keys: allKeys, Run: difference.runOnSets,
 		Usage: "key [key …]", Summary: "returns the difference of sets"},
 	{Name: "SDIFFSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: difference.storeSets("sdiffstore"),
 		Usage: "destination key [key …]", Summary: "stores the difference of sets"},
-	{Name: "SINTERCARD", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: runSInterCard,
+	{Name: "SINTERCARD", Arity: -3, Flags: ReadOnly | Determined, Keys: Keys{NumKeys: 1}, Run: runSInterCard,
 		Usage: "numkeys key [key …] [LIMIT n]", Summary: "returns the size of the intersection of sets"},
 }
 

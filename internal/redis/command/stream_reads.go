@@ -14,11 +14,11 @@ import (
 )
 
 var streamReadCommands = []Command{
-	{Name: "XLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runXLen,
+	{Name: "XLEN", Arity: 2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runXLen,
 		Usage: "key", Summary: "returns the number of entries"},
-	{Name: "XRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{}.run,
+	{Name: "XRANGE", Arity: -4, Flags: ReadOnly | Determined, Keys: oneKey, Run: xrange{}.run,
 		Usage: "key start end [COUNT n]", Summary: "returns a range of entries"},
-	{Name: "XREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{reverse: true}.run,
+	{Name: "XREVRANGE", Arity: -4, Flags: ReadOnly | Determined, Keys: oneKey, Run: xrange{reverse: true}.run,
 		Usage: "key end start [COUNT n]", Summary: "returns a range of entries, newest first"},
 	{Name: "XREAD", Arity: -4, Flags: ReadOnly | Atomic | Blocking, Keys: Keys{Find: findStreams}, Run: runXRead, ParseWait: waitOfXRead,
 		Usage: "[COUNT n] [BLOCK ms] STREAMS key [key …] id [id …]", Summary: "returns the entries after an ID, or waits for them"},

@@ -3,8 +3,6 @@
 package command
 
 import (
-	"slices"
-
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/redis/keyspace"
@@ -14,7 +12,7 @@ import (
 var keyValuePairs = Keys{First: 1, Last: -1, Step: 2}
 
 var stringCommands = []Command{
-	{Name: "GET", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runGet, RepliesWithString: true,
+	{Name: "GET", Arity: 2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runGet, RepliesWithString: true,
 		Usage: "key", Summary: "returns the string value of a key"},
 	{Name: "SET", Arity: -3, Flags: Write | DenyOOM | Stores, Keys: oneKey, Run: runSet, Overwrites: setIgnoresOldValue,
 		Usage: "key value " + setUsage, Summary: "sets a key to a string"},
@@ -32,7 +30,7 @@ var stringCommands = []Command{
 		Usage: "key", Summary: "removes a key, and returns its value"},
 	{Name: "GETEX", Arity: -2, Flags: Write, Keys: oneKey, Run: runGetEX,
 		Usage: "key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", Summary: "returns the value of a key, and changes its TTL"},
-	{Name: "MGET", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runMGet,
+	{Name: "MGET", Arity: -2, Flags: ReadOnly | Determined, Keys: allKeys, Run: runMGet,
 		Usage: "key [key …]", Summary: "returns the values of several keys"},
 	{Name: "MSET", Arity: -3, Flags: Write | DenyOOM | Atomic | Stores, Keys: keyValuePairs, Run: runMSet, Overwrites: Always,
 		Usage: "key value [key value …]", Summary: "sets several keys"},
@@ -40,11 +38,11 @@ var stringCommands = []Command{
 		Usage: "key value [key value …]", Summary: "sets several keys if none of them exists"},
 	{Name: "APPEND", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runAppend,
 		Usage: "key value", Summary: "appends to a string"},
-	{Name: "STRLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runStrlen,
+	{Name: "STRLEN", Arity: 2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runStrlen,
 		Usage: "key", Summary: "returns the length of a string"},
-	{Name: "GETRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: runGetRange,
+	{Name: "GETRANGE", Arity: 4, Flags: ReadOnly | Determined, Keys: oneKey, Run: runGetRange,
 		Usage: "key start end", Summary: "returns part of a string"},
-	{Name: "SUBSTR", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: runGetRange,
+	{Name: "SUBSTR", Arity: 4, Flags: ReadOnly | Determined, Keys: oneKey, Run: runGetRange,
 		Usage: "key start end", Summary: "the old name of GETRANGE"},
 	{Name: "SETRANGE", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runSetRange,
 		Usage: "key offset value", Summary: "overwrites part of a string"},
@@ -111,13 +109,6 @@ func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-func setIgnoresOldValue(args [][]byte) bool {
-	return !slices.ContainsFunc(args[3:], func(arg []byte) bool {
-		conditional := isWord(arg, "nx") || isWord(arg, "xx") || isWord(arg, "ifeq")
-		return conditional || isWord(arg, "get") || isWord(arg, "keepttl")
-	})
-}
-
 func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	key, value := args[1], args[2]
 	if len(args) == 3 {
@@ -171,7 +162,7 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.O
 	// size of the reply before making the change.
 	err = ks.Update(key, func(old keyspace.Value) (change keyspace.Change, err error) {
 		existed = old.Found()
-		if o.get || o.compares {
+		if o.readsValue() {
 			previous, err = old.Text()
 		}
 		if o.get && err == nil {

@@ -52,6 +52,32 @@ func parseSetOptions(args [][]byte) (o setOptions, err error) {
 	return o, nil
 }
 
+// isConditional reports whether the options may prevent the write.
+func (o *setOptions) isConditional() bool { return o.nx || o.xx || o.compares }
+
+// readsValue reports whether the reply or the condition depends on the key's old value.
+func (o *setOptions) readsValue() bool { return o.get || o.compares }
+
+// ignoresOldValue reports whether the result is the same whatever the key held before.
+func (o *setOptions) ignoresOldValue() bool { return !o.isConditional() && !o.get && !o.keepTTL }
+
+func setIgnoresOldValue(args [][]byte) bool {
+	o, err := parseSetOptions(args[3:])
+	return err != nil || o.ignoresOldValue()
+}
+
+func setIsConditional(args [][]byte) bool {
+	o, err := parseSetOptions(args[3:])
+	return err == nil && o.isConditional()
+}
+
+// SetReadsValue reports whether a SET request reveals something about the key's old value, so that
+// it needs the permission to read the key.
+func SetReadsValue(args [][]byte) bool {
+	o, _ := parseSetOptions(args[3:]) // A request with a syntax error reads nothing.
+	return o.readsValue()
+}
+
 // allows reports whether NX, XX and IFEQ permit the write, given whether the key exists. It does
 // not compare the value for IFEQ.
 func (o *setOptions) allows(exists bool) bool {
@@ -80,8 +106,7 @@ func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int
 // onlyTTL reports whether the only option is a valid EX or PX, and returns that TTL in
 // milliseconds. Such a write does not need the old value.
 func (o *setOptions) onlyTTL() (ms int64, ok bool) {
-	conditional := o.nx || o.xx || o.compares || o.get
-	if conditional {
+	if !o.ignoresOldValue() {
 		return 0, false
 	}
 	return o.expiry.relativeTTL()

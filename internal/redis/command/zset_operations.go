@@ -18,19 +18,19 @@ var destinationAndSources = Keys{First: 1, Last: 1, Step: 1, NumKeys: 2}
 const weightsUsage = "numkeys key [key …] [WEIGHTS x …] [AGGREGATE SUM|MIN|MAX]"
 
 var sortedOperationCommands = []Command{
-	{Name: "ZUNION", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: union.runOnSorted,
+	{Name: "ZUNION", Arity: -3, Flags: ReadOnly | Determined, Keys: Keys{NumKeys: 1}, Run: union.runOnSorted,
 		Usage: weightsUsage + " [WITHSCORES]", Summary: "returns the union of sorted sets"},
 	{Name: "ZUNIONSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: union.storeSorted("zunionstore"),
 		Usage: "destination " + weightsUsage, Summary: "stores the union of sorted sets"},
-	{Name: "ZINTER", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: intersection.runOnSorted,
+	{Name: "ZINTER", Arity: -3, Flags: ReadOnly | Determined, Keys: Keys{NumKeys: 1}, Run: intersection.runOnSorted,
 		Usage: weightsUsage + " [WITHSCORES]", Summary: "returns the intersection of sorted sets"},
 	{Name: "ZINTERSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: intersection.storeSorted("zinterstore"),
 		Usage: "destination " + weightsUsage, Summary: "stores the intersection of sorted sets"},
-	{Name: "ZDIFF", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: difference.runOnSorted,
+	{Name: "ZDIFF", Arity: -3, Flags: ReadOnly | Determined, Keys: Keys{NumKeys: 1}, Run: difference.runOnSorted,
 		Usage: "numkeys key [key …] [WITHSCORES]", Summary: "returns the difference of sorted sets"},
 	{Name: "ZDIFFSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: difference.storeSorted("zdiffstore"),
 		Usage: "destination numkeys key [key …]", Summary: "stores the difference of sorted sets"},
-	{Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: runZInterCard,
+	{Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly | Determined, Keys: Keys{NumKeys: 1}, Run: runZInterCard,
 		Usage: "numkeys key [key …] [LIMIT n]", Summary: "returns the size of the intersection of sorted sets"},
 }
 

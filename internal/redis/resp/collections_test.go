@@ -123,6 +123,41 @@ func TestSlowWriteIsNotStarvedByQuickOnes(t *testing.T) {
 	c.Expect("#0", "EXISTS", "l")
 }
 
+// An observedStore calls a function before each operation.
+type observedStore struct {
+	keyspace.Store
+	before func()
+}
+
+func (s observedStore) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	s.before()
+	return s.Store.Do(ctx, c)
+}
+
+// No client may push to the first key after a pop has found it empty, or the priorities of two
+// queues would be inverted.
+func TestPopFromSeveralKeysExcludesOtherClients(t *testing.T) {
+	var server atomic.Pointer[resp.Server]
+	var exclusive atomic.Bool
+	s := newSite(t, 1, func(c *resp.Config) {
+		open := c.Open
+		c.Open = func(name string) (keyspace.Store, error) {
+			r, err := open(name)
+			return observedStore{r, func() { exclusive.Store(server.Load().Exclusive()) }}, err
+		}
+	})
+	server.Store(s.nodes[0].Server)
+	c := s.client(0, "0")
+	for push, pop := range map[string]string{"RPUSH low a": "LMPOP 2 high low LEFT", "ZADD low 1 a": "ZMPOP 2 high low MIN"} {
+		c.Run(push)
+		exclusive.Store(false)
+		c.Run(pop)
+		if !exclusive.Load() {
+			t.Errorf("%s ran under the shared command lock, want the exclusive lock", pop)
+		}
+	}
+}
+
 func TestReadOfTheLastEntry(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	c.Expect("nil", "XREAD", "STREAMS", "x", "+")

@@ -21,17 +21,22 @@ import (
 //   - the first line of any HTTP request: METHOD target HTTP/version;
 //   - a command that begins with a byte that is not printable ASCII. This covers STUN over TCP, and
 //     the TLS ClientHello, whose session ticket is chosen by another server.
+//
+// None of these protocols begins with a RESP array. A client that has sent only arrays therefore gets
+// an ordinary error in the last two cases, because it might resend the request after each reconnect.
 
 // httpMethods are those that browsers send, and PRI, with which HTTP/2 begins.
 var httpMethods = []string{"get", "head", "post", "options", "put", "delete", "patch", "connect", "trace", "pri"}
 
 // isWrongProtocol reports whether a request that is not a valid command looks like part of another
 // protocol.
-func isWrongProtocol(args [][]byte) bool {
+func isWrongProtocol(args [][]byte, sawInline bool) bool {
 	name := args[0]
 	switch {
 	case wire.IsWord(name, "post"), wire.IsWord(name, "host:"):
 		return true
+	case !sawInline:
+		return false
 	case len(args) == 3 && bytes.HasPrefix(args[2], []byte("HTTP/")):
 		return slices.ContainsFunc(httpMethods, func(m string) bool { return wire.IsWord(name, m) })
 	}

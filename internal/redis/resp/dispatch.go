@@ -19,11 +19,7 @@ import (
 func (c *client) dispatch(args [][]byte) {
 	cmd := c.batch.command(0)
 	c.counters.request(&c.server.counts, cmd)
-	// Subcommands without a key, such as MEMORY STATS, have their own entry in the command table.
-	row := cmd
-	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
-		row = cmd.Keyless
-	}
+	row := cmd.RowFor(args)
 	c.openVacantFor(row)
 	refusal := c.checkRequest(row, args)
 	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
@@ -128,10 +124,10 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 		return notForSubscribers(cmd, args)
 	case c.server.space.Busy() && cmd.Has(command.ReadOnly|command.Write|command.Probe|command.Executes):
 		return keyspace.ErrScriptBusy
-	case cmd.Has(command.DenyOOM), cmd.Has(command.Executes) && c.tx.needsMemory():
-		return c.session.CheckMemory()
+	case cmd.Has(command.Executes) && c.tx.runnable():
+		return command.CheckMemoryOfAll(c.session, c.tx.queued)
 	}
-	return nil
+	return cmd.CheckMemory(c.session)
 }
 
 func notForSubscribers(cmd *command.Command, args [][]byte) error {
@@ -150,7 +146,7 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	c.counters.stats.rejected.Add(1)
 	// A malformed request may come from another protocol, such as HTTP.
 	malformed := cmd == nil || !cmd.AcceptsArgCount(len(args))
-	if malformed && isWrongProtocol(args) {
+	if malformed && isWrongProtocol(args, c.in.SawInline) {
 		c.closeWrongProtocol()
 		return
 	}
@@ -319,12 +315,12 @@ func (c *client) fetchMissingKeys(cmd *command.Command, args [][]byte) error {
 // exclusive, shared or not at all. It returns the offset of the reply in c.out.
 func (c *client) runUnderCommandLock(cmd *command.Command, args [][]byte) (from int) {
 	from = len(c.out.B)
-	switch {
-	case cmd.Has(command.Script | command.Executes):
+	switch cmd.Isolation(args, c.session.WritePermit.Held()) {
+	case command.OwnTransaction:
 		return c.runRestartable(cmd, args)
-	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
+	case command.Exclusive:
 		c.runExclusively(cmd, args)
-	case cmd.TouchesData():
+	case command.PerKey, command.OneInstant:
 		// An ordinary data command shares the lock. A fast read may avoid waiting for it.
 		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBypassingCommandLock(c, cmd, args)
 		if answered {
@@ -358,12 +354,6 @@ func (c *client) runExclusively(cmd *command.Command, args [][]byte) {
 	}
 	defer c.session.Unlock()
 	c.runner.Run(cmd, &c.out, args)
-}
-
-// writesSeveral reports whether a request may write several keys of a database. These writes must
-// be atomic, so they need the exclusive command lock.
-func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
-	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.WritePermit.Held()
 }
 
 // shareCommandLock takes the command lock in shared mode. A client keeps the lock through a

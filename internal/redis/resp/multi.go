@@ -52,11 +52,6 @@ func (tx *transaction) onlyStores() bool {
 	return !slices.ContainsFunc(tx.queued, func(q command.Request) bool { return !q.Command.Has(command.Stores) })
 }
 
-// needsMemory reports whether EXEC would run a command that is refused at the memory limit.
-func (tx *transaction) needsMemory() bool {
-	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool { return q.Command.Has(command.DenyOOM) })
-}
-
 func runMulti(c *client, _ [][]byte) error {
 	if c.tx.open {
 		return wire.Error("ERR MULTI calls can not be nested")

@@ -65,17 +65,15 @@ func (p *attemptPath) try(cmd *command.Command, args [][]byte) (answered bool) {
 // run runs the request of an attempt under the command lock.
 func (p *attemptPath) run(cmd *command.Command, args [][]byte) {
 	c := p.client
-	if cmd.Has(command.DenyOOM) {
-		if err := c.session.CheckMemory(); err != nil {
-			c.fail(err)
-			return
-		}
+	if err := cmd.CheckMemory(c.session); err != nil {
+		c.fail(err)
+		return
 	}
-	switch {
-	case cmd.Has(command.Script): // A script takes the lock itself, after it has been compiled.
+	switch cmd.Isolation(args, true) {
+	case command.OwnTransaction: // A script takes the lock itself, after it has been compiled.
 		c.session.Release()
 		c.runner.Run(cmd, &c.out, args)
-	case cmd.UsesSeveralKeys(args): // All keys must be seen at the same point in the log.
+	case command.Exclusive: // All keys must be seen at the same point in the log.
 		c.runExclusively(cmd, args)
 	default:
 		if err := c.shareCommandLock(cmd); err != nil {

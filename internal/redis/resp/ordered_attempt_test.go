@@ -155,6 +155,25 @@ func TestReplicaForwardsWhatThePrimaryMayAnswerDifferently(t *testing.T) {
 	})
 }
 
+// The primary would draw again after an abandoned attempt, so a script that decides by chance
+// whether to write would write too seldom.
+func TestAttemptEndsAtAnUndeterminedInput(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		replica := c.Client(2)
+		replica.Run(attemptedKeys...)
+		for input, forwarded := range map[string]bool{
+			"math.random()": true, "pcall(math.random)": true, "os.clock()": true, "tostring({})": true,
+			"redis.call('srandmember', 'set')": true, "redis.call('hrandfield', 'h')": true,
+			"redis.call('zrandmember', 'z')": true, "redis.call('pttl', 'ttl')": true,
+			"math.randomseed(7) math.random()": false, "tostring(1)": false, "redis.call('smembers', 'set')": false,
+		} {
+			replica.Do("SCRIPT", "LOAD", input+" return 1")
+			settle()
+			expectAnsweredBy(replica, forwarded, "#1", `EVAL "`+input+` return 1" 0`)
+		}
+	})
+}
+
 // The replica hides a key whose TTL has run out, while the renewal of that TTL is in transit.
 func TestAttemptSeesARenewalInTransit(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

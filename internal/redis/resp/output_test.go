@@ -173,6 +173,12 @@ func TestOtherProtocols(t *testing.T) {
 	if got := log.count("HTTP or TLS"); got != 1 {
 		t.Errorf("%d lines in the log", got)
 	}
+	// A client library gets an answer, whatever the command is.
+	for _, words := range [][]string{{"\ufeffSET", "k", "v"}, {"\x00"}, {"GET", "k", "HTTP/1.1"}} {
+		if got := first.Do(words...); !strings.HasPrefix(got, "-ERR") {
+			t.Errorf("%q = %q, want an error reply", words, got)
+		}
+	}
 	// Typing errors get an answer.
 	if got := first.Words("POSTS k"); !strings.HasPrefix(got, "-ERR unknown command 'POSTS'") {
 		t.Error(got)

@@ -193,9 +193,7 @@ func (c *client) restoreTransaction(state *handover.Client) {
 			c.tx.failed = true
 			return
 		}
-		if cmd.Keyless != nil && len(args) == 2 {
-			cmd = cmd.Keyless
-		}
+		cmd = cmd.RowFor(args)
 		c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: args})
 		c.tx.addWork(cmd, args)
 		c.tx.bytes += requestBytes + wire.Size(args) + sliceHeader*len(args)

@@ -150,6 +150,9 @@ func toString(l *state) int {
 	if f := l.metamethod(v, "__tostring"); !f.isNil() {
 		return result(l, l.apply(nil, f, v))
 	}
+	if k := v.kind(); k == tableKind || k == functionKind {
+		l.run.host.NoteUndetermined() // The text contains an address, which scripts use as a seed.
+	}
 	return result(l, str(describe(v)))
 }
 

@@ -135,30 +135,3 @@ func frexp(l *state) int {
 func ldexp(l *state) int {
 	return result(l, number(math.Ldexp(checkNumber(l, 1), checkInt(l, 2))))
 }
-
-// A rand48 is the state of POSIX's lrand48 generator. Redis uses the same generator, so a seed
-// gives the same numbers as in Redis.
-type rand48 uint64
-
-func (g *rand48) seed(l *state) int {
-	*g = rand48(checkInt(l, 1))<<16 | 0x330e
-	return 0
-}
-
-func (g *rand48) draw(l *state) int {
-	*g = (*g*0x5deece66d + 0xb) % (1 << 48)
-	r := float64(*g>>17%math.MaxInt32) / math.MaxInt32
-	if n := l.argCount(); n > 2 {
-		l.fail("wrong number of arguments")
-	} else if n > 0 {
-		low, high := 1.0, math.Trunc(checkNumber(l, n))
-		if n == 2 {
-			low = math.Trunc(checkNumber(l, 1))
-		}
-		if low > high {
-			argError(l, n, "interval is empty")
-		}
-		r = math.Floor(r*(high-low+1)) + low
-	}
-	return result(l, number(r))
-}

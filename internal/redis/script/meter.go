@@ -157,6 +157,7 @@ func raiseError(l *state, err error) {
 
 // clock implements os.clock, and returns the seconds since the run began.
 func clock(l *state) int {
+	l.run.host.NoteUndetermined()
 	l.push(number(time.Since(l.meter.begun).Seconds()))
 	return 1
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/sha1" // the Redis protocol identifies scripts by it; it protects nothing
 	"encoding/hex"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -31,7 +30,8 @@ type Script struct {
 	Sum   string // the SHA-1 of the source, as used by EVALSHA
 	Bytes int    // the estimated memory of the compiled script
 	Flags
-	proto *prototype
+	proto         *prototype
+	returnedSeeds seedStack
 }
 
 // Sum returns the SHA-1 of a script's source in hexadecimal, which identifies the script in
@@ -50,6 +50,9 @@ type Host interface {
 	// is unknown or has the wrong number of arguments.
 	Allows(args [][]byte) (allowed, valid bool)
 	Log(level int, text string)
+	// NoteUndetermined is called before the script gets a value that another run with the same keys
+	// and arguments would not get: a random number, a time or a memory address.
+	NoteUndetermined()
 	// Poll is called every few milliseconds once the script has become slow. It returns how many
 	// bytes the host holds for the script; the host limits that memory separately.
 	Poll(took time.Duration) (held int)
@@ -65,7 +68,7 @@ type Run struct {
 	state  *state       // nil after Do
 	out    *wire.Writer // the writer that was passed to Do
 	resp3  bool         // the script has selected RESP3 with redis.setresp
-	random rand48
+	random generator
 
 	// refusal is the error of the limit that the script exceeded. It is kept even if the script
 	// caught the error.
@@ -77,7 +80,7 @@ type Run struct {
 // that Cancel can no longer be called for the earlier run.
 func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 	l := states.Get().(*state)
-	*r = Run{s: s, host: host, state: l, random: rand48(rand.Uint64())}
+	*r = Run{s: s, host: host, state: l}
 	l.run = r
 	l.setArguments("KEYS", keys)
 	l.setArguments("ARGV", argv)

@@ -17,6 +17,7 @@ import (
 type host string
 
 func (h host) Call([][]byte) []byte                { return []byte(h) }
+func (host) NoteUndetermined()                     {}
 func (host) Log(int, string)                       {}
 func (host) Allows([][]byte) (allowed, valid bool) { return true, true }
 

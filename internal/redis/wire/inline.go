@@ -26,6 +26,7 @@ func (p *Reader) readInline() (args [][]byte, ok bool, err error) {
 	if !ok {
 		return nil, false, fmt.Errorf("%w: unbalanced quotes in request", ErrProtocol)
 	}
+	p.SawInline = p.SawInline || len(args) > 0
 	return args, true, nil
 }
 

@@ -48,6 +48,8 @@ type Reader struct {
 	Unauthenticated bool
 	// Arrived counts the bytes read so far.
 	Arrived int64
+	// SawInline is set once a request has arrived as a line of text instead of a RESP array.
+	SawInline bool
 	// Limit, unless it is 0, limits both the bytes of a request and the memory for its argument
 	// slices, in addition to MaxRequest. Next skips a larger request.
 	Limit int

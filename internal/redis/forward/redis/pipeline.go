@@ -4,7 +4,6 @@ package redis
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"lateral/internal/redis/command"
@@ -124,9 +123,9 @@ func (s *primaryScope) series(units []forward.Unit) (cmd *command.Command, n int
 
 // refusal returns the error that currently prevents a command from running, or nil.
 func (s *primaryScope) refusal(cmd *command.Command, args [][]byte) error {
-	err := cmp.Or(s.admit(command.Request{Command: cmd, Args: args}), CheckReplicas(s.session, cmd, args))
-	if err == nil && cmd.Has(command.DenyOOM) {
-		return s.session.CheckMemory()
+	q := command.Request{Command: cmd, Args: args}
+	if err := s.admit(q); err != nil {
+		return err
 	}
-	return err
+	return checkResources(s.session, []command.Request{q})
 }

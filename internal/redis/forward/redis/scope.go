@@ -337,11 +337,7 @@ func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, c
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
 	s.readClock(requests)
-	// Refuse the unit as a whole if replicas or memory are lacking.
-	refusal := CheckReplicasOfAll(ks, requests)
-	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
-		refusal = ks.CheckMemory()
-	}
+	refusal := checkResources(ks, requests)
 	if refusal == nil && len(requests) == 1 && len(s.request.Payload) > wire.MaxKeptBuffer {
 		refusal = ks.ReserveToStore(requests[0].Command.EstimateMemory(requests[0].Args))
 	}
@@ -397,11 +393,19 @@ func runsOnce(q command.Request) bool {
 	return q.Command.Replicates() || q.Command.Has(command.Blocking)
 }
 
-func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
+// checkResources refuses a unit as a whole if memory or replicas are lacking. Like Redis, it
+// reports the lack of memory first.
+func checkResources(ks *keyspace.Session, requests []command.Request) error {
+	if err := command.CheckMemoryOfAll(ks, requests); err != nil {
+		return err
+	}
+	return CheckReplicasOfAll(ks, requests)
+}
 
 func (s *primaryScope) runCommand(q command.Request) {
-	several := q.Command.Has(command.Atomic) || q.Command.UsesSeveralKeys(q.Args)
-	if several && !q.Command.Has(command.Script) {
+	// The request's group already excludes other commands. Lock also suspends expiry and eviction.
+	switch q.Command.Isolation(q.Args, true) {
+	case command.Exclusive, command.OneInstant:
 		s.session.Lock()
 		defer s.session.Unlock()
 	}
