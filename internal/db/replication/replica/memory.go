@@ -130,10 +130,8 @@ func (s *Subscription) unappliedSize(key string) int {
 		if c.Element.Key != key || c.Element.Value.Form != cache.FormBytes {
 			continue
 		}
-		size = max(size, len(c.Element.Value.Bytes))
-		if whole, first := changelog.FirstPart(c.Hash); first && changelog.IsPart(c) {
-			size = max(size, whole)
-		}
+		whole, _ := changelog.FirstPart(c.Hash) // 0 unless the value came in parts
+		size = max(size, whole, len(c.Element.Value.Bytes))
 	}
 	return size
 }
