@@ -336,6 +336,7 @@ func (in *installation) checkOptions(witness *statefulPod) {
 	in.expect(p, "maxmemory-policy\nallkeys-lru", "config", "get", "maxmemory-policy")
 	in.expect(p, "timeout\n300", "config", "get", "timeout")
 	in.expect(p, "cluster-enabled\nyes", "config", "get", "cluster-enabled")
+	in.expect(p, "cluster-client-port\n7379", "config", "get", "cluster-client-port")
 	awaitReply(in.t, p.host, p.host.Addr.String()+"\n6379", "-h", witness.host.Addr.String(), "-p", "26379", "sentinel", "get-master-addr-by-name", "shop")
 	metrics := in.client.Run("curl", "-fsS", "--noproxy", "*", "http://"+p.host.Addr.String()+":8080/metrics")
 	if !strings.Contains(metrics, "\nlateral_mesh_complete 1") {

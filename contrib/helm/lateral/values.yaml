@@ -64,6 +64,9 @@ sentinel:
   # Only redis-py needs its master name here. Other clients may use any name.
   masterName: mymaster
 cluster:
+  # Adds a port for Cluster clients to the Service, usually 7379.
+  port: 0
+  # Serves Cluster clients on the Redis port, where some other clients then mistake Lateral for a cluster.
   enabled: false
 
 # Each pod's port "http" serves /metrics. It needs no token, and shows no key.
@@ -80,7 +83,7 @@ metrics:
 # "lateral-light: NAME", where NAME is that of the Service.
 networkPolicy:
   enabled: false
-  # The "from" of the rule for the Redis, Sentinel and metrics ports. Empty admits everyone.
+  # The "from" of the rule for the Redis, Sentinel, Cluster and metrics ports. Empty admits everyone.
   clients: []
 
 # The pods, and the witness, are spread evenly over the values of this label of nodes.

@@ -36,7 +36,7 @@ Examples:
 // A portUse is a port that a service listens on.
 type portUse struct {
 	Service  string `json:"service"`
-	Endpoint string `json:"endpoint"` // endpoint name; for client ports redis, sentinel, http or metrics
+	Endpoint string `json:"endpoint"` // endpoint name; for client ports redis, sentinel, cluster, http or metrics
 	Protocol string `json:"protocol"` // tcp, udp
 	Address  string `json:"address"`  // listen address ("*" for all) or multicast group
 	Port     int    `json:"port"`
@@ -44,7 +44,7 @@ type portUse struct {
 	At       string `json:"at"` // file and line
 }
 
-var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.Sentinel: "Sentinel clients",
+var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.Sentinel: "Sentinel clients", preflight.Cluster: "Cluster clients",
 	preflight.HTTP: "HTTP API and dashboard", preflight.Metrics: "metrics and probes"}
 
 func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {

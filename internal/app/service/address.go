@@ -32,6 +32,8 @@ type address struct {
 	// without a password then runs in Redis's protected mode, instead of being a startup error.
 	fromBind bool
 	password *redisconf.Password // the password given in a URL, or nil
+
+	forCluster bool // the address comes from cluster-client-port
 }
 
 type tlsUse int

@@ -26,6 +26,8 @@ func (o *Options) failoverDirective() string {
 	switch {
 	case o.redis.Get(setting.SentinelPort).Number != 0:
 		return setting.SentinelPort.Name
+	case o.redis.Get(setting.ClusterClientPort).Number != 0:
+		return setting.ClusterClientPort.Name
 	case o.redis.Get(setting.ClusterEnabled).Text == "yes":
 		return setting.ClusterEnabled.Name
 	}
@@ -61,15 +63,21 @@ func (o *Options) checkClientFailover() error {
 	if directive == "" {
 		return nil
 	}
-	isSentinelPort := func(a address) bool {
-		_, port, _ := net.SplitHostPort(a.target)
-		return directive == setting.SentinelPort.Name && port == o.redis.Get(setting.SentinelPort).Text
+	usedByRedis := func(s *setting.Setting) bool {
+		return o.redis.Get(s).Number != 0 && slices.ContainsFunc(o.tcpAddresses(), func(a address) bool {
+			_, port, _ := net.SplitHostPort(a.target)
+			return port == o.redis.Get(s).Text
+		})
 	}
-	switch tcp := o.tcpAddresses(); {
-	case len(tcp) == 0:
+	switch clusterPort := o.redis.Get(setting.ClusterClientPort).Number; {
+	case len(o.tcpAddresses()) == 0:
 		return o.directiveError(directive, "there is no TCP port for Redis clients", "clients would have no address to connect to", "set port or tls-port")
-	case slices.ContainsFunc(tcp, isSentinelPort):
+	case usedByRedis(setting.SentinelPort):
 		return o.directiveError(directive, "Redis clients use the same port", "", "choose another port, usually 26379")
+	case usedByRedis(setting.ClusterClientPort):
+		return o.directiveError(setting.ClusterClientPort.Name, "Redis clients use the same port", "", "choose another port, usually 7379")
+	case clusterPort != 0 && clusterPort == o.redis.Get(setting.SentinelPort).Number:
+		return o.directiveError(setting.ClusterClientPort.Name, "Sentinel clients use the same port", "", "choose another port, usually 7379")
 	case !o.listensBeyondLoopback():
 		o.addFinding(ccf.Warning, directive, "the Redis port listens only on loopback, so clients on other hosts cannot fail over to this host",
 			"set a password with lateral config set requirepass -, and add --bind 0.0.0.0")
@@ -78,11 +86,47 @@ func (o *Options) checkClientFailover() error {
 }
 
 // SentinelAddresses returns where the Sentinel port listens, as HOST:PORT. It is valid after Resolve.
-func (o *Options) SentinelAddresses() []string { return targets(o.sentinelAddresses()) }
+func (o *Options) SentinelAddresses() []string { return targets(o.addressesOf(setting.SentinelPort)) }
 
-// sentinelAddresses returns the Sentinel port on each address that has a port for Redis clients.
-func (o *Options) sentinelAddresses() (list []address) {
-	if o.redis == nil || o.redis.Get(setting.SentinelPort).Number == 0 {
+// ClusterAddresses returns where the port for Cluster clients listens, as HOST:PORT. It is valid after
+// Resolve.
+func (o *Options) ClusterAddresses() []string {
+	return targets(o.addressesOf(setting.ClusterClientPort))
+}
+
+// addClusterAddresses adds the port for Cluster clients to the listeners for Redis clients. Like the
+// Sentinel port, it uses TLS if the host has a TLS port.
+func (v *service) addClusterAddresses() {
+	encrypted := slices.ContainsFunc(v.options.announcedAddresses(), v.clients.encrypts)
+	for _, a := range v.options.addressesOf(setting.ClusterClientPort) {
+		a.forCluster = true
+		if !encrypted {
+			a.tls = tlsNever
+		}
+		v.clients.addresses = append(slices.Clip(v.clients.addresses), a)
+	}
+}
+
+// announcedAddresses returns the addresses for Redis clients whose ports this host announces. They are
+// on the first IP address beyond loopback, or else on the first IP address.
+func (o *Options) announcedAddresses() []address {
+	list := o.tcpAddresses()
+	if o.listensBeyondLoopback() {
+		list = slices.DeleteFunc(list, func(a address) bool { return localOnly(a.target) })
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	first, _, _ := net.SplitHostPort(list[0].target)
+	return slices.DeleteFunc(list, func(a address) bool {
+		host, _, _ := net.SplitHostPort(a.target)
+		return !slices.Contains([]string{first, "", "0.0.0.0", "::"}, host)
+	})
+}
+
+// addressesOf returns the port of a setting on each address that has a port for Redis clients.
+func (o *Options) addressesOf(port *setting.Setting) (list []address) {
+	if o.redis == nil || o.redis.Get(port).Number == 0 {
 		return nil
 	}
 	var hosts []string
@@ -103,7 +147,7 @@ func (o *Options) sentinelAddresses() (list []address) {
 	}
 	for i, host := range hosts {
 		if !isCovered(host) && !slices.Contains(hosts[:i], host) {
-			list = append(list, address{origin: "--sentinel-port", target: net.JoinHostPort(host, o.redis.Get(setting.SentinelPort).Text), network: networkOf(host)})
+			list = append(list, address{origin: "--" + port.Name, target: net.JoinHostPort(host, o.redis.Get(port).Text), network: networkOf(host)})
 		}
 	}
 	return list
@@ -142,7 +186,7 @@ func (v *service) openClientFailover() (*clientFailover, error) {
 	}
 	config := v.announcement()
 	f := &clientFailover{directory: topology.NewDirectory(config)}
-	for _, a := range o.sentinelAddresses() {
+	for _, a := range o.addressesOf(setting.SentinelPort) {
 		ln, err := net.Listen(a.network, a.target)
 		if err != nil {
 			f.close()
@@ -155,10 +199,10 @@ func (v *service) openClientFailover() (*clientFailover, error) {
 		f.listeners = append(f.listeners, ln)
 	}
 	if len(f.listeners) > 0 {
-		// Leave most file descriptors to the clients of the data port.
-		connections := min(sentinel.MaxConnections, (clientCeiling()+3)/4)
 		f.sentinel = sentinel.New(sentinel.Config{Directory: f.directory, MasterNames: strings.Fields(o.redis.Get(setting.SentinelMasterName).Text),
-			RedisVersion: script.RedisVersion, MaxConnections: connections, Logger: v.log})
+			RedisVersion: script.RedisVersion, Logger: v.log,
+			MaxConnections: func() int { return v.resp.Load().MaxClients() },
+			OnRefusal:      func() { v.resp.Load().CountRefusal() }})
 	}
 	return f, nil
 }
@@ -172,21 +216,18 @@ func (v *service) announcement() topology.Config {
 		AcceptsRemote: func() bool { return v.failoverObstacle() == "" },
 		OnLinkIP:      func(ip netip.Addr) { v.linkIPNotServed.Store(!o.listensOnFamilyOf(ip)) },
 	}
-	// Announce the first address beyond loopback, or else the first address. It may have both a plain
-	// port and a TLS port.
+	// The announced address may have both a plain port and a TLS port.
 	var announced netip.Addr
-	external := o.listensBeyondLoopback()
+	candidates := targets(o.announcedAddresses())
 	for i, a := range v.clients.addresses {
 		at, err := netip.ParseAddrPort(v.clients.lns[i].Addr().String())
-		if err != nil || (external && localOnly(a.target)) {
+		if err != nil || !slices.Contains(candidates, a.target) {
 			continue
 		}
 		announced = cmp.Or(announced, at.Addr())
-		switch {
-		case at.Addr() != announced && !at.Addr().IsUnspecified():
-		case v.clients.encrypts(a):
+		if v.clients.encrypts(a) {
 			c.TLSPort = cmp.Or(c.TLSPort, at.Port())
-		default:
+		} else {
 			c.Port = cmp.Or(c.Port, at.Port())
 		}
 	}
@@ -210,14 +251,17 @@ func (o *Options) applyAnnounceSettings(c *topology.Config) {
 	if c.TLSPort != 0 {
 		c.TLSPort = cmp.Or(portOf(setting.AnnounceTLSPort), c.TLSPort)
 	}
+	if port := portOf(setting.ClusterClientPort); port != 0 {
+		c.ClusterPort = cmp.Or(portOf(setting.AnnounceClusterClientPort), port)
+	}
 	if port := portOf(setting.SentinelPort); port != 0 {
 		c.SentinelPort = cmp.Or(portOf(setting.AnnounceSentinelPort), port)
 	}
 }
 
-// clusterDirectory returns the value of resp.Config.Cluster. f may be nil.
-func (v *service) clusterDirectory(f *clientFailover) *topology.Directory {
-	if v.options.redis.Get(setting.ClusterEnabled).Text != "yes" {
+// hosts returns the value of resp.Config.Hosts. f may be nil.
+func (f *clientFailover) hosts() *topology.Directory {
+	if f == nil {
 		return nil
 	}
 	return f.directory

@@ -34,6 +34,9 @@ func TestClientFailoverMistakes(t *testing.T) {
 		"sentinel-port=26379":                      "cannot fail over",
 		"cluster-enabled=yes":                      "cannot fail over",
 		"sentinel-port=26379 bind=0.0.0.0":         "unless the cluster has a password",
+		"cluster-client-port=6379":                 "use the same port",
+		"cluster-client-port=7 sentinel-port=7":    "use the same port",
+		"cluster-client-port=7379":                 "cannot fail over",
 		"sentinel-port=6379":                       "use the same port",
 		"sentinel-port=26379 port=0 unixsocket=/s": "no TCP port",
 	} {

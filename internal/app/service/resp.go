@@ -73,7 +73,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		failover, err = v.openClientFailover()
 	}
 	if err == nil {
-		api, err = v.openRESP(names, v.clusterDirectory(failover))
+		api, err = v.openRESP(names, failover.hosts())
 	}
 	if err != nil {
 		failover.close()
@@ -112,6 +112,7 @@ func (v *service) prepareRESP() (err error) {
 	if err != nil {
 		return err
 	}
+	v.addClusterAddresses()
 	v.sockets.closeUnused(v.options, v.clients.addresses)
 	if v.clients.cert != nil {
 		v.clientTLS, err = clientTLS(v.clients.cert, v.options.redis.TLS)
@@ -130,8 +131,12 @@ func (v *service) listenRESP() (names map[string]string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
-		e.warnPlaintext(v.log, "--resp", a)
+		if a.forCluster {
+			v.log.Info("serving Cluster clients", "addr", ln.Addr().String(), "tls", e.encrypts(a))
+		} else {
+			v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
+			e.warnPlaintext(v.log, "--resp", a)
+		}
 		if e.encrypts(a) {
 			ln = tls.NewListener(ln, v.clientTLS)
 		} else {
@@ -154,13 +159,16 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 	// Multipath TCP slows down every accept, even for clients that do not use it
 	plain.SetMultipathTCP(false)
 	ln, err := plain.Listen(context.Background(), a.network, a.target)
+	if err != nil && a.forCluster {
+		return nil, listenProblem(a, err, "Cluster clients could not reach this service", a.origin)
+	}
 	if err != nil {
 		return nil, listenProblem(a, err, "Redis clients could not reach this service", "--port")
 	}
 	return ln, nil
 }
 
-func (v *service) openRESP(listeners map[string]string, cluster *topology.Directory) (*resp.Server, error) {
+func (v *service) openRESP(listeners map[string]string, hosts *topology.Directory) (*resp.Server, error) {
 	notify, err := v.notifications()
 	if err != nil {
 		return nil, err
@@ -174,7 +182,8 @@ func (v *service) openRESP(listeners map[string]string, cluster *topology.Direct
 		return nil, err
 	}
 	c.HostSettings, c.RedisFile, c.SystemMemory = v.hostSettings, o.redisFile(), sysinfo.RAM()
-	c.Logins, c.Cluster = v.logins(), cluster
+	c.Logins, c.Hosts = v.logins(), hosts
+	c.ClusterEnabled, c.ClusterPort = o.redis.Get(setting.ClusterEnabled).Text == "yes", int(o.redis.Get(setting.ClusterClientPort).Number)
 	c.Notify = notify
 	if !c.Shared.IsPersisted() {
 		c.Notified = v.saveNotifications

@@ -16,6 +16,7 @@ type Contact struct {
 	Port         uint16 `json:"port,omitempty"`
 	TLSPort      uint16 `json:"tls_port,omitempty"`
 	SentinelPort uint16 `json:"sentinel_port,omitempty"`
+	ClusterPort  uint16 `json:"cluster_port,omitempty"`
 	Cluster      bool   `json:"cluster,omitempty"` // the data ports answer CLUSTER
 
 	LocalOnly bool `json:"local_only,omitempty"` // clients on other machines cannot connect
@@ -36,6 +37,8 @@ type HostContact struct {
 type Contacts struct {
 	Self   HostContact
 	Others []HostContact // in no order; only processes that have announced a Contact and have not exited
+	// Members are the hosts of the view, including those that are down. The caller must not modify them.
+	Members []view.Host
 	// HasPrimary is true if this host holds a lease or follows an active primary. Otherwise its view
 	// may be outdated.
 	HasPrimary bool
@@ -55,6 +58,9 @@ func (o *Replicator) Contacts() (all Contacts) {
 	all.HasPrimary = inForce != nil && !o.isRemoved() && (leased || o.MemberList.primaryActs())
 	all.Self = HostContact{Contact: o.state.Contact, ID: o.self, InSync: leased && inForce.IsInSync(o.config.Node), Responds: true,
 		Light: o.IsLight(), Witness: o.host.Witness}
+	if inForce != nil {
+		all.Members = inForce.Hosts
+	}
 	for _, m := range o.MemberList.members {
 		if m.participates() {
 			all.LinkIPs = append(all.LinkIPs, m.localIP)

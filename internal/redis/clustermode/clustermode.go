@@ -2,14 +2,15 @@
 
 // Package clustermode answers the CLUSTER command. It presents the hosts as a Redis Cluster with one
 // shard: the host that package topology chooses for the client is the master of all slots, and the
-// other hosts that could serve the client are its replicas. Clients remember the replicas, and ask
-// them for the new master after a failure.
+// other hosts are its replicas. Clients remember the replicas, and ask them for the new master after
+// a failure. A host that is down stays listed as a failed replica.
 //
 // Every host accepts every key, so no command is ever answered with MOVED, ASK or CROSSSLOT.
 package clustermode
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"lateral/internal/db/backing/masters"
@@ -26,11 +27,32 @@ const (
 	shardID = "0000000000000000000000000000000000000001"
 )
 
+// A Client is a connection that sends CLUSTER.
+type Client struct {
+	topology.Client
+	Library       string // from CLIENT SETINFO LIB-NAME
+	ReadsReplicas bool   // the client has sent READONLY
+}
+
+// needsFailedNodesInSlots reports whether CLUSTER SLOTS should include the hosts that are down.
+//
+// That reply has no flags, so Redis leaves failed nodes out, and clients such as ioredis use every node
+// in it. But redis-py and its fork replace their configured addresses with those of the reply. With two
+// hosts they would be left with one address, and would not survive the next outage.
+func (c Client) needsFailedNodesInSlots() bool {
+	forgetsSeeds := strings.HasPrefix(c.Library, "redis-py") || strings.HasPrefix(c.Library, "valkey-py")
+	return forgetsSeeds && !c.ReadsReplicas
+}
+
+// subcommands are the subcommands that Reply answers, as listed by CLUSTER HELP.
+var subcommands = []string{"COUNT-FAILURE-REPORTS <node-id>", "INFO", "KEYSLOT <key>", "LINKS", "MYID", "MYSHARDID", "NODES",
+	"REPLICAS <node-id>", "SHARDS", "SLOTS", "HELP"}
+
 // Reply writes the reply to a CLUSTER request, which must have a subcommand. If it returns an error,
 // it has written nothing.
-func Reply(w *wire.Writer, hosts topology.Map, c topology.Client, args [][]byte) error {
-	c.Protocol = topology.Cluster
-	s := shard{nodes: hosts.Rank(c), self: hosts.Self(), client: c}
+func Reply(w *wire.Writer, hosts topology.Map, c Client, args [][]byte) error {
+	serving := hosts.Rank(c.Client)
+	s := shard{nodes: append(serving, hosts.Down(c.Client)...), serving: len(serving), self: hosts.Self(), client: c.Client}
 	is := func(name string, arguments int) bool { return wire.IsWord(args[1], name) && len(args) == 2+arguments }
 	switch {
 	case is("info", 0):
@@ -41,7 +63,22 @@ func Reply(w *wire.Writer, hosts topology.Map, c topology.Client, args [][]byte)
 		w.Bulk(shardID)
 	case is("keyslot", 1):
 		w.Int(int64(masters.Slot(string(args[2]))))
+	case is("links", 0): // There is no cluster bus.
+		w.Array(0)
+	case is("count-failure-reports", 1):
+		if _, err := s.find(string(args[2])); err != nil {
+			return err
+		}
+		w.Int(0)
+	case is("help", 0):
+		w.Array(len(subcommands))
+		for _, line := range subcommands {
+			w.Simple(line)
+		}
 	case is("slots", 0):
+		if !c.needsFailedNodesInSlots() {
+			s.nodes = serving
+		}
 		return s.ifUp(w, s.writeSlots)
 	case is("shards", 0):
 		return s.ifUp(w, s.writeShards)
@@ -51,20 +88,21 @@ func Reply(w *wire.Writer, hosts topology.Map, c topology.Client, args [][]byte)
 		return s.writeReplicas(w, string(args[2]))
 	default:
 		return wire.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%.64s'; Lateral has one shard, "+
-			"and answers CLUSTER INFO, SLOTS, SHARDS, NODES, REPLICAS, MYID, MYSHARDID and KEYSLOT", args[1]))
+			"which needs no management. Try CLUSTER HELP.", args[1]))
 	}
 	return nil
 }
 
 // A shard is the cluster as one client sees it.
 type shard struct {
-	nodes  []topology.Host // the master, followed by its replicas; empty if the cluster is down
-	self   topology.Host
-	client topology.Client
+	nodes   []topology.Host // the master, followed by its replicas
+	serving int             // nodes[serving:] are down; if it is 0, there is no master
+	self    topology.Host
+	client  topology.Client
 }
 
 func (s shard) ifUp(w *wire.Writer, write func(*wire.Writer)) error {
-	if len(s.nodes) == 0 {
+	if s.serving == 0 {
 		return ErrDown
 	}
 	write(w)
@@ -73,11 +111,12 @@ func (s shard) ifUp(w *wire.Writer, write func(*wire.Writer)) error {
 
 func (s shard) info() string {
 	state, served := "ok", masters.Slots
-	if len(s.nodes) == 0 {
+	if s.serving == 0 {
 		state, served = "fail", 0
 	}
 	return fmt.Sprintf("cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\n"+
-		"cluster_known_nodes:%d\r\ncluster_size:1\r\ncluster_current_epoch:1\r\ncluster_my_epoch:1\r\n",
+		"cluster_known_nodes:%d\r\ncluster_size:1\r\ncluster_current_epoch:1\r\ncluster_my_epoch:1\r\n"+
+		"cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\ntotal_cluster_links_buffer_limit_exceeded:0\r\n",
 		state, masters.Slots, served, masters.Slots-served, max(len(s.nodes), 1))
 }
 
@@ -110,12 +149,15 @@ func (s shard) writeShards(w *wire.Writer) {
 	w.Bulk("nodes")
 	w.Array(len(s.nodes))
 	for i, h := range s.nodes {
-		addr, role := h.DataAddress(s.client), "replica"
+		addr, role, health := h.DataAddress(s.client), "replica", "online"
+		if i >= s.serving {
+			health = "fail"
+		}
 		if i == 0 {
 			role = "master"
 		}
 		w.Map(7)
-		for _, field := range [][2]string{{"id", h.ID}, {"ip", addr.Host}, {"endpoint", addr.Host}, {"role", role}, {"health", "online"}} {
+		for _, field := range [][2]string{{"id", h.ID}, {"ip", addr.Host}, {"endpoint", addr.Host}, {"role", role}, {"health", health}} {
 			w.Bulk(field[0])
 			w.Bulk(field[1])
 		}
@@ -136,7 +178,7 @@ func (s shard) writeNodes(w *wire.Writer) {
 		text.WriteString(s.nodeLine(i) + "\n")
 		listsSelf = listsSelf || h.Self
 	}
-	// Lettuce and Redisson need a line for the node that answers. If this host cannot serve the
+	// Lettuce and Redisson need a line for the node that answers. If this host never serves the
 	// client, list it without an address.
 	if !listsSelf {
 		fmt.Fprintf(&text, "%s :0@0 myself,slave,noaddr %s 0 0 1 connected\n", s.self.ID, s.nodes[0].ID)
@@ -152,18 +194,25 @@ func (s shard) nodeLine(i int) string {
 	if i == 0 {
 		flags, master, slots = "master", "-", fmt.Sprint(" 0-", lastSlot)
 	}
+	link := "connected"
+	if i >= s.serving {
+		flags, link = "slave,fail", "disconnected"
+	}
 	if h.Self {
 		flags = "myself," + flags
 	}
 	addr := h.DataAddress(s.client)
-	return fmt.Sprintf("%s %s:%d@0 %s %s 0 0 1 connected%s", h.ID, addr.Host, addr.Port, flags, master, slots)
+	return fmt.Sprintf("%s %s:%d@0 %s %s 0 0 1 %s%s", h.ID, addr.Host, addr.Port, flags, master, link, slots)
 }
 
 func (s shard) writeReplicas(w *wire.Writer, masterID string) error {
+	i, err := s.find(masterID)
 	switch {
-	case len(s.nodes) == 0:
+	case s.serving == 0:
 		return ErrDown
-	case masterID != s.nodes[0].ID:
+	case err != nil:
+		return err
+	case i != 0:
 		return wire.Error("ERR The specified node is not a master")
 	}
 	w.Array(len(s.nodes) - 1)
@@ -171,4 +220,13 @@ func (s shard) writeReplicas(w *wire.Writer, masterID string) error {
 		w.Bulk(s.nodeLine(i))
 	}
 	return nil
+}
+
+// find returns the index of a node in s.nodes.
+func (s shard) find(id string) (int, error) {
+	i := slices.IndexFunc(s.nodes, func(h topology.Host) bool { return h.ID == id })
+	if i < 0 {
+		return 0, wire.Error(fmt.Sprintf("ERR Unknown node %.64s", id))
+	}
+	return i, nil
 }

@@ -20,7 +20,7 @@ func hosts(first, second topology.Service) topology.Map {
 	}
 }
 
-var onSecondHost = topology.Client{IP: netip.MustParseAddr("2001:db8::2")}
+var onSecondHost = Client{Client: topology.Client{IP: netip.MustParseAddr("2001:db8::2"), Protocol: topology.Cluster}}
 
 func TestReplies(t *testing.T) {
 	healthy, down := hosts(topology.Local, topology.Local), hosts(topology.None, topology.None)
@@ -28,13 +28,14 @@ func TestReplies(t *testing.T) {
 	withTLS.TLS = true
 	for _, c := range []struct {
 		hosts         topology.Map
-		client        topology.Client
+		client        Client
 		request, want string // want is a part of the reply, with spaces for CRLF
 	}{
 		{healthy, onSecondHost, "slots", "*1 *4 :0 :16383 *4 $11 2001:db8::2 :7000 $1 b *0 *4 $8 10.0.0.1 :6379 $1 a *0 "},
 		{healthy, withTLS, "SLOTS", "2001:db8::2 :7001 "},
 		{healthy, onSecondHost, "nodes", " b 2001:db8::2:7000@0 master - 0 0 1 connected 0-16383\na 10.0.0.1:6379@0 myself,slave b 0 0 1 connected\n "},
-		{hosts(topology.None, topology.Local), onSecondHost, "nodes", "0-16383\na :0@0 myself,slave,noaddr b "},
+		{hosts(topology.None, topology.Local), onSecondHost, "nodes", "0-16383\na 10.0.0.1:6379@0 myself,slave,fail b "},
+		{hosts(topology.Local, topology.None), onSecondHost, "shards", "$7 replica $6 health $4 fail "},
 		{healthy, withTLS, "shards", "$4 role $6 master $6 health $6 online $8 tls-port :7001 "},
 		{healthy, onSecondHost, "replicas b", "*1 $48 a 10.0.0.1:6379@0 myself,slave b "},
 		{healthy, onSecondHost, "replicas a", "not a master"},

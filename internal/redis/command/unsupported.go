@@ -22,7 +22,7 @@ var Refusals = []Refusal{
 	{"function fcall fcall_ro",
 		"functions are not supported; send their Lua as a script, with EVAL or EVALSHA"},
 	{"cluster asking clusterscan restore-asking trimslots",
-		"every host answers for every key: connect without cluster mode, or start the hosts with `--cluster-enabled yes`, which adds CLUSTER and ASKING"},
+		"every host answers for every key: connect without cluster mode, or start the hosts with `--cluster-client-port 7379` and connect there for CLUSTER and ASKING"},
 	{"sentinel",
 		"this is the data port: connect without sentinel mode, or start the hosts with `--sentinel-port 26379` and connect there"},
 	{"replicaof slaveof",

@@ -133,6 +133,12 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, from connectionOr
 	return c
 }
 
+// MaxClients returns the value of maxclients that is in force.
+func (s *Server) MaxClients() int { return s.maxClients() }
+
+// CountRefusal counts a connection that another port of this host has refused because of maxclients.
+func (s *Server) CountRefusal() { s.counts.refused.Add(1) }
+
 func (s *Server) removeClient(c *client) {
 	s.mu.Lock()
 	delete(s.clients, c.id)

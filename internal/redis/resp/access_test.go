@@ -23,7 +23,7 @@ import (
 // keylessCommands name no key, so the key patterns of a user do not limit them. Each either gives and changes no key,
 // or has that power under the same name in Redis, where rules that were written for Redis forbid it.
 var keylessCommands = strings.Fields(`ACL AUTH BGSAVE CLIENT COMMAND CONFIG DBSIZE DISCARD ECHO EXEC FAILOVER FLUSHALL FLUSHDB HELLO INFO KEYS
-	LASTSAVE LATENCY LATERAL.LAYOUT MODULE MONITOR MULTI PING PUBSUB PUNSUBSCRIBE QUIT RANDOMKEY READONLY READWRITE REPLCONF RESET ROLE
+	LASTSAVE LATENCY LATERAL.CHECK LATERAL.LAYOUT MODULE MONITOR MULTI PING PUBSUB PUNSUBSCRIBE QUIT RANDOMKEY READONLY READWRITE REPLCONF RESET ROLE
 	SAVE SCAN SCRIPT SELECT SLOWLOG SUNSUBSCRIBE SYNC TIME UNSUBSCRIBE UNWATCH WAIT WAITAOF`)
 
 const privateKey, privateValue = "private", "classified"
@@ -92,7 +92,7 @@ func TestAccessToEveryCommand(t *testing.T) {
 		owner := c.Client(1)
 		owner.Run("ACL SETUSER shop on >shop ~shop:* +@all", "CONFIG SET requirepass secret")
 		for i, reply := range tryAll(c, 2, rows) {
-			open := slices.Contains(strings.Fields("AUTH HELLO QUIT RESET"), rows[i].Name)
+			open := slices.Contains(strings.Fields("AUTH HELLO LATERAL.CHECK QUIT RESET"), rows[i].Name)
 			if strings.HasPrefix(reply, "-NOAUTH Authentication") == open {
 				t.Errorf("%s as a stranger: %.100q", requestFor(rows[i]), reply)
 			}

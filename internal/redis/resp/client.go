@@ -44,6 +44,9 @@ type client struct {
 	attempt attemptPath
 	commit  commitWait
 
+	onClusterPort bool      // the client has connected to Config.ClusterPort; it never changes
+	placement     placement // used only by returnSubscribers
+
 	// Other goroutines read these fields while the client runs.
 	access                    clientAccess
 	name, libName, libVersion atomicString
@@ -97,6 +100,7 @@ type client struct {
 	sender  *forward.Sender // forwards commands to other hosts; nil if no region needs that
 
 	authenticated bool
+	readsReplicas bool // set by READONLY
 	closing       bool // close the connection once the replies are written
 	replyMode     replyMode
 	tx            transaction
@@ -116,6 +120,7 @@ type client struct {
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
 	c := &client{server: s, id: id, conn: conn, ip: netconn.RemoteIP(conn), born: s.uptimeSeconds.Load()}
+	c.onClusterPort = isClusterPort(&s.config, conn)
 	// Take over the raw socket, so that an event loop can serve the connection.
 	c.socket, _ = conn.(*rawsock.Socket)
 	if c.socket == nil && s.usesLoops() {

@@ -29,7 +29,7 @@ func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Clus
 // none. It requires Sentinel and Cluster discovery to give the same answer.
 func offeredTo(c *cluster.Cluster, from, asked int) int {
 	c.T.Helper()
-	sentinel, data := c.ClientFrom(from, asked, cluster.SentinelPort), c.ClientFrom(from, asked, cluster.RedisPort)
+	sentinel, data := c.ClientFrom(from, asked, cluster.SentinelPort), c.ClientFrom(from, asked, cluster.ClusterPort)
 	defer sentinel.Close()
 	defer data.Close()
 	master, slots := sentinel.Do("SENTINEL", "get-master-addr-by-name", "shop"), data.Do("CLUSTER", "SLOTS")
@@ -38,7 +38,7 @@ func offeredTo(c *cluster.Cluster, from, asked int) int {
 	}
 	for _, host := range cluster.UpTo(9) {
 		ip := cluster.Addr(host)
-		if master == fmt.Sprintf("[%s 6379]", ip) && strings.HasPrefix(slots, fmt.Sprintf("[[#0 #16383 [%s #6379 ", ip)) {
+		if master == fmt.Sprintf("[%s 6379]", ip) && strings.HasPrefix(slots, fmt.Sprintf("[[#0 #16383 [%s #7379 ", ip)) {
 			return host
 		}
 	}
@@ -100,6 +100,7 @@ func TestClientsGetTheirOwnHost(t *testing.T) {
 	runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		for _, host := range c.Running() {
 			expectOffer(c, host, host, 1, 2, 3)
+			c.Client(host).Expect(c.ClientFrom(1, host, cluster.SentinelPort).Words("SENTINEL myid"), "LATERAL.CHECK", "ID")
 		}
 		used := map[int]bool{}
 		for _, from := range outsiders {
@@ -204,7 +205,7 @@ func TestWitnessIsNeverOffered(t *testing.T) {
 		if got := agreedHost(c, 3, 1, 2, 3); got != 1 && got != 2 {
 			t.Errorf("a client on the witness gets h%d", got)
 		}
-		if nodes := c.Client(3).Do("CLUSTER", "NODES"); strings.Contains(nodes, cluster.Addr(3).String()) {
+		if nodes := c.ClientFrom(3, 3, cluster.ClusterPort).Do("CLUSTER", "NODES"); strings.Contains(nodes, cluster.Addr(3).String()) {
 			t.Errorf("CLUSTER NODES has the address of the witness:\n%s", nodes)
 		}
 		subscriber := subscribeToSwitches(c, 1, 3)
@@ -236,13 +237,15 @@ func TestHostWithoutDiscoveryIsNotOffered(t *testing.T) {
 }
 
 func TestClusterModeKeepsOrdinaryClientsWorking(t *testing.T) {
-	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+	runWithDiscovery(t, cluster.Options{ClusterEnabled: true}, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("SELECT 3", "MSET a 1 b 2", "ASKING", "ACL SETUSER app on >secret ~* +get")
 		client.Expect("[cluster-enabled yes]", "CONFIG", "GET", "cluster-enabled")
 		if info := client.Do("INFO", "cluster"); !strings.Contains(info, "cluster_enabled:1") {
 			t.Errorf("INFO cluster: %s", info)
 		}
+		expectInReply(client, "CLUSTER NODES", cluster.Addr(1).String()+":6379@")
+		expectInReply(client, "INFO server", "redis_mode:standalone")
 		client.Run("AUTH app secret")
 		client.Expect("#12182", "CLUSTER", "KEYSLOT", "foo")
 
@@ -250,5 +253,156 @@ func TestClusterModeKeepsOrdinaryClientsWorking(t *testing.T) {
 		if got := c.Client(2).Do("CLUSTER", "SLOTS"); !strings.HasPrefix(got, "-NOAUTH") {
 			t.Errorf("CLUSTER SLOTS without a login: %s", got)
 		}
+	})
+}
+
+func expectInReply(c *respconn.Conn, request, want string) {
+	c.T.Helper()
+	if got := c.Words(request); !strings.Contains(got, want) {
+		c.T.Errorf("%s = %q, want %q in it", request, got, want)
+	}
+}
+
+// Clients probe for a cluster in several ways. Only those of the Cluster port may find one.
+func TestClusterPortIsHiddenFromOrdinaryClients(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for request, want := range map[string][2]string{
+			"CLUSTER INFO":               {"cluster support disabled", "cluster_state:ok"},
+			"ASKING":                     {"cluster support disabled", "OK"},
+			"INFO cluster":               {"cluster_enabled:0", "cluster_enabled:1"},
+			"INFO":                       {"redis_mode:standalone", "redis_mode:cluster"},
+			"HELLO":                      {"mode standalone", "mode cluster"},
+			"CONFIG GET cluster-enabled": {" no]", " yes]"},
+		} {
+			expectInReply(c.Client(2), request, want[0])
+			expectInReply(c.ClientFrom(2, 2, cluster.ClusterPort), request, want[1])
+		}
+	})
+}
+
+func TestClusterClientsCountEachSubscriberOnce(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for host := 1; host <= 2; host++ {
+			c.ClientFrom(2, host, cluster.ClusterPort).Run("SUBSCRIBE news", "SSUBSCRIBE news", "PSUBSCRIBE n*")
+		}
+		time.Sleep(time.Second)
+		master, replica := c.ClientFrom(2, 2, cluster.ClusterPort), c.ClientFrom(2, 1, cluster.ClusterPort)
+		for request, total := range map[string]string{"PUBSUB NUMSUB news": "#2", "PUBSUB SHARDNUMSUB news": "#2", "PUBSUB NUMPAT": "#1"} {
+			expectInReply(master, request, total)
+			expectInReply(replica, request, "#0")
+			expectInReply(c.ClientFrom(2, 1, cluster.RedisPort), request, total)
+		}
+		if got := strings.Count(master.Words("CLIENT LIST")+replica.Words("CLIENT LIST"), " sub=1"); got != 2 {
+			t.Errorf("subscribers in CLIENT LIST of both hosts = %d, want 2", got)
+		}
+	})
+}
+
+// Lettuce reads from no replica at offset 0, and prefers the node with the fewest clients.
+func TestLettuceClusterStaysOnItsOwnHost(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		master, replica := c.ClientFrom(2, 2, cluster.ClusterPort), c.ClientFrom(2, 1, cluster.ClusterPort)
+		master.Run("SET k v", "CLIENT SETNAME lettuce#ClusterTopologyRefresh")
+		replica.Run("CLIENT SETNAME lettuce#ClusterTopologyRefresh")
+		expectInReply(master, "INFO", "connected_clients:0\r")
+		expectInReply(replica, "INFO", "connected_clients:1\r")
+		expectInReply(replica, "INFO", "master_repl_offset:0\r")
+	})
+}
+
+func TestDownHostStaysListedUntilItIsRemoved(t *testing.T) {
+	for _, stop := range []string{"kill", "stop", "kill, and restart the asked host"} {
+		t.Run(stop, func(t *testing.T) {
+			runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+				if stop == "stop" {
+					c.Stop(1)
+				} else {
+					c.Kill(1)
+				}
+				time.Sleep(15 * time.Minute) // replication forgets a process after ten minutes
+				if strings.Contains(stop, "restart") {
+					c.Restart(2)
+					time.Sleep(time.Minute)
+				}
+				down := cluster.Addr(1).String()
+				sentinel, data := c.ClientFrom(2, 2, cluster.SentinelPort), c.ClientFrom(2, 2, cluster.ClusterPort)
+				expectInReply(sentinel, "SENTINEL master shop", "num-slaves 1 num-other-sentinels 1")
+				expectInReply(sentinel, "SENTINEL replicas shop", "flags s_down,slave,disconnected")
+				expectInReply(sentinel, "SENTINEL sentinels shop", "flags s_down,sentinel,disconnected")
+				expectInReply(data, "CLUSTER NODES", down+":7379@0 slave,fail ")
+				for _, step := range []struct {
+					request string
+					listed  bool
+				}{{"PING", false}, {"CLIENT SETINFO LIB-NAME redis-py", true}, {"READONLY", false}} {
+					data.Run(step.request)
+					if got := strings.Contains(data.Words("CLUSTER SLOTS"), down); got != step.listed {
+						t.Errorf("after %s, CLUSTER SLOTS lists the failed host: %v, want %v", step.request, got, step.listed)
+					}
+				}
+
+				if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h1"); err != nil {
+					c.T.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				expectInReply(sentinel, "SENTINEL master shop", "num-slaves 0 num-other-sentinels 0")
+			})
+		})
+	}
+}
+
+func TestSubscriberReturnsToItsOwnHost(t *testing.T) {
+	for _, port := range []uint16{cluster.RedisPort, cluster.ClusterPort} {
+		runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+			subscribe := func(from int) *respconn.Conn {
+				conn := c.ClientFrom(from, 1, port)
+				conn.Run("SUBSCRIBE news")
+				time.Sleep(2 * time.Second)
+				return conn
+			}
+			time.Sleep(10 * time.Second)
+			staying := map[string]*respconn.Conn{"a subscriber from before the outage": subscribe(2)}
+			c.Kill(2)
+			staying["a client without subscriptions"] = c.ClientFrom(2, 1, port)
+			staying["a local subscriber"], staying["a subscriber without a host"] = subscribe(1), subscribe(outsiders[0])
+			displaced := subscribe(2)
+
+			c.Boot(2)
+			time.Sleep(2 * time.Second)
+			if displaced.Try("PING") == "" {
+				t.Errorf("port %d: the subscriber was disconnected before its host was stable", port)
+			}
+			time.Sleep(6 * time.Second)
+			if displaced.Try("PING") != "" {
+				t.Errorf("port %d: the subscriber is still on the other host", port)
+			}
+			staying["a subscriber that came again"] = subscribe(2)
+			for who, conn := range staying {
+				if conn.Try("PING") == "" {
+					t.Errorf("port %d: %s was disconnected", port, who)
+				}
+			}
+		})
+	}
+}
+
+func TestProxyCheckReportsOnlyItsOwnHost(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+		expect := func(want string, hosts ...int) {
+			t.Helper()
+			for _, host := range hosts {
+				conn := c.Client(host)
+				conn.SetDeadline(time.Now().Add(time.Second))
+				conn.Expect(want, "LATERAL.CHECK")
+			}
+		}
+		c.Client(1).Run("CONFIG SET requirepass secret", "CLIENT PAUSE 5000")
+		expect("SERVING", 1, 2, 3)
+		c.Isolate(1)
+		time.Sleep(4 * time.Second)
+		expect("PAUSED", 2, 3)
+		time.Sleep(8 * time.Second)
+		expect("UNAVAILABLE", 2, 3)
+		time.Sleep(30 * time.Second)
+		expect("SERVING", 2, 3)
 	})
 }

@@ -138,6 +138,10 @@ func runClientList(c *client, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	if leavesTotalsToMaster(c) {
+		c.out.Verbatim("")
+		return nil
+	}
 	// A transaction cannot wait for other hosts, so it uses the lines fetched when the command was
 	// queued.
 	others := c.peerClientLists[string(bytes.Join(args, []byte(" ")))]

@@ -93,8 +93,12 @@ type Config struct {
 	// that does not come from this server's clients. It may be nil.
 	BeforeFirstChange func(func(region string))
 
-	// Cluster provides the hosts for the CLUSTER command. It is nil without cluster-enabled.
-	Cluster *topology.Directory
+	// Hosts lists the hosts for Sentinel and Cluster clients. It is nil if both modes are off.
+	Hosts *topology.Directory
+	// ClusterEnabled turns on Cluster mode for all listeners. ClusterPort, unless it is 0, turns it on
+	// for the listeners on that TCP port. Both need Hosts.
+	ClusterEnabled bool
+	ClusterPort    int
 
 	Logins  Logins
 	Service string // the service's name, for INFO

@@ -75,7 +75,7 @@ func (s *Server) reportedOptions() map[string]string {
 		}
 	}
 	clusterEnabled := "no"
-	if s.config.Cluster != nil {
+	if s.config.ClusterEnabled {
 		clusterEnabled = "yes"
 	}
 	memory, appendOnly := s.memoryStatus(), "no"
@@ -111,7 +111,11 @@ func (s *Server) reportedOptions() map[string]string {
 func runConfig(c *client, args [][]byte) error {
 	switch sub, rest := args[1], args[2:]; {
 	case wire.IsWord(sub, "get") && len(rest) > 0:
-		writeOptions(&c.out, c.server.reportedOptions(), rest)
+		options := c.server.reportedOptions()
+		if c.onClusterPort {
+			options[setting.ClusterEnabled.Name] = "yes"
+		}
+		writeOptions(&c.out, options, rest)
 	case wire.IsWord(sub, "set") && len(rest) > 1:
 		if err := c.setOptions(rest); err != nil {
 			return err

@@ -49,7 +49,7 @@ func runReset(c *client, _ [][]byte) error {
 	c.stopTracking()
 	c.session.Reset()
 	c.name.set("")
-	c.replyMode = replyOn
+	c.replyMode, c.readsReplicas = replyOn, false
 	c.setProtocol(false)
 	c.access.setAuthenticated(c.access.logInAsDefault())
 	c.out.Simple("RESET")
@@ -94,7 +94,7 @@ func runHello(c *client, args [][]byte) error {
 		c.name.set(name)
 	}
 	c.setProtocol(version == 3)
-	writeHello(&c.out, c.id, version)
+	writeHello(&c.out, c.id, version, redisModeFor(c))
 	return nil
 }
 
@@ -128,7 +128,7 @@ func applyHelloOptions(c *client, options [][]byte) (name string, named bool, er
 // other features of Redis 7.1 to 7.4.
 const redisVersion = script.RedisVersion
 
-func writeHello(w *wire.Writer, id uint64, protocol int64) {
+func writeHello(w *wire.Writer, id uint64, protocol int64, mode string) {
 	w.Map(7)
 	w.Bulk("server")
 	w.Bulk("redis")
@@ -139,7 +139,7 @@ func writeHello(w *wire.Writer, id uint64, protocol int64) {
 	w.Bulk("id")
 	w.Int(int64(id))
 	w.Bulk("mode")
-	w.Bulk("standalone")
+	w.Bulk(mode)
 	w.Bulk("role")
 	w.Bulk("master")
 	w.Bulk("modules")

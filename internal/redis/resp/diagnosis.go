@@ -27,11 +27,13 @@ func diagnosisCommands() []command.Command {
 			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "reports the latency of commands"},
 		{Name: "ROLE", Arity: 1, Flags: connectionFlags, Control: onClient(runRole),
 			Summary: "returns master, because every host accepts writes"},
+		{Name: "LATERAL.CHECK", Arity: -1, Flags: connectionFlags | command.NoAuth | command.NoACL | command.NoPause, Control: onClient(runCheck),
+			Usage: "[ID]", Summary: "tells a proxy whether this host serves keys: SERVING, PAUSED or UNAVAILABLE; needs no password"},
 		{Name: "FAILOVER", Arity: -1, Flags: connectionFlags | command.NoMulti, Control: onClient(runFailover),
 			Usage: "[TO host port] [TIMEOUT milliseconds] | ABORT", Summary: "makes another host the primary, like lateral failover, and replies when that is done"},
-		{Name: "READONLY", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
+		{Name: "READONLY", Arity: 1, Flags: serverFlags, Control: setReadsReplicas(true),
 			Summary: "has no effect: every host accepts reads"},
-		{Name: "READWRITE", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
+		{Name: "READWRITE", Arity: 1, Flags: serverFlags, Control: setReadsReplicas(false),
 			Summary: "has no effect: every host accepts writes"},
 		{Name: "ACL", Arity: -2, Flags: container | command.Configures, Control: onClient(runACL),
 			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "manages the cluster's users and their permissions"},
@@ -40,11 +42,6 @@ func diagnosisCommands() []command.Command {
 		// the subcommands without a key; see Command.Keyless
 		{Name: "MEMORY", Flags: serverFlags | command.Container, Control: runMemoryOfNode},
 	}
-}
-
-func replyOK(s *Server, w *wire.Writer, _ [][]byte) error {
-	w.OK()
-	return nil
 }
 
 // runRole implements ROLE. It lists no replicas, because a client would connect to them, and a

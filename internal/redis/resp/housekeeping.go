@@ -32,7 +32,10 @@ func (s *Server) housekeeper() func() {
 				s.log.Warn(textfmt.NounsFor(r.Name()).Region()+" of RESP clients is full and evicts keys", "region", r.Name(), "evicted", evicted)
 			}
 		}
-		for _, c := range s.allClients() {
+		s.noteIfServing()
+		clients := s.allClients()
+		returnSubscribers(s, clients)
+		for _, c := range clients {
 			s.closeIfOverdue(c, now)
 		}
 	}

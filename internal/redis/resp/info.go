@@ -31,7 +31,7 @@ var infoSections = []infoSection{
 	{"Server", func(s *Server, r *infoReport) {
 		up := int64(time.Since(s.started) / time.Second)
 		r.line("redis_version", redisVersion)
-		r.line("redis_mode", "standalone")
+		r.line("redis_mode", redisModeFor(r.client))
 		r.line("lateral_version", s.config.Version)
 		r.line("lateral_service", s.config.Service)
 		r.line("arch_bits", strconv.IntSize)
@@ -49,7 +49,7 @@ var infoSections = []infoSection{
 	}},
 	{"Clients", func(s *Server, r *infoReport) {
 		st := s.totals()
-		r.line("connected_clients", st.Clients)
+		r.line("connected_clients", connectedClientsFor(r.client, st.Clients))
 		r.line("maxclients", st.MaxClients)
 		r.line("blocked_clients", s.waiting.Load())
 		r.line("tracking_clients", st.Tracking)
@@ -125,9 +125,8 @@ var infoSections = []infoSection{
 	}},
 	{"Latencystats", writeLatencyStats},
 	{"Cluster", func(s *Server, r *infoReport) {
-		// redis_mode stays standalone, so that clients which detect the mode keep all their databases.
 		enabled := 0
-		if s.config.Cluster != nil {
+		if s.config.ClusterEnabled || (r.client != nil && r.client.onClusterPort) {
 			enabled = 1
 		}
 		r.line("cluster_enabled", enabled)
@@ -282,6 +281,7 @@ func total(counts map[string]uint64) (n uint64) {
 // An infoReport builds the reply to one INFO command.
 type infoReport struct {
 	server *Server
+	client *client // nil for a command that another host has forwarded
 	text   []byte
 	taken  *infoSnapshot // the expensive fields; nil until a section needs them
 	// cluster is set on a light host, if the request includes a section that describes the cluster.
@@ -374,7 +374,7 @@ func runInfo(runner *command.Runner, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	r := &infoReport{server: s, text: borrow.Take(usualSize), cluster: cluster}
+	r := &infoReport{server: s, client: localClientOf(runner), text: borrow.Take(usualSize), cluster: cluster}
 	if len(args) == 1 {
 		r.taken = s.infoCache.recent(s)
 	}

@@ -63,6 +63,9 @@ func runPubSub(r *command.Runner, w *wire.Writer, args [][]byte) (err error) {
 }
 
 func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error) {
+	if leavesTotalsToMaster(localClientOf(r)) {
+		return listing{Counts: make([]int64, len(q.Of))}, nil
+	}
 	s := serverOf(r)
 	peers := s.config.Bus
 	if peers.LegacyPeer() != "" && !r.Session.Transaction().Active() {

@@ -95,6 +95,8 @@ type Server struct {
 	// on a light host, the latest description of the cluster; nil before the first INFO
 	clusterInfo atomic.Pointer[clusterInfo]
 
+	lastServing atomic.Int64 // uptimeSeconds when this host was last seen to serve keys
+
 	changedSettings chan struct{} // wakes reportSettings; has capacity 1
 
 	imports imports
@@ -114,7 +116,7 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	var optional []command.Command
-	if c.Cluster != nil {
+	if c.ClusterEnabled || c.ClusterPort != 0 {
 		optional = clusterCommands()
 	}
 	s := &Server{

@@ -60,17 +60,58 @@ func (t *switchTracker) observe(now time.Time, serving []topology.Address) (anno
 	return announce, 0
 }
 
+// An instanceEvent reports that a replica or a Sentinel is new, has failed or has returned.
+type instanceEvent struct {
+	channel string
+	instance
+}
+
+// instanceEvents returns the events that lead from one list of instances to the next.
+func instanceEvents(before, after []instance) (events []instanceEvent) {
+	for _, now := range after {
+		i := slices.IndexFunc(before, func(was instance) bool { return was.addr == now.addr })
+		if i < 0 {
+			events = append(events, instanceEvent{"+" + now.role, now})
+		}
+		switch wasDown := i >= 0 && before[i].down; {
+		case now.down && !wasDown:
+			events = append(events, instanceEvent{"+sdown", now})
+		case !now.down && wasDown:
+			events = append(events, instanceEvent{"-sdown", now})
+		}
+	}
+	return events
+}
+
+// instancesUnder returns the replicas and Sentinels for a subscriber that was told of a master. A host
+// that has just returned is still a replica for that subscriber, although queries already return it.
+func (a answer) instancesUnder(master topology.Address) []instance {
+	all := slices.Concat([]instance{a.master}, a.replicas, a.sentinels)
+	all[0].role = roleReplica
+	return slices.DeleteFunc(all, func(i instance) bool { return i.addr == master })
+}
+
+// news is what one change of the hosts means for one subscriber.
+type news struct {
+	switched  *masterSwitch // nil if the master stays
+	master    topology.Address
+	instances []instanceEvent
+}
+
 // startEvents starts the goroutine that sends events to the session until ctx is done.
 func (s *session) startEvents(ctx context.Context) {
 	var tracker switchTracker
-	observe := func() (*masterSwitch, time.Duration, <-chan struct{}) {
+	var known []instance
+	observe := func() (news, time.Duration, <-chan struct{}) {
 		hosts, changed := s.server.config.Directory.Map()
-		var serving []topology.Address
-		for _, h := range hosts.Rank(s.client) {
-			serving = append(serving, h.DataAddress(s.client))
+		a := answerFor(hosts, s.client)
+		if !a.hasMaster() { // This host may be the one that is partitioned, so it reports no failures.
+			return news{}, 0, changed
 		}
-		announce, wait := tracker.observe(time.Now(), serving)
-		return announce, wait, changed
+		switched, wait := tracker.observe(time.Now(), a.serving)
+		before := known
+		known = a.instancesUnder(tracker.told)
+		return news{switched, tracker.told, instanceEvents(before, known)}, wait, changed
 	}
 	// The first observation is the starting point, and is not announced. It is made before the
 	// subscription is confirmed, so that no later change is missed.
@@ -89,38 +130,53 @@ func (s *session) startEvents(ctx context.Context) {
 			case <-changed:
 			case <-stable:
 			}
-			var announce *masterSwitch
-			announce, wait, changed = observe()
-			if announce != nil {
-				s.announce(*announce)
+			var latest news
+			latest, wait, changed = observe()
+			if latest.switched != nil || len(latest.instances) > 0 {
+				s.announce(latest)
 			}
 		}
 	})
 }
 
-// announce sends the events of a switch, for each master name that the subscriber may be using.
-func (s *session) announce(change masterSwitch) {
+// announce sends the events for each master name that the subscriber may be using.
+func (s *session) announce(n news) {
 	names := slices.Concat(s.server.config.MasterNames, s.server.names.namesOf(s.client.IP))
 	slices.Sort(names)
-	from := fmt.Sprint(change.from.Host, " ", change.from.Port)
-	to := fmt.Sprint(change.to.Host, " ", change.to.Port)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range slices.Compact(names) {
-		// node-redis does not subscribe to +switch-master, but asks again after either of these.
-		if change.failed {
-			s.publish("+sdown", "master "+name+" "+from)
-		} else {
-			s.publish("-sdown", "master "+name+" "+to)
+		if n.switched != nil {
+			s.publishSwitch(name, *n.switched)
 		}
-		s.publish("+switch-master", name+" "+from+" "+to)
+		for _, e := range n.instances {
+			s.publish(e.channel, fmt.Sprintf("%s %s %s @ %s %s", e.role, e.name(), spaced(e.addr), name, spaced(n.master)))
+		}
 		s.flush()
 	}
 	// Lettuce subscribes to all Sentinels but queries only one, so this host may not know its master
 	// name. Lettuce asks again after a message on this channel, whatever name it carries.
-	s.publish("failover-end", "master "+names[0]+" "+to)
-	s.flush()
+	if n.switched != nil {
+		s.publish("failover-end", "master "+names[0]+" "+spaced(n.master))
+		s.flush()
+	}
 }
+
+func (s *session) publishSwitch(name string, change masterSwitch) {
+	from, to := spaced(change.from), spaced(change.to)
+	// node-redis does not subscribe to +switch-master, but asks again after +sdown or -sdown.
+	if change.failed {
+		s.publish("+sdown", "master "+name+" "+from)
+		s.publish("+odown", "master "+name+" "+from+" #quorum 1/1")
+	} else {
+		s.publish("-sdown", "master "+name+" "+to)
+	}
+	s.publish("+failover-end", "master "+name+" "+from)
+	s.publish("+switch-master", name+" "+from+" "+to)
+}
+
+// spaced formats an address as events do.
+func spaced(a topology.Address) string { return a.Host + " " + portOf(a) }
 
 // publish writes a message for each of the session's subscriptions that matches the channel. The
 // caller holds s.mu.

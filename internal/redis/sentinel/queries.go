@@ -5,10 +5,9 @@ package sentinel
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
-	"lateral/internal/redis/topology"
 	"lateral/internal/redis/wire"
 )
 
@@ -16,24 +15,12 @@ import (
 // Predis moves on only after this error code.
 const errNoMaster = wire.Error("IDONTKNOW this host knows no host that can serve clients; ask another Sentinel")
 
-// An answer is what this Sentinel tells one client at one moment.
-type answer struct {
-	client    topology.Client
-	self      topology.Host
-	master    topology.Host
-	hasMaster bool
-	sentinels []topology.Host // the other Sentinels that the client can use
-}
+// valkeyNames translates Valkey's names of subcommands.
+var valkeyNames = strings.NewReplacer("primaries", "masters", "primary", "master")
 
 func (s *session) currentAnswer() answer {
 	hosts, _ := s.server.config.Directory.Map()
-	a := answer{client: s.client, self: hosts.Self()}
-	a.master, a.hasMaster = hosts.Choose(s.client)
-	a.sentinels = slices.DeleteFunc(slices.Clone(hosts), func(h topology.Host) bool {
-		sameTransport := h.DataAddress(s.client).Port != 0 && (h.TLSPort != 0) == s.client.TLS
-		return h.Self || h.SentinelPort == 0 || h.Private || !h.Responds || !sameTransport
-	})
-	return a
+	return answerFor(hosts, s.client)
 }
 
 // query implements SENTINEL. args begins with the subcommand.
@@ -41,32 +28,41 @@ func (s *session) query(args [][]byte) error {
 	if len(args) == 0 {
 		return wrongArity("sentinel")
 	}
-	a, subcommand := s.currentAnswer(), strings.ToLower(string(args[0]))
+	a, subcommand := s.currentAnswer(), valkeyNames.Replace(strings.ToLower(string(args[0])))
 	switch subcommand {
-	case "masters", "myid":
-		if len(args) != 1 {
-			return wrongArity("sentinel|" + subcommand)
-		}
 	case "get-master-addr-by-name", "master", "replicas", "slaves", "sentinels", "ckquorum":
 		if len(args) != 2 {
 			return wrongArity("sentinel|" + subcommand)
 		}
 		return s.queryMaster(a, subcommand, string(args[1]))
-	default:
-		return wire.Error(fmt.Sprintf("ERR unknown subcommand '%.64s'; this port only tells clients where to connect, and changes nothing", subcommand))
 	}
 	switch {
-	case subcommand == "myid":
+	case subcommand == "masters" && len(args) == 1:
+		s.writeMasters(a)
+	case matches(args, "myid", 0):
 		s.out.Bulk(a.self.ID)
-	case !a.hasMaster: // redis-py asks the next Sentinel after an empty list, but not after an error
+	case matches(args, "pending-scripts", 0):
 		s.out.Array(0)
+	case matches(args, "config get", -1): // None of Sentinel's settings exists.
+		s.out.Map(0)
+	case matches(args, "help", 0):
+		s.writeHelp("CKQUORUM <name>, CONFIG GET <pattern>, GET-MASTER-ADDR-BY-NAME <name>, MASTER <name>, MASTERS, MYID, " +
+			"PENDING-SCRIPTS, REPLICAS <name>, SENTINELS <name>")
 	default:
-		s.out.Array(len(s.server.config.MasterNames))
-		for _, name := range s.server.config.MasterNames {
-			s.writeMap(a.masterFields(name))
-		}
+		return unknownSubcommand("sentinel", args)
 	}
 	return nil
+}
+
+func (s *session) writeMasters(a answer) {
+	if !a.hasMaster() { // redis-py asks the next Sentinel after an empty list, but not after an error
+		s.out.Array(0)
+		return
+	}
+	s.out.Array(len(s.server.config.MasterNames))
+	for _, name := range s.server.config.MasterNames {
+		s.writeMap(a.masterFields(name))
+	}
 }
 
 // queryMaster implements the subcommands that take the name of a master.
@@ -74,35 +70,39 @@ func (s *session) queryMaster(a answer, subcommand, name string) error {
 	switch {
 	case len(name) > maxNameLength:
 		return errTooLong
-	case !isValidName(name):
+	case name == "" || !isPrintable(name): // Events separate their fields by spaces.
 		return wire.Error("ERR a master name must be printable ASCII without spaces")
 	}
 	s.server.names.add(s.client.IP, name)
 	switch {
-	// No replicas are listed, because a client that reads from replicas would give up its local reads.
 	case subcommand == "replicas", subcommand == "slaves":
-		s.out.Array(0)
+		// Redisson and Predis read from replicas by default, and would lose their local reads. Both ask
+		// with the old name SLAVES, and skip a replica that has the flag "disconnected".
+		s.out.Array(len(a.replicas))
+		for _, replica := range a.replicas {
+			s.writeMap(a.replicaFields(replica, subcommand == "slaves"))
+		}
 	case subcommand == "sentinels":
 		s.out.Array(len(a.sentinels))
-		for _, h := range a.sentinels {
-			s.writeMap(hostFields(h.ID, h.ID, h.SentinelAddress(s.client), "sentinel"))
+		for _, other := range a.sentinels {
+			s.writeMap(sentinelFields(other))
 		}
-	case !a.hasMaster:
+	case !a.hasMaster():
 		return errNoMaster
 	case subcommand == "master":
 		s.writeMap(a.masterFields(name))
 	case subcommand == "ckquorum":
-		s.out.Simple(fmt.Sprintf("OK %d usable Sentinels. The hosts have a primary", 1+len(a.sentinels)))
+		usable := slices.DeleteFunc(a.sentinels, func(i instance) bool { return i.down })
+		s.out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", 1+len(usable)))
 	default:
-		addr := a.master.DataAddress(s.client)
-		s.out.Bulks([]string{addr.Host, strconv.Itoa(int(addr.Port))})
+		s.out.Bulks([]string{a.master.addr.Host, portOf(a.master.addr)})
 	}
 	return nil
 }
 
-// isValidName reports whether a master name is acceptable. Events separate their fields by spaces.
-func isValidName(name string) bool {
-	return name != "" && len(name) <= maxNameLength && !strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' })
+// isPrintable reports whether a text consists of printable ASCII without spaces.
+func isPrintable(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 func (s *session) writeMap(fields []string) {
@@ -110,28 +110,33 @@ func (s *session) writeMap(fields []string) {
 	s.writeFields(fields...)
 }
 
-// hostFields returns the fields that describe a master or a Sentinel, as alternating names and values.
-func hostFields(name, runID string, addr topology.Address, flags string) []string {
-	return []string{"name", name, "ip", addr.Host, "port", strconv.Itoa(int(addr.Port)), "runid", runID, "flags", flags}
-}
-
-func (a answer) masterFields(name string) []string {
-	return append(hostFields(name, a.master.ID, a.master.DataAddress(a.client), "master"),
-		"role-reported", "master", "config-epoch", "0", "num-slaves", "0", "num-other-sentinels", strconv.Itoa(len(a.sentinels)), "quorum", "1")
-}
-
 // info returns the reply to INFO. StackExchange.Redis recognizes a Sentinel by its redis_mode.
-func (s *session) info() string {
-	a, names := s.currentAnswer(), s.server.config.MasterNames
+func (s *session) info(wanted [][]byte) string {
+	a, config := s.currentAnswer(), s.server.config
 	status, addr := "odown", ""
-	if a.hasMaster {
-		status, addr = "ok", a.master.DataAddress(s.client).String()
+	if a.hasMaster() {
+		status, addr = "ok", a.master.addr.String()
 	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%d\r\n\r\n# Sentinel\r\nsentinel_masters:%d\r\nsentinel_tilt:0\r\n",
-		s.server.config.RedisVersion, a.self.ID, a.self.SentinelPort, len(names))
-	for i, name := range names {
-		fmt.Fprintf(&text, "master%d:name=%s,status=%s,address=%s,slaves=0,sentinels=%d\r\n", i, name, status, addr, 1+len(a.sentinels))
+	var masters strings.Builder
+	for i, name := range config.MasterNames {
+		fmt.Fprintf(&masters, " master%d:name=%s,status=%s,address=%s,slaves=%d,sentinels=%d", i, name, status, addr, len(a.replicas), 1+len(a.sentinels))
 	}
-	return text.String()
+
+	var sections []string
+	// add formats a section whose lines are separated by spaces.
+	add := func(section, lines string, values ...any) {
+		selects := func(word []byte) bool {
+			return wire.IsWord(word, section) || wire.IsWord(word, "all") || wire.IsWord(word, "default") || wire.IsWord(word, "everything")
+		}
+		if len(wanted) == 0 || slices.ContainsFunc(wanted, selects) {
+			sections = append(sections, "# "+section+"\r\n"+strings.ReplaceAll(fmt.Sprintf(lines, values...), " ", "\r\n")+"\r\n")
+		}
+	}
+	add("Server", "redis_version:%s redis_mode:sentinel run_id:%s tcp_port:%d uptime_in_seconds:%d",
+		config.RedisVersion, a.self.ID, a.self.SentinelPort, time.Since(s.server.started)/time.Second)
+	add("Clients", "connected_clients:%d maxclients:%d", s.server.connections.Load(), config.MaxConnections())
+	add("Stats", "total_connections_received:%d", s.server.lastID.Load())
+	add("Sentinel", "sentinel_masters:%d sentinel_tilt:0 sentinel_tilt_since_seconds:-1 sentinel_total_tilt:0 sentinel_running_scripts:0 "+
+		"sentinel_scripts_queue_length:0 sentinel_simulate_failure_flags:0%s", len(config.MasterNames), &masters)
+	return strings.Join(sections, "\r\n")
 }

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,9 +26,10 @@ func machine(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(n >>
 
 // twoHosts is a Directory of the hosts on machines 1 and 2, as the first one sees them.
 type twoHosts struct {
-	mu      sync.Mutex
-	hosts   topology.Map
-	changed chan struct{}
+	mu       sync.Mutex
+	hosts    topology.Map
+	changed  chan struct{}
+	refusals atomic.Int64
 }
 
 func (d *twoHosts) Map() (topology.Map, <-chan struct{}) {
@@ -52,7 +54,8 @@ func (d *twoHosts) set(first, second topology.Service) {
 func newServer() (*Server, *twoHosts) {
 	d := new(twoHosts)
 	d.set(topology.Local, topology.Local)
-	return New(Config{Directory: d, MasterNames: []string{"mymaster"}, RedisVersion: "7.4.0", MaxConnections: 8, Logger: slog.New(slog.DiscardHandler)}), d
+	return New(Config{Directory: d, MasterNames: []string{"mymaster"}, RedisVersion: "7.4.0",
+		MaxConnections: func() int { return 8 }, OnRefusal: func() { d.refusals.Add(1) }, Logger: slog.New(slog.DiscardHandler)}), d
 }
 
 // runServer runs a test in virtual time. dial connects from a machine to the Sentinel of machine 1.
@@ -99,8 +102,13 @@ func TestCommands(t *testing.T) {
 			{"ROLE", "[sentinel [mymaster]]"},
 			{"sentinel MASTER shop", "[name shop ip 10.0.0.2 port 6380 runid b flags master "},
 			{"SENTINEL masters", "[[name mymaster ip 10.0.0.2 port 6380 "},
-			{"SENTINEL sentinels shop", "[[name b ip 10.0.0.2 port 26380 runid b flags sentinel]]"},
-			{"SENTINEL replicas shop", "[]"},
+			{"SENTINEL sentinels shop", "[[name b ip 10.0.0.2 port 26380 runid b flags sentinel "},
+			{"SENTINEL replicas shop", "[[name 10.0.0.1:6379 ip 10.0.0.1 port 6379 runid a flags slave "},
+			{"SENTINEL slaves shop", "[[name 10.0.0.1:6379 ip 10.0.0.1 port 6379 runid a flags slave,disconnected "},
+			{"SENTINEL get-primary-addr-by-name shop", "[10.0.0.2 6380]"},
+			{"CLIENT TRACKING ON OPTIN", "OK"},
+			{"CLIENT NO-EVICT ON", "OK"},
+			{"CLIENT KILL TYPE normal", "-ERR unknown subcommand"},
 			{"SENTINEL ckquorum shop", "OK 2 usable"},
 			{"SENTINEL master", "-ERR wrong number"},
 			{"SENTINEL master " + strings.Repeat("x", 129), "-ERR a name"},
@@ -139,15 +147,25 @@ func TestEventsCarryTheNamesOfTheSubscriber(t *testing.T) {
 		c := dial(2)
 		c.Expect("[psubscribe * #1]", "PSUBSCRIBE", "*")
 		d.set(topology.Local, topology.None)
-		for _, want := range []string{
-			"+sdown master mymaster 10.0.0.2 6380", "+switch-master mymaster 10.0.0.2 6380 10.0.0.1 6379",
-			"+sdown master shop 10.0.0.2 6380", "+switch-master shop 10.0.0.2 6380 10.0.0.1 6379",
-			"failover-end master mymaster 10.0.0.1 6379",
-		} {
-			if got := c.Receive(); got != "[pmessage * "+want+"]" {
-				t.Fatalf("got %s, want %s", got, want)
+		expect := func(events ...string) {
+			t.Helper()
+			for _, name := range []string{"mymaster", "shop"} {
+				for _, event := range events {
+					want := strings.NewReplacer("NAME", name, "FIRST", "10.0.0.1 6379", "SECOND", "10.0.0.2 6380").Replace(event)
+					if got := c.Receive(); got != "[pmessage * "+want+"]" {
+						t.Fatalf("event = %s, want %s", got, want)
+					}
+				}
 			}
 		}
+		const replica, sentinel = " slave 10.0.0.2:6380 SECOND @ NAME FIRST", " sentinel b 10.0.0.2 26380 @ NAME FIRST"
+		expect("+sdown master NAME SECOND", "+odown master NAME SECOND #quorum 1/1", "+failover-end master NAME SECOND",
+			"+switch-master NAME SECOND FIRST", "+slave"+replica, "+sdown"+replica, "+sdown"+sentinel)
+		if got, want := c.Receive(), "[pmessage * failover-end master mymaster 10.0.0.1 6379]"; got != want {
+			t.Fatalf("last event = %s, want %s", got, want)
+		}
+		d.set(topology.Local, topology.Local)
+		expect("-sdown"+replica, "-sdown"+sentinel)
 	})
 }
 
@@ -182,33 +200,30 @@ func TestSwitchTracker(t *testing.T) {
 
 func isClosed(c *respconn.Conn) bool { return c.Try("PING") == "" }
 
+// One address may use all connections. The next one is refused, and displaces no other.
 func TestConnectionsAreLimited(t *testing.T) {
-	runServer(t, func(t *testing.T, _ *twoHosts, dial func(int) *respconn.Conn) {
-		connect := func(from int) *respconn.Conn {
-			c := dial(from)
+	runServer(t, func(t *testing.T, d *twoHosts, dial func(int) *respconn.Conn) {
+		var open []*respconn.Conn
+		for i := range 8 {
+			open = append(open, dial(2))
+			open[i].Expect("PONG", "PING")
+		}
+		if got := dial(2).Receive(); got != "-ERR max number of clients reached" || d.refusals.Load() != 1 {
+			t.Errorf("a connection beyond the limit got %q, and %d refusals were counted", got, d.refusals.Load())
+		}
+		for _, c := range open {
 			c.Expect("PONG", "PING")
-			return c
 		}
-		bystander, first := connect(2), connect(3)
-		for range 20 {
-			connect(3)
-		}
-		if !isClosed(first) || isClosed(bystander) {
-			t.Error("an address with many connections must lose its own oldest, and only those")
-		}
-		for from := range 8 {
-			connect(10 + from)
-		}
-		if !isClosed(bystander) {
-			t.Error("the total is not limited")
-		}
+		open[0].Close()
+		time.Sleep(time.Second)
+		dial(2).Expect("PONG", "PING")
 	})
 }
 
 func TestRequestsAreLimited(t *testing.T) {
 	runServer(t, func(t *testing.T, _ *twoHosts, dial func(int) *respconn.Conn) {
 		long := strings.Repeat("x", maxRequestSize)
-		for _, request := range []string{"PING " + long + "\r\n", "PING " + long, "*2\r\n$4\r\nPING\r\n$9000\r\n" + long, "*1\r\n$999999999\r\n", "*99999\r\n"} {
+		for _, request := range []string{"PING " + long + "\r\n", "PING " + long, "*2\r\n$4\r\nPING\r\n$90000\r\n" + long, "*1\r\n$999999999\r\n", "*99999\r\n$1\r\n"} {
 			c := dial(2)
 			c.Write([]byte(request))
 			if got := c.Receive(); !strings.HasPrefix(got, "-ERR") || !isClosed(c) {
@@ -216,8 +231,15 @@ func TestRequestsAreLimited(t *testing.T) {
 			}
 		}
 		c := dial(2)
+		request := []string{"SUBSCRIBE"}
 		for n := range maxSubscriptions {
-			c.Do("SUBSCRIBE", fmt.Sprint(n))
+			request = append(request, fmt.Sprint(n))
+		}
+		c.Send(request...)
+		for n := range maxSubscriptions {
+			if got, want := c.Receive(), fmt.Sprintf("[subscribe %d #%d]", n, n+1); got != want {
+				t.Fatalf("confirmation = %s, want %s", got, want)
+			}
 		}
 		expectPrefix(t, c, "PSUBSCRIBE *", "-ERR a connection")
 	})
@@ -246,6 +268,8 @@ type scriptedConn struct {
 }
 
 func (c *scriptedConn) Read(p []byte) (int, error)       { return c.input.Read(p[:min(len(p), 700)]) }
+func (c *scriptedConn) LocalAddr() net.Addr              { return new(net.TCPAddr) }
+func (c *scriptedConn) RemoteAddr() net.Addr             { return new(net.TCPAddr) }
 func (c *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 
 func (c *scriptedConn) Write(p []byte) (int, error) {
@@ -258,6 +282,7 @@ func FuzzSession(f *testing.F) {
 		"HELLO 3 AUTH a b SETNAME c\r\nSENTINEL master x\r\nSENTINEL sentinels x\r\nINFO\r\nQUIT\r\n",
 		"*3\r\n$8\r\nSENTINEL\r\n$23\r\nget-master-addr-by-name\r\n$1\r\nx\r\n",
 		"PSUBSCRIBE * [-+]sdown \"\" [\r\nPING x\r\nPUNSUBSCRIBE\r\nCLIENT ID\r\n",
+		"CLIENT REPLY SKIP\r\nCLIENT INFO\r\nCOMMAND INFO ping x\r\nACL WHOAMI\r\nSENTINEL slaves x\r\n",
 		strings.Repeat("INFO\n", 500),
 		"UNSUBSCRIBE" + strings.Repeat(" x", 2000) + "\n",
 	} {
@@ -275,6 +300,6 @@ func FuzzSession(f *testing.F) {
 		if conn.longestWrite > 4*maxRequestSize || s.subscriptions() > maxSubscriptions {
 			t.Fatalf("the session buffered %d bytes, and has %d subscriptions", conn.longestWrite, s.subscriptions())
 		}
-		s.announce(masterSwitch{failed: true}) // matches the patterns
+		s.announce(news{switched: &masterSwitch{failed: true}}) // matches the patterns
 	})
 }

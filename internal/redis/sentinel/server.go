@@ -10,16 +10,17 @@
 // bounded amount of state.
 //
 //   - server.go accepts and limits connections.
-//   - session.go answers the commands of a connection, and queries.go the SENTINEL command.
-//   - events.go sends +switch-master to subscribers.
+//   - session.go answers the commands of a connection, and handshake.go those that describe it.
+//   - queries.go answers SENTINEL and INFO, from the description of the hosts in answer.go.
+//   - events.go tells subscribers of a new master, and of hosts that fail or return.
 //   - names.go remembers the master names that those events must carry.
 package sentinel
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -31,18 +32,11 @@ import (
 	"lateral/internal/redis/topology"
 )
 
-// Limits on what a client can make the server hold. At a limit on connections, the oldest connection
-// is closed, so that idle connections cannot lock out a client that needs a new master.
+// Limits on what a client can make the server hold.
 const (
-	// MaxConnections keeps the buffers and stacks of all connections at about 32 MB.
-	MaxConnections = 1024
-	// sharePerAddress lets one address have a quarter of the connections, which is enough for the
-	// workers of a web server.
-	sharePerAddress = 4
-
-	maxRequestSize   = 4 << 10 // the longest real request is a HELLO with a password
-	maxNameLength    = 128     // of a master, a channel or a pattern; real names are one short word
-	maxSubscriptions = 32      // of one connection; node-redis has the most, with 6
+	maxRequestSize   = 16 << 10 // the longest real request subscribes to all channels, in about 1 KiB
+	maxNameLength    = 128      // of a master, a channel or a pattern; real names are one short word
+	maxSubscriptions = 128      // of one connection; Redis Sentinel has about 50 channels
 
 	// ioTimeout limits a TLS handshake, and the time that a client may leave a reply unread.
 	ioTimeout   = 10 * time.Second
@@ -58,16 +52,19 @@ type Directory interface {
 type Config struct {
 	Directory Directory
 	// MasterNames are the names that SENTINEL MASTERS lists. All other subcommands accept any name.
-	MasterNames    []string
-	RedisVersion   string
-	MaxConnections int // 0 means the constant MaxConnections
+	MasterNames  []string
+	RedisVersion string
+	// MaxConnections returns the current limit, and OnRefusal is called for each connection beyond it.
+	MaxConnections func() int
+	OnRefusal      func()
 	Logger         *slog.Logger
 }
 
 // A Server answers Sentinel clients while Run is running.
 type Server struct {
 	config      Config
-	connections netconn.Set[net.Conn]
+	started     time.Time
+	connections atomic.Int64
 	names       nameBook
 	lastID      atomic.Int64
 	// downSince is when the directory last stopped offering hosts. It is nil while hosts are offered.
@@ -76,8 +73,7 @@ type Server struct {
 
 // New returns a Server, but does not start it.
 func New(c Config) *Server {
-	c.MaxConnections = cmp.Or(c.MaxConnections, MaxConnections)
-	s := &Server{config: c}
+	s := &Server{config: c, started: time.Now()}
 	s.downSince.Store(new(time.Time))
 	return s
 }
@@ -105,11 +101,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) {
 // again.
 func (s *Server) noteAvailability() <-chan struct{} {
 	hosts, changed := s.config.Directory.Map()
-	for _, h := range hosts {
-		if h.Service != topology.None {
-			s.downSince.Store(nil)
-			return changed
-		}
+	if hosts.AnyServes() {
+		s.downSince.Store(nil)
+		return changed
 	}
 	s.downSince.CompareAndSwap(nil, new(time.Now()))
 	return changed
@@ -126,7 +120,7 @@ func (s *Server) isDown() bool {
 }
 
 func (s *Server) accept(ctx context.Context, ln net.Listener, running *sync.WaitGroup) {
-	limits := netconn.Limits{Total: s.config.MaxConnections, PerIP: max(s.config.MaxConnections/sharePerAddress, 1)}
+	var lastWarning time.Time
 	failing := false
 	for {
 		conn, err := ln.Accept()
@@ -147,14 +141,32 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, running *sync.Wait
 		if secure, ok := conn.(*tls.Conn); ok {
 			socket = secure.NetConn()
 		}
-		if oldest := s.connections.Add(socket, netconn.RemoteIP(conn), limits); oldest != nil {
-			oldest.Close()
+		limit, open := s.config.MaxConnections(), s.connections.Add(1)
+		if open > int64(limit) {
+			s.connections.Add(-1)
+			s.config.OnRefusal()
+			refuse(conn, socket)
+			if time.Since(lastWarning) > time.Minute {
+				lastWarning = time.Now()
+				s.config.Logger.Warn("the Sentinel port has reached maxclients, and refuses connections", "maxclients", limit)
+			}
+			continue
 		}
 		running.Go(func() {
-			defer s.connections.Remove(socket)
+			defer s.connections.Add(-1)
 			s.serve(ctx, conn, socket)
 		})
 	}
+}
+
+// refuse closes a connection beyond the limit. Under TLS it sends no reply, because a client that
+// stalled the handshake would block the accept loop. socket is conn without its TLS layer.
+func refuse(conn, socket net.Conn) {
+	if conn == socket {
+		conn.SetWriteDeadline(time.Now().Add(acceptRetry))
+		io.WriteString(conn, "-ERR max number of clients reached\r\n") // the client may have disconnected
+	}
+	socket.Close()
 }
 
 // serve runs a connection until it ends. socket is conn without its TLS layer.

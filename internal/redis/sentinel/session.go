@@ -30,11 +30,13 @@ type session struct {
 	channels, patterns []string
 	notifies           bool // the goroutine of notifying has been started
 	closing            bool
+	options            clientOptions
 }
 
 const (
 	errTooLarge = wire.Error("ERR Protocol error: request too large for the Sentinel port")
 	errTooLong  = wire.Error("ERR a name, channel or pattern on the Sentinel port has at most 128 bytes")
+	errTooMany  = wire.Error("ERR a connection to the Sentinel port has at most 128 subscriptions, and a request as many arguments")
 	errSyntax   = wire.Error("ERR syntax error")
 	// errDown refuses a handshake. Lettuce asks only the first Sentinel that completes its handshake,
 	// so a Sentinel without an answer must not complete it. The code is LOADING because redis-py moves
@@ -44,7 +46,7 @@ const (
 
 // run answers requests until the connection ends or breaks a limit.
 func (s *session) run(ctx context.Context) {
-	in := wire.Reader{Unauthenticated: true}
+	in := wire.Reader{Limit: maxRequestSize}
 	for in.Fill(s.conn) == nil {
 		open := s.answerBuffered(ctx, &in)
 		if !open {
@@ -65,7 +67,8 @@ func (s *session) answerBuffered(ctx context.Context, in *wire.Reader) (open boo
 		if complete {
 			size -= in.Buffered()
 		}
-		if err == nil && size > maxRequestSize {
+		_, overLimit := err.(wire.LimitError)
+		if overLimit || in.Skipping() || size > maxRequestSize {
 			err = errTooLarge
 		}
 		if err != nil {
@@ -75,8 +78,13 @@ func (s *session) answerBuffered(ctx context.Context, in *wire.Reader) (open boo
 		if err != nil || !complete {
 			break
 		}
+		start := len(s.out.B)
 		if err := s.execute(ctx, args); err != nil {
 			s.out.Error(err.Error())
+		}
+		muted := s.options.takeMuted()
+		if muted {
+			s.out.Truncate(start)
 		}
 		// A short request can have a long reply, so a pipeline must not collect all its replies.
 		if len(s.out.B) >= maxRequestSize {
@@ -108,7 +116,7 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 	name, args := strings.ToLower(string(args[0])), args[1:]
 	// UNSUBSCRIBE confirms each argument, so its reply could be many times as long as the request.
 	if len(args) > maxSubscriptions {
-		return wrongArity(wire.Excerpt(name))
+		return errTooMany
 	}
 	// These commands are also allowed in the subscriber mode of RESP2.
 	switch name {
@@ -142,13 +150,17 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 		return s.hello(args)
 	case "client":
 		return s.clientCommand(args)
+	case "command":
+		return s.describeCommands(args)
+	case "acl":
+		return s.aclCommand(args)
 	case "auth":
 		if len(args) != 1 && len(args) != 2 {
 			return wrongArity(name)
 		}
 		s.out.OK()
 	case "info":
-		s.out.Verbatim(s.info())
+		s.out.Bulk(s.info(args))
 	case "role":
 		s.out.Array(2)
 		s.out.Bulk("sentinel")
@@ -182,63 +194,10 @@ func (s *session) ping(args [][]byte) error {
 	return nil
 }
 
-// hello implements HELLO [protocol [AUTH user password] [SETNAME name]].
-func (s *session) hello(args [][]byte) error {
-	resp3 := s.out.RESP3
-	if len(args) > 0 {
-		version := string(args[0])
-		if version != "2" && version != "3" {
-			return wire.Error("NOPROTO unsupported protocol version")
-		}
-		resp3, args = version == "3", args[1:]
-	}
-	for len(args) > 0 {
-		switch {
-		case wire.IsWord(args[0], "auth") && len(args) >= 3:
-			args = args[3:]
-		case wire.IsWord(args[0], "setname") && len(args) >= 2:
-			args = args[2:]
-		default:
-			return errSyntax
-		}
-	}
-	if s.server.isDown() {
-		return errDown
-	}
-	s.out.RESP3 = resp3
-	protocol := int64(2)
-	if resp3 {
-		protocol = 3
-	}
-	s.out.Map(6)
-	s.writeFields("server", "redis", "version", s.server.config.RedisVersion)
-	s.out.Bulk("proto")
-	s.out.Int(protocol)
-	s.out.Bulk("id")
-	s.out.Int(s.id)
-	s.writeFields("mode", "sentinel", "modules")
-	s.out.Array(0)
-	return nil
-}
-
 func (s *session) writeFields(fields ...string) {
 	for _, f := range fields {
 		s.out.Bulk(f)
 	}
-}
-
-// clientCommand implements the subcommands of CLIENT that libraries send when they connect. Names are
-// not stored, because nothing lists the connections.
-func (s *session) clientCommand(args [][]byte) error {
-	switch {
-	case len(args) == 2 && wire.IsWord(args[0], "setname"), len(args) == 3 && wire.IsWord(args[0], "setinfo"):
-		s.out.OK()
-	case len(args) == 1 && wire.IsWord(args[0], "id"):
-		s.out.Int(s.id)
-	default:
-		return wire.Error("ERR unknown subcommand; the Sentinel port has CLIENT ID, SETINFO and SETNAME")
-	}
-	return nil
 }
 
 // subscribe adds names to list, which is s.channels or s.patterns. It adds all of them or none.
@@ -249,7 +208,7 @@ func (s *session) subscribe(ctx context.Context, command string, list *[]string,
 	case slices.ContainsFunc(names, func(name []byte) bool { return len(name) > maxNameLength }):
 		return errTooLong
 	case s.subscriptions()+len(names) > maxSubscriptions:
-		return wire.Error(fmt.Sprint("ERR a connection to the Sentinel port has at most ", maxSubscriptions, " subscriptions"))
+		return errTooMany
 	}
 	for _, name := range names {
 		if !slices.Contains(*list, string(name)) {

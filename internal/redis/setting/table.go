@@ -130,14 +130,18 @@ var (
 		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 turns it off."})
 	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start,
 		Help: "Master names for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
+	ClusterClientPort = add(Setting{Name: "cluster-client-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port for Cluster clients, usually 7379, on the addresses of --bind; 0 turns it off."})
 	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start,
-		Help: "With yes, Cluster clients see the hosts as one shard."})
+		Help: "With yes, the ordinary ports serve Cluster clients too. Some other clients then mistake Lateral for a cluster, so prefer --cluster-client-port."})
 	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start,
 		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host. Default: the address of --bind, or else the address that the other hosts use."})
 	AnnouncePort = add(Setting{Name: "announce-port", Alias: "cluster-announce-port", Type: port, Default: "0", Scope: Start,
 		Help: "Port at which Sentinel and Cluster clients reach --port through NAT, or --tls-port if that is the only port; 0 means the same port."})
 	AnnounceTLSPort = add(Setting{Name: "announce-tls-port", Alias: "cluster-announce-tls-port", Type: port, Default: "0", Scope: Start,
 		Help: "Port at which Sentinel and Cluster clients reach --tls-port through NAT; 0 means the same port."})
+	AnnounceClusterClientPort = add(Setting{Name: "announce-cluster-client-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port at which clients reach --cluster-client-port through NAT; 0 means the same port."})
 	AnnounceSentinelPort = add(Setting{Name: "announce-sentinel-port", Type: port, Default: "0", Scope: Start,
 		Help: "Port at which clients reach --sentinel-port through NAT; 0 means the same port."})
 )

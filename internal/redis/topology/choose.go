@@ -9,7 +9,8 @@
 // function of the client's address, of the view that the hosts have already agreed on, and of the
 // addresses that each host announces in its heartbeats.
 //
-// choose.go has the rule, and directory.go keeps its input up to date.
+// choose.go has the rule, directory.go keeps its input up to date, and roster.go remembers the hosts
+// that are down.
 package topology
 
 import (
@@ -32,7 +33,8 @@ const (
 	Local                   // the host answers reads from its own memory
 )
 
-// A Host is a host that has announced where it serves clients.
+// A Host is a member of the cluster that serves Sentinel or Cluster clients, or did so before it went
+// down.
 type Host struct {
 	ID string // 40 hex digits, like a node ID of Redis
 	// Name is the IP address or DNS name that clients connect to. It is "" only for a host that has
@@ -44,6 +46,7 @@ type Host struct {
 
 	Port, TLSPort uint16 // for data; 0 if the host has no such port
 	SentinelPort  uint16 // 0 if the host is no Sentinel; it uses TLS if the host has a TLSPort
+	ClusterPort   uint16 // a data port only for Cluster clients, or 0; it uses TLS if the host has a TLSPort
 	Cluster       bool   // the data ports answer CLUSTER
 
 	Service Service
@@ -52,6 +55,11 @@ type Host struct {
 	Private  bool
 	Self     bool
 	Responds bool // this host currently hears from it
+	Witness  bool
+	// Avoided means that the other hosts cannot connect to the ports that the host announces.
+	Avoided bool
+	// Returning means that the host has only just begun to answer reads locally, and may fail again.
+	Returning bool
 }
 
 // A Map lists the hosts as one of them sees them, sorted by ID. It always contains that host.
@@ -62,8 +70,9 @@ type Protocol uint8
 
 // The protocols.
 const (
-	Sentinel Protocol = iota
-	Cluster
+	Sentinel         Protocol = iota
+	Cluster                   // on the ordinary data ports
+	ClusterOnOwnPort          // on Host.ClusterPort
 )
 
 // A Client describes the connection on which a client asks.
@@ -86,6 +95,11 @@ func (a Address) String() string { return net.JoinHostPort(a.Host, strconv.Itoa(
 // Self returns the host that made the map.
 func (m Map) Self() Host { return m[slices.IndexFunc(m, func(h Host) bool { return h.Self })] }
 
+// AnyServes reports whether any host is known to serve clients.
+func (m Map) AnyServes() bool {
+	return slices.ContainsFunc(m, func(h Host) bool { return h.Service != None })
+}
+
 // Choose returns the host that a client should use, or false if no host can serve it.
 func (m Map) Choose(c Client) (Host, bool) {
 	ranked := m.Rank(c)
@@ -99,27 +113,66 @@ func (m Map) Choose(c Client) (Host, bool) {
 // before hosts that relay. Among those, the client's own host comes first, and the rest are in the
 // order of a rendezvous hash of the client's address. So clients spread over the hosts, and a client
 // moves only if its host fails or a better host returns.
+//
+// An avoided host is left out, unless all hosts that could serve the client are avoided.
 func (m Map) Rank(c Client) []Host {
-	// A client that connects over loopback reaches the other hosts from this host's address. Use
-	// that address here too, so that all hosts rank for the same input.
-	ip, onThisHost := c.IP, !c.IP.IsValid() || c.IP.IsLoopback()
-	if onThisHost {
-		ip = m.Self().clientIP()
+	ip, isHome := m.locate(c)
+	ranked := slices.DeleteFunc(m.membersFor(c), func(h Host) bool { return h.Service == None })
+	if slices.ContainsFunc(ranked, func(h Host) bool { return !h.Avoided }) {
+		ranked = slices.DeleteFunc(ranked, func(h Host) bool { return h.Avoided })
 	}
-	isHome := func(h Host) bool { return (onThisHost && h.Self) || h.hasIP(ip) }
-
-	ranked := slices.DeleteFunc(slices.Clone(m), func(h Host) bool {
-		return h.Service == None || !h.speaks(c) || (h.Private && !isHome(h))
-	})
 	slices.SortFunc(ranked, func(a, b Host) int {
 		return cmp.Or(cmp.Compare(b.Service, a.Service), compareBools(isHome(b), isHome(a)), cmp.Compare(weight(b, ip), weight(a, ip)))
 	})
 	return ranked
 }
 
+// Down returns the hosts that a client should know of, but cannot use at present.
+func (m Map) Down(c Client) []Host {
+	serving := m.Rank(c)
+	// Compare addresses, because a reinstalled host has the address of the member that it replaces.
+	return slices.DeleteFunc(m.membersFor(c), func(h Host) bool {
+		return slices.ContainsFunc(serving, func(up Host) bool { return up.DataAddress(c) == h.DataAddress(c) })
+	})
+}
+
+// StableHome returns the host on which a client runs, if that host has been able to serve the client
+// from its own memory for several seconds.
+func (m Map) StableHome(c Client) (Host, bool) {
+	_, isHome := m.locate(c)
+	if !slices.ContainsFunc(m, isHome) {
+		return Host{}, false
+	}
+	best, found := m.Choose(c)
+	return best, found && isHome(best) && best.Service == Local && !best.Returning
+}
+
+// membersFor returns the hosts that can serve a client while they are up.
+func (m Map) membersFor(c Client) []Host {
+	_, isHome := m.locate(c)
+	return slices.DeleteFunc(slices.Clone(m), func(h Host) bool {
+		return h.Witness || !h.speaks(c) || (h.Private && !isHome(h))
+	})
+}
+
+// locate returns the address by which all hosts know a client, and a function that reports whether
+// the client runs on a host.
+func (m Map) locate(c Client) (ip netip.Addr, isHome func(Host) bool) {
+	// A client that connects over loopback reaches the other hosts from this host's address. Use
+	// that address here too, so that all hosts rank for the same input.
+	ip, onThisHost := c.IP, !c.IP.IsValid() || c.IP.IsLoopback()
+	if onThisHost {
+		ip = m.Self().clientIP()
+	}
+	return ip, func(h Host) bool { return (onThisHost && h.Self) || h.hasIP(ip) }
+}
+
 // DataAddress returns where a client should send its commands to h.
 func (h Host) DataAddress(c Client) Address {
-	if c.TLS {
+	switch {
+	case c.Protocol == ClusterOnOwnPort:
+		return Address{h.nameFor(c), h.ClusterPort}
+	case c.TLS:
 		return Address{h.nameFor(c), h.TLSPort}
 	}
 	return Address{h.nameFor(c), h.Port}
@@ -143,8 +196,11 @@ const loopback = "127.0.0.1"
 // speaks reports whether the host has the client's protocol turned on, and has a port for it.
 func (h Host) speaks(c Client) bool {
 	enabled := h.SentinelPort != 0
-	if c.Protocol == Cluster {
+	switch c.Protocol {
+	case Cluster:
 		enabled = h.Cluster
+	case ClusterOnOwnPort:
+		enabled = c.TLS == (h.TLSPort != 0)
 	}
 	return enabled && h.DataAddress(c).Port != 0
 }

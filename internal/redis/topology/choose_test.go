@@ -163,3 +163,14 @@ func TestLinkAddressThatIsNotServedIsNotAnnounced(t *testing.T) {
 		}
 	}
 }
+
+func TestAvoidedHostIsUsedOnlyIfNoOtherServes(t *testing.T) {
+	m := Map{{ID: "a", Name: "10.0.0.1", Port: 1, SentinelPort: 2, Service: Local, Self: true, Avoided: true},
+		{ID: "b", Name: "10.0.0.2", Port: 1, SentinelPort: 2}}
+	for service, want := range map[Service]string{Relaying: "b", None: "a"} {
+		m[1].Service = service
+		if got := m.Rank(Client{}); len(got) != 1 || got[0].ID != want {
+			t.Errorf("hosts while b has service %d = %v, want only %s", service, got, want)
+		}
+	}
+}

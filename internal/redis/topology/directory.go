@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/view"
 )
 
 const (
@@ -31,9 +32,9 @@ type Config struct {
 	Replicator *replication.Replicator
 
 	// Name is the address to announce. If it is "", the host announces the address of its links.
-	Name                        string
-	Port, TLSPort, SentinelPort uint16
-	Cluster                     bool
+	Name                                     string
+	Port, TLSPort, SentinelPort, ClusterPort uint16
+	Cluster                                  bool
 
 	// Accepts reports whether the data ports currently accept clients, and AcceptsRemote whether that
 	// includes clients on other machines. Neither may block.
@@ -41,6 +42,8 @@ type Config struct {
 	// OnLinkIP may be nil. If Name is "", it is called before AcceptsRemote with the address that would
 	// be announced, so that AcceptsRemote can take it into account. It must not block.
 	OnLinkIP func(netip.Addr)
+	// Avoid provides Host.Avoided. It may be nil, and must not block.
+	Avoid func(view.HostID) bool
 }
 
 // A Directory announces this host to the others, and keeps the Map of all hosts. It is safe for
@@ -53,6 +56,7 @@ type Directory struct {
 	madeAt    time.Time
 	changed   chan struct{} // closed and replaced when current changes
 	announced replication.Contact
+	roster    roster
 	stopped   bool
 }
 
@@ -94,7 +98,8 @@ func (d *Directory) refresh() {
 	}
 	d.announced, contacts.Self.Contact = own, own
 
-	next := mapOf(contacts)
+	next := mapOf(d.roster.complete(contacts), d.config.Avoid)
+	d.roster.markReturning(next, time.Now())
 	if !slices.Equal(next, d.current) {
 		close(d.changed)
 		d.current, d.changed = next, make(chan struct{})
@@ -110,7 +115,7 @@ func (d *Directory) ownContact(known replication.Contacts) replication.Contact {
 		c.OnLinkIP(ip)
 	}
 	own := replication.Contact{LinkIP: linkIP, Port: c.Port, TLSPort: c.TLSPort,
-		SentinelPort: c.SentinelPort, Cluster: c.Cluster, LocalOnly: !c.AcceptsRemote()}
+		SentinelPort: c.SentinelPort, ClusterPort: c.ClusterPort, Cluster: c.Cluster, LocalOnly: !c.AcceptsRemote()}
 	own.Host = cmp.Or(c.Name, own.LinkIP)
 	if own.LocalOnly && !isLoopback(own.Host) {
 		own.Host = loopback
@@ -118,7 +123,7 @@ func (d *Directory) ownContact(known replication.Contacts) replication.Contact {
 	// Withdraw the ports while they accept no clients. Serves would not be enough, because the others
 	// go by the view for an in-sync host.
 	if d.stopped || !c.Accepts() {
-		own.Port, own.TLSPort = 0, 0
+		own.Port, own.TLSPort, own.ClusterPort = 0, 0, 0
 	}
 	own.Serves = known.HasPrimary
 	return own
@@ -141,27 +146,29 @@ func isLoopback(host string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// mapOf derives the Map from what replication knows.
-func mapOf(known replication.Contacts) Map {
-	self := hostOf(known.Self, known.HasPrimary)
-	self.Self = true
-	m := Map{self}
-	for _, other := range known.Others {
-		// A host announces no name until it has noticed its first link.
-		if other.Host != "" && other.ID != known.Self.ID && (other.InSync || other.Responds) {
-			m = append(m, hostOf(other, known.HasPrimary))
-		}
+// mapOf derives the Map from what is known about the hosts. avoid may be nil.
+func mapOf(known replication.Contacts, avoid func(view.HostID) bool) (m Map) {
+	for i, c := range append([]replication.HostContact{known.Self}, known.Others...) {
+		h := hostOf(c, known.HasPrimary)
+		h.Self, h.Avoided = i == 0, avoid != nil && avoid(c.ID)
+		m = append(m, h)
 	}
 	// For a moment after a restart, a host may be known with two processes. Keep the better one.
 	slices.SortFunc(m, func(a, b Host) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(b.Service, a.Service)) })
 	return slices.CompactFunc(m, func(a, b Host) bool { return a.ID == b.ID })
 }
 
+// IDOf returns the ID by which clients know a host, as in the reply to SENTINEL MYID.
+func IDOf(host view.HostID) string {
+	sum := sha256.Sum256(fmt.Append(nil, uint64(host)))
+	return hex.EncodeToString(sum[:20])
+}
+
 func hostOf(c replication.HostContact, hasPrimary bool) Host {
-	id := sha256.Sum256(fmt.Append(nil, uint64(c.ID)))
 	linkIP, _ := netip.ParseAddr(c.LinkIP)
-	return Host{ID: hex.EncodeToString(id[:20]), Name: c.Host, LinkIP: linkIP.Unmap().WithZone(""), Port: c.Port, TLSPort: c.TLSPort,
-		SentinelPort: c.SentinelPort, Cluster: c.Cluster, Service: serviceOf(c, hasPrimary), Private: c.Light || c.LocalOnly, Responds: c.Responds}
+	return Host{ID: IDOf(c.ID), Name: c.Host, LinkIP: linkIP.Unmap().WithZone(""),
+		Port: c.Port, TLSPort: c.TLSPort, SentinelPort: c.SentinelPort, ClusterPort: c.ClusterPort, Cluster: c.Cluster,
+		Service: serviceOf(c, hasPrimary), Private: c.Light || c.LocalOnly, Responds: c.Responds, Witness: c.Witness}
 }
 
 func serviceOf(c replication.HostContact, hasPrimary bool) Service {

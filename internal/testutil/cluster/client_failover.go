@@ -15,21 +15,28 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// SentinelPort is where each host serves Sentinel clients, with Options.ClientFailover.
-const SentinelPort = 26379
+// The ports on which each host serves Sentinel and Cluster clients, with Options.ClientFailover.
+const (
+	SentinelPort = 26379
+	ClusterPort  = 7379
+)
 
 // serveWithDiscovery serves Redis clients on the listeners, with Sentinel and Cluster discovery.
 func (c *Cluster) serveWithDiscovery(n *Node, config resp.Config, listeners ...net.Listener) {
 	always := func() bool { return true }
-	config.Cluster = topology.NewDirectory(topology.Config{Replicator: config.Replicator, Port: RedisPort, SentinelPort: SentinelPort,
-		Cluster: true, Accepts: always, AcceptsRemote: always})
+	config.Hosts = topology.NewDirectory(topology.Config{Replicator: config.Replicator, Port: RedisPort, SentinelPort: SentinelPort,
+		ClusterPort: ClusterPort, Cluster: c.ClusterEnabled, Accepts: always, AcceptsRemote: always})
 	ln, err := n.Edge.Listen("", SentinelPort)
 	c.check(err)
-	n.Serve(config, listeners...)
-	server := sentinel.New(sentinel.Config{Directory: config.Cluster, MasterNames: []string{"mymaster"}, Logger: n.logger})
+	clusterListener, err := n.Edge.Listen("", ClusterPort)
+	c.check(err)
+	config.ClusterPort, config.ClusterEnabled = ClusterPort, c.ClusterEnabled
+	n.Serve(config, append(listeners, clusterListener)...)
+	server := sentinel.New(sentinel.Config{Directory: config.Hosts, MasterNames: []string{"mymaster"}, Logger: n.logger,
+		MaxConnections: n.Server.MaxClients, OnRefusal: n.Server.CountRefusal})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { config.Cluster.Run(ctx) })
+	running.Go(func() { config.Hosts.Run(ctx) })
 	running.Go(func() { server.Run(ctx, ln) })
 	stopData := n.StopServer
 	n.StopServer = func() {

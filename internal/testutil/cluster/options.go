@@ -46,8 +46,9 @@ type Options struct {
 	// Free sets Dedicated.Free, by host number.
 	Free map[int]func() int64
 
-	// ClientFailover gives each host --sentinel-port 26379 and --cluster-enabled yes.
-	ClientFailover bool
+	// ClientFailover gives each host --sentinel-port 26379 and --cluster-client-port 7379.
+	// ClusterEnabled adds --cluster-enabled yes.
+	ClientFailover, ClusterEnabled bool
 
 	// File, if set, returns a host's cache.ccf, which replaces the regions that "lateral join"
 	// configures.

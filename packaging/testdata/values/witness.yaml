@@ -6,7 +6,7 @@ password: correct horse
 config: [maxmemory-policy allkeys-lru, timeout 300]
 extraEnv: [{name: LATERAL_LOG, value: json}]
 sentinel: {enabled: true, masterName: shop}
-cluster: {enabled: true}
+cluster: {enabled: true, port: 7379}
 metrics: {enabled: true}
 networkPolicy:
   enabled: true

@@ -22,6 +22,9 @@ spec:
         {{- if (.Values.sentinel).enabled }}
         - {port: 26379}
         {{- end }}
+        {{- with (.Values.cluster).port }}
+        - {port: {{ . }}}
+        {{- end }}
         {{- if .Values.metrics.enabled }}
         - {port: {{ .Values.metrics.port }}}
         {{- end }}

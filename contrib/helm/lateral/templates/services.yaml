@@ -17,6 +17,9 @@ spec:
     {{- if (.Values.sentinel).enabled }}
     - {name: sentinel, port: 26379, targetPort: sentinel}
     {{- end }}
+    {{- with (.Values.cluster).port }}
+    - {name: cluster, port: {{ . }}, targetPort: cluster}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

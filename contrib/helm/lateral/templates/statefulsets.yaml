@@ -90,6 +90,9 @@ spec:
             {{- if ($values.cluster).enabled }}
             - {name: LATERAL_CLUSTER_ENABLED, value: "yes"}
             {{- end }}
+            {{- with ($values.cluster).port }}
+            - {name: LATERAL_CLUSTER_CLIENT_PORT, value: "{{ . }}"}
+            {{- end }}
             {{- if eq .component "witness" }}
             - {name: LATERAL_WITNESS, value: "true"}
             {{- end }}
@@ -103,6 +106,9 @@ spec:
             - {name: redis, containerPort: 6379}
             {{- if ($values.sentinel).enabled }}
             - {name: sentinel, containerPort: 26379}
+            {{- end }}
+            {{- with ($values.cluster).port }}
+            - {name: cluster, containerPort: {{ . }}}
             {{- end }}
             - {name: peers, containerPort: 7462}
             - {name: http, containerPort: {{ $values.metrics.port }}}

@@ -114,6 +114,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 		return err
 	}
 	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(Sentinel, o.SentinelAddresses(), s.origin),
+		listeners(Cluster, o.ClusterAddresses(), s.origin),
 		listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
@@ -150,6 +151,7 @@ const (
 	HTTP     = "http"
 	Metrics  = "metrics"
 	Sentinel = "sentinel"
+	Cluster  = "cluster"
 )
 
 // A Listener is a socket for clients.
