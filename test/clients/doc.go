@@ -10,7 +10,9 @@
 // those of docs/guide/frameworks.md, from which the tests take them word for word.
 // The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
-// TestClientFailover runs Sentinel, Cluster and HAProxy clients through the loss of their own host.
+// TestClientFailover runs Sentinel, Cluster and HAProxy clients through restarts, crashes, dead machines
+// and a partition. With -newest it installs the newest releases, except for the PHP and Ruby clients,
+// which come from Debian. TestSentinelMatchesValkey and TestClusterMatchesValkey define both modes.
 //
 // LATERAL_EXHAUSTIVE=1 adds what takes long: clients' own test suites, more browsers and
 // flaps, and the delays of invalidations that benchmarks/results/jcs.md gives.

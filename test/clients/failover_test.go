@@ -5,17 +5,12 @@
 package clients
 
 import (
-	"context"
+	"flag"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,93 +19,75 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-const (
-	failoverPassword = "correct-horse"
+const failoverPassword = "correct-horse"
 
-	viaSentinel = "26379"
-	viaCluster  = "6379"
-	viaHAProxy  = "6380"
-)
+var onlyClients = flag.String("clients", "", "run TestClientFailover only with the clients whose names match")
 
-// A failoverClient is a client library in one mode.
-//
-// Its program takes the arguments MODE KEY PASSWORD ADDRESS..., and prints "ready". For each input
-// line "#N VALUE", it adds VALUE to the set KEY and reads it back with SISMEMBER. It answers "#N ok",
-// "#N lost" or an error. Before it adds the value "reconnect", it replaces its client with a new one.
-type failoverClient struct {
-	name    string
-	port    string
-	program func(t *testing.T) *exec.Cmd
-	mode    string
-	// returns is true if a running client moves back to its own host. The guide lists these clients.
-	returns bool
-}
-
-var failoverClients = []failoverClient{
-	{"redis-py", viaSentinel, redisPyProgram, "sentinel", false},
-	{"go-redis", viaSentinel, goRedisProgram, "sentinel", true},
-	{"ioredis", viaSentinel, nodeProgram, "ioredis-sentinel", true},
-	{"node-redis", viaSentinel, nodeProgram, "node-redis-sentinel", true},
-	{"Jedis", viaSentinel, javaProgram, "jedis-sentinel", true},
-	{"Lettuce", viaSentinel, javaProgram, "lettuce-sentinel", false},
-	{"Lettuce MasterReplica", viaSentinel, javaProgram, "lettuce-masterreplica", true},
-	{"Redisson", viaSentinel, javaProgram, "redisson-sentinel", true},
-	{"Predis", viaSentinel, phpProgram, "predis-sentinel", false},
-	{"Sidekiq", viaSentinel, sidekiqProgram, "sentinel", false},
-
-	{"phpredis Cluster", viaCluster, phpProgram, "phpredis-cluster", false},
-	{"ioredis Cluster", viaCluster, nodeProgram, "ioredis-cluster", false},
-	{"Lettuce Cluster", viaCluster, javaProgram, "lettuce-cluster", true},
-	{"go-redis Cluster", viaCluster, goRedisProgram, "cluster", true},
-	{"redis-py Cluster", viaCluster, redisPyProgram, "cluster", false},
-
-	{"redis-py HAProxy", viaHAProxy, redisPyProgram, "plain", false},
-}
-
-// TestClientFailover runs all clients on one host, and kills that host's Lateral, first as a replica
-// and then as the primary. The clients must be served by another host, lose no acknowledged write,
-// and use their own host before and afterwards.
+// TestClientFailover runs all clients on one of two hosts, through a series of outages. After each, the
+// clients must be served and receive messages again. They must lose no acknowledged write, and receive
+// no message twice.
 //
 // The length of the interruptions is only logged, because the clients share the machine with the
 // hosts. TestClientsFailOverAndReturn in internal/redis/resp bounds Lateral's part in virtual time.
 func TestClientFailover(t *testing.T) {
 	lab.Long(t)
-	for _, hosts := range []int{2, 3} {
-		t.Run(fmt.Sprint(hosts), func(t *testing.T) {
-			c := startFailoverCluster(t, hosts)
-			local := c.After(c.AwaitPrimary())
-			startHAProxy(c, local)
-			var apps []*failoverApp
-			for _, client := range failoverClients {
-				apps = append(apps, startFailoverApp(c, local, client))
-			}
-			for _, a := range apps {
-				a.awaitServed("first")
-				if err := a.checkReadsAreLocal(); err != nil {
-					t.Error(err)
-				}
-			}
+	for _, name := range []string{"pair", "witness"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startFailoverCluster(t, name == "witness")
+			other := c.AwaitPrimary()
+			own := c.After(other)
+			startHAProxy(c, own)
+			r := &failoverRun{t: t}
+			r.startApps(own, other)
+			r.awaitService("start", own, 0)
+			r.awaitLocalReads(own, 0)
 
-			killAndRestart(c, local, apps)
-			local.Lateral("failover", local.Name)
-			killAndRestart(c, local, apps)
-
-			for _, a := range apps {
-				reply := login(local).Do(append([]string{"SMISMEMBER", a.name}, a.acknowledged...)...)
-				if lost := len(a.acknowledged) - strings.Count(reply, "#1"); lost > 0 {
-					t.Errorf("%s: %d of %d acknowledged writes are lost", a.name, lost, len(a.acknowledged))
-				}
+			boot := func(h *process.Host) {
+				c.Lab.Heal()
+				h.Boot()
+				c.AwaitPrimary()
+				r.awaitService("return of "+h.Name, own, 0)
+				r.awaitLocalReads(own, returns)
 			}
+			outage := func(event string, h *process.Host, stop func(*process.Host), except trait) {
+				stop(h)
+				r.awaitService(event, c.After(h), except)
+				boot(h)
+			}
+			outage("crash of the own host", own, (*process.Host).Kill, 0)
+			outage("crash of the other host", other, (*process.Host).Kill, 0)
+			own.Lateral("failover", other.Name)
+			outage("death of the primary's machine", other, (*process.Host).PowerOff, 0)
+
+			// The partition ends before a takeover, which would discard the writes of one side.
+			own.Lateral("failover", other.Name)
+			c.Isolate(own)
+			awaitCheck(t, own, "UNAVAILABLE")
+			c.Lab.Heal()
+			c.AwaitPrimary()
+			r.awaitService("partition", own, 0)
+
+			// This order leaves clients on the other host, whose death must not silence them.
+			outage("stop of the other host", other, (*process.Host).Stop, 0)
+			outage("stop of the own host", own, (*process.Host).Stop, 0)
+			r.awaitNoSentinelSubscriber(other)
+			other.PowerOff()
+			r.awaitService("death of the machine that clients had moved to", own, waitsForTCP)
+			r.checkRecords(own)
 		})
 	}
 }
 
-// startFailoverCluster starts hosts with the settings of the guide.
-func startFailoverCluster(t *testing.T, hosts int) *process.Cluster {
-	c := process.Start(t, process.Options{Program: binary, Hosts: hosts, Env: strings.Fields(snippetOf(t, "guide/failover.md", "flags"))})
+// startFailoverCluster starts two hosts with the settings of the guide.
+func startFailoverCluster(t *testing.T, witness bool) *process.Cluster {
+	c := process.Start(t, process.Options{Program: binary, Env: strings.Fields(snippetOf(t, "guide/failover.md", "flags"))})
 	// Without a password no host is of use to the clients of another host, and status must say so.
 	c.Hosts[0].AwaitOutput("status", 1, "because it has no password")
 	c.Hosts[0].Type("echo " + failoverPassword + " | lateral config set requirepass -")
+	if witness {
+		c.AddWitness().Boot()
+	}
 	c.Hosts[0].AwaitHealthy()
 	return c
 }
@@ -121,199 +98,148 @@ func login(h *process.Host) *respconn.Conn {
 	return conn
 }
 
-// startHAProxy runs the shipped configuration, with the addresses of the cluster.
-func startHAProxy(c *process.Cluster, local *process.Host) {
-	t := c.T.(*testing.T)
-	shipped, err := os.ReadFile("../../contrib/haproxy/haproxy.cfg")
-	if err != nil {
-		t.Fatal(err)
-	}
-	config := regexp.MustCompile(`(?m)^ +server web\d .*\n`).ReplaceAllString(string(shipped), "")
-	for _, h := range c.Hosts {
-		config += fmt.Sprintf("    server %s %s:6379 backup\n", h.Name, h.Addr)
-	}
-	local.Write("haproxy.cfg", config)
-	// -dW makes warnings fatal, and -db keeps HAProxy in the foreground.
-	cmd := exec.Command(tool(t, "haproxy", "apt-get install haproxy"), "-dW", "-db", "-n", "100", "-f", local.Path("haproxy.cfg"))
-	cmd.Env = append(os.Environ(), "REDIS_PASSWORD="+failoverPassword)
-	if _, err := local.StartCmd(cmd); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// killAndRestart kills the clients' own host while they write, and starts it again once all of them
-// have failed over.
-func killAndRestart(c *process.Cluster, local *process.Host, apps []*failoverApp) {
-	role := "replica"
-	if c.AwaitPrimary() == local {
-		role = "primary"
-	}
-	ctx, stop := context.WithCancel(c.T.Context())
-	var writing sync.WaitGroup
-	defer writing.Wait()
-	defer stop()
-	for _, a := range apps {
-		writing.Go(func() { a.keepWriting(ctx) })
-	}
-	awaitWrites(apps)
-	local.Kill()
-	awaitWrites(apps)
-	stop()
-	writing.Wait()
-	for _, a := range apps {
-		c.T.Logf("%s killed: %s waited %.1f s", role, a.name, a.longestWait.Seconds())
-	}
-
-	local.Boot()
-	c.AwaitPrimary()
-	for _, a := range apps {
-		if a.returns {
-			eventually(a.t, a.checkReadsAreLocal)
+// awaitCheck waits until a host gives an answer to LATERAL.CHECK.
+func awaitCheck(t *testing.T, h *process.Host, want string) {
+	eventually(t, func() error {
+		conn := h.Client()
+		defer conn.Close()
+		if got := conn.Do("LATERAL.CHECK"); got != want {
+			return fmt.Errorf("LATERAL.CHECK on %s = %s, want %s", h.Name, got, want)
 		}
-		eventually(a.t, func() error {
-			a.awaitServed("reconnect")
-			return a.checkReadsAreLocal()
-		})
-	}
-}
-
-// awaitWrites waits until each application has had several more writes acknowledged.
-func awaitWrites(apps []*failoverApp) {
-	var goals []int64
-	for _, a := range apps {
-		goals = append(goals, a.served.Load()+5)
-	}
-	for i, a := range apps {
-		eventually(a.t, func() error {
-			if a.served.Load() < goals[i] {
-				return fmt.Errorf("%s is not served", a.name)
-			}
-			return nil
-		})
-	}
+		return nil
+	})
 }
 
 // A failoverApp is the running program of a failoverClient.
 type failoverApp struct {
 	failoverClient
-	*driver
-	local *process.Host
-
-	acknowledged []string
-	served       atomic.Int64  // the length of acknowledged
-	longestWait  time.Duration // between two acknowledged writes, during the last keepWriting
+	*lab.Proc
 }
 
-func startFailoverApp(c *process.Cluster, local *process.Host, client failoverClient) *failoverApp {
-	t := c.T.(*testing.T)
-	cmd := client.program(t)
-	cmd.Args = append(cmd.Args, client.mode, client.name, failoverPassword)
-	if client.port == viaHAProxy {
-		cmd.Args = append(cmd.Args, "127.0.0.1:"+viaHAProxy)
-	} else {
-		// List the local host first, so that a client loses the first address that it tries.
-		for _, h := range slices.Concat([]*process.Host{local}, c.Others(local)) {
-			cmd.Args = append(cmd.Args, h.Addr.String()+":"+client.port)
+// printed returns the rest of each line that begins with a word.
+func (a failoverApp) printed(word string) (values []string) {
+	for _, line := range a.Lines() {
+		if value, found := strings.CutPrefix(line, word+" "); found {
+			values = append(values, value)
 		}
 	}
-	return &failoverApp{failoverClient: client, driver: (&site{t: t}).drive(local.Host, cmd), local: local}
+	return values
 }
 
-// write adds a value and reads it back. An empty value stands for a new one.
-func (a *failoverApp) write(value string) error {
-	if value == "" {
-		value = strconv.Itoa(a.n)
+// A failoverRun watches the applications of one cluster.
+type failoverRun struct {
+	t        *testing.T
+	apps     []failoverApp // without those that have failed the test
+	messages int           // how many have been published
+}
+
+func (r *failoverRun) startApps(own, other *process.Host) {
+	for _, client := range failoverClients {
+		if !regexp.MustCompile(*onlyClients).MatchString(client.name) {
+			continue
+		}
+		// List the own host first, so that a client loses the first address that it tries.
+		addresses := []string{own.Addr.String() + ":" + client.port, other.Addr.String() + ":" + client.port}
+		if client.port == viaHAProxy {
+			addresses = []string{"127.0.0.1:" + viaHAProxy}
+		}
+		cmd := client.program(r.t)
+		cmd.Args = slices.Concat(cmd.Args, []string{client.mode, client.name, failoverPassword}, addresses)
+		proc, err := own.StartCmd(cmd)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		r.apps = append(r.apps, failoverApp{client, proc})
+		proc.WaitLine("read ", 2*time.Minute)
 	}
-	switch answer := a.ask(value); answer {
-	case "ok":
-		a.acknowledged = append(a.acknowledged, value)
-		a.served.Add(1)
-		return nil
-	case "lost":
-		a.t.Errorf("%s does not read its own write", a.name)
-		fallthrough
-	default:
-		return fmt.Errorf("%s: %s", a.name, answer)
-	}
 }
 
-func (a *failoverApp) awaitServed(value string) {
-	eventually(a.t, func() error { return a.write(value) })
-}
-
-func (a *failoverApp) keepWriting(ctx context.Context) {
-	pace := time.NewTicker(100 * time.Millisecond)
+// awaitEach polls until lacks has returned "" for each application. An application that does not get
+// there fails the test and is dropped, so that one run reports on all clients.
+func (r *failoverRun) awaitEach(event string, lacks func(failoverApp) string) {
+	pace := time.NewTicker(300 * time.Millisecond)
 	defer pace.Stop()
-	a.longestWait = 0
-	for last := time.Now(); ctx.Err() == nil; <-pace.C {
-		if a.write("") == nil {
-			a.longestWait, last = max(a.longestWait, time.Since(last)), time.Now()
-		}
+	began, waiting, slowest := time.Now(), slices.Clone(r.apps), ""
+	for ; len(waiting) > 0 && time.Since(began) < 90*time.Second; <-pace.C {
+		slowest = waiting[0].name
+		waiting = slices.DeleteFunc(waiting, func(a failoverApp) bool { return lacks(a) == "" })
+	}
+	r.t.Logf("%s: %s was last, after %.0f s", event, slowest, time.Since(began).Seconds())
+	for _, a := range waiting {
+		lines := a.Lines()
+		r.t.Errorf("%s: %s has no %s; it last printed %.200q", event, a.name, lacks(a), lines[max(len(lines)-4, 0):])
+		r.apps = slices.DeleteFunc(r.apps, func(other failoverApp) bool { return other.name == a.name })
 	}
 }
 
-var readCalls = regexp.MustCompile(`cmdstat_sismember:calls=(\d+)`)
-
-// checkReadsAreLocal returns an error unless the client's own host answers all of a series of reads.
-// No other client may be reading.
-func (a *failoverApp) checkReadsAreLocal() error {
-	conn := login(a.local)
-	defer conn.Close()
-	localReads := func() (n int) {
-		if match := readCalls.FindStringSubmatch(conn.Do("INFO", "commandstats")); match != nil {
-			n, _ = strconv.Atoi(match[1])
+// awaitService waits until each application has written, read, and received messages from a host.
+// Applications with the trait except need only receive messages.
+func (r *failoverRun) awaitService(event string, serving *process.Host, except trait) {
+	publisher := login(serving)
+	defer publisher.Close()
+	publisher.Until("OK", "SET", "event", event)
+	reads, messages := map[string]int{}, map[string]int{}
+	for _, a := range r.apps {
+		reads[a.name], messages[a.name] = len(a.printed("read")), len(a.printed("message"))
+	}
+	r.awaitEach(event, func(a failoverApp) string {
+		r.messages++
+		publisher.Do("PUBLISH", a.name, strconv.Itoa(r.messages))
+		switch {
+		case a.traits&except == 0 && len(a.printed("read")) < reads[a.name]+3:
+			return "service"
+		case a.traits&noSubscriber == 0 && len(a.printed("message")) < messages[a.name]+3:
+			return "messages"
 		}
-		return n
-	}
-	const reads = 10
-	before := localReads()
-	for range reads {
-		if err := a.write(""); err != nil {
-			return err
-		}
-	}
-	if local := localReads() - before; local < reads {
-		return fmt.Errorf("%s sent %d of %d reads to its own host", a.name, local, reads)
-	}
-	return nil
+		return ""
+	})
 }
 
-var (
-	failoverJars = profile{name: "failover"}
-	redisPy      once
-)
+// awaitLocalReads waits until a host has answered a whole series of reads of each application that
+// has the given traits.
+func (r *failoverRun) awaitLocalReads(own *process.Host, traits trait) {
+	monitor := own.Start("redis-cli", "--no-auth-warning", "-a", failoverPassword, "monitor")
+	defer monitor.Kill()
+	r.awaitEach("local reads", func(a failoverApp) string {
+		reads, seen := a.printed("read"), strings.ToLower(strings.Join(monitor.Lines(), ""))
+		isRemote := func(n string) bool {
+			return !strings.Contains(seen, fmt.Sprintf(`"sismember" %q %q`, strings.ToLower(a.name), n))
+		}
+		if a.traits&traits == traits && slices.ContainsFunc(reads[max(len(reads)-8, 0):], isRemote) {
+			return "local reads"
+		}
+		return ""
+	})
+}
 
-func redisPyProgram(t *testing.T) *exec.Cmd {
-	python, requirements := tool(t, "python3", "apt-get install python3-pip"), source(t, "python/requirements.txt")
-	dir := filepath.Join(filepath.Dir(binary), "python")
-	redisPy.do(t, func() error {
-		if out, err := exec.Command(python, "-m", "pip", "install", "--quiet", "--no-compile", "--target", dir, "-r", requirements).CombinedOutput(); err != nil {
-			return fmt.Errorf("pip install: %w\n%s", err, out)
+// awaitNoSentinelSubscriber waits until no subscriber is left on a host's ordinary port.
+func (r *failoverRun) awaitNoSentinelSubscriber(h *process.Host) {
+	conn := login(h)
+	eventually(r.t, func() error {
+		for line := range strings.Lines(conn.Words("CLIENT LIST TYPE pubsub")) {
+			if strings.Contains(line, "laddr="+h.Addr.String()+":6379") {
+				return fmt.Errorf("a subscriber has not returned to its own host: %s", line)
+			}
 		}
 		return nil
 	})
-	return exec.Command("env", "PYTHONPATH="+dir, python, source(t, "python/failover.py"))
 }
 
-func goRedisProgram(t *testing.T) *exec.Cmd {
-	return exec.Command(filepath.Join(needGo(t), "failover"))
-}
-
-func nodeProgram(t *testing.T) *exec.Cmd {
-	return exec.Command("node", filepath.Join(needNode(t), "failover.js"))
-}
-
-func javaProgram(t *testing.T) *exec.Cmd {
-	failoverJars.need(t)
-	return failoverJars.command("Failover")
-}
-
-func phpProgram(t *testing.T) *exec.Cmd {
-	needPHP(t)
-	return exec.Command("php", source(t, "php/failover.php"))
-}
-
-func sidekiqProgram(t *testing.T) *exec.Cmd {
-	// Only Debian's interpreter finds Debian's libraries.
-	return exec.Command(tool(t, "/usr/bin/ruby", "apt-get install ruby-sidekiq"), source(t, "ruby/failover.rb"))
+// checkRecords checks everything that the applications have printed.
+func (r *failoverRun) checkRecords(h *process.Host) {
+	conn := login(h)
+	for _, a := range r.apps {
+		acked := a.printed("acked")
+		reply := conn.Do(append([]string{"SMISMEMBER", a.name}, acked...)...)
+		if lost := len(acked) - strings.Count(reply, "#1"); lost > 0 {
+			r.t.Errorf("%s: %d of %d acknowledged writes are lost", a.name, lost, len(acked))
+		}
+		if lost := a.printed("lost"); len(lost) > 0 {
+			r.t.Errorf("%s did not read its own writes %v", a.name, lost)
+		}
+		messages := slices.Sorted(slices.Values(a.printed("message")))
+		if twice := len(messages) - len(slices.Compact(messages)); twice > 0 {
+			r.t.Errorf("%s received %d messages twice", a.name, twice)
+		}
+	}
 }

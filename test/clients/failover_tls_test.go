@@ -23,10 +23,11 @@ func TestDiscoveryWithTLSAndNAT(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	c := process.New(t, process.Options{Program: binary, Flags: []string{"--requirepass", failoverPassword, "--sentinel-port", viaSentinel,
-		"--cluster-enabled", "yes", "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"}})
+		"--cluster-enabled", "yes", "--cluster-client-port", viaCluster, "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"}})
 	asked, behindNAT := c.Hosts[0], c.Hosts[1]
 	asked.Run(openssl, "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=lateral", "-keyout", key, "-out", cert)
-	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-tls-port", "16380", "--announce-sentinel-port", "36379")
+	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-tls-port", "16380", "--announce-sentinel-port", "36379",
+		"--announce-cluster-client-port", "17379")
 	invitation := asked.Invite()
 	asked.Boot()
 	behindNAT.Type(invitation)
@@ -48,6 +49,7 @@ func TestDiscoveryWithTLSAndNAT(t *testing.T) {
 	expect(asked, secure+"-p 26379 sentinel sentinels shop", "ip web2.example port 36379")
 	expect(asked, "-p 26379 ping", "Error")
 	expect(behindNAT, secure+login+"-p 6380 cluster slots", "0 16383 web2.example 16380")
+	expect(behindNAT, secure+login+"-p 7379 cluster slots", "0 16383 web2.example 17379")
 	expect(behindNAT, login+"cluster slots", "0 16383 web2.example 6379")
 
 	// A host that listens only on loopback is of no use to the clients of other hosts.

@@ -28,7 +28,11 @@ func needGo(t *testing.T) (dir string) {
 	}
 	programs.do(t, func() error {
 		programs.dir = filepath.Join(filepath.Dir(binary), "go")
-		if out, err := exec.Command("go", "build", "-C", "go", "-ldflags=-s -w", "-o", programs.dir+"/", "./...").CombinedOutput(); err != nil {
+		args := []string{"build", "-C", "go", "-ldflags=-s -w", "-o", programs.dir + "/"}
+		if *newest {
+			args = append(args, "-mod=mod", "-modfile", manifest(t, "go/go.mod"))
+		}
+		if out, err := exec.Command("go", append(args, "./...")...).CombinedOutput(); err != nil {
 			return fmt.Errorf("go build in test/clients/go: %w\n%s", err, out)
 		}
 		return nil

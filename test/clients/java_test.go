@@ -42,7 +42,7 @@ func (p *profile) need(t *testing.T) {
 	}
 	p.do(t, func() error {
 		dir := filepath.Join(filepath.Dir(binary), p.name)
-		jars, err := jdk.Jars("java/pom.xml", p.name)
+		jars, err := jdk.Jars(manifest(t, "java/pom.xml"), p.name)
 		if err != nil {
 			return err
 		}

@@ -1,42 +1,65 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client of TestClientFailover, which describes the arguments and the dialogue.
-const readline = require('node:readline');
+// A client of TestClientFailover. The type failoverClient describes its behaviour.
+const { setTimeout: sleep } = require('node:timers/promises');
 
 const [mode, key, password, ...addresses] = process.argv.slice(2);
 const hosts = addresses.map((a) => ({ host: a.split(':')[0], port: Number(a.split(':')[1]) }));
 const ignore = () => {}; // a command that fails reports its own error
+// Socket.IO's adapter does not handle a failed PUBLISH.
+process.on('unhandledRejection', (e) => console.log('error', String(e)));
 
-function ioredis(client) {
-  client.on('error', ignore);
-  return { add: (v) => client.sadd(key, v), has: (v) => client.sismember(key, v), close: () => client.disconnect() };
+/** @typedef {{add: (value: string) => Promise<unknown>, has: (value: string) => Promise<unknown>}} Client */
+
+const ioredisSentinel = () => new (require('ioredis'))({ sentinels: hosts, name: 'shop', password, failoverDetector: true }).on('error', ignore);
+const ioredisCluster = () => new (require('ioredis').Cluster)(hosts, { redisOptions: { password }, slotsRefreshInterval: 2000 }).on('error', ignore);
+
+/** @type {(connect: typeof ioredisSentinel | typeof ioredisCluster) => Promise<Client>} */
+async function ioredis(connect) {
+  const client = connect();
+  await connect().on('message', (_, text) => console.log('message', text)).subscribe(key);
+  return { add: (v) => client.sadd(key, v), has: (v) => client.sismember(key, v) };
 }
 
+/** @type {Record<string, () => Promise<Client>>} */
 const connectors = {
-  'ioredis-sentinel': () => ioredis(new (require('ioredis'))({ sentinels: hosts, name: 'shop', password, failoverDetector: true })),
-  'ioredis-cluster': () => ioredis(new (require('ioredis').Cluster)(hosts, { redisOptions: { password } })),
+  'ioredis-sentinel': () => ioredis(ioredisSentinel),
+  'ioredis-cluster': () => ioredis(ioredisCluster),
   'node-redis-sentinel': async () => {
     const client = require('redis').createSentinel({ name: 'shop', sentinelRootNodes: hosts, nodeClientOptions: { password } });
     client.on('error', ignore);
     await client.connect();
-    return { add: (v) => client.sAdd(key, v), has: (v) => client.sIsMember(key, v), close: () => client.destroy() };
+    await client.subscribe(key, (text) => console.log('message', text));
+    return { add: (v) => client.sAdd(key, v), has: (v) => client.sIsMember(key, v) };
+  },
+  // One server asks a second one to read the value. The adapter waits for as many answers as it counts
+  // servers with PUBSUB NUMSUB.
+  'socket.io-cluster': async () => {
+    const { Server } = require('socket.io');
+    const { createAdapter } = require('@socket.io/redis-adapter');
+    const [asking, answering] = [1, 2].map(() => new Server({ adapter: createAdapter(ioredisCluster(), ioredisCluster()) }));
+    const client = await ioredis(ioredisCluster);
+    answering.on('has', async (v, answer) => answer(await client.has(v)));
+    return {
+      add: client.add,
+      has: async (v) => {
+        const answers = await asking.serverSideEmitWithAck('has', v);
+        if (answers.length !== 1) throw new Error(`${answers.length} servers answered`);
+        return answers[0];
+      },
+    };
   },
 };
 
 async function main() {
-  let client;
-  console.log('ready');
-  for await (const line of readline.createInterface({ input: process.stdin })) {
-    const [mark, value] = line.split(' ');
+  const client = await connectors[mode]();
+  for (let n = 0; ; n++) {
+    await sleep(300);
     try {
-      if (!client || value === 'reconnect') {
-        const old = client;
-        client = await connectors[mode]();
-        await old?.close();
-      }
-      await client.add(value);
-      console.log(mark, (await client.has(value)) ? 'ok' : 'lost');
+      await client.add(String(n));
+      console.log(`acked ${n}`);
+      console.log(`${(await client.has(String(n))) ? 'read' : 'lost'} ${n}`);
     } catch (e) {
-      console.log(mark, String(e));
+      console.log('error', String(e));
     }
   }
 }

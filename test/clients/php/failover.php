@@ -1,6 +1,6 @@
 <?php
 // SPDX-License-Identifier: Apache-2.0
-// A client of TestClientFailover, which describes the arguments and the dialogue.
+// A client of TestClientFailover. The type failoverClient describes its behaviour.
 error_reporting(E_ALL & ~E_DEPRECATED & ~E_WARNING);
 [, $mode, $key, $password] = $argv;
 $addresses = array_slice($argv, 4);
@@ -10,7 +10,7 @@ function connect(string $mode, array $addresses, string $password): object
     if ($mode === 'phpredis-cluster') {
         return new RedisCluster(null, $addresses, 2, 5, false, $password);
     }
-    $sentinels = array_map(fn ($a) => "tcp://$a?timeout=2", $addresses);
+    $sentinels = array_map(fn ($a) => "tcp://$a", $addresses);
     return new Predis\Client($sentinels, ['replication' => 'sentinel', 'service' => 'shop', 'parameters' => ['password' => $password]]);
 }
 
@@ -18,22 +18,18 @@ if ($mode === 'predis-sentinel') {
     require 'Predis/Autoloader.php';
     Predis\Autoloader::register();
 }
-$client = null;
-echo "ready\n";
-while ($line = fgets(STDIN)) {
-    [$mark, $value] = explode(' ', trim($line));
+// Each command stands for one PHP request, and so gets a new client.
+for ($n = 0; ; $n++) {
+    usleep(300000);
     try {
-        if ($client === null || $value === 'reconnect') {
-            $client = connect($mode, $addresses, $password);
-        }
-        if ($client->sadd($key, $value) === false) {
+        if (connect($mode, $addresses, $password)->sadd($key, "$n") === false) {
             throw new RuntimeException('SADD failed');
         }
-        $answer = $client->sismember($key, $value) ? 'ok' : 'SISMEMBER failed'; // phpredis also returns false for an error
+        echo "acked $n\n";
+        $found = connect($mode, $addresses, $password)->sismember($key, "$n");
+        // phpredis also returns false for an error.
+        echo $found ? 'read' : ($found === 0 ? 'lost' : 'error'), " $n\n";
     } catch (Throwable $e) {
-        // An exception ends a PHP request, and the next request makes a new client.
-        $client = null;
-        $answer = $e->getMessage();
+        echo "error {$e->getMessage()}\n";
     }
-    echo "$mark $answer\n";
 }

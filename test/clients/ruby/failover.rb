@@ -1,23 +1,27 @@
 # SPDX-License-Identifier: Apache-2.0
-# A client of TestClientFailover, which describes the arguments and the dialogue.
+# A client of TestClientFailover. The type failoverClient describes its behaviour.
 require "sidekiq"
 require "sidekiq/redis_connection"
 
 _mode, key, password, *addresses = ARGV
 sentinels = addresses.map { |a| {host: a.split(":")[0], port: a.split(":")[1].to_i} }
 $stdout.sync = true
-pool = nil
-puts "ready"
-$stdin.each_line do |line|
-  mark, value = line.split
-  if pool.nil? || value == "reconnect"
-    pool = Sidekiq::RedisConnection.create(url: "redis://shop", sentinels: sentinels, role: :master, password: password, size: 1)
+pool = Sidekiq::RedisConnection.create(url: "redis://shop", sentinels: sentinels, role: :master, password: password, size: 2)
+
+def repeat(pool)
+  (0..).each do |n|
+    sleep 0.3
+    pool.with { |redis| yield redis, n }
+  rescue => e
+    print "error #{e.inspect}\n"
   end
-  found = pool.with do |redis|
-    redis.sadd(key, [value])
-    redis.sismember(key, value)
-  end
-  puts "#{mark} #{found ? "ok" : "lost"}"
-rescue => e
-  puts "#{mark} #{e.inspect}"
+end
+
+Thread.new do
+  repeat(pool) { |redis| redis.subscribe(key) { |on| on.message { |_, text| print "message #{text}\n" } } }
+end
+repeat(pool) do |redis, n|
+  redis.sadd(key, [n])
+  print "acked #{n}\n"
+  print "#{redis.sismember(key, n) ? "read" : "lost"} #{n}\n"
 end

@@ -9,20 +9,21 @@ import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.codec.StringCodec;
 import io.lettuce.core.masterreplica.MasterReplica;
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
+import io.lettuce.core.pubsub.RedisPubSubAdapter;
+import io.lettuce.core.pubsub.StatefulRedisPubSubConnection;
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import org.redisson.Redisson;
 import org.redisson.config.Config;
+import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.JedisSentinelPool;
 
-/** A client of TestClientFailover, which describes the arguments and the dialogue. */
+/** A client of TestClientFailover. The type failoverClient describes its behaviour. */
 public class Failover {
-  /** addAndRead adds a value to the set, and reports whether the set then has it. */
-  record Client(Predicate<String> addAndRead, Runnable close) {}
+  record Client(Consumer<String> add, Predicate<String> has) {}
 
   static final Duration TIMEOUT = Duration.ofSeconds(5);
   static String key, password;
@@ -32,24 +33,27 @@ public class Failover {
     key = args[1];
     password = args[2];
     addresses = List.of(args).subList(3, args.length);
-    var in = new BufferedReader(new InputStreamReader(System.in));
-    Client client = null;
-    System.out.println("ready");
-    for (String line = in.readLine(); line != null; line = in.readLine()) {
-      String[] words = line.split(" ");
-      String answer;
+    Client client = connect(args[0]);
+    repeat(n -> {
+      client.add.accept(n);
+      System.out.println("acked " + n);
+      System.out.println((client.has.test(n) ? "read " : "lost ") + n);
+    });
+  }
+
+  static void repeat(Consumer<String> step) {
+    for (int n = 0; ; n++) {
       try {
-        if (client == null || words[1].equals("reconnect")) {
-          Client old = client;
-          client = connect(args[0]);
-          if (old != null) old.close.run();
-        }
-        answer = client.addAndRead.test(words[1]) ? "ok" : "lost";
-      } catch (RuntimeException e) {
-        answer = e.toString();
+        Thread.sleep(300);
+        step.accept(Integer.toString(n));
+      } catch (RuntimeException | InterruptedException e) {
+        System.out.println("error " + e);
       }
-      System.out.println(words[0] + " " + answer);
     }
+  }
+
+  static void received(String text) {
+    System.out.println("message " + text);
   }
 
   static Client connect(String mode) {
@@ -65,24 +69,26 @@ public class Failover {
 
   static Client jedis() {
     var pool = new JedisSentinelPool("shop", new HashSet<>(addresses), password);
-    return new Client(value -> {
+    new Thread(() -> repeat(n -> {
       try (var jedis = pool.getResource()) {
-        jedis.sadd(key, value);
-        return jedis.sismember(key, value);
+        jedis.subscribe(new JedisPubSub() {
+          @Override public void onMessage(String channel, String text) { received(text); }
+        }, key);
       }
-    }, pool::close);
+    })).start();
+    return new Client(
+        value -> { try (var jedis = pool.getResource()) { jedis.sadd(key, value); } },
+        value -> { try (var jedis = pool.getResource()) { return jedis.sismember(key, value); } });
   }
 
   static Client redisson() {
-    var config = new Config().setPassword(password).setThreads(2).setNettyThreads(2);
-    var servers = config.useSentinelServers().setMasterName("shop").setMasterConnectionMinimumIdleSize(1).setSlaveConnectionMinimumIdleSize(1);
+    var config = new Config().setPassword(password).setCodec(org.redisson.client.codec.StringCodec.INSTANCE);
+    var servers = config.useSentinelServers().setMasterName("shop");
     addresses.forEach(address -> servers.addSentinelAddress("redis://" + address));
     var client = Redisson.create(config);
-    var set = client.<String>getSet(key, org.redisson.client.codec.StringCodec.INSTANCE);
-    return new Client(value -> {
-      set.add(value);
-      return set.contains(value);
-    }, client::shutdown);
+    client.getTopic(key).addListener(String.class, (channel, text) -> received(text));
+    var set = client.<String>getSet(key);
+    return new Client(set::add, set::contains);
   }
 
   /** With masterReplica, this connects as Open-Xchange App Suite 8 does in its mode "sentinel". */
@@ -90,10 +96,10 @@ public class Failover {
     var uri = RedisURI.create("redis-sentinel://" + password + "@" + String.join(",", addresses) + "#shop");
     uri.setTimeout(TIMEOUT);
     var client = RedisClient.create();
-    if (!masterReplica) return ofLettuce(client.connect(uri).sync(), client::shutdown);
+    if (!masterReplica) return ofLettuce(client.connect(uri).sync(), client.connectPubSub(uri));
     var connection = MasterReplica.connect(client, StringCodec.UTF8, uri);
     connection.setReadFrom(ReadFrom.UPSTREAM_PREFERRED);
-    return ofLettuce(connection.sync(), client::shutdown);
+    return ofLettuce(connection.sync(), client.connectPubSub(uri));
   }
 
   static Client lettuceCluster() {
@@ -101,13 +107,16 @@ public class Failover {
     var client = RedisClusterClient.create(seeds);
     var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(2)).build();
     client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh).build());
-    return ofLettuce(client.connect().sync(), client::shutdown);
+    var connection = client.connect();
+    connection.setReadFrom(ReadFrom.REPLICA_PREFERRED); // as in Open-Xchange, whose reads must stay local
+    return ofLettuce(connection.sync(), client.connectPubSub());
   }
 
-  static Client ofLettuce(RedisSetCommands<String, String> commands, Runnable close) {
-    return new Client(value -> {
-      commands.sadd(key, value);
-      return commands.sismember(key, value);
-    }, close);
+  static Client ofLettuce(RedisSetCommands<String, String> commands, StatefulRedisPubSubConnection<String, String> subscriber) {
+    subscriber.addListener(new RedisPubSubAdapter<>() {
+      @Override public void message(String channel, String text) { received(text); }
+    });
+    subscriber.sync().subscribe(key);
+    return new Client(value -> commands.sadd(key, value), value -> commands.sismember(key, value));
   }
 }
