@@ -22,6 +22,7 @@ var costly = []string{
 // TestProductIsCompiledOnce keeps go test ./... quick. If a package has internal tests, and external ones that import
 // its users, go compiles all those users again.
 func TestProductIsCompiledOnce(t *testing.T) {
+	lab.Slow(t)
 	inRoot(t)
 	lab.DependOnSource(t)
 	out, err := exec.Command("go", "list", "-tags=", "-deps", "-test", "./...").Output()

@@ -68,6 +68,7 @@ func (t *trial) run(args []string) (o outcome) {
 // TestParseAgreesWithKong compares values, help and errors with those of Kong.Parse, on random
 // command lines for every command.
 func TestParseAgreesWithKong(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	ours, theirs := newTrial(parse), newTrial((*kong.Kong).Parse)
 	random := rand.New(rand.NewPCG(1, 2))

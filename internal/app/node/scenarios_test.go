@@ -102,6 +102,7 @@ func TestRestart(t *testing.T) {
 // A killed process is missed at once, a silent drop in either direction within
 // LinkTimeout; after it heals what was missed arrives.
 func TestLossAndReturn(t *testing.T) {
+	lab.Slow(t)
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i)
@@ -441,6 +442,7 @@ func TestStrangersApart(t *testing.T) {
 // A node that is found by multicast and listed by name, too, is one member, whichever of the
 // two ways led to its link first.
 func TestServersByName(t *testing.T) {
+	lab.Slow(t)
 	for seed := range uint64(20) {
 		inBubble(t, func(c *services) {
 			c.Net.Seed(seed)
@@ -463,6 +465,7 @@ func TestServersByName(t *testing.T) {
 // With TcpServers only, no datagram is sent, and one name is enough: the
 // members tell each other of the rest.
 func TestStaticOnly(t *testing.T) {
+	lab.Slow(t)
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 4; i++ {
 			c.own(i, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")

@@ -225,6 +225,7 @@ func (c *services) heal3() {
 
 // More keys differ than a sketch holds: some are listed, and all are repaired.
 func TestVerifyMany(t *testing.T) {
+	lab.Slow(t)
 	inBubble(t, func(c *services) {
 		three(c)
 		now := time.Now().UnixMilli()

@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -143,6 +144,7 @@ func TestClientsFailOverAndReturn(t *testing.T) {
 }
 
 func TestUnresponsiveHostsAreNotOffered(t *testing.T) {
+	lab.Slow(t)
 	faults := map[string]func(c *cluster.Cluster, host int){
 		"paused":      func(c *cluster.Cluster, host int) { c.Throttle(host, time.Nanosecond, 20*time.Second) },
 		"partitioned": (*cluster.Cluster).Isolate,

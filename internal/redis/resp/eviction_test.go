@@ -42,6 +42,7 @@ func countKeys(conn *respconn.Conn, command, prefix string, n int) int {
 func withTwoMegabytes(_ int, c *lateral.Config) { c.MaxMemory = 2 << 20 }
 
 func TestPoliciesAtEachLimit(t *testing.T) {
+	lab.Slow(t)
 	for name, o := range map[string]cluster.Options{
 		"maxmemory":     {ConfigureNode: withTwoMegabytes},
 		"maxmemory-db0": {ConfigureNode: withFlag(1, "maxmemory-db0", "1200000")},

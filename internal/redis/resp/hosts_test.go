@@ -17,6 +17,7 @@ import (
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 )
 
 // withSettings gives hosts lines for their endpoint. They have no multicast, as in a cloud.
@@ -83,6 +84,7 @@ func TestRemovedHostTakesNoJobWithIt(t *testing.T) {
 }
 
 func TestHostIsMissingUntilRemoved(t *testing.T) {
+	lab.Slow(t)
 	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "SET", "k", "v")
 		c.Isolate(3)

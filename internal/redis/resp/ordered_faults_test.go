@@ -287,6 +287,7 @@ func TestOrderedHostResumesByPosition(t *testing.T) {
 
 // Keys of every type change, end and begin again while a new host copies them.
 func TestOrderedFullSyncBesideWrites(t *testing.T) {
+	lab.Slow(t)
 	writes := []string{"RPUSH l%d %d", "LPUSH l%d %d", "LPOP l%d 1%d", "LSET l%d 0 %d", "DEL l%d s%d", "SADD s%d %d", "SREM s%d %d", "HINCRBY h%d %d 1", "HDEL h%d %d",
 		"ZINCRBY z%d 1 %d", "ZREM z%d %d", "APPEND t%d %d", "SETBIT t%d 9%d 1", "PEXPIRE h%d 1%d0", "EXPIRE z%d 100%d", "RENAME s%d s%d", "XADD x%d MAXLEN 2 * f %d"}
 	reads := []string{"LRANGE l%d 0 -1", "SORT_RO s%d", "HMGET h%d 0 1 2 3", "ZRANGE z%d 0 -1 WITHSCORES", "GET t%d", "XRANGE x%d - +"}
@@ -317,6 +318,7 @@ func TestOrderedFullSyncBesideWrites(t *testing.T) {
 
 // The values are several times what the log of such a host holds.
 func TestOrderedBurstCostsNoCopy(t *testing.T) {
+	lab.Slow(t)
 	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
 	cluster.Run(t, cluster.Options{ConfigureNode: small}, func(c *cluster.Cluster) {
 		before := c.Nodes[1].Status().Order.View

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -229,6 +230,7 @@ func TestFirstWriteThroughTheGoAPIIsNotified(t *testing.T) {
 }
 
 func TestUnusedDatabasesCostNoWork(t *testing.T) {
+	lab.Slow(t)
 	cost := func(databases int) (allocated uint64, lookups int64) {
 		var calls atomic.Int64
 		countLookups := func(_ int, config *resp.Config) {
@@ -261,6 +263,7 @@ func TestUnusedDatabasesCostNoWork(t *testing.T) {
 }
 
 func TestFixedMemoryOfDatabasesIsCounted(t *testing.T) {
+	lab.Slow(t)
 	cluster.Run(t, cluster.Options{Databases: 200}, func(c *cluster.Cluster) {
 		conn := c.Client(2)
 		fill := func(from, to int) {

@@ -17,6 +17,7 @@ import (
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
@@ -280,6 +281,7 @@ func TestRegionsAreChosen(t *testing.T) {
 
 // TestReconnect: a node that was away gets the missed changes from the log.
 func TestReconnect(t *testing.T) {
+	lab.Slow(t)
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
 		r, l := newRig(t, func(c *Config) { c.Gen = g }), newListener(t)
 		r.Announced(l.addr(), &jcs.Packet{Gen: g, Requester: 5, Regions: []string{"alpha"}})
@@ -405,6 +407,7 @@ func TestGap(t *testing.T) {
 // TestSlow: a peer that does not read costs no memory and gets no partial frame: the next one
 // is written only after the kernel has sent the last.
 func TestSlow(t *testing.T) {
+	lab.Slow(t)
 	r, l := newRig(t, func(c *Config) { c.Log = changelog.New(7, 64<<20) }), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
 	c, in := l.accept()
@@ -424,6 +427,7 @@ func TestSlow(t *testing.T) {
 
 // TestProbe distinguishes Lateral from Java without a byte that could harm Java.
 func TestProbe(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	ctx := context.Background()
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {

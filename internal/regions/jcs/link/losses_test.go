@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
@@ -147,6 +148,7 @@ func TestLedgerIsBounded(t *testing.T) {
 
 // TestBridgeFromTheStart: changes during a node's settling time are relayed to it afterwards.
 func TestBridgeFromTheStart(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Bridge, c.Settle = true, 200*time.Millisecond })
 	l := newListener(t)

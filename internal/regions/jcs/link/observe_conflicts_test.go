@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )
 
@@ -163,6 +164,7 @@ func TestLives(t *testing.T) {
 // TestKeyLimits: the table never exceeds its limits, and crossed keys are kept longer than
 // others.
 func TestKeyLimits(t *testing.T) {
+	lab.Slow(t)
 	x := newTeller(t)
 	x.say("1 +0 k=a", "2 +5 k=b")
 	for i := range maxUncrossed + 10 {
