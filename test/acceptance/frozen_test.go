@@ -46,7 +46,7 @@ func TestFrozenDisk(t *testing.T) {
 			for _, h := range c.Hosts {
 				h.Client().Expect(fmt.Sprint(writes), "GET", "n")
 			}
-			c.Hosts[x.frozen].AwaitOutput("status", 1, "is too slow")
+			c.Hosts[x.frozen].AwaitCode("disk")
 		})
 	}
 }

@@ -120,7 +120,7 @@ func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
 		}
 		return nil
 	})
-	replica.AwaitOutput("status", 1, "is refused")
+	replica.AwaitCode("host-refused")
 	replica.Client().Expect("#150000000", "STRLEN", "large")
 
 	client.Run("DEL large")

@@ -101,7 +101,7 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 					}
 				}
 				for i := range hosts {
-					c.Hosts[i].AwaitOutput("mesh", 0, "mesh complete")
+					c.Hosts[i].AwaitOutput("mesh --json", 0, `"complete": true`)
 					answers(c, i, "SET lock second NX -> redis: nil", "TTL lock -> 9", "LRANGE list 0 -1 -> [a b c]", "ZRANGE ranks 0 -1 -> [one two]", "SMEMBERS set -> [m]",
 						"XRANGE stream - + -> [[5-1 [f v]]]", "XADD stream 5-1 f v -> ERR", "GET ends: -> v", "TTL set -> -1", "DBSIZE -> 8",
 						fmt.Sprintf("HSET hash f %d-%d -> 0", round, i), fmt.Sprintf("HGET hash f -> %d-%d", round, i), "RPUSH list d -> 4", "RPOP list -> d")
@@ -169,5 +169,5 @@ func TestChangeOfALimitByTheManual(t *testing.T) {
 
 	restartWith(c, 1, small)
 	gate(c, 1)
-	c.Hosts[0].AwaitOutput("mesh", 0, "mesh complete")
+	c.Hosts[0].AwaitOutput("mesh --json", 0, `"complete": true`)
 }

@@ -124,7 +124,7 @@ func TestOrderedUpgrade(t *testing.T) {
 				unmapped.await(c.nodes...)
 			}
 			for _, n := range c.nodes {
-				n.awaitOutput("mesh complete", "mesh", "--nodes", strconv.Itoa(len(c.nodes)))
+				n.awaitOutput("", "mesh", "--nodes", strconv.Itoa(len(c.nodes)))
 			}
 		}
 		var steps []build

@@ -134,7 +134,7 @@ func TestStopOfAll(t *testing.T) {
 		late.Stop()
 		early.start(p.current)
 		if p.Has(release.Views) {
-			early.awaitFailure("status", "is outdated, and waits")
+			early.AwaitCode("host-outdated")
 		} else {
 			early.awaitFailure("status", late.Name+"/s, which may have newer data on disk; lateral takeover")
 		}

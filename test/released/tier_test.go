@@ -6,12 +6,15 @@ package released
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
+	"lateral/web"
 )
 
 // releasedACL is the user in the manual of the releases without release.TierPositions.
@@ -106,21 +109,27 @@ func TestTierUpgrade(t *testing.T) {
 		first := c.nodes[0]
 		if !p.Has(release.TierPositions) { // its user may not run INFO, so the hosts cannot see a replica or a limit
 			upgradeWithTier(c, p)
-			first.awaitOutput("lacks +info +persist", "status")
+			first.awaitMissingRules("+info", "+persist")
 			return
 		}
 		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
 		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.MaxWait)
 		upgradeWithTier(c, p)
-		first.awaitOutput("lacks +eval +wait", "status")
+		first.awaitMissingRules("+eval", "+wait")
 
 		tier("ACL SETUSER lateral +eval +wait")
-		lab.Eventually(t, lab.MaxWait, func() error {
-			out, err := first.run(first.build, "status")
-			if err == nil && strings.Contains(out, "Valkey") {
-				return fmt.Errorf("the status still has a warning:\n%s", out)
-			}
-			return err
+		first.AwaitStatus("no warning about the tier", func(st web.ClusterStatus) bool {
+			return st.Healthy && !slices.ContainsFunc(st.Warnings, func(p health.Problem) bool { return strings.Contains(p.Code, "tier") })
+		})
+	})
+}
+
+// awaitMissingRules waits until the cluster is healthy, but warns that the tier's user lacks these ACL rules.
+func (n *node) awaitMissingRules(rules ...string) {
+	n.T.Helper()
+	n.AwaitStatus(fmt.Sprint("the warning tier-acl for ", rules), func(st web.ClusterStatus) bool {
+		return st.Healthy && slices.ContainsFunc(st.Warnings, func(p health.Problem) bool {
+			return p.Code == "tier-acl" && strings.Contains(p.Text, strings.Join(rules, " "))
 		})
 	})
 }

@@ -6,6 +6,7 @@ package transfer
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -128,6 +129,25 @@ func (p *process) expect(status int, texts ...string) {
 		if !strings.Contains(p.String(), text) {
 			p.t.Errorf("%s has not printed %q:\n%s", p.cmd.Args, text, p)
 		}
+	}
+}
+
+// result waits for a successful import or backup with --json, and returns its counts.
+func (p *process) result() (counts struct{ Keys, Commands int }) {
+	p.t.Helper()
+	p.expect(0)
+	// The JSON object starts a line, and progress messages may surround it.
+	_, object, _ := strings.Cut("\n"+p.String(), "\n{")
+	if err := json.NewDecoder(strings.NewReader("{" + object)).Decode(&counts); err != nil {
+		p.t.Fatalf("%s printed no JSON result: %v\n%s", p.cmd.Args, err, p)
+	}
+	return counts
+}
+
+func (p *process) expectKeys(want int) {
+	p.t.Helper()
+	if got := p.result().Keys; got != want {
+		p.t.Errorf("%s: keys = %d, want %d", p.cmd.Args, got, want)
 	}
 }
 

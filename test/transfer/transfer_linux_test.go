@@ -36,7 +36,7 @@ func expectEverywhere(t *testing.T, s server, nodes []*service, want map[string]
 		expectEqual(t, node.addr, contents(dial(t, node.addr), s), want)
 	}
 	file := filepath.Join(t.TempDir(), "out.rdb")
-	nodes[len(nodes)-1].run("backup", file, "--for", s.backupFor).expect(0, fmt.Sprint("wrote ", len(want), " keys"))
+	nodes[len(nodes)-1].run("backup", file, "--for", s.backupFor, "--json").expectKeys(len(want))
 	expectEqual(t, "the backup", contents(s.load(t, file), s), want)
 }
 
@@ -49,7 +49,7 @@ func TestFileGoesInAndOutUnchanged(t *testing.T) {
 			settle(c)
 			c.do("SAVE")
 			node := startService(t, mixed)
-			node.run("import", filepath.Join(source.Dir, "dump.rdb")).expect(0, "imported")
+			node.run("import", filepath.Join(source.Dir, "dump.rdb")).expect(0)
 			expectEverywhere(t, s, []*service{node}, contents(c, s))
 		})
 	}
@@ -78,7 +78,7 @@ func TestBusyServerIsFollowed(t *testing.T) {
 				}
 				return nil
 			})
-			importing := nodes[i%2].run("import", network.addr)
+			importing := nodes[i%2].run("import", network.addr, "--json")
 			importing.await(caughtUp, 1)
 			watcher := dial(t, source.Addr())
 			for range 3 {
@@ -91,7 +91,9 @@ func TestBusyServerIsFollowed(t *testing.T) {
 				t.Fatal(err)
 			}
 			settle(c)
-			importing.interrupt().expect(0, "writes after them")
+			if importing.interrupt().result().Commands == 0 {
+				t.Error("the import applied 0 commands after the snapshot, want some")
+			}
 			if full := watcher.do("INFO", "stats").Field("sync_full"); full != "1" {
 				t.Errorf("%s snapshots", full)
 			}
@@ -287,7 +289,7 @@ func TestRegionWithADisk(t *testing.T) {
 	node := startService(t, "jcs.region.Large=DC\njcs.region.Large.cacheattributes.MaxObjects=100\njcs.region.Large.cacheattributes.RespMap=0\n"+
 		"jcs.auxiliary.DC="+disk+"Factory\njcs.auxiliary.DC.attributes="+disk+"Attributes\n"+
 		"jcs.auxiliary.DC.attributes.MaxKeySize=100000\njcs.auxiliary.DC.attributes.DiskPath="+t.TempDir()+"\n")
-	node.run("import", "redis://"+source.Addr(), "--once").expect(0, "imported 30000 keys")
+	node.run("import", "redis://"+source.Addr(), "--once", "--json").expectKeys(30_000)
 	file := filepath.Join(t.TempDir(), "out.rdb")
 	node.run("backup", file).expect(0)
 	if got, want := redis7.load(t, file).do("DEBUG", "DIGEST").Text, source.CLI("DEBUG", "DIGEST"); got != want {
@@ -297,17 +299,17 @@ func TestRegionWithADisk(t *testing.T) {
 
 // TestManyKeys logs how long an import and a backup take, and the longest that a write waits during the backup.
 func TestManyKeys(t *testing.T) {
-	keys := strconv.Itoa(lab.Count(20_000, 1_000_000))
+	keys := lab.Count(20_000, 1_000_000)
 	source := redis7.startSource(t)
-	dial(t, source.Addr()).script("DEBUG POPULATE " + keys + " key 100; SAVE")
+	dial(t, source.Addr()).script("DEBUG POPULATE " + strconv.Itoa(keys) + " key 100; SAVE")
 	node := startService(t, "")
 	began := time.Now()
-	node.run("import", filepath.Join(source.Dir, "dump.rdb")).expect(0, "imported "+keys)
-	t.Logf("import of %s keys: %v", keys, time.Since(began))
+	node.run("import", filepath.Join(source.Dir, "dump.rdb"), "--json").expectKeys(keys)
+	t.Logf("import of %d keys: %v", keys, time.Since(began))
 
 	c, longest := dial(t, node.addr), time.Duration(0)
 	began = time.Now()
-	backup := node.run("backup", filepath.Join(t.TempDir(), "out.rdb"))
+	backup := node.run("backup", filepath.Join(t.TempDir(), "out.rdb"), "--json")
 	for running := true; running; {
 		sent := time.Now()
 		c.do("SET", "key:0", "v")
@@ -318,7 +320,7 @@ func TestManyKeys(t *testing.T) {
 		case <-time.After(time.Millisecond):
 		}
 	}
-	backup.expect(0, "wrote "+keys)
+	backup.expectKeys(keys)
 	t.Logf("backup: %v; longest write: %v", time.Since(began), longest)
 }
 

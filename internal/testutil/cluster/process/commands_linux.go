@@ -115,7 +115,7 @@ func (h *Host) Replication() cache.OrderStatus {
 // given host.
 func (h *Host) AwaitProblem(of *Host) {
 	h.T.Helper()
-	h.awaitStatus("a problem of "+of.Name, func(st web.ClusterStatus) bool {
+	h.AwaitStatus("a problem of "+of.Name, func(st web.ClusterStatus) bool {
 		for _, p := range st.Problems {
 			if strings.Contains(p.Text, of.Name) {
 				return !st.Healthy
@@ -125,15 +125,29 @@ func (h *Host) AwaitProblem(of *Host) {
 	})
 }
 
+// AwaitCode waits until h reports a problem with the given health code, and "lateral status" fails.
+func (h *Host) AwaitCode(code string) {
+	h.T.Helper()
+	h.AwaitStatus("the problem "+code, func(st web.ClusterStatus) bool {
+		for _, p := range st.Problems {
+			if p.Code == code {
+				return true
+			}
+		}
+		return false
+	})
+	h.AwaitOutput("status", 1, "")
+}
+
 // AwaitHealthy waits until h reports the cluster as healthy.
 func (h *Host) AwaitHealthy() {
 	h.T.Helper()
-	h.awaitStatus("no problem", func(st web.ClusterStatus) bool { return st.Healthy })
+	h.AwaitStatus("no problem", func(st web.ClusterStatus) bool { return st.Healthy })
 }
 
-// awaitStatus waits until the cluster status satisfies wanted. It polls the HTTP endpoint behind
+// AwaitStatus waits until the cluster status satisfies wanted. It polls the HTTP endpoint behind
 // "lateral status", because starting a process for every poll would slow the hosts down.
-func (h *Host) awaitStatus(what string, wanted func(web.ClusterStatus) bool) {
+func (h *Host) AwaitStatus(what string, wanted func(web.ClusterStatus) bool) {
 	h.T.Helper()
 	lab.Eventually(h.T, lab.MaxWait, func() error {
 		st, err := h.HTTP.Cluster(h.T.Context())
