@@ -3,14 +3,14 @@
 
 # The steps that guard data.
 release=(faults failover packages restarts transfer upgrades)
-nightly=(processes acceptance exact queues large tier soak systemd chart clients drivers valkey jcs browser
+nightly=(processes acceptance exact queues large tier soak systemd chart clients newest drivers valkey jcs browser
   benchmarks mutants heavy modules workflow gosec advisories cross)
 
-# The directories whose packages a step tests. Step processes tests all the remaining packages.
+# The directories whose packages a step tests; a final $ excludes subdirectories. Step processes tests all the remaining packages.
 declare -A directories=(
   [faults]=test/faults
   [failover]=benchmarks/failover
-  [packages]=packaging
+  [packages]='packaging$'
   [restarts]=test/restarts
   [transfer]=test/transfer
   [upgrades]=test/released
@@ -57,6 +57,9 @@ step_drivers() { LATERAL_EXHAUSTIVE=1 test_packages; }
 step_systemd() { LATERAL_EXHAUSTIVE=1 test_packages; }
 step_benchmarks() { tags=ci,otter test_packages; }
 step_soak() { test_packages -seed 4; }
+
+# The failover tests with the newest release of each client, in place of the pinned release.
+step_newest() { real_processes; gotest ./test/clients -newest; }
 
 step_mutants() {
   test_packages
