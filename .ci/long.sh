@@ -4,7 +4,7 @@
 # The steps that guard data.
 release=(faults failover packages restarts transfer upgrades)
 nightly=(processes acceptance exact queues large tier soak systemd chart clients newest drivers valkey jcs browser
-  benchmarks mutants heavy modules workflow gosec advisories cross)
+  benchmarks mutants exploration heavy modules workflow gosec advisories cross)
 
 # The directories whose packages a step tests; a final $ excludes subdirectories. Step processes tests all the remaining packages.
 declare -A directories=(
@@ -60,6 +60,9 @@ step_soak() { test_packages -seed 4; }
 
 # The failover tests with the newest release of each client, in place of the pinned release.
 step_newest() { real_processes; gotest ./test/clients -newest; }
+
+# The exploration of elections and leases, with more events than in the gate.
+step_exploration() { gotest ./internal/db/replication/view -deep; }
 
 step_mutants() {
   test_packages
