@@ -183,6 +183,10 @@ func TestExitHidesNoLostMessage(t *testing.T) {
 						if errors.Is(err, os.ErrDeadlineExceeded) {
 							t.Fatalf("the subscriber is still connected with %d messages, want %d or a disconnect", got, messages)
 						}
+						// At these rates, a stopping host has the time to send its backlog.
+						if err != nil && name == "stop" && rate >= 250_000 {
+							t.Errorf("the subscriber was disconnected after %d messages, want all %d", got, messages)
+						}
 						if err != nil {
 							return
 						}
