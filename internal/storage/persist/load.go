@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"lateral/cache"
@@ -99,11 +100,13 @@ type loader struct {
 	change         cache.Change
 
 	suspects []suspectLog // one for each log that was loaded
+	// writeFailure is the error of a write that had to succeed before the log may grow, or nil.
+	writeFailure error
 }
 
 // Load reads the files into the regions. open returns the Target for a region, or nil if the node
-// does not persist that region. Damage is reported in Loaded, not as an error. If Load fails, it
-// has changed no data in the files.
+// does not persist that region. Damage is reported in Loaded, and a full or failing disk in Status.
+// Neither is an error. If Load fails, it has changed no data in the files.
 func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	l := &loader{writer: &s.writer, open: open, targets: map[string]Target{}}
 	l.Notes = map[string]string{}
@@ -132,11 +135,19 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	case len(l.Damage)+len(l.Unused) > 0:
 		l.setAside()
 	case l.log == nil:
-		err = l.rotate()
+		l.writeFailure = cmp.Or(l.writeFailure, l.rotate())
 	default:
-		l.rewriteSuspects()
+		l.writeFailure = cmp.Or(l.writeFailure, l.rewriteSuspects())
 	}
-	return l.Loaded, err
+	// Missing write access is a mistake in the set-up, which does not go away by itself.
+	if errors.Is(l.writeFailure, os.ErrPermission) || errors.Is(l.writeFailure, syscall.EROFS) {
+		s.Abandon()
+		return l.Loaded, l.writeFailure
+	}
+	if l.writeFailure != nil {
+		l.continueInMemory()
+	}
+	return l.Loaded, nil
 }
 
 // Abandon closes a Store that has been loaded but will not be started. Call it instead of Start and
@@ -182,13 +193,12 @@ func (l *loader) load(files []numberedFile) error {
 		return err
 	}
 	for _, f := range slices.Concat(leftovers, unused) {
-		if err := l.c.FS.Remove(f.path); err != nil {
-			return err
-		}
+		l.writeFailure = cmp.Or(l.writeFailure, l.c.FS.Remove(f.path))
 	}
 	// Make the removals durable. If a power failure brought a removed log back, it would appear to
 	// follow the log that is about to grow.
-	return l.c.FS.SyncDir(l.c.Dir)
+	l.writeFailure = cmp.Or(l.writeFailure, l.c.FS.SyncDir(l.c.Dir))
+	return nil
 }
 
 // openFile opens a file and reads its header. A bad header is returned as damage, along with the
@@ -288,7 +298,8 @@ func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFi
 	if l.log == nil && len(unused) > 0 && base == 0 {
 		l.number = 0
 	}
-	return unused, l.truncateLog()
+	l.writeFailure = l.truncateLog()
+	return unused, nil
 }
 
 // checkFollows returns an error unless f continues exactly where the previously loaded log ends.
@@ -340,7 +351,13 @@ func (l *loader) truncateLog() error {
 		return nil
 	}
 	l.number = l.logNumber
-	return errors.Join(l.log.Truncate(l.log.size), l.log.Sync())
+	if err := l.log.Truncate(l.log.size); err != nil {
+		return err
+	}
+	// This sync may report an old failure, although the disk works again. Its error is ignored,
+	// because rewriteSuspects writes and syncs the same blocks before the log grows.
+	l.log.Sync()
+	return nil
 }
 
 // loadBlock applies the block at an offset, and returns its end.

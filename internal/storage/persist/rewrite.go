@@ -33,25 +33,26 @@ func (s *suspectLog) noteBlock(block byteRange, sameProcess bool) {
 	s.blocks = append(s.blocks, block)
 }
 
-// rewriteSuspects makes the loaded logs durable before anything is appended to them. If that fails,
-// the node still starts, because it has the data in memory. It then writes a new log and snapshot,
-// which replace the old files.
-func (l *loader) rewriteSuspects() {
-	var err error
+// rewriteSuspects makes the loaded logs durable before anything is appended to them.
+func (l *loader) rewriteSuspects() error {
 	for _, suspect := range l.suspects {
-		err = l.rewrite(suspect)
-		if err != nil {
-			break
+		if err := l.rewrite(suspect); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		return
+	return nil
+}
+
+// continueInMemory lets the node start although a write has failed during Load. The data is in
+// memory, and a new log and snapshot replace the old files once the disk works.
+func (l *loader) continueInMemory() {
+	if l.log != nil {
+		l.otherBytes += l.log.size
 	}
-	l.otherBytes += l.log.size
 	l.orphanLog()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failure = err
+	l.failure = l.writeFailure
 }
 
 // rewrite writes the header and the suspect blocks of a log again, with the same bytes, and syncs them.
