@@ -230,20 +230,51 @@ func (a *assessment) checkRestorePoints() {
 	}
 }
 
-// checkBackups assesses a change of backup-every. A value without keep= is easily mistaken for one
-// that leaves the number of backups unchanged.
+// checkBackups assesses a change of backup-every. Both a wrong unit and a forgotten keep= shorten
+// the period that the backups cover.
 func (a *assessment) checkBackups() {
 	before, _ := retention.ParseBackups(a.Settings[setting.BackupEvery.Name])
 	after, _ := retention.ParseBackups(a.after[setting.BackupEvery.Name])
-	backups := 0
+	var times []time.Time
+	unprotected := 0
 	for _, p := range a.Points {
-		if p.Kind == archive.Regular && !p.Foreign { // Another cluster's backups are never pruned.
-			backups++
+		if p.Kind != archive.Regular || p.Foreign { // Another cluster's backups are never pruned.
+			continue
+		}
+		times = append(times, p.Time)
+		if !p.KeepUntil.After(a.Now) {
+			unprotected++
 		}
 	}
-	if after.Every > 0 && after.Keep != before.Keep && backups > after.Keep {
-		a.addEffect("Each host keeps only its last %s instead of %d. The next backup permanently deletes the older ones.", textfmt.Count(after.Keep, "backup"), backups)
+	if after.Every == 0 || len(times) == 0 {
+		return
 	}
+	covered := before.Period()
+	if before.Every == 0 { // The backups date from before the setting was turned off.
+		covered = slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare))
+	}
+	if after.Period() >= covered {
+		return
+	}
+	a.addEffect("Each host keeps its last %s, covering only %s instead of %s. Existing backups stay for the period for which they were made.",
+		textfmt.Count(after.Keep, "backup"), periodText(after.Period()), periodText(covered))
+	if unprotected > 0 {
+		a.addEffect("That period has passed for %s, which the next backups permanently delete.", textfmt.Count(unprotected, "backup"))
+	}
+}
+
+// periodText spells out the unit of a period, because the operator may have mistaken the unit.
+func periodText(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= 3*day:
+		return textfmt.Count(int(d/day), "day")
+	case d >= 3*time.Hour:
+		return textfmt.Count(int(d/time.Hour), "hour")
+	case d >= 3*time.Minute:
+		return textfmt.Count(int(d/time.Minute), "minute")
+	}
+	return textfmt.Count(int(d/time.Second), "second")
 }
 
 // checkAvailability assesses the settings that can lock clients out.

@@ -22,7 +22,8 @@ func pairs(text string) map[string]string {
 func TestAssess(t *testing.T) {
 	const defaults = "maxmemory 20000000 keep-flushed 6h backup-every 1d,keep=30 min-replicas-to-write 0 min-replicas-max-lag 10 maxclients 100 "
 	now := time.Unix(1e9, 0)
-	points := slices.Repeat([]archive.Summary{{Kind: archive.Regular}}, 9)
+	points := slices.Repeat([]archive.Summary{{Kind: archive.Regular, Time: now, KeepUntil: now.Add(time.Hour)}}, 8)
+	points = append(points, archive.Summary{Kind: archive.Regular, Time: now.Add(-96 * time.Hour)})
 	points = append(points, archive.Summary{Kind: archive.Flush, Time: now.Add(-time.Hour), Expires: now.Add(5 * time.Hour), Bytes: 5000})
 	points = append(points, archive.Summary{Kind: archive.Regular, Foreign: true})
 	replica := func(h *Host) { h.IsReplica = true }
@@ -63,8 +64,13 @@ func TestAssess(t *testing.T) {
 		{"", "keep-flushed 2m", nil, "up to 1 saved state", false},
 		{"", "keep-flushed 6h,max=2", nil, "up to 1 saved state", false},
 		{"", "keep-flushed 2h", nil, "", false},
-		{"", "backup-every 6h", nil, "last 7 backups instead of 9", false},
-		{"", "backup-every 6h,keep=9", nil, "", false},
+		{"", "backup-every 6h", nil, "only 42 hours instead of 30 days", false},
+		{"backup-every 6h", "backup-every 6m", nil, "only 42 minutes instead of 42 hours", false},
+		{"", "backup-every 1d,keep=3", nil, "has passed for 1 backup,", false},
+		{"backup-every off", "backup-every 1s", nil, "only 7 seconds instead of 4 days", false},
+		{"backup-every off", "backup-every 1d", nil, "", false},
+		{"", "backup-every 6h,keep=120", nil, "", false},
+		{"", "backup-every 1s", func(h *Host) { h.Points = nil }, "", false},
 		{"", "min-replicas-to-write 2", nil, "All writes fail", false},
 		{"", "min-replicas-to-write 1", nil, "", false},
 		{"min-replicas-to-write 2 min-replicas-max-lag 0", "min-replicas-max-lag 10", nil, "All writes fail", false},

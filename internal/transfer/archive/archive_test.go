@@ -261,6 +261,7 @@ func TestBackupsOfAnotherClusterDoNotCount(t *testing.T) {
 		t.Error("the other cluster's backup postpones the first regular backup")
 	}
 	for range 3 {
+		now = now.Add(24 * time.Hour)
 		backUp(joined)
 	}
 	expect(joined, 2, 2)

@@ -52,6 +52,8 @@ type backupSchedule struct {
 	last    Record    // the latest backup of any kind
 	regular time.Time // time of the latest regular backup
 	began   time.Time // start of the regular backup in progress, or zero
+	// recorded is the setting that was last passed to recordRetention.
+	recorded retention.Backups
 
 	failure error
 	pause   time.Duration
@@ -152,6 +154,10 @@ func (a *Archive) noteExternal(r Record) error {
 
 func (a *Archive) backUpIfDue(ctx context.Context) {
 	before := a.current()
+	if before.Backups != before.recorded {
+		a.recordRetention(before.Backups)
+		a.update(func(s *backupSchedule) { s.recorded = before.Backups })
+	}
 	if !before.isDue(a.c.Now()) {
 		return
 	}
@@ -159,7 +165,7 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 	// Prune before retrying, because the operator may have lowered the number of backups to free
 	// disk space.
 	if before.failure != nil {
-		a.pruneBackups("", before.Keep)
+		a.pruneForSpace(before.Backups)
 	}
 	made, err := a.backUp(ctx, Regular)
 	if ctx.Err() != nil {
@@ -199,6 +205,9 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (_ Record, failure erro
 	if err != nil {
 		return Record{}, err
 	}
+	if schedule := a.current(); kind == Regular {
+		p.interval, p.KeepUntil = schedule.Every, schedule.KeepUntil(p.Time)
+	}
 	// Fail early, and again while writing, if the backup would use up the disk reserve.
 	out := diskReserveWriter{dir: p.Dir, reserve: a.reserveIn(p.Dir)}
 	if err := out.check(0); err != nil {
@@ -222,35 +231,6 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (_ Record, failure erro
 		s.forgetFailure()
 	})
 	return p.record(), nil
-}
-
-// pruneBackups deletes the oldest regular backups until only the number given by keep are left. It
-// never deletes justWritten, the name of the backup that has just been made. It also keeps the
-// latest backup that contains keys, so that empty backups after a flush cannot push out the last
-// useful one. The backups of another cluster are neither counted nor deleted, because they may be
-// all that is left of that cluster.
-func (a *Archive) pruneBackups(justWritten string, keep int) {
-	kept, hasKeys := 0, false
-	if justWritten != "" {
-		kept++
-	}
-	for _, p := range a.c.Lineage.markForeign(a.backupFiles()) {
-		if p.Kind != Regular || p.Foreign {
-			continue
-		}
-		lastWithKeys := !hasKeys && (p.Keys == nil || *p.Keys > 0)
-		hasKeys = hasKeys || lastWithKeys
-		if p.Name == justWritten { // it may not sort first if the clock was set back
-			continue
-		}
-		kept++
-		if kept <= keep || lastWithKeys {
-			continue
-		}
-		if err := p.removeFile(); err != nil {
-			a.c.Log.Warn("an old backup cannot be deleted", "error", err)
-		}
-	}
 }
 
 // A diskReserveWriter fails a write that would leave less than reserve bytes free for the node's

@@ -35,6 +35,10 @@ type pointDetails struct {
 	Databases []int     `json:"databases,omitempty"`
 	Regions   []string  `json:"regions,omitempty"`
 	Cluster   string    `json:"cluster,omitempty"`
+
+	// Only regular backups have these fields.
+	Interval  time.Duration `json:"interval,omitempty"`
+	KeepUntil time.Time     `json:"keep_until,omitzero"`
 }
 
 // ownDir returns a directory below Config.Dir, or "" without a state directory.
@@ -69,8 +73,8 @@ func appendFiles(points []Point, dir string) []Point {
 		var d pointDetails
 		d.Time, _ = time.Parse(timeLayout, match[3])
 		readJSON(filepath.Join(dir, match[1]+detailsSuffix), &d)
-		p := Point{Regions: d.Regions, Dir: dir, fs: vfs.OS{}}
-		p.Summary = Summary{Name: match[1], Kind: Kind(match[2]), Time: d.Time, Keys: d.Keys, Databases: d.Databases, Cluster: d.Cluster}
+		p := Point{Regions: d.Regions, Dir: dir, fs: vfs.OS{}, interval: d.Interval}
+		p.Summary = Summary{Name: match[1], Kind: Kind(match[2]), Time: d.Time, Keys: d.Keys, Databases: d.Databases, Cluster: d.Cluster, KeepUntil: d.KeepUntil}
 		p.addFile(e.Name(), info.Size())
 		points = append(points, p)
 	}
@@ -113,10 +117,10 @@ func removeUnfinished(dir string, names []string) {
 
 func (p *Point) detailsPath() string { return filepath.Join(p.Dir, p.Name+detailsSuffix) }
 
-// writeDetails writes the point's metadata file. It must be called before the RDB file gets its
-// final name.
+// writeDetails writes the point's metadata file. The first call must come before the RDB file gets
+// its final name.
 func (p *Point) writeDetails() error {
-	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions, p.Cluster})
+	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions, p.Cluster, p.interval, p.KeepUntil})
 }
 
 func (p *Point) removeFile() error {

@@ -58,6 +58,8 @@ type Summary struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Foreign is true if that was another cluster than the one that the host now belongs to.
 	Foreign bool `json:"foreign,omitempty"`
+	// KeepUntil is the time before which newer backups do not replace a regular backup.
+	KeepUntil time.Time `json:"keep_until,omitzero"`
 }
 
 // A Point is a restore point. It is a single RDB file, except for a flush and for a moved data
@@ -70,7 +72,8 @@ type Point struct {
 	Files   map[string]int64 `json:"files,omitempty"`
 	Flushes []flushed.Flush  `json:"flushes,omitempty"`
 
-	fs vfs.FS
+	fs       vfs.FS
+	interval time.Duration // of backup-every when a regular backup was made; 0 if unknown
 }
 
 // Path returns the path of the RDB file, for a Point that consists of one.

@@ -29,6 +29,17 @@ type Backups struct {
 	Keep  int
 }
 
+// Period returns how far back the backups reach. It is capped at a century, to prevent an overflow.
+func (b Backups) Period() time.Duration {
+	if b.Every == 0 {
+		return 0
+	}
+	return b.Every * min(time.Duration(b.Keep), 100*maxPeriod/b.Every)
+}
+
+// KeepUntil returns when a backup from the given time is due to be replaced, if no backup is missed.
+func (b Backups) KeepUntil(made time.Time) time.Time { return made.Truncate(b.Every).Add(b.Period()) }
+
 // Flushed is a value of keep-flushed, such as 6h or 1d,max=2gb. The zero value is off.
 type Flushed struct {
 	For time.Duration
