@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,7 +51,9 @@ func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) erro
 	if err != nil {
 		return err
 	}
-	var databases []int
+	// Always scan database 0. A server that lists no database is not necessarily empty: it may be a
+	// proxy, or be unable to serve keys at all.
+	databases := []int{0}
 	var done, total int64
 	for line := range strings.Lines(info.Text) {
 		var database int
@@ -61,7 +64,7 @@ func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) erro
 		}
 	}
 	w := rdb.NewWriter(to, rdb.Redis74, time.Now().UnixMilli())
-	for _, database := range databases {
+	for _, database := range slices.Compact(databases) {
 		err := scanDatabase(ctx, c, database, func(e *rdb.Entry) error {
 			done++
 			j.report(Scanning, done, total)

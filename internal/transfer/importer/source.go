@@ -246,16 +246,16 @@ func timeOf(r respclient.Reply) (ms int64, ok bool) {
 	return 1000*r.Items[0].Int() + r.Items[1].Int()/1000, true
 }
 
-// inspect warns if the source is a cluster shard or its clock is off, records the clock difference,
-// and compares its settings with the cluster's.
+// inspect checks what kind of server the source is, warns if its clock is off, records the clock
+// difference, and compares its settings with the cluster's.
 func (j *importJob) inspect(ctx context.Context, c *controlConn) error {
 	before := time.Now().UnixMilli()
-	replies, err := c.pipeline(ctx, []string{"INFO", "cluster"}, []string{"TIME"})
+	replies, err := c.pipeline(ctx, []string{"INFO"}, []string{"TIME"})
 	if err != nil {
 		return err
 	}
-	if replies[0].Field("cluster_enabled") == "1" {
-		j.note("the source is one shard of a Redis Cluster: import each primary, with --merge")
+	if err := j.checkRole(ctx, c, replies[0]); err != nil {
+		return err
 	}
 	const tolerance = 1000
 	theirs, known := timeOf(replies[1])
