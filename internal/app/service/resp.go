@@ -176,7 +176,7 @@ func (v *service) openRESP(listeners map[string]string, hosts *topology.Director
 	o, c := v.options, v.databases.ServerConfig(v.node)
 	c.Open, c.Memory = v.openRegion, directMemory
 	c.ObserveWait, c.SampleRate = v.observeWait, metrics.SampleRate
-	c.Service, c.Logger, c.SaveDir = o.Service, v.log, v.saveDir()
+	c.Service, c.Logger, c.SaveDir = o.Service, v.log, o.saveDir()
 	c.BackupDir, err = v.backupDir()
 	if err != nil {
 		return nil, err

@@ -28,10 +28,10 @@ func (v *service) listenForCommands() []net.Listener {
 
 // saveDir returns the directory for dump.rdb, or "" if there is none. Each service has its own,
 // because the services of a host share one state directory.
-func (v *service) saveDir() string {
-	dir, err := v.options.dirForData()
+func (o *Options) saveDir() string {
+	dir, err := o.dirForData()
 	if err == nil {
-		dir, err = filepath.Abs(filepath.Join(dir, v.options.Service+".dump"))
+		dir, err = filepath.Abs(filepath.Join(dir, o.Service+".dump"))
 	}
 	if err != nil {
 		return ""

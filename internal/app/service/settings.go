@@ -64,7 +64,8 @@ func (o *Options) Settings(p *Plan) map[string]cache.Setting {
 	}
 	maps.Copy(all, o.redis.Directives()) // Config.Directives is empty if the files have errors
 	maps.Copy(all, p.Config.Directives)
-	if dir, err := o.dirForData(); err == nil {
+	// As in CONFIG GET, dir is where scripts find dump.rdb, which is inside the configured directory.
+	if dir := o.saveDir(); dir != "" {
 		replace("dir", dir)
 	}
 	return all

@@ -60,8 +60,7 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 func (s *Server) allSettings() map[string]cache.Setting {
 	all := s.describeSettings()
 	for name, own := range s.hostSettings() {
-		// For CONFIG GET, dir is the directory of dump.rdb, which is inside the configured directory.
-		if _, inForce := all[name]; !inForce || name == setting.Dir.Name {
+		if _, inForce := all[name]; !inForce {
 			all[name] = own
 		}
 	}
