@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 
@@ -11,18 +12,22 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// This file implements the one rule for commands that can drop keys, take a working host out of
-// service or reduce redundancy. docs/guide/mistakes.md lists these commands. Each of them:
+// This file implements the one rule for commands that can drop keys or backups, take a working host
+// out of service or reduce redundancy. docs/guide/mistakes.md lists these commands. Each of them:
 //
 //  1. works out the harm that it would do, and passes that to confirm;
-//  2. saves the keys that it would drop (confirm_keys.go);
+//  2. saves the keys that it would drop (confirm_keys.go), or the file (confirm_file.go);
 //  3. acts, and passes the commands that undo the step to printUndo.
 //
 // All of these messages go to standard error, because scripts parse standard output.
 
 // A confirmation holds the flag of a destructive command.
 type confirmation struct {
-	Yes bool `help:"Do not ask for confirmation at a terminal."`
+	Yes bool `help:"Do not ask for confirmation."`
+
+	// inputIsData is true if the command reads its data from standard input, as in
+	// "echo INVITATION | lateral join -". The answer then has to come from the terminal itself.
+	inputIsData bool
 }
 
 // confirm prints the effects of a step, and asks the operator whether to continue. It returns
@@ -31,7 +36,18 @@ type confirmation struct {
 // In a script, and with --yes, confirm prints the effects as warnings and does not ask. Neither does
 // it ask if standard error is redirected, because the question would be invisible.
 func (c *confirmation) confirm(ctx context.Context, s *console.Streams, effects ...string) error {
-	asks := len(effects) > 0 && !c.Yes && s.Interactive() && s.Err.Terminal
+	if len(effects) == 0 {
+		return nil
+	}
+	caller := findCaller()
+	asks := !c.Yes && s.Err.Terminal && caller != calledByScript
+	if asks && c.inputIsData && caller == calledAtPrompt {
+		if terminal, err := os.Open("/dev/tty"); err == nil {
+			defer terminal.Close()
+			s = &console.Streams{In: terminal, Out: s.Out, Err: s.Err}
+		}
+	}
+	asks = asks && s.Interactive()
 	for _, effect := range effects {
 		if !asks {
 			effect = "warning: " + effect
