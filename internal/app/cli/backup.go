@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -28,6 +26,8 @@ type backupCmd struct {
 	For                string `placeholder:"SERVER" enum:",redis6,redis7,redis7.4,redis8,valkey8,valkey9" default:"" help:"The server that is to load it: redis6, redis7, redis7.4, redis8, valkey8 or valkey9. Default: the lowest version of the format that holds the data."`
 	DropFieldLifetimes bool   `help:"Write hashes without the TTLs of their fields."`
 	PrefixDB           int    `name:"prefix-db" placeholder:"N" help:"Database for the keys with a mapped prefix; default 0."`
+	Overwrite          bool   `help:"Replace the file whatever it contains, without asking and without keeping it."`
+	confirmation
 	inspect.Selector
 }
 
@@ -35,11 +35,16 @@ func (*backupCmd) Help() string {
 	return `Writes a consistent snapshot of all databases, while clients keep working. Redis,
 Valkey and lateral restore can load the file. The file also contains the cluster's
 settings and users, with the hashes of their passwords, so only its owner can read
-it. An existing file is replaced only when the new backup is complete. For regular
-backups on all hosts: lateral config set backup-every 1d
+it. For regular backups on all hosts: lateral config set backup-every 1d
+
+An existing file is replaced only when the new backup is complete. If that file is
+a much larger backup, or not a backup, the command asks at a prompt, and keeps the
+file under another name.
 
 Redis and Valkey store the TTLs of hash fields differently. If any field has a
 TTL, the file is for Redis 7.4 or later, unless --for says otherwise.
+
+Exit status: 0 written; 1 not confirmed; 2 error.
 
 Examples:
 
@@ -76,9 +81,9 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.File == "" {
 		return c.backUpOnService(ctx, conn, s)
 	}
-	result, err := c.downloadBackup(conn, s)
+	result, err := c.downloadBackup(ctx, conn, s)
 	switch {
-	case err != nil && ctx.Err() != nil:
+	case err != nil && ctx.Err() != nil && !errors.Is(err, console.No):
 		return errors.New("interrupted; there is no new backup")
 	case err != nil:
 		return err
@@ -142,7 +147,7 @@ func (c *backupCmd) recordLastBackup(ctx context.Context, r backupResult) {
 
 // downloadBackup requests a backup from the service and writes it to c.File. The service replies
 // with a JSON summary, and then streams the RDB file on the same connection.
-func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
+func (c *backupCmd) downloadBackup(ctx context.Context, conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
 	options, _ := json.Marshal(backup.Options{Version: backupVersions[c.For], DropFieldLifetimes: c.DropFieldLifetimes, PrefixDatabase: c.PrefixDB})
 	reply, err := conn.Do("LATERAL.BACKUP", string(options))
 	if err != nil {
@@ -157,34 +162,16 @@ func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r
 		return r, err
 	}
 	meter := newProgressMeter(s.Err)
-	defer meter.End()
-	write := func(to io.Writer) error { return r.copyAndVerify(to, conn, meter) }
+	write := func(to io.Writer) (keys int, err error) {
+		defer meter.End()
+		return r.Keys, r.copyAndVerify(to, conn, meter)
+	}
 	if c.File == "-" {
-		err = write(s.Out)
+		_, err = write(s.Out)
 	} else {
-		err = replaceFile(c.File, write)
+		err = outputFile{path: c.File, overwrite: c.Overwrite, confirmation: c.confirmation}.write(ctx, s, write)
 	}
 	return r, err
-}
-
-// replaceFile atomically replaces the file at path with what the callback writes. It refuses if the
-// path exists but is not a regular file, for example a device or a pipe.
-func replaceFile(path string, write func(io.Writer) error) error {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return &console.Problem{Saw: path + " is not a regular file", Do: "name a file, or - for standard output"}
-	}
-	err := backup.WriteFile(path, write)
-	failed, ok := errors.AsType[*fs.PathError](err)
-	if !ok || failed.Op != "open" {
-		return err
-	}
-	// The error mentions a temporary file that the user does not know, so report the directory
-	// instead.
-	dir := filepath.Dir(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return &console.Problem{Saw: "no backup: there is no directory " + dir, Do: "make it, or name a file elsewhere", Err: err}
-	}
-	return &console.Problem{Saw: fmt.Sprintf("no backup: directory %s: %v", dir, failed.Err), Do: "name a file elsewhere", Err: err}
 }
 
 // copyAndVerify copies an RDB file and decodes it along the way, so that a corrupt backup is

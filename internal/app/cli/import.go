@@ -52,7 +52,7 @@ damaged, has a module's data type, is an append-only file, or does not fit on ev
 host. Clients wait while the keys are stored, so they see either the old or the new
 data.
 
-If the databases are not empty, add --merge or --flush. At a terminal, the command
+If the databases are not empty, add --merge or --flush. At a prompt, the command
 then asks before it changes or removes keys. To keep the keys of two servers apart,
 load the second server into other databases with --map-db.
 
@@ -77,6 +77,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	// The first signal starts a graceful stop. Restore the default handlers then, so that a second
 	// signal exits at once.
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) })
+	c.inputIsData = c.Source == "-"
 	view := &importView{progressMeter: newProgressMeter(s.Err)}
 	result, err := c.run(ctx, s, view)
 	view.End()

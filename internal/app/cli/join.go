@@ -9,10 +9,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
-	"lateral/internal/app/service"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/inspect"
 )
@@ -25,7 +25,10 @@ type joinCmd struct {
 	Full       bool   `xor:"role" help:"Hold all keys, and vote. This is the default for a host that is new to the cluster."`
 	Force      bool   `help:"Join even if this host has keys and the cluster has none; lateral restore can bring the keys back. On a host of the cluster: accept a changed secret."`
 	Again      bool   `help:"Rejoin as a new host, without an invitation, after this host was removed or its data is unrelated to the cluster's."`
+	confirmation
 	memberFlags
+
+	confirmedAt time.Time // when the replacement of this host's keys was confirmed; zero if it has none
 }
 
 func (*joinCmd) Help() string {
@@ -34,6 +37,9 @@ cluster.secret to the same place as lateral invite, and restarts the local serve
 The server loads the cluster's data, and moves its own data to a backup directory,
 from which lateral restore can bring it back. The hosts find each other through the
 invitation's addresses or by multicast, and encrypt their connections.
+
+If this host has keys, the command shows how many keys each side has, and asks at a
+prompt. Without --force, it refuses to replace keys with an empty cluster.
 
 The hosts that start a cluster keep their settings and users. A host that joins later
 uses the cluster's settings and users, but keeps its own password until the cluster
@@ -46,7 +52,7 @@ the addresses and a rotated secret, and lets a removed host rejoin. To move such
 host to another cluster, run lateral leave first. If the server cannot start with the
 new files, the host is left unchanged.
 
-The exit status is 1 if the files were written but the running server reaches no peer.
+The exit status is 1 if you decline, or if the running server reaches no peer.
 It is 0 on a host that is listed in the invitation and waits for the other listed
 hosts: a new cluster starts when all of them, and at least two, have joined.
 
@@ -76,12 +82,16 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	var answered bool
 	runs, err := m.apply(ctx, s, func() (err error) {
-		answered, err = c.writeClusterFiles(ctx, m, v)
+		answered, err = c.writeClusterFiles(ctx, s, m, v)
 		c.noteIgnoredPort(m)
 		return err
 	})
-	if err != nil || !runs {
+	if err != nil {
 		return err
+	}
+	defer c.printRestore(ctx, s, m)
+	if !runs {
+		return nil
 	}
 	named := m.isListedIn(v)
 	return awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
@@ -100,7 +110,7 @@ func needsNoPeer(st *cache.Status, isListed bool) bool {
 
 // writeClusterFiles updates the host's files so that it belongs to the invitation's cluster.
 // answered reports whether another host of that cluster is known to be running.
-func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
+func (c *joinCmd) writeClusterFiles(ctx context.Context, s *console.Streams, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	k, err := m.relationTo(v)
 	if err != nil {
 		return false, err
@@ -112,19 +122,19 @@ func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invit
 	// A host without a cluster joins, a host with nothing to lose starts over, and a host of this
 	// cluster updates its files. A host of another cluster is refused.
 	case k == inNoCluster:
-		return c.join(ctx, m, v, v.Peers())
+		return c.join(ctx, s, m, v, v.Peers())
 	case c.mayMove(ctx, m, v, k):
-		return c.move(ctx, m, v)
+		return c.move(ctx, s, m, v)
 	case k == inSameCluster:
 		if err := m.renewSecretFile(v); err != nil {
 			m.change.addMessage("The rotated secret is only in the state directory: %v", err)
 		}
-		return c.update(ctx, m, v)
+		return c.update(ctx, s, m, v)
 	case k == withOtherSecret && c.Force:
 		if err := c.adoptSecret(ctx, m, v); err != nil {
 			return false, err
 		}
-		return c.update(ctx, m, v)
+		return c.update(ctx, s, m, v)
 	}
 	return false, m.otherClusterProblem(v, k)
 }
@@ -137,6 +147,7 @@ func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invit
 		return invitation.Read(argument)
 	}
 	if !s.Interactive() {
+		c.inputIsData = true
 		return invitation.From(s.In)
 	}
 	line, err := s.ReadSecret(ctx, "Paste the invitation (it is not shown)")
@@ -148,7 +159,7 @@ func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invit
 
 // join writes the files for a host that is new to the cluster. The files list all addresses of the
 // invitation, because any one host may be gone when this host later starts without its data.
-func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
+func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *localMember, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
 	answering, unreached := m.withoutOwnAddresses(v).Reach(ctx)
 	// If a host rejects the secret, the invitation is normally wrong. The exception is when this
@@ -159,7 +170,7 @@ func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitat
 		return false, &console.Problem{Saw: unreached.Error(), Why: "the invitation is mistyped or outdated, or the clocks differ; nothing was changed", Err: unreached,
 			Do: "run lateral invite on that host again, and use the new invitation; if this invitation should replace that host's, run lateral join on that host first"}
 	}
-	if err := c.checkDirection(ctx, m, v, answering); err != nil {
+	if err := c.checkDirection(ctx, s, m, v, answering); err != nil {
 		return false, err
 	}
 	settings := append(peers, c.role().Settings()...)
@@ -221,18 +232,9 @@ func (c *joinCmd) roleChange(m *localMember) (added []invitation.Setting, remove
 	return slices.DeleteFunc(wanted, func(s invitation.Setting) bool { return slices.Contains(present, s) }), removed
 }
 
-// checkDirection refuses to join a host that has keys to an empty cluster, unless --force is given.
-// The user most likely meant to join the other way round.
-func (c *joinCmd) checkDirection(ctx context.Context, m *localMember, v invitation.Invitation, answering []string) error {
-	if c.Force {
-		return nil
-	}
-	return service.CheckJoin(ctx, v, answering, func() int { return m.storedKeyCount(ctx) }, "--force")
-}
-
 // update handles a join on a host whose files already belong to the cluster. It updates the peer
 // addresses and the role, and makes a removed host rejoin.
-func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
+func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	settings, removed := c.roleChange(m)
 	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeyCount(ctx) > 0
 	// Check whether the role may change. A host that rejoins as a new host can take any role.
@@ -271,9 +273,9 @@ func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invit
 	}
 	m.reportRemovedRoles(removed)
 	if needsReset(&m.status) {
-		m.rejoinAsNew()
+		err = c.rejoinAsNew(ctx, s, m)
 	}
-	return m.change.reset || len(answering) > 0, nil
+	return m.change.reset || len(answering) > 0, err
 }
 
 func (m *localMember) reportRemovedRoles(keys []string) {
@@ -317,13 +319,20 @@ func needsReset(st *cache.Status) bool {
 	return obstacleOf(st) == cache.ObstacleRemoved || obstacleOf(st) == cache.ObstacleUnrelated
 }
 
-func (m *localMember) rejoinAsNew() {
+// rejoinAsNew makes the host start again without its data. The keys of a removed host are only an
+// outdated replica, so that case needs no confirmation.
+func (c *joinCmd) rejoinAsNew(ctx context.Context, s *console.Streams, m *localMember) error {
 	why := "This host was removed."
 	if obstacleOf(&m.status) == cache.ObstacleUnrelated {
 		why = "The data of this host is unrelated to the cluster's."
+		keys := m.keyCount()
+		if err := c.confirmReplacement(ctx, s, keys, "this host has "+console.Count(keys, "key")+" from an unrelated history"); err != nil {
+			return err
+		}
 	}
 	m.change.addMessage("%s It joins as a new host, and moves its data to a backup directory; lateral restore brings the data back.", why)
 	m.change.reset, m.change.rejoin = true, true
+	return nil
 }
 
 // rejoin implements --again: it resets the running node so that it joins its cluster as a new host.
@@ -341,7 +350,9 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "as far as this host knows, it has not been removed, and has no unrelated data", Do: "lateral status shows its state"}
 	}
 	m := &localMember{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
-	m.rejoinAsNew()
+	if err := c.rejoinAsNew(ctx, s, m); err != nil {
+		return err
+	}
 	if files := m.status.Files; len(files) > 0 {
 		m.path, m.explicitConfig, m.packaged = files[0], true, isPackaged(files[0])
 	}
@@ -349,5 +360,6 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if err != nil || !runs {
 		return err
 	}
+	defer c.printRestore(ctx, s, m)
 	return awaitPeers(ctx, s, m, true, func(*cache.Status) bool { return false })
 }

@@ -102,7 +102,7 @@ func (c *joinCmd) mayMove(ctx context.Context, m *localMember, v invitation.Invi
 
 // move replaces all settings that an earlier invite or join has written, and joins as a new host.
 // Lines that the operator wrote are kept.
-func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
+func (c *joinCmd) move(ctx context.Context, s *console.Streams, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	peers := m.peerSettings(v)
 	_, removed := c.roleChange(m)
 	keys := slices.Concat(invitationKeys, removed)
@@ -113,15 +113,15 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 	}
 	// Also remove the keys of the requested role, because c.join writes them again among the new
 	// lines.
-	for _, s := range c.role().Settings() {
-		keys = append(keys, s.Key)
+	for _, setting := range c.role().Settings() {
+		keys = append(keys, setting.Key)
 	}
 	if err := m.removeClusterSettings("", keys); err != nil {
 		return false, err
 	}
 	m.reportRemovedRoles(removed)
 	m.change.reset = true
-	return c.join(ctx, m, v, peers)
+	return c.join(ctx, s, m, v, peers)
 }
 
 // adoptSecret writes the invitation's secret on a host that has missed a change of its cluster's

@@ -37,7 +37,7 @@ type restoreCmd struct {
 	Evict    bool   `help:"Evict keys if the data does not fit into memory."`
 	Settings bool   `help:"Also restore the backup's settings and users."`
 	Force    bool   `help:"Restore even if there is too little disk space to save the present keys."`
-	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
+	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and leave the cluster unchanged."`
 	Delete   bool   `xor:"action" help:"Delete the named data on all hosts."`
 	TempDir  string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
 	confirmation
@@ -59,7 +59,7 @@ func (*restoreCmd) Help() string {
 
 With a name, the command replaces the listed databases with that data, on all hosts.
 Clients wait meanwhile, so they see either the old or the new data. Keys that have
-expired are not restored. At a terminal, the command asks before it changes or
+expired are not restored. At a prompt, the command asks before it changes or
 removes keys. It then prints how to undo the restore.
 
 A backup also has the cluster's settings and users. The command shows how they
@@ -236,9 +236,11 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 		return c.load(ctx, s, view, file, e.Policy(), e.Regions())
 	}
 	view.End()
-	err = replaceFile(c.To, func(to io.Writer) error {
-		_, err := io.Copy(to, io.NewSectionReader(file, 0, math.MaxInt64))
-		return err
+	err = outputFile{path: c.To, confirmation: c.confirmation}.write(ctx, s, func(to io.Writer) (keys int, err error) {
+		// A damaged restore point is copied too, and counts with the keys that can be read.
+		keys, _ = countBackupKeys(ctx, io.NewSectionReader(file, 0, math.MaxInt64))
+		_, err = io.Copy(to, io.NewSectionReader(file, 0, math.MaxInt64))
+		return keys, err
 	})
 	if err != nil {
 		return err
@@ -278,7 +280,7 @@ func (c *restoreCmd) openFile(in io.Reader) (*os.File, error) {
 	if c.Name != "-" {
 		return os.Open(c.Name)
 	}
-	c.Name = "standard input"
+	c.Name, c.inputIsData = "standard input", true
 	return spool(c.TempDir, in)
 }
 

@@ -37,6 +37,10 @@ func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *in
 	// An RDB file has neither groups nor tags, so only a prefix or a whole database can be saved.
 	_, unserved := os.Stat(inspect.RESPSocket(o.Dir(), service.Service))
 	isDatabase := unserved == nil && slices.Contains(slices.Collect(maps.Values(node.Status.Databases)), region)
+	// A local flush bypasses the log, so it makes no restore point.
+	if isDatabase && node.Status.Order != nil && cmd.Origin == cache.LocalOnly && cmd.Op != cache.Remove {
+		return afterwards, g.confirm(ctx, s, "This removes keys from "+textfmt.Region(region)+" on this host only, and does not save them.")
+	}
 	if !isDatabase || cmd.Op == cache.RemoveGroup || cmd.Op == cache.RemoveTag {
 		return afterwards, g.confirm(ctx, s, removalEffects(&node.Status, region, cmd)...)
 	}

@@ -25,33 +25,52 @@ func StoredKeys(ctx context.Context, dir string) int {
 // HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
 func HasStayedAlone(dir, cluster string) bool { return membership.HasStayedAlone(dir, cluster) }
 
-// CheckJoin returns an error if a host that has keys is about to join a cluster that is or may be
-// empty. The user most likely meant to join in the other direction.
-//
-// The parameter answering lists the cluster's addresses that have responded. force is the name of
-// the flag that overrides the check, for the error message.
-func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
-	state := "does not respond, and may be empty"
-	if len(answering) > 0 {
-		switch theirs := v.Keys(ctx, answering); {
-		case theirs > 0:
-			return nil
-		case theirs == 0:
-			state = "is empty"
-		default:
-			state = "does not report its number of keys"
-		}
+// JoinCounts holds the numbers of keys on a host and in the cluster that the host is about to join.
+type JoinCounts struct {
+	Own int
+
+	cluster     string
+	responds    bool
+	clusterKeys int64 // negative if unknown
+}
+
+// CountForJoin asks the cluster for its number of keys, unless the host has no keys to lose. The
+// parameter answering lists the cluster's addresses that have responded.
+func CountForJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys int) JoinCounts {
+	c := JoinCounts{Own: ownKeys, cluster: v.Cluster, responds: len(answering) > 0, clusterKeys: -1}
+	if ownKeys > 0 {
+		c.clusterKeys = v.Keys(ctx, answering)
 	}
-	keys := ownKeys()
-	if keys == 0 {
+	return c
+}
+
+// String returns both counts as a clause.
+func (c JoinCounts) String() string {
+	state := "has " + console.Count(int(c.clusterKeys), "key")
+	switch {
+	case !c.responds:
+		state = "does not respond, and may be empty"
+	case c.clusterKeys == 0:
+		state = "is empty"
+	case c.clusterKeys < 0:
+		state = "does not report its number of keys"
+	}
+	return fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(c.Own, "key"), c.cluster, state)
+}
+
+// CheckDirection returns an error if the host has keys, and the cluster is or may be empty. The user
+// most likely meant to join in the other direction. force is the name of the flag that overrides the
+// check, for the error message.
+func (c JoinCounts) CheckDirection(force string) error {
+	if c.Own == 0 || c.clusterKeys > 0 {
 		return nil
 	}
-	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
+	return &console.Problem{Saw: c.String(),
 		Why: "joining replaces this host's data with the cluster's; nothing was changed",
 		Do:  "to keep the keys, run lateral invite here, and run the command that it prints on the other host; to move them to a backup directory, add " + force}
 }
 
-// checkJoin runs CheckJoin if --join makes this host join a new cluster.
+// checkJoin checks the direction of the join if --join makes this host join a new cluster.
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
 	dir := local.DataDir(stateDir, o.Service)
@@ -63,5 +82,8 @@ func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 		return err
 	}
 	answering, _ := invited.Reach(ctx)
-	return CheckJoin(ctx, invited, answering, func() int { return StoredKeys(ctx, dir) }, "--join-force")
+	if invited.Keys(ctx, answering) > 0 {
+		return nil // Counting this host's keys would load all its files.
+	}
+	return CountForJoin(ctx, invited, answering, StoredKeys(ctx, dir)).CheckDirection("--join-force")
 }

@@ -17,6 +17,9 @@
 //   - The removal has been synced, so a power failure cannot bring back a shortened file.
 //   - The file system is local. A lease does not reveal readers on other machines.
 //
+// A bind mount of a single file cannot be detected. Remove and Rename are therefore only for files
+// in Lateral's own directories, and not for a backup at a path that the user has given.
+//
 // On a nearly full disk, on other file systems and on systems other than Linux, files are freed at
 // once.
 package reclaim

@@ -14,7 +14,15 @@ import (
 
 // WriteFile atomically replaces the file at path with the output of write. The new file is synced,
 // and is readable only by its owner. A crash may leave behind a file whose name ends in ".partial".
+//
+// The replaced file is truncated gradually, so path must be in one of Lateral's own directories.
 func WriteFile(path string, write func(io.Writer) error) error {
+	return WriteAndRename(path, write, reclaim.Rename)
+}
+
+// WriteAndRename writes a private temporary file next to path, syncs it, and calls rename to move it
+// to path. The temporary file is removed if any step fails.
+func WriteAndRename(path string, write func(io.Writer) error, rename func(from, to string) error) error {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, filepath.Base(path)+".*"+partialSuffix)
 	if err != nil {
@@ -29,7 +37,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	if err := reclaim.Rename(f.Name(), path); err != nil {
+	if err := rename(f.Name(), path); err != nil {
 		return err
 	}
 	vfs.OS{}.SyncDir(dir) // not every system can sync a directory
