@@ -76,8 +76,8 @@ type commands struct {
 	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a database or region."`
 
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
-	Config   configCmd   `cmd:"" group:"operate" help:"Store the keys in a Valkey Cluster when they outgrow the hosts' memory."`
-	Tier     tierCmd     `cmd:"" group:"operate" help:"Keep the keys in a Valkey Cluster, beyond the memory of the hosts."`
+	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings, such as the password."`
+	Tier     tierCmd     `cmd:"" group:"operate" help:"Store the keys in Valkey when they outgrow the hosts' memory."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Rotate   rotateCmd   `cmd:"" group:"operate" help:"Replace the cluster's secret on all hosts."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or edit a file of cluster secrets."`

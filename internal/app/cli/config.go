@@ -20,7 +20,7 @@ type configCmd struct {
 	Check     checkCmd     `cmd:"" help:"Check this host's settings and files before a start."`
 	Show      showCmd      `cmd:"" help:"Print the effective value of every setting, and its source."`
 	Get       configGetCmd `cmd:"" help:"Print the effective value of one setting."`
-	Set       setCmd       `cmd:"" help:"Change a setting permanently on all hosts."`
+	Set       setCmd       `cmd:"" help:"Change a setting, usually permanently and on all hosts."`
 	Unset     unsetCmd     `cmd:"" help:"Remove a cluster-wide value, so that each host uses its own."`
 	Reference referenceCmd `cmd:"" help:"Print every key of a cache.ccf, with its default and meaning."`
 }
@@ -37,7 +37,7 @@ func (*configCmd) Help() string {
 
 // hostFiles holds the arguments that select the configuration files of a host's services.
 type hostFiles struct {
-	Paths   []string `arg:"" optional:"" name:"file" help:"Files or directories to check. The files in one directory belong to one service. Default: the package's services, else the running services, else what lateral run would use."`
+	Paths   []string `arg:"" optional:"" name:"file" help:"Files or directories to read. The files in one directory belong to one service. Default: the package's services, else the running services, else what lateral run would use."`
 	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
 	ccffiles.Properties
 }

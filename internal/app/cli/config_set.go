@@ -128,9 +128,9 @@ maxclients, which apply only to this host, and only until it restarts.
 Settings such as bind, port and appendonly are read at startup. Set them as variables
 in /etc/lateral/flags, for example LATERAL_BIND=10.0.0.1, and restart the host.
 
-At a terminal, the command asks before a change that evicts keys, deletes backups or
-locks clients out. It saves the keys that may be evicted, and prints how to undo the
-change.
+At a prompt, the command asks before a change that evicts keys, deletes saved states,
+shortens the period that backups cover, or locks clients out. It saves the keys that
+may be evicted, and prints how to undo the change.
 
 Exit status: 0 changed; 1 not confirmed; 2 refused.
 

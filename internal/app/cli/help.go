@@ -4,6 +4,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/alecthomas/kong"
 )
@@ -28,6 +29,30 @@ var flagAliases = []struct{ flag, usual string }{
 // rareFlags lists the flags of lateral run that a cluster of Redis databases does not need.
 var rareFlags = []string{"define", "busy-poll", "ready-nodes", "resp-map", "ephemeral", "image-defaults"}
 
+// commonFlags lists the flags that the help of lateral run shows first, in this order.
+var commonFlags = []string{"port", "bind", "dir", "maxmemory", "maxmemory-policy", "requirepass", "config", "join", "log-level"}
+
+// putCommonFlagsFirst makes commonFlags the first section of the help. Kong prints the flags without
+// a group first, so the other such flags move to a last section.
+func putCommonFlagsFirst(run *kong.Node) {
+	var common, grouped, others []*kong.Flag
+	for _, name := range commonFlags {
+		common = append(common, flagNamed(run, name))
+	}
+	for _, f := range run.Flags {
+		switch {
+		case slices.Contains(common, f):
+			f.Group = nil
+		case f.Group != nil:
+			grouped = append(grouped, f)
+		default:
+			f.Group = &kong.Group{Key: "other", Title: "Other flags:"}
+			others = append(others, f)
+		}
+	}
+	run.Flags = slices.Concat(common, grouped, others)
+}
+
 // helpPrinter returns a printer for --help. Unless its argument is true, the printer omits
 // flagAliases and rareFlags from the help of lateral run. It hides those flags only when it runs,
 // so the manual page and shell completion still include them.
@@ -36,6 +61,9 @@ func helpPrinter(all bool) kong.HelpPrinter {
 		command := c.Selected()
 		if command == nil {
 			return printProgramHelp(options, c)
+		}
+		if command.Name == "run" {
+			putCommonFlagsFirst(command)
 		}
 		if command.Name != "run" || all {
 			return kong.DefaultHelpPrinter(options, c)

@@ -28,7 +28,7 @@ removed host is no longer reported as missing, and has no vote. If it is still
 running or returns, it serves no clients until you run lateral join --again there.
 It still has the cluster's secret, which lateral rotate replaces.
 
-At a terminal, the command asks before it removes a running host. To retire a
+At a prompt, the command asks before it removes a running host. To retire a
 running host, use lateral leave on that host. To remove keys, use lateral rm.
 
 Exit status: 0 removed; 1 not confirmed; 2 refused.

@@ -19,7 +19,7 @@ import (
 type keygenCmd struct {
 	File string `arg:"" optional:"" default:"cluster.secret" help:"File that holds the cluster's secrets."`
 	Add  bool   `xor:"step" help:"Add a new secret, which is accepted but not yet active."`
-	Turn bool   `xor:"step" help:"Activate the newest secret; older secrets stay valid."`
+	Turn bool   `xor:"step" help:"Activate the file's last secret, which --add has appended. The other secrets stay valid."`
 	Drop bool   `xor:"step" help:"Remove all secrets but the active one."`
 	Show bool   `xor:"step" help:"Print the fingerprints of the file's secrets."`
 }

@@ -21,7 +21,7 @@ import (
 type keysCmd struct {
 	Region  string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
-	Group   string `placeholder:"GROUP" help:"List only the keys of this group, without the group's name." xor:"what"`
+	Group   string `placeholder:"GROUP" help:"List only the keys of this group, without the group's name. It has no effect with --java or --removed." xor:"what"`
 	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
 	Removed bool   `help:"Show the latest removals that Java nodes have sent, oldest first." xor:"what"`
 	Values  bool   `help:"With --java, also show the values."`

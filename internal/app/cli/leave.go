@@ -18,7 +18,7 @@ import (
 )
 
 type leaveCmd struct {
-	Force   bool   `help:"Leave even if the other hosts have no quorum. You must then run lateral remove on one of them."`
+	Force   bool   `help:"Leave even if the other hosts have no quorum, or an exact region would lose its data. Without a quorum, you must then run lateral remove on another host."`
 	Service string `placeholder:"NAME" help:"The service that leaves, if several run on this host."`
 	confirmation
 	inspect.Locator
@@ -27,7 +27,7 @@ type leaveCmd struct {
 func (*leaveCmd) Help() string {
 	return `Retires this host. The running server hands its role over, and is removed from the
 list of hosts. The command then removes the cluster's settings from cache.ccf,
-deletes cluster.secret, and stops the server. At a terminal, it asks first.
+deletes cluster.secret, and stops the server. At a prompt, it asks first.
 
 If the server starts again, it moves its old keys to a backup directory, and serves
 no clients until you run lateral join, invite or takeover. The last host of a cluster

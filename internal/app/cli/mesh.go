@@ -25,7 +25,7 @@ func (*meshCmd) Help() string {
 
 The exit status is the same as for lateral status: 0 if the cluster is healthy (and
 --nodes is met), 1 if a link is missing or a host has a problem, and 2 if no node
-responds.
+is running on this host.
 
 To support rolling restarts, --wait is less strict in the first ten minutes after a
 node on this host has started. It then succeeds once all hosts are linked, loaded,

@@ -15,15 +15,15 @@ import (
 type clearCmd struct {
 	Region string  `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Tag    *string `placeholder:"TAG" help:"Remove only the keys that have this tag (lateral put --tag)."`
-	Local  bool    `help:"Remove the keys only from this service."`
+	Local  bool    `help:"Remove the keys only from this service. In a Redis database, this makes the hosts differ."`
 	keyGuard
 	inspect.Selector
 }
 
 func (*clearCmd) Help() string {
 	return `Removes all keys of a database or region, or all keys that have a tag, on all hosts.
-At a terminal, the command asks first. For a Redis database it prints how to undo
-the removal with lateral restore.
+At a prompt, the command asks first. If it empties a Redis database on all hosts, it
+prints how to undo that with lateral restore.
 
 Exit status: 0 removed; 1 not confirmed; 2 error.
 
@@ -51,14 +51,14 @@ type rmCmd struct {
 	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" optional:"" help:"The key. If it ends in ':', every key with that prefix is removed."`
 	Group  string `placeholder:"GROUP" help:"The group of the key. Without a key, the whole group is removed."`
-	Local  bool   `help:"Remove the key only from this service."`
+	Local  bool   `help:"Remove the key only from this service. In a Redis database, this makes the hosts differ."`
 	Acks   string `placeholder:"K" help:"How many peers must acknowledge the removal before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
 	keyGuard
 	inspect.Selector
 }
 
 func (*rmCmd) Help() string {
-	return `At a terminal, the command asks before it removes a prefix or a group. In a Redis
+	return `At a prompt, the command asks before it removes a prefix or a group. In a Redis
 database it first saves the keys with the prefix, and prints how to restore them.
 A prefix matches only keys that are text.
 

@@ -16,7 +16,7 @@ import (
 )
 
 type rotateCmd struct {
-	Wait    time.Duration `default:"10s" placeholder:"DUR" help:"How long to wait for all hosts."`
+	Wait    time.Duration `default:"10s" placeholder:"DUR" help:"How long to wait for all hosts; default ${default}."`
 	Service string        `placeholder:"NAME" help:"The service to ask, if this host has several."`
 	inspect.Locator
 }

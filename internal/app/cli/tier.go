@@ -23,7 +23,7 @@ type tierCmd struct {
 	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without an action, the command shows the state of the tier."`
 	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, of one server, or of the Sentinels."`
 
-	Prefix  string `placeholder:"TEXT" default:"lateral" help:"The prefix of the keys in Valkey. Each cluster needs its own prefix."`
+	Prefix  string `placeholder:"TEXT" default:"lateral" help:"The prefix of the keys in Valkey; default ${default}. Each cluster needs its own prefix."`
 	Merge   bool   `xor:"keys" help:"Adopt the keys that Valkey already has with the prefix, for example after the loss of all hosts."`
 	Replace bool   `xor:"keys" help:"Delete the keys that Valkey already has with the prefix."`
 	Force   bool   `xor:"keys" help:"Discard the keys of a tier that is lost, and continue with the given servers or without a tier."`
@@ -53,7 +53,7 @@ in Valkey unchanged. If Valkey is gone, --force keeps the keys that the primary 
 To change the address or the password of a tier, turn the tier on again. If you
 interrupt the command, the cluster continues with the change.
 
---force and --replace cannot be undone, so at a terminal the command asks first.
+--force and --replace cannot be undone, so at a prompt the command asks first.
 
 Examples:
 

@@ -18,8 +18,8 @@ import (
 )
 
 type topCmd struct {
-	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort the rows by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale."`
-	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between updates."`
+	Sort     string        `enum:"region,elements,bytes,gets,hits,puts,removes,evicted,received,stale" default:"gets" placeholder:"COLUMN" help:"Sort the rows by region, elements, bytes, gets, hits, puts, removes, evicted, received or stale; default ${default}."`
+	Interval time.Duration `default:"2s" placeholder:"DUR" help:"Time between updates; default ${default}."`
 	N        int           `short:"n" placeholder:"N" help:"Print N reports and exit. Without a terminal the default is 1."`
 	Service  string        `placeholder:"NAME" help:"Show only this node; default all nodes on this host."`
 	inspect.Locator
@@ -33,8 +33,8 @@ this host's databases or regions, and its links. An observer (ListenOnly) also l
 the keys on which Java nodes conflict.
 
 Press r, e, b, g, h, p, d, v, c or s to sort by a column, and q to quit. A narrow
-window shows fewer columns. With -n, or if the output is not a terminal, top prints
-one report per interval.
+window shows fewer columns. With -n, top prints one report per interval. Without -n,
+it prints a single report if the output is not a terminal.
 
 Examples:
 

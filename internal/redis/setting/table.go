@@ -67,9 +67,9 @@ var (
 	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Harmless: true,
 		Help: "How long lateral restore can undo a flush, such as 24h, 24h,max=2gb or off."})
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
-		Help: "With yes, the data is kept on disk."})
+		Help: `With yes, the data is kept on disk. To keep nothing on disk, use --save "", because no alone does not turn persistence off.`})
 	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start,
-		Help: "Directory for the data. Default: $STATE_DIRECTORY, else ~/.local/state/lateral."})
+		Help: "Directory for the data. Default: $STATE_DIRECTORY, else an explicit --runtime-dir on a disk, else ~/.local/state/lateral."})
 	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start,
 		Help: "Number of databases."})
 )

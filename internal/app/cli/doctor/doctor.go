@@ -43,7 +43,7 @@ import (
 // Cmd is the command lateral doctor. Its fields are the flags.
 type Cmd struct {
 	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the running services and those of the package, else what lateral run would use."`
-	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
+	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently. It is raised if --listen needs longer."`
 	Listen  time.Duration `default:"1500ms" help:"How long to listen for peers if no running node knows them. They announce themselves every 10 s."`
 	Cluster bool          `help:"Test multicast and TCP between all nodes, through a running one."`
 	JSON    bool          `name:"json" help:"Print JSON."`
