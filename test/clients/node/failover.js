@@ -11,7 +11,7 @@ process.on('unhandledRejection', (e) => console.log('error', String(e)));
 /** @typedef {{add: (value: string) => Promise<unknown>, has: (value: string) => Promise<unknown>}} Client */
 
 const ioredisSentinel = () => new (require('ioredis'))({ sentinels: hosts, name: 'shop', password, failoverDetector: true }).on('error', ignore);
-const ioredisCluster = () => new (require('ioredis').Cluster)(hosts, { redisOptions: { password }, slotsRefreshInterval: 2000 }).on('error', ignore);
+const ioredisCluster = () => new (require('ioredis').Cluster)(hosts, { redisOptions: { password, commandTimeout: 5000 }, slotsRefreshInterval: 2000 }).on('error', ignore);
 
 /** @type {(connect: typeof ioredisSentinel | typeof ioredisCluster) => Promise<Client>} */
 async function ioredis(connect) {
