@@ -131,6 +131,11 @@ func (c *cluster) poorService(o *call) string {
 		}
 		pause += more
 	}
+	if c.mayHandOver(o) {
+		pause += pauseForExit
+	}
+	// A host on probation has no lease, and relays its reads to the primary.
+	mayRelay := o.unleased && c.mayBeOnProbation(o.began)
 	took, limit := o.ended-from-o.waits-o.retries, max(pause, usualWrite)
 	switch {
 	case o.err != nil && !sick && c.outlastsRestart(o):
@@ -143,7 +148,7 @@ func (c *cluster) poorService(o *call) string {
 	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed && !o.continues:
 		return "refused without a wait"
 	// With light hosts or a tier, clients remove many keys at once, which can delay even this read.
-	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier():
+	case o.object == "idle" && !sick && !mayRelay && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier():
 		return "a read was not local"
 	case took > limit:
 		return fmt.Sprint("it has waited for longer than ", limit)
@@ -206,7 +211,8 @@ func (c *cluster) mayGiveUp(o *call) bool {
 	competes := func(w *call) bool {
 		return w.object == o.object && w.kind != read && w.reply != "nil" && w.began <= o.watched.ended && span.began <= w.ended
 	}
-	return slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
+	disturbed := slices.ContainsFunc(c.ordered.episodes, overlaps) || c.mayHandOver(span)
+	return disturbed || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
 }
 
 // checkLinearizable checks that the calls on each object are linearizable. Each session key is a

@@ -36,7 +36,7 @@ func (c *cluster) noteWarnings(l *incarnation) {
 	warns := slices.ContainsFunc(st.Persistence.Warnings, func(w string) bool { return strings.Contains(w, "missing until") })
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if warns {
+	if warns && c.mayMissHost() {
 		l.power.warned = c.now()
 	}
 	since := time.Duration(0)
@@ -52,6 +52,17 @@ func (c *cluster) noteWarnings(l *incarnation) {
 			b.to = c.now()
 		}
 	}
+}
+
+// mayMissHost reports whether a warning about missing data can be true: a host is down or partitioned,
+// or has not had the time to merge its data. Any other warning excuses nothing. c.mu must be held.
+func (c *cluster) mayMissHost() bool {
+	for n := 1; n <= c.p.Nodes; n++ {
+		if l := c.hosts[n].now; l == nil || !l.servesDuring(c.now()-mergeTime, c.now()) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkPower runs the final checks for persistent regions, after the hosts have restarted and

@@ -154,7 +154,7 @@ func (s *survivalRun) checkRecovery() {
 	// Decide before waiting whether the cluster has to recover without an operator.
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
-	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*incarnation).knowsSlowHost) {
+	if why != "" && s.hadBadLinks && s.slowHostReport() != "" {
 		// A host whose links failed repeatedly is on probation. All hosts must serve meanwhile.
 		s.demandService("probation", s.mustServe(), recovered)
 		why = s.await(maxProbation, s.incomplete)
@@ -177,7 +177,7 @@ func (s *survivalRun) incomplete() string {
 	for _, h := range s.where(func(h *survivalHost) bool { return !h.left && s.isRemoved(h) }) {
 		s.retire(h)
 	}
-	return s.degraded()
+	return cmp.Or(s.degraded(), s.slowHostReport())
 }
 
 // takeOver simulates an operator running lateral takeover on each host until one succeeds, starting

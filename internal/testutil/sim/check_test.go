@@ -72,6 +72,35 @@ func TestServiceIsChecked(t *testing.T) {
 	}
 }
 
+// A fault that can make a host slow allows one late handover and a probation. It does not lift the limit on waits, even
+// if the next fault follows at once. Other faults allow neither.
+func TestOnlyInjectedFaultsExcuseASlowHost(t *testing.T) {
+	const s = time.Second
+	for name, x := range map[string]struct {
+		call
+		slows, want bool
+	}{
+		"a handover after bad links":          {call{began: 7 * s, ended: 8 * s}, true, true},
+		"a handover after a crash":            {call{began: 7 * s, ended: 8 * s}, false, false},
+		"a stall after bad links":             {call{began: 7 * s, ended: 8*s + 1}, true, false},
+		"a handover during the next fault":    {call{began: 9 * s, ended: 11 * s}, true, true},
+		"a stall during the next fault":       {call{began: 9 * s, ended: 11*s + 1}, true, false},
+		"a stall during the probation":        {call{began: 13 * s, ended: 14 * s}, true, false},
+		"a relayed read during the probation": {call{object: "idle", began: 13 * s, ended: 13*s + maxDelay}, true, true},
+		"a relayed read after the probation":  {call{object: "idle", began: 19 * s, ended: 19*s + maxDelay}, true, false},
+		"a relayed read after a crash":        {call{object: "idle", began: 13 * s, ended: 13*s + maxDelay}, false, false},
+	} {
+		c := &cluster{p: &Plan{}, ordered: orderedRun{episodes: []*episode{
+			{period: period{0, 6*s + aftermath}, calm: 6 * s, troubles: []trouble{{pause: pauseForSilence, slows: x.slows}}},
+			{period: period{9 * s, 12 * s}, calm: 11 * s, troubles: []trouble{{at: 9 * s, pause: pauseForExit, ends: true}}},
+		}}}
+		x.life, x.kind, x.ready, x.unleased = &incarnation{}, read, true, true
+		if why := c.poorService(&x.call); (why == "") != x.want {
+			t.Errorf("%s: violation = %q, want excused = %v", name, why, x.want)
+		}
+	}
+}
+
 func TestWrongReplies(t *testing.T) {
 	for _, c := range []struct {
 		object string

@@ -154,7 +154,7 @@
 //   - A change counts as durable if a node that held it has stopped cleanly, or has kept running
 //     for a second with a good disk.
 //   - A node shows every durable write, and undoes no durable removal. This is not required while
-//     the node warns that a member is missing, or after a host without its own files has started
+//     the node rightly warns that a member is missing, or after a host without its own files has started
 //     with no cluster to load from. It is required again once all hosts have been back, except for
 //     removals on a host that has loaded only from a small peer without files.
 //   - A change that reached only the disk of a crashed host does not appear in the cluster that
@@ -178,6 +178,9 @@
 // these cases. Each entry gives the reason why the case cannot be avoided, and quotes the manual. TestExceptions looks
 // the quotations up, and keeps the list from growing.
 //
+// Every exception needs an injected fault, which also limits how long it applies. The checkers read roles and views from
+// the hosts to learn whom a fault has hit, but a host's report of a problem is never enough for an exception.
+//
 //   - Commands wait or are refused on the host that has the fault (trouble.sick, isAble), since it cannot reach a
 //     quorum: "A paused host serves again within five seconds after it resumes." "A host that was disconnected from the
 //     primary serves again within five seconds after the network recovers."
@@ -185,7 +188,7 @@
 //   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
 //     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
 //     other hosts restart meanwhile".
-//   - A replica that was slow is in sync again only later (closeEpisode, checkRecovery), since a flapping host would
+//   - After a fault of its links or its CPU, a replica is in sync again only later (checkHealth, checkRecovery), since a flapping host would
 //     otherwise stall writes again and again: "The demotion ends once the host has responded promptly for 2 s, or for up to 5 minutes if it has been slow repeatedly."
 //   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
 //     watched keys: "During a failure, a `WATCH` may fail, and a blocking pop may time out although an item is available."

@@ -92,7 +92,7 @@ func (c *cluster) injectLightFault(s Step) {
 	primary := others[max(slices.IndexFunc(others, (*incarnation).isPrimary), 0)]
 	c.note(fmt.Sprint(s, ": ", l))
 	c.speedUpClients()
-	t := trouble{pause: pauseForSilence, sick: []*incarnation{l}}
+	t := trouble{slows: true, pause: pauseForSilence, sick: []*incarnation{l}}
 	switch s.Verb {
 	case "end":
 		c.restart(l, nil, s.Args[1], s.time(2))

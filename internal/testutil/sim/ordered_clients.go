@@ -66,6 +66,7 @@ type call struct {
 	waits        time.Duration // timeout of a blocking command
 	retries      time.Duration // time spent in all attempts except the longest
 	ready        bool          // its node had been ready before
+	unleased     bool          // its node had no lease when the call began
 	// unwitnessed is set if the host that is primary when the call ends was not in sync when the
 	// call began.
 	unwitnessed bool
@@ -189,6 +190,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	o.life, o.began, o.ready = a.life, c.now(), a.life.wasReady()
 	primary, led := a.life.primary()
 	viewBefore := a.life.view()
+	o.unleased = viewBefore != nil && !a.life.replicator().Reads.HasLease()
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
 	o.deposed = (led || o.kind == read) && successor != primary

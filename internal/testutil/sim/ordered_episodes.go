@@ -5,13 +5,13 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/testutil/memfs"
 )
 
@@ -20,7 +20,6 @@ const (
 	pauseForExit    = time.Second     // longest wait on other hosts after a process has provably exited
 	pauseForSilence = 3 * time.Second // longest wait on the majority after any other fault
 	defaultTakeover = 30 * time.Second
-	maxProbation    = 5 * time.Minute // until a host that was slow is in sync again
 )
 
 const (
@@ -38,6 +37,7 @@ type trouble struct {
 	until time.Duration  // when the sick nodes must serve despite the fault; 0 if never
 	at    time.Duration  // when it began
 	ends  bool           // the fault is the termination of a process
+	slows bool           // the fault affects links or the CPU, so a host may be demoted as slow
 
 	lightsSick bool // the light hosts may have no primary
 }
@@ -58,9 +58,9 @@ type orderedRun struct {
 	fills atomic.Int64 // see usePage
 
 	episodes   []*episode
-	slowAt     time.Duration // when supervise has last seen a host on probation
+	slowAt     time.Duration // when checkHealth has last seen a justified probation
 	open       *episode      // the episode in progress, or nil
-	lastClosed *episode      // nil once it has been reopened
+	recovering bool          // from a fault until all replicas are in sync again
 	calls      []*call
 	sessions   []string // keys that have been written, and that no client has tried to remove
 	facts      []expectedReply
@@ -90,6 +90,7 @@ func (c *cluster) begin(t trouble) (end func()) {
 	t.at = c.now()
 	e.troubles = append(e.troubles, t)
 	e.active++
+	c.ordered.recovering = true
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -140,82 +141,68 @@ func (c *cluster) supervise() {
 		if len(serving) > 1 && !c.ordered.diverged.Load() {
 			c.reportViolation("one primary: %v serve at %v", serving, c.now())
 		}
-		c.reopenEpisode()
 		c.closeEpisode()
+		c.checkHealth()
 	}
 }
 
-// reopenEpisode reopens the last episode if a host is marked as slow shortly afterwards. This is
-// legitimate, because a host's speed is measured over the last two seconds. If another fault has
-// begun meanwhile, the two count as overlapping.
-func (c *cluster) reopenEpisode() {
-	c.mu.Lock()
-	closed := c.ordered.lastClosed
-	recent := closed != nil && c.now() < closed.calm+2*time.Second
-	c.mu.Unlock()
-	if !recent || !slices.ContainsFunc(c.alive(), (*incarnation).knowsSlowHost) {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ordered.lastClosed = nil
-	if open := c.ordered.open; open != nil {
-		open.troubles = slices.Concat(closed.troubles, open.troubles)
-		return
-	}
-	c.ordered.open, closed.to = closed, never
-}
-
+// closeEpisode closes the open episode when all hosts serve again, and at the latest when they have
+// to. So Lateral can shorten the time in which its clients may wait, but cannot extend it.
 func (c *cluster) closeEpisode() {
 	e, open := c.openEpisode()
 	if !open || e.active > 0 || c.now() < e.calm+aftermath {
 		return
 	}
-	// Keep the episode open until the cluster has recovered or its time is up. A slow host on
-	// probation extends that time.
-	why := c.degraded()
-	if slices.ContainsFunc(c.alive(), (*incarnation).knowsSlowHost) {
-		c.ordered.slowAt = min(c.now(), e.calm+c.longestProbation())
-	}
-	if why != "" && c.now() < max(e.calm, c.ordered.slowAt)+recovered {
+	if c.now() < e.calm+recovered && c.degraded() != "" {
 		return
 	}
-	lives := c.alive()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// Another fault may have begun while c.mu was not held.
-	if len(c.ordered.open.troubles) > len(e.troubles) {
+	if len(c.ordered.open.troubles) == len(e.troubles) {
+		c.ordered.open.to, c.ordered.open = c.now(), nil
+	}
+}
+
+// checkHealth checks, between episodes, that all replicas return to the in-sync set in time. A replica
+// may take longer only if an injected fault can have put it on probation, and the status reports that.
+func (c *cluster) checkHealth() {
+	c.mu.Lock()
+	episodes, probationEnd := c.ordered.episodes, c.probationEnd(c.now())
+	// A probation can begin after the cluster has already looked healthy.
+	due := c.ordered.open == nil && (c.ordered.recovering || c.mayHandOver(&call{began: c.now(), ended: c.now()}))
+	c.mu.Unlock()
+	if !due {
+		return
+	}
+	slow, lives := c.slowHostReport(), c.alive()
+	if slow == "" && !c.isRecovering() {
+		return
+	}
+	why := cmp.Or(c.degraded(), slow)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// Another fault may have begun while c.mu was not held.
+	if len(c.ordered.episodes) > len(episodes) {
+		return
+	}
+	if slow != "" {
+		c.ordered.slowAt = min(c.now(), probationEnd)
+	}
+	calm := episodes[len(episodes)-1].calm
+	c.ordered.recovering = why != "" && c.now() < max(calm, c.ordered.slowAt)+recovered
+	if c.ordered.recovering {
 		return
 	}
 	if why != "" {
-		c.reportViolationLocked("recovery: the last fault ended at %v, and at %v %s", e.calm, c.now(), why)
+		c.reportViolationLocked("recovery: the last fault ended at %v, and at %v %s", calm, c.now(), why)
 	}
-	c.ordered.open.to = c.now()
-	c.ordered.lastClosed, c.ordered.open = c.ordered.open, nil
 	for _, l := range lives {
 		if c.ordered.backups[l.host] == nil && c.p.does("swap") {
 			c.ordered.backups[l.host] = c.power.disks[l.host].Clone()
 		}
 	}
-}
-
-func (l *incarnation) knowsSlowHost() bool {
-	st := l.replicator().Status()
-	return slices.ContainsFunc(slices.Concat(st.Hosts, st.LightHosts), func(h cache.HostStatus) bool { return h.Slow })
-}
-
-// longestProbation returns the longest time for which a slow host may be kept out of the in-sync
-// set. It assumes one relapse, which quadruples that time, for every four seconds of faults so far.
-func (c *cluster) longestProbation() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	probation := time.Second / 2
-	for _, e := range c.ordered.episodes {
-		for at := e.from; at+time.Second < e.calm; at += 4 * time.Second {
-			probation = min(4*probation, maxProbation)
-		}
-	}
-	return probation
 }
 
 // degraded explains why the running hosts are not one healthy cluster with all replicas in sync, or
@@ -247,9 +234,6 @@ func (c *cluster) degraded() string {
 		if why := l.replicator().Unready(); why != "" { // a witness that is not listed yet
 			return fmt.Sprint(l, " says: ", why)
 		}
-		if l.knowsSlowHost() {
-			return fmt.Sprint(l, " takes a host for slow")
-		}
 		if links := len(l.node.Status().Endpoints[0].Links); links != len(c.peersOf(l)) {
 			return fmt.Sprintf("%s has %d links", l, links)
 		}
@@ -257,8 +241,14 @@ func (c *cluster) degraded() string {
 	return c.primariesDiffer(lives)
 }
 
+func (c *cluster) isRecovering() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.ordered.recovering
+}
+
 func (c *cluster) awaitRecovery() {
-	for open := true; open; _, open = c.openEpisode() {
+	for waits := true; waits; waits = c.isRecovering() {
 		time.Sleep(50 * time.Millisecond)
 	}
 }

@@ -177,7 +177,7 @@ func (c *cluster) lag(l *incarnation, others []*incarnation, s Step) {
 	if l.replicator().IsActivePrimary() && len(others) > 1 { // a slow primary may or may not be replaced, so any host may wait
 		sick = append(sick, others...)
 	}
-	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: sick})()
 	c.delayWays(l, others, s)
 }
 
@@ -204,7 +204,7 @@ func (c *cluster) cut(l *incarnation, others []*incarnation, s Step) {
 	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*incarnation).isPrimary) {
 		sick = slices.Concat(side, others)
 	}
-	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: sick})()
 	c.cutWays(side, others, s)
 }
 
@@ -282,7 +282,7 @@ func (l *incarnation) addPauses(n int32) {
 // freeze suspends a process for a while. With the argument "machine" it also cuts the host's
 // network; otherwise the kernel still accepts connections and data.
 func (c *cluster) freeze(l *incarnation, others []*incarnation, s Step) {
-	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	if s.Args[1] == "machine" {
 		c.blockHost(l.host, true)
 		defer c.blockHost(l.host, false)
@@ -313,7 +313,7 @@ func stoppedWith(l *incarnation, others []*incarnation) []*incarnation {
 // pause imitates a suspended host by partitioning it while its clients are idle. The clients resume
 // just before the network does.
 func (c *cluster) pause(l *incarnation, others []*incarnation, lasts time.Duration) {
-	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	h := &c.hosts[l.host]
 	h.idle.Store(int64(c.now() + lasts - 10*time.Millisecond))
 	c.blockHost(l.host, true)
@@ -325,7 +325,7 @@ func (c *cluster) pause(l *incarnation, others []*incarnation, lasts time.Durati
 // throttle imitates a CPU quota by letting the process run for a tenth of each period. All hosts
 // must keep serving, the throttled host by relaying to the primary.
 func (c *cluster) throttle(l *incarnation, others []*incarnation, period, lasts time.Duration) {
-	defer c.begin(trouble{pause: pauseForSilence})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence})()
 	for end := c.now() + lasts; c.now() < end; time.Sleep(period / 10) {
 		l.addPauses(1)
 		time.Sleep(period - period/10)
@@ -343,7 +343,7 @@ func (c *cluster) failover(l *incarnation) {
 	if !l.replicator().IsActivePrimary() && !c.p.isWitness(l.host) {
 		to = fmt.Sprint("h", l.host)
 	}
-	whole, before := c.degraded() == "" && len(c.dataNodes()) > 1, l.replicator().View().Epoch()
+	whole, before := c.degraded() == "" && !c.hasJustifiedProbation() && len(c.dataNodes()) > 1, l.replicator().View().Epoch()
 	_, err := l.node.Failover(context.Background(), to)
 	e, _ := c.openEpisode()
 	moved := err == nil && l.replicator().View().Epoch() != before
