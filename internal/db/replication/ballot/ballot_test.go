@@ -12,7 +12,8 @@ import (
 
 var voters = []uint64{1, 2, 3}
 
-// Voters campaign, restart and lose messages at random. At the end one gets through.
+// All voters decide the same value, although they campaign, restart and lose messages at random. The last
+// campaigns run undisturbed, so that a value is always decided.
 func TestVotersAgree(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -54,11 +55,12 @@ func TestVotersAgree(t *testing.T) {
 			}
 		}
 		if len(decided) != 1 {
-			t.Fatalf("seed %d: decided %v", seed, decided)
+			t.Fatalf("seed %d: decided values = %v, want exactly one", seed, decided)
 		}
 	}
 }
 
+// No message makes a voter lower its term or change its vote within a term.
 func FuzzMessage(f *testing.F) {
 	candidate := New(2, voters, nil)
 	candidate.Campaign(0, []byte("x"))
@@ -71,7 +73,7 @@ func FuzzMessage(f *testing.F) {
 		b := New(1, voters, &State{Term: 5, Vote: 3})
 		b.Receive(m)
 		if s := b.State(); s.Term < 5 || (s.Term == 5 && s.Vote != 3) {
-			t.Errorf("the vote is taken back: %+v", s)
+			t.Errorf("state after the message = %+v, want a later term, or term 5 with the vote for 3", s)
 		}
 	})
 }

@@ -9,13 +9,14 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// One light host runs at a time, and reaches every primary. The event "light" replaces it by the next, and leaves it its lease.
+// The model runs one light host at a time, which can reach every primary. The event "light" starts the
+// next light host, while the previous one keeps its lease.
 const (
 	maxLights  = 3
 	firstLight = Process(1000)
 )
 
-// A lightLease is the last that a light host has got.
+// A lightLease is the latest lease that a light host was granted.
 type lightLease struct {
 	until Time
 	epoch EpochID
@@ -33,7 +34,7 @@ func (w *world) describeLights(h *host, in *Input) {
 	}
 }
 
-// inheritLights begins the time of a primary.
+// inheritLights makes a new primary wait for the leases that light hosts may hold from earlier primaries.
 func (w *world) inheritLights(h *host) {
 	h.waitsUntil = [maxLights]Time{}
 	if h.out.LeasesEnded {
@@ -44,11 +45,12 @@ func (w *world) inheritLights(h *host) {
 	}
 }
 
-// leaseLights verifies that a primary knows of every lease of an earlier one, and then renews its own.
+// leaseLights checks that a primary waits for every lease that a light host still holds, and then renews
+// the lease of the running light host.
 func (w *world) leaseLights(h *host) {
 	epoch := h.machine.View.Epoch()
 	for i, l := range w.leases {
-		if !w.forked && w.now < l.until && l.epoch.First <= epoch.First && h.waitsUntil[i] < l.until {
+		if !w.lossAllowed && w.now < l.until && l.epoch.First <= epoch.First && h.waitsUntil[i] < l.until {
 			w.fail("the primary does not wait for the lease of light host %d", i)
 		}
 	}
@@ -58,7 +60,8 @@ func (w *world) leaseLights(h *host) {
 	}
 }
 
-// Each fault comes at each moment of the ballots that name a light host, and drop its predecessor.
+// A new primary waits for the leases of all light hosts, whichever fault interrupts the view changes that
+// add one light host and drop another.
 func TestSearchWithLightHosts(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -68,14 +71,15 @@ func TestSearchWithLightHosts(t *testing.T) {
 			w.play(step)
 		}
 		if w.leases[0].until == 0 {
-			t.Fatal("the light host has got no lease:", w)
+			t.Fatal("the light host has no lease before the search, want one:", w)
 		}
 		if len(kinds) < 3 {
 			search(t, w, lab.Count(1, 2))
 			continue
 		}
 		search(t, w, 1)
-		// With three hosts, two faults at any moments make millions of runs. So the first of two comes at once.
+		// With three hosts, two faults at arbitrary moments would take millions of runs. So inject the first
+		// fault immediately.
 		for _, e := range lab.Count(nil, w.events()) {
 			branch := w.clone()
 			branch.apply(e)
@@ -84,12 +88,12 @@ func TestSearchWithLightHosts(t *testing.T) {
 	}
 }
 
-func TestEarlierBuildEndsTheLeasesOfLightHosts(t *testing.T) {
+func TestHostOfAnOldReleaseEndsTheLeasesOfLightHosts(t *testing.T) {
 	w := newWorld("dd")
 	for _, step := range []string{"light 0", "1s", "add 0"} {
 		w.play(step)
 	}
-	w.hosts[2].earlier = true
+	w.hosts[2].oldRelease = true
 	w.start(2)
 	w.run(4 * lease)
 	if v := w.hosts[0].record.View; w.failure != "" || len(v.Hosts) != 3 || len(v.Lights) > 0 {

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// serves reports whether the hosts that run have one view, a primary, and current copies.
+// serves reports whether all running hosts share one view, have a primary, and are in sync.
 func (w *world) serves() bool {
 	primary := w.primary()
 	return primary >= 0 && !slices.ContainsFunc(w.hosts, func(h host) bool {
@@ -15,7 +15,8 @@ func (w *world) serves() bool {
 	})
 }
 
-// comesToServe ends all faults of the hosts in a set, and crashes the others.
+// comesToServe repairs the hosts in a bit set, and crashes all other hosts. It reports whether the
+// repaired hosts then start to acknowledge writes.
 func (w *world) comesToServe(set uint) bool {
 	w.apply(event{what: "heal"})
 	for i := range w.hosts {
@@ -31,40 +32,40 @@ func (w *world) comesToServe(set uint) bool {
 		}
 	}
 	w.run(beat)
-	answered := len(w.answered)
+	acknowledged := len(w.acknowledged)
 	for range 10 * lease / beat {
 		w.run(beat)
 		w.obeyStatus()
-		if w.serves() && (len(w.answered) > answered || w.forked) {
+		if w.serves() && (len(w.acknowledged) > acknowledged || w.lossAllowed) {
 			return true
 		}
 	}
 	return false
 }
 
-// recover ends all faults, after which the hosts must come together without a command.
+// recover repairs all faults, and checks that all hosts serve again.
 func (w *world) recover() {
 	if !w.comesToServe(1<<len(w.hosts) - 1) {
 		w.fail("the cluster does not recover")
 	}
 }
 
-// checkProgress tries each smallest majority of the lasting hosts, beside the ephemeral ones. It must come to serve if
-// it has a current copy.
+// checkProgress checks that every minimal majority of the permanent hosts, together with the ephemeral
+// hosts, starts to serve if it includes an in-sync host.
 func (w *world) checkProgress() {
-	var lasting uint
+	var permanent uint
 	for i, h := range w.hosts {
-		lasting |= uint(count(!h.ephemeral)) << i
+		permanent |= uint(count(!h.ephemeral)) << i
 	}
-	listed, all := bits.OnesCount(lasting), uint(1)<<len(w.hosts)-1
+	listed, all := bits.OnesCount(permanent), uint(1)<<len(w.hosts)-1
 	for set := range all {
-		if listed < 3 || set|lasting != all || bits.OnesCount(set&lasting) != listed/2+1 {
+		if listed < 3 || set|permanent != all || bits.OnesCount(set&permanent) != listed/2+1 {
 			continue
 		}
 		branch := w.clone()
 		served := branch.comesToServe(set)
 		if !served && branch.mustServe(listed) {
-			branch.fail("a majority with a current copy does not serve")
+			branch.fail("a majority with an in-sync host does not serve")
 		}
 		if w.failure == "" {
 			w.failure = branch.failure
@@ -72,7 +73,8 @@ func (w *world) checkProgress() {
 	}
 }
 
-// mustServe goes by the newest view of the hosts that run. A ballot that they had to complete may have outdated them.
+// mustServe reports whether the running hosts are required to serve. It uses their newest view, because
+// a ballot that they had to complete may have dropped them from the in-sync set.
 func (w *world) mustServe(listed int) bool {
 	var newest *View
 	for _, h := range w.hosts {
@@ -83,9 +85,9 @@ func (w *world) mustServe(listed int) bool {
 	if slices.ContainsFunc(w.hosts, func(h host) bool { return h.out.AwaitsTakeover }) {
 		return false
 	}
-	stopped := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" })
+	stopped := slices.ContainsFunc(w.history, func(e event) bool { return e.what == "stop" })
 	ephemeralVotes := slices.ContainsFunc(newest.hosts(), func(h Host) bool { return h.Ephemeral && h.Votes })
-	if stopped && (len(newest.Voters()) < listed-1 || ephemeralVotes) { // the hosts that stayed have been handed the votes
+	if stopped && (len(newest.Voters()) < listed-1 || ephemeralVotes) { // stopping hosts have handed over their votes
 		return false
 	}
 	return slices.ContainsFunc(w.hosts, func(h host) bool {
@@ -97,15 +99,17 @@ func (w *world) mustServe(listed int) bool {
 	})
 }
 
-// checkVotes follows each step: only a stop takes the voters of three or more lasting hosts below three.
+// checkVotes checks that a view with three or more permanent hosts has at least three voters, unless a
+// host has shut down or taken over.
 func (w *world) checkVotes(v *View) {
-	handed := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" || e.what == "takeover" })
+	handed := slices.ContainsFunc(w.history, func(e event) bool { return e.what == "stop" || e.what == "takeover" })
 	if v != nil && v.permanentHosts() > 2 && len(v.Voters()) < 3 && !handed {
-		w.fail("%d hosts have %d votes", len(v.Hosts), len(v.Voters()))
+		w.fail("a view of %d hosts has %d voters, want at least 3", len(v.Hosts), len(v.Voters()))
 	}
 }
 
-// obeyStatus is an operator that runs lateral takeover when all hosts run, and the lasting copies all ask for it.
+// obeyStatus acts as an operator who follows lateral status. It requests a takeover when all hosts are
+// running, and every permanent host with data asks for one.
 func (w *world) obeyStatus() {
 	asking := slices.IndexFunc(w.hosts, func(h host) bool { return h.out.AwaitsTakeover })
 	undecided := slices.ContainsFunc(w.hosts, func(h host) bool {

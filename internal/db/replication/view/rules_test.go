@@ -14,7 +14,7 @@ import (
 	"lateral/internal/db/replication/ballot"
 )
 
-// TestScenarios plays testdata/scenarios.txt, whose head has the format.
+// TestScenarios runs the scenarios in testdata/scenarios.txt. The file begins with a description of its format.
 func TestScenarios(t *testing.T) {
 	text, err := os.ReadFile("testdata/scenarios.txt")
 	if err != nil {
@@ -35,6 +35,7 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
+// play runs one step in the format of testdata/scenarios.txt.
 func (w *world) play(step string) {
 	what, want, _ := strings.Cut(step, " ")
 	d, err := time.ParseDuration(step)
@@ -43,28 +44,28 @@ func (w *world) play(step string) {
 		w.run(d)
 	case what == "is":
 		if got := w.roles(); got != want {
-			w.fail("the roles are %s, and not %s", got, want)
+			w.fail("roles = %s, want %s", got, want)
 		}
 	case what == "jitter":
 		d, _ = time.ParseDuration(want)
 		w.runWithJitter(d)
 	case what == "accept-loss":
-		w.forked = true
+		w.lossAllowed = true
 	case what == "listed":
 		if got := len(w.hosts[max(w.primary(), 0)].record.View.hosts()); fmt.Sprint(got) != want {
-			w.fail("%d hosts are listed, and not %s", got, want)
+			w.fail("listed hosts = %d, want %s", got, want)
 		}
 	case what == "voters":
 		if got := len(w.hosts[max(w.primary(), 0)].record.View.Voters()); fmt.Sprint(got) != want {
-			w.fail("%d hosts vote, and not %s", got, want)
+			w.fail("voters = %d, want %s", got, want)
 		}
 	case what == "leaders":
 		if got := len(slices.DeleteFunc(slices.Clone(w.hosts), func(h host) bool { return !h.out.Leads })); fmt.Sprint(got) != want {
-			w.fail("%d hosts lead, and not %s", got, want)
+			w.fail("primaries = %d, want %s", got, want)
 		}
 	case what == "whole":
-		if h := w.hosts[max(w.primary(), 0)]; !strings.HasPrefix(h.log, w.answered) {
-			w.fail("the primary has %d writes of %d", len(h.log), len(w.answered))
+		if h := w.hosts[max(w.primary(), 0)]; !strings.HasPrefix(h.log, w.acknowledged) {
+			w.fail("the primary's log of %d writes lacks some of the %d acknowledged writes", len(h.log), len(w.acknowledged))
 		}
 	default:
 		var e event
@@ -73,11 +74,12 @@ func (w *world) play(step string) {
 	}
 }
 
-// runWithJitter holds the messages of host 0 up again and again, though never for a lease. What waits gets through in between.
+// runWithJitter lets time pass while it repeatedly delays the messages of host 0, each time for less
+// than a lease period.
 func (w *world) runWithJitter(d time.Duration) {
-	set := func(kind way) {
+	set := func(kind linkState) {
 		for other := range w.hosts {
-			w.ways[0][other], w.ways[other][0] = kind, kind
+			w.links[0][other], w.links[other][0] = kind, kind
 		}
 	}
 	for end := w.now + d; w.now < end && w.failure == ""; {
@@ -105,20 +107,20 @@ func (w *world) roles() (roles string) {
 func TestSuspendedHostHasNoLease(t *testing.T) {
 	for _, kinds := range []string{"dd", "ddd"} {
 		for i := range 2 {
-			w := newWorld(kinds) // with heartbeats under way
+			w := newWorld(kinds) // heartbeats from before the suspension are still in transit
 			w.hosts[i].machine.Suspended(w.time())
 			for other := range w.hosts {
-				w.ways[i][other] = cut
+				w.links[i][other] = cut
 			}
 			w.run(beat)
 			if w.reads(&w.hosts[i]) {
-				t.Errorf("host %d of %s reads", i, kinds)
+				t.Errorf("host %d of %s has a lease after a suspension, want none", i, kinds)
 			}
 		}
 	}
 }
 
-func TestContains(t *testing.T) {
+func TestViewContainsOnlyPrefixesOfThePrimarysLog(t *testing.T) {
 	a, b, c, d := EpochID{First: 1}, EpochID{First: 3}, EpochID{First: 5}, EpochID{First: 7}
 	v := &View{Epochs: []Epoch{
 		{EpochID: a},
@@ -132,12 +134,12 @@ func TestContains(t *testing.T) {
 		{Epoch: d, Index: 99}: true, {Epoch: EpochID{First: 7, Process: 9}}: false,
 	} {
 		if v.Contains(p) != want {
-			t.Errorf("%+v: want %v", p, want)
+			t.Errorf("Contains(%+v) is wrong, want %v", p, want)
 		}
 	}
 }
 
-func TestWritesReachAProposedCopy(t *testing.T) {
+func TestWritesWaitForAProposedReplica(t *testing.T) {
 	w := newWorld("ddd")
 	for _, step := range []string{"crash 2", "3s", "start 2"} {
 		w.play(step)
@@ -151,7 +153,7 @@ func TestWritesReachAProposedCopy(t *testing.T) {
 	}
 }
 
-// No candidate is there, and each voter has the same undecided value.
+// Voters that have all accepted the same proposal decide it, even if none of them is a candidate.
 func TestVotersCompleteABallotWithAValue(t *testing.T) {
 	w := newWorld("dddd")
 	next := w.hosts[0].record.View.next()
@@ -173,31 +175,32 @@ func TestVotersCompleteABallotWithAValue(t *testing.T) {
 	}
 }
 
-func TestOldDiskLacksTwoOwnViews(t *testing.T) {
+func TestPrimaryDetectsAnOutdatedDisk(t *testing.T) {
 	stored := newWorld("ddd").hosts[0].record
 	for learned, want := range map[*View]bool{stored.View.next(): false, stored.View.next().next(): true} {
 		m := New(1, settings, Identity{Process: 99}, stored)
 		m.Decided(2, learned)
 		m.Step(3, Input{})
 		if m.Behind != want {
-			t.Errorf("view %d after %d on disk: behind is %v", learned.Number, stored.View.Number, m.Behind)
+			t.Errorf("view %d after %d on disk: Behind = %v, want the opposite", learned.Number, stored.View.Number, m.Behind)
 		}
 	}
 }
 
-func TestLoss(t *testing.T) {
+func TestLossIsReportedOnlyAfterALossyEpoch(t *testing.T) {
 	a, b := EpochID{First: 1}, EpochID{First: 3}
 	for _, lossy := range []bool{false, true} {
 		v := &View{Epochs: []Epoch{{EpochID: a}, {EpochID: b, Start: Position{Epoch: a, Index: 10}, Lossy: lossy}}}
 		for p, want := range map[Position]bool{{Epoch: a, Index: 11}: lossy, {Epoch: a, Index: 10, Inexact: true}: false, {Epoch: b, Index: 12}: false} {
 			if got := v.Loss(p); (got != nil) != want {
-				t.Errorf("%+v, lossy %v: %+v", p, lossy, got)
+				t.Errorf("Loss(%+v) with Lossy %v = %+v, want a loss only beyond the start of a lossy epoch", p, lossy, got)
 			}
 		}
 	}
 }
 
-// The primary still reaches one replica, while the other three elect its successor.
+// A replica's lease never outlasts the primary's. Here the primary still reaches one replica, while the
+// other three hosts elect a new primary.
 func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 	w := newWorld("ddddd")
 	for other := 2; other < 5; other++ {
@@ -207,7 +210,7 @@ func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 	for range 3 * lease / beat {
 		w.run(beat)
 		if w.reads(&w.hosts[1]) && !w.reads(&w.hosts[0]) {
-			w.fail("the follower's lease outlasts that of its primary")
+			w.fail("the replica's lease outlasts the primary's")
 		}
 	}
 	if w.failure != "" || w.primary() < 2 {
@@ -215,8 +218,9 @@ func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 	}
 }
 
-// Voters that campaign in the same step defeat each other. Any of them could win alone, unless its links are bad.
-func TestMostHostsCampaignAloneSometimes(t *testing.T) {
+// Voters that campaign in the same step split the vote. Their retries must drift apart, so that most
+// voters eventually campaign undisturbed.
+func TestCampaignRetriesDriftApart(t *testing.T) {
 	w := newWorld("ddddd")
 	alone := map[int]bool{}
 	for _, h := range w.hosts {
@@ -238,6 +242,6 @@ func TestMostHostsCampaignAloneSometimes(t *testing.T) {
 		}
 	}
 	if len(alone) < 4 {
-		t.Errorf("of five hosts, only these had a step to themselves: %v", alone)
+		t.Errorf("hosts that campaigned alone = %v, want at least 4 of 5", alone)
 	}
 }

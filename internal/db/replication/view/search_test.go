@@ -11,15 +11,15 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// search tries every event after every step of a world that is more than a heartbeat, up to a number of events.
-// The events slow and stall let any message be overtaken. Progress is checked wherever it branches, and at the end
-// of each run. It returns the number of runs.
+// search checks safety and progress under every sequence of up to the given number of events. It
+// injects each event after every step that is not a routine heartbeat. The events slow and stall
+// reorder messages. search returns the number of runs.
 func search(t *testing.T, w *world, events int) (runs int) {
 	horizon := lease + 2*beat
 	if len(w.hosts) == 2 {
 		horizon = settings.TakeoverAfter + 2*beat
 	}
-	if len(w.story) == 0 {
+	if len(w.history) == 0 {
 		horizon = beat
 	}
 	for end, eventful := w.now+horizon, true; w.now < end && w.failure == ""; eventful = w.next() {
@@ -41,6 +41,7 @@ func search(t *testing.T, w *world, events int) (runs int) {
 	return runs + 1
 }
 
+// A cluster stays safe and recovers after any combination of a few faults, including disk faults.
 func TestSearch(t *testing.T) {
 	lab.Sequential(t)
 	for _, kinds := range []string{"dd", "ddw", "ddd"} {
@@ -58,10 +59,11 @@ func TestSearch(t *testing.T) {
 var (
 	depth     = flag.Int("events", lab.Count(1, 2), "the number of faults that TestSearch combines")
 	walks     = flag.Int("walks", lab.Count(40, 3000), "the number of seeds of TestRandomWalks")
-	firstWalk = flag.Uint64("first-walk", 0, "the first of those seeds")
+	firstWalk = flag.Uint64("first-walk", 0, "the first seed of TestRandomWalks")
 )
 
-// Long runs, with more faults and hosts than the search can afford.
+// A cluster stays safe and recovers in long random runs, which have more faults and hosts than
+// TestSearch can afford.
 func TestRandomWalks(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -74,8 +76,8 @@ func TestRandomWalks(t *testing.T) {
 				for range 2 + r.IntN(20) {
 					events := w.events()
 					e := events[r.IntN(len(events))]
-					mends := func(e event) bool { return e.what == "start" || e.what == "heal" }
-					if i := slices.IndexFunc(events, mends); i >= 0 && r.IntN(2) == 0 {
+					repairs := func(e event) bool { return e.what == "start" || e.what == "heal" }
+					if i := slices.IndexFunc(events, repairs); i >= 0 && r.IntN(2) == 0 {
 						e = events[i]
 					}
 					w.apply(e)
@@ -93,7 +95,8 @@ func TestRandomWalks(t *testing.T) {
 	}
 }
 
-// The disk of the primary returns at any moment of the ballot that it has left to the others.
+// A primary with a hanging disk leaves a ballot to the other voters. The cluster recovers if one of them
+// crashes at any moment of that ballot.
 func TestSearchWhileThePrimaryCannotVote(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -110,7 +113,7 @@ func TestSearchWhileThePrimaryCannotVote(t *testing.T) {
 	}
 }
 
-// Each fault comes at each moment of a handover to a named host.
+// A requested failover survives any single fault at any moment.
 func TestSearchDuringAFailover(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -121,7 +124,8 @@ func TestSearchDuringAFailover(t *testing.T) {
 	}
 }
 
-// Three voters have restarted amid a ballot, and wait for each other's files. Only the fourth can propose a view.
+// Three voters have restarted during a ballot, and wait for the fourth host, which alone can propose a
+// view. They must not campaign meanwhile, because their rising terms would disturb its campaign.
 func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
 	w := newWorld("dddd")
 	for i := range 3 {
@@ -135,7 +139,7 @@ func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
 	w.run(settings.MaxRestartWait - lease)
 	for i, h := range w.hosts[:3] {
 		if !h.machine.free || h.progress.Term > 1 {
-			t.Errorf("host %d: free %v, term %d", i, h.machine.free, h.progress.Term)
+			t.Errorf("host %d: free = %v, term = %d; want true, and a term of at most 1", i, h.machine.free, h.progress.Term)
 		}
 	}
 	w.recover()
@@ -144,7 +148,8 @@ func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
 	}
 }
 
-// The votes grow from two to three while the primary is killed. The third host may be the only one to know of it.
+// The cluster stays safe if the primary is killed at any moment of the view change that readmits a
+// host. The returning host may be the only one that learns of the new view.
 func TestSearchWhileAHostReturns(t *testing.T) {
 	w := newWorld("ddd")
 	for _, step := range []string{"crash 2", "3s", "slow 0 1", "start 2"} {

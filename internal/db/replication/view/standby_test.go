@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSoleCopy(t *testing.T) {
+func TestPrimaryWithoutAStandbyIsTheSoleCopy(t *testing.T) {
 	for _, c := range []struct {
 		kinds, steps string
 		want         bool

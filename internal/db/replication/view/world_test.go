@@ -20,74 +20,76 @@ const (
 
 var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
 
-// A world is hosts with real machines and ballots, a model of their logs, and the messages between them.
-// A log is a string with a letter for each write.
+// A world is a model of a cluster. Its hosts run the real Machine and Ballot, while the clock, the
+// network, the disks and the logs are simulated. A log is a string with one letter per write.
 type world struct {
 	now     Time
 	hosts   []host
 	queue   []message
-	ways    [5][5]way
+	links   [5][5]linkState
 	started Process
 	written rune
 	config  Config
 
-	lights int // that have started
+	lights int // the number of light hosts that have started
 	leases [maxLights]lightLease
 
-	quiet    bool // no client writes
-	answered string
-	forked   bool // a takeover that the rules allow may have made two histories
-	story    []event
-	failure  string
+	quiet        bool // clients send no writes
+	acknowledged string
+	lossAllowed  bool // a documented case of data loss has occurred, so the safety checks are off
+	history      []event
+	failure      string
 }
 
-type way uint8
+// A linkState is the condition of one direction of a link.
+type linkState uint8
 
 const (
-	open    way = iota
-	slow        // its messages wait for all others
-	stalled     // they wait until it heals
+	open    linkState = iota
+	slow              // messages are delivered after those of all open links
+	stalled           // messages are held until the link heals
 	cut
 )
 
 type host struct {
-	machine                                               *Machine // nil while it is down
+	machine                                               *Machine // nil while the host is down
 	witness, ephemeral, paused, stopping, moved, takeover bool
 	remove                                                []HostID
 	failover                                              Failover
 	out                                                   Output
 	sent                                                  [5]Heartbeat
-	heard                                                 Time // from any other host
+	heard                                                 Time // the last contact with a permanent host
 	founder, refused, late                                bool
 	vacated                                               []HostID
 
-	earlier    bool            // its build does not know of light hosts
-	waitsUntil [maxLights]Time // as the primary, for the lease of each
+	oldRelease bool            // the host runs a release that does not know light hosts
+	waitsUntil [maxLights]Time // on a primary, when each light host's lease expires
 
-	hung *disk  // what a disk that hangs has stored
-	full *files // likewise
+	hung *disk  // what the disk had stored when it began to hang, or nil
+	full *files // what the data files held when the disk filled up, or nil
 
-	lossy   bool // its links count as lossy, although the model delivers all messages
-	lingers bool // its disk stores a pending view, but does not confirm that
+	lossy   bool // the host's links count as lossy, although the model delivers all messages
+	lingers bool // the disk stores a pending view, but does not confirm the write
 
-	backup *host // its files at an earlier time
+	backup *host // the host's files at an earlier time
 
-	// Its files lack writes, and its disk has not stored the note of that. Only the hosts that ran then can know it.
+	// unaware means that the files lack writes, and that the disk has not recorded this. informed
+	// marks the hosts that were running at the time, because only they can know of the missing writes.
 	unaware  bool
 	informed [5]bool
 
 	record Record
 	log    string
 	epoch  EpochID
-	acked  map[Process]int // never changed, only replaced
+	acked  map[Process]int // the log length that each replica has acknowledged; shared by clones, so never modified
 
-	// A ballot cannot be copied, so a copy of the world repeats its steps.
+	// A Ballot cannot be copied, so a clone of the world rebuilds it by replaying steps.
 	ballot   *ballot.Ballot
 	ballotOf ID
 	stored   *ballot.State
 	progress ballot.Progress
 	steps    []func(*ballot.Ballot)
-	votes    []message // until they may be sent
+	votes    []message // ballot messages that wait until the vote is on disk
 }
 
 type disk struct {
@@ -108,13 +110,14 @@ type message struct {
 	beat          *Heartbeat
 	log           string
 	leads, awaits bool
-	offers        bool // a full sync
+	offers        bool // the primary offers a full sync
 	follows       EpochID
 	vote          *ballot.Message
 	of            ID
 }
 
-// newWorld has a host for each letter: d with data, w a witness, e ephemeral, v both.
+// newWorld returns a healthy cluster with one host per letter: d holds data, w is a witness, e is
+// ephemeral, and v is an ephemeral witness. Host 0 is the primary.
 func newWorld(kinds string) *world {
 	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
 	for i, kind := range kinds {
@@ -128,7 +131,7 @@ func newWorld(kinds string) *world {
 
 func (w *world) clone() *world {
 	c := *w
-	c.hosts, c.queue, c.story = slices.Clone(w.hosts), slices.Clone(w.queue), slices.Clip(w.story)
+	c.hosts, c.queue, c.history = slices.Clone(w.hosts), slices.Clone(w.queue), slices.Clip(w.history)
 	for i := range c.hosts {
 		h := &c.hosts[i]
 		h.ballot, h.steps, h.votes = nil, slices.Clip(h.steps), slices.Clip(h.votes)
@@ -147,7 +150,7 @@ func (w *world) fail(format string, args ...any) {
 }
 
 func (w *world) String() string {
-	text := fmt.Sprintln(w.story)
+	text := fmt.Sprintln(w.history)
 	for i, h := range w.hosts {
 		if m := h.machine; m != nil {
 			text += fmt.Sprintf("%d: process %d, log %d, behind %v, %+v %+v %+v\n   %s\n", i, m.self.Process, len(h.log), m.Behind, h.out, m.epochState, m.viewState, describe(m.View))
@@ -172,6 +175,7 @@ func describe(v *View) string {
 
 func address(host int) string { return "abcde"[host : host+1] }
 
+// time reads the clock, which advances by a nanosecond because a Machine needs increasing times.
 func (w *world) time() Time {
 	w.now++
 	return w.now
@@ -180,14 +184,16 @@ func (w *world) time() Time {
 func (w *world) start(i int) {
 	h := &w.hosts[i]
 	if h.machine != nil {
-		w.fail("%d runs already", i)
+		w.fail("cannot start host %d: it is already running", i)
 	}
 	w.started++
-	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.earlier}
+	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.oldRelease}
 	h.machine = New(w.time(), w.config, self, h.record)
 	w.step(i, true)
 }
 
+// end terminates a host's process, and keeps only what its disk has stored. With proof, the other
+// hosts learn of the exit.
 func (w *world) end(i int, proof bool) {
 	h := &w.hosts[i]
 	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return m.to == i || m.from == i })
@@ -217,13 +223,14 @@ func (w *world) end(i int, proof bool) {
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
-	w.forked = w.forked || (losesWrites && !w.isKept())
+	w.lossAllowed = w.lossAllowed || (losesWrites && !w.isKept())
 }
 
-// isKept reports whether a copy has all answered writes. That of an ephemeral host that stops is about to end.
+// isKept reports whether some host has all acknowledged writes. A stopping ephemeral host does not
+// count, because its data is about to vanish.
 func (w *world) isKept() bool {
 	return slices.ContainsFunc(w.hosts, func(h host) bool {
-		return strings.HasPrefix(h.log, w.answered) && !(h.ephemeral && h.stopping)
+		return strings.HasPrefix(h.log, w.acknowledged) && !(h.ephemeral && h.stopping)
 	})
 }
 
@@ -267,8 +274,8 @@ func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
 
 func (w *world) send(m message) {
 	m.sender = w.hosts[m.from].machine.self.Process
-	retransmitted := m.ended // the kernel's FIN outlasts a cut
-	if m.from != m.to && w.hosts[m.to].machine != nil && (retransmitted || w.ways[m.from][m.to] != cut) {
+	retransmitted := m.ended // the kernel retransmits a FIN until the partition heals
+	if m.from != m.to && w.hosts[m.to].machine != nil && (retransmitted || w.links[m.from][m.to] != cut) {
 		w.queue = append(w.queue, m)
 	}
 }
@@ -311,7 +318,9 @@ func (h *host) committed() int {
 	return least
 }
 
-// step runs a host's rules, and sends what is news. It reports whether there was any.
+// step steps a host's Machine until its output is stable, and sends its heartbeats and votes. A periodic
+// step also runs a write, and sends heartbeats even if nothing has changed. step reports whether the
+// host had a change to announce.
 func (w *world) step(i int, periodic bool) (news bool) {
 	h := &w.hosts[i]
 	m := h.machine
@@ -321,7 +330,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 	for again := true; again; {
 		was, pending := h.out, m.pending
 		in := h.input()
-		in.Late = append(in.Late, w.lateCopies(i)...)
+		in.Late = append(in.Late, w.lateReplicas(i)...)
 		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
 		in.Lossy = w.lossyPeers(h)
 		w.describeLights(h, &in)
@@ -370,8 +379,8 @@ func (w *world) lossyPeers(h *host) (lossy []Process) {
 	return lossy
 }
 
-// lateCopies returns those that a primary leaves out because they hold its writes up, although they may be heard.
-func (w *world) lateCopies(primary int) (late []Process) {
+// lateReplicas returns the replicas that delay a primary's writes, even if their heartbeats arrive.
+func (w *world) lateReplicas(primary int) (late []Process) {
 	m := w.hosts[primary].machine
 	for _, p := range m.peers {
 		slow := slices.ContainsFunc(w.hosts, func(h host) bool { return h.late && h.record.Host == p.ID })
@@ -391,12 +400,12 @@ func (w *world) campaign(i int) {
 	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(after, value) })
 }
 
-// cannotKnowGap reports whether a host has waited in vain for all that could tell it of the writes that its files lack.
-// It is then in the same state as a host with whole files, which checkProgress requires to serve.
+// cannotKnowGap reports whether a host's files lack writes, and it has waited in vain for the hosts
+// that know this. It then looks like a host with complete files, which checkProgress requires to serve.
 func (w *world) cannotKnowGap(i int) bool {
 	h := &w.hosts[i]
 	for other, o := range w.hosts {
-		reached := o.machine != nil && !o.paused && w.ways[other][i] <= slow
+		reached := o.machine != nil && !o.paused && w.links[other][i] <= slow
 		if h.informed[other] && reached {
 			return false
 		}
@@ -404,6 +413,8 @@ func (w *world) cannotKnowGap(i int) bool {
 	return h.unaware && w.now-h.machine.awakeSince >= settings.MaxRestartWait
 }
 
+// beginEpoch updates a host that has learned of a new primary. If the host has taken over in one of
+// the documented ways that can lose writes, beginEpoch turns the safety checks off.
 func (w *world) beginEpoch(i int) {
 	h := &w.hosts[i]
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
@@ -413,10 +424,10 @@ func (w *world) beginEpoch(i int) {
 	switch {
 	case h.out.Leads:
 		h.epoch = v.Epoch()
-		w.forked = w.forked || timed || h.takeover || w.cannotKnowGap(i)
+		w.lossAllowed = w.lossAllowed || timed || h.takeover || w.cannotKnowGap(i)
 		h.unaware = false
-	case h.stopping: // it may have taken over for another copy
-		w.forked = w.forked || timed
+	case h.stopping: // a stopping host may have taken over on behalf of another replica
+		w.lossAllowed = w.lossAllowed || timed
 	}
 	h.takeover = false
 }
@@ -437,24 +448,26 @@ func (w *world) announce(from, to int, due bool) (news bool) {
 	return news
 }
 
+// reads reports whether a host would answer a read from its own memory.
 func (w *world) reads(h *host) bool {
 	return w.now < h.out.Lease && h.record.View.Contains(h.position())
 }
 
-// check has the safety properties. A paused host counts, as it may answer a client before its next step.
+// check verifies the safety properties after a step. It includes paused hosts, because a host that
+// resumes may answer a client before its next step.
 func (w *world) check(stepped *host) {
 	if err := stepped.record.View.Check(); err != nil {
 		w.fail("%v", err)
 	}
 	w.checkVotes(stepped.record.View)
-	if w.forked {
+	if w.lossAllowed {
 		return
 	}
-	if done := stepped.log[:stepped.committed()]; stepped.out.Leads && !strings.HasPrefix(w.answered, done) {
-		if !strings.HasPrefix(done, w.answered) {
-			w.fail("an answered write is lost")
+	if done := stepped.log[:stepped.committed()]; stepped.out.Leads && !strings.HasPrefix(w.acknowledged, done) {
+		if !strings.HasPrefix(done, w.acknowledged) {
+			w.fail("a primary has committed a log that lacks an acknowledged write")
 		}
-		w.answered = done
+		w.acknowledged = done
 	}
 	primaries := 0
 	for i := range w.hosts {
@@ -463,12 +476,12 @@ func (w *world) check(stepped *host) {
 			continue
 		}
 		primaries += count(h.out.Leads)
-		if !strings.HasPrefix(h.log, w.answered) {
-			w.fail("%d reads without an answered write", i)
+		if !strings.HasPrefix(h.log, w.acknowledged) {
+			w.fail("host %d answers reads, but lacks an acknowledged write", i)
 		}
 	}
 	if primaries > 1 {
-		w.fail("two primaries")
+		w.fail("two primaries hold a lease")
 	}
 }
 
@@ -507,17 +520,18 @@ func (w *world) receiveLog(h *host, m *message) {
 		}
 	case !m.leads || !h.out.Follows || h.witness || m.beat.View.Epoch() != v.Epoch():
 	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
-		w.fail("a log resumes that has diverged")
+		w.fail("a replica resumes from a log that has diverged from the primary's")
 	case v.Contains(h.position()) || m.offers:
 		h.log, h.epoch, h.machine.SplitBrain, h.unaware = m.log, v.Epoch(), nil, false
 	}
 }
 
-// next delivers a message or, if there is none, lets time pass. It reports whether more has happened than a heartbeat.
+// next delivers one message, or advances the clock by a heartbeat interval if no message can be
+// delivered. It reports whether anything has happened other than a routine heartbeat.
 func (w *world) next() (eventful bool) {
-	for _, kind := range []way{open, slow} {
+	for _, kind := range []linkState{open, slow} {
 		for i := range w.queue {
-			if m := &w.queue[i]; w.ways[m.from][m.to] == kind && !w.hosts[m.to].paused {
+			if m := &w.queue[i]; w.links[m.from][m.to] == kind && !w.hosts[m.to].paused {
 				return w.deliver(i)
 			}
 		}
@@ -541,7 +555,7 @@ func (w *world) run(d time.Duration) {
 	for end := w.now + d; w.now < end && w.failure == ""; steps++ {
 		w.next()
 		if steps > 100_000 {
-			w.fail("the messages do not end")
+			w.fail("the hosts keep exchanging messages without time passing")
 		}
 	}
 }
@@ -551,16 +565,16 @@ func (w *world) primary() int {
 	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) })
 }
 
-// An event is a fault or its end.
+// An event is a fault, a repair or an operator's command.
 type event struct {
 	what        string
 	host, other int
 	at          Time
 }
 
-// events returns all that are possible now.
+// events returns the events that can happen in the current state.
 func (w *world) events() (list []event) {
-	troubled := w.ways != [5][5]way{}
+	troubled := w.links != [5][5]linkState{}
 	for i, h := range w.hosts {
 		troubled = troubled || h.paused || h.hung != nil || h.full != nil
 		kinds := []string{"kill", "crash", "isolate", "pause", "stop"}
@@ -580,7 +594,7 @@ func (w *world) events() (list []event) {
 			list = append(list, event{"failover", i, next, 0})
 		}
 		for j := range w.hosts {
-			if j == i || h.machine == nil || w.hosts[j].machine == nil || w.ways[i][j] != open {
+			if j == i || h.machine == nil || w.hosts[j].machine == nil || w.links[i][j] != open {
 				continue
 			}
 			list = append(list, event{"slow", i, j, 0}, event{"stall", i, j, 0})
@@ -596,13 +610,13 @@ func (w *world) events() (list []event) {
 }
 
 func (w *world) cut(a, b int) {
-	w.ways[a][b], w.ways[b][a] = cut, cut
-	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return w.ways[m.from][m.to] == cut && !m.ended })
+	w.links[a][b], w.links[b][a] = cut, cut
+	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return w.links[m.from][m.to] == cut && !m.ended })
 }
 
 func (w *world) apply(e event) {
 	e.at = w.now
-	w.story = append(w.story, e)
+	w.history = append(w.history, e)
 	switch h := &w.hosts[e.host]; e.what {
 	case "kill", "crash":
 		w.end(e.host, e.what == "kill")
@@ -612,11 +626,11 @@ func (w *world) apply(e event) {
 		h.paused = true
 	case "stop":
 		h.stopping = true
-		w.forked = w.forked || (h.ephemeral && !w.isKept())
+		w.lossAllowed = w.lossAllowed || (h.ephemeral && !w.isKept())
 	case "slow":
-		w.ways[e.host][e.other] = slow
+		w.links[e.host][e.other] = slow
 	case "stall":
-		w.ways[e.host][e.other] = stalled
+		w.links[e.host][e.other] = stalled
 	case "cut":
 		w.cut(e.host, e.other)
 	case "isolate":
@@ -624,13 +638,13 @@ func (w *world) apply(e event) {
 			w.cut(e.host, other)
 		}
 	case "heal":
-		w.ways = [5][5]way{}
+		w.links = [5][5]linkState{}
 		for i := range w.hosts {
 			h := &w.hosts[i]
 			h.paused, h.hung, h.full, h.refused, h.late, h.lossy = false, nil, nil, false, false, false
 		}
 	case "heal-links":
-		w.ways = [5][5]way{}
+		w.links = [5][5]linkState{}
 	case "hang":
 		h.hung = &disk{record: h.machine.DiskRecord(), steps: len(h.steps)}
 		if h.record.Voted {
@@ -643,7 +657,7 @@ func (w *world) apply(e event) {
 		h.lingers = true
 	case "fill":
 		h.full = &files{h.log, h.epoch}
-		w.step(e.host, false) // the write that fails is noticed
+		w.step(e.host, false) // let the host notice the failed write
 	case "light":
 		w.lights++
 	case "lag":
