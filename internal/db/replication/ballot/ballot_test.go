@@ -31,7 +31,7 @@ func TestVotersAgree(t *testing.T) {
 			queue = slices.Delete(queue, i, i+1)
 			err = cmp.Or(err, ballots[m.To()-1].Receive(m))
 			if err != nil {
-				t.Fatal(seed, err)
+				t.Fatalf("seed %d: delivering a message: %v", seed, err)
 			}
 			collect(ballots[m.To()-1])
 		}

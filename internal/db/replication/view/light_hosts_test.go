@@ -97,6 +97,6 @@ func TestHostOfAnOldReleaseEndsTheLeasesOfLightHosts(t *testing.T) {
 	w.start(2)
 	w.run(4 * lease)
 	if v := w.hosts[0].record.View; w.failure != "" || len(v.Hosts) != 3 || len(v.Lights) > 0 {
-		t.Error(w.failure, w)
+		t.Errorf("the view lists %d hosts and %d light hosts, want 3 and 0\n%s%s", len(v.Hosts), len(v.Lights), w.failure, w)
 	}
 }

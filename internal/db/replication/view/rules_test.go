@@ -134,7 +134,7 @@ func TestViewContainsOnlyPrefixesOfThePrimarysLog(t *testing.T) {
 		{Epoch: d, Index: 99}: true, {Epoch: EpochID{First: 7, Process: 9}}: false,
 	} {
 		if v.Contains(p) != want {
-			t.Errorf("Contains(%+v) is wrong, want %v", p, want)
+			t.Errorf("Contains(%+v) = %v, want %v", p, !want, want)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestWritesWaitForAProposedReplica(t *testing.T) {
 		w.next()
 	}
 	if primary.record.View.IsInSync(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
-		t.Error(w)
+		t.Errorf("awaited replicas = %v, want process %d while its view is only proposed\n%s", primary.out.Awaited, w.started, w)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestVotersCompleteABallotWithAValue(t *testing.T) {
 	}
 	w.run(settings.MaxRestartWait - lease)
 	if w.failure != "" || w.hosts[0].record.View.ID() != next.ID() {
-		t.Error(w.failure, w)
+		t.Errorf("view = %v, want the accepted proposal %v\n%s%s", w.hosts[0].record.View.ID(), next.ID(), w.failure, w)
 	}
 }
 
@@ -182,7 +182,7 @@ func TestPrimaryDetectsAnOutdatedDisk(t *testing.T) {
 		m.Decided(2, learned)
 		m.Step(3, Input{})
 		if m.Behind != want {
-			t.Errorf("view %d after %d on disk: Behind = %v, want the opposite", learned.Number, stored.View.Number, m.Behind)
+			t.Errorf("view %d after %d on disk: Behind = %v, want %v", learned.Number, stored.View.Number, m.Behind, want)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 		}
 	}
 	if w.failure != "" || w.primary() < 2 {
-		t.Error(w.failure, w.roles())
+		t.Errorf("roles = %s, want a primary among the last three hosts\n%s", w.roles(), w.failure)
 	}
 }
 
