@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -25,13 +26,18 @@ func TestScenarios(t *testing.T) {
 		kinds, steps, _ := strings.Cut(steps, ":")
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(kinds)
-			for step := range strings.SplitSeq(steps, ";") {
-				w.play(strings.TrimSpace(step))
-			}
+			w.playAll(steps)
 			if w.failure != "" {
 				t.Error(w.failure)
 			}
 		})
+	}
+}
+
+// playAll runs steps that are separated by semicolons.
+func (w *world) playAll(steps string) {
+	for step := range strings.SplitSeq(steps, ";") {
+		w.play(strings.TrimSpace(step))
 	}
 }
 
@@ -49,6 +55,20 @@ func (w *world) play(step string) {
 	case what == "jitter":
 		d, _ = time.ParseDuration(want)
 		w.runWithJitter(d)
+	case what == "steps":
+		steps, _ := strconv.Atoi(want)
+		for range steps {
+			w.next()
+		}
+	case what == "recover":
+		w.recover()
+	case what == "interval":
+		w.interval, _ = time.ParseDuration(want)
+	case step == "takeover-after never":
+		w.config.TakeoverAfter = Never
+		w.setTakeoverAfter(Never)
+	case what == "forbid-loss":
+		w.forbidsLoss = true
 	case what == "accept-loss":
 		w.lossAllowed = true
 	case what == "listed":

@@ -16,6 +16,9 @@ import (
 const (
 	lease = 2 * time.Second
 	beat  = lease / 4
+
+	// maxSteps bounds a run, in case the hosts answer each other forever.
+	maxSteps = 100_000
 )
 
 var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
@@ -23,21 +26,25 @@ var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 
 // A world is a model of a cluster. Its hosts run the real Machine and Ballot, while the clock, the
 // network, the disks and the logs are simulated. A log is a string with one letter per write.
 type world struct {
-	now     Time
-	hosts   []host
-	queue   []message
-	links   [5][5]linkState
-	started Process
-	written rune
-	config  Config
+	now      Time
+	hosts    []host
+	queue    []message
+	links    [5][5]linkState
+	started  Process
+	written  rune
+	config   Config
+	interval time.Duration // the time between two ticks of the clock
 
 	lights int // the number of light hosts that have started
 	leases [maxLights]lightLease
 
 	quiet        bool // clients send no writes
 	acknowledged string
-	lossAllowed  bool // a documented case of data loss has occurred, so the safety checks are off
-	history      []event
+	lossAllowed  bool    // a documented case of data loss has occurred, so the safety checks are off
+	history      []event `fingerprint:"-"`
+	newest       *View   // the view with the highest number that any host has installed
+	lostPower    bool    // some host has lost power
+	forbidsLoss  bool    // the safety checks stay on even in the documented cases of data loss
 	failure      string
 }
 
@@ -58,7 +65,8 @@ type host struct {
 	failover                                              Failover
 	out                                                   Output
 	sent                                                  [5]Heartbeat
-	heard                                                 Time // the last contact with a permanent host
+	heard                                                 Time // the last contact with a permanent host that holds data
+	startedAt                                             Time
 	founder, refused, late                                bool
 	vacated                                               []HostID
 
@@ -78,18 +86,21 @@ type host struct {
 	unaware  bool
 	informed [5]bool
 
-	record Record
-	log    string
-	epoch  EpochID
-	acked  map[Process]int // the log length that each replica has acknowledged; shared by clones, so never modified
+	record   Record
+	log      string
+	synced   int  // the length of the log when the host last had to sync it
+	lostTail bool // a power loss has shortened the log, and the host has not caught up since
+	epoch    EpochID
+	acked    map[Process]int // the log length that each replica has acknowledged; shared by clones, so never modified
 
 	// A Ballot cannot be copied, so a clone of the world rebuilds it by replaying steps.
-	ballot   *ballot.Ballot
-	ballotOf ID
-	stored   *ballot.State
-	progress ballot.Progress
-	steps    []func(*ballot.Ballot)
-	votes    []message // ballot messages that wait until the vote is on disk
+	ballot    *ballot.Ballot `fingerprint:"-"`
+	ballotOf  ID
+	stored    *ballot.State
+	progress  ballot.Progress
+	steps     []func(*ballot.Ballot) `fingerprint:"-"`
+	stepsHash uint64                 // represents steps in a fingerprint
+	votes     []message              // ballot messages that wait until the vote is on disk
 }
 
 type disk struct {
@@ -112,14 +123,15 @@ type message struct {
 	leads, awaits bool
 	offers        bool // the primary offers a full sync
 	follows       EpochID
-	vote          *ballot.Message
+	vote          *ballot.Message `fingerprint:"-"`
+	encodedVote   []byte          // represents vote in a fingerprint
 	of            ID
 }
 
 // newWorld returns a healthy cluster with one host per letter: d holds data, w is a witness, e is
 // ephemeral, and v is an ephemeral witness. Host 0 is the primary.
 func newWorld(kinds string) *world {
-	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
+	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings, interval: beat}
 	for i, kind := range kinds {
 		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w' || kind == 'v', kind == 'e' || kind == 'v'
 		w.hosts[i].founder = i == 0
@@ -188,7 +200,8 @@ func (w *world) start(i int) {
 	}
 	w.started++
 	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.oldRelease}
-	h.machine = New(w.time(), w.config, self, h.record)
+	h.startedAt = w.time()
+	h.machine = New(h.startedAt, w.config, self, h.record)
 	w.step(i, true)
 }
 
@@ -220,6 +233,7 @@ func (w *world) end(i int, proof bool) {
 	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
 	h.hung, h.full, h.votes, h.founder, h.failover, h.lingers = nil, nil, nil, false, Failover{}, false
+	h.stepsHash, h.sent, h.acked = 0, [5]Heartbeat{}, nil
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
@@ -252,15 +266,16 @@ func (h *host) openBallot() *ballot.Ballot {
 	return h.ballot
 }
 
-func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
+// stepBallot runs a step of a host's ballot. input identifies the step for fingerprints.
+func (w *world) stepBallot(i int, input []byte, step func(*ballot.Ballot)) {
 	h := &w.hosts[i]
 	b := h.openBallot()
 	step(b)
-	h.steps = append(h.steps, step)
+	h.steps, h.stepsHash = append(h.steps, step), mixBytes(h.stepsHash, input)
 	for _, m := range b.TakeMessages() {
 		for to := range w.hosts {
 			if uint64(w.hosts[to].record.Host) == m.To() {
-				h.votes = append(h.votes, message{from: i, to: to, vote: &m, of: h.ballotOf})
+				h.votes = append(h.votes, message{from: i, to: to, vote: &m, encodedVote: m.Encode(), of: h.ballotOf})
 			}
 		}
 	}
@@ -355,6 +370,9 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		w.written++
 		h.log += string('!' + w.written%90)
 	}
+	if h.out.SoleCopy {
+		h.synced = len(h.log)
+	}
 	w.check(h)
 	for to := range w.hosts {
 		if to != i && w.hosts[to].machine != nil {
@@ -397,7 +415,7 @@ func (w *world) campaign(i int) {
 		value, _ = json.Marshal(p)
 	}
 	after := w.hosts[i].out.After
-	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(after, value) })
+	w.stepBallot(i, fmt.Appendf(nil, "%d %s", after, value), func(b *ballot.Ballot) { b.Campaign(after, value) })
 }
 
 // cannotKnowGap reports whether a host's files lack writes, and it has waited in vain for the hosts
@@ -419,13 +437,13 @@ func (w *world) beginEpoch(i int) {
 	h := &w.hosts[i]
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	v := h.machine.View
-	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
-	timed := longSilence && (!v.Epochs[len(v.Epochs)-1].Lossy || w.config.TakeoverAtStart)
+	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= w.config.TakeoverAfter-beat
+	timed := longSilence && v.Epoch().Forced && (!v.Epochs[len(v.Epochs)-1].Lossy || w.config.TakeoverAtStart)
 	switch {
 	case h.out.Leads:
 		h.epoch = v.Epoch()
 		w.lossAllowed = w.lossAllowed || timed || h.takeover || w.cannotKnowGap(i)
-		h.unaware = false
+		h.unaware, h.lostTail = false, false
 	case h.stopping: // a stopping host may have taken over on behalf of another replica
 		w.lossAllowed = w.lossAllowed || timed
 	}
@@ -460,6 +478,7 @@ func (w *world) check(stepped *host) {
 		w.fail("%v", err)
 	}
 	w.checkVotes(stepped.record.View)
+	w.lossAllowed = w.lossAllowed && !w.forbidsLoss
 	if w.lossAllowed {
 		return
 	}
@@ -483,6 +502,31 @@ func (w *world) check(stepped *host) {
 	if primaries > 1 {
 		w.fail("two primaries hold a lease")
 	}
+	w.checkNewestView(stepped.record.View)
+}
+
+// checkNewestView checks the newest view that any host has installed. The processes that it lists as in
+// sync, which include an elected primary, must have all acknowledged writes. No other process may hold a lease.
+func (w *world) checkNewestView(installed *View) {
+	if installed.ID().Number > w.newest.ID().Number {
+		w.newest = installed
+	}
+	for i := range w.hosts {
+		h := &w.hosts[i]
+		if h.machine == nil {
+			continue
+		}
+		process := h.machine.self.Process
+		inSync, complete := w.newest.IsInSync(process), strings.HasPrefix(h.log, w.acknowledged)
+		switch {
+		case process == w.newest.Epoch().Process && !complete:
+			w.fail("host %d was elected, but lacks an acknowledged write", i)
+		case inSync && !complete:
+			w.fail("host %d is listed as in sync, but lacks an acknowledged write", i)
+		case !inSync && w.reads(h):
+			w.fail("host %d holds a lease, but view %d has dropped it", i, w.newest.Number)
+		}
+	}
 }
 
 func (w *world) deliver(index int) (news bool) {
@@ -494,14 +538,14 @@ func (w *world) deliver(index int) (news bool) {
 		h.machine.Ended(w.time(), m.sender)
 	case m.vote != nil:
 		if h.machine.Vote(w.time(), m.sender, m.of, m.vote.IsRequest()) {
-			w.stepBallot(m.to, func(b *ballot.Ballot) { b.Receive(*m.vote) })
+			w.stepBallot(m.to, m.encodedVote, func(b *ballot.Ballot) { b.Receive(*m.vote) })
 		}
 	default:
 		w.receiveLog(h, &m)
 		if h.machine.Receive(w.time(), *m.beat, []string{address(m.from)}) {
 			h.sent[m.from].Sent = 0
 		}
-		if w.now-m.beat.Ack < lease/2 && !m.beat.Ephemeral {
+		if w.now-m.beat.Ack < lease/2 && !m.beat.Ephemeral && !m.beat.Witness {
 			h.heard = min(m.beat.Ack, w.now)
 		}
 	}
@@ -523,22 +567,38 @@ func (w *world) receiveLog(h *host, m *message) {
 		w.fail("a replica resumes from a log that has diverged from the primary's")
 	case v.Contains(h.position()) || m.offers:
 		h.log, h.epoch, h.machine.SplitBrain, h.unaware = m.log, v.Epoch(), nil, false
+		h.lostTail = false
 	}
 }
 
 // next delivers one message, or advances the clock by a heartbeat interval if no message can be
 // delivered. It reports whether anything has happened other than a routine heartbeat.
 func (w *world) next() (eventful bool) {
+	if i := w.nextMessage(); i >= 0 {
+		return w.deliver(i)
+	}
+	w.tick()
+	return true
+}
+
+// nextMessage returns the index of the message that is delivered next, or -1.
+func (w *world) nextMessage() int {
 	for _, kind := range []linkState{open, slow} {
 		for i := range w.queue {
 			if m := &w.queue[i]; w.links[m.from][m.to] == kind && !w.hosts[m.to].paused {
-				return w.deliver(i)
+				return i
 			}
 		}
 	}
-	w.now += beat
+	return -1
+}
+
+// tick advances the clock, steps all hosts, and lets the stopping hosts exit that are no longer needed.
+func (w *world) tick() {
+	w.now += w.interval
 	for i := range w.hosts {
 		if h := &w.hosts[i]; h.machine != nil && !h.paused {
+			w.lossAllowed = w.lossAllowed || w.outwaitsLostTail(h)
 			w.step(i, true)
 		}
 	}
@@ -547,14 +607,13 @@ func (w *world) next() (eventful bool) {
 			w.end(i, true)
 		}
 	}
-	return true
 }
 
 func (w *world) run(d time.Duration) {
 	steps := 0
 	for end := w.now + d; w.now < end && w.failure == ""; steps++ {
 		w.next()
-		if steps > 100_000 {
+		if steps > maxSteps {
 			w.fail("the hosts keep exchanging messages without time passing")
 		}
 	}
@@ -609,6 +668,40 @@ func (w *world) events() (list []event) {
 	return list
 }
 
+// fineEvents returns further events that can happen in the current state. Only the explorer injects them.
+func (w *world) fineEvents() (list []event) {
+	if w.nextMessage() >= 0 {
+		list = append(list, event{what: "drop"}, event{what: "timeout"})
+	}
+	for i := range w.hosts {
+		// A second power loss is a documented case of data loss.
+		if h := &w.hosts[i]; h.machine != nil && !h.witness && !w.lostPower {
+			list = append(list, event{what: "power", host: i})
+		}
+		for j := range i {
+			if w.links[i][j] != open || w.links[j][i] != open {
+				list = append(list, event{what: "reconnect", host: j, other: i})
+			}
+		}
+	}
+	return list
+}
+
+// losePower crashes a host, and removes the last two writes from its log unless it has synced them. At
+// most one write is ever uncommitted, so the host loses an acknowledged write.
+func (w *world) losePower(i int) {
+	h := &w.hosts[i]
+	w.end(i, false)
+	kept := min(max(h.synced, len(h.log)-2), len(h.log))
+	h.log, h.lostTail, w.lostPower = h.log[:kept], kept < len(h.log), true
+}
+
+// outwaitsLostTail reports a documented case of data loss: a host has rebooted without its last writes, and
+// has not reached another data host for MaxRestartWait. A majority may then continue without those writes.
+func (w *world) outwaitsLostTail(h *host) bool {
+	return h.lostTail && len(w.hosts) > 2 && w.now-max(h.heard, h.startedAt) >= w.config.MaxRestartWait
+}
+
 func (w *world) cut(a, b int) {
 	w.links[a][b], w.links[b][a] = cut, cut
 	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return w.links[m.from][m.to] == cut && !m.ended })
@@ -620,6 +713,13 @@ func (w *world) apply(e event) {
 	switch h := &w.hosts[e.host]; e.what {
 	case "kill", "crash":
 		w.end(e.host, e.what == "kill")
+	case "power":
+		w.losePower(e.host)
+	case "drop": // the next message is lost
+		next := w.nextMessage()
+		w.queue = slices.Delete(w.queue, next, next+1)
+	case "timeout": // the timers fire before the messages in transit arrive
+		w.tick()
 	case "start":
 		w.start(e.host)
 	case "pause":
@@ -643,6 +743,8 @@ func (w *world) apply(e event) {
 			h := &w.hosts[i]
 			h.paused, h.hung, h.full, h.refused, h.late, h.lossy = false, nil, nil, false, false, false
 		}
+	case "reconnect":
+		w.links[e.host][e.other], w.links[e.other][e.host] = open, open
 	case "heal-links":
 		w.links = [5][5]linkState{}
 	case "hang":

@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"flag"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+)
+
+// These are the groups of events that the scopes combine. world.apply defines the events.
+const (
+	messageFaults = " drop timeout"
+	linkFaults    = " slow stall cut isolate pause heal"
+	exits         = " kill crash power start"
+	commands      = " stop failover"
+	allEvents     = messageFaults + linkFaults + exits + commands
+)
+
+// failoverWindow is long enough for a lease to expire, and for a new primary to acknowledge a write.
+const failoverWindow = 2 * lease
+
+// takeoverWindow is long enough for TakeoverAfter and MaxRestartWait to pass.
+const takeoverWindow = 4 * lease
+
+// explorations lists the scopes, each with its depth in the gate and in the nightly run.
+// docs/contributing/safety.md has the same table.
+var explorations = []struct {
+	name string
+	scope
+	gateDepth, nightlyDepth int
+}{
+	{"pair", scope{"dd", "takeover-after never; 1s", allEvents, failoverWindow}, 2, 3},
+	{"pair-restarts", scope{"dd", "takeover-after never; 1s", exits, lease / 2}, 4, 6},
+	{"pair-rejoin", scope{"dd", "takeover-after never; kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
+	{"pair-partitioned", scope{"dd", "takeover-after never; 1s; isolate 1", exits + " pause heal", failoverWindow}, 2, 3},
+	{"pair-takeover", scope{"dd", "1s", allEvents, takeoverWindow}, 1, 2},
+	{"pair-outdated", scope{"dd", "1s; isolate 1; 3s; crash 1", exits + " heal", takeoverWindow}, 1, 3},
+	{"witness-outage", scope{"ddw", "1s", " isolate pause heal crash start", takeoverWindow}, 1, 2},
+	{"witness", scope{"ddw", "1s", allEvents, failoverWindow}, 1, 2},
+	{"witness-restarts", scope{"ddw", "1s", exits, lease / 2}, 2, 3},
+	{"witness-rejoin", scope{"ddw", "kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
+	// The replica has just lost its link to the primary, so both compete for the witness's vote.
+	{"witness-contested", scope{"ddw", "1s; cut 0 1; 1s", allEvents, failoverWindow}, 1, 2},
+	// The primary is partitioned, and may return while the other hosts elect its successor.
+	{"witness-election", scope{"ddw", "1s; isolate 0; 2s", " reconnect stall timeout", lease / 2}, 2, 3},
+	// The primary has lost its links one after the other, so its lease rests on the witness's promise alone.
+	{"witness-promise", scope{"ddw", "interval 200ms; 1s; cut 0 1; 1.6s; cut 0 2", exits, lease / 2}, 2, 3},
+	// The primary proposes to drop a slow replica, while the witness's votes are delayed.
+	{"witness-demotion", scope{"ddw", "1s; stall 2 0; lag 1", " heal stall timeout", lease / 4}, 2, 3},
+	{"witness-reboot", scope{"ddw", "1s; power 0; start 0", allEvents, failoverWindow}, 1, 2},
+	// With the product's heartbeat interval, leases end later and elections begin sooner.
+	{"witness-timing", scope{"ddw", "interval 200ms; 1s", " cut isolate pause heal crash start", failoverWindow}, 1, 2},
+}
+
+func TestMain(m *testing.M) {
+	lab.CollectRarely()
+	m.Run()
+}
+
+var (
+	deepFlag  = flag.Bool("deep", false, "run TestExploration with the depths of the nightly run")
+	depthFlag = flag.Int("depth", 0, "run TestExploration with this many events in every scope")
+)
+
+// In every run within the scopes, two primaries never hold a lease, every elected host has all
+// acknowledged writes, no host with a lease lacks one, and the cluster recovers in the end.
+func TestExploration(t *testing.T) {
+	lab.Slow(t)
+	lab.Sequential(t)
+	for _, s := range explorations {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			depth := s.gateDepth
+			if *deepFlag {
+				depth = s.nightlyDepth
+			}
+			depth = cmp.Or(*depthFlag, depth)
+			x := explore(s.scope, depth)
+			if x.failure != "" {
+				t.Fatal(x.failure)
+			}
+			t.Logf("depth %d: %d states and %d runs, of which %d reached a documented loss", depth, len(x.visited), x.runs, x.lossyRuns)
+		})
+	}
+}
+
+// The explorer finds a violation, and prints a scenario that reproduces it. The violation here is the
+// split brain of two hosts in a long partition, which the setup tells the checks not to accept.
+func TestExplorerPrintsAReproducibleScenario(t *testing.T) {
+	x := explore(scope{hosts: "dd", setup: "forbid-loss", events: "isolate", window: 10 * time.Second}, 1)
+	want, scenario, found := strings.Cut(x.failure, "\nTo reproduce it, add this to testdata/scenarios.txt:\ndd: ")
+	if !found {
+		t.Fatalf("failure = %q, want a violation with a scenario", x.failure)
+	}
+	w := newWorld("dd")
+	w.playAll(scenario)
+	got, _, _ := strings.Cut(w.failure, "\n")
+	if got == "" || !strings.HasPrefix(want, got) {
+		t.Errorf("replaying %q failed with %q, want %q", scenario, got, want)
+	}
+}
