@@ -17,7 +17,8 @@
 //	+ }
 //
 // The second line names the package and the test that must fail without the rule, followed by any
-// test flags. It can instead be "schedule FLAVOUR", which means that a saved fault schedule of
+// test flags. A rule may have several such lines, and each of those tests must fail.
+// The line can instead be "schedule FLAVOUR", which means that a saved fault schedule of
 // package sim must fail. The optional flavour narrows the search for a new schedule.
 //
 // Each "file" line begins a hunk, whose lines are marked as in a diff. The hunk's context lines and
@@ -44,12 +45,16 @@ const Env = "LAB_MUTANT"
 // A Rule is a correctness property of the code, with a patch that switches it off and a test that
 // must notice.
 type Rule struct {
-	Name string
-	// the test's directory in the repository; "" if a simulator schedule checks the rule
-	Package string
-	Command string // the name of the test function, and any flags for it
+	Name    string
+	Tests   []Test // empty if a simulator schedule checks the rule
 	Flavour string // the kind of simulator schedule; "" means any
 	hunks   []hunk
+}
+
+// A Test is a test that must fail without a rule.
+type Test struct {
+	Package string // the test's directory in the repository
+	Command string // the name of the test or subtest, and any flags for it
 }
 
 // A hunk is the part of a rule's patch that applies to one place in a file.
@@ -85,16 +90,20 @@ func Rules(t testing.TB) (rules []Rule) {
 }
 
 func parseRule(paragraph string) (r Rule, err error) {
-	hasJudge := false
+	hasCheck := false
 	for line := range strings.SplitSeq(strings.TrimSpace(paragraph), "\n") {
 		word, rest, _ := strings.Cut(line, " ")
 		switch {
 		case word == "rule":
 			r.Name, _, _ = strings.Cut(rest, ":")
 		case word == "test":
-			r.Package, r.Command, hasJudge = strings.Cut(rest, " ")
+			pkg, command, found := strings.Cut(rest, " ")
+			if !found {
+				return r, fmt.Errorf("the line %q needs a package and a test", line)
+			}
+			r.Tests, hasCheck = append(r.Tests, Test{pkg, command}), true
 		case word == "schedule":
-			r.Flavour, hasJudge = rest, true
+			r.Flavour, hasCheck = rest, true
 		case word == "file":
 			r.hunks = append(r.hunks, hunk{file: rest})
 		case len(r.hunks) > 0 && line != "" && len(word) <= 1 && strings.Contains(" -+", line[:1]):
@@ -104,7 +113,7 @@ func parseRule(paragraph string) (r Rule, err error) {
 			return r, fmt.Errorf("the line %q is unknown", line)
 		}
 	}
-	if r.Name == "" || !hasJudge || len(r.hunks) == 0 {
+	if r.Name == "" || !hasCheck || len(r.hunks) == 0 {
 		return r, fmt.Errorf("a name, a test or a hunk is missing")
 	}
 	return r, nil

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A change of the product that leaves a patch behind fails here, and not only in the full run.
+// Every patch still applies to the source. This test reports an outdated patch long before the mutation tests run.
 func TestEachRuleHasItsSwitch(t *testing.T) {
 	var all strings.Builder
 	for path, text := range Sources(t) {
@@ -34,14 +34,14 @@ func TestEachRuleHasItsSwitch(t *testing.T) {
 func TestEachRuleHasItsTest(t *testing.T) {
 	tests := map[string]string{} // the source of all tests of a package
 	for _, rule := range Rules(t) {
-		if rule.Package == "" {
-			continue
-		}
-		if tests[rule.Package] == "" {
-			tests[rule.Package] = readTests(t, rule.Package)
-		}
-		if !strings.Contains(tests[rule.Package], "\nfunc "+rule.test()+"(") {
-			t.Errorf("%s: %s has no %s", rule.Name, rule.Package, rule.test())
+		for _, test := range rule.Tests {
+			if tests[test.Package] == "" {
+				tests[test.Package] = readTests(t, test.Package)
+			}
+			function, _, _ := strings.Cut(test.name(), "/")
+			if !strings.Contains(tests[test.Package], "\nfunc "+function+"(") {
+				t.Errorf("%s: %s has no %s", rule.Name, test.Package, function)
+			}
 		}
 	}
 }

@@ -22,50 +22,56 @@ const maxTries = 25
 // package, and is skipped unless LATERAL_FULL is set.
 func Run(t *testing.T, selects func(pkg string) bool) {
 	lab.Long(t)
-	r := runner{root: lab.Root(t), dir: t.TempDir(), binaries: map[string]string{}}
+	r := runner{root: lab.Root(t), dir: t.TempDir(), binaries: map[string]string{}, passed: map[Test]bool{}}
 	r.overlay = lab.Overlay(t, r.dir, Sources(t))
-	passed := map[[2]string]bool{}
 	for _, rule := range Rules(t) {
-		if rule.Package == "" || !selects(rule.Package) {
+		if len(rule.Tests) == 0 || !selects(rule.Tests[0].Package) {
 			continue
 		}
 		t.Run(rule.Name, func(t *testing.T) {
-			// Several rules can share a test, so check only once that it passes with all rules on.
-			test := [2]string{rule.Package, rule.Command}
-			if !passed[test] {
-				out, err := r.run(t, rule, "")
-				if err != nil || !strings.Contains(out, "--- PASS: "+rule.test()+" ") {
-					t.Fatalf("%s does not pass with all rules on: %v\n%s", rule.Command, err, out)
-				}
-				passed[test] = true
+			for _, test := range rule.Tests {
+				r.expectFailure(t, test, rule.Name)
 			}
-			out, err := r.run(t, rule, rule.Name)
-			for try := 1; err == nil && try < maxTries; try++ {
-				out, err = r.run(t, rule, rule.Name)
-			}
-			if err == nil || !strings.Contains(out, "--- FAIL: "+rule.test()+" ") {
-				t.Fatalf("%s in %s reports no failure without this rule: %v\n%s", rule.Command, rule.Package, err, out)
-			}
-			t.Logf("%s fails:\n%.400s", rule.Command, out)
 		})
 	}
 }
 
-// test returns the name of the rule's test function.
-func (r Rule) test() string { return strings.Fields(r.Command)[0] }
+// expectFailure checks that a test passes with all rules on, and fails without the named rule.
+func (r *runner) expectFailure(t *testing.T, test Test, rule string) {
+	// Several rules can share a test, so check only once that it passes with all rules on.
+	if !r.passed[test] {
+		out, err := r.run(t, test, "")
+		if err != nil || !strings.Contains(out, "--- PASS: "+test.name()+" ") {
+			t.Fatalf("%s does not pass with all rules on: %v\n%s", test.Command, err, out)
+		}
+		r.passed[test] = true
+	}
+	out, err := r.run(t, test, rule)
+	for try := 1; err == nil && try < maxTries; try++ {
+		out, err = r.run(t, test, rule)
+	}
+	if err == nil || !strings.Contains(out, "--- FAIL: "+test.name()+" ") {
+		t.Fatalf("%s in %s reports no failure without this rule: %v\n%s", test.Command, test.Package, err, out)
+	}
+	t.Logf("%s fails:\n%.400s", test.Command, out)
+}
+
+// name returns the name of the test or subtest, without its flags.
+func (t Test) name() string { return strings.Fields(t.Command)[0] }
 
 type runner struct {
 	root, dir, overlay string
 	binaries           map[string]string // by package
+	passed             map[Test]bool     // the tests that have passed with all rules on
 }
 
-// run runs a rule's test and returns its output. The argument off names the rule to switch off, or
+// run runs a test and returns its output. The argument off names the rule to switch off, or
 // is "" for none.
-func (r *runner) run(t *testing.T, rule Rule, off string) (string, error) {
-	args := []string{"-test.v", "-test.failfast", "-test.run", "^" + rule.test() + "$"}
-	args = append(args, strings.Fields(rule.Command)[1:]...)
-	cmd := exec.CommandContext(t.Context(), r.binary(t, rule.Package), args...)
-	cmd.Dir = filepath.Join(r.root, rule.Package)
+func (r *runner) run(t *testing.T, test Test, off string) (string, error) {
+	args := []string{"-test.v", "-test.failfast", "-test.run", "^" + strings.ReplaceAll(test.name(), "/", "$/^") + "$"}
+	args = append(args, strings.Fields(test.Command)[1:]...)
+	cmd := exec.CommandContext(t.Context(), r.binary(t, test.Package), args...)
+	cmd.Dir = filepath.Join(r.root, test.Package)
 	cmd.Env = append(os.Environ(), Env+"="+off)
 	out, err := cmd.CombinedOutput()
 	return string(out), err

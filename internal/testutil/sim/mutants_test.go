@@ -39,7 +39,7 @@ func TestMutants(t *testing.T) {
 
 // scheduledRules returns the rules without which a saved plan breaks a promise.
 func scheduledRules(t *testing.T) []mutant.Rule {
-	return slices.DeleteFunc(mutant.Rules(t), func(r mutant.Rule) bool { return r.Package != "" })
+	return slices.DeleteFunc(mutant.Rules(t), func(r mutant.Rule) bool { return len(r.Tests) > 0 })
 }
 
 func catchMutant(t *testing.T, binary string, m mutant.Rule) {

@@ -81,20 +81,45 @@ func FuzzMessage(f *testing.F) {
 func TestCampaignBeginsAfterTheTermOfOtherVoters(t *testing.T) {
 	voter, candidate := New(2, voters, &State{Term: 20, Vote: 2}), New(1, voters, nil)
 	candidate.Campaign(voter.State().Progress().Term, []byte("x"))
-	for range 4 {
-		for _, pair := range [][2]*Ballot{{candidate, voter}, {voter, candidate}} {
-			for _, m := range pair[0].TakeMessages() {
-				if m.To() != pair[1].self {
-					continue
-				}
-				err := pair[1].Receive(m)
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-	}
+	exchange(t, candidate, voter)
 	if got := string(candidate.Decided()); got != "x" {
 		t.Errorf("the first campaign decided %q, want x", got)
+	}
+}
+
+// exchange delivers the messages between two voters until a ballot can be complete. Messages to the third voter are lost.
+func exchange(t *testing.T, a, b *Ballot) {
+	t.Helper()
+	for range 8 {
+		for _, m := range a.TakeMessages() {
+			if m.To() != b.self {
+				continue
+			}
+			if err := b.Receive(m); err != nil {
+				t.Fatalf("delivering a message: %v", err)
+			}
+		}
+		a, b = b, a
+	}
+}
+
+func TestRestartedVoterDoesNotVoteTwiceInATerm(t *testing.T) {
+	voter, candidate := New(2, voters, &State{Term: 2, Vote: 3}), New(1, voters, nil)
+	candidate.Campaign(0, []byte("x"))
+	exchange(t, candidate, voter)
+	if got := voter.State(); got.Term != 2 || got.Vote != 3 {
+		t.Errorf("state after another campaign in the same term = %+v, want term 2 and the vote for 3", got)
+	}
+}
+
+func TestLaterCampaignDecidesTheAcceptedValue(t *testing.T) {
+	first, second := New(1, voters, nil), New(2, voters, nil)
+	first.Campaign(0, []byte("x"))
+	exchange(t, first, second)
+	second = New(2, voters, second.State())
+	second.Campaign(0, []byte("y"))
+	exchange(t, second, New(3, voters, nil))
+	if got := string(second.Decided()); got != "x" {
+		t.Errorf("the second campaign decided %q, want x", got)
 	}
 }

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"testing"
+	"time"
+)
+
+// after returns a cluster that has run the given scenario steps.
+func after(t *testing.T, hosts, steps string) *world {
+	t.Helper()
+	w := newWorld(hosts)
+	w.playAll(steps)
+	if w.failure != "" {
+		t.Fatal(w.failure)
+	}
+	return w
+}
+
+// promiseEnd steps a machine that receives no more messages, and returns when it is first ready to
+// elect a new primary.
+func promiseEnd(m *Machine) Time {
+	for limit := m.now + 2*lease; m.now < limit && !m.OwnStatus().Free; {
+		m.Step(m.now+time.Millisecond, Input{Idle: true, Position: m.in.Position})
+	}
+	return m.now
+}
+
+// slowLease is a lease period, as measured by a clock that runs 1 % faster than the lease holder's.
+const slowLease = lease + lease/100
+
+func TestPromiseOutlastsTheLease(t *testing.T) {
+	// The last two steps deliver the primary's heartbeats.
+	w := after(t, "ddw", "5s; steps 2")
+	for voter := 1; voter <= 2; voter++ {
+		if got := promiseEnd(w.hosts[voter].machine) - w.now; got < slowLease {
+			t.Errorf("host %d keeps its promise for %v after a heartbeat, want at least %v", voter, got, slowLease)
+		}
+	}
+}
+
+// Promises are not stored, so a restarted voter must assume that it has just made one.
+func TestRestartedVoterKeepsItsPromise(t *testing.T) {
+	w := after(t, "ddw", "crash 2; start 2")
+	if got := promiseEnd(w.hosts[2].machine) - w.now; got < slowLease {
+		t.Errorf("the voter is ready for an election %v after its start, want at least %v", got, slowLease)
+	}
+}
+
+func TestVoterRejectsACampaignDuringItsPromise(t *testing.T) {
+	w := after(t, "ddw", "1s")
+	witness := w.hosts[2].machine
+	if witness.Vote(w.time(), w.hosts[1].machine.self.Process, witness.View.ID(), true) {
+		t.Error("Vote for the replica = true while the primary has a lease, want false")
+	}
+}
+
+func TestPrimaryWithoutAMajorityLosesItsLease(t *testing.T) {
+	after(t, "ddw", "crash 1; crash 2; 2s; is ---")
+}
+
+// A voter that has voted for a new primary still sends heartbeats, but they carry no promise.
+func TestHeartbeatWithoutAPromiseRenewsNoLease(t *testing.T) {
+	w := after(t, "ddw", "1s")
+	primary := w.hosts[0].machine
+	for _, voter := range w.hosts[1:] {
+		h := voter.machine.Heartbeat(primary.self.Process)
+		h.Grants = false
+		primary.Receive(w.time(), h, nil)
+	}
+	if got := primary.Step(w.time(), primary.in).Lease; got > w.now {
+		t.Errorf("the primary has a lease for %v, want none", got-w.now)
+	}
+}
+
+// The other host's promise has been running while its heartbeat was delayed, so the lease must count
+// from the request, and not from the arrival of the answer.
+func TestDelayedHeartbeatDoesNotExtendALease(t *testing.T) {
+	for holder, name := range []string{"primary", "replica"} {
+		w := after(t, "ddw", "1s")
+		m := w.hosts[holder].machine
+		delayed := w.hosts[1-holder].machine.Heartbeat(m.self.Process)
+		m.Receive(w.now+beat, delayed, nil)
+		if got, limit := m.Step(m.now+1, m.in).Lease, delayed.Echo+lease; got > limit {
+			t.Errorf("the %s's lease ends at %v, want at most %v", name, got, limit)
+		}
+	}
+}
+
+// The primary wants to drop a slow replica, but cannot tell it to stop answering reads.
+func TestReplicaIsDroppedOnlyAfterItsLease(t *testing.T) {
+	w := after(t, "dd", "1s; isolate 1; lag 1; 0.5s; is Pf")
+	if v := w.hosts[0].machine.View; !v.Hosts[1].Current {
+		t.Errorf("%s: want the replica in sync while it has a lease", describe(v))
+	}
+}
+
+// The proposal may be decided at any time, even if the replica has recovered since.
+func TestReplicaGetsNoLeaseWhileItsRemovalIsProposed(t *testing.T) {
+	w := after(t, "ddw", "1s")
+	primary := w.hosts[0].machine
+	primary.proposal = primary.View.next()
+	primary.proposal.Hosts[1].Current = false
+	if got := primary.Heartbeat(w.hosts[1].machine.self.Process).Lease; got != 0 {
+		t.Errorf("granted lease = %v, want 0", got)
+	}
+}
+
+// The primary's exit ends its own lease, but not the lease of a replica that has not learned of the exit.
+func TestElectionAfterAnExitWaitsForOtherReplicas(t *testing.T) {
+	w := after(t, "ddd", "1s; isolate 2; kill 0; steps 1")
+	if got, want := promiseEnd(w.hosts[1].machine), w.hosts[2].out.Lease; got < want {
+		t.Errorf("host 1 is ready for an election at %v, want it to wait for the lease of host 2 until %v", got, want)
+	}
+}
+
+// An operator may have made the other host the primary during the pause.
+func TestResumedPrimaryHasNoLeaseUntilItGetsAnAnswer(t *testing.T) {
+	after(t, "dd", "takeover-after never; 1s; isolate 0; pause 0; 3s; heal; isolate 0; 0.5s; is --")
+}
+
+func TestPrimaryOfAPairHasNoLeaseOnceATakeoverIsDue(t *testing.T) {
+	w := after(t, "dd", "1s; isolate 0; pause 0; 3.5s; heal; isolate 0; 1.5s")
+	// The wait for a first answer ends just as the replica may take over.
+	primary := w.hosts[0].machine
+	primary.now += 2 * beat
+	if got := primary.primaryLease(); got > primary.now {
+		t.Errorf("the primary has a lease for %v after TakeoverAfter of silence, want none", got-primary.now)
+	}
+}
+
+// A primary that restarts from an older view would not wait for the light host's lease.
+func TestLightHostGetsNoLeaseBeforeTheViewIsStored(t *testing.T) {
+	w := after(t, "d", "hang 0; light 0; 1s")
+	if got := w.hosts[0].out.Lights; len(got) > 0 {
+		t.Errorf("light hosts that may get a lease = %v, want none", got)
+	}
+}
+
+func TestNewPrimaryInheritsTheLeasesOfLightHosts(t *testing.T) {
+	after(t, "dd", "light 0; 1s; kill 0; 0.5s; is -P")
+}
