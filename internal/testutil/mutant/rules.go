@@ -48,6 +48,7 @@ type Rule struct {
 	Name    string
 	Tests   []Test // empty if a simulator schedule checks the rule
 	Flavour string // the kind of simulator schedule; "" means any
+	source  string // the file that declares the rule
 	hunks   []hunk
 }
 
@@ -83,6 +84,7 @@ func Rules(t testing.TB) (rules []Rule) {
 			if err != nil {
 				t.Fatalf("%s: %v in\n%s", name, err, paragraph)
 			}
+			rule.source = name
 			rules = append(rules, rule)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,6 +43,23 @@ func TestEachRuleHasItsTest(t *testing.T) {
 			if !strings.Contains(tests[test.Package], "\nfunc "+function+"(") {
 				t.Errorf("%s: %s has no %s", rule.Name, test.Package, function)
 			}
+		}
+	}
+}
+
+func TestManualListsTheSafetyRules(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(lab.Root(t), "docs/contributing/safety.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	isExploration := func(test Test) bool { return strings.HasPrefix(test.Command, "TestExploration/") }
+	for _, rule := range Rules(t) {
+		want := "| `" + rule.Name + "` |"
+		if slices.ContainsFunc(rule.Tests, isExploration) {
+			want = "| `" + rule.Name + "` ✓ |"
+		}
+		if strings.HasPrefix(rule.source, "rules/db_") && !strings.Contains(string(page), want) {
+			t.Errorf("safety.md has no row that ends in %q", want)
 		}
 	}
 }

@@ -5,7 +5,7 @@
 //
 // A [Machine] is a deterministic state machine without a clock, lock, socket or file. Its caller
 // passes it the time, the host's state and the received heartbeats, and it returns what the host
-// may do.
+// may do. docs/contributing/safety.md lists the safety rules, and describes how they are tested.
 //
 // # Terms
 //
