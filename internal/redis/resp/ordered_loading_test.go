@@ -329,15 +329,40 @@ func TestOutcomesReachAHostThatLoads(t *testing.T) {
 	})
 }
 
-func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
+func TestHostKeepsServingIfWritesFailWhileItLoads(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(2).Expect("#1", "INCR", "n")
 		c.Stop(2)
 		startSlowly(c, 2)
 		c.Client(2).Expect("#2", "INCR", "n")
 		c.Disks[2].SetFailure(syscall.EIO)
+		c.Disks[2].SetLoadDelay(0)
+		select {
+		case <-c.Nodes[2].Done():
+			t.Fatalf("the host exited with %v, want it to keep serving", c.Nodes[2].Close())
+		case <-time.After(3 * time.Minute):
+		}
+		c.Client(2).Expect("#3", "INCR", "n")
+		c.Disks[2].Repair()
+		time.Sleep(time.Minute)
+		c.Stop(1)
+		c.Stop(2)
+		c.Disks[2].Reboot()
+		c.Boot(2)
+		c.Client(2).Expect("3", "GET", "n")
+	})
+}
+
+// A read-only file system is the kind of failure that ends a start.
+func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(2).Expect("#1", "INCR", "n")
+		c.Stop(2)
+		startSlowly(c, 2)
+		c.Client(2).Expect("#2", "INCR", "n")
+		c.Disks[2].SetFailure(syscall.EROFS)
 		<-c.Nodes[2].Done()
-		if err := c.Nodes[2].Close(); !errors.Is(err, syscall.EIO) {
+		if err := c.Nodes[2].Close(); !errors.Is(err, syscall.EROFS) {
 			t.Errorf("Close: %v", err)
 		}
 		c.Kill(2)
