@@ -20,7 +20,7 @@ import (
 )
 
 type tierCmd struct {
-	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without an action, the command shows the state of the tier."`
+	Action  string   `arg:"" optional:"" enum:",on,off,accept" default:"" help:"on, off or accept. Without an action, the command shows the state of the tier."`
 	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, of one server, or of the Sentinels."`
 
 	Prefix  string `placeholder:"TEXT" default:"lateral" help:"The prefix of the keys in Valkey; default ${default}. Each cluster needs its own prefix."`
@@ -53,7 +53,10 @@ in Valkey unchanged. If Valkey is gone, --force keeps the keys that the primary 
 To change the address or the password of a tier, turn the tier on again. If you
 interrupt the command, the cluster continues with the change.
 
---force and --replace cannot be undone, so at a prompt the command asks first.
+The hosts never return to a master that a failover has replaced. If Valkey was set
+up again and lateral status reports an older master, lateral tier accept uses it.
+
+accept, --force and --replace cannot be undone, so at a prompt the command asks first.
 
 Examples:
 
@@ -115,6 +118,8 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 // either lost already or not the cluster's.
 func tierEffects(r backing.Request) []string {
 	switch {
+	case r.Action == backing.Accept:
+		return []string{"This switches to an older master of the tier, and discards the writes that only the newer master has. " + irreversible("")}
 	case r.Force:
 		return []string{"This discards all keys that cannot be fetched from the present tier. " + irreversible("")}
 	case r.Replace:
@@ -136,6 +141,8 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 		return r, &console.Problem{Saw: "--sentinel-password-file needs --sentinel", Do: "add --sentinel with the name of the master"}
 	case c.Action == "":
 		return backing.Request{Action: backing.Show}, nil
+	case c.Action == "accept":
+		return backing.Request{Action: backing.Accept}, nil
 	case c.Action == "off":
 		return backing.Request{Action: backing.TurnOff, Force: c.Force}, nil
 	}

@@ -46,6 +46,12 @@
 // them acknowledge sooner, so the tier also works if the ACL forbids WAIT. A replica that is
 // missing or behind for ten seconds is reported, and writes continue without it.
 //
+// # Replaced masters
+//
+// A master that has missed its own failover keeps answering, and so may a Sentinel that still reports
+// it. The client therefore follows the highest configuration epoch. Each logged position includes
+// those epochs (epochs.go), so they survive failovers and restarts of Lateral.
+//
 // # Late commands
 //
 // A Valkey Cluster cannot check one fencing token across its slots, so a deposed primary's commands

@@ -6,7 +6,6 @@ package backing_test
 
 import (
 	"fmt"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -18,15 +17,15 @@ import (
 	"lateral/internal/testutil/valkeytest"
 )
 
-var sentinelAddr = netip.AddrPortFrom(cluster.Addr(tierHost), cluster.RedisPort+valkeytest.SentinelOffset).String()
+var sentinelAddrs = valkeytest.SentinelAddrs(cluster.Addr(tierHost), cluster.RedisPort)
 
 func sentinelRequest(name string) backing.Request {
-	request := onRequest(sentinelAddr)
-	request.Server.MasterName = name
+	request := onRequest(sentinelAddrs[0])
+	request.Server.Servers, request.Server.MasterName = sentinelAddrs, name
 	return request
 }
 
-// runUnderSentinel turns on a tier with one master, one replica and a Sentinel.
+// runUnderSentinel turns on a tier with one master, one replica and three Sentinels.
 func runUnderSentinel(t *testing.T, test func(r rig)) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turn(sentinelRequest(valkeytest.MasterName), backing.On)
@@ -193,7 +192,7 @@ func TestTierOnExplainsSentinels(t *testing.T) {
 		serverAsSentinel := onRequest(r.server)
 		serverAsSentinel.Server.MasterName = valkeytest.MasterName
 		for want, request := range map[string]backing.Request{
-			"is a Sentinel, which monitors tier; add --sentinel tier":        onRequest(sentinelAddr),
+			"is a Sentinel, which monitors tier; add --sentinel tier":        onRequest(sentinelAddrs[0]),
 			`no master "typo" is known to the Sentinel, which monitors tier`: sentinelRequest("typo"),
 			"give the addresses of the Sentinels":                            serverAsSentinel,
 		} {

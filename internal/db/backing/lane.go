@@ -111,6 +111,9 @@ func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 	if layout := w.Layout(); layout != w.layout {
 		w.assignLocked(ctx, layout)
 	}
+	if !slices.Equal(w.Claims(), w.tier.watermarks.Load().Epochs.Masters) {
+		w.logWatermarks()
+	}
 	now := time.Now()
 	w.parked = slices.DeleteFunc(w.parked, func(c *keyChange) bool {
 		due := c.dropped || (!c.retryAt.After(now) && w.layout.MasterOf(c.name) != "")

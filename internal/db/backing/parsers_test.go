@@ -35,6 +35,7 @@ func readOrphan(notes []string) (c *cache.Change, err error) {
 
 func FuzzNotes(f *testing.F) {
 	f.Add(`{"stored":7,"except":[1],"beacons":{"at":7,"all":[{"slot":16383,"time":5}]}}`)
+	f.Add(`{"beacons":{"epochs":{"servers":["a:1"],"masters":[{"addr":"b:1","epoch":3,"slots":[[0,9],[20,16383]]}]}}}`)
 	f.Add(`{"beacons":{"all":[{"slot":16384}]}}`)
 	f.Add("\x02\x00ab")
 	f.Add(strings.Repeat("long", 40<<10))

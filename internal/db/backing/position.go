@@ -138,6 +138,7 @@ func (w *writer) logCheckpoint() error {
 		}
 	}
 	w.tier.watermarks.Store(&due.watermarks)
+	w.NoteLogged(due.watermarks.Epochs.Masters)
 	for _, d := range *w.tier.databases.Load() {
 		p := due.databases[d]
 		if p == nil {
@@ -160,7 +161,7 @@ func (w *writer) logCheckpoint() error {
 // evicted.
 func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
-	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*databaseProgress{}}
+	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses, Epochs: w.currentEpochs()}, map[*Database]*databaseProgress{}}
 	for _, d := range *w.tier.databases.Load() {
 		moved := d.scanned.Load() == w.pass.Load() && !d.damaged.Load() && d.moved.Swap(false)
 		if moved {
@@ -258,6 +259,7 @@ func (d *Database) readNote(text string) error {
 	d.old.begun = false
 	if n.Watermarks.At >= d.tier.watermarks.Load().At {
 		d.tier.watermarks.Store(&n.Watermarks)
+		d.tier.link.Load().followEpochs(&n.Watermarks)
 	}
 	// Adopt the record's range tombstones. If the record was written for an earlier tier, adopt
 	// only those that had not reached that tier yet.

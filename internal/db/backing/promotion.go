@@ -125,7 +125,7 @@ func (w *writer) awaitPartialSync(ctx context.Context, p promotion) bool {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.RetryDelay(began)) {
 		// Give up only if the layout was read from Valkey after the deadline. Until then, it may be
 		// this host that is disconnected, and not the old master.
-		lastAttempt := w.ConfirmedAt().Sub(began) > maxRejoinWait
+		lastAttempt := w.LookedUpAt().Sub(began) > maxRejoinWait
 		if old, known := w.Info(ctx, p.Addr).Replication(); known {
 			if complete, decided := p.outcome(old); decided {
 				return complete

@@ -38,7 +38,7 @@ func (w *writer) confirmReplication(ctx context.Context, l *lane, addr string, i
 		w.Refresh()
 		return
 	}
-	masterConfirmed := w.ConfirmedAt()
+	masterConfirmed := w.ConfirmedAt(addr)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	safe, timedOut, before := l.confirmed.Time, false, l.replicas.replicaSet

@@ -16,7 +16,7 @@ const (
 	// that the writes can still be resent to the new master.
 	replicaGrace = 10 * time.Second
 	// maxReplicaGrace bounds the wait for a replica while the master's role cannot be confirmed, as
-	// when all Sentinels are down.
+	// when most Sentinels are down or cannot reach the master.
 	maxReplicaGrace = time.Minute
 	// rejoinTime is how long a master may be short of a replica after a failover before that is reported.
 	rejoinTime = time.Minute
@@ -69,8 +69,8 @@ type offsetMark struct {
 }
 
 // observe updates the tracker from a master's INFO. watermark is the timestamp of the last batch
-// that the master has stored. masterConfirmed is when Sentinel or the Cluster last reported that
-// server as the master.
+// that the master has stored. masterConfirmed is when most Sentinels or Cluster nodes last
+// reported that server as a master that they can reach.
 //
 // It returns the timestamp of the latest batch that has now become safe from a failover, or 0.
 // timedOut is true if it has given up waiting for a replica.

@@ -91,6 +91,10 @@ func (t *Tier) Use(s Setting, client *masters.Client) {
 			d.floors.forget(d.table.TierPosition())
 		}
 	}
+	client.SetDataCheck(func(ctx context.Context, layout *masters.Layout) bool {
+		return next.hasWatermarks(ctx, layout, t.watermarks.Load())
+	})
+	next.followEpochs(t.watermarks.Load())
 	t.link.Store(next)
 	if last != nil {
 		last.replace()

@@ -57,7 +57,8 @@ type watermarks struct {
 	All []watermark `json:"all"`
 	// Losses counts how often Valkey has lost keys. When a Lateral replica sees it change, the
 	// replica writes the missing keys back from its memory.
-	Losses uint64 `json:"losses,omitempty"`
+	Losses uint64       `json:"losses,omitempty"`
+	Epochs loggedEpochs `json:"epochs,omitzero"`
 }
 
 // appendWatermark appends the commands that end a batch. If b.writes is set, they write a new

@@ -79,6 +79,8 @@ func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *local
 	switch r.Action {
 	case backing.Show:
 		return nil
+	case backing.Accept:
+		return t.acceptMasters(ctx)
 	case backing.Sync:
 		return syncTier(ctx, m, (*backing.Database).Sync)
 	case backing.Confirm:
@@ -107,6 +109,30 @@ func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *local
 	// Wait until this host has applied the new setting, so that the report shows it.
 	defer t.awaitTier(ctx)
 	return t.publishTier(ctx, state, next)
+}
+
+// acceptMasters makes each tier use the masters that it has rejected for their lower epochs. The
+// other hosts follow through the log. If the masters lack keys, the writer reports that as a loss.
+func (t *Cluster) acceptMasters(ctx context.Context) error {
+	accepted := false
+	for _, m := range t.Databases.Owner.Databases() {
+		b := m.Backing()
+		if b != nil && b.Tier() != t.state.Load().tier {
+			accepted = b.Tier().Client().AcceptReported() || accepted
+		}
+	}
+	state := t.state.Load()
+	if state.client != nil && state.client.AcceptReported() {
+		// A rebuilt server lacks the owner ID, which a later change of the address or password checks.
+		if err := backing.SetOwner(ctx, state.client, state.Owner); err != nil {
+			t.Process.Log.Warn("the accepted master of the tier does not store the cluster's ID", "error", err)
+		}
+		return nil
+	}
+	if !accepted {
+		return tierRefusal{errors.New("no master of the tier is waiting to be accepted"), "lateral status shows the state of the tier"}
+	}
+	return nil
 }
 
 func syncTier(ctx context.Context, m *localdb.Database, sync func(*backing.Database, context.Context) error) error {

@@ -16,12 +16,14 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// connect returns a client. Without a Sentinel master name, several addresses are either nodes of a
+// connect returns a client for servers without Sentinel. Several addresses are either nodes of a
 // Cluster, or standalone servers that replace each other (FailoverServers in JCS). Among standalone
 // servers it uses the first that answers and is not a replica.
 func (s *Server) connect() (valkey.Client, error) {
-	cl, err := valkey.NewClient(s.option())
-	if err == nil || len(s.c.Addrs) < 2 || s.c.Master != "" {
+	fenced := s.option()
+	wrapSockets(&fenced, s.fence.guard)
+	cl, err := valkey.NewClient(fenced)
+	if err == nil || len(s.c.Addrs) < 2 {
 		return cl, err
 	}
 	// The addresses do not work as a Cluster, so try each as a standalone server.

@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	// valkey-go closes connections to nodes that have left a Cluster five seconds later.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*clusterClient)._refresh.func2"),
-		goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1")) // of Sentinels: it sleeps for a second at most, and ends
+		goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1")) // a delayed refresh of the layout, which ends within a second
 }
 
 // memory is a region as a tier sees it: it records events, and holds what a test puts there.

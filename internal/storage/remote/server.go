@@ -20,6 +20,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/epochs"
 	"lateral/internal/storage/remote/format"
 )
 
@@ -101,7 +102,13 @@ type Server struct {
 	refused   atomic.Pointer[refusal] // nil: writes are accepted
 	replica   atomic.Bool             // the server at a single address has become a replica
 	redialled time.Time               // when followFailover last tried to reconnect; used only by Run
-	single    string                  // which of several standalone servers is in use; used only by Run
+	single    string                  // the server in use, under Sentinel or among several standalone servers; used only by Run
+
+	fence masterFence
+	// Only Run uses these fields; see resolveMasters.
+	claims       epochs.Claims // the masters with the highest epochs so far
+	conflict     error         // why the masters of the last lookup were rejected, or nil
+	rebuiltSince time.Time     // since when all Sentinels or nodes have reported older masters
 
 	mu       sync.Mutex // guards the fields below
 	tiers    map[string]*Tier
@@ -182,25 +189,10 @@ func (s *Server) Run(ctx context.Context) {
 // maintain connects if necessary, and keeps a tracking connection to each current master. Once all
 // masters are tracked, it marks the server as working.
 func (s *Server) maintain(ctx context.Context) {
-	if s.client.Load() == nil {
-		cl, err := s.connect()
-		if err != nil {
-			s.recordFailure(err)
-			return
-		}
-		s.client.Store(&cl)
-		s.mu.Lock()
-		s.mode = string(cl.Mode())
-		s.mu.Unlock()
-		s.warnEvicts(cl)
-	}
-	s.followFailover()
 	masters, err := s.masters(ctx)
 	if err != nil {
 		s.recordFailure(err)
-		if len(masters) == 0 {
-			return
-		}
+		return
 	}
 	s.track(ctx, masters)
 	s.settle(masters)
@@ -285,6 +277,9 @@ func (s *Server) beginGap() {
 
 // recordFailure records why the server is unusable, and logs the reason if it has changed.
 func (s *Server) recordFailure(err error) {
+	if s.conflict != nil {
+		err = fmt.Errorf("%w; %w; if Valkey was set up again, start all its Sentinels or nodes, or restart this service", err, s.conflict)
+	}
 	s.mu.Lock()
 	news := s.why != err.Error()
 	s.why = err.Error()

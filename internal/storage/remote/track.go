@@ -49,7 +49,7 @@ func (t *tracker) run(ctx context.Context) {
 	defer close(t.done)
 	for ctx.Err() == nil {
 		o := t.s.option()
-		o.InitAddress, o.Sentinel, o.ForceSingleClient, o.PipelineMultiplex = []string{t.addr}, valkey.SentinelOption{}, true, -1
+		o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex = []string{t.addr}, true, -1
 		o.DisableCache = false
 		o.CacheSizeEachConn = 1 // the client's own cache is not used
 		o.RingScaleEachConn = 4 // a small queue suffices, since the connection has one request at a time

@@ -36,6 +36,10 @@ import (
 //	tier failover N           the replica of a master takes its place
 //	tier promote N LAG TIME   a replica with such a lag is promoted, and its master accepts writes for that time
 //	tier force N LAG TIME     like promote, but also while slots move, so that the moved keys may be lost
+//	tier reboot N OFF FOR     a master and a Sentinel crash, boot after the time OFF, and are unaware of the failover
+//	tier mislead N OFF FOR    such a reboot, after which only the outdated Sentinel answers
+//	tier isolate N TIME FOR   a master and a Sentinel are partitioned from the others, which fail over after that time
+//	tier sentinel N HOW FOR   a Sentinel is down or frozen
 //	tier replica N HOW FOR    the replica of a master is down or stuck
 //	tier down N FOR           a master is down, and returns with all its keys
 //	tier lose N TIME          a master restarts without its last writes
@@ -81,13 +85,13 @@ func (m *maker) tierCluster() {
 // it.
 func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	lasts, after := m.roughly(20*time.Millisecond, 500*time.Millisecond), m.roughly(20*time.Millisecond, 2*time.Second)
-	switch m.pick(16, 16, 16, 7, 20, 6, 8, 1, 10) {
+	switch m.pick(16, 16, 16, 7, 20, 6, 8, 1, 30, 5, 10) {
 	case 0:
 		m.add(m.span, "tier", "late", after, lasts)
 	case 1:
 		m.add(m.span, "tier", "twice", after, lasts)
 	case 2:
-		m.waitAfterTierStep("promote")
+		m.waitAfterTierStep(forcedFailovers...)
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log", fmt.Sprint(m.IntN(100))), lasts/20)
 	case 3:
 		m.add(m.span, "tier", "failover", m.IntN(3))
@@ -103,21 +107,39 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	case 7: // longer than any time limit of a request
 		lasts = m.between(6*time.Second, 7*time.Second)
 		m.add(m.span, "tier", "slow", 1000, lasts)
+	case 8:
+		before := m.roughly(100*time.Millisecond, 1500*time.Millisecond)
+		lasts = m.between(500*time.Millisecond, 2*time.Second)
+		m.waitAfterTierStep("reshard")
+		machine := m.pick(70, 15, 15) // mostly the machine that the tier's setting lists first
+		m.add(m.span, "tier", m.oneOf("reboot", "mislead", "isolate"), machine, before, lasts)
+		// The caller's fault comes either during the failover, or when there are two masters.
+		if m.chance(50) {
+			m.span += before
+		} else {
+			lasts += before
+		}
+	case 9:
+		lasts *= 3
+		m.add(m.span, "tier", "sentinel", m.IntN(3), m.oneOf("down", "frozen"), lasts)
 	default:
 		m.add(m.span, "tier", "down", m.IntN(3), 3*lasts)
 	}
 	return lasts
 }
 
-// waitAfterTierStep delays the next step until every earlier tier step of the given kind has
+// forcedFailovers are the steps that replace a master without its cooperation, and lose no data.
+var forcedFailovers = []string{"promote", "reboot", "mislead", "isolate"}
+
+// waitAfterTierStep delays the next step until every earlier tier step of the given kinds has
 // settled. It keeps a resharding and a forced failover apart, in either order. If the two overlap,
 // Valkey can lose keys that it is moving, which only tierLoss is meant to cause. If both happen
 // between two checks of the primary, it cannot know that they did not overlap, so it must report a
 // possible loss.
-func (m *maker) waitAfterTierStep(kind string) {
+func (m *maker) waitAfterTierStep(kinds ...string) {
 	const settled = 5 * time.Second
 	for _, s := range m.p.Steps {
-		if s.Verb == "tier" && s.Args[0] == kind {
+		if s.Verb == "tier" && slices.Contains(kinds, s.Args[0]) {
 			m.span = max(m.span, s.At+settled)
 		}
 	}
@@ -264,6 +286,14 @@ func (c *cluster) strikeValkey(s Step) {
 			v.Promote(master, s.time(3)*2/3, s.time(3)/3)
 			v.SetReplicaLag(master, 0)
 		}
+	case "reboot", "mislead", "isolate":
+		if c.p.followsFailovers() {
+			c.outdateMaster(s, master)
+		}
+	case "sentinel":
+		v.SetSentinels(map[string]valkeytest.SentinelState{"down": valkeytest.SentinelDown, "frozen": valkeytest.SentinelFrozen}[s.Args[2]], master)
+		time.Sleep(s.time(3))
+		v.SetSentinels(valkeytest.SentinelUp, master)
 	case "force":
 		if c.p.tierMasters() > 1 {
 			c.noteTierLoss()
@@ -297,6 +327,29 @@ func (c *cluster) strikeValkey(s Step) {
 	}
 }
 
+// outdateMaster replaces master n, and then lets that server and Sentinel n answer as if nothing had happened.
+func (c *cluster) outdateMaster(s Step, n int) {
+	v := c.tier.valkey
+	fail := v.Crash
+	if s.Args[0] == "isolate" {
+		fail = v.Partition
+	}
+	old := fail(n)
+	if old == nil {
+		return
+	}
+	time.Sleep(s.time(2))
+	old.Replace()
+	old.Boot()
+	if s.Args[0] == "mislead" {
+		v.SetSentinels(valkeytest.SentinelDown, n+1, n+2)
+		defer v.SetSentinels(valkeytest.SentinelUp, n+1, n+2)
+	}
+	c.speedUpClients()
+	time.Sleep(s.time(3))
+	old.Rejoin()
+}
+
 func (c *cluster) noteTierLoss() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -313,7 +366,7 @@ func (p *Plan) hidesNewMaster(s Step) bool {
 		return false
 	}
 	return slices.ContainsFunc(p.Steps, func(other Step) bool {
-		replacesMaster := other.Verb == "tier" && (other.Args[0] == "failover" || other.Args[0] == "promote")
+		replacesMaster := other.Verb == "tier" && (other.Args[0] == "failover" || slices.Contains(forcedFailovers, other.Args[0]))
 		return replacesMaster && s.At-tierAftermath < other.At && other.At < s.At+s.time(3)
 	})
 }

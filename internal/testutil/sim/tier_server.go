@@ -68,7 +68,7 @@ func (c *cluster) beginTier() {
 // tierMasters returns the number of Valkey masters: 1 for a standalone server, more for a Cluster.
 func (p *Plan) tierMasters() int { return 1 + int(p.Seed/2%3) }
 
-// hasSentinel reports whether the hosts find a plain server through a Sentinel.
+// hasSentinel reports whether the hosts find a plain server through three Sentinels.
 func (p *Plan) hasSentinel() bool { return p.tierMasters() == 1 && p.Seed/6%4 != 0 }
 
 // followsFailovers reports whether the hosts can find a new master.
@@ -106,7 +106,7 @@ func tierOnRequest(p *Plan) backing.Request {
 	r := backing.Request{Action: backing.TurnOn, Replace: true}
 	r.Server.Servers, r.Server.KeyPrefix = []string{netip.AddrPortFrom(defaultAddr(tierHost), respPort).String()}, "lateral"
 	if p.hasSentinel() {
-		r.Server.Servers = []string{netip.AddrPortFrom(defaultAddr(tierHost), respPort+valkeytest.SentinelOffset).String()}
+		r.Server.Servers = valkeytest.SentinelAddrs(defaultAddr(tierHost), respPort)
 		r.Server.MasterName = valkeytest.MasterName
 	}
 	r.Server.GetTimeout = []time.Duration{0, time.Second}[p.Seed%2]

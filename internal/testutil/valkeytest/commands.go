@@ -34,7 +34,7 @@ func bulks(texts ...string) (items []string) {
 func (v *Valkey) run(c *client, command []string) string {
 	s, name, asking := c.shard, command[0], c.asking
 	c.asking = false
-	if c.port == v.sentinelPort {
+	if v.isSentinel(c.port) {
 		return v.runOnSentinel(c, command)
 	}
 	if slices.Contains(v.denied, name) {
@@ -81,23 +81,6 @@ func hello(c *client, mode, role string) string {
 	return pairs(append(bulks("version", "9.0.0", "mode", mode, "role", role, "proto"), number(3), bulk("id"), number(c.id))...)
 }
 
-func (v *Valkey) runOnSentinel(c *client, command []string) string {
-	switch strings.ToLower(strings.Join(command[:min(len(command), 2)], " ")) {
-	case "ping":
-		return "+PONG\r\n"
-	case "hello 3":
-		return hello(c, "sentinel", "sentinel")
-	case "sentinel masters":
-		return array(pairs(bulks("name", MasterName)...))
-	case "sentinel get-master-addr-by-name":
-		if command[2] != MasterName {
-			return "_\r\n"
-		}
-		return array(bulks(v.host.String(), strconv.Itoa(c.shard.portsSeenFrom(c.port)[0]))...)
-	}
-	return "-ERR unknown command '" + command[0] + "'\r\n"
-}
-
 var oom = "-" + masters.ErrFull.Error() + ".\r\n"
 
 func (v *Valkey) isFull(d *dataset) bool { return v.full || (v.maxMemory > 0 && d.bytes > v.maxMemory) }
@@ -124,29 +107,52 @@ func (v *Valkey) eval(c *client, command []string, asking bool) string {
 	return data.runOnKey(hset)
 }
 
+func (v *Valkey) nodeID(port int) string { return fmt.Sprintf("%s/%d", v.host, port) }
+
+// describe answers CLUSTER NODES or CLUSTER SLOTS.
 func (v *Valkey) describe(c *client, what string) string {
-	if what == "nodes" {
-		line := fmt.Sprint(c.port, " addr myself,master - 0 0 0 connected")
-		for block, s := range v.owners {
-			if s == c.shard {
-				line += fmt.Sprint(" ", block)
-			}
-			switch m := v.moving[block]; {
-			case m == nil || m.unaware == c.shard:
-			case c.shard == s:
-				line += fmt.Sprintf(" [%d->-%d]", block, m.target.portsSeenFrom(c.port)[0])
-			case c.shard == m.target:
-				line += fmt.Sprintf(" [%d-<-%d]", block, s.portsSeenFrom(c.port)[0])
-			}
-		}
-		return bulk(line)
-	}
 	var rows []string
+	if what == "nodes" {
+		for _, s := range v.shards {
+			rows = append(rows, v.describeNode(c, s, s.ports[0]), v.describeNode(c, s, s.ports[1]))
+		}
+		return bulk(strings.Join(rows, "\n"))
+	}
+	node := func(port int) string { return array(bulk(v.host.String()), number(port), bulk(v.nodeID(port))) }
 	for block, s := range v.owners {
-		node := func(i int) string { return array(bulk(v.host.String()), number(s.portsSeenFrom(c.port)[i])) }
-		rows = append(rows, array(number(block*blockSlots), number((block+1)*blockSlots-1), node(0), node(1)))
+		ports := s.portsSeenFrom(c.port)
+		rows = append(rows, array(number(block*blockSlots), number((block+1)*blockSlots-1), node(ports[0]), node(ports[1])))
 	}
 	return array(rows...)
+}
+
+// describeNode returns the line of CLUSTER NODES for the server at a port of shard s.
+func (v *Valkey) describeNode(c *client, s *shard, port int) string {
+	flags, pingSent := "slave", 0
+	if port == s.portsSeenFrom(c.port)[0] {
+		flags = "master"
+	}
+	if s.isPartitioned(c.port, port) {
+		pingSent = 1
+	}
+	state := fmt.Sprintf("%s - %d 0 %d connected", flags, pingSent, s.epochSeenFrom(c.port))
+	if port != c.port {
+		return fmt.Sprint(v.nodeID(port), " addr ", state)
+	}
+	line := fmt.Sprint(v.nodeID(port), " addr myself,", state)
+	for block, owner := range v.owners {
+		if owner == s {
+			line += fmt.Sprint(" ", block)
+		}
+		switch m := v.moving[block]; {
+		case m == nil || m.unaware == s:
+		case s == owner:
+			line += fmt.Sprintf(" [%d->-%s]", block, v.nodeID(m.target.portsSeenFrom(port)[0]))
+		case s == m.target:
+			line += fmt.Sprintf(" [%d-<-%s]", block, v.nodeID(owner.portsSeenFrom(port)[0]))
+		}
+	}
+	return line
 }
 
 func blockOf(key string) int { return masters.Slot(key) / blockSlots }

@@ -103,6 +103,7 @@ func (v *Valkey) moveOne(block int, from, to *shard) (moved bool) {
 	// A restart must not bring the moved keys back.
 	from.undos = slices.DeleteFunc(from.undos, func(u undo) bool { return blockOf(u.key) == block })
 	v.owners[block] = to
+	v.raiseEpoch(to)
 	delete(v.moving, block)
 	return false
 }

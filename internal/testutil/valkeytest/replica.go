@@ -32,9 +32,11 @@ type replica struct {
 
 // A promotion describes the last failover of a shard.
 type promotion struct {
-	previousID string // the replication ID before it
-	offset     int    // how much of that history the promoted replica had
-	fullSync   bool   // the old master had later writes, and discarded its data
+	previousID    string // the replication ID before it
+	offset        int    // how much of that history the promoted replica had
+	previousEpoch int    // the configuration epoch of the old master
+	previousSyncs int    // how often a replica had attached to the old master
+	fullSync      bool   // the old master had later writes, and discarded its data
 }
 
 // replicationID is unique among the shards.
@@ -74,7 +76,11 @@ func (s *shard) describeReplication(port int) string {
 	if !s.isMaster(port) {
 		return "role:slave\r\nconnected_slaves:0\r\n" + s.describeHistory(port)
 	}
-	text := fmt.Sprintf("role:master\r\n%smaster_repl_offset:%d\r\nsync_full:%d\r\n", s.describeHistory(port), s.dataAt(port).offset, s.replica.syncs)
+	syncs := s.replica.syncs
+	if port == s.ports[1] {
+		syncs = s.promotion.previousSyncs
+	}
+	text := fmt.Sprintf("role:master\r\n%smaster_repl_offset:%d\r\nsync_full:%d\r\n", s.describeHistory(port), s.dataAt(port).offset, syncs)
 	if s.deposed != nil || s.replica.state == ReplicaDown {
 		return text + "connected_slaves:0\r\n"
 	}
@@ -92,7 +98,7 @@ func (s *shard) dataAt(port int) *dataset {
 
 // portsSeenFrom returns the ports of the master and its replica as the server at a port believes them to be.
 func (s *shard) portsSeenFrom(port int) [2]int {
-	if s.deposed != nil && (!s.announced || port == s.ports[1]) {
+	if s.isOutdated(port) {
 		return [2]int{s.ports[1], s.ports[0]}
 	}
 	return s.ports
@@ -122,12 +128,13 @@ func (v *Valkey) Failover(master int) {
 	if s := v.shard(master); s.deposed == nil {
 		s.promotion = promotion{previousID: s.replicationID(s.dataset), offset: s.offset}
 		s.history++
+		v.raiseEpoch(s)
 		slices.Reverse(s.ports[:])
 	}
 }
 
 // Promote is a failover without coordination, as by SENTINEL FAILOVER. The replica becomes a master with the keys that it
-// has, while the old master keeps accepting writes. After the time unnoticed, the Sentinel and the other nodes name the new
+// has, while the old master keeps accepting writes. After the time unnoticed, the Sentinels and the other nodes name the new
 // master. After the further time untilDemoted, the old master drops its data and becomes a replica, and Promote returns.
 //
 // Promote does nothing unless the replica is up and no slot is moving.
@@ -142,38 +149,46 @@ func (v *Valkey) ForceFailover(master int, unnoticed, untilDemoted time.Duration
 }
 
 func (v *Valkey) promote(master int, unnoticed, untilDemoted time.Duration, duringMoves bool) {
-	var s *shard
-	v.locked(func() {
-		candidate := v.shard(master)
-		if candidate.deposed != nil || candidate.replica.state != ReplicaUp || (len(v.moving) > 0 && !duringMoves) {
-			return
-		}
-		s = candidate
-		promoted := s.clone()
-		promoted.rewind(s.replicaOffset())
-		s.promotion = promotion{previousID: s.replicationID(s.dataset), offset: promoted.offset}
-		s.deposed, s.dataset, s.announced = s.dataset, promoted, false
-		slices.Reverse(s.ports[:])
-		for _, m := range v.moving {
-			if time.Since(m.began) < s.replica.lag {
-				m.unaware = s
-			}
-		}
-	})
+	s := v.depose(master, duringMoves, isolation{})
 	if s == nil {
 		return
 	}
 	time.Sleep(unnoticed)
 	v.locked(func() { s.announced = true })
 	time.Sleep(untilDemoted)
-	v.locked(func() { s.demote() })
+	v.locked(s.demote)
+}
+
+// depose promotes the replica of a master, without telling the master. It returns nil if the shard cannot fail over now.
+func (v *Valkey) depose(master int, duringMoves bool, old isolation) *shard {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := v.shard(master)
+	if s.deposed != nil || s.replica.state != ReplicaUp || (len(v.moving) > 0 && !duringMoves) {
+		return nil
+	}
+	promoted := s.clone()
+	promoted.rewind(s.replicaOffset())
+	s.promotion = promotion{previousID: s.replicationID(s.dataset), offset: promoted.offset, previousEpoch: s.epoch, previousSyncs: s.replica.syncs}
+	s.deposed, s.dataset, s.announced, s.isolation = s.dataset, promoted, old.off, old
+	if old.active { // Imitate a server's first promotion, before which no replica has attached to it.
+		s.replica.syncs = 0
+	}
+	v.raiseEpoch(s)
+	slices.Reverse(s.ports[:])
+	for _, m := range v.moving {
+		if time.Since(m.began) < s.replica.lag {
+			m.unaware = s
+		}
+	}
+	return s
 }
 
 // demote turns a deposed master, if there is one, into a replica, and discards its data.
 func (s *shard) demote() {
 	if s.deposed != nil {
 		s.promotion.fullSync = s.deposed.offset > s.promotion.offset
-		s.deposed = nil
+		s.deposed, s.isolation = nil, isolation{}
 		s.replica.acked = s.offset
 		s.replica.syncs++
 	}

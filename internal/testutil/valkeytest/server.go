@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package valkeytest is a fake Valkey for tests on an in-memory network. It implements the commands
-// that a backing tier uses, either as a standalone server with a Sentinel or as a Cluster.
+// that a backing tier uses, either as a standalone server with three Sentinels or as a Cluster.
 //
 // Tests can inject faults: commands that run late or twice, full memory, resharding, lagging
-// replicas, failovers and data loss.
+// replicas, failovers, old masters that return, Sentinels that disagree, and data loss.
 package valkeytest
 
 import (
@@ -28,7 +28,7 @@ import (
 type Valkey struct {
 	host         netip.Addr
 	isCluster    bool
-	sentinelPort int // 0 in a Cluster
+	sentinelPort int // the port of the first Sentinel; 0 in a Cluster
 	tasks        sync.WaitGroup
 	life         context.Context
 	end          context.CancelFunc
@@ -37,6 +37,8 @@ type Valkey struct {
 	shards      []*shard
 	owners      []*shard      // owner of each block of slots
 	moving      map[int]*move // migrations in progress, by block of slots
+	epoch       int           // the highest configuration epoch
+	sentinels   [Sentinels]SentinelState
 	denied      []string
 	keyError    string // see RefuseKeys
 	policy      string
@@ -65,21 +67,24 @@ type shard struct {
 	deposed   *dataset
 	announced bool // the other servers know of the failover in progress
 	promotion promotion
+	isolation isolation
+	epoch     int // the configuration epoch of the master
 	conns     map[net.Conn]bool
 	run       int // number of restarts
 	evicted   int
 	down      bool
 }
 
-// The Sentinel of a standalone server listens on the first port plus SentinelOffset, and knows the
-// server as MasterName.
+// The Sentinels of a standalone server listen on consecutive ports from the first port plus
+// SentinelOffset, and know the server as MasterName.
 const (
+	Sentinels      = 3
 	SentinelOffset = 2
 	MasterName     = "tier"
 )
 
 // Start starts the given number of shards, on consecutive ports from port, with two ports per
-// shard. A single shard is a standalone server with a Sentinel, and several shards form a Cluster.
+// shard. A single shard is a standalone server with Sentinels, and several shards form a Cluster.
 func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listener, error)) (*Valkey, error) {
 	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*move{}, policy: "noeviction"}
 	v.life, v.end = context.WithCancel(context.Background())
@@ -92,7 +97,7 @@ func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listene
 	}
 	ports := 2 * shards
 	if !v.isCluster {
-		v.sentinelPort, ports = port+SentinelOffset, ports+1
+		v.sentinelPort, ports = port+SentinelOffset, ports+Sentinels
 	}
 	for i := range ports {
 		listener, err := listen(port + i)
@@ -149,6 +154,9 @@ func (v *Valkey) serve(conn net.Conn, c *client) {
 		if err != nil {
 			return
 		}
+		for v.isFrozen(c.port) && v.life.Err() == nil {
+			sleep.For(v.life, 100*time.Millisecond)
+		}
 		replies := v.answer(c, pipeline)
 		if replies == "" {
 			return
@@ -183,11 +191,20 @@ func isWrite(command []string) bool {
 	return command[0] == "hset" || command[0] == "hdel" || isReplacement(command)
 }
 
+// isDown reports whether the server or Sentinel of a connection has stopped.
+func (v *Valkey) isDown(c *client) bool {
+	s := c.shard
+	if v.isSentinel(c.port) {
+		return v.sentinels[c.port-v.sentinelPort] == SentinelDown || (s.isolation.off && c.port == s.isolation.sentinelPort)
+	}
+	return s.down || c.run != s.run || (s.isolation.off && c.port == s.ports[1])
+}
+
 // answer runs a pipeline and returns its replies, or "" if the connection must be closed.
 func (v *Valkey) answer(c *client, pipeline [][]string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if c.port != v.sentinelPort && (c.shard.down || c.run != c.shard.run) {
+	if v.isDown(c) {
 		return ""
 	}
 	writes := slices.ContainsFunc(pipeline, func(command []string) bool { return isWrite(command) })

@@ -7,6 +7,9 @@
 // has received a whole pipeline, which a client that follows MOVED would hide. And a master that is
 // down must not delay requests for other masters.
 //
+// The client asks all Sentinels or nodes for the masters (discover.go), and never returns to a master
+// that has been replaced (succession.go).
+//
 // Reads, batches of writes and large values use separate connections, so that a large value delays only other large
 // values. A request fails when its connection stops making progress, however long the transfer takes (connection.go).
 package masters
@@ -50,8 +53,9 @@ type Client struct {
 	source      string                   // the node to ask first for the layout
 	failures    map[string]Failure       // by the address of a master; under "" while no layout is known
 	// gaps counts how often a master has recovered from a failure.
-	gaps    uint64
-	lookups lookups
+	gaps       uint64
+	lookups    lookups
+	succession succession
 }
 
 // A Failure says since when requests have failed, and why. The zero value means that they work.
@@ -79,6 +83,7 @@ func New(config remote.Config, known Known) *Client {
 	dialer := remote.NewDialer(config)
 	c := &Client{Config: dialer.Config(), dialer: dialer, known: known, wake: make(chan struct{}, 1), connections: map[endpoint]*connection{},
 		failures: map[string]Failure{"": {time.Now(), errors.New("not connected yet")}}}
+	c.lookups.confirmed = map[string]time.Time{}
 	c.layout.Store(new(Layout))
 	return c
 }
@@ -91,6 +96,9 @@ func (c *Client) Run(ctx context.Context) {
 		began := time.Now()
 		c.beginLookup()
 		err := c.Discover(ctx)
+		if err == errOvertaken {
+			continue
+		}
 		c.endLookup(began, err)
 		if c.Layout().Mode == "" {
 			c.recordAttempt("", began, err)
@@ -149,6 +157,10 @@ func (c *Client) ping(ctx context.Context, addr string) {
 func (c *Client) recordAttempt(addr string, began time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// A ping can outlast its master's role. Its failure must not count when that server is promoted again.
+	if addr != "" && !slices.Contains(c.Layout().Masters, addr) {
+		return
+	}
 	last := c.failures[addr]
 	c.failures[addr] = last.After(began, err)
 	if err != nil && last.Err == nil {
@@ -182,7 +194,7 @@ func (c *Client) failureOf(addr string) Failure {
 // Status describes the connections.
 func (c *Client) Status() cache.RemoteStatus {
 	st := cache.RemoteStatus{Servers: strings.Join(c.Addrs, ","), Mode: c.Layout().Mode, Works: true, Through: true}
-	if f := c.Failure(); f.Err != nil {
+	if f := cmp.Or(c.lastingConflict(), c.Failure()); f.Err != nil {
 		st.Works, st.Why, st.Missing = false, f.Err.Error(), time.Since(f.Since)
 	}
 	c.mu.Lock()

@@ -24,6 +24,7 @@ const (
 	forBatches                   // batches of small writes, and checks of the master's state
 	forUploads                   // large values
 	forAcks                      // WAIT, which blocks its connection
+	forLookups                   // the layout of a Cluster
 )
 
 // An endpoint identifies one connection.
@@ -38,7 +39,7 @@ type connection struct {
 	dialled chan struct{} // is closed when client is set
 	client  valkey.Client
 	socket  atomic.Pointer[meteredSocket] // the latest one, or nil
-	probing atomic.Bool                   // a ping or a WAIT is running
+	probing atomic.Bool                   // a ping, a WAIT or a lookup is running
 
 	lastProgress atomic.Pointer[time.Time] // nil before the first byte
 	// bytes received since a request last completed; a high count means a large reply is arriving

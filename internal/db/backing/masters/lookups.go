@@ -10,18 +10,27 @@ import (
 // lookups tracks how recent the layout is. That matters during a failover by Sentinel, because the old master keeps
 // answering for several seconds, and only a new lookup shows that it has been replaced.
 type lookups struct {
-	confirmed time.Time // when the last successful lookup began
+	succeeded time.Time            // when the last successful lookup began
+	confirmed map[string]time.Time // by master; see Client.ConfirmedAt
 	// awaited is non-nil while requests must wait for a fresh layout (see Client.Expect). It is
 	// closed when that lookup has finished.
 	awaited chan struct{}
 	started bool // the running lookup began after the last call of Expect
 }
 
-// ConfirmedAt returns when the last successful lookup of the layout began.
-func (c *Client) ConfirmedAt() time.Time {
+// LookedUpAt returns when the last successful lookup of the layout began.
+func (c *Client) LookedUpAt() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.lookups.confirmed
+	return c.lookups.succeeded
+}
+
+// ConfirmedAt returns when a majority of the Sentinels or nodes last reported a server as a master
+// that they can reach. A master that they cannot reach is about to be replaced.
+func (c *Client) ConfirmedAt(master string) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lookups.confirmed[master]
 }
 
 // Expect tells the client that another host has found a new master for a slot. If the layout disagrees, requests wait
@@ -68,7 +77,7 @@ func (c *Client) endLookup(began time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		c.lookups.confirmed = began
+		c.lookups.succeeded = began
 	}
 	if c.lookups.awaited != nil && c.lookups.started {
 		close(c.lookups.awaited)

@@ -4,10 +4,13 @@ package masters
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"reflect"
 	"strings"
 	"testing"
+
+	"lateral/internal/storage/remote"
 )
 
 // CLUSTER KEYSLOT gives the same values.
@@ -27,6 +30,22 @@ func TestRedirection(t *testing.T) {
 	}
 }
 
+func TestAllNodesOfALargeClusterGetATurn(t *testing.T) {
+	var addrs []string
+	for i := range 100 {
+		addrs = append(addrs, fmt.Sprint(i))
+	}
+	asked := map[string]int{}
+	for turn := range uint64(7) {
+		for _, addr := range takeTurns(addrs, turn) {
+			asked[addr]++
+		}
+	}
+	if len(asked) != len(addrs) || asked["0"] != 7 || asked["50"] != 1 {
+		t.Errorf("requests per node in 7 turns = %v, want the first node each time, and the others about once", asked)
+	}
+}
+
 func FuzzAnswers(f *testing.F) {
 	f.Add("MOVED 1 [::2]:7")
 	f.Add("#\r\nmaxmemory:1\r\nmaxmemory_policy:volatile-lru\r\n")
@@ -39,6 +58,9 @@ func FuzzAnswers(f *testing.F) {
 		}
 		if id := Nodes(text).Own().Node; Nodes(text).IsOwnOrFailed(id) != (id != "") {
 			t.Errorf("the node %q is not found again", id)
+		}
+		if r, err := remote.ParseCluster("sender:1", text, &new(Reply).ValkeyMessage); err == nil || !strings.Contains(text, r.Self) {
+			t.Errorf("a report without slots = %+v, %v; want an error, and an ID from the text", r, err)
 		}
 		if r, _ := Info(text).Replication(); len(r.Acked) > maxNodes {
 			t.Errorf("%d replicas", len(r.Acked))

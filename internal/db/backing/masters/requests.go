@@ -98,10 +98,10 @@ func (c *Client) exchange(ctx context.Context, to endpoint, maxWait time.Duratio
 	}
 
 	// Close a dead connection, so that the next request opens a new one. Also close the connection of an abandoned
-	// upload, which would otherwise keep using bandwidth.
+	// upload, which would otherwise keep using bandwidth, and of a lookup, whose deadline is shorter than maxWait.
 	keepOpen := context.AfterFunc(ctx, func() {
 		dead := context.Cause(ctx) == errNoProgress && maxWait >= c.maxWait()
-		if dead || to.purpose == forUploads {
+		if dead || to.purpose == forUploads || to.purpose == forLookups {
 			conn.closeSocket()
 		}
 	})

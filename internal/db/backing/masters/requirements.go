@@ -144,6 +144,9 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 	if len(volatile) > 0 {
 		warnings = append(warnings, "appendonly is off on "+strings.Join(volatile, ", ")+", so a crash there loses the keys since the last snapshot")
 	}
+	if count := c.sentinelCount(); count > len(c.Addrs) {
+		warnings = append(warnings, fmt.Sprintf("list all %d Sentinels, because a partition can hide a failover from some of them", count))
+	}
 	if len(advised) > 0 {
 		slices.Sort(advised)
 		warnings = append(warnings, "add "+strings.Join(slices.Compact(advised), " ")+" to the ACL of Valkey's user")

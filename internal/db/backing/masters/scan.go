@@ -169,10 +169,8 @@ func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 		if layout.Mode != "cluster" {
 			break
 		}
-		replies := c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"}, Command{"CLUSTER", "NODES"})
-		own, err := parseSlots(&replies[0], addr)
-		nodes, _ := replies[1].ToString()
-		settled = err == nil && slices.Equal(own.ranges, layout.ranges) && !Nodes(nodes).Own().Moving
+		own, nodes, err := c.askNode(ctx, endpoint{addr, forReads})
+		settled = err == nil && slices.Equal(own.Claims.Routes(), layout.ranges) && !nodes.Own().Moving
 	}
 	return text, settled
 }

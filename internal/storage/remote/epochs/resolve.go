@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package epochs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// A Report is the answer of one Sentinel, or of one node of a Cluster.
+type Report struct {
+	From   string // the address that was asked
+	Claims Claims
+	// Unreached lists the addresses of the masters that have not answered the sender's ping.
+	Unreached []string
+
+	Sentinels int // how many Sentinels monitor the master, as far as the sender knows
+
+	// These fields are set only in a Cluster.
+	Self   string            // the sender's ID
+	Epochs map[string]uint64 // by node ID; a replica has the epoch of its master
+	Nodes  []string          // the addresses of the masters and their replicas
+}
+
+// Knows reports whether the sender is in the same Cluster as one of the given masters. Epochs of
+// different Clusters cannot be compared.
+func (r *Report) Knows(masters Claims) bool {
+	return slices.ContainsFunc(masters, func(c Claim) bool {
+		_, listed := r.Epochs[c.Node]
+		return listed
+	})
+}
+
+// A Verdict is the result of comparing reports with each other, and with the masters that were known before.
+type Verdict struct {
+	Newest   Claims // the masters with the highest epochs
+	Reported Claims // the masters according to the reports alone
+	// Conflict is not nil if Reported would replace a known master by a server with a lower epoch.
+	// Either all reports are outdated, or Valkey has been set up again.
+	Conflict error
+}
+
+// Resolve chooses the master of each slot. A slot that is in no report keeps its known master.
+func Resolve(known Claims, reports []Report) (v Verdict) {
+	lists, byNode := []Claims{known}, map[string]*Report{}
+	for i, r := range reports {
+		lists = append(lists, r.Claims)
+		if r.Self != "" {
+			byNode[r.Self] = &reports[i]
+		}
+	}
+	eachSegment(lists, func(first, last int) {
+		previous := known.At(first)
+		reported := cmp.Or(elect(first, previous, reports, byNode), previous)
+		newest := reported
+		if previous.Epoch > reported.Epoch && !hasDisclaimed(previous, first, byNode) {
+			newest = previous
+		}
+		if newest.Addr != reported.Addr && v.Conflict == nil {
+			v.Conflict = fmt.Errorf("the reported master %s (epoch %d) is older than the known master %s (epoch %d)",
+				reported.Addr, reported.Epoch, newest.Addr, newest.Epoch)
+		}
+		v.Newest, v.Reported = v.Newest.extend(first, last, newest), v.Reported.extend(first, last, reported)
+	})
+	return v
+}
+
+// hasDisclaimed reports whether a Cluster's master itself says that another node has a slot. An
+// epoch belongs to a node and not to a slot, so a slot can move to a master with a lower epoch.
+func hasDisclaimed(m Master, slot int, byNode map[string]*Report) bool {
+	own := byNode[m.Node]
+	if own == nil || own.Epochs[m.Node] < m.Epoch {
+		return false
+	}
+	owner := own.Claims.At(slot)
+	return owner.Addr != "" && owner.Node != m.Node
+}
+
+// elect returns the reported master of a slot with the highest epoch, or zero. Equal epochs occur
+// when a server has changed its address, or an operator has assigned a master. The server's own
+// report then decides, then the number of reports, and finally the previous master stays.
+func elect(slot int, previous Master, reports []Report, byNode map[string]*Report) (best Master) {
+	votes := map[Master]int{}
+	for i := range reports {
+		votes[reports[i].Claims.At(slot)]++
+	}
+	var bestRank []uint64
+	for i := range reports {
+		m := reports[i].Claims.At(slot)
+		isOwn := m.Node != "" && m.Node == reports[i].Self
+		rank := []uint64{oneIf(!hasDisclaimed(m, slot, byNode)), m.Epoch, oneIf(isOwn), uint64(votes[m]), oneIf(m.Addr == previous.Addr)}
+		if m.Addr != "" && slices.Compare(rank, bestRank) > 0 {
+			best, bestRank = m, rank
+		}
+	}
+	return best
+}
+
+func oneIf(condition bool) uint64 {
+	if condition {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/auxtest"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+)
+
+// restartSentinel starts a Sentinel from a file that has only a master and an epoch. Its quorum prevents failovers.
+func restartSentinel(t *testing.T, sentinel, master *redistest.Server, epoch int) {
+	sentinel.Kill()
+	config := fmt.Sprintf("port %d\nbind 127.0.0.1\nsentinel monitor mymaster 127.0.0.1 %d 9\nsentinel config-epoch mymaster %d\n", sentinel.Port, master.Port, epoch)
+	if err := os.WriteFile(filepath.Join(sentinel.Dir, "sentinel.conf"), []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sentinel.Start()
+}
+
+// awaitConnections calls check until a server has accepted some more connections, not counting those of this function.
+func awaitConnections(s *redistest.Server, count int, check func()) {
+	lastID := func() int {
+		id, _ := strconv.Atoi(s.CLI("CLIENT", "ID"))
+		return id
+	}
+	goal := lastID() + count
+	s.Until("it has been asked for the masters", func() bool {
+		check()
+		goal++
+		return lastID() >= goal
+	})
+}
+
+// A cache follows the highest epoch, and stays there when only an outdated Sentinel answers. It goes back only when all
+// Sentinels have been set up again, and then ignores the old master's data.
+func TestOutdatedSentinel(t *testing.T) {
+	t.Parallel()
+	old, _, sentinels := redistest.Sentinel(t, 2, "", "")
+	promoted := redistest.Start(t)
+	sentinels[1].Kill()
+	restartSentinel(t, sentinels[0], old, 0)
+	c := quick(sentinels[0].Addr(), sentinels[1].Addr())
+	c.Master = "mymaster"
+	r := run(t, c, false).works()
+	r.put("k", "old")
+	r.flush()
+	uses := func(s *redistest.Server) func() bool {
+		return func() bool { return r.Status().Works && slices.Equal(r.Status().Tracked, []string{s.Addr()}) }
+	}
+
+	restartSentinel(t, sentinels[1], promoted, 1)
+	r.until("the new master is used", uses(promoted))
+	r.put("k", "new")
+	r.flush()
+	sentinels[1].Stop()
+	awaitConnections(sentinels[0], 3, func() {
+		if got := r.get("k"); got != "new" {
+			t.Fatalf("k = %q while only the outdated Sentinel answers, want %q", got, "new")
+		}
+	})
+
+	restartSentinel(t, sentinels[1], old, 0)
+	r.until("the rebuilt deployment is used", uses(old))
+	if got := r.get("k"); got != "" {
+		t.Errorf("k = %q after a return to the old master, want a miss", got)
+	}
+}
+
+// A Cluster's old master that returns without contact to the other nodes serves no read.
+func TestOutdatedClusterNode(t *testing.T) {
+	t.Parallel()
+	nodes := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "60000")
+	old, promoted := nodes[0], nodes[3]
+	r := run(t, quick(old.Addr(), nodes[1].Addr()), false).works()
+	const key = "{b}" // in slot 3300
+	r.put(key, "old")
+	r.flush()
+	old.CLI("SAVE")
+	old.Kill()
+	promoted.CLI("CLUSTER", "FAILOVER", "TAKEOVER")
+	r.until("the new master is used", func() bool { return r.Status().Works && slices.Contains(r.Status().Tracked, promoted.Addr()) })
+	r.put(key, "new")
+	r.flush()
+
+	// Give the old master wrong ports of the cluster bus, for itself and for the other nodes.
+	file := filepath.Join(old.Dir, "nodes.conf")
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, regexp.MustCompile(`@\d+`).ReplaceAll(text, fmt.Append(nil, "@", lab.Port(t))), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	old.Args = append(old.Args, "--cluster-port", strconv.Itoa(lab.Port(t)))
+	old.Start()
+	old.Until("it serves its old value", func() bool { return strings.Contains(old.TryCLI("HVALS", "lateral:aux:"+key), "old") })
+
+	// While the other nodes are down, the client can get a layout only from the old master.
+	for _, s := range nodes[1:] {
+		s.Kill()
+	}
+	awaitConnections(old, 40, func() {
+		if e, found, _ := r.Fetch(t.Context(), auxtest.Region, key); found {
+			t.Fatalf("a read returns %q from the old master, want an error", e.Value.Bytes)
+		}
+	})
+	if st := r.Status(); st.Works || !strings.Contains(st.Why, "older than the known master") {
+		t.Errorf("status = %+v, want a failure that explains the epochs", st)
+	}
+}
