@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// child replaces the tests when another test process has started this one for that purpose.
+// child, if set, runs instead of the tests. It is set in a child process that a test has started.
 var child func()
 
 func TestMain(m *testing.M) {
@@ -68,7 +68,7 @@ func hear(t *testing.T, b *Beacon) (string, Source) {
 	buf := make([]byte, 1500)
 	n, from, err := b.Read(buf)
 	if err != nil {
-		t.Fatalf("nothing heard: %v; status %+v", err, b.Status())
+		t.Fatalf("no packet received: %v; status %+v", err, b.Status())
 	}
 	return string(buf[:n]), from
 }
@@ -80,13 +80,14 @@ func send(t *testing.T, b *Beacon, text string) {
 	}
 }
 
-func TestTwoShareThePortAndBothHearAThird(t *testing.T) {
-	third(t, "224.0.0.1", "lo", "127.77.0.2", "127.77.0.2")
-	third(t, "239.1.2.3", "lo", "", "127.0.0.1")
+func TestBeaconsSharingAPortAllReceive(t *testing.T) {
+	checkSharedPort(t, "224.0.0.1", "lo", "127.77.0.2", "127.77.0.2")
+	checkSharedPort(t, "239.1.2.3", "lo", "", "127.0.0.1")
 }
 
-// third checks that two beacons receive packets of a third, which sends from source.
-func third(t *testing.T, addr, ifname, source, want string) {
+// checkSharedPort opens three beacons on one port and sends from the third, bound to source. All
+// three must receive the packet from the address want.
+func checkSharedPort(t *testing.T, addr, ifname, source, want string) {
 	t.Helper()
 	conf := Config{Group: group(addr, freePort(t)), Interfaces: []string{ifname}}
 	a, b := open(t, conf), open(t, conf)
@@ -103,7 +104,7 @@ func third(t *testing.T, addr, ifname, source, want string) {
 	}
 	s := c.Status()
 	if len(s) != 1 || !s[0].Ready() || s[0].Sent != 1 || s[0].Heard != 1 || s[0].Reason != "" {
-		t.Errorf("status %+v", s)
+		t.Errorf("sender's status %+v, want one ready interface with 1 packet sent and 1 received", s)
 	}
 }
 
@@ -128,7 +129,7 @@ func TestOtherGroupOnTheSamePortIsNotHeard(t *testing.T) {
 		}
 	}
 	if text, _ := hear(t, other); text != "for others" {
-		t.Errorf("the other group heard %q", text)
+		t.Errorf("the other group received %q, want only its own packet", text)
 	}
 }
 
@@ -141,14 +142,14 @@ func TestPacketOnAnInterfaceNotChosenIsDropped(t *testing.T) {
 	lo := a.Status()[0].Index
 	a.ports[0].status.Loopback = false // as if it were eth0
 	if _, ok := a.accept(netip.MustParseAddrPort("127.0.0.1:9"), lo); ok {
-		t.Error("a loopback source was believed from elsewhere")
+		t.Error("a loopback source was accepted on a non-loopback interface")
 	}
 	if s := a.Status()[0]; s.Dropped != 1 || s.Heard != 0 {
 		t.Errorf("status %+v, want 1 dropped", s)
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestOversizedAndEmptyPackets(t *testing.T) {
 	b := open(t, Config{Group: group("224.0.0.1", freePort(t)), Interfaces: []string{"lo"}})
 	if err := b.Send(make([]byte, 70_000)); err == nil || !strings.Contains(err.Error(), "lo") {
 		t.Errorf("70,000 bytes: error %v, want one that names lo", err)
@@ -197,25 +198,25 @@ func TestCloseUnblocksReadAndRun(t *testing.T) {
 	}
 }
 
-func TestMissingInterfaceIsNoErrorOfOpen(t *testing.T) {
+func TestOpenToleratesMissingInterface(t *testing.T) {
 	g := group("224.0.0.1", freePort(t))
 	b := open(t, Config{Group: g, Interfaces: []string{"lateral9"}})
 	err := b.Send([]byte("x"))
 	if !errors.Is(err, ErrNoInterface) || !strings.Contains(err.Error(), "lateral9: there is no such interface") {
-		t.Errorf("Send: %v", err)
+		t.Errorf("Send: %v, want ErrNoInterface for lateral9", err)
 	}
 	both := open(t, Config{Group: g, Interfaces: []string{"lateral9", "lo"}})
 	send(t, both, "still")
 	if text, _ := hear(t, both); text != "still" {
-		t.Errorf("heard %q", text)
+		t.Errorf("received %q, want the packet sent on lo", text)
 	}
 	s := both.Status()
 	if len(s) != 2 || s[0].Interface != "lateral9" || s[0].Ready() || s[0].Reason == "" || !s[1].Ready() {
-		t.Errorf("status %+v", s)
+		t.Errorf("status %+v, want lateral9 not ready with a reason, and lo ready", s)
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	for _, c := range []struct {
 		conf Config
 		says string
@@ -236,7 +237,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-func TestPortHeldByOneThatDoesNotShare(t *testing.T) {
+func TestOpenFailsOnExclusivelyBoundPort(t *testing.T) {
 	c, err := net.ListenUDP("udp4", nil) // without SO_REUSEADDR
 	if err != nil {
 		t.Fatal(err)

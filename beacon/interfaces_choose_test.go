@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestChoose(t *testing.T) {
+func TestChooseInterfaces(t *testing.T) {
 	lo := net.Interface{Index: 1, Name: "lo", Flags: net.FlagUp | net.FlagLoopback}
 	eth0 := net.Interface{Index: 2, Name: "eth0", Flags: net.FlagUp | net.FlagMulticast}
 	eth1 := net.Interface{Index: 3, Name: "eth1", Flags: net.FlagMulticast} // down
@@ -27,8 +27,8 @@ func TestChoose(t *testing.T) {
 		route string
 		err   error
 		group string
-		want  string // name/index, name, …
-		says  string // part of the first one's reason
+		want  string // the chosen interfaces, each as name/index
+		says  string // a substring of the first chosen interface's reason
 	}{
 		{name: "the route decides", all: all, route: "eth0", want: "eth0/2"},
 		{name: "a route to what is down", all: all, route: "eth1", want: "eth1/3"},
@@ -78,7 +78,7 @@ func TestMissingRoute(t *testing.T) {
 	for i, want := range []string{"", "ip route add 224.0.0.0/8 dev eth0", "ip route add 224.0.0.0/8 dev IFACE"} {
 		list := choose(netip.MustParseAddr("224.0.0.1"), nil, all[:i+1], noRoute, func(*net.Interface) bool { return true })
 		if got := list[0].missingRoute; got != want {
-			t.Errorf("with %d interfaces beside loopback: %q, want %q", i, got, want)
+			t.Errorf("suggested route with %d non-loopback interfaces = %q, want %q", i, got, want)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestPickSource(t *testing.T) {
 			}
 			got, why := pickSource(netip.MustParseAddr(c.group), asked, c.loopback, addrs)
 			if got != want || !strings.Contains(why, c.says) || (why == "") != got.IsValid() {
-				t.Errorf("got %v, %q, want %v, %q", got, why, want, c.says)
+				t.Errorf("pickSource = %v, %q, want %v, %q", got, why, want, c.says)
 			}
 		})
 	}

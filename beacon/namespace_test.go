@@ -42,7 +42,8 @@ func init() {
 	}
 }
 
-// inNamespace reports whether the caller is the child and should continue.
+// inNamespace returns true in the child process, which runs the test's body. In the parent, it
+// reruns the test in a new network namespace and returns false.
 func inNamespace(t *testing.T) bool {
 	t.Helper()
 	lab.Long(t)
@@ -77,7 +78,7 @@ func ip(t *testing.T, args string) {
 	}
 }
 
-// A speaker is a process on the other end of the cable.
+// A speaker is a child process that sends packets from another network namespace, over a veth pair.
 type speaker struct {
 	t   *testing.T
 	in  io.Writer
@@ -114,7 +115,8 @@ func (s *speaker) do(format string, args ...any) {
 	}
 }
 
-// cable creates a cable with end near in this namespace and far in the speaker's.
+// cable creates a veth pair. The end named near stays in this namespace, and the end named "far"
+// moves to the speaker's.
 func (s *speaker) cable(near string) {
 	s.t.Helper()
 	ip(s.t, "link add "+near+" type veth peer name far")
@@ -208,19 +210,19 @@ func kernelRoute(group netip.Addr) (string, error) {
 	return "", err
 }
 
-// A record is a log that tests read.
-type record struct {
+// A logBuffer collects log output for a test to inspect.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (r *record) Write(p []byte) (int, error) {
+func (r *logBuffer) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.buf.Write(p)
 }
 
-func (r *record) count(text string) int {
+func (r *logBuffer) count(text string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return strings.Count(r.buf.String(), text)
@@ -228,13 +230,13 @@ func (r *record) count(text string) int {
 
 var group6780 = group("224.0.0.1", 6780)
 
-func TestRoute(t *testing.T) {
+func TestBeaconFollowsMulticastRoute(t *testing.T) {
 	if !inNamespace(t) {
 		return
 	}
 	s := startSpeaker(t)
 	s.cable("near")
-	log := &record{}
+	log := &logBuffer{}
 	b := open(t, Config{Group: group6780, RouteTo: kernelRoute, Log: slog.New(slog.NewTextHandler(log, nil))})
 	st := b.Status()
 	const remedy = "ip route add 224.0.0.0/8 dev IFACE"
@@ -244,16 +246,16 @@ func TestRoute(t *testing.T) {
 	now := time.Now()
 	b.updatePorts(now)
 	if n := log.count("level=ERROR"); n != 1 {
-		t.Errorf("%d loud lines at once, want 1", n)
+		t.Errorf("%d errors logged at first, want 1", n)
 	}
 	b.updatePorts(now.Add(missingRouteLogInterval + time.Second))
 	if n := log.count("level=ERROR"); n != 2 || log.count(remedy) < n {
-		t.Errorf("%d loud lines after a while, want 2, each with the remedy", n)
+		t.Errorf("%d errors logged after the log interval, want 2, each with the remedy", n)
 	}
 	neighbour := open(t, Config{Group: group6780, RouteTo: kernelRoute})
 	send(t, neighbour, "same-host")
 	if text, from := hear(t, b); text != "same-host" || !from.Loopback {
-		t.Fatalf("heard %q from %+v", text, from)
+		t.Fatalf("heard %q from %+v, want same-host over loopback", text, from)
 	}
 
 	ip(t, "route add 224.0.0.0/8 dev near")
@@ -264,7 +266,7 @@ func TestRoute(t *testing.T) {
 	}
 	s.do("send 10.9.0.2 %v far-host", group6780)
 	if text, from := hear(t, b); text != "far-host" || from.Addr.Addr() != netip.MustParseAddr("10.9.0.2") || from.Interface != "near" || from.Loopback {
-		t.Fatalf("heard %q from %+v", text, from)
+		t.Fatalf("heard %q from %+v, want far-host from 10.9.0.2 on near", text, from)
 	}
 	ip(t, "route del 224.0.0.0/8 dev near")
 	b.updatePorts(now)
@@ -272,12 +274,12 @@ func TestRoute(t *testing.T) {
 		t.Fatalf("without the route again: status %+v, want lo", st)
 	}
 	if n := log.count("level=ERROR"); n != 3 {
-		t.Errorf("%d loud lines, want one more for a new loss", n)
+		t.Errorf("%d errors logged after the route was lost again, want 3", n)
 	}
 }
 
-// TestMoreInterfacesThanMemberships: on a host with many networks, the one that leads to other
-// hosts is joined, even after it was down and another has taken its membership.
+// If a host has more interfaces than the kernel allows group memberships, the interface with the
+// route to other hosts gets a membership. It regains the membership after being down.
 func TestMoreInterfacesThanMemberships(t *testing.T) {
 	if !inNamespace(t) {
 		return
@@ -302,7 +304,7 @@ func TestMoreInterfacesThanMemberships(t *testing.T) {
 			if st.Joined {
 				names = append(names, st.Interface)
 			} else if !strings.Contains(st.Reason, "sysctl -w net.ipv4.igmp_max_memberships=") {
-				t.Errorf("%s is not joined because of %q", st.Interface, st.Reason)
+				t.Errorf("%s is not joined because of %q, want a hint about igmp_max_memberships", st.Interface, st.Reason)
 			}
 		}
 		if !slices.Equal(names, want) {
@@ -312,7 +314,7 @@ func TestMoreInterfacesThanMemberships(t *testing.T) {
 	joined("br-a", "near")
 	s.do("send 10.9.0.2 %v far-host", group6780)
 	if text, from := hear(t, b); text != "far-host" || from.Interface != "near" {
-		t.Fatalf("heard %q from %+v", text, from)
+		t.Fatalf("heard %q from %+v, want far-host on near", text, from)
 	}
 	b.leaveLocked(b.ports[3]) // as for an interface that is down for a moment
 	b.updatePorts(time.Now())
@@ -345,16 +347,16 @@ func TestInterfaceComesAndGoes(t *testing.T) {
 		look()
 		for _, x := range []*Beacon{b, six} {
 			if st := x.Status(); len(st) != 1 || !st[0].Ready() {
-				t.Fatalf("%s: status %+v", when, st)
+				t.Fatalf("%s: status %+v, want one ready interface", when, st)
 			}
 		}
 		s.do("send 10.9.0.2 %v four", group6780)
 		if text, _ := hear(t, b); text != "four" {
-			t.Fatalf("%s: heard %q", when, text)
+			t.Fatalf("%s: heard %q over IPv4, want four", when, text)
 		}
 		s.do("send fd09::2 [ff02::6780]:6780 six")
 		if text, from := hear(t, six); text != "six" || from.Addr.Addr() != netip.MustParseAddr("fd09::2") {
-			t.Fatalf("%s: heard %q from %v", when, text, from)
+			t.Fatalf("%s: heard %q from %v, want six from fd09::2", when, text, from)
 		}
 	}
 	silent := func(why string) {
@@ -376,7 +378,7 @@ func TestInterfaceComesAndGoes(t *testing.T) {
 
 	index := b.Status()[0].Index
 	ip(t, "link del near")
-	s.cable("near") // between two checks: same name, other index
+	s.cable("near") // recreate the interface between two checks, with a new index
 	heard("made anew")
 	if b.Status()[0].Index == index {
 		t.Fatal("the index is the same: this tested nothing")
@@ -425,17 +427,17 @@ func TestLoopbackIsNeverAnnouncedElsewhere(t *testing.T) {
 	}
 	send(t, b, "hello")
 	if _, from := hear(t, b); from.Interface != "lo" || from.Addr.Addr() != netip.MustParseAddr("127.77.0.2") {
-		t.Errorf("heard from %+v", from)
+		t.Errorf("heard from %+v, want 127.77.0.2 on lo", from)
 	}
 	if sent := b.Status()[1].Sent; sent != 0 {
-		t.Errorf("%d packets left on near", sent)
+		t.Errorf("%d packets were sent on near, want 0", sent)
 	}
 	if !st[1].Joined {
-		t.Error("near does not even hear")
+		t.Error("near has not joined the group, although it should still receive")
 	}
 }
 
-func TestRunFollows(t *testing.T) {
+func TestRunPicksUpNewInterface(t *testing.T) {
 	if !inNamespace(t) {
 		return
 	}
@@ -469,7 +471,7 @@ func TestRunFollows(t *testing.T) {
 		select {
 		case text := <-heard:
 			if n++; text != "joined" {
-				t.Error(text)
+				t.Errorf("Read = %q, want the speaker's packet", text)
 			}
 		case <-again.C:
 			s.do("send 10.9.0.2 %v joined", group6780)
@@ -490,8 +492,8 @@ func TestIPv6(t *testing.T) {
 	s := startSpeaker(t)
 	s.cable("near")
 	s.settle()
-	third(t, "ff02::77:1", "near", "", "fd09::1")
-	third(t, "ff05::77:1", "near", "fd09::1", "fd09::1")
+	checkSharedPort(t, "ff02::77:1", "near", "", "fd09::1")
+	checkSharedPort(t, "ff05::77:1", "near", "fd09::1", "fd09::1")
 	b := open(t, Config{Group: group("ff02::77:1", 6780), Interfaces: []string{"lo"}})
 	if err := b.Send([]byte("x")); err != nil && !strings.Contains(err.Error(), "use an IPv4 group") {
 		t.Errorf("Send on lo: %v, want what to do instead", err)
@@ -505,18 +507,18 @@ func TestOneFailingInterfaceDoesNotStopTheOther(t *testing.T) {
 	s := startSpeaker(t)
 	s.cable("near")
 	b := open(t, Config{Group: group6780, Interfaces: []string{"near", "lo"}})
-	ip(t, "link del near") // not checked since
+	ip(t, "link del near") // the beacon does not notice until updatePorts
 	if err := b.Send([]byte("on")); err == nil || !strings.Contains(err.Error(), "send on near") {
 		t.Errorf("Send: %v, want an error that names near", err)
 	}
 	if text, from := hear(t, b); text != "on" || from.Interface != "lo" {
-		t.Errorf("heard %q from %+v", text, from)
+		t.Errorf("heard %q from %+v, want the packet on lo", text, from)
 	}
 	b.updatePorts(time.Now())
 	if err := b.Send([]byte("again")); err != nil {
-		t.Errorf("Send after a look: %v", err)
+		t.Errorf("Send after updatePorts: %v", err)
 	}
 	if st := b.Status(); st[1].Failed != 1 || st[1].Ready() {
-		t.Errorf("status %+v", st)
+		t.Errorf("status %+v, want near not ready, with 1 failed send", st)
 	}
 }

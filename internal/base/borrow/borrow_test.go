@@ -4,7 +4,8 @@ package borrow
 
 import "testing"
 
-// afterLoan is what a kept "abc" reads as in this build.
+// afterLoan returns the content of a borrowed "abc" after the loan has ended. Checked builds
+// overwrite borrowed memory.
 func afterLoan() string {
 	if Checked {
 		return "\xdb\xdb\xdb"
@@ -16,11 +17,11 @@ func TestKeptStringIsOverwrittenAndItsOwnerIsNot(t *testing.T) {
 	owned := "abc"
 	kept := Lend(owned)
 	if kept != "abc" {
-		t.Fatalf("during the loan: %q", kept)
+		t.Fatalf("borrowed string = %q, want abc", kept)
 	}
 	Revoke(kept)
 	if kept != afterLoan() || owned != "abc" {
-		t.Errorf("after the loan: kept %q, owned %q", kept, owned)
+		t.Errorf("after Revoke: borrowed %q, original %q; want %q and abc", kept, owned, afterLoan())
 	}
 }
 
@@ -29,6 +30,6 @@ func TestReleasedBufferIsOverwritten(t *testing.T) {
 	kept := String(buffer)
 	Release(buffer)
 	if kept != afterLoan() {
-		t.Errorf("after the loan: %q", kept)
+		t.Errorf("borrowed string after Release = %q, want %q", kept, afterLoan())
 	}
 }

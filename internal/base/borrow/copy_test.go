@@ -14,7 +14,7 @@ func TestCopiesInSteps(t *testing.T) {
 		kept, joined, twice := CloneString(lent), Join("k", String(lent)), Append(Append(nil, String(lent)), String(lent))
 		clear(lent)
 		if kept != want || joined != "k"+want || string(twice) != want+want {
-			t.Errorf("a wrong copy of %d bytes", size)
+			t.Errorf("a copy of %d bytes differs from the original", size)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestReuse(t *testing.T) {
+func TestLargeBufferIsDroppedAfterBurst(t *testing.T) {
 	const small, large = 100, 1000
 	synctest.Test(t, func(t *testing.T) {
 		var trimmer Trimmer[byte]
@@ -25,7 +25,7 @@ func TestReuse(t *testing.T) {
 			trimmer.neededAt = trimmer.neededAt.Add(-c.after)
 			got := trimmer.Reuse(make([]byte, c.used, c.room), small)
 			if len(got) != 0 || cap(got) != c.want {
-				t.Errorf("%s: %d bytes with room for %d, want room for %d", c.name, len(got), cap(got), c.want)
+				t.Errorf("%s: Reuse returned length %d and capacity %d, want 0 and %d", c.name, len(got), cap(got), c.want)
 			}
 		}
 	})

@@ -4,7 +4,8 @@ package coherence
 
 import "testing"
 
-// The names are spelled out, because files, peers and scripts depend on them.
+// Each mode has the expected predicates. The test uses literal mode names, because files, peers and
+// scripts depend on their spelling.
 func TestPredicates(t *testing.T) {
 	type answers struct{ replicated, invalidated, consensus bool }
 	want := map[string]answers{
@@ -24,7 +25,7 @@ func TestPredicates(t *testing.T) {
 	for name, want := range want {
 		m := Mode(name)
 		if got := (answers{m.Replicated(), m.Invalidated(), m.Consensus()}); got != want {
-			t.Errorf("%q: %+v, want %+v", m, got, want)
+			t.Errorf("predicates of %q: %+v, want %+v", m, got, want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// FuzzDecode: what decodes once is encoded and decoded again without a change.
+// FuzzDecode checks that any command that decodes survives another round trip unchanged.
 func FuzzDecode(f *testing.F) {
 	attr := &cache.Attributes{MaxLife: time.Second, MaxIdle: -1, Tags: "t"}
 	f.Add(AppendCommand(nil, &cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}, Attr: attr, Seen: &cache.Stamp{Time: 7, Node: 9}}))
@@ -26,7 +26,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := DecodeCommand(string(AppendCommand(nil, &c)))
 		if err != nil || again.Op != c.Op || again.Key != c.Key || again.Value.Bytes != c.Value.Bytes || !reflect.DeepEqual(again.Seen, c.Seen) {
-			t.Fatalf("%+v became %+v, %v", c, again, err)
+			t.Fatalf("round trip: %+v became %+v, %v", c, again, err)
 		}
 	})
 }
@@ -36,7 +36,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 	for _, sent := range []error{fmt.Errorf("k: %w", cache.ErrKey), errors.New("another")} {
 		_, got := kinds.Split(kinds.Join([]byte("reply"), sent))
 		if got.Error() != sent.Error() || errors.Is(got, cache.ErrKey) != errors.Is(sent, cache.ErrKey) || errors.Is(got, cache.ErrFull) {
-			t.Errorf("%v became %v", sent, got)
+			t.Errorf("round trip: %v became %v, want the same text and kind", sent, got)
 		}
 	}
 }

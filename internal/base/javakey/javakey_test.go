@@ -62,7 +62,7 @@ func checkedName(t testing.TB, stream string) string {
 	t.Helper()
 	name := Name(stream)
 	if len(name) > MaxName || !IsName(name) || !utf8.ValidString(name) || textfmt.Escape(name) != name || strings.ContainsAny(name, `'\`) {
-		t.Fatalf("a name of %d bytes: %q", len(name), name)
+		t.Fatalf("a name of %d bytes: %q, want a valid name within MaxName that needs no escaping", len(name), name)
 	}
 	return name
 }
@@ -88,7 +88,7 @@ func TestNames(t *testing.T) {
 	for want, key := range examples() {
 		stream := encode(t, key)
 		if got := checkedName(t, stream); got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("Name = %s, want %s", got, want)
 		}
 		if canonical(t, key) != stream {
 			t.Errorf("%s needs no rewriting, but its stream is not the one that earlier builds store", want)
@@ -96,17 +96,19 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A generator draws the fields of a key from one source, and which equal values are one instance from another.
+// A generator builds random keys. The fields source chooses their content, and the sharing source
+// chooses which equal values are the same object.
 type generator struct {
 	fields, sharing *rand.Rand
 	made            map[string]javaser.Value
 }
 
-// leaves are values that a careless name would confuse.
+// leaves are distinct values that look alike in print, and must still get distinct names.
 var leaves = []any{nil, "null", "", "7", 7, int64(7), int16(7), int8(7), javaser.Char(7), 7.0, float32(7), true, "true", `7","7`, "%22", `"`,
 	[]byte{7}, strings.Repeat("x", MaxName) + "a", strings.Repeat("x", MaxName) + "b"}
 
-// value also returns a description that is the same for equal values only.
+// value returns a random value and a description. Two values are equal exactly if their
+// descriptions are.
 func (g *generator) value(depth int) (v javaser.Value, description string) {
 	kind := g.fields.IntN(len(leaves) + 1)
 	switch {
@@ -152,11 +154,11 @@ func TestEqualKeysAreOneKeyAndOthersDiffer(t *testing.T) {
 		}
 	}
 	if rewritten < 300 || len(identities) < 1000 {
-		t.Errorf("only %d streams with shared references, of %d keys", rewritten, len(identities))
+		t.Errorf("only %d streams with shared references, of %d keys; want at least 300 and 1000", rewritten, len(identities))
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestCanonicalFormRespectsLimits(t *testing.T) {
 	nest := func(levels int, twice bool) func(javaser.Value) javaser.Value {
 		return func(v javaser.Value) javaser.Value {
 			v = pair("K", v, v)
@@ -191,7 +193,7 @@ func TestLimits(t *testing.T) {
 		key := c.around(text("a"))
 		stream, written := canonical(t, key), encode(t, key)
 		if (stream != written) != c.rewritten || len(stream) > max(len(written), MaxBytes) {
-			t.Errorf("%s: %d bytes became %d", name, len(written), len(stream))
+			t.Errorf("%s: %d bytes became %d, want rewritten = %t and no growth past MaxBytes", name, len(written), len(stream), c.rewritten)
 		}
 		if checkedName(t, stream) != checkedName(t, written) || Name(stream) == Name(encode(t, c.around(text("b")))) {
 			t.Errorf("%s: the name %s does not identify the key", name, Name(stream))
@@ -208,7 +210,7 @@ func TestVariants(t *testing.T) {
 	apart := encode(t, pair("K", pair("K", s, n), pair("K", text("7"), box(0))))
 	for _, stream := range []string{shared, apart} {
 		if canonical, interned := Variants(stream); canonical != apart || interned != shared {
-			t.Errorf("the variants of %q are %q and %q", stream, canonical, interned)
+			t.Errorf("the variants of %q are %q and %q, want the unshared and the shared encoding", stream, canonical, interned)
 		}
 	}
 }
@@ -222,7 +224,7 @@ func FuzzName(f *testing.F) {
 		name := checkedName(t, stream)
 		canonical, _ := Variants(stream)
 		if again, _ := Variants(canonical); again != canonical || Name(canonical) != name {
-			t.Errorf("%s became %s: %q, and then %q", name, Name(canonical), canonical, again)
+			t.Errorf("the canonical form is not stable: %s became %s: %q, and then %q", name, Name(canonical), canonical, again)
 		}
 	})
 }

@@ -15,7 +15,7 @@ func FuzzRead(f *testing.F) {
 		f.Add(text)
 		openPipe := io.MultiReader(strings.NewReader(text), iotest.ErrReader(errors.New("it would wait here")))
 		if got, err := Read(openPipe); got != "a b" {
-			f.Errorf("%q: %q, %v", text, got, err)
+			f.Errorf("Read(%q) = %q, %v, want the first line", text, got, err)
 		}
 	}
 	f.Fuzz(func(t *testing.T, text string) {

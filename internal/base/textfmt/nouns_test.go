@@ -14,7 +14,7 @@ func TestRegionNames(t *testing.T) {
 		"7":        {"region 7", "7", "7"},
 	} {
 		if got := [3]string{Region(name), Database(name), DatabaseNumber(name)}; got != want {
-			t.Errorf("%s: %q, want %q", name, got, want)
+			t.Errorf("names of region %s: %q, want %q", name, got, want)
 		}
 	}
 }
@@ -32,10 +32,10 @@ func TestMemberNames(t *testing.T) {
 		"10.0.0.1:7462":                   {"10.0.0.1:7462", "10.0.0.1:7462"},
 	} {
 		if got := [2]string{Host(member), Redis.Name(member)}; got != want {
-			t.Errorf("%s: %q, want %q", member, got, want)
+			t.Errorf("names of member %s: %q, want %q", member, got, want)
 		}
 		if got := JCS.Name(member); got != member {
-			t.Errorf("%s: under JCS it is called %s", member, got)
+			t.Errorf("JCS.Name(%s) = %s, want it unchanged", member, got)
 		}
 	}
 }

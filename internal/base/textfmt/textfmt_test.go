@@ -12,7 +12,7 @@ func TestFormats(t *testing.T) {
 		{ShellQuote("web1/shop"), "web1/shop"}, {ShellQuote("it's"), `'it'\''s'`}, {ShellQuote(""), "''"},
 	} {
 		if c[0] != c[1] {
-			t.Errorf("%q, want %q", c[0], c[1])
+			t.Errorf("formatted text = %q, want %q", c[0], c[1])
 		}
 	}
 }

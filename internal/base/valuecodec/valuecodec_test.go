@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// A field is one of the methods of a reader.
+// A field selects which method of the reader to call.
 type field byte
 
 const (
@@ -28,7 +28,7 @@ const (
 
 const shortText = 3
 
-// A value holds any field.
+// A value is the result of reading a field of any kind.
 type value struct {
 	number, second uint64
 	text           string
@@ -128,10 +128,10 @@ func TestReaderDoesNotAllocate(t *testing.T) {
 			read(&r, f)
 		}
 		if r.Bad != "" {
-			t.Error(r.Bad)
+			t.Errorf("reading valid input failed: %s", r.Bad)
 		}
 	})
 	if allocations != 0 {
-		t.Errorf("%v allocations", allocations)
+		t.Errorf("the reader made %v allocations, want 0", allocations)
 	}
 }

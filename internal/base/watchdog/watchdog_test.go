@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestStuckLoopGoesOnAfterOnePeriod(t *testing.T) {
+func TestStuckLoopResumesAfterOnePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		delegated := 0
 		w := &Watchdog{Period: time.Second, Delegate: func() { delegated++ }}
@@ -16,14 +16,14 @@ func TestStuckLoopGoesOnAfterOnePeriod(t *testing.T) {
 			began, disk := time.Now(), make(chan struct{})
 			Run(func(resume func()) bool {
 				shift := w.Begin(resume)
-				if shift == nil { // this is the successor
+				if shift == nil { // this goroutine has taken over from the stuck one
 					return false
 				}
 				<-disk
 				return w.End(shift)
 			})
 			if took := time.Since(began); took != w.Period || delegated != round {
-				t.Fatalf("round %d: the loop went on after %v, with %d delegations", round, took, delegated)
+				t.Fatalf("round %d: the loop resumed after %v with %d delegations, want one period and one delegation per round", round, took, delegated)
 			}
 			close(disk)
 			time.Sleep(2 * idleTicks * w.Period) // the next round has to start the timer again
@@ -41,12 +41,12 @@ func TestPromptLoopKeepsItsGoroutineAndTheTimer(t *testing.T) {
 			synctest.Wait()
 			relieved := w.End(w.Begin(nil))
 			if relieved || w.timer != first {
-				t.Fatalf("relieved: %v; a new timer: %v", relieved, w.timer != first)
+				t.Fatalf("relieved: %v; a new timer: %v; want neither", relieved, w.timer != first)
 			}
 		}
 		w.Close()
 		if shift := w.Begin(nil); shift != nil {
-			t.Error("a shift begins that nothing watches")
+			t.Error("Begin after Close returned a shift, want nil")
 		}
 	})
 }
