@@ -16,7 +16,7 @@ func TestLateHelloSetsNoClockBack(t *testing.T) {
 			c := Shared{Suspended: func() time.Duration { return 0 }}
 			c.Meet(time.Now().Add(-behind).UnixMilli(), time.Second, true)
 			if got := c.Offset(); got != want {
-				t.Errorf("a hello that is %v behind after a second moves the clock by %v", behind, got)
+				t.Errorf("offset after a hello that is %v behind and took a second = %v, want %v", behind, got, want)
 			}
 		}
 	})
@@ -30,7 +30,7 @@ func TestLateHeartbeatSetsNoClockBack(t *testing.T) {
 			c.Follow(time.Now().Add(-behind), time.Millisecond)
 			c.DropLead()
 			if got := c.Offset(); got != want {
-				t.Errorf("a heartbeat that is %v behind moves the clock by %v", behind, got)
+				t.Errorf("offset after a heartbeat that is %v behind = %v, want %v", behind, got, want)
 			}
 		}
 	})

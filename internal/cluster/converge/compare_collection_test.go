@@ -19,7 +19,7 @@ func TestCollectionsGoBothWays(t *testing.T) {
 	for _, ms := range []int64{1, 3} {
 		mine := map[string]cache.Stamp{"k": r.Stamp}
 		if want := Settle(r, mine, Entry{"k", cache.StampAt(ms, 2)}); !want || len(mine) != 1 {
-			t.Errorf("against a version of %d ms: requested %v, sent %v", ms, want, mine)
+			t.Errorf("against a version of %d ms: requested %v, sent %v; want the key both requested and sent", ms, want, mine)
 		}
 	}
 }

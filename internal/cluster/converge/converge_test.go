@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// replica is a minimal copy of a region: merge keeps the larger stamp.
+// replica is a minimal model of a region's replica: merge keeps the larger stamp.
 type replica struct {
 	d    *Digest
 	held map[string]cache.Stamp
@@ -67,7 +67,7 @@ func (r *replica) recomputed() *Digest {
 	return d
 }
 
-// sums are those of all buckets.
+// sums returns the sum of each bucket of d.
 func sums(d *Digest) (out []Sum) {
 	for b := range Buckets {
 		out = append(out, d.Sum(Range{b, b + 1}))
@@ -83,7 +83,7 @@ func anyKey(t *rapid.T) string { return fmt.Sprint("key", rapid.IntRange(0, 40).
 
 // The digest that is updated incrementally equals a recomputed one, and two replicas have
 // equal digests if and only if they hold the same elements.
-func TestIncrementalIsRecomputed(t *testing.T) {
+func TestIncrementalDigestMatchesRecomputed(t *testing.T) {
 	lab.Sequential(t)
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newReplica(), newReplica()
@@ -104,7 +104,7 @@ func TestIncrementalIsRecomputed(t *testing.T) {
 			}
 		}
 		if same := maps.Equal(a.held, b.held); same != (a.d.Root() == b.d.Root()) || same != slices.Equal(sums(a.d), sums(b.d)) {
-			t.Fatalf("equal: %v; digests say %v, %v", same, a.d.Root() == b.d.Root(), slices.Equal(sums(a.d), sums(b.d)))
+			t.Fatalf("contents equal: %v, roots equal: %v, bucket sums equal: %v; want all three to agree", same, a.d.Root() == b.d.Root(), slices.Equal(sums(a.d), sums(b.d)))
 		}
 	})
 }
@@ -130,7 +130,7 @@ func oneSync(t *rapid.T, a, b *replica, g Range, level int, salt uint64) (toA, t
 		own[e.Key] = e.Stamp
 	}
 	if len(own) != len(mine) {
-		t.Fatalf("%d words, %v", len(mine), own)
+		t.Fatalf("%d decoded words matched the elements %v, want one element per word", len(mine), own)
 	}
 	for _, e := range Find(b.d, b, g, salt, theirs, all) {
 		if Settle(a, own, e) {
@@ -140,7 +140,7 @@ func oneSync(t *rapid.T, a, b *replica, g Range, level int, salt uint64) (toA, t
 	}
 	for k, s := range own {
 		if at, ok := b.held[k]; ok && !at.Before(s) {
-			t.Fatalf("%s is sent, though the other has it at %v", k, at)
+			t.Fatalf("%s is sent, although the peer already has version %v", k, at)
 		}
 		b.merge(k, s)
 		toB++
@@ -148,8 +148,8 @@ func oneSync(t *rapid.T, a, b *replica, g Range, level int, salt uint64) (toA, t
 	return toA, toB
 }
 
-// A sync in the steps of the package comment makes both replicas equal to their join, and
-// sends nothing that both have.
+// A sync leaves both replicas with the newest version of every key, and sends only the elements
+// that the receiver lacks.
 func TestSyncIsJoin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, join := newReplica(), newReplica(), newReplica()
@@ -183,14 +183,14 @@ func TestSyncIsJoin(t *testing.T) {
 			lacking[b] -= toB
 		}
 		if !maps.Equal(a.held, join.held) || !maps.Equal(b.held, join.held) || a.d.Root() != b.d.Root() || lacking[a] != 0 || lacking[b] != 0 {
-			t.Fatalf("%v and %v, joined %v; sent too many or few: %v", a.held, b.held, join.held, lacking)
+			t.Fatalf("after the sync the replicas hold %v and %v, want %v; missing minus sent elements: %v, want 0", a.held, b.held, join.held, lacking)
 		}
 	})
 }
 
 // The sketch that is updated incrementally, folded to any level, equals a recomputed one; and
 // the sums of ranges add up to the root.
-func TestKeptSketchIsMade(t *testing.T) {
+func TestIncrementalSketchMatchesRecomputed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := newReplica()
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
@@ -215,8 +215,9 @@ func TestKeptSketchIsMade(t *testing.T) {
 	})
 }
 
-// How many elements a sketch can hold: the level for a sync is chosen by these numbers.
-func TestSketchHolds(t *testing.T) {
+// A sketch usually decodes when it holds 7 elements per 10 cells. A sync relies on this capacity
+// when it chooses a level.
+func TestSketchCapacity(t *testing.T) {
 	lab.Sequential(t)
 	for level, least := range map[int]int{6: 80, 8: 95, 11: 100, 14: 100} {
 		ok, runs := 0, 100
@@ -240,7 +241,7 @@ func TestSketchHolds(t *testing.T) {
 			}
 			a, b, good := k.Decode()
 			if good && (len(a) != n/2 || len(b) != (n+1)/2) {
-				t.Errorf("level %d: %d and %d of %d", level, len(a), len(b), n)
+				t.Errorf("level %d: decoded %d added and %d subtracted words, want half of %d each", level, len(a), len(b), n)
 			}
 			if good {
 				ok++
@@ -252,18 +253,17 @@ func TestSketchHolds(t *testing.T) {
 	}
 }
 
-// Two elements whose words are equal by chance cancel out or cannot be separated; with a salt
-// they can.
-func TestSaltParts(t *testing.T) {
+// A sketch cannot decode two elements whose words collide. A salt gives them different words.
+func TestSaltSeparatesCollidingWords(t *testing.T) {
 	const h1, h2 = 0x123456789a000001, 0x123456789a000002 // differ in bits that a word omits
 	if word(h1, 0) != word(h2, 0) || word(h1, 7) == word(h2, 7) {
-		t.Fatalf("%x %x, salted %x %x", word(h1, 0), word(h2, 0), word(h1, 7), word(h2, 7))
+		t.Fatalf("words %x %x, salted %x %x; want a collision only without the salt", word(h1, 0), word(h2, 0), word(h1, 7), word(h2, 7))
 	}
 	k := make(Sketch, CellsOf(6))
 	k.add(word(h1, 0), 6)
 	k.add(word(h2, 0), 6)
 	if _, _, ok := k.Decode(); ok {
-		t.Error("two of one word are decoded")
+		t.Error("Decode succeeded on two equal words, want a failure")
 	}
 }
 
@@ -290,13 +290,13 @@ func FuzzDecode(f *testing.F) {
 		n := len(k)
 		first, second, _ := k.Decode()
 		if len(first)+len(second) > n {
-			t.Errorf("%d words of %d cells", len(first)+len(second), n)
+			t.Errorf("decoded %d words from %d cells, want at most one per cell", len(first)+len(second), n)
 		}
 	})
 }
 
-// After settling, only what the other replica lacks remains, and what both have with different
-// TTLs.
+// Settle requests the keys that are older or missing locally, and keeps those that the peer lacks
+// for sending. Keys with equal stamps go both ways, because their TTLs may differ.
 func TestSettle(t *testing.T) {
 	r := newReplica()
 	own := map[string]cache.Stamp{}
@@ -311,15 +311,15 @@ func TestSettle(t *testing.T) {
 		}
 	}
 	if fmt.Sprint(want, slices.Sorted(maps.Keys(own))) != "[older same unknown] [alone newer same]" {
-		t.Error(want, own)
+		t.Errorf("requested %v and kept %v, want [older same unknown] and [alone newer same]", want, own)
 	}
 	if s := (Sum{1, 0xab}).String(); s != "000000000000000100000000000000ab" || (Sum{0, 1}).IsZero() || !(Sum{}).IsZero() {
-		t.Error(s)
+		t.Errorf("Sum.String = %s, want both halves as 16 hex digits; or IsZero is wrong", s)
 	}
 }
 
-// Concurrent writers result in the sum of what they added, in any order.
-func TestConcurrent(t *testing.T) {
+// Concurrent calls of Add and Remove leave the digest of exactly the remaining elements.
+func TestConcurrentDigestUpdates(t *testing.T) {
 	d, one := New(1), New(1)
 	var g sync.WaitGroup
 	for w := range uint64(4) {
@@ -338,10 +338,10 @@ func TestConcurrent(t *testing.T) {
 		one.Add("999", cache.Stamp{Time: w})
 	}
 	if d.Root() != one.Root() || !slices.Equal(sums(d), sums(one)) || !slices.Equal(d.Sketch(KeptLevel), one.Sketch(KeptLevel)) {
-		t.Error("not the sum of what is left")
+		t.Error("the digest differs from a digest of the remaining elements")
 	}
 	if New(1).BucketOf("a") == New(2).BucketOf("a") && New(1).BucketOf("b") == New(2).BucketOf("b") {
-		t.Error("the seed does not matter")
+		t.Error("different seeds assign the same buckets")
 	}
 }
 
@@ -356,17 +356,16 @@ func TestReplace(t *testing.T) {
 		b.Add(key, now)
 	}
 	if a.Root() != b.Root() || a.Root().IsZero() {
-		t.Errorf("%v and %v", a.Root(), b.Root())
+		t.Errorf("root after Replace = %v, want the non-zero root %v of Remove and Add", a.Root(), b.Root())
 	}
 	for i := range a.cells {
 		if a.cells[i] != b.cells[i] {
-			t.Fatalf("cell %d", i)
+			t.Fatalf("sketch cell %d differs between Replace and Remove with Add", i)
 		}
 	}
 }
 
-// Two keys that have exchanged their stamps, or stamps that have exchanged their nodes, are a
-// difference, though the parts are the same.
+// The digest changes when two keys swap their stamps, or two stamps swap their nodes.
 func TestDigestOfExchanges(t *testing.T) {
 	sum := func(ka, kb string, a, b cache.Stamp) Sum {
 		d := New(7)

@@ -47,7 +47,7 @@ func (m *model) try(left func(b *budget) *int, what string, yield func(string, *
 	}
 }
 
-// stepsOf are steps of a single node.
+// stepsOf yields the steps that node i can take alone: join, put, remove, leave and crash.
 func (m *model) stepsOf(i int, yield func(what string, next *model)) {
 	if m.n[i].id == 0 {
 		m.try(func(b *budget) *int { return &b.joins }, fmt.Sprint(i, " joins"), yield, func(c *model) bool {
@@ -70,8 +70,8 @@ func (m *model) stepsOf(i int, yield func(what string, next *model)) {
 	m.try(func(b *budget) *int { return &b.crashes }, fmt.Sprint(i, " crashes"), yield, func(c *model) bool { c.leave(i, false); return true })
 }
 
-// stepsAbout are the ways in which a node can learn that a process has ended, without a link
-// to its successor.
+// stepsAbout yields the step in which node i learns that j's process has exited, without having a
+// link to j's successor.
 func (m *model) stepsAbout(i, j int, yield func(what string, next *model)) {
 	n, gone := m.n[i], m.n[j]
 	if n.id == 0 || gone.id != 0 || gone.last == 0 {
@@ -85,7 +85,7 @@ func (m *model) stepsAbout(i, j int, yield func(what string, next *model)) {
 	}
 }
 
-// stepsTo are messages from i to j.
+// stepsTo yields the steps that send or deliver a message from node i to node j.
 func (m *model) stepsTo(i, j int, yield func(what string, next *model)) {
 	l, to := m.link(i, j)
 	if len(l.to[to]) > 0 && m.n[j].id != 0 {
@@ -96,14 +96,14 @@ func (m *model) stepsTo(i, j int, yield func(what string, next *model)) {
 	}
 	m.try(nil, fmt.Sprint(i, " tells ", j), yield, func(c *model) bool { return c.beat(i, j, c.clock) })
 	m.try(func(b *budget) *int { return &b.rounds }, fmt.Sprint(j, " syncs with ", i), yield, func(c *model) bool {
-		// The minimum that i may answer with is what it holds at this moment.
+		// Assume the worst case: i answers with only the version that it holds now.
 		a, b := c.n[i], c.n[j]
 		c.send(i, j, message{what: synced, v: a.v, round: b.f.Round()})
-		return a.v != b.v || b.f.NeedsSync(a.node(), 0) // otherwise it would change nothing, as in most cases
+		return a.v != b.v || b.f.NeedsSync(a.node(), 0) // skip syncs that would change nothing
 	})
 }
 
-// stepsOfPair are changes of a link.
+// stepsOfPair yields the steps that connect or disconnect nodes i and j.
 func (m *model) stepsOfPair(i, j int, yield func(what string, next *model)) {
 	l, _ := m.link(i, j)
 	both, quiet := m.n[i].id != 0 && m.n[j].id != 0, len(l.to[0])+len(l.to[1]) == 0
@@ -118,8 +118,8 @@ func (m *model) stepsOfPair(i, j int, yield func(what string, next *model)) {
 	}
 }
 
-// found starts some nodes, of at most width, that all know each other. The first has written a
-// value, which all have.
+// found returns the initial state of a study: s.nodes linked nodes that all hold a value written by
+// the first node.
 func found(s study) *model {
 	m := &model{left: s.budget, clock: 1, width: s.width, apart: s.apart}
 	for i := range m.n {
@@ -216,26 +216,27 @@ func (t *trail) String() string {
 	return strings.Join(lines, ", ")
 }
 
-// Paths that random walks hardly find. A message that a member had sent before it ended is
-// still on its way to one node while another compares regions with that one.
+// Tombstones are kept while a crashed member's last message is in flight to one node, and another
+// node syncs with that node. Random walks rarely find these paths.
 func TestLateArrivals(t *testing.T) {
 	s := study{3, 3, false, budget{removals: 1, crashes: 1, rounds: 3}}
-	goes(t, s, "2 removes, 2 crashes, 0–2 broken off, 0 learns that 2 has ended, 0 tells 1, 1 hears 0, 0 syncs with 1, 0 hears 1, "+
+	replayPath(t, s, "2 removes, 2 crashes, 0–2 broken off, 0 learns that 2 has ended, 0 tells 1, 1 hears 0, 0 syncs with 1, 0 hears 1, "+
 		"1 hears 2, 1 tells 0, 0 hears 1, 0 tells 1, 1 hears 0, 1 syncs with 0, 1 hears 0, 0 tells 1, 1 hears 0")
-	goes(t, s, "2 removes, 2 crashes, 0–2 broken off, 0 learns that 2 has ended, 0 tells 1, 1 hears 0, 1 tells 0, 0 hears 1, 0 syncs with 1, 0 hears 1, "+
+	replayPath(t, s, "2 removes, 2 crashes, 0–2 broken off, 0 learns that 2 has ended, 0 tells 1, 1 hears 0, 1 tells 0, 0 hears 1, 0 syncs with 1, 0 hears 1, "+
 		"1 hears 2, 1 tells 0, 0 hears 1, 0 tells 1, 1 hears 0, 1 syncs with 0, 1 hears 0, 0 tells 1, 1 hears 0")
 }
 
-// Node 1 sends its frontier before it knows of the joiner 2. The message is on its way to 0
-// all the time in which 0 meets 2, and 2 meets 1 and receives all that it holds.
+// A delayed frontier does not cause an early purge. Node 1 sends its frontier to node 0 before it
+// knows of the joining node 2, and the message arrives only after node 2 has synced with both.
 func TestLateFrontier(t *testing.T) {
-	goes(t, study{2, 3, false, budget{removals: 1, joins: 1, rounds: 3}}, "2 joins, 2 removes, 0 tells 1, 1 hears 0, 1 tells 0, "+
+	replayPath(t, study{2, 3, false, budget{removals: 1, joins: 1, rounds: 3}}, "2 joins, 2 removes, 0 tells 1, 1 hears 0, 1 tells 0, "+
 		"0–2 up, 2 hears 0, 2 hears 0, 0 hears 2, 0 hears 2, 0 syncs with 2, 0 hears 2, 2 syncs with 0, 2 hears 0, 0 tells 2, 2 hears 0, "+
 		"1–2 up, 2 hears 1, 2 hears 1, 2 syncs with 1, 2 hears 1, 1 tells 2, 2 hears 1, 2 tells 0, 0 hears 2, 0 hears 1")
 }
 
-// goes takes a given path, and omits steps that are not possible.
-func goes(t *testing.T, s study, way string) {
+// replayPath takes the listed steps and checks the invariant after each. It skips steps that are
+// not possible.
+func replayPath(t *testing.T, s study, way string) {
 	t.Helper()
 	m := found(s)
 	for _, want := range strings.Split(way, ", ") {
@@ -257,9 +258,9 @@ func goes(t *testing.T, s study, way string) {
 
 var deep = flag.Bool("deep", false, "explore clusters of three nodes, and 100,000 random orders")
 
-// Every order of all events, for budgets small enough to be explored completely: which nodes
-// count while a node joins, leaves, crashes, or comes back as another incarnation. With
-// -deep larger ones, too.
+// No order of events purges a tombstone too early. The test explores small event budgets
+// exhaustively, including joins, departures, crashes and restarts. The -deep flag adds larger
+// budgets.
 func TestEveryOrder(t *testing.T) {
 	small := []study{
 		{2, 2, false, budget{removals: 1}},
@@ -291,7 +292,8 @@ func TestEveryOrder(t *testing.T) {
 	}
 }
 
-// Random orders of many more events.
+// No tombstone is purged too early on random walks through state spaces too large to explore
+// completely.
 func TestAnyOrder(t *testing.T) {
 	walks := lab.Count[uint64](10, 300)
 	if *deep {
@@ -310,7 +312,7 @@ func TestAnyOrder(t *testing.T) {
 			t.Parallel()
 			walks := walks
 			if i < 2 {
-				walks *= 20 // short ones
+				walks *= 20 // these walks are short
 			}
 			steps := 0
 			for seed := range walks {
@@ -325,8 +327,8 @@ func TestAnyOrder(t *testing.T) {
 }
 
 type study struct {
-	nodes, width int  // at the start, and at most
-	apart        bool // the second and the third never have a link
+	nodes, width int  // the initial and the maximum number of nodes
+	apart        bool // nodes 1 and 2 are never linked
 	budget
 }
 
@@ -367,7 +369,7 @@ func bit(x bool) byte {
 	return 0
 }
 
-// ticks are those that node i may still compare, in order.
+// ticks returns the sorted tick values that node i may still compare.
 func (m *model) ticks(i int) (out []uint64) {
 	f := m.n[i].f
 	if f == nil {

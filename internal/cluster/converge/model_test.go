@@ -25,7 +25,7 @@ type budget struct {
 	puts, removals, cuts, gaps, rounds, leaves, crashes, joins int
 }
 
-// held by a node, or sent as a change.
+// A kind says whether a version is absent, a value or a tombstone.
 type kind byte
 
 const (
@@ -39,15 +39,15 @@ type version struct {
 	kind  kind
 }
 
-// newer is the merge: the larger stamp wins.
+// newer reports whether v wins a merge with than: the larger stamp wins.
 func (v version) newer(than version) bool { return than.kind == nothing || v.stamp > than.stamp }
 
 type message struct {
 	what    what
-	v       version // change, sync
-	seq     int     // change, gap: number in the log
-	round   uint64  // sync
-	t, f, s uint64  // front
+	v       version // for change and synced messages
+	seq     int     // for change and gap messages: the position in the log
+	round   uint64  // for synced messages
+	t, f, s uint64  // for front messages: time sent up to, frontier and stable time
 	set     []Member
 }
 
@@ -66,16 +66,16 @@ type mnode struct {
 	last     int // the last id in the slot
 	f        *Frontier
 	v        version
-	until    int // S up to which a tombstone is kept
+	until    int // the tombstone is kept until the stable time reaches this
 	log      []version
 	received [ids]int  // by node: changes of its log that were applied
-	met      [ids]bool // changes of its log have been received
+	met      [ids]bool // by node: whether any of its log has been received
 	key      []byte    // see appendKey; nil: to be computed
 }
 
 type mlink struct {
 	up   bool
-	to   [2][]message // to the smaller slot, to the larger
+	to   [2][]message // the queues towards the lower and the higher slot
 	told [2]struct{ t, f, s, version uint64 }
 }
 
@@ -88,7 +88,7 @@ type model struct {
 	left  budget
 }
 
-// clone copies the model. Nodes are shared until they are changed (at).
+// clone copies the model. Both models share each node until model.at copies it for a change.
 func (m *model) clone() *model {
 	c := *m
 	for i := range c.l {
@@ -220,11 +220,11 @@ func (m *model) write(i int, k kind) {
 func (n *mnode) take(v version, clock *int) {
 	late := v.kind == tombstone && uint64(v.stamp) <= n.f.Stable()
 	if late && n.v.kind == nothing {
-		return // whatever it removed is deleted everywhere
+		return // every value that this tombstone removed is already deleted everywhere
 	}
 	if v.kind != nothing && v.newer(n.v) {
 		if n.v, n.until = v, v.stamp; late {
-			*clock++ // of a node that was not counted: until all members have received what it had by now
+			*clock++ // the sender was not counted, so keep the tombstone until all members have caught up to now
 			n.until = *clock
 		}
 	}
@@ -296,7 +296,8 @@ func (m *model) leave(i int, clean bool) {
 	m.n[i] = &mnode{last: m.n[i].id}
 }
 
-// reap purges tombstones up to S, and returns an error if one was still needed.
+// reap purges tombstones up to each node's stable time, and returns an error if one was still
+// needed.
 func (m *model) reap() error {
 	for i, n := range m.n {
 		if n.id == 0 || n.v.kind != tombstone || uint64(n.until) > n.f.Stable() {

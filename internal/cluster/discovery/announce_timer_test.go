@@ -12,7 +12,7 @@ import (
 // t0 is a time to start from.
 var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func TestPaceBacksOff(t *testing.T) {
+func TestAnnouncementsBackOff(t *testing.T) {
 	p := announceTimer{interval: 10 * time.Second}
 	p.restart(t0)
 	now := t0
@@ -30,19 +30,19 @@ func TestPaceBacksOff(t *testing.T) {
 	}
 }
 
-func TestPaceOfAnswers(t *testing.T) {
+func TestSolicitationsAreAnsweredAfterJitter(t *testing.T) {
 	p := announceTimer{interval: 10 * time.Second}
 	p.restart(t0)
 	p.sent(t0, 0.5)
 	for range 10 {
-		p.sent(p.due(), 0.5) // now steady
+		p.sent(p.due(), 0.5) // reach the regular interval
 	}
 	now := p.last.Add(time.Second)
 	steady := p.nextRegular
 	p.scheduleAnswer(now, 1)
 	p.scheduleAnswer(now, 0) // a second solicitation changes nothing
 	if got := p.due(); got != now.Add(maxJitter) {
-		t.Errorf("answer due %v after the question", got.Sub(now))
+		t.Errorf("answer due %v after the solicitation, want maxJitter", got.Sub(now))
 	}
 	p.sent(p.due(), 0.5)
 	if p.due() != steady {
@@ -56,7 +56,7 @@ func TestPaceOfAnswers(t *testing.T) {
 
 // However many solicitations arrive, there are at most ten packets a second, and regular ones
 // are not postponed.
-func TestPaceIsBounded(t *testing.T) {
+func TestAnnouncementRateIsBounded(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		p := announceTimer{interval: 10 * time.Second}
 		p.restart(t0)
@@ -65,14 +65,14 @@ func TestPaceIsBounded(t *testing.T) {
 		for now.Before(t0.Add(30 * time.Second)) {
 			if !p.due().After(now) {
 				if sent > 0 && now.Sub(last) < minGap {
-					r.Fatalf("%v between two packets", now.Sub(last))
+					r.Fatalf("%v between two packets, want at least minGap", now.Sub(last))
 				}
 				last = now
 				sent++
 				p.sent(now, rapid.Float64Range(0, 1).Draw(r, "chance"))
 			}
 			if now.Sub(last) > 11*time.Second {
-				r.Fatalf("nothing for %v", now.Sub(last))
+				r.Fatalf("no packet for %v, want at most 11s", now.Sub(last))
 			}
 			if rapid.Bool().Draw(r, "asked") {
 				p.scheduleAnswer(now, rapid.Float64Range(0, 1).Draw(r, "jitter"))

@@ -29,8 +29,8 @@ func encode(t testing.TB, p Packet, jcs string) []byte {
 	return b
 }
 
-// TestDump reads the example in the package comment.
-func TestDump(t *testing.T) {
+// The hex dump in the package comment matches a real encoded packet.
+func TestDocExampleMatchesEncoding(t *testing.T) {
 	doc, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
@@ -48,15 +48,15 @@ func TestDump(t *testing.T) {
 		t.Errorf("the dump has\n% x, encoding gives\n% x", dump, want)
 	}
 	if p, _, err := Decode(dump); err != nil || p != sample {
-		t.Errorf("decoded %+v, %v", p, err)
+		t.Errorf("decoded %+v, %v, want the sample packet", p, err)
 	}
 }
 
-func TestBehindAMessageOfJCS(t *testing.T) {
+func TestDecodeAfterJCSMessage(t *testing.T) {
 	const jcs = "\xac\xed\x00\x05sr and so on"
 	p, before, err := Decode(encode(t, sample, jcs))
 	if err != nil || p != sample || string(before) != jcs {
-		t.Errorf("%+v, %q, %v", p, before, err)
+		t.Errorf("Decode = %+v, %q, %v, want the sample packet and the JCS message", p, before, err)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestUnknownTrailingFieldsAreSkipped(t *testing.T) {
 	section := append(bytes.Clone(b[:len(b)-footerSize]), "of the future"...)
 	b = binary.BigEndian.AppendUint32(section, uint32(len(section)))
 	if p, _, err := Decode(append(b, magic...)); err != nil || p != sample {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("Decode = %+v, %v, want the sample packet", p, err)
 	}
 }
 
@@ -76,10 +76,10 @@ func TestLongestStaysWithinAPacket(t *testing.T) {
 	}
 	b := encode(t, p, "")
 	if len(b) > maxSection+footerSize || len(b) > 1200 {
-		t.Errorf("%d bytes", len(b))
+		t.Errorf("the longest packet has %d bytes, which exceeds the limit", len(b))
 	}
 	if got, _, err := Decode(b); err != nil || got != p {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Decode = %+v, %v, want the encoded packet", got, err)
 	}
 	for i := range p.texts() {
 		q := p
@@ -90,7 +90,7 @@ func TestLongestStaysWithinAPacket(t *testing.T) {
 	}
 }
 
-func TestNotUnderstood(t *testing.T) {
+func TestDecodeRejectsInvalidPackets(t *testing.T) {
 	good := encode(t, sample, "")
 	change := func(i int, b byte) []byte {
 		c := bytes.Clone(good)
@@ -123,7 +123,7 @@ func TestNotUnderstood(t *testing.T) {
 	}
 	for n := range good {
 		if _, _, err := Decode(good[:n]); err == nil {
-			t.Errorf("cut to %d bytes: understood", n)
+			t.Errorf("a packet truncated to %d bytes was decoded, want an error", n)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestRoundTrip(t *testing.T) {
 			r.Fatal(err)
 		}
 		if got, before, err := Decode(b); err != nil || got != p || !bytes.Equal(before, jcs) {
-			r.Fatalf("%+v, % x, %v", got, before, err)
+			r.Fatalf("Decode = %+v, % x, %v, want the encoded packet and prefix", got, before, err)
 		}
 	})
 }
@@ -170,7 +170,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%+v can't be encoded: %v", p, err)
 		}
 		if q, _, err := Decode(again); err != nil || q != p {
-			t.Fatalf("%+v became %+v, %v", p, q, err)
+			t.Fatalf("round trip: %+v became %+v, %v", p, q, err)
 		}
 	})
 }

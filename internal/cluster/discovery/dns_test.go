@@ -58,64 +58,64 @@ func TestDNS(t *testing.T) {
 		n := &names{srv: map[string][]*net.SRV{"_cache._tcp.example": {{Target: "gw1.example.", Port: 8}}}}
 		n.set(nil, host(2), host(1), netip.MustParseAddr("::ffff:10.0.0.2"))
 		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, []string{"cache.example:7", "_cache._tcp.example"} })
-		passes(0)
+		advanceTime(0)
 		l.knows("0@10.0.0.1:7 0@10.0.0.2:7 0@gw1.example:8")
 		l.Bind("10.0.0.1:7", anna)
 		n.set(nil, host(1), host(3))
-		passes(resolveEvery)
+		advanceTime(resolveEvery)
 		l.knows("0@10.0.0.3:7 0@gw1.example:8")
 		n.set(errors.New("timed out"))
-		passes(resolveEvery)
+		advanceTime(resolveEvery)
 		l.knows("0@10.0.0.3:7 0@gw1.example:8") // the previous answer remains
 		n.set(nil, host(4))
 		for range 100 { // dials that fail
 			l.Refresh()
-			passes(10 * time.Millisecond)
+			advanceTime(10 * time.Millisecond)
 		}
-		passes(resolveGap)
+		advanceTime(resolveGap)
 		l.knows("0@10.0.0.4:7 0@gw1.example:8")
 		n.mu.Lock()
 		if n.asked > 6 {
-			t.Errorf("asked %d times in a minute", n.asked)
+			t.Errorf("%d DNS queries in a minute, want at most 6", n.asked)
 		}
 		n.mu.Unlock()
 		n.set(nil)
-		passes(resolveEvery)
+		advanceTime(resolveEvery)
 		l.knows("0@gw1.example:8")
 		end(l)
 	})
 }
 
-// TestDNSSpread: nodes that were started at once query DNS at different times, every 24 to 30
-// s; so they do after a dial that failed for all of them.
+// Nodes that start together query DNS at different times, every 24 to 30 s. Their queries are also
+// spread out after a dial fails on all of them.
 func TestDNSSpread(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		all := make([]*names, 8)
-		var nodes []*lad
+		var nodes []*testNode
 		for i := range all {
 			n := &names{}
 			n.set(nil, host(200))
 			all[i] = n
 			nodes = append(nodes, b.start(i+1, cache.NodeID(100+i), func(c *Config) { c.Resolver, c.DNS = n, []string{"cache.example:7"} }))
 		}
-		passes(10 * resolveEvery)
+		advanceTime(10 * resolveEvery)
 		third, after := map[time.Time]int{}, map[time.Time]int{}
 		for i, n := range all {
 			n.mu.Lock()
 			for k := range n.when[1:] {
 				if d := n.when[k+1].Sub(n.when[k]); d > resolveEvery || d < resolveEvery*4/5 {
-					t.Errorf("node %d asked again after %v", i, d)
+					t.Errorf("node %d repeated its query after %v, want 80 to 100%% of resolveEvery", i, d)
 				}
 			}
 			third[n.when[2]]++
 			n.when = nil
 			n.mu.Unlock()
 		}
-		passes(resolveGap)
+		advanceTime(resolveGap)
 		for _, l := range nodes {
 			l.Refresh()
 		}
-		passes(resolveGap + resolveJitter)
+		advanceTime(resolveGap + resolveJitter)
 		for i, n := range all {
 			n.mu.Lock()
 			if len(n.when) == 0 {
@@ -126,41 +126,41 @@ func TestDNSSpread(t *testing.T) {
 			n.mu.Unlock()
 		}
 		if len(third) < len(all) || len(after) < len(all) {
-			t.Errorf("of %d nodes there were %d and %d different times", len(all), len(third), len(after))
+			t.Errorf("%d nodes queried at %d distinct times, and at %d after Refresh; want a distinct time per node", len(all), len(third), len(after))
 		}
 		end(nodes...)
 	})
 }
 
-// TestPartOfAnAnswer: records that the resolver returns together with an error about others
+// TestPartialDNSAnswerIsUsed: records that the resolver returns together with an error about others
 // are used (net.Resolver.LookupSRV does so for an invalid name).
-func TestPartOfAnAnswer(t *testing.T) {
+func TestPartialDNSAnswerIsUsed(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		n := &names{err: errors.New("invalid domain name"), srv: map[string][]*net.SRV{"_cache._tcp.example": {{Target: "gw1.example.", Port: 8}}}}
 		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, []string{"_cache._tcp.example", "cache.example:7"} })
-		passes(0)
+		advanceTime(0)
 		l.knows("0@gw1.example:8")
 		if addrs, unresolved := l.Configured(); len(addrs) != 1 || len(unresolved) != 1 || unresolved["cache.example:7"] == nil {
-			t.Errorf("%v, unresolved %v", addrs, unresolved)
+			t.Errorf("Configured = %v, unresolved %v; want one address, and cache.example:7 unresolved", addrs, unresolved)
 		}
 		if name := l.Unanswered(); name != "cache.example:7" {
-			t.Errorf("unanswered: %q", name)
+			t.Errorf("Unanswered = %q, want cache.example:7", name)
 		}
 		end(l)
 	})
 }
 
-func TestBehind(t *testing.T) {
+func TestDNSCoverage(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		n, name := &names{}, "cache.example:7"
 		n.set(nil, host(1), host(2), netip.MustParseAddr("2001:db8::2"))
 		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, []string{name} })
 		expect := func(wantOwn, wantComplete bool, when string) {
 			if own, complete := l.DNSCoverage(name); own != wantOwn || complete != wantComplete {
-				t.Errorf("%s: own %v, complete %v", when, own, complete)
+				t.Errorf("%s: DNSCoverage = %v, %v, want %v, %v", when, own, complete, wantOwn, wantComplete)
 			}
 		}
-		passes(0)
+		advanceTime(0)
 		l.Bind("10.0.0.2:7", anna+2)
 		l.Linked(anna+2, true)
 		expect(false, false, "one address has not answered")

@@ -11,36 +11,36 @@ import (
 	"lateral/secret"
 )
 
-// listen returns the ids received from in a second.
-func (l *lad) listen() (ids []cache.NodeID) {
+// listen listens for one second and returns the ids of the senders.
+func (l *testNode) listen() (ids []cache.NodeID) {
 	for _, h := range l.Listen(l.b.t.Context(), time.Second) {
 		if h.Packets == 0 || h.Interface == "" || !h.Addr.IsValid() {
-			l.b.t.Errorf("heard %+v", h)
+			l.b.t.Errorf("Listen returned %+v, want a packet count, an interface and an address", h)
 		}
 		ids = append(ids, h.ID)
 	}
 	return ids
 }
 
-// Listen finds members that were quiet for long, and this endpoint itself, but neither lost
-// packets nor rejected senders; it causes few packets.
+// Listen reports this endpoint and all members, even those that rarely announce themselves, and
+// sends few packets. It omits unreachable and unauthenticated senders.
 func TestListen(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		var told refusals
 		ring := func() func(*Config) { return with(secret.NewRing(nil, testSecret), &told) }
 		a, o, c := b.start(1, 1, ring()), b.start(2, 2, ring()), b.start(3, 3, ring())
 		stranger := b.start(4, 4, nil)
-		passes(25 * time.Second) // announcements are rare by now
+		advanceTime(25 * time.Second) // announcements are rare by now
 		before := a.Heard().Sent
 		if got := a.listen(); !slices.Equal(got, []cache.NodeID{1, 2, 3}) {
-			t.Errorf("heard %x", got)
+			t.Errorf("Listen = %x, want [1 2 3]", got)
 		}
 		if n := a.Heard().Sent - before; n > 10 {
-			t.Errorf("%d packets for one listener", n)
+			t.Errorf("Listen sent %d packets, want at most 10", n)
 		}
 		b.net.Block(host(3), host(1))
 		if got := a.listen(); !slices.Equal(got, []cache.NodeID{1, 2}) {
-			t.Errorf("with one of them lost: heard %x", got)
+			t.Errorf("Listen with node 3 blocked = %x, want [1 2]", got)
 		}
 		if n := len(a.listening); n != 0 {
 			t.Errorf("%d listeners are left", n)

@@ -11,8 +11,8 @@ import (
 	"lateral/beacon"
 )
 
-// TestObserve: an observer sends exactly what Also returns, solicits once, passes every
-// datagram to Alien, has no members, and is no member for others.
+// An observer sends only what JCSMessages returns, solicits once, and passes every datagram to
+// Alien. It has no members, and other nodes do not list it.
 func TestObserve(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		g, heard := tap(b, 9)
@@ -27,24 +27,24 @@ func TestObserve(t *testing.T) {
 				}
 			}
 		})
-		passes(time.Minute)
+		advanceTime(time.Minute)
 		var said []string
 		for _, d := range heard() {
 			said = append(said, string(d))
 		}
 		if n := len(said); n < 6 || said[0] != "solicit" || slices.Contains(said[1:], "solicit") {
-			t.Errorf("%q", said)
+			t.Errorf("the observer sent %q, want at least 6 packets of which only the first solicits", said)
 		}
 		two := b.start(2, bert, nil)
-		passes(time.Minute)
+		advanceTime(time.Minute)
 		two.knows("")
 		o.knows("")
 		if told.Load() < 6 {
-			t.Errorf("it was passed %d datagrams", told.Load())
+			t.Errorf("Alien received %d datagrams, want at least 6", told.Load())
 		}
 		end(o)
 		if list := heard(); string(list[len(list)-1]) != "withdraw" {
-			t.Errorf("its last word is %q", list[len(list)-1])
+			t.Errorf("the observer's last packet is %q, want withdraw", list[len(list)-1])
 		}
 		end(two)
 		g.Close()
@@ -56,10 +56,10 @@ func TestObserveInSilence(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		g, heard := tap(b, 9)
 		o := b.start(1, anna, func(c *Config) { c.Observe = true })
-		passes(time.Minute)
+		advanceTime(time.Minute)
 		end(o)
 		if list := heard(); len(list) > 0 {
-			t.Errorf("it said %q", list[0])
+			t.Errorf("the observer sent %q, want nothing", list[0])
 		}
 		g.Close()
 	})

@@ -37,8 +37,8 @@ type bubble struct {
 	net *memnet.Net
 }
 
-// A lad is one node.
-type lad struct {
+// A testNode is a running Discoverer on the simulated network.
+type testNode struct {
 	*Discoverer
 	b    *bubble
 	stop context.CancelFunc
@@ -62,7 +62,7 @@ func (b *bubble) join(i int) *memnet.Group {
 }
 
 // start runs a node on host i; change may alter its configuration.
-func (b *bubble) start(i int, id cache.NodeID, change func(*Config)) *lad {
+func (b *bubble) start(i int, id cache.NodeID, change func(*Config)) *testNode {
 	b.t.Helper()
 	c := Config{
 		Self: Self{ID: id, Node: id, Cluster: "ox", Host: fmt.Sprintf("host%d", i), Service: "s", Endpoint: "e", Port: 7, Receive: true},
@@ -71,7 +71,7 @@ func (b *bubble) start(i int, id cache.NodeID, change func(*Config)) *lad {
 	if change != nil {
 		change(&c)
 	}
-	l := &lad{Discoverer: New(c), b: b, done: make(chan error, 1)}
+	l := &testNode{Discoverer: New(c), b: b, done: make(chan error, 1)}
 	var ctx context.Context
 	ctx, l.stop = context.WithCancel(context.Background())
 	go func() { l.done <- l.Run(ctx) }()
@@ -79,7 +79,7 @@ func (b *bubble) start(i int, id cache.NodeID, change func(*Config)) *lad {
 }
 
 // end stops nodes and waits for their goodbyes.
-func end(list ...*lad) {
+func end(list ...*testNode) {
 	for _, l := range list {
 		l.stop()
 	}
@@ -90,14 +90,14 @@ func end(list ...*lad) {
 	}
 }
 
-// passes lets virtual time pass.
-func passes(d time.Duration) {
+// advanceTime advances virtual time and waits until all goroutines are idle.
+func advanceTime(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
 // knows fails unless the members of l are those wanted, as "id@addr".
-func (l *lad) knows(want string) {
+func (l *testNode) knows(want string) {
 	l.b.t.Helper()
 	var list []string
 	for _, m := range l.Members() {
@@ -110,17 +110,17 @@ func (l *lad) knows(want string) {
 
 func TestAllStartAtTheSameInstant(t *testing.T) {
 	inBubble(t, func(b *bubble) {
-		var all []*lad
+		var all []*testNode
 		for i := 1; i <= 5; i++ {
 			all = append(all, b.start(i, cache.NodeID(i), nil))
 		}
-		passes(500 * time.Millisecond)
+		advanceTime(500 * time.Millisecond)
 		all[0].knows("2@10.0.0.2:7 3@10.0.0.3:7 4@10.0.0.4:7 5@10.0.0.5:7")
 		all[4].knows("1@10.0.0.1:7 2@10.0.0.2:7 3@10.0.0.3:7 4@10.0.0.4:7")
 		select {
 		case <-all[0].Changed():
 		default:
-			t.Error("no poke")
+			t.Error("Changed was not signalled")
 		}
 		end(all...)
 	})
@@ -129,14 +129,14 @@ func TestAllStartAtTheSameInstant(t *testing.T) {
 func TestLateStarter(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		first := b.start(1, anna, nil)
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		before := first.Heard().Sent
 		late := b.start(2, bert, nil)
-		passes(maxJitter + minGap)
+		advanceTime(maxJitter + minGap)
 		first.knows("b@10.0.0.2:7")
 		late.knows("a@10.0.0.1:7")
 		if n := first.Heard().Sent - before; n < 1 || n > 3 {
-			t.Errorf("%d packets to answer one question", n)
+			t.Errorf("%d packets answered a solicitation, want 1 to 3", n)
 		}
 		if n := before; n < 320 || n > 420 {
 			t.Errorf("%d packets in an hour, want one in 10 s", n)
@@ -149,10 +149,10 @@ func TestFirstPacketsLost(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		b.net.Partition(host(1), host(2))
 		a, c := b.start(1, anna, nil), b.start(2, bert, nil)
-		passes(2 * time.Second)
+		advanceTime(2 * time.Second)
 		a.knows("")
 		b.net.HealAll()
-		passes(3 * time.Second) // the pause that follows those of 0.1, 0.2, … is 1.6 s
+		advanceTime(3 * time.Second) // longer than the back-off, which has reached 1.6 s
 		a.knows("b@10.0.0.2:7")
 		c.knows("a@10.0.0.1:7")
 		end(a, c)
@@ -163,11 +163,11 @@ func TestOneWayLoss(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		b.net.Block(host(1), host(2))
 		a, c := b.start(1, anna, nil), b.start(2, bert, nil)
-		passes(time.Second)
+		advanceTime(time.Second)
 		a.knows("b@10.0.0.2:7") // so a dials, and c learns of it from the hello
 		c.knows("")
 		b.net.HealAll()
-		passes(11 * time.Second)
+		advanceTime(11 * time.Second)
 		c.knows("a@10.0.0.1:7")
 		end(a, c)
 	})
@@ -178,17 +178,17 @@ func TestRestartAfterKill(t *testing.T) {
 		a := b.start(1, anna, nil)
 		p := b.net.Host(host(2))
 		killed := b.start(2, bert, func(c *Config) { c.Conn, _ = p.Multicast(group) })
-		passes(time.Second)
+		advanceTime(time.Second)
 		a.knows("b@10.0.0.2:7")
 		p.Kill()
 		if err := <-killed.done; !errors.Is(err, errConnClosed) {
 			t.Errorf("Run with its socket gone: %v", err)
 		}
-		passes(time.Second)
+		advanceTime(time.Second)
 		a.knows("b@10.0.0.2:7")
 		again := b.start(2, carl, nil)
 		synctest.Wait()
-		a.knows("b@10.0.0.2:7 c@10.0.0.2:7") // the address alone does not prove that one has ended
+		a.knows("b@10.0.0.2:7 c@10.0.0.2:7") // a reused address does not prove that the old process has exited
 		a.Left(bert)
 		a.knows("c@10.0.0.2:7")
 		end(a, again)
@@ -198,18 +198,18 @@ func TestRestartAfterKill(t *testing.T) {
 func TestWithdrawAndExpiry(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		a, polite, rude := b.start(1, anna, nil), b.start(2, bert, nil), b.start(3, carl, nil)
-		passes(time.Second)
+		advanceTime(time.Second)
 		a.knows("b@10.0.0.2:7 c@10.0.0.3:7")
 		end(polite)
 		a.knows("c@10.0.0.3:7")
 		b.net.Partition(host(1), host(3))
 		end(rude)
-		passes(169 * time.Second)
+		advanceTime(169 * time.Second)
 		a.knows("c@10.0.0.3:7")
 		if m := a.Members(); !m[0].Stale {
-			t.Error("silent, but not stale")
+			t.Error("an unresponsive member is not marked stale")
 		}
-		passes(12 * time.Second)
+		advanceTime(12 * time.Second)
 		a.knows("")
 		end(a)
 	})
@@ -218,10 +218,10 @@ func TestWithdrawAndExpiry(t *testing.T) {
 func TestLostWithdraw(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		a, c := b.start(1, anna, nil), b.start(2, bert, nil)
-		passes(time.Second)
+		advanceTime(time.Second)
 		b.net.Block(host(2), host(1))
 		c.stop()
-		passes(withdrawGap / 2) // the first one is lost
+		advanceTime(withdrawGap / 2) // the first withdrawal is lost
 		b.net.HealAll()
 		if err := <-c.done; err != nil {
 			t.Error(err)
@@ -241,7 +241,7 @@ func TestStaticOnly(t *testing.T) {
 			c.Static = []string{"oxgw02:7", "oxgw03:7", "oxgw02:7"}
 		})
 		l.knows("0@oxgw02:7 0@oxgw03:7")
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		l.knows("0@oxgw02:7 0@oxgw03:7")
 		l.Bind("oxgw02:7", anna)
 		l.knows("0@oxgw03:7")
@@ -250,7 +250,7 @@ func TestStaticOnly(t *testing.T) {
 		l.knows("c@10.0.0.3:7,oxgw03:7")
 		end(l)
 		if s := ear.Status()[0]; s.Heard != 0 || l.Heard().Sent != 0 {
-			t.Errorf("packets: %+v, %+v", s, l.Heard())
+			t.Errorf("packets: %+v, %+v; want no multicast traffic", s, l.Heard())
 		}
 		ear.Close()
 	})
@@ -259,20 +259,20 @@ func TestStaticOnly(t *testing.T) {
 func TestSendOnly(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		mute := b.start(1, anna, func(c *Config) { c.Self.Receive, c.Self.Port = false, 0 })
-		passes(3 * time.Second)
+		advanceTime(3 * time.Second)
 		alone := mute.Heard().Sent
 		if alone < 4 {
-			t.Errorf("asked %d times in 3 s", alone)
+			t.Errorf("%d solicitations in 3 s, want at least 4", alone)
 		}
 		node := b.start(2, bert, nil)
-		passes(10 * time.Second)
+		advanceTime(10 * time.Second)
 		mute.knows("b@10.0.0.2:7")
 		node.knows("")
 		known := mute.Heard().Sent
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		end(mute)
 		if n := mute.Heard().Sent; n != known || known > alone+2 {
-			t.Errorf("%d packets alone, %d then, %d in the end: something was announced", alone, known, n)
+			t.Errorf("sent %d packets while alone, %d after finding a member, %d in total; want sending to stop once a member is known", alone, known, n)
 		}
 		end(node)
 	})
@@ -280,14 +280,14 @@ func TestSendOnly(t *testing.T) {
 
 func TestTwoClusters(t *testing.T) {
 	inBubble(t, func(b *bubble) {
-		log := &record{}
+		log := &logBuffer{}
 		a := b.start(1, anna, func(c *Config) { c.Log = log.logger() })
 		o := b.start(2, bert, func(c *Config) { c.Self.Cluster = "other" })
-		passes(time.Minute)
+		advanceTime(time.Minute)
 		a.knows("")
 		o.knows("")
 		if n := a.Heard().Foreign; n < 5 {
-			t.Errorf("%d foreign packets counted", n)
+			t.Errorf("%d foreign packets counted, want at least 5", n)
 		}
 		if n := log.count("another cluster"); n != 1 {
 			t.Errorf("%d lines about the other cluster, want 1", n)
@@ -296,19 +296,19 @@ func TestTwoClusters(t *testing.T) {
 	})
 }
 
-func TestStrangePackets(t *testing.T) {
+func TestInvalidPacketsAreCountedAndLogged(t *testing.T) {
 	inBubble(t, func(b *bubble) {
-		log := &record{}
+		log := &logBuffer{}
 		a := b.start(1, anna, func(c *Config) { c.Log = log.logger() })
-		passes(time.Second)
+		advanceTime(time.Second)
 		before := a.Heard()
 		good := encode(t, says(Announce, bert, 7, 1), "")
 		g := b.join(2)
 		for _, p := range [][]byte{
-			[]byte("garbage"), []byte("\xac\xed\x00\x05sr"), nil, good[:len(good)-9], bytes.Repeat([]byte{0xff}, 9000), // alien
+			[]byte("garbage"), []byte("\xac\xed\x00\x05sr"), nil, good[:len(good)-9], bytes.Repeat([]byte{0xff}, 9000), // not Lateral's packets
 			good[5:], []byte("\xff\xff\xff\xffLatD"), good[1:], // undecodable
-			encode(t, says(Announce, bert, 0, 1), ""), // disbelieved
-			encode(t, says(Announce, anna, 7, 1), ""), // own
+			encode(t, says(Announce, bert, 0, 1), ""), // rejected: no port
+			encode(t, says(Announce, anna, 7, 1), ""), // the receiver's own id
 		} {
 			if err := g.Send(p); err != nil {
 				t.Fatal(err)
@@ -328,11 +328,11 @@ func TestStrangePackets(t *testing.T) {
 		if n := log.count("level=WARN"); n != 1 || log.count("10.0.0.2") != 1 {
 			t.Errorf("%d warnings, want 1 that names the sender", n)
 		}
-		passes(warnInterval)
+		advanceTime(warnInterval)
 		g.Send([]byte("\xff\xff\xff\xffLatD"))
 		synctest.Wait()
 		if log.count("unlogged=3") != 1 {
-			t.Error("what was not logged is not counted in the next line")
+			t.Error("the next warning does not report the 3 suppressed warnings")
 		}
 		g.Send(good)
 		synctest.Wait()
@@ -375,19 +375,19 @@ func TestInterfaceComesUpLater(t *testing.T) {
 		var f *flaky
 		b.net.Partition(host(1), host(2))
 		a := b.start(1, anna, func(c *Config) { f = &flaky{Conn: c.Conn}; c.Conn = f })
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		b.net.HealAll()
 		f.mu.Lock()
 		f.addr = host(1)
 		f.mu.Unlock()
-		passes(checkInterval + maxJitter + minGap)
+		advanceTime(checkInterval + maxJitter + minGap)
 		a.knows("b@10.0.0.2:7")
 		other.knows("a@10.0.0.1:7")
 		end(a, other)
 	})
 }
 
-func TestWhoOnlyAsksAsksAgainOnANewInterface(t *testing.T) {
+func TestSendOnlyNodeSolicitsOnNewInterface(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		other := b.start(2, bert, nil)
 		var f *flaky
@@ -395,12 +395,12 @@ func TestWhoOnlyAsksAsksAgainOnANewInterface(t *testing.T) {
 			f = &flaky{Conn: c.Conn}
 			c.Conn, c.Self.Receive, c.Self.Port = f, false, 0
 		})
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		before := mute.Heard().Sent
 		f.mu.Lock()
 		f.addr = host(1)
 		f.mu.Unlock()
-		passes(time.Hour)
+		advanceTime(time.Hour)
 		if n := mute.Heard().Sent - before; n != 1 {
 			t.Errorf("%d packets for the new interface, want one question", n)
 		}
@@ -408,24 +408,24 @@ func TestWhoOnlyAsksAsksAgainOnANewInterface(t *testing.T) {
 	})
 }
 
-func TestReadErrorsArePausedAfter(t *testing.T) {
+func TestPauseAfterReadError(t *testing.T) {
 	inBubble(t, func(b *bubble) {
-		log := &record{}
+		log := &logBuffer{}
 		a := b.start(1, anna, func(c *Config) { c.Conn = &flaky{Conn: c.Conn, bad: 100}; c.Log = log.logger() })
-		passes(99*readPause + readPause/2)
+		advanceTime(99*readPause + readPause/2)
 		other := b.start(2, bert, nil)
 		synctest.Wait()
 		a.knows("")
-		passes(readPause)
+		advanceTime(readPause)
 		a.knows("b@10.0.0.2:7")
 		if n := log.count("on fire"); n != 1 {
-			t.Errorf("%d lines, want 1", n)
+			t.Errorf("the read error was logged %d times, want 1", n)
 		}
 		end(a, other)
 	})
 }
 
-func TestRunRefuses(t *testing.T) {
+func TestRunRejectsInvalidConfig(t *testing.T) {
 	for _, c := range []struct {
 		change func(*Config)
 		says   string
@@ -446,21 +446,21 @@ func TestRunRefuses(t *testing.T) {
 	}
 }
 
-// A record is a log that tests read.
-type record struct {
+// A logBuffer collects log output for a test to inspect.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (r *record) Write(p []byte) (int, error) {
+func (r *logBuffer) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.buf.Write(p)
 }
 
-func (r *record) logger() *slog.Logger { return slog.New(slog.NewTextHandler(r, nil)) }
+func (r *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(r, nil)) }
 
-func (r *record) count(text string) int {
+func (r *logBuffer) count(text string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return strings.Count(r.buf.String(), text)

@@ -55,7 +55,7 @@ func tap(b *bubble, i int) (*memnet.Group, func() [][]byte) {
 			list = append(list, bytes.Clone(buf[:n]))
 		}
 	}()
-	return g, func() [][]byte { passes(0); return slices.Clone(list) }
+	return g, func() [][]byte { advanceTime(0); return slices.Clone(list) }
 }
 
 // Nodes with the same secret find each other; their packets reveal no names.
@@ -69,11 +69,11 @@ func TestSealed(t *testing.T) {
 			return func(c *Config) { with(r, &told)(c); c.Self.Cluster = cluster }
 		}
 		one, two := b.start(1, 1, config(secret.NewRing(nil, s))), b.start(2, 2, config(secret.NewRing(nil, secret.New(), s)))
-		passes(time.Second)
+		advanceTime(time.Second)
 		one.knows("") // the other node has another secret
 		two.knows("1@10.0.0.1:7")
 		if !told.has("10.0.0.2 it uses another secret, fingerprint ") || told.has("10.0.0.1") {
-			t.Errorf("told: %q", told.told)
+			t.Errorf("refusals = %q, want only 10.0.0.2, for using another secret", told.told)
 		}
 		end(one, two)
 		g.Close()
@@ -97,17 +97,17 @@ func TestSealedAndPlain(t *testing.T) {
 		s := secret.New()
 		var told, plainTold refusals
 		one, two := b.start(1, 1, with(secret.NewRing(nil, s), &told)), b.start(2, 2, with(nil, &plainTold))
-		passes(time.Second)
+		advanceTime(time.Second)
 		one.knows("")
 		two.knows("")
 		if !told.has("10.0.0.2 it announces itself without the cluster's secret") {
-			t.Errorf("told: %q", told.told)
+			t.Errorf("refusals = %q, want 10.0.0.2 for lacking the secret", told.told)
 		}
 		if want := fmt.Sprintf("10.0.0.1 it has a cluster secret, fingerprint %s, and this host has none", s.Fingerprint()); !plainTold.has(want) {
-			t.Errorf("told: %q", plainTold.told)
+			t.Errorf("refusals = %q, want %q", plainTold.told, want)
 		}
 		if one.Heard().Unproven == 0 || two.Heard().Unproven == 0 {
-			t.Error("not counted")
+			t.Error("Unproven is 0 on a node, want both to count the refused packets")
 		}
 		end(one, two)
 	})
@@ -115,14 +115,14 @@ func TestSealedAndPlain(t *testing.T) {
 
 // Forged, changed and replayed packets have no effect: no member is added or dropped, and no
 // address changes.
-func TestForged(t *testing.T) {
+func TestForgedPacketsAreIgnored(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		s := secret.New()
 		g, heard := tap(b, 9)
 		defer g.Close()
 		var told, ignored refusals
 		one, two := b.start(1, 1, with(secret.NewRing(nil, s), &told)), b.start(2, 2, with(secret.NewRing(nil, s), &ignored))
-		passes(time.Second)
+		advanceTime(time.Second)
 		one.knows("2@10.0.0.2:7")
 		recorded := heard()
 		send := func(p []byte) {
@@ -131,10 +131,10 @@ func TestForged(t *testing.T) {
 			if err := g.Send(p); err != nil {
 				t.Fatal(err)
 			}
-			passes(0)
+			advanceTime(0)
 			one.knows("2@10.0.0.2:7")
 			if one.Heard().Unproven != before+1 {
-				t.Errorf("not counted: %x", p)
+				t.Errorf("packet not counted as Unproven: %x", p)
 			}
 		}
 		// withdraw and announce in the name of another node, without the secret
@@ -144,35 +144,35 @@ func TestForged(t *testing.T) {
 				t.Fatal(err)
 			}
 			send(plain)
-			// the same, sealed with another secret, but with this cluster's fingerprint
+			// Seal the packet with another secret, but give it this cluster's fingerprint.
 			section, _ := p.section(nil)
 			sealed := secret.NewRing(nil, secret.New()).Seal([]byte{version, flagSealed}, section)
 			copy(sealed[sealedHead:], recorded[0][tagSize+sealedHead:][:4])
 			send(footer(sealed, 0))
 		}
 		if !told.has("10.0.0.9 it announces itself without") || !told.has("10.0.0.9 it forges packets") {
-			t.Errorf("told: %q", told.told)
+			t.Errorf("refusals = %q, want unsealed and forged packets from 10.0.0.9", told.told)
 		}
-		// recorded packets of the nodes, replayed from another host: at once, and later
+		// Replay recorded packets from another host, immediately and after MaxAge.
 		for _, p := range recorded {
 			send(p)
 		}
-		passes(secret.MaxAge + time.Second)
+		advanceTime(secret.MaxAge + time.Second)
 		for _, p := range recorded {
 			send(p)
 		}
 		if !told.has("10.0.0.9 it repeats packets") || !told.has("10.0.0.9 its time is not ours") {
-			t.Errorf("told: %q", told.told)
+			t.Errorf("refusals = %q, want replayed and outdated packets from 10.0.0.9", told.told)
 		}
 		// a recorded goodbye has no effect on a node that has returned
 		end(two)
-		passes(0)
+		advanceTime(0)
 		goodbye := heard()[len(heard())-1]
 		again := b.start(2, 4, with(secret.NewRing(nil, s), &ignored))
-		passes(time.Second)
+		advanceTime(time.Second)
 		one.knows("4@10.0.0.2:7")
 		g.Send(goodbye)
-		passes(0)
+		advanceTime(0)
 		one.knows("4@10.0.0.2:7")
 		end(one, again)
 	})
@@ -192,7 +192,7 @@ func FuzzSealed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, d := range []*Discoverer{d, New(Config{Self: Self{ID: 1}})} {
 			if p, err := d.decode(beacon.Source{Interface: "eth0"}, b); err == nil && p.ID == 0 {
-				t.Fatalf("%+v", p)
+				t.Fatalf("decoded a packet without an id: %+v", p)
 			}
 		}
 	})

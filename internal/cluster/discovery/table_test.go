@@ -72,7 +72,7 @@ func show(t *memberTable, now time.Time) string {
 	return strings.Join(list, " ")
 }
 
-// A step is an event for a table, and the members after it.
+// A step is an event applied to the member table, with the members expected afterwards.
 type step struct {
 	at   float64 // seconds
 	what string
@@ -115,7 +115,7 @@ func answers(addrs ...string) func(*memberTable, time.Time) bool {
 	return func(t *memberTable, _ time.Time) bool { return t.setDNSAnswer("name:1", addrs) }
 }
 
-func TestTable(t *testing.T) {
+func TestMemberTableScenarios(t *testing.T) {
 	for name, story := range map[string]struct {
 		static []string
 		steps  []step
@@ -278,8 +278,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// Packets, dials and the end of a link are handled by different goroutines. In every order, the
-// life of a member is two lines in the log.
+// A member is logged once as found and once as having left, however its packets, dials and link
+// events interleave. Different goroutines handle these events.
 func TestFoundAndLeftAreLoggedOnce(t *testing.T) {
 	type event = func(*memberTable, time.Time) bool
 	packet := func(k Kind, seq uint32) event { return hears("10.0.0.1", says(k, anna, 7, seq)) }
@@ -303,7 +303,7 @@ func TestFoundAndLeftAreLoggedOnce(t *testing.T) {
 		}
 		want := []string{"discover: peer found host-a/s.e", "discover: peer left host-a/s.e"}
 		if !slices.Equal(lines, want) || len(tab.members) != 0 {
-			r.Fatalf("logged %q, and knows %q", lines, show(tab, t0))
+			r.Fatalf("logged %q with members %q, want one found line, one left line and no members", lines, show(tab, t0))
 		}
 	})
 }
@@ -314,16 +314,16 @@ func advertise(host string, seq uint32) Packet {
 	return p
 }
 
-func TestLoopbackFirstWhereWeHaveNothingElse(t *testing.T) {
+func TestLoopbackOnlyHostPrefersLoopbackAddress(t *testing.T) {
 	tab := testTable()
 	tab.loopback = true
 	tab.learn(t0, hello(anna, "10.0.0.1:7", "127.0.0.1:7"))
 	if got := show(tab, t0); got != "a@127.0.0.1:7,10.0.0.1:7(link)" {
-		t.Error(got)
+		t.Errorf("members = %s, want the loopback address first", got)
 	}
 }
 
-func TestWhoIsBelieved(t *testing.T) {
+func TestAnnouncementValidation(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		from beacon.Source
@@ -371,7 +371,7 @@ func TestWhenToAnswer(t *testing.T) {
 		{"a goodbye", says(Withdraw, anna, 7, 4), false},
 	} {
 		if o := tab.handlePacket(t0, from("10.0.0.1"), c.p); o.answer != c.want {
-			t.Errorf("%s: answer %v", c.what, o.answer)
+			t.Errorf("%s: answer = %v, want %v", c.what, o.answer, c.want)
 		}
 	}
 }
@@ -382,7 +382,7 @@ func TestNumberOfMembersIsBounded(t *testing.T) {
 		a := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
 		o := tab.handlePacket(t0, from(a.String()), says(Announce, cache.NodeID(100+i), 7, 1))
 		if refused := o.rejectReason != ""; refused != (i >= MaxMembers) {
-			t.Fatalf("member %d: %q", i, o.rejectReason)
+			t.Fatalf("member %d: reject reason %q, want a rejection only beyond MaxMembers", i, o.rejectReason)
 		}
 		tab.handlePacket(t0, from("10.3.0.1"), says(Withdraw, cache.NodeID(50_000+i), 7, 1))
 		tab.notes = nil
@@ -391,7 +391,7 @@ func TestNumberOfMembersIsBounded(t *testing.T) {
 	tab.learn(t0, hello(anna, "10.2.0.1:7"))
 	tab.bind(t0, "10.2.0.1:7", anna)
 	if len(tab.members) != MaxMembers || len(tab.gone) > MaxMembers || tab.counts.Refused == 0 {
-		t.Errorf("%d members, %d gone, %d refused", len(tab.members), len(tab.gone), tab.counts.Refused)
+		t.Errorf("%d members, %d gone, %d refused; want both tables capped at MaxMembers, and some refusals", len(tab.members), len(tab.gone), tab.counts.Refused)
 	}
 	for i := range 3 * maxMemberAddrs {
 		tab.handlePacket(t0.Add(time.Duration(i)), from(fmt.Sprintf("10.4.0.%d", i)), says(Announce, 100, 7, 2))
@@ -451,14 +451,14 @@ func checkTable(r *rapid.T, tab *memberTable, now time.Time) {
 	ids := map[cache.NodeID]bool{}
 	for _, m := range tab.list(now) {
 		if m.ID == us || m.ID != 0 && ids[m.ID] {
-			r.Fatalf("member %v is listed: %s", m.ID, show(tab, now))
+			r.Fatalf("member %v is this endpoint or is listed twice: %s", m.ID, show(tab, now))
 		}
 		ids[m.ID] = true
 		for _, a := range m.Addrs {
 			owner[a] = true
 		}
 		if m.ID == 0 && !m.Static {
-			r.Fatalf("neither id nor configuration: %s", show(tab, now))
+			r.Fatalf("a member has no id and is not static: %s", show(tab, now))
 		}
 	}
 	for _, s := range tab.seeds {

@@ -24,13 +24,13 @@ func TestParseAsPasted(t *testing.T) {
 		for _, text := range []string{line, " " + line + "\r\n", "lateral join '" + line + "'", "\ufeff" + line + "\u00a0\n",
 			"Paste this:\n\necho " + line + " | sudo lateral join -\n", `LATERAL_JOIN="` + line + `"`, string(wide)} {
 			if got, err := Parse(text); err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%q: %v, %v", text, got, err)
+				t.Errorf("Parse(%q) = %v, %v, want the original invitation", text, got, err)
 			}
 		}
 	}
 }
 
-func TestDamageIsNamedWithoutTheSecret(t *testing.T) {
+func TestParseErrorsDoNotRevealTheSecret(t *testing.T) {
 	v := New("shop", []string{"10.0.0.1:7462"})
 	line, key := v.Text(), v.Secret.Text()
 	damaged := map[string]string{
@@ -54,7 +54,7 @@ func TestDamageIsNamedWithoutTheSecret(t *testing.T) {
 
 func TestNewClustersDiffer(t *testing.T) {
 	if a, b := New("", nil), New("", nil); a.Cluster == b.Cluster || a.Secret == b.Secret {
-		t.Errorf("%v and %v", a, b)
+		t.Errorf("invitations %v and %v share a cluster name or a secret", a, b)
 	}
 }
 
@@ -73,12 +73,13 @@ func TestOwnAddresses(t *testing.T) {
 		"":                {up("lo", "127.0.0.1/8")},
 	} {
 		if got := strings.Join(OwnAddresses(interfaces, 7), " "); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("OwnAddresses = %q, want %q", got, want)
 		}
 	}
 }
 
-// What Parse accepts is printed as the same invitation, and means the same as lines of a cache.ccf.
+// Any invitation that Parse accepts survives a round trip through Text, and its overrides give the
+// same settings when read from a cache.ccf.
 func FuzzParse(f *testing.F) {
 	f.Add(New("shop", nil).Text())
 	f.Add(New("shop eu", []string{"10.0.0.1:7462", "[fd00::1]:1", "peers.example.org:7500"}).Text())
@@ -95,12 +96,12 @@ func FuzzParse(f *testing.F) {
 			file += key + "=" + value + "\n"
 		}
 		c, err := ccf.Parse(ccf.Source{Name: "f", Data: []byte(file)})
-		if err != nil { // refused, with its cause
+		if err != nil { // the ccf parser may reject the settings
 			return
 		}
 		l := c.Auxiliaries[0].Lateral
 		if l.ClusterName != v.Cluster || l.ClusterSecret != v.Secret.Text() || len(l.InvitedBy) != len(v.Addresses) || l.TcpListenerPort != v.Port() {
-			t.Fatalf("%v becomes %+v", v, l)
+			t.Fatalf("invitation %v gives different settings: %+v", v, l)
 		}
 	})
 }

@@ -42,10 +42,10 @@ func TestOpenXchangeAttributes(t *testing.T) {
 	// Open-Xchange's class needs its version field, even if the node was taken for JCS 1.3.3.
 	a := Attributes{Atomic: true}
 	if version, _ := a.object(JCS133).Field("version"); unwrapAtomic(version) != int64(0) {
-		t.Errorf("the version is %v", version)
+		t.Errorf("the version is %v, want 0", version)
 	}
 	if got, err := parseAttributes(a.object(JCS3)); err != nil || got.Atomic {
-		t.Errorf("JCS 3 is sent %+v, %v", got, err)
+		t.Errorf("JCS 3 is sent %+v, %v, want attributes without Atomic", got, err)
 	}
 	cycle := adapter(adapterClasses[0], nil)
 	cycle.Parts[0].Refs[0] = cycle

@@ -39,7 +39,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkWrite writes them.
+// BenchmarkWrite encodes puts for each JCS generation.
 func BenchmarkWrite(b *testing.B) {
 	for _, g := range Generations {
 		b.Run(g.Name, func(b *testing.B) {

@@ -50,7 +50,7 @@ func captures(t testing.TB, kind string, visit func(path string, g *Generation, 
 		}
 	}
 	if n < 20 {
-		t.Fatalf("%d captures %s: some are not there", n, kind)
+		t.Fatalf("found %d %s captures, want at least 20", n, kind)
 	}
 }
 
@@ -144,11 +144,11 @@ func TestCaptures(t *testing.T) {
 				t.Errorf("%s: message %d is taken for JCS %s", path, i, m.Gen.Name)
 			}
 			if m.Attr != nil && (m.Attr.Created.Year() != 2026 || m.Attr.Accessed.Sub(m.Attr.Created) > time.Minute) {
-				t.Errorf("%s: message %d of %v, accessed %v", path, i, m.Attr.Created, m.Attr.Accessed)
+				t.Errorf("%s: message %d was created %v and accessed %v, want both within a minute in 2026", path, i, m.Attr.Created, m.Attr.Accessed)
 			}
 		}
 		if s := serializerOf(path); s.Standard() {
-			sendAgain(t, path, g, list, b)
+			checkReencoding(t, path, g, list, b)
 		}
 	})
 	compareGolden(t, "testdata/messages.txt", out.String())
@@ -170,9 +170,9 @@ func compareGolden(t *testing.T, path, got string) {
 	}
 }
 
-// sendAgain encodes decoded messages with Lateral's own classes, and expects the same bytes as
-// from Java.
-func sendAgain(t *testing.T, path string, g *Generation, list []*Message, want []byte) {
+// checkReencoding encodes decoded messages with Lateral's own class descriptions, and expects the
+// bytes that Java wrote.
+func checkReencoding(t *testing.T, path string, g *Generation, list []*Message, want []byte) {
 	w := NewWriter(g, Serializer{})
 	if g == JCS2 {
 		w.reset = 1 << 30 // Java never resets
@@ -190,12 +190,12 @@ func sendAgain(t *testing.T, path string, g *Generation, list []*Message, want [
 		for at < min(len(got), len(want)) && got[at] == want[at] {
 			at++
 		}
-		t.Errorf("%s: sent again it differs at byte %d of %d:\n% x, Java wrote\n% x", path, at, len(want),
+		t.Errorf("%s: the re-encoded stream differs at byte %d of %d:\n% x, Java wrote\n% x", path, at, len(want),
 			got[at:min(at+40, len(got))], want[at:min(at+40, len(want))])
 	}
 }
 
-// TestReplies reads the answers of real nodes, and encodes the same.
+// TestReplies decodes the captured replies of real JCS nodes, and re-encodes them byte for byte.
 func TestReplies(t *testing.T) {
 	captures(t, "s2c", func(path string, g *Generation, b []byte) {
 		var list []string
@@ -210,7 +210,7 @@ func TestReplies(t *testing.T) {
 				t.Fatalf("%s: %v", path, err)
 			}
 			if !bytes.HasPrefix(b, again) {
-				t.Fatalf("%s: answered again it differs", path)
+				t.Fatalf("%s: the re-encoded reply differs from the capture", path)
 			}
 			list = append(list, replyText(t, v))
 		}
@@ -223,10 +223,10 @@ func TestReplies(t *testing.T) {
 			"get_keyset":          {"set of 2"},
 		}[strings.TrimSuffix(filepath.Base(path), ".s2c.hex")]
 		if g == JCS2 && len(want) == 2 {
-			want = want[:1] // its dialler closes the connection after one answer
+			want = want[:1] // a JCS 2 client closes the connection after one reply
 		}
 		if strings.Contains(path, "get_miss") && g.usesEnums {
-			want = []string{"onB=fromB"} // a miss has no answer there
+			want = []string{"onB=fromB"} // these generations do not reply to a miss
 		}
 		if !slices.Equal(list, want) {
 			t.Errorf("%s: %v, want %v", path, list, want)
@@ -237,11 +237,11 @@ func TestReplies(t *testing.T) {
 func replyText(t *testing.T, v javaser.Value) string {
 	if e, err := ParseElement(v); err == nil {
 		if e.Attr == nil || e.Region != "alpha" {
-			t.Errorf("%+v", e)
+			t.Errorf("element = %+v, want attributes and region alpha", e)
 		}
 		if key, _, _ := KeyOf(e.Key); key == cache.JavaKey('I', "9") {
 			if p, ok := javaser.Plain(e.Value, 1<<20); !ok || len(p.(javaser.Map)) != 3 {
-				t.Errorf("%v", p)
+				t.Errorf("value = %v, want a map of 3 entries", p)
 			}
 			return "Integer 9"
 		}
@@ -279,7 +279,7 @@ func TestPackets(t *testing.T) {
 		case parts[2] == "x":
 			host = "228.5.6.7"
 			if !g.Framed {
-				port = 6789 // in any group
+				port = 6789 // whichever group is configured
 			}
 		case g == JCS13:
 			host = "127.0.0.1" // what the name of that host resolved to
@@ -289,14 +289,14 @@ func TestPackets(t *testing.T) {
 			regions = strings.Split(parts[3], "+")
 		}
 		if p.Gen != g || p.Kind != kind || p.Port != port || p.Host != host || p.Requester == 0 || !slices.Equal(p.Regions, regions) {
-			t.Errorf("%s: %+v", path, p)
+			t.Errorf("%s: packet = %+v, want %v from %s:%d with regions %v", path, p, kind, host, port, regions)
 		}
 		if !bytes.HasSuffix(rest, []byte("behind")) || g != JCS13 && string(rest) != "behind" {
-			t.Errorf("%s: behind it are %q", path, cut(string(rest), 20))
+			t.Errorf("%s: trailing bytes = %q, want the appended text", path, cut(string(rest), 20))
 		}
 		again, err := p.Encode(&Serializer{})
 		if err != nil || !bytes.HasPrefix(b, again) || g != JCS13 && len(again) != len(b) {
-			t.Errorf("%s: written again it differs (%v):\n% x\n% x", path, err, again, b)
+			t.Errorf("%s: the re-encoded packet differs (%v):\n% x\n% x", path, err, again, b)
 		}
 	})
 }

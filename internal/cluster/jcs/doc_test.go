@@ -54,6 +54,6 @@ func TestDocDump(t *testing.T) {
 		t.Errorf("the comment has\n% x, the node answered\n% x", said[1], want)
 	}
 	if m := messages(t, said[0], Serializer{})[0]; line(m) != `1.3 GET alpha "exp"` {
-		t.Error(line(m))
+		t.Errorf("the example decodes as %s, want a JCS 1.3 GET of exp in alpha", line(m))
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"lateral/javaser"
 )
 
-// FuzzConnection: reading any input ends, and every message in it can be encoded for every
-// generation and is read back unchanged.
+// FuzzConnection checks that reading terminates on any input, and that each decoded message
+// survives a round trip in every generation that supports its operation.
 func FuzzConnection(f *testing.F) {
 	captures(f, "c2s", func(path string, g *Generation, b []byte) {
 		if len(b) < 5000 {
@@ -53,7 +53,7 @@ func FuzzConnection(f *testing.F) {
 					break
 				}
 				if m.Op != Dispose {
-					sendOn(t, m)
+					checkRoundTrips(t, m)
 				}
 			}
 			if !r.Framed() {
@@ -63,11 +63,11 @@ func FuzzConnection(f *testing.F) {
 	})
 }
 
-func sendOn(t *testing.T, m *Message) {
+func checkRoundTrips(t *testing.T, m *Message) {
 	for _, g := range Generations {
 		b, err := NewWriter(g, Serializer{}).Encode(m)
 		if err != nil {
-			continue // it has no such operation
+			continue // this generation lacks the operation
 		}
 		back, err := NewReader(bytes.NewReader(b[4:]), b[:4], Serializer{}).Next()
 		if err != nil || back.Op != m.Op || back.Region != m.Region || back.Requester != m.Requester {
@@ -91,7 +91,7 @@ func sendOn(t *testing.T, m *Message) {
 		Hash(v)
 		Tree(v)
 		if _, err := Java(v); err != nil {
-			t.Fatalf("%v of %q", err, v.Bytes)
+			t.Fatalf("converting back to Java failed with %v for %q", err, v.Bytes)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func FuzzPacket(f *testing.F) {
 	for _, c := range hostile.Cases() {
 		f.Add(c.Stream[:min(len(c.Stream), 1<<13)])
 	}
-	f.Add(bombed(f, hostile.SetBomb(60).Bytes()))
+	f.Add(packetWithRegionsValue(f, hostile.SetBomb(60).Bytes()))
 	f.Add([]byte{})
 	f.Add([]byte("\x78\x9c\x03\x00\x00\x00\x00\x01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -113,7 +113,7 @@ func FuzzPacket(f *testing.F) {
 			}
 			again, err := p.Encode(&s)
 			if err != nil {
-				continue // REMOVE in the shape of 1.3
+				continue // JCS 1.3 has no REMOVE packet
 			}
 			if q, rest, err := DecodePacket(again, &s); err != nil || len(rest) > 0 || q.Port != p.Port || q.Kind != p.Kind || len(q.Regions) != len(p.Regions) {
 				t.Fatalf("%+v came back as %+v, %v", p, q, err)
@@ -122,8 +122,8 @@ func FuzzPacket(f *testing.F) {
 	})
 }
 
-// bombed returns an announcement with another value in place of the list of regions.
-func bombed(t testing.TB, stream []byte) []byte {
+// packetWithRegionsValue returns an announcement with another value in place of the list of regions.
+func packetWithRegionsValue(t testing.TB, stream []byte) []byte {
 	v, err := javaser.Decode(stream, javaser.Limits{})
 	if err != nil {
 		t.Fatal(err)

@@ -48,7 +48,7 @@ func TestGoldens(t *testing.T) {
 					got = append(got, goldenLine(m))
 				}
 				if s := serializerOf(file); s.Standard() {
-					sendAgain(t, file, g, list, b)
+					checkReencoding(t, file, g, list, b)
 				}
 			}
 			if i := differs(got, want[name]); i >= 0 {
@@ -84,7 +84,7 @@ func readIndex(t *testing.T, dir string) map[string][]string {
 	for l := range strings.Lines(string(b)) {
 		f := strings.Split(strings.TrimSuffix(l, "\n"), "\t")
 		if len(f) != 3 || f[1] != fmt.Sprint(len(out[f[0]])+1) {
-			t.Fatalf("%s: the index says %q", dir, l)
+			t.Fatalf("%s: malformed index line %q", dir, l)
 		}
 		out[f[0]] = append(out[f[0]], f[2])
 	}
@@ -140,7 +140,7 @@ func goldenReplies(t *testing.T, file string, g *Generation, b []byte) (out []st
 			again, err = AppendReply(again, g.Framed, &Serializer{}, v)
 		}
 		if err != nil || !bytes.HasPrefix(b, again) {
-			t.Fatalf("%s: %v, or answered again it differs", file, err)
+			t.Fatalf("%s: the reply does not re-encode to the captured bytes (error: %v)", file, err)
 		}
 		out = append(out, goldenReply(v))
 	}
@@ -170,13 +170,13 @@ func goldenReply(v javaser.Value) string {
 func goldenPacket(t *testing.T, file string, g *Generation, b []byte) string {
 	p, rest, err := DecodePacket(b, &Serializer{})
 	if err != nil || p.Gen != g || p.Port == 0 || p.Requester == 0 {
-		t.Fatalf("%s: %+v %v", file, p, err)
+		t.Fatalf("%s: DecodePacket = %+v, %v, want this generation, a port and a requester", file, p, err)
 	}
 	if host := map[bool]string{true: "228.5.6.7", false: "10.77.0.1"}[p.Kind == Request]; p.Host != host || g != JCS13 && len(rest) > 0 {
-		t.Errorf("%s: host %s, %d bytes more", file, p.Host, len(rest))
+		t.Errorf("%s: host %s and %d trailing bytes, want %s and none", file, p.Host, len(rest), host)
 	}
 	if again, err := p.Encode(&Serializer{}); err != nil || !bytes.HasPrefix(b, again) {
-		t.Errorf("%s: written again it differs: %v", file, err)
+		t.Errorf("%s: the re-encoded packet differs (error: %v)", file, err)
 	}
 	slices.Sort(p.Regions)
 	return strings.Join(append([]string{p.Kind.String()}, p.Regions...), " ")
@@ -282,8 +282,8 @@ func textLiteral(s string) string {
 	return b.String()
 }
 
-// TestGoldensAreWhole: the goldens cover all operations and types of the protocol.
-func TestGoldensAreWhole(t *testing.T) {
+// TestGoldensCoverAllOperations: the goldens cover all operations and types of the protocol.
+func TestGoldensCoverAllOperations(t *testing.T) {
 	for dir, g := range goldens {
 		text, err := os.ReadFile(filepath.Join("testdata/golden", dir, "index.tsv"))
 		if err != nil {
@@ -294,7 +294,7 @@ func TestGoldensAreWhole(t *testing.T) {
 				continue
 			}
 			if n := strings.Count(string(text), "\t"+op.String()+" "); n == 0 || op == Update && n < 200 {
-				t.Errorf("%s: %d messages are %s", dir, n, op)
+				t.Errorf("%s: only %d messages are %s, want at least 1, or 200 for updates", dir, n, op)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func TestHostilePackets(t *testing.T) {
 		if !c.Whole || len(c.Stream) > maxPacket/2 {
 			continue
 		}
-		b := bombed(t, c.Stream)
+		b := packetWithRegionsValue(t, c.Stream)
 		var p *Packet
 		var err error
 		n := allocated(func() { p, _, err = DecodePacket(b, &Serializer{}) })
@@ -38,11 +38,11 @@ func TestHostilePackets(t *testing.T) {
 			t.Errorf("%s: %d bytes were allocated for a datagram of %d", c.Name, n, len(b))
 		}
 		if err == nil && len(p.Regions) > 0 || c.Denied && !errors.Is(err, javaser.ErrDenied) {
-			t.Errorf("%s: %v %v", c.Name, p, err)
+			t.Errorf("%s: DecodePacket = %v, %v, want no regions, and ErrDenied for a denied class", c.Name, p, err)
 		}
 		n = allocated(func() { _, _, err = DecodePacket(c.Stream, &Serializer{}) })
 		if !errors.Is(err, ErrProtocol) && !c.Denied || n > uint64(64<<10+64*len(b)) {
-			t.Errorf("%s instead of a message: %d bytes, %v", c.Name, n, err)
+			t.Errorf("%s as a whole datagram: allocated %d bytes, error %v; want bounded allocation and ErrProtocol", c.Name, n, err)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestHostileFields(t *testing.T) {
 	for i, f := range JCS4.attributes.class.Fields {
 		if f.Type == 'L' {
 			refs := fieldReader{fieldReader{o}.value("payload").(*javaser.Object)}.value("elementAttributes").(*javaser.Object).Parts[0].Refs
-			refs[i-4] = bomb // behind the four flags
+			refs[i-4] = bomb // the four flags come first, and are not in Refs
 		}
 	}
 	stream, err := javaser.Encode(o)
@@ -79,8 +79,8 @@ func TestHostileFields(t *testing.T) {
 	}
 }
 
-// TestCut truncates messages at every byte: no incomplete message is returned.
-func TestCut(t *testing.T) {
+// TestTruncatedMessages truncates messages at every byte: no incomplete message is returned.
+func TestTruncatedMessages(t *testing.T) {
 	for _, g := range Generations {
 		b, err := NewWriter(g, Serializer{}).Encode(put(g, "k", strings.Repeat("v", 300)))
 		if err != nil {
@@ -90,16 +90,16 @@ func TestCut(t *testing.T) {
 			m, err := NewReader(bytes.NewReader(b[4:n]), b[:4], Serializer{}).Next()
 			clean := err == io.EOF && n == 4 && !g.Framed // only the header of a stream
 			if m != nil || err == nil || err == io.EOF && !clean {
-				t.Fatalf("JCS %s, cut at %d of %d bytes: %v, %v", g.Name, n, len(b), m, err)
+				t.Fatalf("JCS %s, cut at %d of %d bytes: %v, %v; want an error and no message", g.Name, n, len(b), m, err)
 			}
 			if !g.Framed {
 				continue
 			}
-			cut := bytes.Clone(b[:n]) // and frames with the truncated length
+			cut := bytes.Clone(b[:n]) // also try a frame whose header declares the truncated length
 			cut[2], cut[3] = byte((n-4)>>8), byte(n-4)
 			var skip *SkippedError
 			if m, err := NewReader(bytes.NewReader(cut[4:]), cut[:4], Serializer{}).Next(); m != nil || n > 4 && !errors.As(err, &skip) {
-				t.Fatalf("JCS %s, a frame of %d of %d bytes: %v, %v", g.Name, n-4, len(b)-4, m, err)
+				t.Fatalf("JCS %s, a frame of %d of %d bytes: %v, %v; want a SkippedError", g.Name, n-4, len(b)-4, m, err)
 			}
 		}
 	}

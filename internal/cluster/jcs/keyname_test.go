@@ -10,7 +10,7 @@ import (
 	"lateral/javaser"
 )
 
-// TestKeyNames: every key has one name, and every text names one key.
+// KeyName and NamedKey are inverses, and group keys and malformed keys have no name.
 func TestKeyNames(t *testing.T) {
 	list, _, err := KeyOf(java(t, []any{"k"}))
 	if err != nil {
@@ -44,21 +44,21 @@ func TestKeyNames(t *testing.T) {
 	} {
 		name, ok := KeyName(key)
 		if name != want || !ok {
-			t.Errorf("%q is called %q (%v), want %q", key, name, ok, want)
+			t.Errorf("KeyName(%q) = %q, %v, want %q", key, name, ok, want)
 		}
 		if back := NamedKey(name); back != key {
-			t.Errorf("%q names %q, not %q", name, back, key)
+			t.Errorf("NamedKey(%q) = %q, want %q", name, back, key)
 		}
 	}
 	for what, key := range map[string]string{"a group's": cache.GroupKey("g", "k"), "another text of a number": cache.JavaKey('I', "042"), "no number": cache.JavaKey('B', "x"), "no stream": cache.JavaKey('O', "x"),
 		"of no kind": cache.JavaKey('?', "1"), "two streams": list + list[4:], "too long": cache.JavaKey('O', list[3:]+strings.Repeat("x", cache.MaxKey))} {
 		if name, ok := KeyName(key); ok {
-			t.Errorf("a key that is %s is called %q", what, name)
+			t.Errorf("KeyName (%s) = %q, want no name", what, name)
 		}
 	}
 }
 
-// FuzzKeyName: any text names one key, whose name is that text.
+// FuzzKeyName checks that KeyName(NamedKey(text)) returns text.
 func FuzzKeyName(f *testing.F) {
 	for _, s := range []string{"k", "java:Integer:42", "java:Integer:+42", "java:Double:1e+300", "java:String:java:Integer:42", "java:String:java:String:", "java:Character:65536", "java:Boolean:1",
 		"java:java.util.ArrayList:rO0ABXNyABNqYXZhLnV0aWwuQXJyYXlMaXN0eIHSHZnHYZ0DAAFJAARzaXpleHAAAAABdwQAAAABdAABa3g", "java:object:rO0ABXA", "java::", "java:String:rO0ABXQAAWs"} {
@@ -70,7 +70,7 @@ func FuzzKeyName(f *testing.F) {
 		}
 		key := NamedKey(text)
 		if name, ok := KeyName(key); name != text || !ok {
-			t.Errorf("%q names %q, which is called %q (%v)", text, key, name, ok)
+			t.Errorf("NamedKey(%q) = %q, whose KeyName is %q, %v; want the original text", text, key, name, ok)
 		}
 	})
 }

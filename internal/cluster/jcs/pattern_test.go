@@ -11,8 +11,8 @@ import (
 	"github.com/dlclark/regexp2/v2"
 )
 
-// TestPattern compares with String.matches of OpenJDK 17 (test/interop runs the same cases on
-// a real one).
+// Patterns match as String.matches does in OpenJDK 17. The tests in test/interop run the same cases
+// on a real JVM.
 func TestPattern(t *testing.T) {
 	defer regexp2.StopTimeoutClock()
 	texts := []string{"foo1", "bar1", "bar12", "a+b", "x\ny", "äöü", "[x]"}
@@ -41,7 +41,7 @@ func TestPattern(t *testing.T) {
 	}
 	for _, pattern := range []string{`[a-z&&[^f]]+`, `[a`, `a{2`, `a)|(b`, `(`, strings.Repeat("a", maxPattern+1)} {
 		if _, err := NewPattern(pattern); !errors.Is(err, ErrPattern) {
-			t.Errorf("%.20s: %v", pattern, err)
+			t.Errorf("NewPattern(%.20s) = %v, want ErrPattern", pattern, err)
 		}
 	}
 	slow, err := NewPattern(`(?=(a+)+$)(a|aa)+b`)
@@ -49,6 +49,6 @@ func TestPattern(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := slow.Match(strings.Repeat("a", 5000), time.Millisecond); err == nil {
-		t.Error("a match that takes ages has no end")
+		t.Error("a match with catastrophic backtracking did not time out")
 	}
 }

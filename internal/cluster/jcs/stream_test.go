@@ -38,7 +38,7 @@ func TestConnection(t *testing.T) {
 			var want []string
 			count := 200
 			if s.Key != "" {
-				count = 20 // because a key is derived for each one
+				count = 20 // deriving a key for each message is slow
 			}
 			for i := range count {
 				m := put(g, fmt.Sprint("k", i), "v")
@@ -48,13 +48,13 @@ func TestConnection(t *testing.T) {
 				case i%7 == 2:
 					m = &Message{Gen: g, Op: RemoveAll, Requester: 7, Hash: NoHash, Element: Element{Region: "alpha", Key: &javaser.String{S: "ALL"}}}
 				case i%7 == 3:
-					m.Key = &javaser.String{S: "bad \xff"} // it is refused without side effects
+					m.Key = &javaser.String{S: "bad \xff"} // Encode must reject this key without corrupting the stream
 				case i%7 == 4 && g.usesEnums:
 					m = &Message{Gen: g, Op: GetKeySet, Hash: NoHash, Element: Element{Region: "alpha"}}
 				}
 				b, err := w.Encode(m)
 				if bad := i%7 == 3; bad != (err != nil) {
-					t.Fatalf("%s %s: message %d: %v", g.Name, name, i, err)
+					t.Fatalf("%s %s: message %d: %v, want an error only for the invalid key", g.Name, name, i, err)
 				}
 				if err == nil {
 					wire = append(wire, b...)
@@ -73,7 +73,7 @@ func TestConnection(t *testing.T) {
 					}
 				}
 				if _, err := in.Next(); err != io.EOF {
-					t.Errorf("%s %s %s: at the end: %v", g.Name, name, how, err)
+					t.Errorf("%s %s %s: at the end: %v, want EOF", g.Name, name, how, err)
 				}
 			}
 		}
@@ -104,7 +104,7 @@ func TestStreamsAreReset(t *testing.T) {
 func TestFrameIsOnePiece(t *testing.T) {
 	b, err := NewWriter(JCS3, Serializer{}).Encode(put(JCS3, "k", "v"))
 	if err != nil || int(binary.BigEndian.Uint32(b)) != len(b)-4 {
-		t.Fatalf("%d bytes, %v", len(b), err)
+		t.Fatalf("Encode returned %d bytes, %v, want a length prefix and the whole body", len(b), err)
 	}
 }
 
@@ -121,21 +121,21 @@ func TestBadMessages(t *testing.T) {
 		r := NewReader(bytes.NewReader(append(bytes.Clone(b), good...)), nil, Serializer{})
 		var skipped *SkippedError
 		if _, err := r.Next(); !errors.As(err, &skipped) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want a SkippedError", name, err)
 		}
 		if m, err := r.Next(); err != nil || m.Op != Update {
-			t.Errorf("behind %s: %v, %v", name, m, err)
+			t.Errorf("message after %s = %v, %v, want the valid update", name, m, err)
 		}
 	}
 	for name, b := range map[string][]byte{"negative": {0xff, 0xff, 0xff, 0xff}, "huge": {0x7f, 0, 0, 0}, "empty": {0, 0, 0, 0}, "cut": {0, 0, 1, 0, 5}, "half a length": {0, 0}} {
 		_, err := NewReader(bytes.NewReader(b), nil, Serializer{}).Next()
 		var skipped *SkippedError
 		if err == nil || errors.As(err, &skipped) || err == io.EOF {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want an error that closes the connection", name, err)
 		}
 	}
 	if _, err := NewReader(bytes.NewReader([]byte("\x7f")), []byte(streamHead), Serializer{}).Next(); !errors.Is(err, javaser.ErrFormat) {
-		t.Errorf("a damaged stream: %v", err)
+		t.Errorf("a damaged stream: %v, want ErrFormat", err)
 	}
 }
 
@@ -150,7 +150,7 @@ func TestMessagesRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, err := ParseMessage(o); !errors.Is(err, ErrProtocol) {
-			t.Errorf("%s: %+v, %v", name, m, err)
+			t.Errorf("%s: %+v, %v, want ErrProtocol", name, m, err)
 		}
 	}
 	for name, m := range map[string]*Message{
@@ -159,21 +159,21 @@ func TestMessagesRefused(t *testing.T) {
 		"no operation":    {Gen: JCS3},
 	} {
 		if _, err := m.Object(); err == nil {
-			t.Errorf("%s was written", name)
+			t.Errorf("%s was encoded, want an error", name)
 		}
 	}
 	o, _ := put(JCS13, "k", "v").Object()
 	o.Parts[0].Prim[3] = 9
 	if _, err := ParseMessage(o); !errors.Is(err, ErrProtocol) {
-		t.Errorf("command 9: %v", err)
+		t.Errorf("command 9: %v, want ErrProtocol", err)
 	}
 	if m, err := ParseMessage(&javaser.Object{Class: JCS4.element.class, Parts: []javaser.Part{{Class: &javaser.Class{}}}}); !errors.Is(err, ErrProtocol) {
-		t.Errorf("an element as a message: %v, %v", m, err)
+		t.Errorf("an element as a message: %v, %v, want ErrProtocol", m, err)
 	}
 }
 
-// TestSerializers: streams sealed by other implementations can be opened, and damaged ones are
-// refused.
+// Each serializer opens what it has sealed. Another serializer or key does not, and GCM rejects an
+// altered message.
 func TestSerializers(t *testing.T) {
 	plain := []byte(strings.Repeat("java object stream ", 100))
 	for name, s := range serializers {
@@ -184,11 +184,11 @@ func TestSerializers(t *testing.T) {
 		one = one[4:]
 		two, _ := s.Seal(nil, plain)
 		if s.Key != "" && bytes.Equal(one[:ivSize], two[:ivSize]) {
-			t.Errorf("%s: two messages have one vector", name)
+			t.Errorf("%s: two messages share an initialisation vector", name)
 		}
 		fresh := Serializer{Compress: s.Compress, Key: s.Key, GCM: s.GCM}
 		if got, err := fresh.Open(one); err != nil || !bytes.Equal(got, plain) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Open did not return the original stream (error: %v)", name, err)
 		}
 		for other, o := range serializers {
 			if got, err := o.Open(one); other != name && other != "standard" && err == nil && bytes.Equal(got, plain) {
@@ -210,12 +210,12 @@ func TestSerializers(t *testing.T) {
 	b, _ := gcm.Seal(nil, plain)
 	b[len(b)/2] ^= 1
 	if _, err := gcm.Open(b); !errors.Is(err, ErrProtocol) {
-		t.Errorf("an altered message: %v", err)
+		t.Errorf("an altered message: %v, want ErrProtocol", err)
 	}
 }
 
-// TestBomb: a frame that would decompress to gigabytes is refused early.
-func TestBomb(t *testing.T) {
+// A frame or datagram that would decompress to more than the limit is rejected.
+func TestDecompressionIsBounded(t *testing.T) {
 	s := Serializer{Compress: true}
 	const most = 1 << 20
 	b, err := s.Seal(nil, make([]byte, 8*most))
@@ -243,7 +243,7 @@ func TestNewSerializer(t *testing.T) {
 	} {
 		s, err := NewSerializer(c.class, c.key, c.trans)
 		if err != nil || s.String() != c.want {
-			t.Errorf("%+v: %s, %v", c, &s, err)
+			t.Errorf("NewSerializer for %+v = %s, %v", c, &s, err)
 		}
 	}
 	for _, c := range []struct{ class, key, trans, why string }{
@@ -253,7 +253,7 @@ func TestNewSerializer(t *testing.T) {
 		{"com.example.Mine", "", "", "does not exist in JCS"},
 	} {
 		if _, err := NewSerializer(c.class, c.key, c.trans); err == nil || !strings.Contains(err.Error(), c.why) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("NewSerializer for %+v: %v, want an error with %q", c, err, c.why)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func TestSealedPackets(t *testing.T) {
 		}
 		got, rest, err := DecodePacket(append(b, section...), &s)
 		if err != nil || got.Port != 1 || string(rest) != section {
-			t.Errorf("%s: %+v, %q, %v", name, got, rest, err)
+			t.Errorf("%s: DecodePacket = %+v, %q, %v, want port 1 and the trailing section", name, got, rest, err)
 		}
 		old, _ := (&Packet{Gen: JCS2, Port: 3}).Encode(&s)
 		if got, _, err := DecodePacket(old, &s); err != nil || got.Gen != JCS2 || got.Port != 3 {
@@ -280,15 +280,15 @@ func TestSealedPackets(t *testing.T) {
 		}
 	}
 	if _, err := (&Packet{Gen: JCS13, Kind: Withdrawal}).Encode(&Serializer{}); err == nil {
-		t.Error("JCS 1.3 has no REMOVE")
+		t.Error("a REMOVE packet was encoded for JCS 1.3, which has none")
 	}
 }
 
-func TestOpens(t *testing.T) {
+func TestLooksLikeJCS(t *testing.T) {
 	for head, want := range map[string]bool{streamHead: true, "\x00\x00\x03\x45": true, "GET ": false, "LTR1": false, "\x16\x03\x01\x02": false,
 		"\x00\x00\x00\x00": false, "\xff\xff\xff\xff": false} {
 		if got := LooksLikeJCS([4]byte([]byte(head))); got != want {
-			t.Errorf("%q: %v", head, got)
+			t.Errorf("LooksLikeJCS(%q) = %v, want %v", head, got, want)
 		}
 	}
 	if cache.MaxValue >= MaxFrame {

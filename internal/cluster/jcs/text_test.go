@@ -41,7 +41,7 @@ func TestParse(t *testing.T) {
 		}
 		back, ok := Text(v)
 		if !ok || back != c.back {
-			t.Errorf("%s %s reads as %q, %v", c.kind, c.text, back, ok)
+			t.Errorf("Text of %s %s = %q, %v, want %q", c.kind, c.text, back, ok, c.back)
 		}
 		if again, err := Parse(c.kind, back); err != nil || again.Bytes != v.Bytes {
 			t.Errorf("%s %s: its own text is read as something else (%v)", c.kind, c.text, err)
@@ -59,12 +59,12 @@ func TestParseRefuses(t *testing.T) {
 		{"list", strings.Repeat("[", 100) + strings.Repeat("]", 100)}, {"list", "[" + strings.Repeat("0,", maxJSONItems) + "0]"}, {"list", strings.Repeat(" ", MaxJSON) + "[]"},
 	} {
 		if v, err := Parse(c[0], c[1]); !errors.Is(err, ErrText) {
-			t.Errorf("%s %.40s: %s, %v", c[0], c[1], TypeOf(v), err)
+			t.Errorf("Parse(%s, %.40s) = %s, %v, want ErrText", c[0], c[1], TypeOf(v), err)
 		}
 	}
 }
 
-func TestTextOfOthers(t *testing.T) {
+func TestTextOfUnusualValues(t *testing.T) {
 	text := func(p any) string {
 		v, err := Make(p)
 		if err != nil {
@@ -86,17 +86,17 @@ func TestTextOfOthers(t *testing.T) {
 		"a" + half:                                         "a" + half,
 	} {
 		if got := text(p); got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("Text = %s, want %s", got, want)
 		}
 		if strings.HasPrefix(want, "[") && !json.Valid([]byte(want)) {
-			t.Errorf("%s is no JSON", want)
+			t.Errorf("%s is not valid JSON", want)
 		}
 	}
 	if _, ok := Text(cache.Value{Bytes: "x", Form: cache.FormHash}); ok {
-		t.Error("a hash of Redis has a text")
+		t.Error("Text accepted a Redis hash")
 	}
 	if _, ok := Text(cache.Value{Bytes: "x", Form: cache.FormJava}); ok || TypeOf(cache.Value{Bytes: "x", Form: cache.FormJava}) != "unreadable" {
-		t.Error("what is no stream has a text")
+		t.Error("an invalid Java stream is not reported as unreadable")
 	}
 }
 
@@ -113,12 +113,12 @@ func TestTextIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s, ok := Text(v); ok || len(s) > 4*minText {
-		t.Errorf("%d bytes of text of %d, %v", len(s), len(v.Bytes), ok)
+		t.Errorf("Text returned %d bytes for a stream of %d, ok = %v; want a bounded failure", len(s), len(v.Bytes), ok)
 	}
 	for _, c := range hostile.Cases() {
 		v := cache.Value{Bytes: string(c.Stream), Form: cache.FormJava}
 		if s, ok := Text(v); ok && len(s) > max(minText, 8*len(c.Stream)) {
-			t.Errorf("%s: %d bytes of text of %d", c.Name, len(s), len(c.Stream))
+			t.Errorf("%s: Text returned %d bytes for a stream of %d, which exceeds the limit", c.Name, len(s), len(c.Stream))
 		}
 		TypeOf(v)
 	}
@@ -140,7 +140,7 @@ func FuzzParse(f *testing.F) {
 		}
 		s, ok := Text(v)
 		if !ok || TypeOf(v) != kind {
-			t.Fatalf("%s %q: %q, %v, %s", kind, text, s, ok, TypeOf(v))
+			t.Fatalf("%s %q: Text = %q, %v, type %s; want a text and the same type", kind, text, s, ok, TypeOf(v))
 		}
 		if again, err := Parse(kind, s); err != nil || again != v {
 			t.Fatalf("%s %q reads as %q, which is another value (%v)", kind, text, s, err)

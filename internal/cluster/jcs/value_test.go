@@ -48,20 +48,20 @@ func TestValues(t *testing.T) {
 	} {
 		v, err := ValueOf(java(t, c.java))
 		if err != nil || v.Form != c.form {
-			t.Errorf("%v: form %d, %v", c.java, v.Form, err)
+			t.Errorf("ValueOf(%v) has form %d, %v, want form %d", c.java, v.Form, err, c.form)
 		}
 		if p, ok := Read(v); !ok || !reflect.DeepEqual(p, c.read) {
-			t.Errorf("%v is read as %#v", c.java, p)
+			t.Errorf("Read(%v) = %#v, want %#v", c.java, p, c.read)
 		}
 		if text := strings.TrimSpace(Tree(v)); text != c.text {
-			t.Errorf("%v is shown as %q", c.java, text)
+			t.Errorf("Tree(%v) = %q, want %q", c.java, text, c.text)
 		}
 		back, err := Java(v)
 		if err != nil || javaser.Tree(back) != javaser.Tree(java(t, c.java)) {
 			t.Errorf("%v came back as %s (%v)", c.java, javaser.Tree(back), err)
 		}
 		if made, err := Make(c.java); err != nil || made != v {
-			t.Errorf("%v is made as %v (%v)", c.java, made, err)
+			t.Errorf("Make(%v) = %v, %v, want the result of ValueOf", c.java, made, err)
 		}
 		want, known := javaser.Hash(java(t, c.java), 1<<20)
 		if h, ok := Hash(v); ok != known || h != want {
@@ -69,13 +69,13 @@ func TestValues(t *testing.T) {
 		}
 	}
 	if v, err := Java(cache.Value{Bytes: "\xff"}); err != nil || javaser.Tree(v) != "byte[1] ff\n" {
-		t.Errorf("bytes that are no text: %v, %v", v, err)
+		t.Errorf("Java of invalid UTF-8 = %v, %v, want a byte array", v, err)
 	}
 	if _, err := Java(cache.Value{Bytes: "x", Form: cache.FormHash}); err == nil {
-		t.Error("a hash has become Java's")
+		t.Error("a Redis hash was converted to a Java value, want an error")
 	}
 	if _, err := Java(cache.Value{Bytes: "x", Form: cache.FormJava}); err == nil || !strings.HasPrefix(Tree(cache.Value{Bytes: "x", Form: cache.FormJava}), "not readable") {
-		t.Error("what is no stream was read")
+		t.Error("an invalid Java stream is not reported as unreadable")
 	}
 }
 
@@ -121,13 +121,13 @@ func TestKeys(t *testing.T) {
 		}
 		for _, bad := range []string{"\xff", cache.JavaKey('I', "x"), cache.JavaKey('B', "128"), cache.JavaKey('?', "1"), cache.JavaKey('O', "x"), cache.JavaKey('C', "70000")} {
 			if v, err := g.JavaKey("alpha", bad); err == nil {
-				t.Errorf("%s: %q has become %s", g.Name, bad, javaser.Tree(v))
+				t.Errorf("%s: JavaKey(%q) = %s, want an error", g.Name, bad, javaser.Tree(v))
 			}
 		}
 	}
 	for _, bad := range []javaser.Value{nil, JCS3.element.newObject(func(fieldRole) any { return nil }), JCS3.attr.newObject(func(fieldRole) any { return nil })} {
 		if key, _, err := KeyOf(bad); err == nil {
-			t.Errorf("%s has become %q", javaser.Tree(bad), key)
+			t.Errorf("KeyOf(%s) = %q, want an error", javaser.Tree(bad), key)
 		}
 	}
 }
@@ -146,13 +146,13 @@ func TestAttributes(t *testing.T) {
 			}
 			want := *e.Attr
 			if g.Root == JCS13.Root && life == 1500*time.Millisecond {
-				want.MaxLife = 2 * time.Second // never too early
+				want.MaxLife = 2 * time.Second // rounded up, so that the element never expires early
 			}
 			if g == JCS4 {
-				want.Size = 0 // it has none
+				want.Size = 0 // JCS 4 has no size field
 			}
 			if back.Cache() != want || !back.Created.Equal(created) || !back.Accessed.Equal(created.Add(7*time.Millisecond)) {
-				t.Errorf("%s, %v: %+v, %v", g.Name, life, back, back.Created)
+				t.Errorf("%s, TTL %v: round trip gave %+v, created %v; want %+v, created %v", g.Name, life, back, back.Created, want, created)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func TestAttributes(t *testing.T) {
 func TestStamp(t *testing.T) {
 	m := Message{Requester: -5, Element: Element{Attr: &Attributes{Created: time.UnixMilli(77)}}}
 	if s := m.Stamp(); s != cache.StampAt(77, cache.NodeID(0xfffffffffffffffb)) {
-		t.Error(s)
+		t.Errorf("Stamp = %v, want 77 ms and the requester as the node", s)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestForeign(t *testing.T) {
 		for _, m := range messages(t, b, serializerOf(path)) {
 			v, err := ValueOf(m.Value)
 			if want := strings.Contains(path, "custom"); m.Op == Update && (err != nil || len(ForeignClasses("k", v)) > 0 != want) {
-				t.Errorf("%s: %v, %v", path, ForeignClasses("k", v), err)
+				t.Errorf("%s: ForeignClasses = %v, %v, want some only in the custom captures", path, ForeignClasses("k", v), err)
 			}
 		}
 	})
@@ -193,7 +193,7 @@ func TestForeignNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, want := ForeignClasses("k", v), []string{"com.example.Person", "com.example.Mail", "[Lcom.example.Person;"}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("ForeignClasses = %v, want %v", got, want)
 	}
 	key, _, err := KeyOf(object("com.example.Key"))
 	if err != nil {
@@ -201,7 +201,7 @@ func TestForeignNames(t *testing.T) {
 	}
 	for _, k := range []string{key, cache.GroupKey("g", key)} {
 		if got := ForeignClasses(k, cache.Value{Bytes: "x"}); !slices.Equal(got, []string{"com.example.Key"}) {
-			t.Errorf("%v", got)
+			t.Errorf("ForeignClasses = %v, want com.example.Key", got)
 		}
 	}
 	var many []javaser.Value
@@ -209,7 +209,7 @@ func TestForeignNames(t *testing.T) {
 		many = append(many, object(fmt.Sprint("com.example.C", i)))
 	}
 	if v, err = ValueOf(javaser.List(many)); err != nil || len(ForeignClasses("k", v)) != maxForeign {
-		t.Errorf("%v, %v", ForeignClasses("k", v), err)
+		t.Errorf("ForeignClasses = %v, %v, want maxForeign names", ForeignClasses("k", v), err)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestRefusedClasses(t *testing.T) {
 		t.Error(err)
 	}
 	if s := Tree(v); !strings.HasPrefix(s, class.Name) {
-		t.Error(s)
+		t.Errorf("Tree = %q, want it to start with the class name", s)
 	}
 	key, _, err := KeyOf(o)
 	if err != nil {

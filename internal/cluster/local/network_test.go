@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestVisit: a connection that only measures the way is to its reader one that
-// was closed without a word; any other is read as it was written.
-func TestVisit(t *testing.T) {
+// A connection that starts with ProbeOpening reads as empty on the accepting side. Any other
+// connection is passed through unchanged.
+func TestProbeConnectionReadsAsEmpty(t *testing.T) {
 	ln, err := Machine{}.Listen("127.0.0.1", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -46,18 +46,18 @@ func TestVisit(t *testing.T) {
 		n, err := io.ReadFull(in, head[:])
 		rest, _ := io.ReadAll(in)
 		if got := string(head[:n]) + string(rest); got != want {
-			t.Errorf("%.8q (%d bytes) is read as %.8q (%d bytes), %v", say, len(say), got, len(got), err)
+			t.Errorf("%.8q (%d bytes) is read as %.8q (%d bytes), %v; want %d bytes", say, len(say), got, len(got), err, len(want))
 		}
 		if _, half := in.(interface{ CloseWrite() error }); !half {
-			t.Error("it can't be closed by half")
+			t.Error("the accepted connection has no CloseWrite method")
 		}
 		in.Close()
 		c.Close()
 	}
 }
 
-// TestProbeEnds: of a connection that never ends no more is discarded than a probe takes.
-func TestVisitEnds(t *testing.T) {
+// The listener discards only a bounded amount of data from a probe that never stops sending.
+func TestEndlessProbeIsBounded(t *testing.T) {
 	ln, err := Machine{}.Listen("127.0.0.1", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -79,10 +79,10 @@ func TestVisitEnds(t *testing.T) {
 	}
 	var head [4]byte
 	if n, err := io.ReadFull(in, head[:]); n != 0 || err != io.EOF {
-		t.Errorf("%d bytes, %v", n, err)
+		t.Errorf("read %d bytes, %v, want 0 and EOF", n, err)
 	}
 	in.Close()
-	<-sent // it is refused
+	<-sent // the sender fails once the connection is closed
 	c.Close()
 }
 

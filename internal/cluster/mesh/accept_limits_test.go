@@ -25,7 +25,7 @@ func TestHandshakeLimits(t *testing.T) {
 	var h handshakeLimiter
 	now := time.Date(2026, 11, 28, 0, 0, 0, 0, time.UTC)
 	addr := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
-	// begun tries n times and returns how many were begun, and the last refusal.
+	// begun attempts n handshakes, and returns how many were allowed and the last refusal.
 	begun := func(a netip.Addr, n int) (k int, last error) {
 		for range n {
 			if _, err := h.begin(a, now); err != nil {
@@ -37,13 +37,13 @@ func TestHandshakeLimits(t *testing.T) {
 		return k, last
 	}
 	if k, err := begun(addr(1), 1000); k != maxHandshakes || !errors.Is(err, errHandshakeRate) {
-		t.Errorf("one address: %d, %v", k, err)
+		t.Errorf("one address began %d handshakes, %v; want maxHandshakes and errHandshakeRate", k, err)
 	}
 	now = now.Add(time.Second)
 	if k, _ := begun(addr(1), 1000); k != handshakeRate {
-		t.Errorf("a second later: %d", k)
+		t.Errorf("%d handshakes allowed a second later, want handshakeRate", k)
 	}
-	for range 10 * maxHandshakes { // a member
+	for range 10 * maxHandshakes { // successful handshakes are not limited
 		proven, err := h.begin(addr(2), now)
 		if err != nil {
 			t.Fatal(err)
@@ -60,34 +60,34 @@ func TestHandshakeLimits(t *testing.T) {
 		}
 	}
 	if all != maxUnknown || !errors.Is(last, errHandshakeFlood) {
-		t.Errorf("many addresses: %d, %v", all, last)
+		t.Errorf("many addresses began %d handshakes, %v; want maxUnknown and errHandshakeFlood", all, last)
 	}
 	if len(h.sources) != maxHandshakeSources {
-		t.Errorf("%d addresses are remembered", len(h.sources))
+		t.Errorf("%d addresses are remembered, want maxHandshakeSources", len(h.sources))
 	}
 	if k, _ := begun(addr(2), 1); k != 1 {
 		t.Error("a flood of unauthenticated clients locks a member out")
 	}
 	now = now.Add(time.Second)
 	if k, err := begun(addr(3), 1); k != 1 {
-		t.Errorf("a new one, when the flood is over: %v", err)
+		t.Errorf("a new address was refused after the flood: %v", err)
 	}
 	if k, _ := begun(netip.MustParseAddr("127.0.0.1"), 10_000); k != 10_000 {
-		t.Errorf("this host itself: %d", k)
+		t.Errorf("loopback began %d handshakes, want all 10,000", k)
 	}
 	now = now.Add(-time.Hour)
 	if k, err := begun(addr(2), 1); k != 1 {
-		t.Errorf("a clock that was set back: %v", err)
+		t.Errorf("a member was refused after the clock was set back: %v", err)
 	}
 }
 
-// A costly guard counts the handshakes that it has to compute, and accepts one host.
-type costly struct {
+// A countingGuard counts the handshakes that it has to compute, and accepts one host.
+type countingGuard struct {
 	n      atomic.Int64
 	member netip.Addr
 }
 
-func (g *costly) Server(_ context.Context, raw net.Conn) (net.Conn, error) {
+func (g *countingGuard) Server(_ context.Context, raw net.Conn) (net.Conn, error) {
 	g.n.Add(1)
 	if _, err := io.ReadFull(raw, make([]byte, 4)); err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (g *costly) Server(_ context.Context, raw net.Conn) (net.Conn, error) {
 
 // A member that is killed during its handshake is not reported as unauthenticated.
 func TestInterruptedHandshake(t *testing.T) {
-	header := []byte{0x16, 3, 1, 0, 4} // of a record with four bytes
+	header := []byte{0x16, 3, 1, 0, 4} // the header of a four-byte TLS record
 	for name, x := range map[string]struct {
 		sent         []byte
 		reset, wrong bool
@@ -118,7 +118,7 @@ func TestInterruptedHandshake(t *testing.T) {
 				})
 				a.run()
 				defer a.close()
-				c := stranger(t, n, 4, a)
+				c := dialRaw(t, n, 4, a)
 				c.Write(x.sent)
 				if synctest.Wait(); x.reset {
 					n.Cut(at(1), at(4))
@@ -126,7 +126,7 @@ func TestInterruptedHandshake(t *testing.T) {
 				c.Close()
 				synctest.Wait()
 				if failed := a.counters.refused.Load(); failed != 1 || reported.Load() != x.wrong {
-					t.Errorf("%d handshakes failed; reported: %t", failed, reported.Load())
+					t.Errorf("%d handshakes failed; reported: %t; want 1, reported only if malformed", failed, reported.Load())
 				}
 			})
 		})
@@ -145,7 +145,7 @@ func (bareTLS) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 func TestHandshakeFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		g := &costly{member: at(2)}
+		g := &countingGuard{member: at(2)}
 		var told atomic.Pointer[string]
 		a := newStation(t, n, 1, 1, func(c *Config) {
 			c.Guard = g
@@ -169,20 +169,20 @@ func TestHandshakeFlood(t *testing.T) {
 		a.run()
 		answer := make([]byte, len(accessDeniedAlert))
 		for range 1000 {
-			c := stranger(t, n, 4, a)
+			c := dialRaw(t, n, 4, a)
 			c.Write(hello)
 			io.ReadFull(c, answer)
 			c.Close()       // as TLS does at an alert
 			synctest.Wait() // else the report of an earlier connection may come last
 		}
 		if k := g.n.Load(); k != maxHandshakes {
-			t.Errorf("%d handshakes were computed", k)
+			t.Errorf("%d handshakes were computed, want maxHandshakes", k)
 		}
 		if !bytes.Equal(answer, accessDeniedAlert[:]) {
-			t.Errorf("the last was answered % x", answer)
+			t.Errorf("the last connection received % x, want an access-denied alert", answer)
 		}
 		if s := told.Load(); s == nil || *s != errHandshakeRate.Error() {
-			t.Errorf("told: %v", s)
+			t.Errorf("reported refusal = %v, want errHandshakeRate", s)
 		}
 		b.knows(a)
 		b.run()

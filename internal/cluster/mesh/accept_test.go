@@ -22,7 +22,7 @@ import (
 
 // Whatever an unauthenticated client sends, it is refused and counted, and peers are not
 // delayed.
-func TestStrangers(t *testing.T) {
+func TestInvalidOpeningsAreRefused(t *testing.T) {
 	named := func(edit func(*hello)) []byte {
 		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 5}}
 		edit(h)
@@ -52,7 +52,7 @@ func TestStrangers(t *testing.T) {
 			n := memnet.New()
 			s := newStation(t, n, 1, 1)
 			s.run()
-			c := stranger(t, n, 2, s)
+			c := dialRaw(t, n, 2, s)
 			c.Write(b)
 			if what == "truncated" || what == "empty" || what == "random" {
 				c.(interface{ CloseWrite() error }).CloseWrite()
@@ -65,11 +65,11 @@ func TestStrangers(t *testing.T) {
 				}
 			}
 			if took := time.Since(began); took > 2*time.Second {
-				t.Errorf("%s: closed after %v", what, took)
+				t.Errorf("%s: closed after %v, want at most 2s", what, took)
 			}
 			synctest.Wait()
 			if got := s.counters.refused.Load(); what != "myself" && got != 1 {
-				t.Errorf("%s: %d refused", what, got)
+				t.Errorf("%s: %d refused, want 1", what, got)
 			}
 			if len(s.memberList.Linked()) != 0 || waiting(s) != 0 {
 				t.Errorf("%s: became a link", what)
@@ -80,8 +80,8 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestQuestion: a program that asks whether a member listens gets its answer, with and without
-// TLS; a connection that only starts in the same way is passed on whole.
+// A client that sends Config.Question receives Magic, with and without TLS. A connection that only
+// shares a prefix with the question goes to Config.Other with all its bytes.
 func TestQuestion(t *testing.T) {
 	const question = "\x00\x00\x00\x06lat?ra"
 	for name, guard := range map[string]Guard{"plain": nil, "TLS": noGuard{}} {
@@ -95,16 +95,16 @@ func TestQuestion(t *testing.T) {
 			s.run()
 			defer s.close()
 			for _, said := range []string{question, "\x00\x00\x00\x06latera"} {
-				c := stranger(t, n, 2, s)
+				c := dialRaw(t, n, 2, s)
 				io.WriteString(c, said)
 				got, err := io.ReadAll(c)
 				switch {
 				case said != question:
 					if head := <-other; head != said || len(got) > 0 {
-						t.Errorf("%s: another protocol is handed %q, the dialler %q", name, head, got)
+						t.Errorf("%s: Other received %q and the client %q, want the whole opening and nothing", name, head, got)
 					}
 				case string(got) != Magic || err != nil:
-					t.Errorf("%s: the answer is %q, %v", name, got, err)
+					t.Errorf("%s: the answer is %q, %v, want Magic", name, got, err)
 				}
 				c.Close()
 			}
@@ -119,13 +119,13 @@ type noGuard struct{}
 
 func (noGuard) Server(context.Context, net.Conn) (net.Conn, error) { return nil, errors.New("no TLS") }
 
-// A hello that arrives byte by byte is cut off after OpenTimeout.
-func TestDrip(t *testing.T) {
+// A connection whose hello arrives byte by byte is closed after OpenTimeout.
+func TestSlowHelloTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1)
 		s.run()
-		c := stranger(t, n, 2, s)
+		c := dialRaw(t, n, 2, s)
 		began := time.Now()
 		for _, x := range append([]byte(Magic), fr(frameHello, bytes.Repeat([]byte(" "), 1000))...) {
 			if _, err := c.Write([]byte{x}); err != nil {
@@ -134,7 +134,7 @@ func TestDrip(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if took := time.Since(began); took > 2200*time.Millisecond {
-			t.Errorf("cut after %v", took)
+			t.Errorf("connection closed after %v, want about 2s", took)
 		}
 		c.Close()
 		s.close()
@@ -153,12 +153,12 @@ func TestHalfOpen(t *testing.T) {
 		var silent []net.Conn
 		for range 3 {
 			for i := range 100 {
-				silent = append(silent, stranger(t, n, 3+i/20, a))
+				silent = append(silent, dialRaw(t, n, 3+i/20, a))
 			}
 			synctest.Wait() // the backlog is 128
 		}
 		if k := waiting(a); k != maxHalfOpen {
-			t.Errorf("%d are waited for", k)
+			t.Errorf("%d half-open connections, want maxHalfOpen", k)
 		}
 		b.knows(a)
 		b.run()
@@ -167,7 +167,7 @@ func TestHalfOpen(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		if k := waiting(a); k != 0 {
-			t.Errorf("%d are still waited for", k)
+			t.Errorf("%d half-open connections after the timeout, want 0", k)
 		}
 		for _, c := range silent {
 			c.Close()
@@ -178,32 +178,32 @@ func TestHalfOpen(t *testing.T) {
 }
 
 // Too many connections from one address displace only connections of that address.
-func TestHalfOpenFromOne(t *testing.T) {
+func TestHalfOpenLimitPerAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		a.run()
-		slow := stranger(t, n, 3, a) // a real peer on a slow line
+		slow := dialRaw(t, n, 3, a) // a real peer on a slow line
 		defer slow.Close()
 		for range 10 {
 			for range 100 {
-				c := stranger(t, n, 4, a)
+				c := dialRaw(t, n, 4, a)
 				defer c.Close()
 			}
 			synctest.Wait()
 		}
 		if k := waiting(a); k != maxHalfOpenPerAddr+1 {
-			t.Errorf("%d are waited for", k)
+			t.Errorf("%d half-open connections, want maxHalfOpenPerAddr+1", k)
 		}
 		slow.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if _, err := slow.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("another's connection: %v", err)
+			t.Errorf("Read on the other address's connection: %v, want it still open", err)
 		}
 		a.close()
 	})
 }
 
-// What a linked peer sends can end only its own link.
+// An invalid frame closes the sender's link and affects no other link.
 func TestBadFramesEndTheLink(t *testing.T) {
 	for i, bad := range [][]byte{
 		{0, 0, 0, 0, 0}, {99, 0, 0, 0, 0}, fr(frameHello, []byte("{}")), fr(frameResume, []byte{0}, uint64(0)),
@@ -226,7 +226,7 @@ func TestBadFramesEndTheLink(t *testing.T) {
 			}
 			synctest.Wait()
 			if a.countersOf()["protocol_errors"] != 1 {
-				t.Errorf("number %d, % .40x: %v; sent%s", i, bad, a.countersOf(), last)
+				t.Errorf("case %d, % .40x: counters %v, want 1 protocol error; frames sent:%s", i, bad, a.countersOf(), last)
 			}
 			if b.user.Gaps+a.user.Gaps != 0 {
 				t.Errorf("number %d: a region was emptied", i)
@@ -246,18 +246,18 @@ func TestHealthCheck(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1, func(c *Config) {
 			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			c.Other = func(context.Context, net.Conn, []byte) { t.Error("it is taken for a Java node") }
+			c.Other = func(context.Context, net.Conn, []byte) { t.Error("a health check was treated as a Java node") }
 		})
 		s.run()
 		for _, say := range []string{"", "GET /health HTTP/1.1\r\n\r\n", "HEAD / HTTP/1.0\r\n\r\n", "OPTIONS / HTTP/1.0\r\n\r\n"} {
-			c := stranger(t, n, 2, s)
+			c := dialRaw(t, n, 2, s)
 			io.WriteString(c, say)
 			c.Close()
 		}
 		synctest.Wait()
 		s.close()
 		if log.Len() != 0 || s.countersOf()["refused"] != 4 {
-			t.Errorf("%d refused, log: %s", s.countersOf()["refused"], log.String())
+			t.Errorf("%d connections refused, want 4 and an empty log; log: %s", s.countersOf()["refused"], log.String())
 		}
 	})
 }

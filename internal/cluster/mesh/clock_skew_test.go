@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// A clock may jump between a heartbeat and the frontier that follows it.
+// A frontier that is more than MaxSkew ahead does not advance the local clock. The peer's clock may
+// jump between a heartbeat and the frontier that follows it.
 func TestFrontierAheadIsIgnored(t *testing.T) {
 	for ahead, followed := range map[time.Duration]bool{400 * time.Millisecond: true, 10 * time.Second: false} {
 		l, stop := loneLink()
@@ -23,7 +24,7 @@ func TestFrontierAheadIsIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := clock.Ahead(now.UnixMilli()) > 0; got != followed {
-			t.Errorf("%v ahead: followed is %v", ahead, got)
+			t.Errorf("frontier %v ahead: clock advanced = %v, want %v", ahead, got, followed)
 		}
 	}
 }

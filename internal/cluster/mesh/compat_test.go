@@ -11,8 +11,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A removal that won against a later write has two versions. An old peer, which supports only
-// one, is sent the first.
+// A removal that won against a later write has two stamps. An old peer supports only one, and is
+// sent the removal's original stamp.
 func TestRemovalToOldPeer(t *testing.T) {
 	removed, won := cache.StampAt(5, 1), cache.StampAt(9, 2)
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Attr: &cache.Attributes{Written: removed}, Stamp: won, State: cache.Tombstone}}
@@ -39,9 +39,9 @@ func TestCollectionsToOldPeer(t *testing.T) {
 		return got
 	}
 	if e := sent(collection.Hash).Element; e.Value.Form != cache.FormHash || fields.Count(e.Value.Bytes) != 1 || !written.Before(e.Stamp) {
-		t.Errorf("a hash is sent as %+v", e)
+		t.Errorf("a hash is sent as %+v, want FormHash with one field and a later stamp", e)
 	}
 	if c := sent(collection.Set); c.Op != cache.Remove || c.Element.Stamp != floor {
-		t.Errorf("a set is sent as %+v", c)
+		t.Errorf("a set is sent as %+v, want a removal at the set's floor", c)
 	}
 }

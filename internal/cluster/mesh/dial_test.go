@@ -17,7 +17,7 @@ import (
 
 // A peer that is known by its address, and whose id becomes known while it is dialled, is
 // linked by that dial: the larger id does not start waiting for a dial by the peer.
-func TestNamedWhileDialled(t *testing.T) {
+func TestPeerIdentifiedDuringDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 50 * time.Millisecond
 		n := memnet.New()
@@ -38,7 +38,7 @@ func TestNamedWhileDialled(t *testing.T) {
 
 // Dialling an address of a peer that is already linked binds the address to that peer,
 // whichever side keeps its link: no other member is expected there afterwards.
-func TestLedToLinked(t *testing.T) {
+func TestDialBindsAddressOfLinkedPeer(t *testing.T) {
 	for _, ids := range [][2]cache.NodeID{{1, 2}, {2, 1}} {
 		for what, former := range map[string]cache.NodeID{"an address": 0, "a former life": 77} {
 			inBubble := func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestLedToLinked(t *testing.T) {
 				a.book.mu.Lock()
 				defer a.book.mu.Unlock()
 				if a.book.bound[b.addr] != b.id {
-					t.Errorf("%d has a link with %d and does not find out that it reaches it as %s", a.id, b.id, what)
+					t.Errorf("node %d did not bind the address to its linked peer %d (dialled as %s)", a.id, b.id, what)
 				}
 			}
 			t.Run(fmt.Sprint(ids, what), func(t *testing.T) { synctest.Test(t, inBubble) })
@@ -89,14 +89,14 @@ func TestRestartedPeerCausesNoAdvice(t *testing.T) {
 			b.close()
 			synctest.Wait()
 			if strings.Contains(log.String(), "AdvertiseHost") == sameHost || strings.Contains(log.String(), "has restarted") {
-				t.Errorf("same host: %t:\n%s", sameHost, &log)
+				t.Errorf("same host: %t; want advice on AdvertiseHost only for another host, and no restart message:\n%s", sameHost, &log)
 			}
 		})
 	}
 }
 
-// The row contains no failure for an address that is not dialled any more.
-func TestReasonLetGo(t *testing.T) {
+// A node's row of the link matrix drops the failure of an address that is no longer dialled.
+func TestDialFailureIsDroppedFromRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2)
@@ -111,14 +111,14 @@ func TestReasonLetGo(t *testing.T) {
 			a.book.poke()
 			time.Sleep(time.Second)
 			if down := b.memberList.ensure(a.id).matrixRow().Down; len(down) != len(fixed) {
-				t.Errorf("%d addresses are dialled, and the row has: %v", len(fixed), down)
+				t.Errorf("want %d failures in the row, got %v", len(fixed), down)
 			}
 		}
 	})
 }
 
 // The LinkHistory tells whether a link is the first, replaces another, or follows a gap.
-func TestMeeting(t *testing.T) {
+func TestLinkHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		var met []LinkHistory
@@ -139,12 +139,13 @@ func TestMeeting(t *testing.T) {
 		settled(t, 10*time.Second, a, b)
 		time.Sleep(time.Second)
 		if want := []LinkHistory{FirstLink, ReplacedLink, Reconnected}; !slices.Equal(met[:min(3, len(met))], want) {
-			t.Errorf("%v, want %v", met, want)
+			t.Errorf("link history = %v, want %v", met, want)
 		}
 	})
 }
 
-// What is under way on a link is lost when that is replaced: requests of exact regions, and published messages.
+// Redialling a linked peer must keep the link. Replacing it would lose the requests of exact
+// regions and the published messages that are in flight.
 func TestDialAgainKeepsTheLink(t *testing.T) {
 	for _, ids := range [][2]cache.NodeID{{1, 2}, {2, 1}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -160,7 +161,7 @@ func TestDialAgainKeepsTheLink(t *testing.T) {
 			a.book.mu.Unlock()
 			time.Sleep(3 * redialInterval)
 			if a.counters.dialled.Load() == dialled || a.memberList.ensure(b.id).Link() != first {
-				t.Errorf("%d has dialled %d %d times, and its link has ended with: %v", a.id, b.id, a.counters.dialled.Load()-dialled, first.endReason())
+				t.Errorf("node %d redialled node %d %d times, link error %v; want a redial that keeps the link", a.id, b.id, a.counters.dialled.Load()-dialled, first.endReason())
 			}
 			a.close()
 			b.close()

@@ -42,7 +42,7 @@ func skipRows(t *testing.T, in *connReader) (FrameType, []byte) {
 	for {
 		ft, p, err := readFrame(in, nil)
 		if err != nil {
-			t.Fatalf("%v", err)
+			t.Fatalf("reading a frame: %v", err)
 		}
 		if ft != frameRow && ft != frameBeat && ft != frameReckon && ft != frameFront && ft != frameLoaded && ft != frameHealth {
 			return ft, p
@@ -55,13 +55,13 @@ func TestDumpInDoc(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		said, heard := readDump(t)
 		if len(said) < 200 || len(heard) < 300 {
-			t.Fatalf("%d and %d bytes are in the dump", len(said), len(heard))
+			t.Fatalf("%d and %d bytes are in the dump, want at least 200 and 300", len(said), len(heard))
 		}
 		n := memnet.New()
 		s := newStation(t, n, 2, 2, func(c *Config) { c.Service = "groupware" })
 		s.remove(s.user, "old")
 		s.run()
-		c := stranger(t, n, 1, s)
+		c := dialRaw(t, n, 1, s)
 		if _, err := c.Write(said); err != nil {
 			t.Fatal(err)
 		}
@@ -70,13 +70,13 @@ func TestDumpInDoc(t *testing.T) {
 			ft, p := skipRows(t, in)
 			f := AppendFrame(nil, ft, p)
 			if !bytes.HasPrefix(left, f) {
-				t.Fatalf("the %s that a node sends is\n% x %q\nthe comment goes on with\n% x", ft, f, p, left[:min(len(left), len(f))])
+				t.Fatalf("the %s that a node sends is\n% x %q\nthe package comment has\n% x", ft, f, p, left[:min(len(left), len(f))])
 			}
 			left = left[len(f):]
 		}
 		synctest.Wait()
 		if got := s.memberList.ensure(1).acked.Load(); got != 1 {
-			t.Errorf("acknowledged are %d changes", got)
+			t.Errorf("%d changes acknowledged, want 1", got)
 		}
 		s.close()
 		c.Close()

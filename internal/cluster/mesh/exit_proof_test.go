@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// emptyLayer makes a station one that has an order.
+// emptyLayer is a stub layer with a hello, so that the station appears to have ordered replication.
 type emptyLayer struct{ noLayer }
 
 func (emptyLayer) Hello() json.RawMessage { return json.RawMessage("{}") }
@@ -144,7 +144,8 @@ type proxiedConn struct{ net.Conn }
 
 func (proxiedConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: at(1).AsSlice(), Port: 1} }
 
-// The dialler cannot tell the death of the listener from that of a proxy in between.
+// A process behind a proxy is never reported as exited, because the dialler cannot distinguish the
+// listener's exit from the proxy's.
 func TestProxyProvesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedPair(t, func(c *Config) {
@@ -166,7 +167,7 @@ func FuzzLifeline(f *testing.F) {
 	f.Fuzz(func(t *testing.T, opening []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWatchedPair(t)
-			l, conn := w.listener.memberList.Links()[0], stranger(t, w.net, 3, w.listener)
+			l, conn := w.listener.memberList.Links()[0], dialRaw(t, w.net, 3, w.listener)
 			conn.Write(AppendFrame([]byte(Magic), frameLifeline, opening))
 			conn.Read(make([]byte, maxControl))
 			conn.Close()

@@ -31,10 +31,11 @@ func (void) SetReadDeadline(time.Time) error    { return nil }
 func (void) SetWriteDeadline(t time.Time) error { return nil }
 func (void) Close() error                       { return nil }
 
-// loneLink returns a link without loops: the test passes frames to it.
+// loneLink returns a link whose read and write loops are not running, so that the test can pass
+// frames to it directly.
 func loneLink() (*Link, func()) {
 	regions := []Region{fake.NewRegion("User", false), fake.NewRegion("State", true)}
-	b := newBook(1)
+	b := newFakeDirectory(1)
 	b.closed = true
 	m := New(Config{ID: 1, Node: 0x100, Receive: true, Log: changelog.New(0x100, 64<<10), Directory: b,
 		Regions: func() []Region { return regions },
@@ -135,15 +136,16 @@ func FuzzFrames(f *testing.F) {
 		l, stop := loneLink()
 		defer stop()
 		if err := feed(l, stream); err == nil {
-			t.Fatal("a stream without an end")
+			t.Fatal("feed returned nil, want EOF or a protocol error")
 		}
 		if n := l.peer.received.Load(); n == most {
-			t.Error("a number was made of nothing")
+			t.Error("the count of received changes has jumped to the maximum uint64")
 		}
 	})
 }
 
-// Each frame type alone, so that the fuzzer need not discover headers.
+// FuzzPayload fuzzes the payload of a single frame, so that the fuzzer need not discover valid
+// headers.
 func FuzzPayload(f *testing.F) {
 	for _, s := range extremes() {
 		if len(s) >= HeaderSize {
@@ -161,7 +163,8 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-// The first bytes of an unauthenticated peer, on both sides of a connection.
+// FuzzHello checks that an unauthenticated peer's first bytes cause no panic, and that no invalid
+// hello is accepted.
 func FuzzHello(f *testing.F) {
 	good := appendJSON(nil, frameHello, &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 5, Host: "h"}, Regions: []regionInfo{{Name: "r", Mode: "m"}}})
 	for _, s := range append(extremes(), good, good[:len(good)-1], fr(frameHello, []byte(`{"version":1e99}`)), fr(frameHello, []byte(`{"id":"-1"}`)),
@@ -176,7 +179,7 @@ func FuzzHello(f *testing.F) {
 			return
 		}
 		if err := l.m.checkHello(h); err == nil && (len(h.Host) > MaxName || h.ID == 0 || h.Cluster != l.m.c.Cluster) {
-			t.Errorf("%+v is welcome", h)
+			t.Errorf("checkHello accepted the invalid hello %+v", h)
 		}
 	})
 }
@@ -185,12 +188,12 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 	head := []byte{byte(frameChanges), 4, 0, 0, 0} // 64 MiB
 	_, buf, err := readFrame(io.MultiReader(bytes.NewReader(head), strings.NewReader("abc")), nil)
 	if err != io.ErrUnexpectedEOF || cap(buf) > 2*firstPiece {
-		t.Errorf("%d bytes for 3 that came, %v", cap(buf), err)
+		t.Errorf("allocated %d bytes for 3 received, %v; want a small buffer and ErrUnexpectedEOF", cap(buf), err)
 	}
 	big := bytes.Repeat([]byte("x"), 5<<20)
 	ft, buf, err := readFrame(bytes.NewReader(AppendFrame(nil, frameChanges, big)), nil)
 	if ft != frameChanges || !bytes.Equal(buf, big) || err != nil {
-		t.Errorf("%s of %d bytes, %v", ft, len(buf), err)
+		t.Errorf("read %s of %d bytes, %v; want the whole 5 MiB frame", ft, len(buf), err)
 	}
 	for _, f := range knownFrames {
 		if f == nil {
@@ -199,7 +202,7 @@ func TestReadFrameAllocatesWhatArrives(t *testing.T) {
 		ft := f.Type
 		head := AppendHeader(nil, ft, f.Limit+1)
 		if _, _, err := readFrame(bytes.NewReader(head), nil); err == nil || !strings.Contains(err.Error(), "at most") {
-			t.Errorf("%s: one byte too many: %v", ft, err)
+			t.Errorf("%s: one byte too many: %v, want a size error", ft, err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // Heartbeats are sent together with other frames if there are any, and otherwise alone, once
 // per interval.
-func TestBeatsRide(t *testing.T) {
+func TestHeartbeatsPiggyback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Hour })
@@ -65,7 +65,7 @@ func TestBeatsRide(t *testing.T) {
 			}
 		}
 		if alone != 5 || rode < puts*300/1000 || rode > puts/2+1 {
-			t.Errorf("%d heartbeats in 5.5 s, then %d with %d changes", alone, rode, puts)
+			t.Errorf("%d heartbeats in 5.5 s, then %d with %d changes; want 5, then 6 to 11", alone, rode, puts)
 		}
 	})
 }

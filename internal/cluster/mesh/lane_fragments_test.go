@@ -16,7 +16,8 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// Wherever the ordered lane is cut, its frames are handled whole and in order.
+// The frames of the ordered lane are handled whole and in order, however they are split into
+// fragments.
 func TestFragmentsAreReassembled(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -50,9 +51,9 @@ func TestFragmentsAreReassembled(t *testing.T) {
 	}
 }
 
-// For any two reports, no node overrules a peer that overrules it, and two that exclude each
-// other do not both hold their clients back.
-func TestRulingsMatch(t *testing.T) {
+// Two peers reach compatible verdicts from any pair of health reports. They never both block their
+// clients, and an exclusion blocks one side unless both ignore it.
+func TestExclusionVerdictsAreCompatible(t *testing.T) {
 	var reports []healthReport
 	for bits := range 8 {
 		for others := range 3 {
@@ -75,7 +76,7 @@ func TestRulingsMatch(t *testing.T) {
 			holdsB := a.Excluded != "" && ofB == obey || ofA == overrule
 			excluded := a.Excluded+b.Excluded != ""
 			if holdsA && holdsB || excluded && !holdsA && !holdsB && (ofA != ignore || ofB != ignore) {
-				t.Errorf("%+v rules %d, %+v rules %d", a, ofA, b, ofB)
+				t.Errorf("incompatible verdicts: %+v decides %d, %+v decides %d", a, ofA, b, ofB)
 			}
 		}
 	}

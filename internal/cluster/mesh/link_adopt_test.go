@@ -35,12 +35,12 @@ func TestOverlapIsSkipped(t *testing.T) {
 	}
 	state, _ := l.m.c.Region("State")
 	if got := fmt.Sprint(state.(*fake.Region).Ops()); got != "[put 1 put 2 put 3 put 4 put 5 put 6]" || l.peer.received.Load() != 6 {
-		t.Errorf("%s; %d are counted", got, l.peer.received.Load())
+		t.Errorf("applied %s and counted %d, want puts 1 to 6 once each", got, l.peer.received.Load())
 	}
 }
 
-// A link replaces another only after that one has ended, because its resume must include the
-// old link's last change.
+// A new link is adopted only after the old link has closed, because the resume position must
+// include the old link's last change.
 func TestAdoptionWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, stop := loneLink()
@@ -50,18 +50,18 @@ func TestAdoptionWaits(t *testing.T) {
 			return m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: dial}, &hello{identity: identity{ID: 2}}, newConnReader(void{}))
 		}
 		if err := m.adopt(next(0)); !errors.Is(err, errDuplicate) {
-			t.Errorf("an earlier dial: %v", err)
+			t.Errorf("adopting an earlier dial: %v, want errDuplicate", err)
 		}
 		l, done := next(2), make(chan error, 1)
 		go func() { done <- m.adopt(l) }()
 		synctest.Wait()
 		if len(done) != 0 || old.peer.Link() != old || old.Out.goaway == "" {
-			t.Fatal("the old one has not ended")
+			t.Fatal("adopt must send a goaway on the old link and wait for it to close")
 		}
 		old.peer.received.Store(5)
 		close(old.done)
 		if err := <-done; err != nil || old.peer.Link() != l || l.resumePayload()[8] != 5 {
-			t.Errorf("%v, resume % x", err, l.resumePayload())
+			t.Errorf("adopt = %v, resume % x; want the new link to resume at 5", err, l.resumePayload())
 		}
 		// what still arrives on the old link must not change the peer's state
 		m.handleLinkDown(old)
@@ -71,7 +71,7 @@ func TestAdoptionWaits(t *testing.T) {
 		m.closing = true
 		close(l.done)
 		if err := m.adopt(next(3)); !errors.Is(err, cache.ErrClosed) {
-			t.Errorf("while leaving: %v", err)
+			t.Errorf("adopt during shutdown = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -98,14 +98,14 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 		}()
 		time.Sleep(2 * old.m.c.OpenTimeout)
 		if len(done) != 0 {
-			t.Fatal("did not wait")
+			t.Fatal("dial returned before the old link had closed")
 		}
 		close(old.done)
 		r := <-done
 		if r.err != nil || old.peer.Link() != r.l {
-			t.Fatalf("%v", r.err)
+			t.Fatalf("the dialled link was not adopted (error: %v)", r.err)
 		}
-		if _, _, err := readFrame(r.l.in, nil); err != nil { // the peer's resume: no deadline is left
+		if _, _, err := readFrame(r.l.in, nil); err != nil { // read the peer's resume frame; the deadline must have been cleared
 			t.Error(err)
 		}
 		r.l.conn.Close()
@@ -113,7 +113,7 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 }
 
 // A goodbye is not delayed by a peer that keeps sending.
-func TestGoodbyeToATalker(t *testing.T) {
+func TestShutdownWithBusyPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1)
@@ -134,7 +134,7 @@ func TestGoodbyeToATalker(t *testing.T) {
 		time.AfterFunc(10*time.Second, func() { c.Close() })
 		s.close()
 		if took := time.Since(began); took > 2*goawayTimeout {
-			t.Errorf("leaving took %v", took)
+			t.Errorf("shutdown took %v, want at most twice goawayTimeout", took)
 		}
 		<-ended
 		c.Close()
@@ -162,7 +162,7 @@ func TestAdoptionsQueue(t *testing.T) {
 			}
 		}
 		if l := old.peer.Link(); l.dialNumber() != 7 {
-			t.Errorf("dial %d is kept", l.dialNumber())
+			t.Errorf("dial %d is kept, want the latest, 7", l.dialNumber())
 		}
 	})
 }
@@ -173,12 +173,12 @@ func TestLinkCanBeEndedBeforeItRuns(t *testing.T) {
 		a := newStation(t, n, 1, 1)
 		a.On.Adopted.Add(func(l *Link) { l.End(io.ErrClosedPipe) })
 		a.run()
-		c, began := stranger(t, n, 3, a), time.Now()
+		c, began := dialRaw(t, n, 3, a), time.Now()
 		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 103, Node: 3 << 8, Host: "h3"}, Receive: true, Dial: 1}
 		c.Write(appendJSON([]byte(Magic), frameHello, h))
 		io.Copy(io.Discard, c)
 		if lasted := time.Since(began); lasted > time.Second {
-			t.Errorf("the link has lasted for %v", lasted)
+			t.Errorf("the link has lasted for %v, want it closed within a second", lasted)
 		}
 		c.Close()
 		a.close()

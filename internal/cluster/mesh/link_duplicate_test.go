@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// oneEach fails unless every pair has exactly one connection, on which both ends agree.
-func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
+// checkOneLinkPerPair fails unless every pair has exactly one connection, on which both ends agree.
+func checkOneLinkPerPair(t *testing.T, n *memnet.Net, stations ...*station) {
 	t.Helper()
 	if got, want := len(n.Established()), len(stations)*(len(stations)-1)/2; got != want {
 		t.Errorf("%d connections, want %d: %v", got, want, n.Established())
@@ -28,7 +28,7 @@ func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
 			}
 			la, lb := a.memberList.ensure(b.id).Link(), b.memberList.ensure(a.id).Link()
 			if la == nil || lb == nil || la.conn.LocalAddr().String() != lb.conn.RemoteAddr().String() || la.outbound == lb.outbound {
-				t.Errorf("%d and %d do not speak of the same link", a.id, b.id)
+				t.Errorf("nodes %d and %d do not agree on their link", a.id, b.id)
 			}
 		}
 	}
@@ -61,11 +61,11 @@ func TestSimultaneousDials(t *testing.T) {
 			took := settled(t, time.Second, all...)
 			time.Sleep(3 * time.Second) // until all pending dials have ended
 			settled(t, 0, all...)
-			oneEach(t, n, all...)
+			checkOneLinkPerPair(t, n, all...)
 			for _, s := range all {
 				// the replacement of a link is not an outage
 				if trace := fmt.Sprint(s.book.trace); strings.Contains(trace, "false") {
-					t.Errorf("the directory of %d heard %s", s.id, trace)
+					t.Errorf("the directory of node %d recorded %s, want no link-down event", s.id, trace)
 				}
 			}
 			if t.Failed() {
@@ -92,29 +92,29 @@ func TestGraceSavesDials(t *testing.T) {
 			s.run()
 		}
 		if took := settled(t, time.Second, all...); took > 10*time.Millisecond {
-			t.Errorf("settled after %v", took)
+			t.Errorf("settled after %v, want at most 10ms", took)
 		}
 		for _, s := range all {
 			dials += s.counters.dialled.Load()
 		}
-		for _, s := range all { // only now: the end of a link can cause a dial
+		for _, s := range all { // close only after counting, because closing a link can cause a dial
 			s.close()
 		}
 		if dials != 6 {
-			t.Errorf("%d dials for 6 links", dials)
+			t.Errorf("%d dials for 6 links, want 6", dials)
 		}
 	})
 }
 
-// A static address is pursued as an address until it has led to an id. The new pursuit by id
-// must not cost the link that revealed the id.
+// A static peer is dialled by address until its id is known, and by id afterwards. The switch must
+// keep the link that revealed the id.
 func TestStaticAddressIsOneLink(t *testing.T) {
 	for seed := range 30 {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			a, b := newStation(t, n, 1, cache.NodeID(1+seed%2)), newStation(t, n, 2, cache.NodeID(2-seed%2))
 			if a.id == b.id {
-				t.Fatal(a.id)
+				t.Fatalf("both stations have the id %v", a.id)
 			}
 			a.book.fixed = []Peer{{Addrs: []string{b.addr}, Receive: true}, {Addrs: []string{a.addr}, Receive: true}}
 			a.run()
@@ -123,9 +123,9 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 			since := a.memberList.ensure(b.id).Link().since
 			time.Sleep(3 * time.Second)
 			settled(t, 0, a, b)
-			oneEach(t, n, a, b)
+			checkOneLinkPerPair(t, n, a, b)
 			if l := a.memberList.ensure(b.id).Link(); !l.since.Equal(since) || a.counters.dialled.Load() != 2 {
-				t.Errorf("the link is from %v, not %v; %d dials", l.since, since, a.counters.dialled.Load())
+				t.Errorf("link up since %v, want %v; %d dials, want 2", l.since, since, a.counters.dialled.Load())
 			}
 			a.close()
 			b.close()
@@ -133,7 +133,7 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 	}
 }
 
-// prefer is a strict order that both ends compute alike.
+// isPreferredLink is a strict order, and both ends of a link compute the same result.
 func TestPreferIsSymmetric(t *testing.T) {
 	mk := func(own, peer, dial uint64, out bool) *Link {
 		l := &Link{outbound: out, ownHello: hello{identity: identity{ID: id(own)}}, peerHello: hello{identity: identity{ID: id(peer)}}}
@@ -173,13 +173,13 @@ func TestRefusedDuplicateIsNoLink(t *testing.T) {
 		settled(t, time.Second, a, b)
 		for range 3 {
 			if _, err := b.dial(t.Context(), a.addr, a.id, b.dialer.acquirePermit(t.Context())); fmt.Sprint(err) != a.addr+": "+errDuplicate.Error() {
-				t.Errorf("%v", err)
+				t.Errorf("dial = %v, want errDuplicate", err)
 			}
 		}
 		time.Sleep(time.Second)
-		oneEach(t, n, a, b)
+		checkOneLinkPerPair(t, n, a, b)
 		if got := fmt.Sprint(a.book.trace, b.book.trace); got != fmt.Sprint([]string{b.id.String() + " true"}, []string{a.id.String() + " true"}) {
-			t.Errorf("the directories heard %s", got)
+			t.Errorf("the directories recorded %s, want one link-up event each", got)
 		}
 		a.close()
 		b.close()

@@ -38,7 +38,7 @@ func TestRowsByID(t *testing.T) {
 		c, in := greet(t, n, 3, a)
 		f, _ := nextRow(t, in)
 		if ids := decodeIDs(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 2 {
-			t.Errorf("it is sent %+v", f)
+			t.Errorf("first row = %+v, want a whole row with 2 ids and no details", f)
 		}
 		c.Write(appendJSON(nil, frameRow, rowFrame{Who: encodeIDs([]cache.NodeID{2, 99, 2})}))
 		for {
@@ -47,7 +47,7 @@ func TestRowsByID(t *testing.T) {
 			}
 		}
 		if len(f.Up) != 1 || f.Up[0].ID != 2 || f.Up[0].Addr == "" || f.Up[0].Host != b.c.Host || f.Whole {
-			t.Errorf("asked about 2 it sends %+v", f)
+			t.Errorf("reply = %+v, want only the details of member 2", f)
 		}
 		c.Close()
 		a.close()
@@ -57,7 +57,7 @@ func TestRowsByID(t *testing.T) {
 
 // A node asks once for the details of an unknown id in a row, and never for those of a known
 // one.
-func TestAskedWho(t *testing.T) {
+func TestDetailsAreRequestedForUnknownIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
@@ -72,14 +72,14 @@ func TestAskedWho(t *testing.T) {
 				continue
 			}
 			if who := fmt.Sprint(decodeIDs(f.Who)); who != fmt.Sprint([]cache.NodeID{8}) {
-				t.Errorf("asked about %s", who)
+				t.Errorf("requested details of %s, want only member 8", who)
 			}
 			break
 		}
 		c.Write(appendJSON(nil, frameRow, rowFrame{Up: []memberInfo{{identity: identity{ID: 8, Host: "h8", Port: 5}, Addr: "10.0.0.8:5"}}}))
 		synctest.Wait()
 		if p, ok := a.book.Peer(8); !ok || p.Host != "h8" || fmt.Sprint(a.memberList.ensure(103).matrixRow().Up) != "[0000000000000001 0000000000000002 0000000000000007 0000000000000008]" {
-			t.Errorf("%+v, %+v", p, a.memberList.ensure(103).matrixRow())
+			t.Errorf("directory entry %+v, row %+v; want host h8, and members 1, 2, 7 and 8", p, a.memberList.ensure(103).matrixRow())
 		}
 		c.Close()
 		a.close()
@@ -97,27 +97,27 @@ func TestOwnRow(t *testing.T) {
 	r.update(up, map[string]string{"x": "refused"})
 	f, told, more := r.nextFrame(0, to)
 	if !f.Whole || len(decodeIDs(f.IDs)) != 2 || f.Down["x"] != "refused" || more {
-		t.Errorf("%+v", f)
+		t.Errorf("first frame = %+v, want the whole row", f)
 	}
 	if f, now, _ := r.nextFrame(told, to); f != nil || now != told {
-		t.Errorf("nothing has changed: %+v", f)
+		t.Errorf("frame without changes = %+v, want nil", f)
 	}
 	delete(up, 1)
 	up[3] = at(3)
 	r.update(up, nil)
 	if f, told, _ = r.nextFrame(told, to); f.Whole || fmt.Sprint(decodeIDs(f.IDs), f.Gone) != fmt.Sprint([]cache.NodeID{3}, []id{1}) || f.Down["x"] != "" || len(f.Down) != 1 {
-		t.Errorf("%+v", f)
+		t.Errorf("frame = %+v, want 3 added, 1 gone and the failure of x cleared", f)
 	}
-	for i := range 2 * maxGone { // each comes and goes
+	for i := range 2 * maxGone { // each member replaces the previous one
 		r.update(map[cache.NodeID]memberInfo{cache.NodeID(10 + i): at(10 + i)}, nil)
 	}
 	if f, _, _ = r.nextFrame(told, to); !f.Whole || len(decodeIDs(f.IDs)) != 1 || len(f.Gone) != 0 || len(r.up) > maxGone+1 {
-		t.Errorf("after more than is listed: %+v, %d entries", f, len(r.up))
+		t.Errorf("after more than maxGone departures: %+v, %d entries; want a whole row of 1 id and a bounded table", f, len(r.up))
 	}
 }
 
-// The node asks again about a link that a peer reports and that it does not have itself.
-func TestRelearn(t *testing.T) {
+// A node repeats its request for the details of a member that only a peer is linked with.
+func TestDetailsAreRequestedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Minute })
@@ -132,7 +132,7 @@ func TestRelearn(t *testing.T) {
 		}
 		c.Close()
 		if since := time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)); since > 2*directoryRefreshInterval {
-			t.Errorf("after %v", since)
+			t.Errorf("the request was repeated after %v, want at most two refresh intervals", since)
 		}
 		a.close()
 	})

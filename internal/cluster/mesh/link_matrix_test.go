@@ -35,7 +35,7 @@ func TestRetract(t *testing.T) {
 			}
 			time.Sleep(4 * directoryRefreshInterval)
 			if _, ok := a.book.Peer(x.id); ok != killed {
-				t.Errorf("killed %v: a member that is missing for a peer is in the directory: %v", killed, ok)
+				t.Errorf("killed = %v: member in the directory = %v, want it kept only if killed", killed, ok)
 			}
 		})
 	}

@@ -34,7 +34,7 @@ func TestBatches(t *testing.T) {
 		want[region] = append(want[region], fmt.Sprint("put ", i))
 	}
 	if err := feed(l, fr(frameChanges, uint64(1), append(records, 0xff))); !errors.Is(err, ErrProtocol) {
-		t.Errorf("a record that cannot be read: %v", err)
+		t.Errorf("a record that cannot be read: %v, want ErrProtocol", err)
 	}
 	if got := l.peer.received.Load(); got != total {
 		t.Errorf("%d changes are counted, %d came before the one that cannot be read", got, total)
@@ -47,13 +47,13 @@ func TestBatches(t *testing.T) {
 		}
 		for _, key := range shelf.Warmed {
 			if !slices.Contains(want[i], "put "+key) {
-				t.Errorf("%s is asked to warm %s, which does not follow", name, key)
+				t.Errorf("%s is asked to warm %s, which belongs to another region", name, key)
 			}
 		}
 	}
 	state, _ := l.m.c.Region("State")
 	if got := strings.Join(state.(*fake.Region).Warmed, " "); !strings.HasPrefix(got, "1 2 3 4 5 6 7 8 9 10 11") {
-		t.Errorf("warmed %s", got)
+		t.Errorf("warmed %s, want keys 1 to 11 first", got)
 	}
 	for i := range l.batch.changes {
 		if l.batch.keys[i] != "" || l.batch.changes[i].Element.Key != "" {

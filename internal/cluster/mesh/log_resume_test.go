@@ -33,7 +33,7 @@ func TestExactResume(t *testing.T) {
 			func() { n.Partition(at(1), at(2)); time.Sleep(12 * time.Second); write(50); n.HealAll() },
 			func() { n.Block(at(1), at(2)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
 			func() { n.Block(at(2), at(1)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
-			func() { write(500); n.Cut(at(1), at(2)); write(50) }, // in the middle of it
+			func() { write(500); n.Cut(at(1), at(2)); write(50) }, // disconnect while changes are in flight
 			func() { a.knows(b); l := a.memberList.ensure(2).Link(); l.goaway(goaway{Reason: "test"}); write(50) },
 		}
 		for k, brk := range breaks {
@@ -48,10 +48,10 @@ func TestExactResume(t *testing.T) {
 			t.Errorf("%d changes were applied, want %d; the first that differs is number %d", len(got), len(want), firstDiff(got, want))
 		}
 		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 {
-			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.Gaps)
+			t.Errorf("gaps: %d, emptied %d times; want neither", c["gaps"], b.user.Gaps)
 		}
 		if len(a.state.Ops()) != 0 {
-			t.Errorf("it came back: %v", a.state.Ops())
+			t.Errorf("the writer received its own changes: %v", a.state.Ops())
 		}
 		a.close()
 		b.close()
@@ -94,7 +94,7 @@ func TestResumeAfterSwap(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second) // the link that the last swap replaced says goodbye
-		oneEach(t, n, a, b)
+		checkOneLinkPerPair(t, n, a, b)
 		a.close()
 		b.close()
 	})
@@ -119,7 +119,7 @@ func TestResumeOfAnEmptyLog(t *testing.T) {
 		n.HealAll()
 		until(t, 5*time.Second, "all there", func() bool { return len(b.state.OpsFromLog()) == 2000 })
 		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 || len(b.user.Held) != 1 {
-			t.Errorf("gaps %d, emptied %d times", c["gaps"], b.user.Gaps)
+			t.Errorf("gaps %d, emptied %d times; want neither, and the local key kept", c["gaps"], b.user.Gaps)
 		}
 		a.close()
 		b.close()
@@ -150,16 +150,16 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 			t.Errorf("a change that was never sent is acknowledged: %v", err)
 		}
 		if err := a.supervisor.WaitAcks(t.Context(), "State", sent, 1); err != nil {
-			t.Errorf("one from before the gap: %v", err)
+			t.Errorf("WaitAcks for a change before the gap: %v", err)
 		}
 		a.put(a.state, "after", "v")
 		if err := a.supervisor.WaitAcks(t.Context(), "State", a.Logged(), 1); err != nil {
-			t.Errorf("one from after it: %v", err)
+			t.Errorf("WaitAcks for a change after the gap: %v", err)
 		}
 		p := a.memberList.Find(2)
 		p.CompletePeerRound(1, p.State().Lost)
 		if err := a.supervisor.WaitAcks(t.Context(), "State", lost, 1); err != nil {
-			t.Errorf("one that a sync has brought: %v", err)
+			t.Errorf("WaitAcks for a change delivered by a sync: %v", err)
 		}
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// TestTrim: the log is short while every peer has read it, and long while one is cut off,
-// which misses nothing.
+// The log is trimmed once every peer has read it. It grows while a peer is disconnected, so that
+// the peer misses no change.
 func TestTrim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -39,22 +39,22 @@ func TestTrim(t *testing.T) {
 		arrived()
 		time.Sleep(2 * trimEvery)
 		if st := a.c.Log.Status(); st.Bytes > 1<<20 || st.First == 1 {
-			t.Errorf("every peer has all, and the log holds %+v", st)
+			t.Errorf("log after all peers have caught up = %+v, want it trimmed to 1 MiB", st)
 		}
 		n.Partition(at(1), at(2))
 		write(2)
 		time.Sleep(10 * time.Second)
 		if st := a.c.Log.Status(); st.Bytes < 2<<20 {
-			t.Errorf("a peer is cut off, and the log holds %+v", st)
+			t.Errorf("log with a disconnected peer = %+v, want at least 2 MiB", st)
 		}
 		n.HealAll()
 		arrived()
 		if c := a.countersOf(); c["gaps"] != 0 || b.user.Gaps != 0 {
-			t.Errorf("gaps: %d, emptied %d times", c["gaps"], b.user.Gaps)
+			t.Errorf("gaps: %d, emptied %d times; want neither", c["gaps"], b.user.Gaps)
 		}
 		time.Sleep(2 * trimEvery)
 		if st := a.c.Log.Status(); st.Bytes > 1<<20 {
-			t.Errorf("the peer is back, and the log holds %+v", st)
+			t.Errorf("the peer is back, and the log holds %+v, want at most 1 MiB", st)
 		}
 		a.close()
 		b.close()
@@ -75,10 +75,10 @@ func TestTrimAlone(t *testing.T) {
 		}
 		time.Sleep(2 * trimEvery)
 		if st := a.c.Log.Status(); st.Bytes > 1<<20 || st.First == 1 {
-			t.Errorf("without readers the log holds %+v", st)
+			t.Errorf("without readers the log holds %+v, want it trimmed to 1 MiB", st)
 		}
 		if acked := a.absence().Acked; acked >= first.Time || acked < cache.StampAt(first.UnixMilli()-1000, 0).Time {
-			t.Errorf("everything up to %d has arrived somewhere, which is untrue since %d", acked, first.Time)
+			t.Errorf("Acked = %d, want just before the first unsent change at %d", acked, first.Time)
 		}
 		a.close()
 	})

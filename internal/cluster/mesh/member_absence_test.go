@@ -11,7 +11,8 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// An unreachable member lapses, unless there are strict regions, whose elements it may still remove.
+// An unreachable member stops counting towards the frontier after MaxAbsence, unless there are
+// strict regions, whose elements it may still remove.
 func TestSilentMemberLapses(t *testing.T) {
 	for _, strict := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -29,13 +30,13 @@ func TestSilentMemberLapses(t *testing.T) {
 				return slices.ContainsFunc(set, func(m converge.Member) bool { return m.ID == 9 })
 			}
 			if !countsAfter(0) || !countsAfter(MaxAbsence) {
-				t.Errorf("strict %v: it lapses early", strict)
+				t.Errorf("strict %v: the member stopped counting before MaxAbsence", strict)
 			}
 			if counts := countsAfter(MaxAbsence + time.Second); counts != strict {
-				t.Errorf("strict %v: counts %v", strict, counts)
+				t.Errorf("strict %v: member counts after MaxAbsence = %v, want true only if strict", strict, counts)
 			}
 			if l.m.frontier.Ended(9) {
-				t.Errorf("strict %v: it would be refused", strict)
+				t.Errorf("strict %v: the member is marked as exited, and could not reconnect", strict)
 			}
 		})
 	}

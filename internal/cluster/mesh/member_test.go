@@ -19,7 +19,7 @@ import (
 // greet exchanges hellos with a station as a peer would.
 func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hello)) (net.Conn, *connReader) {
 	t.Helper()
-	c := stranger(t, n, host, to)
+	c := dialRaw(t, n, host, to)
 	h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: id(100 + host), Node: id(host) << 8, Host: fmt.Sprint("h", host), Service: "raw", Endpoint: "LTCP"}, Receive: true, Dial: 1}
 	for _, e := range edit {
 		e(h)
@@ -27,7 +27,7 @@ func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hel
 	c.Write(appendJSON([]byte(Magic), frameHello, h))
 	in := newConnReader(c)
 	if ft, p, err := readFrame(in, nil); err != nil || ft != frameHello {
-		t.Fatalf("%s %q, %v", ft, p, err)
+		t.Fatalf("received %s %q, %v, want a hello", ft, p, err)
 	}
 	c.Write(fr(frameResume, []byte{0}, uint64(0)))
 	return c, in
@@ -59,7 +59,7 @@ func TestSlowReader(t *testing.T) {
 				for _, l := range a.Status().Links {
 					if l.To.Service == "raw" {
 						if l.Lag.Changes <= last {
-							t.Fatalf("after %d changes the lag is %d, was %d", i, l.Lag.Changes, last)
+							t.Fatalf("after %d changes the lag is %d, was %d; want it to grow", i, l.Lag.Changes, last)
 						}
 						last = l.Lag.Changes
 					} else if l.Lag.Changes != 0 {
@@ -69,13 +69,13 @@ func TestSlowReader(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took != 4*time.Second {
-			t.Errorf("writing took %v", took)
+			t.Errorf("writing took %v, want 4s with no blocking", took)
 		}
 		if len(b.state.OpsFromLog()) != 4000 || last != 4000 {
-			t.Errorf("the other peer has %d of 4000, the lag is %d", len(b.state.OpsFromLog()), last)
+			t.Errorf("the healthy peer has %d changes and the slow peer lags by %d, want 4000 each", len(b.state.OpsFromLog()), last)
 		}
 		if st := a.c.Log.Status(); st.Bytes > st.Limit {
-			t.Errorf("%+v", st)
+			t.Errorf("the log exceeds its limit: %+v", st)
 		}
 		c.Close()
 		beats.Stop()
@@ -108,18 +108,18 @@ func TestSendOnly(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 
 		if ops := b.state.Ops(); len(ops) != 0 || len(b.user.Ops()) != 0 || b.user.Gaps != 0 || b.countersOf()["unapplied"] != 0 {
-			t.Errorf("applied %v %v, emptied %d times, %v", ops, b.user.Ops(), b.user.Gaps, b.countersOf())
+			t.Errorf("the send-only node applied %v %v, emptied %d times, %v; want nothing received", ops, b.user.Ops(), b.user.Gaps, b.countersOf())
 		}
 		if e, ok := a.state.Get(0, "y"); !ok || e.Value.Bytes != "2" {
-			t.Errorf("%+v", e)
+			t.Errorf("the send-only node's write arrived as %+v, want the value 2", e)
 		}
 		if st := a.Mesh.Status(); st.Links[0].Lag.Changes != 0 {
-			t.Errorf("%+v", st.Links[0].Lag)
+			t.Errorf("lag of the send-only peer = %+v, want 0", st.Links[0].Lag)
 		}
 		began := time.Now()
 		a.close()
 		if time.Since(began) > goawayTimeout {
-			t.Errorf("leaving waited %v for one that acknowledges nothing", time.Since(began))
+			t.Errorf("shutdown waited %v for a send-only peer, want at most goawayTimeout", time.Since(began))
 		}
 		b.close()
 	})
@@ -147,14 +147,14 @@ func TestManyLongNames(t *testing.T) {
 		settled(t, time.Second, a, b)
 		until(t, time.Second, "there", func() bool { return len(b.user.Ops()) == 1 })
 		if c := b.countersOf(); c["protocol_errors"] != 0 || c["unapplied"] != MaxNames-1 {
-			t.Errorf("%v", c)
+			t.Errorf("counters = %v, want no protocol errors and MaxNames-1 unapplied changes", c)
 		}
 		a.close()
 		b.close()
 	})
 }
 
-// A row fits its frame, whatever the names of the members.
+// A row of the link matrix fits in its frame, however long the members' names are.
 func TestRowsFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -173,12 +173,12 @@ func TestRowsFit(t *testing.T) {
 			f, now, _ := a.row.nextFrame(told, to)
 			told = now
 			if b, _ := json.Marshal(f); len(b) > maxRow {
-				t.Errorf("a row of %d bytes", len(b))
+				t.Errorf("a row of %d bytes exceeds maxRow", len(b))
 			}
 			return f
 		}
 		if f := frame(); len(f.Up) < 50 || !f.Whole {
-			t.Errorf("%d of 300 members", len(f.Up))
+			t.Errorf("the first frame has %d of 300 members, want a whole row with at least 50", len(f.Up))
 		}
 		a.dialer.mu.Lock()
 		a.memberList.clear()
@@ -187,21 +187,21 @@ func TestRowsFit(t *testing.T) {
 		}
 		a.dialer.mu.Unlock()
 		if f := frame(); len(f.Down) < 100 || len(f.Gone) < 50 || f.Whole {
-			t.Errorf("%d reasons, %d gone", len(f.Down), len(f.Gone))
+			t.Errorf("%d reasons, %d gone; want an incremental frame with at least 100 and 50", len(f.Down), len(f.Gone))
 		}
 		for range 5 {
-			frame() // what did not fit
+			frame() // send the entries that did not fit
 		}
 		a.dialer.mu.Lock()
 		clear(a.dialer.failures)
 		a.dialer.mu.Unlock()
 		if f := frame(); !f.Whole || len(f.Down) != 0 {
-			t.Errorf("%d reasons after more were taken back than are listed", len(f.Down))
+			t.Errorf("%d reasons after all failures were cleared, want a whole row with none", len(f.Down))
 		}
 	})
 }
 
-// A peer's row is cleaned before it is displayed.
+// Text in a peer's row of the link matrix is truncated and stripped of control characters.
 func TestRowIsCleaned(t *testing.T) {
 	l, stop := loneLink()
 	defer stop()
@@ -209,11 +209,11 @@ func TestRowIsCleaned(t *testing.T) {
 	feed(l, fr(frameRow, b))
 	for k, why := range l.peer.matrixRow().Down {
 		if strings.Contains(k+why, "\x1b") || len(why) > maxCause {
-			t.Errorf("%q: %q", k, why)
+			t.Errorf("row entry %q: %q is too long or has an escape character", k, why)
 		}
 	}
 	if Clean("a\x00b\xffé", 100) == "a\x00b\xffé" || Clean("né", 100) != "né" || len(Clean(strings.Repeat("é", 100), 11)) > 11 {
-		t.Error(Clean("a\x00b\xffé", 100))
+		t.Errorf("Clean must replace invalid characters, keep valid text and truncate; invalid input gave %q", Clean("a\x00b\xffé", 100))
 	}
 }
 
@@ -226,17 +226,17 @@ func TestQueueIsBounded(t *testing.T) {
 		l.Out.Queue(make([]byte, 1<<20))
 	}
 	if l.Out.ordered.bytes > 10<<20+maxQueueBytes {
-		t.Errorf("%d bytes wait", l.Out.ordered.bytes)
+		t.Errorf("%d bytes are queued, want at most maxQueueBytes after the first frame", l.Out.ordered.bytes)
 	}
 	for range 2 * maxQueue {
 		l.Out.Queue(make([]byte, 8))
 	}
-	if len(l.Out.queue.frames) != maxQueue { // large frames take no room from small ones
-		t.Errorf("%d frames wait", len(l.Out.queue.frames))
+	if len(l.Out.queue.frames) != maxQueue { // large frames do not count towards the limit for small frames
+		t.Errorf("%d small frames are queued, want maxQueue", len(l.Out.queue.frames))
 	}
 }
 
-// A status may be taken of a link that is just ending.
+// The status reports a flapping peer even if it is computed for a link that has just closed.
 func TestEndedLinkOfAFlappingPeerHasTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -249,7 +249,7 @@ func TestEndedLinkOfAFlappingPeerHasTrouble(t *testing.T) {
 		p.health.failed = flapsAfter
 		p.mu.Unlock()
 		if got := p.trouble(ended); !strings.Contains(got, "has broken 2 times") {
-			t.Errorf("trouble: %q", got)
+			t.Errorf("trouble: %q, want a report of 2 broken links", got)
 		}
 		a.close()
 	})

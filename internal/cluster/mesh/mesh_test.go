@@ -26,12 +26,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// book is a Directory that contains what the test puts into it and what links report.
-type book struct {
+// fakeDirectory is a Directory that contains what the test puts into it and what links report.
+type fakeDirectory struct {
 	mu      sync.Mutex // guards what follows
 	peers   map[cache.NodeID]Peer
 	fixed   []Peer // known by address only
-	again   string // a configured address that has led to a member
+	again   string // the address that NextRedial returns
 	up      map[cache.NodeID]int
 	bound   map[string]cache.NodeID
 	trace   []string
@@ -40,18 +40,18 @@ type book struct {
 	closed  bool // ignores reports
 }
 
-func newBook(self cache.NodeID) *book {
-	return &book{self: self, peers: map[cache.NodeID]Peer{}, up: map[cache.NodeID]int{}, bound: map[string]cache.NodeID{}, changed: make(chan struct{}, 1)}
+func newFakeDirectory(self cache.NodeID) *fakeDirectory {
+	return &fakeDirectory{self: self, peers: map[cache.NodeID]Peer{}, up: map[cache.NodeID]int{}, bound: map[string]cache.NodeID{}, changed: make(chan struct{}, 1)}
 }
 
-func (b *book) poke() {
+func (b *fakeDirectory) poke() {
 	select {
 	case b.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (b *book) Peers() []Peer {
+func (b *fakeDirectory) Peers() []Peer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := slices.Clone(b.fixed)
@@ -62,16 +62,16 @@ func (b *book) Peers() []Peer {
 	return out
 }
 
-func (b *book) Peer(id cache.NodeID) (Peer, bool) {
+func (b *fakeDirectory) Peer(id cache.NodeID) (Peer, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p, ok := b.peers[id]
 	return p, ok
 }
 
-func (b *book) Changed() <-chan struct{} { return b.changed }
+func (b *fakeDirectory) Changed() <-chan struct{} { return b.changed }
 
-func (b *book) Learn(p Peer) {
+func (b *fakeDirectory) Learn(p Peer) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if old, ok := b.peers[p.ID]; b.closed || p.ID == b.self || ok && len(old.Addrs) > 0 {
@@ -81,7 +81,7 @@ func (b *book) Learn(p Peer) {
 	b.poke()
 }
 
-func (b *book) Bind(addr string, id cache.NodeID) {
+func (b *fakeDirectory) Bind(addr string, id cache.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.bound[addr] = id
@@ -92,7 +92,7 @@ func (b *book) Bind(addr string, id cache.NodeID) {
 	b.poke()
 }
 
-func (b *book) Linked(id cache.NodeID, up bool) {
+func (b *fakeDirectory) Linked(id cache.NodeID, up bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.trace = append(b.trace, fmt.Sprint(id, up))
@@ -103,9 +103,9 @@ func (b *book) Linked(id cache.NodeID, up bool) {
 	}
 }
 
-func (b *book) Left(id cache.NodeID) { b.forget(id) }
+func (b *fakeDirectory) Left(id cache.NodeID) { b.forget(id) }
 
-func (b *book) Retract(id cache.NodeID) {
+func (b *fakeDirectory) Retract(id cache.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.peers[id]; p.Source == "peer" {
@@ -114,24 +114,24 @@ func (b *book) Retract(id cache.NodeID) {
 	}
 }
 
-func (b *book) forget(id cache.NodeID) {
+func (b *fakeDirectory) forget(id cache.NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.peers, id)
 	b.poke()
 }
 
-func (b *book) Ended(id cache.NodeID) { b.forget(id) }
+func (b *fakeDirectory) Ended(id cache.NodeID) { b.forget(id) }
 
-func (b *book) NextRedial() string {
+func (b *fakeDirectory) NextRedial() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.again
 }
 
-func (b *book) Unreachable(string, error) {}
+func (b *fakeDirectory) Unreachable(string, error) {}
 
-func (b *book) linked(id cache.NodeID) bool {
+func (b *fakeDirectory) linked(id cache.NodeID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.up[id] > 0
@@ -142,12 +142,12 @@ type station struct {
 	*Mesh
 	t     *testing.T
 	id    cache.NodeID
-	book  *book
+	book  *fakeDirectory
 	host  *memnet.Host
 	addr  string
 	clock cache.Clock
-	user  *fake.Region // invalidated
-	state *fake.Region // replicated
+	user  *fake.Region // a region in invalidate mode
+	state *fake.Region // a region in replicate mode
 	stop  context.CancelFunc
 	ended chan struct{}
 	dead  atomic.Bool
@@ -157,7 +157,7 @@ func at(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
 
 func newStation(t *testing.T, n *memnet.Net, host int, id cache.NodeID, edit ...func(*Config)) *station {
 	t.Helper()
-	s := &station{t: t, id: id, book: newBook(id), host: n.Host(at(host)).Process(), user: fake.NewRegion("User", false),
+	s := &station{t: t, id: id, book: newFakeDirectory(id), host: n.Host(at(host)).Process(), user: fake.NewRegion("User", false),
 		state: fake.NewRegion("State", true), ended: make(chan struct{})}
 	s.clock.Node = id << 8
 	l, err := s.host.Listen(0)
@@ -262,7 +262,8 @@ func (s *station) remove(r *fake.Region, key string) {
 	s.Note(cache.Change{Op: cache.Remove, Region: r.Name(), Element: e})
 }
 
-// settled waits until both stations report their link, for at most d.
+// settled waits up to d until all stations are linked with each other, and returns how long that
+// took.
 func settled(t *testing.T, d time.Duration, stations ...*station) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -286,8 +287,8 @@ func settled(t *testing.T, d time.Duration, stations ...*station) time.Duration 
 	}
 }
 
-// stranger opens a raw connection to a station, without a hello.
-func stranger(t *testing.T, n *memnet.Net, host int, to *station) net.Conn {
+// dialRaw opens a raw connection to a station, without a hello.
+func dialRaw(t *testing.T, n *memnet.Net, host int, to *station) net.Conn {
 	t.Helper()
 	c, err := n.Host(at(host)).Process().Dial(t.Context(), to.addr)
 	if err != nil {

@@ -11,34 +11,34 @@ import (
 	"lateral/cache"
 )
 
-// roll is a Directory whose peers the test sets.
-type roll struct {
+// recordingDirectory is a Directory that records link events. The test sets its peers.
+type recordingDirectory struct {
 	Directory
 	peers []Peer
 	heard []string
 }
 
-func (r *roll) Peers() []Peer { return r.peers }
-func (r *roll) Linked(id cache.NodeID, up bool) {
+func (r *recordingDirectory) Peers() []Peer { return r.peers }
+func (r *recordingDirectory) Linked(id cache.NodeID, up bool) {
 	r.heard = append(r.heard, map[bool]string{true: "up", false: "down"}[up])
 }
-func (r *roll) Left(cache.NodeID) { r.heard = append(r.heard, "left") }
+func (r *recordingDirectory) Left(cache.NodeID) { r.heard = append(r.heard, "left") }
 
-func TestSuspicion(t *testing.T) {
+func TestOutageTracking(t *testing.T) {
 	for range 20 { // the order of the outages must not matter
-		synctest.Test(t, testSuspicion)
+		synctest.Test(t, testOutageTracking)
 	}
 }
 
-func testSuspicion(t *testing.T) {
-	r := &roll{peers: []Peer{{ID: 1}, {ID: 2}}}
+func testOutageTracking(t *testing.T) {
+	r := &recordingDirectory{peers: []Peer{{ID: 1}, {ID: 2}}}
 	s := &OutageTracker{Directory: r, Settle: time.Second}
 	began := time.Now()
 	expect := func(what string, ok bool, after time.Duration, losses uint64) {
 		t.Helper()
 		since, got := s.Since()
 		if got != ok || ok && since.Sub(began) != after || s.Losses() != losses {
-			t.Errorf("%s: missed is %v since %v, %d losses; want %v, %v, %d", what, got, since.Sub(began), s.Losses(), ok, after, losses)
+			t.Errorf("%s: outage = %v since %v, %d losses; want %v, %v, %d", what, got, since.Sub(began), s.Losses(), ok, after, losses)
 		}
 	}
 	expect("never linked", false, 0, 0)
@@ -57,7 +57,7 @@ func testSuspicion(t *testing.T) {
 	s.Linked(2, false)
 	all := r.peers
 	r.peers = all[:1]
-	s.Peers() // its datagram arrived before its goodbye
+	s.Peers() // the withdrawal datagram arrives before the goodbye on the link
 	s.Left(2)
 	r.peers = all
 	expect("it said goodbye and was forgotten", true, time.Second, 1)
@@ -79,7 +79,7 @@ func testSuspicion(t *testing.T) {
 	s.caughtUp(2)
 	expect("both have caught up", false, 0, 2)
 
-	// Lost again before it has caught up: changes from the first outage may still be missing.
+	// The peer disconnects again before it has caught up, so the first outage continues.
 	at := time.Since(began)
 	s.Linked(1, false)
 	time.Sleep(time.Second)
@@ -88,7 +88,7 @@ func testSuspicion(t *testing.T) {
 	s.Linked(1, false)
 	time.Sleep(time.Second)
 	expect("lost before it has caught up", true, at, 4)
-	// lost again later: a new outage
+	// A disconnection after the peer has caught up starts a new outage.
 	s.Linked(1, true)
 	s.caughtUp(1)
 	time.Sleep(time.Second)
@@ -102,6 +102,6 @@ func testSuspicion(t *testing.T) {
 	time.Sleep(time.Second)
 	expect("forgotten", false, 0, 5)
 	if want := []string{"up", "up", "down", "down", "left", "up", "down", "left", "up", "down", "up", "up", "down", "up", "down", "up", "down"}; !slices.Equal(r.heard, want) {
-		t.Errorf("the directory heard %v", r.heard)
+		t.Errorf("directory events = %v, want %v", r.heard, want)
 	}
 }

@@ -30,15 +30,15 @@ func TestExpressFramesOfABurst(t *testing.T) {
 			out.Queue(queued)
 		}
 		if out.ExpressIdle() != (len(frames) == 0) {
-			t.Fatalf("with %d bytes queued, idle is %t", len(frames), out.ExpressIdle())
+			t.Fatalf("with %d bytes queued, idle is %t; want idle only when empty", len(frames), out.ExpressIdle())
 		}
 		blocks, rest = out.takeUrgent(blocks[:0], rest[:0])
 		if got := append(bytes.Join(blocks, nil), rest...); !bytes.Equal(got, append(queued, frames...)) {
-			t.Fatalf("took %d bytes in place of %d, or others", len(got), len(queued)+len(frames))
+			t.Fatalf("takeUrgent returned %d bytes that differ from the %d queued", len(got), len(queued)+len(frames))
 		}
 		for _, b := range append(blocks, rest) {
 			if len(b) > borrow.MaxPooled+len(queued) {
-				t.Fatalf("a buffer has %d bytes", len(b))
+				t.Fatalf("a buffer has %d bytes, which exceeds the pooled size", len(b))
 			}
 		}
 		for _, b := range blocks {

@@ -33,12 +33,12 @@ func TestRegisteredFrame(t *testing.T) {
 			synctest.Wait()
 			sent := a.memberList.Links()[0].Send(frameProbe, nil)
 			if number := <-got; number != 7 || sent != (version > OldestVersion) {
-				t.Errorf("version %d: received %d, sent %v", version, number, sent)
+				t.Errorf("version %d: received %d, sent %v; want 7, and sent only to the newer version", version, number, sent)
 			}
 			c.Write(bad)
 			synctest.Wait()
 			if !a.memberList.HasNoLinks() || a.counters.bad.Load() != int64(i+1) {
-				t.Errorf("after % x: %v", bad, a.countersOf())
+				t.Errorf("after the invalid frame % x: counters %v, want a protocol error and no link", bad, a.countersOf())
 			}
 			for len(got) > 0 {
 				<-got
@@ -50,7 +50,7 @@ func TestRegisteredFrame(t *testing.T) {
 func TestTypeIsRegisteredOnce(t *testing.T) {
 	defer func() {
 		if why := fmt.Sprint(recover()); !strings.Contains(why, "ack and probe") {
-			t.Error(why)
+			t.Errorf("panic = %q, want it to mention ack and probe", why)
 		}
 	}()
 	New(Config{}).Handle(Frame{Type: frameAck, Name: "probe"})
@@ -81,7 +81,7 @@ func TestEventsOfLinks(t *testing.T) {
 			want := strings.Fields(chain)
 			part := slices.DeleteFunc(slices.Clone(got), func(e string) bool { return !slices.Contains(want, e) })
 			if !slices.Equal(part, want) || len(got) != 12 {
-				t.Errorf("%v, want %v among 12", got, want)
+				t.Errorf("events = %v, want %v among 12", got, want)
 			}
 		}
 	})
@@ -90,7 +90,7 @@ func TestEventsOfLinks(t *testing.T) {
 func TestFrameWithoutRolePanics(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("it was registered")
+			t.Error("Handle accepted a frame without a role, want a panic")
 		}
 	}()
 	New(Config{}).Handle(Frame{Type: 200, Name: "probe"})

@@ -36,7 +36,7 @@ func until(t *testing.T, most time.Duration, what string, ok func() bool) time.D
 			return time.Since(began)
 		}
 		if time.Since(began) > most {
-			t.Fatalf("after %v: not %s", most, what)
+			t.Fatalf("timed out after %v waiting for: %s", most, what)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -52,8 +52,8 @@ func puts(from, to int) (want []string) {
 func smallLog(c *Config) { setLog(c, 64<<10) }
 func bigLog(c *Config)   { setLog(c, 4<<20) }
 
-// A killed peer is noticed at once, and one that is cut off within LinkTimeout, whichever
-// direction is cut.
+// A killed peer is noticed at once. A partition is noticed through LinkTimeout, whichever direction
+// is blocked.
 func TestLossIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -68,16 +68,16 @@ func TestLossIsNoticed(t *testing.T) {
 			took := until(t, 11*time.Second, "noticed", func() bool { return a.memberList.ensure(2).Link() == nil && b.memberList.ensure(1).Link() == nil })
 			first := a.memberList.ensure(2).Link() == nil || b.memberList.ensure(1).Link() == nil
 			if took > 5*time.Second && name == "both" || !first {
-				t.Errorf("%s: noticed after %v", name, took)
+				t.Errorf("%s: noticed after %v, want at most 5s", name, took)
 			}
 			n.HealAll()
 			t.Logf("%s: noticed after %v, linked after %v", name, took, settled(t, 4*time.Second, a, b))
 			time.Sleep(6 * time.Second)
-			oneEach(t, n, a, b)
+			checkOneLinkPerPair(t, n, a, b)
 		}
 		b.kill()
 		if took := until(t, time.Second, "noticed", func() bool { return a.memberList.ensure(2).Link() == nil }); took > 0 {
-			t.Errorf("a killed process is missed after %v", took)
+			t.Errorf("a killed process was noticed after %v, want at once", took)
 		}
 		b.close()
 		a.close()
@@ -131,14 +131,14 @@ func TestGoodbyeFlushes(t *testing.T) {
 		began := time.Now()
 		a.close()
 		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Errorf("leaving took %v", took)
+			t.Errorf("shutdown took %v, want at most 100ms", took)
 		}
 		synctest.Wait()
 		if got := b.state.OpsFromLog(); !slices.Equal(got, puts(0, 3000)) {
 			t.Errorf("%d of 3000 changes arrived", len(got))
 		}
 		if len(n.Established()) != 0 || b.memberList.ensure(1).Link() != nil {
-			t.Errorf("%v", n.Established())
+			t.Errorf("a link remains after shutdown; connections: %v", n.Established())
 		}
 		if b.user.Gaps != 0 {
 			t.Error("a goodbye counts as a loss")
@@ -152,7 +152,7 @@ func TestGoodbyeFlushes(t *testing.T) {
 	})
 }
 
-// A shutdown while peers do not answer takes no longer than the limit for a single one.
+// Shutdown waits for unresponsive peers in parallel, so several take no longer than one.
 func TestGoodbyeIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -172,7 +172,7 @@ func TestGoodbyeIsBounded(t *testing.T) {
 		began := time.Now()
 		all[0].close()
 		if took := time.Since(began); took > flushTime+2*goawayTimeout {
-			t.Errorf("leaving took %v", took)
+			t.Errorf("shutdown took %v, want at most flushTime plus twice goawayTimeout", took)
 		}
 		n.HealAll()
 		for _, s := range all[1:] {
@@ -192,17 +192,17 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 		b.close()
 		time.Sleep(2 * time.Second)
 		if a.user.Gaps != 0 {
-			t.Error("given up on too early")
+			t.Error("the region was emptied before discovery dropped the peer")
 		}
 		a.book.forget(2)
 		synctest.Wait()
 		if a.user.Gaps != 1 || len(a.user.Held) != 0 {
-			t.Errorf("emptied %d times", a.user.Gaps)
+			t.Errorf("the region was emptied %d times, want once and no elements left", a.user.Gaps)
 		}
 		a.book.poke()
 		synctest.Wait()
 		if a.user.Gaps != 1 {
-			t.Error("mourned twice")
+			t.Error("the region was emptied twice for one lost peer")
 		}
 		kept := func(peers int) {
 			t.Helper()
@@ -212,12 +212,12 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 			a.dialer.mu.Lock()
 			defer a.dialer.mu.Unlock()
 			if len(a.memberList.All()) != peers || len(a.dialer.dialLoops) != 0 || len(a.dialer.failures) != 0 {
-				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.memberList.All()), len(a.dialer.dialLoops), a.dialer.failures)
+				t.Errorf("%d peers, %d dial loops and failures %v remain, want only %d peers", len(a.memberList.All()), len(a.dialer.dialLoops), a.dialer.failures, peers)
 			}
 		}
-		kept(1) // the frontier still waits for it, and has its name
+		kept(1) // the frontier still waits for the lost peer
 		if s := a.Silent(); len(s) != 1 || len(a.Forget(s[0].Name)) != 1 {
-			t.Errorf("silent: %+v", s)
+			t.Errorf("Silent = %+v, want one member that Forget accepts", s)
 		}
 		kept(0)
 		a.close()
@@ -226,7 +226,7 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 
 // A peer that was dropped while the network between the two was cut is found again through a
 // third node's row, even if nothing in that row changes.
-func TestHearsayIsRepeated(t *testing.T) {
+func TestDroppedPeerIsRediscoveredThroughThirdNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		var all []*station
@@ -269,7 +269,7 @@ func TestPartialPartition(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, s := range all {
 			if v := health.Mesh(status(s)); !v.Complete || v.Expected != 3 {
-				t.Errorf("%d before: %+v", s.id, v)
+				t.Errorf("node %d before the partition: %+v, want a complete mesh of 3 links", s.id, v)
 			}
 		}
 		n.Partition(at(1), at(3))
@@ -278,7 +278,7 @@ func TestPartialPartition(t *testing.T) {
 			v := health.Mesh(status(s))
 			if v.Complete || v.Present != 2 || len(v.Missing) != 1 || v.Missing[0].From.Host+v.Missing[0].To.Host != "h1h3" ||
 				!strings.Contains(v.Missing[0].Reason, "does not answer") {
-				t.Errorf("%d: %+v", s.id, v)
+				t.Errorf("node %d: %+v, want only the link h1-h3 missing, with a reason", s.id, v)
 			}
 		}
 		n.HealAll()
@@ -286,7 +286,7 @@ func TestPartialPartition(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, s := range all {
 			if v := health.Mesh(status(s)); !v.Complete {
-				t.Errorf("%d after: %+v", s.id, v)
+				t.Errorf("node %d after the partition: %+v, want a complete mesh", s.id, v)
 			}
 			if d := s.Mesh.Status().Matrix; len(d) != 3 || len(d[0].Down)+len(d[1].Down)+len(d[2].Down) != 0 {
 				t.Errorf("%d after: old reasons are kept: %+v", s.id, d)
@@ -319,7 +319,7 @@ func TestHealIsNoticed(t *testing.T) {
 // status returns the status of a node with this one endpoint.
 func status(s *station) cache.Status {
 	e := s.Mesh.Status()
-	for i := range e.Members { // the book has no names
+	for i := range e.Members { // the fake directory has no host names
 		e.Members[i].Host = "h" + e.Members[i].ID[15:]
 	}
 	return cache.Status{Endpoints: []cache.EndpointStatus{e}}

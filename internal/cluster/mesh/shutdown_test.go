@@ -22,23 +22,24 @@ func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
 	m := New(Config{ID: 1, Node: 1, Log: log})
 	p, hears := m.memberList.ensure(2), &hello{Receive: true}
 	if g := m.goodbye(p, hears); !g.Leaving || g.Unread {
-		t.Errorf("%+v, and nothing was ever changed", g)
+		t.Errorf("goodbye with an empty log = %+v, want Leaving without Unread", g)
 	}
 	log.Append(&cache.Change{Op: cache.Remove, Region: "R", Element: cache.Element{Key: "k", Stamp: cache.Stamp{Time: 1, Node: 1}, State: cache.Tombstone}})
 	if g := m.goodbye(p, hears); !g.Unread {
-		t.Errorf("%+v, though a change is not acknowledged", g)
+		t.Errorf("goodbye with an unacknowledged change = %+v, want Unread", g)
 	}
 	if g := m.goodbye(p, &hello{}); g.Unread {
-		t.Errorf("%+v to a peer that receives no changes", g)
+		t.Errorf("goodbye to a send-only peer = %+v, want no Unread", g)
 	}
 	p.ack(1)
 	if g := m.goodbye(p, hears); g.Unread {
-		t.Errorf("%+v, though all is acknowledged", g)
+		t.Errorf("goodbye with all changes acknowledged = %+v, want no Unread", g)
 	}
 }
 
-// A restarted node learns of its crashed predecessor from a peer, and only that peer has the proof
-// of its end. The proof survives a shutdown before the peer's next dial and next heartbeat.
+// A goodbye lists the members known to have exited. A restarted node would otherwise keep waiting
+// for its crashed predecessor, if the only peer with proof of the crash shuts down before its next
+// heartbeat.
 func TestGoodbyeListsEndedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -55,7 +56,7 @@ func TestGoodbyeListsEndedMembers(t *testing.T) {
 			c.Listener.Close()
 			c.Listener, _ = n.Host(at(2)).Process().Listen(crashed.c.Listener.Addr().(*net.TCPAddr).Port)
 		})
-		a.knows(next) // from its announcement, so that the link is no news for the directory
+		a.knows(next) // as if announced, so that the link does not change the directory
 		synctest.Wait()
 		next.run()
 		next.knows(a)
@@ -66,12 +67,13 @@ func TestGoodbyeListsEndedMembers(t *testing.T) {
 		a.close()
 		synctest.Wait()
 		if silent := next.Silent(); len(silent) != 0 {
-			t.Errorf("it still waits for %+v", silent)
+			t.Errorf("the restarted node still waits for %+v, want no member", silent)
 		}
 	})
 }
 
-// The kernel ends the connections of a killed process with FIN, or with RST if bytes were unread.
+// A crash is reported with the same cause whether the kernel closes the connection with FIN or,
+// because of unread bytes, with RST.
 func TestCrashHasOneCause(t *testing.T) {
 	for name, end := range map[string]func(*station){
 		"FIN": func(s *station) { s.host.Exit() },
@@ -85,7 +87,7 @@ func TestCrashHasOneCause(t *testing.T) {
 				end(b)
 				<-l.done
 				if why := l.endReason().Error(); !strings.Contains(why, "without a clean shutdown") {
-					t.Errorf("the link ended with %q", why)
+					t.Errorf("the link ended with %q, want a report of an unclean shutdown", why)
 				}
 			})
 		})

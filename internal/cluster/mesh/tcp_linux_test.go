@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestLeastTrip: the packet round trip is known at once, and does not depend on how long the
-// other process takes to answer.
-func TestLeastTrip(t *testing.T) {
+// The kernel's minimum round-trip time is available as soon as a TCP connection is open, before
+// either process has sent data.
+func TestMinRoundTrip(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Skip(err)
@@ -28,13 +28,13 @@ func TestLeastTrip(t *testing.T) {
 	defer accepted.Close()
 	for _, c := range []net.Conn{dialled, accepted} {
 		if d := minRoundTrip(rawConn(c)); d <= 0 || d > time.Second {
-			t.Errorf("a packet takes %v there and back", d)
+			t.Errorf("minRoundTrip = %v, want more than 0 and at most 1s", d)
 		}
 	}
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
 	if d := minRoundTrip(a); d != 0 {
-		t.Errorf("%v in memory", d)
+		t.Errorf("minRoundTrip of a pipe = %v, want 0", d)
 	}
 }

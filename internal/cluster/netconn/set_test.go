@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// In a script, a1 adds connection 1 of host a, +a1 keeps it and -a1 removes it.
+// A Set drops the right connection when it exceeds a limit. In a script, a1 adds connection 1 of
+// host a, +a1 calls Keep on it and -a1 removes it.
 func TestSet(t *testing.T) {
 	for _, c := range []struct {
 		countKept       bool

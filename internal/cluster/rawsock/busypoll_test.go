@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// polled returns the share of a simulated second that is spent polling, if each wait lasts for gap
-// and each look at the sockets for step.
+// polled returns the fraction of a simulated second spent polling, if data arrives after each gap
+// and each check of the sockets takes step.
 func polled(gap, step time.Duration) float64 {
 	var now, arrival, spent time.Duration
 	p := poller{now: func() time.Duration { return now }, readable: func([]int) bool { now += step; return now >= arrival }}
@@ -23,7 +23,7 @@ func polled(gap, step time.Duration) float64 {
 	return spent.Seconds()
 }
 
-func TestBudget(t *testing.T) {
+func TestPollingStaysWithinBudget(t *testing.T) {
 	for name, c := range map[string]struct {
 		gap, step   time.Duration
 		least, most float64
@@ -34,7 +34,7 @@ func TestBudget(t *testing.T) {
 		"a busy host":    {100 * time.Microsecond, 3 * time.Millisecond, 0, 0.009},
 	} {
 		if share := polled(c.gap, c.step); share < c.least || share > c.most {
-			t.Errorf("%s: polling takes %.2f %% of the time", name, 100*share)
+			t.Errorf("%s: polling takes %.2f %% of the time, want %.2f to %.2f", name, 100*share, 100*c.least, 100*c.most)
 		}
 	}
 }
@@ -46,11 +46,11 @@ func TestRecentSocketsArePolled(t *testing.T) {
 	}
 	p.remember(15, fdRetention/2)
 	if want := []int{13, 14, 16, 17, 18, 19, 15}; len(p.fds) > maxSockets || !slices.Equal(p.fds[len(p.fds)-len(want):], want) {
-		t.Errorf("%v", p.fds)
+		t.Errorf("polled sockets = %v, want at most %d, ending with %v", p.fds, maxSockets, want)
 	}
 	p.remember(2, fdRetention)
 	if !slices.Equal(p.fds, []int{15, 2}) {
-		t.Errorf("later: %v", p.fds)
+		t.Errorf("polled sockets after fdRetention = %v, want [15 2]", p.fds)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestReadable(t *testing.T) {
 		fds, last = append(fds, int(r.Fd())), w
 	}
 	always := func() bool {
-		for range 10 { // a signal may end one
+		for range 10 { // a signal may interrupt a single poll
 			if !anyReadable(fds) {
 				return false
 			}

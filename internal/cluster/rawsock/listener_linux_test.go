@@ -35,7 +35,7 @@ func TestListenerGivesAddressesAndOptions(t *testing.T) {
 				checkAccepted(t, ln, dial())
 				go ln.Close()
 				if _, err := ln.Accept(); !errors.Is(err, net.ErrClosed) {
-					t.Errorf("after Close: %v", err)
+					t.Errorf("Accept after Close: %v, want ErrClosed", err)
 				}
 			})
 		}
@@ -58,9 +58,9 @@ func checkAccepted(t *testing.T, ln net.Listener, client net.Conn) {
 	keepAlive, _ := unix.GetsockoptInt(s.fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE)
 	idle, _ := unix.GetsockoptInt(s.fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE)
 	if noDelay != 1 || keepAlive != 1 || idle != 15 {
-		t.Errorf("TCP_NODELAY %d, SO_KEEPALIVE %d, TCP_KEEPIDLE %d", noDelay, keepAlive, idle)
+		t.Errorf("TCP_NODELAY %d, SO_KEEPALIVE %d, TCP_KEEPIDLE %d; want 1, 1 and 15", noDelay, keepAlive, idle)
 	}
 	if _, err := s.NonBlocking().Read(make([]byte, 1)); err != ErrWouldBlock {
-		t.Errorf("a read before any data: %v", err)
+		t.Errorf("a read before any data: %v, want ErrWouldBlock", err)
 	}
 }

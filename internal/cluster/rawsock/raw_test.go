@@ -67,7 +67,7 @@ func TestWriteBuffersOfAnyNumberAndSize(t *testing.T) {
 		}()
 		got, _ := io.ReadAll(to)
 		if n := <-written; n != int64(len(want)) || !bytes.Equal(got, want) {
-			t.Errorf("TLS %t: of %d bytes, %d were written and %d read, or others", secured, len(want), n, len(got))
+			t.Errorf("TLS %t: of %d bytes, %d were written and %d read; want all of them unchanged", secured, len(want), n, len(got))
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
 		got := make([]byte, len(sent)+len("the end"))
 		to.SetReadDeadline(time.Now().Add(time.Minute))
 		if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, append(sent, "the end"...)) {
-			t.Errorf("TLS %t: other bytes arrived: %v", secured, err)
+			t.Errorf("TLS %t: the received bytes differ from those sent (error: %v)", secured, err)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestRawKeepsBytesAndErrors(t *testing.T) {
 	_, w := Raw(from)
 	to.SetReadDeadline(time.Now())
 	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("after the deadline: %v", err)
+		t.Errorf("Read after the deadline: %v, want ErrDeadlineExceeded", err)
 	}
 	to.SetReadDeadline(time.Time{})
 	sent, afterClose := make([]byte, 8<<20), make(chan error)
@@ -114,10 +114,10 @@ func TestRawKeepsBytesAndErrors(t *testing.T) {
 		afterClose <- err
 	}()
 	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, sent) {
-		t.Errorf("%d of %d bytes, or others: %v", len(got), len(sent), err)
+		t.Errorf("read %d of %d bytes, %v; want all of them unchanged", len(got), len(sent), err)
 	}
 	if err := <-afterClose; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("WriteBuffers after Close: %v, want ErrClosed", err)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestAlarmRingsAtTheLastTimeSet(t *testing.T) {
 		rings := make(chan struct{}, 1)
 		a := NewAlarm(conn, func() { rings <- struct{}{} })
 		if _, ofGo := a.(timerAlarm); ofGo != (conn == nil || !supported) {
-			t.Errorf("%T has a %T", conn, a)
+			t.Errorf("the alarm for %T is a %T, want a Go timer only without a raw socket", conn, a)
 		}
 		for range 2 {
 			a.Set(time.Hour)

@@ -35,7 +35,7 @@ func TestSecretsInForce(t *testing.T) {
 		}
 	}
 	if got := atOffer.ForInvitations(list(old)); got[0] != fresh {
-		t.Errorf("an invitation would have %v", got[0])
+		t.Errorf("an invitation would have %v, want the new secret", got[0])
 	}
 }
 
@@ -47,7 +47,7 @@ func TestConfiguredSecretOutlastsManyRotations(t *testing.T) {
 		r = r.with(s, configured).with(s.next().next(), configured)
 	}
 	if got := r.Resolve(configured); len(r.covered) != maxCovered || !slices.Equal(got, []secret.Secret{r.newSecret}) {
-		t.Errorf("%v in force, %d covered", got, len(r.covered))
+		t.Errorf("%v in force, %d covered; want only the newest secret and maxCovered", got, len(r.covered))
 	}
 }
 
@@ -70,7 +70,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		again, err := DecodeRecord(r.encode())
 		if err != nil || !slices.Equal(again.valid(), r.valid()) || again.compare(&r.state) != 0 || len(r.Resolve(old)) == 0 {
-			t.Errorf("%v became %v: %v", r.valid(), again.valid(), err)
+			t.Errorf("round trip: %v became %v: %v", r.valid(), again.valid(), err)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func FuzzMissedTopics(f *testing.F) {
 			size += len(valuecodec.AppendText(nil, topic.encode()))
 		}
 		if ok && size > len(reply) {
-			t.Errorf("%q has become %v", reply, topics)
+			t.Errorf("%q decodes to %v, which is larger than the input", reply, topics)
 		}
 	})
 }
@@ -47,11 +47,11 @@ func TestRecordsSpanFrames(t *testing.T) {
 		}
 	}
 	if received := transfer(t, sent, decoder{}); !slices.Equal(sent, received) {
-		t.Errorf("%d records were sent, and %d others received", len(sent), len(received))
+		t.Errorf("sent %d records and received %d, want identical records", len(sent), len(received))
 	}
 }
 
-// transfer encodes records in frames, and returns what a decoder makes of those.
+// transfer encodes records into frames, and returns the records that d decodes from the frames.
 func transfer(t *testing.T, sent []record, d decoder) (received []record) {
 	var e encoder
 	for e.sent < len(sent) {
@@ -86,6 +86,6 @@ func TestRecordsThatDoNotFitAreSkipped(t *testing.T) {
 	}
 	received := transfer(t, sent, decoder{canReceive: func(int64) bool { return false }})
 	if !slices.Equal(received, want) {
-		t.Errorf("received %.20v", received)
+		t.Errorf("received %.20v, want %.20v", received, want)
 	}
 }

@@ -46,16 +46,16 @@ func TestVerifyNamesTheKeyAndTheMember(t *testing.T) {
 		a, b := two(t, memnet.New())
 		a.Put(a.State, "shared", "v")
 		if v := a.Verify(t.Context(), "State"); v.Verdict != cache.Equal {
-			t.Errorf("with a change on its way: %+v", v)
+			t.Errorf("Verify with a change on its way: %+v, want Equal", v)
 		}
 		b.Keep(b.State, "stray")
 		v := a.Verify(t.Context(), "State")
 		if v.Total != 1 || v.Differences[0].Raw != "stray" || !slices.Equal(v.Differences[0].Lacked, []string{a.Name()}) {
-			t.Errorf("with an element that no log has: %+v", v)
+			t.Errorf("Verify with an element that no log has: %+v, want stray missing on the first node", v)
 		}
 		held := a.Explain(t.Context(), "State", "stray")
 		if len(held) != 2 || held[0].State != cache.KnownAbsent || held[1].Writer != "h2/s2" {
-			t.Errorf("explained as %+v", held)
+			t.Errorf("Explain = %+v, want absent locally and written by h2/s2", held)
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestSurveyIsRelayed(t *testing.T) {
 		time.Sleep(time.Second)
 		members := a.Survey(t.Context()).Members
 		if len(members) != 3 || members[2].Asked != b.Name() || !slices.Equal(members[2].Linked, []string{b.ID().String()}) {
-			t.Errorf("%+v", members)
+			t.Errorf("members = %+v, want 3, with the third surveyed through the second", members)
 		}
 	})
 }
@@ -81,7 +81,7 @@ func TestHistory(t *testing.T) {
 		n := memnet.New()
 		a, _ := two(t, n)
 		if got, err := a.History(t.Context(), a.Member(2).Link(), []byte("5")); string(got) != "[5,2]" {
-			t.Errorf("%s, %v", got, err)
+			t.Errorf("History = %s, %v, want [5,2]", got, err)
 		}
 		old := meshtest.Greet(t, n, 3, a)
 		synctest.Wait()
@@ -90,7 +90,7 @@ func TestHistory(t *testing.T) {
 			old.Write(meshtest.Frame(frameSaw, number, []byte(`{"error":"it has no region \"\""}`)))
 		}()
 		if _, err := a.History(t.Context(), a.Member(103).Link(), nil); !errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("of an old peer: %v", err)
+			t.Errorf("History of an old peer: %v, want ErrUnsupported", err)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // A peer's survey is bounded and safe to print on a terminal.
-func TestTidied(t *testing.T) {
+func TestSurveyIsSanitized(t *testing.T) {
 	s := &cache.Surveyed{Regions: map[string]string{}}
 	for i := range 2 * maxSurveyed {
 		s.Heard = append(s.Heard, cache.SurveyedPacket{ID: "1\x1b[2J", Interface: strings.Repeat("e", 2*mesh.MaxReason)})
@@ -22,10 +22,10 @@ func TestTidied(t *testing.T) {
 	}
 	sanitizeSurvey(s)
 	if len(s.Heard) != maxSurveyed || len(s.Reached) != maxSurveyed || len(s.Interfaces) != maxSurveyed || len(s.Regions) != maxSurveyed {
-		t.Errorf("%d heard, %d reached, %d interfaces, %d regions", len(s.Heard), len(s.Reached), len(s.Interfaces), len(s.Regions))
+		t.Errorf("%d heard, %d reached, %d interfaces, %d regions; want maxSurveyed of each", len(s.Heard), len(s.Reached), len(s.Interfaces), len(s.Regions))
 	}
 	if len(s.Heard[0].Interface) != mesh.MaxReason {
-		t.Errorf("a name of %d bytes", len(s.Heard[0].Interface))
+		t.Errorf("a name of %d bytes, want it truncated to MaxReason", len(s.Heard[0].Interface))
 	}
 	all := fmt.Sprint(s.Heard[0].ID, s.Reached[0], s.Interfaces[0])
 	for name, mode := range s.Regions {

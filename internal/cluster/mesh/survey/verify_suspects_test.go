@@ -9,8 +9,8 @@ import (
 	"lateral/cache"
 )
 
-// TestLacking decides from the earlier and current answers of three members which of them lack
-// an element.
+// membersLacking finds the members that lack an element by comparing their earlier and current
+// answers.
 func TestLacking(t *testing.T) {
 	at := func(n uint64) cache.Stamp { return cache.Stamp{Time: n, Node: 1} }
 	none := cache.Known{State: cache.KnownAbsent, Stable: 50}
