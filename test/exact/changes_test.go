@@ -43,7 +43,8 @@ func replicatedCluster(t *testing.T, hosts int) *process.Cluster {
 	return c
 }
 
-// gate is what the rolling loop waits for. It does not try again.
+// gate runs the readiness checks of the manual's rolling restart on host i. Each must succeed on
+// its first run.
 func gate(c *process.Cluster, i int) {
 	c.T.Helper()
 	c.Hosts[i].Lateral("ready", "--wait", "60s")

@@ -22,7 +22,8 @@ import (
 	"lateral/secret"
 )
 
-// emptyCluster has hosts with the region X of x.ccf as database 0. Their services do not run yet.
+// emptyCluster returns hosts that map region X of x.ccf to database 0. It does not start their
+// services.
 func emptyCluster(t *testing.T, hosts int) *process.Cluster {
 	c := process.New(t, process.Options{Hosts: hosts})
 	for _, h := range c.Hosts {
@@ -63,7 +64,7 @@ func awaitWhole(c *process.Cluster) (leader int) {
 			x := r.Exact[0]
 			in := slices.DeleteFunc(slices.Clone(x.Members), func(m cache.ExactMember) bool { return !m.Reachable || m.Role == "outside" })
 			if x.Problem != "" || len(in) != len(c.Hosts) || len(in) > 2 && x.SurvivesHosts == 0 {
-				return fmt.Errorf("%+v", x)
+				return fmt.Errorf("the group is not complete: %+v", x)
 			}
 			leader = slices.IndexFunc(c.Hosts, func(h *process.Host) bool { return h.Name+"/s" == x.Leader })
 			return nil
@@ -101,7 +102,7 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	for i := 1; i < 3; i++ {
 		lab.Eventually(t, time.Minute, func() error {
 			if text, err := os.ReadFile(c.Hosts[i].Path("state/s.members")); !strings.Contains(string(text), "oxgw01/s") {
-				return fmt.Errorf("recorded: %s, %v", text, err)
+				return fmt.Errorf("member file = %s, %v, want it to list oxgw01/s", text, err)
 			}
 			return nil
 		})
@@ -115,7 +116,8 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	c.Hosts[2].AwaitOutput("get X key", 0, "kept")
 }
 
-// No DNS server can be reached from a lab, so the name might stand for a group that exists.
+// No group forms while a DnsPeers name cannot be resolved, because the name might lead to an
+// existing group. The test network has no DNS server.
 func TestFoundingWaitsForDNS(t *testing.T) {
 	c := emptyCluster(t, 2)
 	for i := range c.Hosts {

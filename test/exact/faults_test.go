@@ -27,7 +27,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// The operations, two on each object.
+// The clients' operations. Each consecutive pair acts on one object.
 const (
 	opIncr = iota
 	opGet
@@ -87,8 +87,9 @@ var model = porcupine.Model{
 	},
 }
 
-// check rejects early the orders of pushes that later pops rule out, and does not tell apart items
-// that no pop returned. Otherwise the search is exponential in the length of the queue.
+// check tests a history for linearizability. It prunes push orders that later pops rule out, and
+// treats all items that were never popped as equal. Otherwise the search is exponential in the
+// queue's length.
 func check(history []porcupine.Operation) porcupine.CheckResult {
 	pops := map[any]porcupine.Operation{}
 	for _, op := range history {
@@ -118,12 +119,13 @@ func TestCheckOfQueues(t *testing.T) {
 	for first, want := range map[string]porcupine.CheckResult{"a": porcupine.Ok, "b": porcupine.Illegal, "": porcupine.Illegal} {
 		if got := check([]porcupine.Operation{{Input: input{opPush, "a"}, Call: 1, Output: "1", Return: 2},
 			{Input: input{opPush, "b"}, Call: 3, Output: "2", Return: 4}, {Input: input{op: opPop}, Call: 5, Output: first, Return: 6}}); got != want {
-			t.Errorf("%q first: %s", first, got)
+			t.Errorf("check with %q popped first = %s, want %s", first, got, want)
 		}
 	}
 }
 
-// perform lets only the clients 0 to 3 block, so that the others stay in the event loop.
+// perform runs one operation as Redis commands. Only clients 0 to 3 use BLPOP, so that the others
+// stay on the server's event loop.
 func perform(ctx context.Context, r *redis.Client, prefix string, in input) (string, error) {
 	key := fmt.Sprint(prefix, in.op/2)
 	if in.op == opMulti {
@@ -153,7 +155,7 @@ type round struct {
 
 	mu      sync.Mutex
 	history []porcupine.Operation
-	doubts  []error // of the writes without an answer
+	doubts  []error // errors of operations whose outcome is unknown
 }
 
 func connect(c *process.Cluster, i int) *redis.Client {
@@ -167,7 +169,7 @@ func (r *round) client(ctx context.Context, conn *redis.Client, id int) {
 	for n, failed := 0, false; !r.stop.Load(); n++ {
 		<-pace.C
 		in := input{rand.IntN(ops), fmt.Sprint(id, ".", n)}
-		if failed { // writes without an answer make the check exponential
+		if failed { // only read until the host recovers: unacknowledged writes make the check exponential
 			in.op = opGet
 		}
 		op := porcupine.Operation{ClientId: id, Input: in, Call: int64(time.Since(r.began)), Return: math.MaxInt64}
@@ -191,7 +193,7 @@ func (r *round) await(t testing.TB, answers int64) {
 	want := r.answered.Load() + answers
 	lab.Eventually(t, time.Minute, func() error {
 		if r.answered.Load() < want {
-			return errors.New("commands do not go on")
+			return errors.New("too few commands have been answered")
 		}
 		return nil
 	})
@@ -206,17 +208,18 @@ func (r *round) longestGap() (gap time.Duration) {
 	return gap.Round(time.Millisecond)
 }
 
-var duration = flag.Duration("duration", 0, "how long faults go on after each kind has been tried")
+var duration = flag.Duration("duration", 0, "how long to keep injecting faults after each kind has been tried")
 
-func TestFaults(t *testing.T) { endure(newCluster(t, 4), 4) }
+func TestFaults(t *testing.T) { runFaults(newCluster(t, 4), 4) }
 
 func TestFaultsWithAWitness(t *testing.T) {
-	endure(newCluster(t, 3, 2), 2)
+	runFaults(newCluster(t, 3, 2), 2)
 }
 
-// endure hits the leader with each fault, and in the remaining time any host with any. Clients use
-// the first hosts.
-func endure(c *process.Cluster, serving int) {
+// runFaults injects each kind of fault at the leader, and then random faults at random hosts until
+// -duration has passed. Every history must be linearizable. Clients connect to hosts 0 to
+// serving-1.
+func runFaults(c *process.Cluster, serving int) {
 	t, ctx, hosts := c.T, c.T.Context(), len(c.Hosts)
 	heal := func(int) { c.Heal() }
 	faults := []struct {
@@ -254,7 +257,7 @@ func endure(c *process.Cluster, serving int) {
 		r.await(t, 50)
 		fault.begin(host)
 		r.await(t, answers)
-		if n < len(faults) && fault.name != "stop" { // a member that stops has left, and another takes its vote
+		if n < len(faults) && fault.name != "stop" { // a cleanly stopped member leaves the group, so no problem is expected
 			c.After(c.Hosts[host]).AwaitProblem(c.Hosts[host])
 		}
 		fault.end(host)

@@ -25,7 +25,7 @@ import (
 
 const persistent = "jcs.region.X.cacheattributes.Mode=exact\njcs.region.X.cacheattributes.Persist=true\n"
 
-// persistentCluster runs services on the first hosts.
+// persistentCluster configures all hosts with Persist=true, and starts hosts 0 to running-1.
 func persistentCluster(t *testing.T, hosts, running int) *process.Cluster {
 	c := emptyCluster(t, hosts)
 	for i := range hosts {
@@ -37,7 +37,7 @@ func persistentCluster(t *testing.T, hosts, running int) *process.Cluster {
 	return c
 }
 
-// answer repeats a command until it has no error.
+// answer retries a command on host i until it succeeds, and returns the reply.
 func answer(c *process.Cluster, i int, args ...any) (reply string) {
 	c.T.Helper()
 	conn := connect(c, i)
@@ -91,7 +91,7 @@ func TestKillAll(t *testing.T) {
 				var next int64
 				fmt.Sscan(answer(c, hosts-1, "LATERAL.FENCE", lock, "owner"), &next)
 				if next <= fence {
-					t.Fatalf("round %d: token %d follows %d", n, next, fence)
+					t.Fatalf("round %d: fencing token = %d, want more than %d", n, next, fence)
 				}
 				fence = next
 				expect(c, 0, "owner", "GET", "lock0")
@@ -100,7 +100,8 @@ func TestKillAll(t *testing.T) {
 	}
 }
 
-// killRound kills all services under load, and starts them in an order that is drawn from the number of the round.
+// killRound kills all services under load and restarts them in a random order, seeded by n. No
+// acknowledged write may be lost.
 func killRound(c *process.Cluster, n int, writers []*writer) {
 	t, hosts := c.T, len(c.Hosts)
 	rnd := rand.New(rand.NewPCG(uint64(n), 1))
@@ -152,7 +153,7 @@ func stopCleanly(c *process.Cluster, hosts ...int) {
 	}
 	for _, i := range hosts {
 		if err := c.Hosts[i].Proc.Wait(time.Minute); err != nil {
-			c.T.Fatalf("host %d: %v", i, err)
+			c.T.Fatalf("clean shutdown of host %d: %v", i, err)
 		}
 	}
 }
@@ -219,7 +220,7 @@ func TestDamagedFileIsKeptAndResynced(t *testing.T) {
 func TestClonedHostIsAThirdMember(t *testing.T) {
 	c := persistentCluster(t, 3, 2)
 	answer(c, 0, "SET", "key", "old")
-	c.Hosts[0].Pause() // a clone is of one moment, and a running host renames its files
+	c.Hosts[0].Pause() // pause for a consistent copy, because a running host renames its files
 	if err := os.CopyFS(c.Hosts[2].Path("state"), os.DirFS(c.Hosts[0].Path("state"))); err != nil {
 		t.Fatal(err)
 	}

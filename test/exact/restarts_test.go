@@ -30,7 +30,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// clientOn returns a connection that the test closes.
+// clientOn returns a client of host i, which is closed when the test ends.
 func clientOn(c *process.Cluster, i int) *redis.Client {
 	conn := connect(c, i)
 	c.T.Cleanup(func() { conn.Close() })
@@ -45,7 +45,7 @@ func fillKeys(c *process.Cluster, i, keys int) {
 	}
 }
 
-// throttle limits what each host sends. The queue is that of a switch, a few packets long.
+// throttle limits each host's outgoing bandwidth, with a short queue like that of a switch.
 func throttle(c *process.Cluster, rate string) {
 	for _, h := range c.Hosts {
 		h.Run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "64k", "latency", "20ms")
@@ -68,7 +68,7 @@ func keepCounting(c *process.Cluster, i int, from int64) (stop func() int64) {
 				err = conn.Set(context.Background(), "ballast", value, 0).Err()
 			}
 			if err != nil || n != from+1 {
-				c.T.Errorf("host %d counts %d after %d: %v", i, n, from, err)
+				c.T.Errorf("host %d: INCR = %d after %d, error %v; want the next number and no error", i, n, from, err)
 				return
 			}
 			from = n
@@ -90,7 +90,8 @@ func holdsKeys(c *process.Cluster, i int, want int64) {
 	}
 }
 
-// A copy takes about 10 s, in which the other host is written to.
+// A rolling restart loses no write and causes no error, although each snapshot transfer takes about
+// 10 s while clients write to the other host.
 func TestRollingRestartOnASlowLink(t *testing.T) {
 	c := newCluster(t, 2)
 	fillKeys(c, 0, 400)
@@ -106,11 +107,12 @@ func TestRollingRestartOnASlowLink(t *testing.T) {
 	}
 	holdsKeys(c, 1, 402)
 	if got, err := clientOn(c, 1).Get(t.Context(), "counter").Int64(); got != counter || err != nil {
-		t.Errorf("%d of %d increments: %v", got, counter, err)
+		t.Errorf("counter = %d, want %d (error: %v)", got, counter, err)
 	}
 }
 
-// copying returns two hosts of which the first has just been restarted and is being sent its copy.
+// copying returns a two-host cluster in which host 0 has just restarted and is still receiving its
+// snapshot.
 func copying(t *testing.T) *process.Cluster {
 	c := newCluster(t, 2)
 	fillKeys(c, 0, 400)
@@ -132,7 +134,7 @@ func TestStopFailsIfTheSuccessorHangs(t *testing.T) {
 	c.Hosts[1].Proc.Signal(syscall.SIGTERM)
 	c.Hosts[0].Pause()
 	if status := c.Hosts[1].AwaitExit(); status != 1 {
-		t.Errorf("status %d", status)
+		t.Errorf("exit status %d, want 1", status)
 	}
 	c.Hosts[1].Proc.WaitLine("no reachable member has a complete copy", time.Second)
 }
@@ -146,7 +148,7 @@ func TestWholeClusterStops(t *testing.T) {
 	var lines []string
 	for i, h := range c.Hosts {
 		if status := c.Hosts[i].AwaitExit(); status != 0 {
-			t.Errorf("host %d ends with status %d", i, status)
+			t.Errorf("host %d exited with status %d, want 0", i, status)
 		}
 		lines = append(lines, h.Proc.Lines()...)
 	}
@@ -161,14 +163,14 @@ func TestWholeClusterStops(t *testing.T) {
 	c.Hosts[awaitWhole(c)].Proc.WaitLine("was formed again", time.Minute)
 }
 
-// The stop comes at any moment between the start and the vote.
+// Stopping a host while it is still joining leaves the other host able to write.
 func TestStopJustAfterJoining(t *testing.T) {
 	c := newCluster(t, 2)
 	conn := clientOn(c, 0)
 	for round := range lab.Count(20, 100) {
 		c.Hosts[1].Stop()
 		if n, err := conn.Incr(t.Context(), "rounds").Result(); n != int64(round+1) || err != nil {
-			t.Fatalf("round %d: %d, %v", round+1, n, err)
+			t.Fatalf("round %d: INCR = %d, %v, want the round's number", round+1, n, err)
 		}
 		c.Hosts[1].Launch()
 		c.Hosts[1].Proc.WaitLine([]string{"link up", "exact region has a leader"}[round%2], time.Minute)
@@ -198,7 +200,7 @@ func TestForgetThePartnerOfTwo(t *testing.T) {
 	c.Hosts[1].AwaitOutput("get X key", 0, "kept")
 }
 
-func TestFollowerCutOffFromTheLeaderAlone(t *testing.T) {
+func TestFollowerPartitionedOnlyFromLeader(t *testing.T) {
 	c := newCluster(t, 3)
 	leader := awaitWhole(c)
 	follower := (leader + 1) % 3
@@ -223,7 +225,8 @@ func memoryOf(c *process.Cluster, i int) (resident, peak int) {
 	return resident >> 10, peak >> 10
 }
 
-// The donor may grow by half the data. The joiner holds the data too, and what an empty process does.
+// During a join, the donor's memory grows by at most half the data size, and the joiner's by at
+// most 1.5 times the data size.
 func TestMemoryOfAJoin(t *testing.T) {
 	lab.SkipUnderRace(t)
 	if raceDetector {
@@ -243,7 +246,7 @@ func TestMemoryOfAJoin(t *testing.T) {
 			empty, _ := memoryOf(c, 1)
 			c.Hosts[1].Stop()
 			fill(c)
-			for _, i := range []int{1, 0} { // the second donor has no room left over from being written to
+			for _, i := range []int{1, 0} { // the second donor has no spare heap left over from the initial writes
 				before, _ := memoryOf(c, 1-i)
 				c.Hosts[i].Launch()
 				c.Hosts[i].AwaitReady()
@@ -251,7 +254,7 @@ func TestMemoryOfAJoin(t *testing.T) {
 				_, joiner := memoryOf(c, i)
 				t.Logf("%d MB: the donor grows from %d to %d MB, the joiner from %d to %d MB", *joinMB, before, donor, empty, joiner)
 				if donor-before > *joinMB/2 || joiner-empty > *joinMB*3/2 {
-					t.Error("the join costs more than half the data again")
+					t.Error("memory grew by more than 0.5 times the data on the donor or 1.5 times on the joiner")
 				}
 				c.Hosts[1-i].Stop()
 			}

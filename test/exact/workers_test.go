@@ -19,8 +19,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestWorkersOutlastAnOutage cuts off the host of the only workers. They do not exit, and take new
-// jobs when the host is back.
+// TestWorkersOutlastAnOutage disconnects the host that runs all workers. They must keep running,
+// and take new jobs when the host reconnects.
 func TestWorkersOutlastAnOutage(t *testing.T) {
 	lab.Long(t)
 	packages := lab.Tool(t, "queues")
@@ -76,7 +76,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 			blocked := redis.NewClient(&redis.Options{Network: "unix", Addr: c.Hosts[2].Path("resp"), MaxRetries: -1})
 			defer blocked.Close()
 			if err := blocked.BLPop(t.Context(), 12*time.Second, "none").Err(); err != redis.Nil {
-				t.Errorf("BLPOP without a majority: %v", err)
+				t.Errorf("BLPOP without a majority: %v, want a normal timeout", err)
 			}
 			c.Heal()
 

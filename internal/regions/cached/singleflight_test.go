@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// Between a miss and its turn a flight may have ended: what that left in
-// memory is found, and nothing is loaded again.
+// Another caller's load may finish between a miss and the call of join. In that case join returns
+// the cached element and does not load it again.
 func TestFlightThatHasJustEnded(t *testing.T) {
 	var f Flights
 	k := flightKey{key: "k"}
@@ -20,7 +20,7 @@ func TestFlightThatHasJustEnded(t *testing.T) {
 	peek := func() (cache.Element, bool) { return cache.Element{Key: "held"}, held }
 	work := func(context.Context) (cache.Element, bool, error) {
 		if held {
-			t.Error("loaded again")
+			t.Error("a cached element was loaded again")
 		}
 		held = true
 		return cache.Element{Key: "loaded"}, true, nil
@@ -28,7 +28,7 @@ func TestFlightThatHasJustEnded(t *testing.T) {
 	for _, want := range []string{"loaded", "held"} {
 		e, ok, err := f.join(context.Background(), nil, k, peek, work)
 		if e.Key != want || !ok || err != nil {
-			t.Errorf("%+v, %v, %v", e, ok, err)
+			t.Errorf("join = %+v, %v, %v, want the key %q", e, ok, err, want)
 		}
 	}
 	if len(f.byKey) != 0 {

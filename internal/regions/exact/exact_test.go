@@ -30,7 +30,8 @@ func whole(source consensus.Source) (b []byte) {
 	return b
 }
 
-// load passes a snapshot on in a buffer that is overwritten, and returns the size of its largest piece.
+// load restores a snapshot and returns the size of its largest piece. It clears the buffer after
+// each piece, to catch a loader that keeps a reference.
 func (m stateMachine) load(source consensus.Source) (largest int, err error) {
 	l := m.Load()
 	var b []byte
@@ -57,13 +58,13 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 	}
 	b.Do(cache.Command{Op: cache.Expire, Key: "list", Attr: &cache.Attributes{MaxLife: time.Second}})
 	if b.Atomically(func() { b.Do(cache.Command{Op: cache.RemoveAll}); panic("bug") }) == nil {
-		t.Error("a panic is no error")
+		t.Error("Atomically returned nil after a panic, want an error")
 	}
 	var fence int64
 	for range 3 * stampsPerMilli {
 		rep, _ := b.Do(cache.Command{Op: cache.Put, Key: "lock"})
 		if Fence(rep.Stamp) <= fence {
-			t.Fatalf("token %d follows %d", Fence(rep.Stamp), fence)
+			t.Fatalf("fencing token %d follows %d, want it larger", Fence(rep.Stamp), fence)
 		}
 		fence = Fence(rep.Stamp)
 	}
@@ -71,10 +72,10 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 	err := m.Apply(b.Effects())
 	_, loadErr := restored.load(m.Snapshot())
 	if err != nil || loadErr != nil || !bytes.Equal(whole(restored.Snapshot()), whole((&snapshotCursor{state: b.state.materialize()}).appendPiece)) {
-		t.Error("the states differ")
+		t.Errorf("the restored state differs from the leader's (Apply: %v, load: %v)", err, loadErr)
 	}
 	if restored.Due(2000) || !restored.Due(2001) || restored.state.get("list").Value.Held.(*collection.Collection).Len() != 2 {
-		t.Error("the list has lost items or its lifetime")
+		t.Error("the restored list has lost items or its TTL")
 	}
 }
 
@@ -99,14 +100,14 @@ func TestSnapshotComesInSmallPieces(t *testing.T) {
 		b.Do(cache.Command{Op: cache.Put, Key: fmt.Sprint(i), Value: cache.Value{Bytes: strings.Repeat("v", i%100)}, Attr: &cache.Attributes{MaxLife: time.Hour, Tags: "tag"}})
 	}
 	if err := m.Apply(b.Effects()); err != nil || m.state.byHash.Len() != 2003 {
-		t.Fatal(err, m.state.byHash.Len())
+		t.Fatalf("Apply = %v with %d keys, want nil and 2003", err, m.state.byHash.Len())
 	}
 	want, source := whole(m.Snapshot()), m.Snapshot()
 	joined := newMachine()
-	m.state.remove(cache.RemoveAll, "") // which the captured state must not notice
+	m.state.remove(cache.RemoveAll, "") // this must not affect the snapshot already taken
 	largest, err := restored.load(source)
 	if err != nil || largest > consensus.PieceBytes+1<<10 || len(want) < 6*largest {
-		t.Fatalf("%d bytes in pieces of up to %d: %v", len(want), largest, err)
+		t.Fatalf("%d bytes in pieces of up to %d: %v; want at least 6 pieces of about PieceBytes", len(want), largest, err)
 	}
 	if _, err := joined.load(func(b []byte) ([]byte, bool) { return append(b, want...), false }); err != nil {
 		t.Fatal(err)
@@ -114,7 +115,7 @@ func TestSnapshotComesInSmallPieces(t *testing.T) {
 	for e := range b.state.materialize().byHash.Scan {
 		for _, got := range []*cache.Element{restored.state.get(e.key), joined.state.get(e.key)} {
 			if got == nil || got.Value.Encoded() != e.Value.Encoded() || got.Stamp != e.Stamp || got.Attr.Tags != e.Attr.Tags {
-				t.Fatalf("%s differs", e.key)
+				t.Fatalf("key %s differs after the restore", e.key)
 			}
 		}
 	}
@@ -128,7 +129,7 @@ func TestReloadSharesUnchangedValues(t *testing.T) {
 	before := unsafe.StringData(m.state.get("k").Value.Bytes)
 	_, loadErr := m.load(m.Snapshot())
 	if err != nil || loadErr != nil || unsafe.StringData(m.state.get("k").Value.Bytes) != before || m.state.previous != nil {
-		t.Error("the value is held twice", err, loadErr)
+		t.Errorf("the value is held twice after a reload (Apply: %v, load: %v)", err, loadErr)
 	}
 }
 
@@ -147,7 +148,8 @@ func TestUnknownEffectsAreRefused(t *testing.T) {
 	}
 }
 
-// Whatever a batch has read of its own writes, the applied state says the same.
+// Applying a batch's effects gives exactly the state that the batch saw. Until then, the batch
+// leaves the shared state unchanged.
 func TestBatchSeesWhatIsApplied(t *testing.T) {
 	keys := []string{"a:1", "a:2", "b:1", "c"}
 	view := func(tx *Tx) (text string) {
@@ -170,7 +172,7 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 			}
 			b.Atomically(func() {
 				if rep, err := b.Do(c); err != nil || c.Op == cache.Keys && rep.Count != b.Len() {
-					t.Errorf("%+v: %d of %d keys, %v", c, rep.Count, b.Len(), err)
+					t.Errorf("%+v: %d of %d keys, %v; want no error, and Keys to count all keys", c, rep.Count, b.Len(), err)
 				}
 				if random.IntN(10) == 0 {
 					b.Abort(cache.ErrFull)
@@ -182,12 +184,13 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 		}
 		want := view(b.Tx)
 		if err := m.Apply(bytes.Clone(b.Effects())); err != nil || view(m.Local()) != want {
-			t.Fatalf("at %d: %v\n%s\n%s", now, err, view(m.Local()), want)
+			t.Fatalf("at %d: Apply = %v, state:\n%s\nwant:\n%s", now, err, view(m.Local()), want)
 		}
 	}
 }
 
-// FuzzMachine also checks that no request has effects which members cannot apply.
+// FuzzMachine checks that no input panics the state machine, and that the effects of any request
+// can be applied.
 func FuzzMachine(f *testing.F) {
 	f.Add(append(commandcodec.AppendCommand(nil, &cache.Command{Op: cache.Put, Key: "k", Attr: &cache.Attributes{MaxLife: time.Second}}), requestCommand))
 	f.Add(appendEffect(nil, effectPlain, cache.Put, cache.Element{Key: "k"}))

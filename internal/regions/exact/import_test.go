@@ -41,7 +41,7 @@ func TestImportAttempts(t *testing.T) {
 		keys = slices.DeleteFunc(keys, func(key string) bool { return key == importKey })
 		slices.Sort(keys)
 		if (err != nil) != step.refused || m.InUse() != step.inUse || strings.Join(keys, " ") != step.keys {
-			t.Errorf("%s: %v, in use %v, keys %q", step.what, err, m.InUse(), keys)
+			t.Errorf("%s: error %v, in use %v, keys %q; want refused %v, in use %v, keys %q", step.what, err, m.InUse(), keys, step.refused, step.inUse, step.keys)
 		}
 	}
 }

@@ -47,16 +47,16 @@ func TestSendOnly(t *testing.T) {
 		b.Keep(b.User, "mine")
 		began := time.Now()
 		if _, ok, err := a.Fetch(t.Context(), "User", "mine"); ok || err != nil || time.Since(began) != 0 {
-			t.Errorf("it was asked: %v, %v", ok, err)
+			t.Errorf("Fetch from a send-only peer = %v, %v, want an immediate miss", ok, err)
 		}
 		if e, ok, _ := b.Fetch(t.Context(), "State", "x"); !ok || e.Value.Bytes != "1" {
-			t.Errorf("it may ask: %v", ok)
+			t.Errorf("Fetch by the send-only node: found = %v, want the value 1", ok)
 		}
 		a.Touch("State", "x", began.UnixMilli())
 		b.Touch("State", "x", began.UnixMilli())
 		time.Sleep(2 * touchDelay)
 		if c := a.Counters(); c["touches_in"] != 1 || c["touches_out"] != 0 {
-			t.Error(c)
+			t.Errorf("counters = %v, want 1 touch in and 0 out", c)
 		}
 	})
 }

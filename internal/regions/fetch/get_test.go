@@ -19,7 +19,7 @@ import (
 
 // Two nodes that dial each other have two connections, one of which replaces the other. A get
 // at any moment in between is answered.
-func TestAskedDuringSwap(t *testing.T) {
+func TestGetDuringSimultaneousDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 50 * time.Millisecond
 		n := memnet.New()
@@ -32,7 +32,7 @@ func TestAskedDuringSwap(t *testing.T) {
 		a.Start()
 		b.Start()
 		time.Sleep(5 * delay / 2) // b's hello is on its way
-		a.Knows(b)                // and the smaller id's link is the one that stays
+		a.Knows(b)                // a dials too, and its link wins because a has the smaller id
 		meshtest.Until(t, 8*delay, "a link", func() bool { return len(a.MemberList().Linked()) > 0 })
 		var all sync.WaitGroup
 		for range 8 * delay / time.Millisecond {
@@ -50,9 +50,9 @@ func TestAskedDuringSwap(t *testing.T) {
 	})
 }
 
-// A node answers gets for an invalidated region only while there is no member that it was
-// never linked with, and for a replicated region always.
-func TestAnswersOfTheApart(t *testing.T) {
+// A node answers gets for an invalidated region only if it has been linked with every member. It
+// always answers gets for a replicated region.
+func TestGetsWhileAMemberWasNeverLinked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
@@ -66,17 +66,17 @@ func TestAnswersOfTheApart(t *testing.T) {
 			return found
 		}
 		if !asks("User") || !asks("State") {
-			t.Fatal("not answered at all")
+			t.Fatal("a get missed although all members are linked")
 		}
 		b.Frontier().SetMembersOf(a.ID(), []converge.Member{{ID: a.ID()}, {ID: b.ID()}, {ID: 9, Receives: true}})
 		time.Sleep(2 * b.Config().Heartbeat)
 		if asks("User") || !asks("State") {
-			t.Errorf("with a member never linked: invalidated %v, replicated %v", asks("User"), asks("State"))
+			t.Errorf("with a member never linked: invalidated %v, replicated %v; want false and true", asks("User"), asks("State"))
 		}
 		b.Frontier().Died(9)
 		time.Sleep(2 * b.Config().Heartbeat)
 		if !asks("User") {
-			t.Error("not answered when it is gone")
+			t.Error("the get still misses after the unlinked member has exited")
 		}
 		a.Stop()
 		b.Stop()
@@ -104,12 +104,12 @@ func TestFetch(t *testing.T) {
 			return e, ok, time.Since(began)
 		}
 		if e, ok, took := fetch("k"); !ok || e.Value.Bytes != "v" || *e.Attr != attr || e.Stamp != (cache.Stamp{Time: 5 << 16, Node: 77}) || e.Accessed != 9 || took != trip {
-			t.Errorf("%+v, %v, %v", e, ok, took)
+			t.Errorf("Fetch = %+v, %v, %v; want the peer's element after one round trip", e, ok, took)
 		}
 		if _, ok, took := fetch("none"); ok || took != trip {
-			t.Errorf("a miss: %v after %v", ok, took)
+			t.Errorf("Fetch of a missing key = %v after %v, want a miss after one round trip", ok, took)
 		}
-		// a peer that answers with another key, twice, or without having been asked
+		// This peer replies with the wrong key, repeats its replies, and sends unrequested replies.
 		c := meshtest.Greet(t, n, 3, a)
 		go func() {
 			for {
@@ -128,21 +128,21 @@ func TestFetch(t *testing.T) {
 		}()
 		synctest.Wait()
 		if _, ok, took := fetch("none"); ok || took != trip {
-			t.Errorf("a lie: %v after %v", ok, took)
+			t.Errorf("Fetch with invalid replies = %v after %v, want a miss after one round trip", ok, took)
 		}
 		c.Close()
 		synctest.Wait()
 		mute := meshtest.Greet(t, n, 4, a)
 		if _, ok, took := fetch("none"); ok || took != time.Second {
-			t.Errorf("a peer without an answer: %v after %v", ok, took)
+			t.Errorf("a peer without an answer: %v after %v, want a miss after 1s", ok, took)
 		}
 		time.AfterFunc(300*time.Millisecond, func() { mute.Close() })
 		if _, ok, took := fetch("none"); ok || took != 300*time.Millisecond {
-			t.Errorf("a lost peer: %v after %v", ok, took)
+			t.Errorf("a lost peer: %v after %v, want a miss after 300ms", ok, took)
 		}
 		synctest.Wait() // the get returns before the peer has lost its link
-		// A read of sessions is repeated on the link that follows one that has ended, because
-		// the two ends do not decide at the same moment which of two links survives.
+		// Newest repeats its request on the next link if the first link closes, because the two
+		// ends do not decide at the same moment which of two links survives.
 		first := meshtest.Greet(t, n, 5, a)
 		time.AfterFunc(100*time.Millisecond, func() { first.Close() })
 		second := make(chan net.Conn, 1)
@@ -160,7 +160,7 @@ func TestFetch(t *testing.T) {
 			}
 		})
 		if e, known, silent := a.Newest(t.Context(), "User", "s"); !known || e.Key != "s" || silent != 0 {
-			t.Errorf("asked on a link that ended: %+v, %v, %d missing answers", e, known, silent)
+			t.Errorf("Newest across a reconnect = %+v, %v, %d missing answers; want the key s and none missing", e, known, silent)
 		}
 		(<-second).Close()
 		if kept := a.requests.Len(); kept != 0 {
@@ -171,7 +171,7 @@ func TestFetch(t *testing.T) {
 	})
 }
 
-// A get is answered even if its link is replaced by another.
+// A get does not wait for its timeout when its link is replaced.
 func TestFetchDuringSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -195,8 +195,8 @@ func TestFetchDuringSwap(t *testing.T) {
 	})
 }
 
-// A peer older than version 7 cannot read a record with a TTL apart from the value, or
-// with Attributes.Written: its answers come without them.
+// A peer older than version 7 cannot decode LifeFrom or Written. Replies to it omit both, and
+// adjust MaxLife to keep the expiry time.
 func TestAnswerToOldPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

@@ -34,7 +34,7 @@ func register(s *meshtest.Station) *station {
 	return &station{s, New(s.Mesh, length), NewVoters(s.Mesh)}
 }
 
-// started returns linked stations that are old enough to serve strict regions.
+// started returns linked stations that have run long enough to serve strict regions.
 func started(t *testing.T, n *memnet.Net, count int) (all []*station) {
 	for i := 1; i <= count; i++ {
 		all = append(all, register(meshtest.New(t, n, i, cache.NodeID(i))))
@@ -49,8 +49,8 @@ func (s *station) serves() bool {
 	return s.Until() > s.Age()
 }
 
-// No lease is granted to a peer that has not been sent this node's member set: it would serve
-// elements that those members remove.
+// A peer is sent this node's member set before it is granted a lease. Otherwise it could serve
+// elements that a member unknown to it has removed.
 func TestLeaseBehindReckon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -76,9 +76,9 @@ func TestLeaseBehindReckon(t *testing.T) {
 	})
 }
 
-// The members that a peer counts are counted from its frame on, and no longer when they have
-// ended, which empties the regions that they may have removed from.
-func TestReckonedCount(t *testing.T) {
+// Once a peer reports a member, this node needs a lease from that member too. When the member
+// exits, the node empties the regions that may have missed its removals, and serves again.
+func TestReportedMembersMustGrantLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := started(t, n, 1)[0]
@@ -97,16 +97,17 @@ func TestReckonedCount(t *testing.T) {
 			t.Fatal("served without a lease from a member that the peer counts")
 		}
 		if silent := s.Silent(); len(silent) != 1 || silent[0].ID != cache.NodeID(9).String() || !silent[0].Strict {
-			t.Fatalf("silent: %+v", silent)
+			t.Fatalf("Silent = %+v, want only member 9, marked strict", silent)
 		}
 		reckon(uint64(9), []byte{byte(converge.Dead), 0})
 		if !s.serves() || s.User.Gaps != 1 {
-			t.Fatalf("after its end: served %v, emptied %d times", s.serves(), s.User.Gaps)
+			t.Fatalf("after the member exited: served %v, emptied %d times; want true and 1", s.serves(), s.User.Gaps)
 		}
 	})
 }
 
-// A removal or a hold returns at once while the peer answers, and else when that no longer serves.
+// A removal or a hold returns at once if the peer responds. During a partition, it waits until the
+// peer's lease has expired.
 func TestWaitEndsWithTheLease(t *testing.T) {
 	settle := func(ctx context.Context, s *station) error {
 		s.Remove(s.User, "k")
@@ -122,17 +123,17 @@ func TestWaitEndsWithTheLease(t *testing.T) {
 			all := started(t, n, 2)
 			began := time.Now()
 			if err := wait(t.Context(), all[0]); err != nil || time.Since(began) != 0 || !all[1].serves() {
-				t.Errorf("%s, linked: %v after %v", name, err, time.Since(began))
+				t.Errorf("%s, linked: %v after %v, want immediate success", name, err, time.Since(began))
 			}
 			n.Partition(meshtest.At(1), meshtest.At(2))
 			if err := wait(t.Context(), all[0]); err != nil || all[1].serves() {
-				t.Errorf("%s, cut off: %v; the peer serves: %v", name, err, all[1].serves())
+				t.Errorf("%s, partitioned: error %v, peer serves = %v; want nil and false", name, err, all[1].serves())
 			}
 		})
 	}
 }
 
-// A ballot needs more than half of the members, of which those without a link count too.
+// A ballot needs a majority of all members, including those without a link.
 func TestBallotNeedsAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

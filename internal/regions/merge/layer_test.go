@@ -16,7 +16,7 @@ import (
 
 const now = int64(1_700_000_000_000)
 
-// at is the stamp of a node, so many seconds from now.
+// at returns a stamp of node at the given offset from now.
 func at(seconds int64, node cache.NodeID) cache.Stamp { return cache.StampAt(now+1000*seconds, node) }
 
 type mapDigest map[string]cache.Stamp
@@ -26,7 +26,7 @@ func (d mapDigest) Remove(key string, _ cache.Stamp)     { delete(d, key) }
 func (d mapDigest) Reset()                               { clear(d) }
 func (d mapDigest) Replace(key string, _, s cache.Stamp) { d[key] = s }
 
-// newLayer returns that of node 1, with room for one element.
+// newLayer returns a Layer for node 1 whose table holds one element.
 func newLayer() (l *Layer) {
 	evicted := func(rec store.Record) bool {
 		l.RemoveFromDigest(&rec)
@@ -65,7 +65,9 @@ func (l *Layer) decide(op cache.Op, s cache.Stamp, attr *cache.Attributes) Actio
 	return d.Action
 }
 
-// The key was removed at -20 s, and its tombstone is purged. A peer prolongs a value from -30 s.
+// A TTL extension must not restore a key whose tombstone has been purged, unless its sender is
+// known to have seen the removal. Here the key was removed at -20 s, and a peer extends a value
+// from -30 s.
 func TestTTLUndoesNoPurgedRemoval(t *testing.T) {
 	for reported, want := range map[int64]Action{-25: Ignore, -15: StoreValue} {
 		l := newLayer()
@@ -136,7 +138,7 @@ func TestTombstoneStaysUntilItIsStable(t *testing.T) {
 		l.peers.Stable = func() uint64 { return stable.Time }
 		l.Settle()
 		if l.table.Size() != 1-dropped || len(l.digest.(mapDigest)) != 1-dropped {
-			t.Errorf("stable up to %v: %d entries, and the digest has %v", stable, l.table.Size(), l.digest)
+			t.Errorf("stable up to %v: %d entries and digest %v, want %d in each", stable, l.table.Size(), l.digest, 1-dropped)
 		}
 	}
 }
@@ -149,7 +151,7 @@ func TestIncrementCollidesWithAnEarlierWrite(t *testing.T) {
 		l.decide(cache.Put, s, nil)
 	}
 	if recent, total := l.collisions.Recent(); total != 1 || recent[0].Prefix != "p:*" {
-		t.Errorf("%d collisions: %+v", total, recent)
+		t.Errorf("%d collisions: %+v, want 1 with the prefix p:*", total, recent)
 	}
 }
 
@@ -163,10 +165,10 @@ func TestNilLayerKeepsNothing(t *testing.T) {
 	_, shared := l.Shared("k")
 	_, common := l.Common(now, "k")
 	if answers := []bool{leaves, shared, common, l.HasSpaceAfterEviction(), l.ResyncDue(), l.Covers("k", "", at(0, 1))}; slices.Contains(answers, true) {
-		t.Errorf("answers: %v", answers)
+		t.Errorf("predicates of a nil Layer = %v, want all false", answers)
 	}
 	if max(l.Forgot(), l.Unseen(), l.Evicted(), l.Stable()) != 0 || l.Settle() != 0 || l.Rewind(0) != nil {
-		t.Error("it remembers something")
+		t.Error("a nil Layer reports non-zero state")
 	}
 }
 

@@ -22,7 +22,7 @@ func TestRedaction(t *testing.T) {
 		{"zähler:größe", "zähler:", "zähler:größe"},
 	} {
 		if prefix, shown := prefixOf(c.key), Redacted(c.key); prefix != c.prefix || shown != c.shown {
-			t.Errorf("%s: got %q and %q", c.key, prefix, shown)
+			t.Errorf("%s: prefix %q, redacted %q; want %q, %q", c.key, prefix, shown, c.prefix, c.shown)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func FuzzRedaction(f *testing.F) {
 		key := before + id + after
 		for _, text := range []string{prefixOf(key), Redacted(key)} {
 			if strings.Contains(text, id[:shownIDChars+1]) || !utf8.ValidString(text) || len(text) > maxShownKey+len("…") {
-				t.Errorf("%q gives %q", key, text)
+				t.Errorf("%q gives %q, want short, valid UTF-8 that hides the id", key, text)
 			}
 		}
 	})

@@ -12,7 +12,8 @@ import (
 
 type silentPeers struct{ cache.Auxiliary }
 
-// A peer that merges may have been away during a flush, and then needs its range tombstone.
+// A restored flush keeps its range tombstone until it is stable, because a merging peer may have
+// been offline during the flush.
 func TestRestoredFlushIsKeptUntilItIsStable(t *testing.T) {
 	flush := cache.StampAt(1000, 1)
 	for stable, want := range map[uint64]int{flush.Time - 1: 1, flush.Time: 0} {

@@ -11,7 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// each runs a test in every mode and memory.
+// inEach runs f for several combinations of mode and eviction policy, and audits the region
+// afterwards.
 func inEach(t *testing.T, f func(t *testing.T, g *rig)) {
 	for name, s := range map[string]struct {
 		m Mode
@@ -34,7 +35,7 @@ func inEach(t *testing.T, f func(t *testing.T, g *rig)) {
 	}
 }
 
-// sent is what peers are told of a put in this mode.
+// sent returns the change that peers should receive for a put in the rig's mode.
 func (g *rig) sent(key, value string) string {
 	switch g.Mode() {
 	case Invalidate:
@@ -45,7 +46,7 @@ func (g *rig) sent(key, value string) string {
 	return ""
 }
 
-// unlessLocal is what peers are told where there are any.
+// unlessLocal returns s, or "" in local mode, where nothing is sent to peers.
 func (g *rig) unlessLocal(s string) string {
 	if g.Mode() == Local {
 		return ""
@@ -63,18 +64,18 @@ func TestPutGetRemove(t *testing.T) {
 		g.wantSent(g.sent("k", "22"), "", "put k=22")
 		g.see("k", "22")
 		if !first.Stamp.Before(second.Stamp) || first.Stamp.UnixMilli() != base || first.Stamp.Node != 1 {
-			t.Errorf("stamps %s, %s", first.Stamp, second.Stamp)
+			t.Errorf("stamps %s, %s; want increasing stamps of node 1 at the current time", first.Stamp, second.Stamp)
 		}
 		rep := g.do(cache.Command{Op: cache.Get, Key: "k"})
 		if !rep.Found || rep.Element.Stamp != second.Stamp || rep.Element.Key != "k" || *rep.Element.Attr != cache.DefaultAttributes {
-			t.Errorf("got %+v", rep)
+			t.Errorf("Get = %+v, want the second put with default attributes", rep)
 		}
 		if rep := g.remove("k"); !rep.Found || !second.Stamp.Before(rep.Stamp) {
-			t.Errorf("remove: %+v", rep)
+			t.Errorf("remove: %+v, want Found and a later stamp", rep)
 		}
 		g.wantSent(g.unlessLocal("remove k"), "remove k", "remove k")
 		g.see("k", "")
-		// JCS sends a removal even for what is not there: peers may hold it.
+		// As in JCS, the removal of an absent key is still sent, because peers may hold the key.
 		if rep := g.remove("k"); rep.Found {
 			t.Errorf("removed twice: %+v", rep)
 		}
@@ -82,10 +83,10 @@ func TestPutGetRemove(t *testing.T) {
 		g.put("k", "3")
 		g.see("k", "3")
 		if st := g.Stats(); st.Puts != 3 || st.Removes != 2 || st.Hits != 4 || st.Misses != 2 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 3 puts, 2 removes, 4 hits and 2 misses", st)
 		}
 		if st := g.Status(); st.Elements != 1 || st.Tombstones != 0 || st.Bytes != 2 || st.Mode != g.Mode().String() {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want 1 element of 2 bytes and no tombstones", st)
 		}
 	})
 }
@@ -94,30 +95,31 @@ func TestPutIfAbsent(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		c := cache.Command{Op: cache.PutIfAbsent, Key: "k", Value: text("1")}
 		if rep := g.do(c); rep.Found {
-			t.Errorf("%+v", rep)
+			t.Errorf("PutIfAbsent of a new key = %+v, want not found", rep)
 		}
 		g.wantSent(g.sent("k", "1"), "", "put k=1")
 		c.Value = text("2")
 		if rep := g.do(c); !rep.Found || rep.Element.Value.Bytes != "1" {
-			t.Errorf("%+v", rep)
+			t.Errorf("PutIfAbsent of an existing key = %+v, want the value 1", rep)
 		}
 		g.wantSent("", "", "")
 		g.see("k", "1")
 		g.remove("k")
 		if rep := g.do(c); rep.Found {
-			t.Errorf("after a removal: %+v", rep)
+			t.Errorf("PutIfAbsent after a removal: %+v, want not found", rep)
 		}
 		g.see("k", "2")
-		// What is over its TTL is absent.
+		// An expired key counts as absent.
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("3"), Attr: &cache.Attributes{MaxLife: 1e9, Lateral: true}})
 		g.pass(1001e6)
 		if rep := g.do(c); rep.Found {
-			t.Errorf("after its lifetime: %+v", rep)
+			t.Errorf("PutIfAbsent after expiry: %+v, want not found", rep)
 		}
 	})
 }
 
-// Update is a removal at the peers and a put here, unless values travel.
+// Update stores the value locally. Peers receive the value if it is replicated, and a removal
+// otherwise.
 func TestUpdate(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.do(cache.Command{Op: cache.Update, Key: "k", Value: text("1")})
@@ -130,7 +132,7 @@ func TestUpdate(t *testing.T) {
 		g.wantSent(g.unlessLocal("remove k"), "", "put k=2")
 		g.see("k", "2")
 		if e, shared := g.shares()["k"]; shared != (g.Mode() == Replicate) || shared && e.State != cache.Tombstone {
-			t.Errorf("peers hold a tombstone, we say %+v", e)
+			t.Errorf("shared entry = %+v, want a tombstone in replicate mode and none otherwise", e)
 		}
 	})
 }
@@ -141,7 +143,7 @@ func TestAttributes(t *testing.T) {
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("1"), Attr: &own})
 		g.wantSent("", "", "") // IsLateral, IsRemote, IsSpool are all false
 		if e, _ := g.Get(g.now, "k"); *e.Attr != own {
-			t.Errorf("%+v", e.Attr)
+			t.Errorf("attributes = %+v, want %+v", e.Attr, own)
 		}
 		own.Size = 8
 		if e, _ := g.Get(g.now, "k"); e.Attr.Size != 7 {
@@ -155,7 +157,7 @@ func TestValuesHeld(t *testing.T) {
 		v := &struct{ n int }{1}
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Held: v, Form: cache.FormJava}})
 		if e, _ := g.Get(g.now, "k"); e.Value.Held != v || e.Value.Form != cache.FormJava {
-			t.Errorf("%+v", e.Value)
+			t.Errorf("value = %+v, want the same Held pointer and FormJava", e.Value)
 		}
 	})
 }
@@ -168,7 +170,7 @@ func TestPlainKeysAndValuesAreCopied(t *testing.T) {
 		g.put(key, "")
 		rec, _ := g.mem.Peek(key, g.mem.Hash(key))
 		if unsafe.StringData(rec.Key) == unsafe.StringData(key) {
-			t.Errorf("%s keeps alive the text the key was cut from", g.policyName())
+			t.Errorf("%s: the stored key still points into the caller's large string", g.policyName())
 		}
 	}
 }
@@ -234,28 +236,29 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// What a peer sends is applied and never sent on; a disk still takes it.
+// A change from a peer is applied and never forwarded to other peers. An applied removal also
+// reaches the disk and the remote tier.
 func TestFromPeers(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		rep := g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("1"), Stamp: at(5, 2)})
 		if rep.Stamp != at(5, 2) {
-			t.Errorf("%+v", rep)
+			t.Errorf("reply = %+v, want the peer's stamp", rep)
 		}
 		g.see("k", "1")
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("old"), Stamp: at(4, 3)})
 		g.see("k", "1")
 		if rep := g.put("k", "2"); !at(5, 2).Before(rep.Stamp) {
-			t.Errorf("the clock did not follow: %s", rep.Stamp)
+			t.Errorf("local stamp = %s, want it later than the peer's", rep.Stamp)
 		}
 		g.wantSent(g.sent("k", "2"), "", "put k=2")
-		// Where only removals travel they always drop; else the newer wins.
+		// In replicate mode the newer stamp wins. In the other modes a removal always applies.
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(3, 2)})
 		if g.Mode() == Replicate {
 			g.see("k", "2")
 			g.wantSent("", "", "")
 		} else {
 			g.see("k", "")
-			g.wantSent("", "remove k", "remove k") // which the peer writes there: nothing older is believed meanwhile
+			g.wantSent("", "remove k", "remove k") // the remote tier is notified, so that it serves nothing older until the peer has written the removal
 		}
 		ahead := g.now + cache.DefaultMaxAhead.Milliseconds() + 1
 		g.put("k", "3")
@@ -269,7 +272,7 @@ func TestFromPeers(t *testing.T) {
 			g.wantSent("", "remove-all", "remove-all")
 		}
 		if st := g.Stats(); st.Puts != 2 || st.Received+st.Stale != 4 || g.Mode() == Replicate && st.Stale != 3 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 2 puts and 4 peer changes, 3 of them stale in replicate mode", st)
 		}
 	})
 }
@@ -284,14 +287,14 @@ func TestHashFilter(t *testing.T) {
 		from(ValueHash("1"))
 		g.see("k", "1")
 		if st := g.Stats(); st.Filtered != 1 || st.Received != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 1 filtered and 0 received", st)
 		}
 		from(ValueHash("2"))
 		g.see("k", "")
 		g.put("k", "1")
 		from(0)
 		g.see("k", "")
-		// Go values of which no bytes are known must not look equal.
+		// A Go value without an encoding must not match the hash of the empty string.
 		g.peers.take()
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Held: 1}})
 		if g.peers.changes[0].Hash != 0 {
@@ -304,18 +307,18 @@ func TestHashFilter(t *testing.T) {
 	}
 }
 
-// A whole that is not key and value is not kept.
-func TestWholeIsLookedAt(t *testing.T) {
+// Command.Whole is ignored unless it is the string that the key and the value were sliced from.
+func TestWholeIsValidated(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	own, other := "keyvalue", "keyother"
 	for _, whole := range []string{other, "keyvalue!", "key", own[3:], string([]byte(own))} {
 		g.Apply(g.now, cache.Command{Op: cache.Put, Key: own[:3], Value: text(own[3:]), Whole: whole})
 		if e, ok := g.Get(g.now, "key"); !ok || e.Key != "key" || e.Value.Bytes != "value" {
-			t.Errorf("%q: %q is %q", whole, e.Key, e.Value.Bytes)
+			t.Errorf("Whole = %q: %q is %q, want key and value", whole, e.Key, e.Value.Bytes)
 		}
 	}
 	g.Apply(g.now, cache.Command{Op: cache.Put, Key: own[:3], Whole: own})
 	if e, _ := g.Get(g.now, "key"); e.Value.Bytes != "" {
-		t.Errorf("a value that is empty is %q", e.Value.Bytes)
+		t.Errorf("value = %q, want it empty", e.Value.Bytes)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const benchKeys = 1 << 16
 
-// quiet is a digest and an auxiliary that cost nothing.
+// quiet is a no-op digest and auxiliary for benchmarks.
 type quiet struct{ recorder }
 
 func (*quiet) Add(string, cache.Stamp)                  {}
@@ -73,7 +73,7 @@ func BenchmarkGet(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; i < b.N; i++ {
 				if _, ok := r.Get(base+1, keys[i&(benchKeys-1)]); !ok {
-					b.Fatal(i)
+					b.Fatalf("Get missed in iteration %d", i)
 				}
 			}
 		})
@@ -81,7 +81,7 @@ func BenchmarkGet(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; i < b.N; i++ {
 				if _, ok := r.Get(base+1, keys[i&1023]); !ok {
-					b.Fatal(i)
+					b.Fatalf("Get missed in iteration %d", i)
 				}
 			}
 		})
@@ -90,7 +90,7 @@ func BenchmarkGet(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
 				for i := 0; pb.Next(); i += 7 {
 					if _, ok := r.Get(base+1, keys[i&(benchKeys-1)]); !ok {
-						b.Error(i)
+						b.Errorf("Get missed in iteration %d", i)
 					}
 				}
 			})
@@ -98,8 +98,7 @@ func BenchmarkGet(b *testing.B) {
 	}
 }
 
-// BenchmarkMutex is the least that a safe cache costs in Go, as a measure for
-// the machine: a built-in map of elements under one lock.
+// BenchmarkMutex is a baseline for the other benchmarks: a built-in map of elements under one lock.
 func BenchmarkMutex(b *testing.B) {
 	var mu sync.RWMutex
 	m := map[string]*cache.Element{}
@@ -118,7 +117,7 @@ func BenchmarkMutex(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; i < b.N; i++ {
 				if e, ok := get(keys[i&mask]); !ok || e.Key == "" {
-					b.Fatal(i)
+					b.Fatalf("get missed in iteration %d", i)
 				}
 			}
 		})
@@ -159,7 +158,7 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// heap is what is in use after a collection.
+// heap returns the bytes in use after garbage collection.
 func heap() int64 {
 	var st runtime.MemStats
 	runtime.GC()
@@ -168,7 +167,7 @@ func heap() int64 {
 	return int64(st.HeapAlloc)
 }
 
-// overhead is what an element costs beside the bytes of its key and value.
+// overhead returns the heap bytes per element, excluding its key and value.
 func overhead(t rapid.TB, n, maxObjects int) float64 {
 	before := heap()
 	r := benchRegion(t, Replicate, Settings{MaxObjects: maxObjects})
@@ -178,7 +177,7 @@ func overhead(t rapid.TB, n, maxObjects int) float64 {
 	}
 	used := heap() - before
 	if live, _, bytes := r.mem.Counts(); live != n || bytes != int64(n)*116 {
-		t.Fatalf("%d elements of %d bytes", live, bytes)
+		t.Fatalf("%d elements of %d bytes, want %d of 116 bytes each", live, bytes, n)
 	}
 	runtime.KeepAlive(r)
 	return float64(used)/float64(n) - 116
@@ -190,19 +189,19 @@ func BenchmarkOverhead(b *testing.B) {
 	}
 }
 
-// An element of a replicated region costs at most 110 bytes beside its key and
-// value, as measured by what the heap grows by, size classes included.
+// An element of a replicated region costs at most 110 bytes in addition to its key and value,
+// measured as heap growth including size-class rounding.
 func TestOverhead(t *testing.T) {
 	lab.Heavy(t)
 	lab.Sequential(t)
 	if got := overhead(t, 1_000_000, -1); got > 110 {
-		t.Errorf("%.1f bytes per element", got)
+		t.Errorf("overhead = %.1f bytes per element, want at most 110", got)
 	} else {
 		t.Logf("%.1f bytes per element", got)
 	}
 }
 
-// A read allocates nothing, a put the one string of key and value.
+// A read does not allocate. A put allocates at most one string, which holds the key and the value.
 func TestAllocations(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
@@ -211,7 +210,7 @@ func TestAllocations(t *testing.T) {
 		r := benchRegion(t, c.m, c.s)
 		keys, value := benchFill(r, 1000)
 		if n := testing.AllocsPerRun(1000, func() { r.Get(base+1, keys[7]) }); n != 0 {
-			t.Errorf("%s: %.1f allocations per read", c.name, n)
+			t.Errorf("%s: %.1f allocations per read, want 0", c.name, n)
 		}
 		i := 0
 		n := testing.AllocsPerRun(999, func() {
@@ -221,15 +220,15 @@ func TestAllocations(t *testing.T) {
 		whole := strings.Clone(keys[7] + value.Bytes)
 		put := cache.Command{Op: cache.Put, Key: whole[:len(keys[7])], Value: text(whole[len(keys[7]):]), Whole: whole}
 		if n := testing.AllocsPerRun(999, func() { r.Apply(base+1, put) }); n > 1 || (n != 0 && r.InPlace()) {
-			t.Errorf("%s: %.1f allocations per put of what is whole", c.name, n)
+			t.Errorf("%s: %.1f allocations per put with Whole, want at most 1, or 0 in place", c.name, n)
 		}
 		if n > 1 {
-			t.Errorf("%s: %.1f allocations per put", c.name, n)
+			t.Errorf("%s: %.1f allocations per put, want at most 1", c.name, n)
 		}
 	}
 }
 
-// BenchmarkWarm looks up keys sixteen at a time, with and without.
+// BenchmarkWarm looks up keys in batches of 16, with and without calling Warm first.
 func BenchmarkWarm(b *testing.B) {
 	for _, warm := range []bool{false, true} {
 		b.Run(fmt.Sprint(warm), func(b *testing.B) {

@@ -34,7 +34,8 @@ func replicatedTo(t *testing.T, log cache.Auxiliary) *Region {
 
 func poisoned(length int) string { return string(slices.Repeat([]byte{borrow.Poison}, length)) }
 
-// Each callback sees the right text. What it keeps is overwritten, and the region's copy is not.
+// In checked builds, a string lent to a callback is overwritten once the callback returns. The
+// region's own data is unaffected.
 func TestKeptStringsAreOverwritten(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
@@ -65,7 +66,7 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 			for range 2 { // the second loan shows that the first has left the original alone
 				lend(r, func(s string) { kept, seen = s, strings.Clone(s) })
 				if seen != "old" || kept != poisoned(3) {
-					t.Fatalf("the callback saw %q and kept %q", seen, kept)
+					t.Fatalf("the callback saw %q and kept %q, want old and poison bytes", seen, kept)
 				}
 			}
 		})
@@ -80,7 +81,7 @@ func TestValueKeptByTheLogIsOverwritten(t *testing.T) {
 	r := replicatedTo(t, log)
 	r.PutBytes(base, "k", "value", nil, false)
 	if stored, _, _ := r.Read(base, "k"); stored != "value" || log.kept != poisoned(5) {
-		t.Errorf("the region has %q, the log %q", stored, log.kept)
+		t.Errorf("the region has %q, the log %q; want value and poison bytes", stored, log.kept)
 	}
 }
 
@@ -114,10 +115,10 @@ func TestPutBytesKeepsNoArgument(t *testing.T) {
 			attr = cache.Attributes{}
 			e, _ := g.Get(base, "key")
 			if !stored || e.Key != "key" || e.Value.Bytes != value {
-				t.Fatalf("%d bytes: stored %v, %q is %.9q", size, stored, e.Key, e.Value.Bytes)
+				t.Fatalf("%d bytes: stored %v, %q is %.9q; want the original key and value", size, stored, e.Key, e.Value.Bytes)
 			}
 			if e.Attr.MaxLife != time.Hour {
-				t.Errorf("%d bytes: the attributes are %+v", size, e.Attr)
+				t.Errorf("%d bytes: the attributes are %+v, want a TTL of 1h", size, e.Attr)
 			}
 			g.wantSent("put key="+value, "", "")
 		}
@@ -131,6 +132,6 @@ func TestSampleOfReadsKeepsNoArgument(t *testing.T) {
 	r.Get(base, q.arg("key"))
 	q.end()
 	if keys, _ := stop(); !slices.Equal(keys, []string{"key"}) {
-		t.Errorf("the sample is %q", keys)
+		t.Errorf("the sample is %q, want only key", keys)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 var forAnHour = &cache.Attributes{Lateral: true, Spool: true, MaxLife: time.Hour}
 
-// bare makes a rig without tiers, so that what it evicts is lost.
+// bare returns a rig without a disk or a remote tier, so evicted elements are lost.
 func bare(t *testing.T, m Mode, s Settings) *rig {
 	g := &rig{t: t, now: base}
 	s.Name, s.Attr = "test", cache.DefaultAttributes
@@ -64,7 +64,7 @@ func TestBoundsSpareKeysWithoutTTL(t *testing.T) {
 				g.putMany("job", 50, 10, nil)
 				g.putMany("page", many, 10, forAnHour)
 				if jobs, pages := g.holds("job"), g.holds("page"); jobs != 50 || pages < 40 || g.mem.Overflowed() {
-					t.Fatalf("%d jobs, %d pages, overflowed: %v", jobs, pages, g.mem.Overflowed())
+					t.Fatalf("%d jobs, %d pages, overflowed: %v; want 50, at least 40, and false", jobs, pages, g.mem.Overflowed())
 				}
 				g.mustAudit()
 			}
@@ -74,7 +74,7 @@ func TestBoundsSpareKeysWithoutTTL(t *testing.T) {
 			g.pass(time.Second)
 			g.putMany("lock", 1, 10, forAnHour)
 			if !g.mem.Overflowed() || g.holds("lock") != 1 {
-				t.Fatalf("overflowed: %v, %d locks", g.mem.Overflowed(), g.holds("lock"))
+				t.Fatalf("overflowed: %v, %d locks; want true and 1", g.mem.Overflowed(), g.holds("lock"))
 			}
 			g.mustAudit()
 
@@ -89,10 +89,10 @@ func TestNoRoomAmongKeysWithoutTTL(t *testing.T) {
 	g := bare(t, Replicate, Settings{MaxObjects: 10})
 	g.putMany("job", 10, 1, nil)
 	if g.PutBytes(g.now, "page", "v", forAnHour, false) {
-		t.Error("a put in place has not left the decision to its caller")
+		t.Error("PutBytes stored a key with a TTL in a full region, want it declined")
 	}
 	if !g.mem.NoRoomFor("page", 5, forAnHour) || g.mem.NoRoomFor("job1", 5, forAnHour) || g.mem.NoRoomFor("job10", 5, nil) {
-		t.Error("only a new key with a lifetime has no room")
+		t.Error("NoRoomFor must be true only for a new key with a TTL")
 	}
 }
 
@@ -103,10 +103,10 @@ func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
 	g.putMany("k", 300, 1000, nil)
 	spooled := strings.Count(g.disk.take(), "put ")
 	if !b.Admit() || g.Len() > 100 || spooled < 200 {
-		t.Errorf("%d in memory, %d spooled", g.Len(), spooled)
+		t.Errorf("%d in memory, %d spooled; want writes admitted, at most 100 in memory and at least 200 spooled", g.Len(), spooled)
 	}
 	if sent := g.peers.take(); strings.Contains(sent, "remove") {
-		t.Error("a peer that knows no notices would remove the element from its disk")
+		t.Error("spooling sent a removal, which would delete the element from an older peer's disk")
 	}
 }
 
@@ -145,10 +145,10 @@ func TestWeightFollowsHeap(t *testing.T) {
 		before := heap()
 		fill(g)
 		grown := heap() - before
-		g.mem.Budget().SetLimit(1 << 40) // which weighs what belongs to no entry
+		g.mem.Budget().SetLimit(1 << 40) // also accounts for memory that belongs to no entry
 		weight, _ := g.mem.Memory()
 		if ratio := float64(weight) / float64(grown); ratio < 0.9 || ratio > 1.25 {
-			t.Errorf("%s: the weight is %d, the heap %d", name, weight, grown)
+			t.Errorf("%s: the weight is %d, the heap %d; want a ratio of 0.9 to 1.25", name, weight, grown)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// syncTo merges all that a replica offers into another.
+// syncTo merges all shared elements of g into to.
 func (g *rig) syncTo(to *rig) {
 	for _, e := range g.shares() {
 		to.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: e.Key, Value: e.Value.Encoded(),
@@ -30,7 +30,8 @@ func (g *rig) members() string {
 	return strings.Join(names, " ")
 }
 
-// Both replicas have the set {x y}, which is to end after 3 s. They are cut off, and it expires on a.
+// A TTL extension on one replica keeps a set alive even if it has expired on the other. Both start
+// with {x y} and a TTL of 3 s, and the set expires on a while they are partitioned.
 func TestProlongedCollectionOutlivesExpiry(t *testing.T) {
 	prolong := func(g *rig) { g.do(cache.Command{Op: cache.Expire, Key: "s", Attr: lasting(time.Hour)}) }
 	for name, c := range map[string]struct {
@@ -77,7 +78,8 @@ func TestProlongedCollectionOutlivesExpiry(t *testing.T) {
 	}
 }
 
-// A small hash replaces a large one, which was given a TTL after its last write.
+// Replacing a large hash with a small one clears, on both replicas, a TTL that was set after the
+// last write.
 func TestReplacementVoidsTTL(t *testing.T) {
 	a, b := replicas(t, Settings{})
 	replace := func(fields int) {
@@ -93,7 +95,7 @@ func TestReplacementVoidsTTL(t *testing.T) {
 	exchangeLogs(a, b)
 	for _, g := range []*rig{a, b} {
 		if _, found := g.Get(base+5000, "s"); !found {
-			t.Errorf("it has expired on node %d", g.clock.Node)
+			t.Errorf("the replacement has expired on node %d, want no TTL", g.clock.Node)
 		}
 	}
 }

@@ -55,7 +55,8 @@ func exchangeLogs(a, b *rig) {
 	}
 }
 
-// Both replicas begin with the set {x}; b's clock is a millisecond ahead.
+// Concurrent changes of a set converge. Both replicas start with {x}, and b's clock is a
+// millisecond ahead.
 func TestConcurrentChangesOfASet(t *testing.T) {
 	for name, c := range map[string]struct {
 		do   func(a, b *rig)
@@ -97,13 +98,13 @@ func TestChangeOfAnEvictedCollectionAsksForASync(t *testing.T) {
 	a, b := replicas(t, Settings{MaxObjects: 1})
 	a.editSet("x")
 	if exchangeLogs(a, b); b.Merge().ResyncDue() {
-		t.Error("a new collection needs no sync")
+		t.Error("ResyncDue = true after receiving a new collection, want false")
 	}
 	b.put("other", "v")
 	a.now++
 	a.editSet("y")
 	if exchangeLogs(a, b); !b.Merge().ResyncDue() || a.digest.Load() == b.digest.Load() {
-		t.Error("a part of the set passes for all of it")
+		t.Error("a delta to an evicted set must request a sync and leave the digests different")
 	}
 }
 
@@ -114,13 +115,13 @@ func TestCollectionsCountTowardsBytes(t *testing.T) {
 	g.editSet("x " + large)
 	g.editSet("-" + large)
 	if n := g.Status().Bytes; n < 1000 {
-		t.Errorf("%d bytes with a tombstone of 1000", n)
+		t.Errorf("%d bytes with a tombstone of 1000, want at least 1000", n)
 	}
 	stable = g.clock.Reached(g.now)
 	if g.Shrink(g.now); g.Status().Bytes > 100 || g.Merge().Forgot() == 0 {
-		t.Errorf("%d bytes after the purge, forgot up to %d", g.Status().Bytes, g.Merge().Forgot())
+		t.Errorf("%d bytes after the purge, forgot up to %d; want at most 100 bytes and a non-zero time", g.Status().Bytes, g.Merge().Forgot())
 	}
 	if g.editSet("-x"); g.Status().Bytes != 0 || g.Len() != 0 {
-		t.Errorf("%+v", g.Status())
+		t.Errorf("status after removing the last member = %+v, want no keys and no bytes", g.Status())
 	}
 }

@@ -43,7 +43,7 @@ func TestVariantsAreRemovedAtPeers(t *testing.T) {
 		g := open(t, Invalidate, Settings{MaxObjects: -1})
 		g.do(cache.Command{Op: op, Key: canonical})
 		if !g.peers.hasRemoval(shared) || !g.peers.hasRemoval(canonical) {
-			t.Errorf("%s sends only %s", op, g.peers.take())
+			t.Errorf("%s sends only %s, want removals of both variants", op, g.peers.take())
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestVariantsOnDiskAreOverwritten(t *testing.T) {
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: canonical, Value: text("new"), Stamp: cache.StampAt(base, 2)})
 		e, _ := g.Get(base, shared)
 		if !file.hasRemoval(shared) || e.Value.Bytes != "new" {
-			t.Errorf("%s: the value is %q, and the disk was sent %q", mode, e.Value.Bytes, file.take())
+			t.Errorf("%s: the value is %q, and the disk was sent %q; want new, and a removal of the old variant", mode, e.Value.Bytes, file.take())
 		}
 	}
 }
@@ -86,6 +86,6 @@ func TestVariantsStayApartInDatabases(t *testing.T) {
 func TestEscapedTextMissesAtOnce(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	if _, _, result := g.Read(base, cache.PlainKey("\x00a")); result != store.Miss {
-		t.Errorf("the result is %d", result)
+		t.Errorf("Read = %d, want Miss", result)
 	}
 }

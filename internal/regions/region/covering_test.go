@@ -8,9 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// What a floor of a prefix, a group or a tag left of an element looks in a digest as
-// the element does; so a replica that is given it without the floor, and one
-// that holds the element, would differ for ever and not see it.
+// Covering returns the floors (prefix, group or tag removals) that deleted an element. A sync must
+// send them along: the resulting tombstone has the same digest as the live element, so replicas
+// could otherwise differ for ever without noticing.
 func TestCoveringFloor(t *testing.T) {
 	n := open(t, Replicate, Settings{MaxObjects: 100})
 	for _, key := range []string{"p:1", "p:q:1", "q:1", cache.GroupKey("g", "1")} {
@@ -19,9 +19,9 @@ func TestCoveringFloor(t *testing.T) {
 	n.putTagged("t", "v", "w", "x")
 	n.remove("p:")
 	n.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
-	n.arrives("u", "v", at(-5, 9)) // below no floor
+	n.arrives("u", "v", at(-5, 9)) // not covered by any floor
 	n.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "late", Value: text("v"), Stamp: at(-5, 9), Attr: tagged(cache.DefaultAttributes, "x")})
-	// As a peer says it that heard of both.
+	// A peer that has seen both the put and the tag removal sends a tagged tombstone.
 	n.do(cache.Command{Op: cache.Remove, Origin: cache.FromSync, Key: "told", Stamp: at(-6, 9), Attr: tagged(cache.Attributes{}, "x")})
 	n.do(cache.Command{Op: cache.RemoveGroup, Key: "g"})
 	for key, want := range map[string]string{"p:1": cache.FloorKey(cache.Remove, "p:"), "p:q:1": cache.FloorKey(cache.Remove, "p:"),
@@ -40,6 +40,6 @@ func TestCoveringFloor(t *testing.T) {
 		}
 	}
 	if got := n.Merge().Covering("p:1", "x", cache.StampAt(n.now+1000, 9)); got != nil {
-		t.Errorf("what is newer is covered by %v", got)
+		t.Errorf("a newer version is covered by %v, want no floor", got)
 	}
 }

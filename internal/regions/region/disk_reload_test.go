@@ -8,7 +8,7 @@ import (
 	"lateral/cache"
 )
 
-// Look makes a recorder a disk that has the last value that it was sent of a key.
+// Look lets a recorder act as a disk. If serves is set, it returns the last value put under key.
 func (a *recorder) Look(key string) (e cache.Element, state cache.KnownState) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -34,7 +34,7 @@ func TestPeerChangeMergesWithDiskCopy(t *testing.T) {
 	a.editSet("z -y")
 	exchangeLogs(a, b)
 	if got := b.members(); got != "x z" || b.Merge().ResyncDue() {
-		t.Errorf("the peer has %q", got)
+		t.Errorf("the peer has %q, want x z without a resync", got)
 	}
 	b.mustAudit()
 }
@@ -48,13 +48,14 @@ func TestPutIfAbsentFindsDiskCopy(t *testing.T) {
 		g.put("other", "v")
 		rep := g.do(cache.Command{Op: cache.PutIfAbsent, Key: "k", Value: text("second")})
 		if !rep.Found || rep.Element.Value.Bytes != "first" {
-			t.Errorf("%s: %+v", mode, rep)
+			t.Errorf("%s: PutIfAbsent = %+v, want the value from disk", mode, rep)
 		}
 		g.mustAudit()
 	}
 }
 
-// Between a read and the write that depends on it, the key is evicted, and perhaps changed.
+// If a key is evicted between a read and a dependent write, the write conflicts only if the key
+// also changed.
 func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(g *rig)
@@ -79,13 +80,14 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 			g.put(other, "v")
 			rep := g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("3"), Seen: &seen, SeenGeneration: generation})
 			if rep.Conflict != c.conflict {
-				t.Errorf("%s, after %s: conflict is %t", mode, name, rep.Conflict)
+				t.Errorf("%s, after %s: conflict = %t, want %t", mode, name, rep.Conflict, c.conflict)
 			}
 		}
 	}
 }
 
-// The writer takes a found element from the reply, and reads the tiers again only if there is none.
+// A conflicting Expire of an evicted key must not report Found. The caller would use the element in
+// the reply instead of reading the tiers again.
 func TestConflictOfAnExpireFindsNoEvictedElement(t *testing.T) {
 	for _, mode := range []Mode{Local, Replicate} {
 		g := open(t, mode, swap(1))
@@ -98,7 +100,7 @@ func TestConflictOfAnExpireFindsNoEvictedElement(t *testing.T) {
 		rep := g.do(cache.Command{Op: cache.Expire, Key: "k", Attr: &cache.DefaultAttributes, Value: read.Value, Stamp: read.Stamp,
 			Seen: &read.Stamp, SeenAttr: read.Attr, SeenGeneration: generation})
 		if !rep.Conflict || rep.Found {
-			t.Errorf("%s: %+v", mode, rep)
+			t.Errorf("%s: Expire = %+v, want Conflict without Found", mode, rep)
 		}
 	}
 }

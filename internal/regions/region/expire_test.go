@@ -21,7 +21,7 @@ func (g *rig) putFor(key string, a cache.Attributes) (written uint64) {
 func (g *rig) sees(key string, want bool) {
 	g.t.Helper()
 	if _, ok := g.Get(g.now, key); ok != want {
-		g.t.Errorf("after %d ms: %s found is %v", g.now-base, key, ok)
+		g.t.Errorf("after %d ms: Get(%s) found = %v, want %v", g.now-base, key, ok, want)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestMaxLife(t *testing.T) {
 		g.putFor("k", cache.Attributes{MaxLife: second, MaxIdle: -1})
 		g.putFor("eternal", cache.Attributes{Eternal: true, MaxLife: second, MaxIdle: second})
 		g.putFor("unlimited", cache.Attributes{})
-		g.pass(second) // more than T must have passed, not T
+		g.pass(second) // a key expires only when more than its TTL has passed
 		g.sees("k", true)
 		g.now++
 		g.sees("k", false)
@@ -38,16 +38,16 @@ func TestMaxLife(t *testing.T) {
 		g.sees("eternal", true)
 		g.sees("unlimited", true)
 		if st := g.Stats(); st.Expired != 1 || st.Misses != 1 || st.Evictions != 0 || st.Removes != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want only 1 expiry and 1 miss", st)
 		}
-		// The life of an element from elsewhere starts with its stamp.
+		// The TTL of a received element counts from its stamp.
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("v"), Attr: &cache.Attributes{MaxLife: second}, Stamp: at(g.now-base-600, 2)})
 		g.pass(400 * time.Millisecond)
 		g.sees("k", true)
 		g.now++
 		g.sees("k", false)
 		if got := g.peers.take(); got != "" && g.Mode() == Local {
-			t.Error(got)
+			t.Errorf("a local region sent %q to peers, want nothing", got)
 		}
 	})
 }
@@ -55,27 +55,28 @@ func TestMaxLife(t *testing.T) {
 func TestMaxIdle(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.putFor("k", cache.Attributes{MaxIdle: second})
-		for range 3 { // each access starts the time again
+		for range 3 { // each access resets the idle time
 			g.pass(second)
 			g.sees("k", true)
 		}
-		g.do(cache.Command{Op: cache.Keys}) // looking at keys does not
+		g.do(cache.Command{Op: cache.Keys}) // listing keys is not an access
 		g.Lookup("k")
 		g.now += 1001
 		g.sees("k", false)
-		// An access may be told late; it does not turn the clock back.
+		// An access with an earlier timestamp does not move the last access time back.
 		g.putFor("k", cache.Attributes{MaxIdle: second})
 		g.pass(second)
 		g.sees("k", true)
 		if _, ok := g.Get(g.now-500, "k"); !ok {
-			t.Error("gone")
+			t.Error("Get with an earlier timestamp missed a live key")
 		}
 		g.pass(second)
 		g.sees("k", true)
 	})
 }
 
-// An arrival is an access, except where replicas compare when it was used last.
+// Receiving an element counts as an access, except in replicate mode, which keeps the sender's
+// access time.
 func TestIdleTimeArrives(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.pass(10 * second)
@@ -94,8 +95,9 @@ func TestIdleTimeArrives(t *testing.T) {
 	})
 }
 
-// Expiry tells no peer, but disks: an older version there must not come back.
-func TestExpiryTellsDisks(t *testing.T) {
+// Expiry sends nothing to peers. It removes the key from disk, so that an older version there
+// cannot reappear.
+func TestExpiryRemovesFromDisk(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		for _, how := range []func(){func() { g.sees("k", false) }, func() { g.Shrink(g.now) }} {
 			g.putFor("k", cache.Attributes{MaxLife: second})
@@ -106,7 +108,7 @@ func TestExpiryTellsDisks(t *testing.T) {
 			g.mustAudit()
 		}
 		if st := g.Status(); st.Elements != 0 || st.Bytes != 0 || st.Stats.Shrunk != 1 {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want an empty region and 1 element shrunk", st)
 		}
 	})
 }
@@ -138,7 +140,7 @@ func TestShrinkIdle(t *testing.T) {
 			}
 			g.pass(second)
 			if n := g.Shrink(g.now); n != 0 {
-				t.Errorf("%d went at the exact time", n)
+				t.Errorf("Shrink removed %d elements exactly at the idle limit, want 0", n)
 			}
 			g.sees("a", true)
 			g.now++
@@ -148,18 +150,17 @@ func TestShrinkIdle(t *testing.T) {
 			if c.left != "" {
 				g.left(c.left)
 			} else if n != 2 {
-				t.Errorf("%d went, two may in one pass", n)
+				t.Errorf("Shrink removed %d elements, want 2", n)
 			}
 			if spooled != n || g.Stats().Shrunk != uint64(n) {
-				t.Errorf("%d went, %d spooled, stats %+v", n, spooled, g.Stats())
+				t.Errorf("Shrink removed %d and spooled %d, stats %+v; want equal counts", n, spooled, g.Stats())
 			}
 			g.mustAudit()
 		})
 	}
 }
 
-// Tombstones and floors stay for the retention and a fiftieth, to the
-// millisecond.
+// Tombstones and floors are kept for exactly the retention plus 2%.
 func TestRetention(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * second})
 	g.put("k", "v")
@@ -173,22 +174,23 @@ func TestRetention(t *testing.T) {
 	}
 	g.put("alive", "v")
 	if st := g.Status(); st.Tombstones != 5 || st.Elements != 1 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status = %+v, want 5 tombstones and 1 element", st)
 	}
 	g.pass(10*second + 10*second/50)
 	g.Shrink(g.now)
 	if st := g.Status(); st.Tombstones != 5 || st.Elements != 1 {
-		t.Errorf("%+v", st)
+		t.Errorf("status at the end of the retention = %+v, want 5 tombstones and 1 element", st)
 	}
 	g.now++
 	g.Shrink(g.now)
 	if st := g.Status(); st.Tombstones != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after the retention = %+v, want no tombstones", st)
 	}
 	g.mustAudit()
 }
 
-// Old elements stay, and are taken from peers. For an older build one node writes them anew.
+// Elements older than the retention are kept, and accepted from peers. Older builds would drop
+// them, so one node renews their stamps.
 func TestRenewal(t *testing.T) {
 	day := int64(24 * 3600 * 1000)
 	for _, c := range []struct {
@@ -197,7 +199,7 @@ func TestRenewal(t *testing.T) {
 	}{{cache.Attributes{Eternal: true}, 90}, {cache.Attributes{}, 90}, {cache.Attributes{MaxLife: second}, 1}, {cache.Attributes{MaxLife: 48 * 3600 * second}, 2}} {
 		s := Settings{Attr: c.attr}
 		if got := s.TierRetention().Milliseconds(); got != c.want*day {
-			t.Errorf("%+v keeps tombstones for %d days", c.attr, got/day)
+			t.Errorf("%+v keeps tombstones for %d days, want %d", c.attr, got/day, c.want)
 		}
 	}
 	stable := uint64(0)
@@ -216,16 +218,17 @@ func TestRenewal(t *testing.T) {
 	g.pass(time.Duration(45*day+day) * time.Millisecond)
 	g.Shrink(g.now)
 	if e := g.shares()["of 2"]; e.Stamp != at(1, 2) {
-		t.Errorf("written anew while a member may be cut off: %+v", e)
+		t.Errorf("renewed while a member may be disconnected: %+v", e)
 	}
-	// The stamp is from before all that this node may not have heard of.
+	// The new stamp is the stable time, so any write that this node has not yet received still
+	// wins.
 	stable = at(45*day, 0).Time
 	g.peers.take()
 	g.Shrink(g.now)
 	if e := g.shares()["of 2"]; e.Stamp != (cache.Stamp{Time: stable, Node: g.clock.Node}) || g.peers.take() != "put of 2=v" {
-		t.Errorf("not written anew: %+v", e)
+		t.Errorf("element = %+v, want it renewed at the stable time and sent", e)
 	}
-	g.see("of 3", "v") // its owner did not
+	g.see("of 3", "v") // kept, although no node has renewed it
 	g.pass(time.Duration(45*day) * time.Millisecond)
 	g.Shrink(g.now)
 	g.see("of 2", "v")
@@ -233,7 +236,7 @@ func TestRenewal(t *testing.T) {
 	g.arrives("late", "v", at(1, 3))
 	g.see("late", "v")
 	if e := g.shares()["of 3"]; e.Stamp != at(1, 3) {
-		t.Errorf("written anew without need: %+v", e)
+		t.Errorf("renewed an element that this node is not responsible for: %+v", e)
 	}
 	g.mustAudit()
 }
@@ -256,9 +259,8 @@ func TestRenewalKeepsTheTTL(t *testing.T) {
 	g.mustAudit()
 }
 
-// What is over its TTL here is not taken back from a peer that has not
-// noticed yet: nothing is held, told or summed up. In place of an older
-// version it is taken, as that is not what the peers hold any more.
+// An expired element is not accepted again from a peer that still has it, and the digest does not
+// change. It does still replace an older version of the key.
 func TestExpiredDoesNotComeBack(t *testing.T) {
 	for _, o := range []cache.Origin{cache.FromSync, cache.FromLateral} {
 		g := open(t, Replicate, Settings{MaxObjects: 100})
@@ -273,7 +275,7 @@ func TestExpiredDoesNotComeBack(t *testing.T) {
 		empty := g.digest.Load()
 		g.do(peers(at(0, 2)))
 		if st := g.Status(); st.Elements+st.Tombstones != 0 || g.digest.Load() != empty || st.Stats.Stale != 1 {
-			t.Errorf("it is back: %+v", st)
+			t.Errorf("status = %+v, want an empty region and 1 stale change", st)
 		}
 		g.do(cache.Command{Op: cache.Put, Origin: o, Key: "k", Value: text("older"), Stamp: at(-5, 2)}) // eternal
 		g.do(peers(at(0, 2)))

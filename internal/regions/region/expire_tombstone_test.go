@@ -10,8 +10,8 @@ import (
 	"lateral/internal/regions/merge"
 )
 
-// What has replaced something with a longer life leaves a tombstone when it is over, until
-// every member has it; so does what is over when it comes, where it finds something older.
+// If an expired version had replaced a longer-lived one, it leaves a tombstone until every member
+// has received it. Otherwise the older version could return from a peer.
 func TestOutlivedLeavesTombstone(t *testing.T) {
 	long, short := cache.Attributes{MaxLife: time.Hour}, cache.Attributes{MaxLife: 5 * second}
 	for name, c := range map[string]struct {
@@ -55,10 +55,10 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 					g.Shrink(g.now)
 				}
 				if g.Status().Tombstones != 0 {
-					t.Error("it is not forgotten when all have it")
+					t.Error("the tombstone remains after it has become stable")
 				}
 				if covers := c.purgeQueue > 0 || c.seen; (g.Merge().Forgot() >= written) != covers {
-					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.Merge().Forgot(), written)
+					t.Errorf("Forgot = %d, write at %d; want the write covered = %t", g.Merge().Forgot(), written, covers)
 				}
 				g.mustAudit()
 			})
@@ -66,14 +66,14 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 	}
 }
 
-func TestArrivesOver(t *testing.T) {
+func TestElementThatArrivesExpired(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	over := cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("new"), Stamp: at(-9000, 2),
 		Attr: &cache.Attributes{MaxLife: 5 * second, Lateral: true, Spool: true}}
 	g.do(over)
-	g.wantSent("", "remove k", "") // an older one may be there
+	g.wantSent("", "remove k", "") // the disk may hold an older version
 	if st := g.Status(); st.Tombstones != 0 || g.Merge().ResyncDue() {
-		t.Errorf("what is over and finds nothing is remembered: %+v", st)
+		t.Errorf("an expired arrival for an absent key left a tombstone or requested a sync: %+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "old")
@@ -82,35 +82,36 @@ func TestArrivesOver(t *testing.T) {
 	g.see("k", "")
 	g.wantSent("", "remove k", "")
 	if st := g.Status(); st.Tombstones != 1 || !g.Merge().ResyncDue() {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want 1 tombstone and a sync due", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "")
 	over.Key, over.Attr = "idle", &cache.Attributes{MaxIdle: 5 * second, Lateral: true}
 	g.arrives("idle", "old", at(-10_000, 3))
-	if g.do(over); g.Merge().ResyncDue() { // it may be in use elsewhere
-		t.Error("what is idle removes")
+	if g.do(over); g.Merge().ResyncDue() { // an idle element may still be in use on another node
+		t.Error("an element past its idle time was treated as a removal")
 	}
 	g.mustAudit()
 }
 
-// What was over before it arrived also keeps out the older version that it replaced at
-// its writer, and that comes later by the log of another peer.
-func TestArrivesOverBeforeOlder(t *testing.T) {
+// An element that arrives expired still blocks the older version that it replaced, which may arrive
+// later from another peer.
+func TestExpiredArrivalBlocksOlderVersion(t *testing.T) {
 	for what, replaced := range map[string]cache.Stamp{"nothing": {}, "an older version": at(1, 2)} {
 		g := open(t, Replicate, Settings{MaxObjects: -1})
 		g.pass(time.Minute)
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("new"), Stamp: at(2, 3), Attr: lasting(time.Second), Replaced: replaced})
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("old"), Stamp: at(1, 2), Attr: lasting(time.Hour)})
 		if _, ok := g.Get(g.now, "k"); ok != replaced.IsZero() {
-			t.Errorf("it replaced %s: the older version is there: %v", what, ok)
+			t.Errorf("the expired element replaced %s: older version found = %v, want %v", what, ok, replaced.IsZero())
 		}
 		g.mustAudit()
 	}
 }
 
-// Unseen is what memory had no room for, or was over, before every member had it: and only
-// where more than memory holds is on disks does the latter count.
+// Unseen is the time of the newest version that was evicted, or expired in a region with a disk,
+// before every member had received it. A node that may have missed such a version marks its disks
+// stale.
 func TestUnseen(t *testing.T) {
 	stable := uint64(0)
 	g := open(t, Replicate, Settings{MaxObjects: 2, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
@@ -119,41 +120,41 @@ func TestUnseen(t *testing.T) {
 	g.put("b", "v")
 	g.put("c", "v")
 	if u := g.Merge().Unseen(); u != 0 {
-		t.Errorf("%d: all have what was pushed out, up to %d", u, first)
+		t.Errorf("Unseen = %d, want 0, because everything up to %d is stable", u, first)
 	}
 	g.put("d", "v")
 	b := g.Merge().Unseen()
 	if b <= first || g.Merge().Forgot() < b {
-		t.Errorf("%d was pushed out, after %d; %d is forgotten", b, first, g.Merge().Forgot())
+		t.Errorf("Unseen = %d, want more than %d and at most Forgot = %d", b, first, g.Merge().Forgot())
 	}
 	g.remove("c")
 	g.remove("d")
 	e := g.putFor("e", cache.Attributes{MaxLife: second})
 	g.pass(2 * second)
 	if g.Shrink(g.now); g.Merge().Unseen() != e {
-		t.Errorf("%d, but what was over last is of %d", g.Merge().Unseen(), e)
+		t.Errorf("Unseen = %d, want the expired version's time %d", g.Merge().Unseen(), e)
 	}
 	if g.MarkDisksStaleIfMissed(stable) || g.DisksMayBeIncomplete() {
-		t.Error("what all have is doubted")
+		t.Error("the disks were marked stale for a stable time")
 	}
 	g.disk.take()
 	g.put("f", "v")
 	if !g.MarkDisksStaleIfMissed(g.Merge().Unseen()) || !g.DisksMayBeIncomplete() {
-		t.Error("what was not seen here is not doubted")
+		t.Error("the disks were not marked stale for a time that is not stable")
 	}
 	g.pass(time.Millisecond)
 	g.put("g", "v")
 	g.put("h", "v")
 	if told := g.disk.take(); told != "" {
-		t.Errorf("the disk is given what was in memory then: %s", told)
+		t.Errorf("elements from before the disks became stale were spooled: %s", told)
 	}
 	if g.put("i", "v"); g.disk.take() != "put g=v" {
-		t.Error("the disk is not given what came later")
+		t.Error("an element written after the disks became stale was not spooled")
 	}
 }
 
-// TestRemovalAfterEviction: a version was pushed out by newer elements, and a peer sends an
-// older removal of the key and a version between the two: neither takes its place.
+// After a key's newest version is evicted, a peer sends an older removal and then a version between
+// the two. That outdated version must not be stored.
 func TestRemovalAfterEviction(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: 2})
 	at := func(ms int64) cache.Stamp { return cache.StampAt(base+ms, 2) }
@@ -168,11 +169,11 @@ func TestRemovalAfterEviction(t *testing.T) {
 	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(30)}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Key: "b"}); err != nil { // there is room again
+	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Key: "b"}); err != nil { // frees a slot
 		t.Fatal(err)
 	}
 	put("k", "older", 40)
 	if e, ok := g.Peek(g.now, "k"); ok {
-		t.Errorf("%q is back", e.Value.Bytes)
+		t.Errorf("the outdated value %q was stored", e.Value.Bytes)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// A row of the contract: from where, to where, what, under which conditions (a plus or minus
-// before the name; what is not named does not matter), told what.
+// A row states what Fanout must return for the given origins, auxiliary kinds and operations. In
+// when, +Name requires a setting to be on and -Name requires it to be off; other settings do not
+// matter.
 type row struct {
 	origins, kind, ops, when string
 	want                     Sending
@@ -63,7 +64,7 @@ var (
 	kindNames = map[string]cache.Kind{"disk": cache.Disk, "lateral": cache.Lateral, "remote": cache.RemoteTier}
 )
 
-// switches are every attribute and gate, each on or off by a bit of n.
+// switches sets each attribute and filter from one bit of n, and also returns the settings by name.
 func switches(n int) (a cache.Attributes, g Filters, on map[string]bool) {
 	on = map[string]bool{}
 	for i, s := range []struct {
@@ -83,7 +84,7 @@ func switches(n int) (a cache.Attributes, g Filters, on map[string]bool) {
 
 const (
 	allSwitches     = 1 << 13
-	puttingSwitches = 1 << 9 // those up to IssueRemoveOnPut
+	puttingSwitches = 1 << 9 // all combinations of the settings that affect puts
 )
 
 func has(list, word string) bool { return strings.Contains(" "+list+" ", " "+word+" ") }
@@ -97,8 +98,8 @@ func holds(when string, on map[string]bool) bool {
 	return true
 }
 
-// Every combination of origin, kind, operation, attributes and gates falls
-// under exactly one row of the contract, and Fanout says what the row says.
+// Every combination of origin, kind, operation, attributes and filters matches exactly one row of
+// the contract, and Fanout returns that row's result.
 func TestFanout(t *testing.T) {
 	used := make([]int, len(contract))
 	for n := range puttingSwitches {
@@ -145,10 +146,10 @@ func TestSpoolsAndAsks(t *testing.T) {
 		for name, k := range kindNames {
 			asks := map[string]bool{"disk": true, "remote": on["UseRemote"], "lateral": on["AllowGet"] && !on["PutOnlyMode"]}[name]
 			if got := Asks(k, g); got != asks {
-				t.Fatalf("Asks(%s, %v) = %v", name, on, got)
+				t.Fatalf("Asks(%s, %v) = %v, want %v", name, on, got, asks)
 			}
 			if got, want := Spools(k, &a, g), name == "disk" && on["Spool"] && !on["DiskUpdate"]; got != want {
-				t.Fatalf("Spools(%s, %v) = %v", name, on, got)
+				t.Fatalf("Spools(%s, %v) = %v, want %v", name, on, got, want)
 			}
 		}
 	}
@@ -169,10 +170,10 @@ func TestModeOf(t *testing.T) {
 		{lateral, []Filters{value}, Replicate},
 		{lateral, []Filters{removes}, Invalidate},
 		{lateral, []Filters{{UseLateral: true}}, Invalidate}, // AllowPut=false
-		{lateral, []Filters{{AllowPut: true}}, Invalidate},   // UseLateral=false: removals travel all the same
+		{lateral, []Filters{{AllowPut: true}}, Invalidate},   // UseLateral=false: removals are still sent
 		{keep, []Filters{value}, Invalidate},                 // IsLateral=false
-		{lateral, []Filters{removes, value}, Replicate},      // one that takes values decides
-		{lateral, []Filters{value, {}}, Replicate},           // whatever its place
+		{lateral, []Filters{removes, value}, Replicate},      // one lateral that receives values is enough
+		{lateral, []Filters{value, {}}, Replicate},           // in any position
 		{keep, []Filters{removes, {UseLateral: true}}, Invalidate},
 	} {
 		if got := ModeOf(&c.a, c.laterals); got != c.want {
@@ -180,6 +181,6 @@ func TestModeOf(t *testing.T) {
 		}
 	}
 	if s := fmt.Sprintf("%v %v %v", Local, Invalidate, Replicate); s != "local invalidate replicate" {
-		t.Error(s)
+		t.Errorf("mode names = %q, want local invalidate replicate", s)
 	}
 }

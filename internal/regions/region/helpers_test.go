@@ -87,7 +87,7 @@ func (a *recorder) take() string {
 	return strings.Join(out, ", ")
 }
 
-// A rig is a region with recorders as its auxiliaries and a clock on the wall.
+// A rig is a region under test, with recorders as its auxiliaries and a manual clock.
 type rig struct {
 	*Region
 	t           rapid.TB
@@ -102,8 +102,8 @@ var (
 	sendsRemovals = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, Receive: true, FilterRemoveByHashCode: true}
 )
 
-// open makes a rig: with a lateral of the mode, a disk that takes what
-// overflows and a remote tier.
+// open returns a rig in mode m with a disk for evicted elements, a remote tier and, unless m is
+// Local, a lateral.
 func open(t rapid.TB, m Mode, s Settings) *rig {
 	t.Helper()
 	g := &rig{t: t, now: base}
@@ -154,7 +154,7 @@ func (g *rig) remove(key string) cache.Reply {
 	return g.do(cache.Command{Op: cache.Remove, Key: key})
 }
 
-// see fails unless key has the value; "" is absent.
+// see fails unless key has the value want. An empty want means that the key must be absent.
 func (g *rig) see(key, want string) {
 	g.t.Helper()
 	e, ok := g.Get(g.now, key)
@@ -163,7 +163,8 @@ func (g *rig) see(key, want string) {
 	}
 }
 
-// wantSent fails unless the auxiliaries received these since the last call.
+// wantSent checks the changes that the peers, the disk and the remote tier have received since the
+// last call.
 func (g *rig) wantSent(peers, disk, remote string) {
 	g.t.Helper()
 	for _, c := range []struct{ who, got, want string }{
@@ -175,10 +176,10 @@ func (g *rig) wantSent(peers, disk, remote string) {
 	}
 }
 
-// pass lets time go by.
+// pass advances the rig's clock.
 func (g *rig) pass(d time.Duration) { g.now += d.Milliseconds() }
 
-// shares lists what Each offers.
+// shares returns, by key, the entries that the region would offer to peers in a sync.
 func (g *rig) shares() map[string]cache.Element {
 	all := map[string]cache.Element{}
 	g.Merge().Each(func(e cache.Element) bool {
@@ -191,15 +192,15 @@ func (g *rig) shares() map[string]cache.Element {
 	return all
 }
 
-// audit checks what must hold after anything: the digest is that of what Each
-// offers, the counters are right and the bounds are kept.
+// audit checks the region's invariants: the digest matches the shared entries, the counters are
+// correct and the limits hold.
 func (g *rig) audit() error {
 	var want uint64
 	for _, e := range g.shares() {
 		want += mix(e.Key, e.Version())
 	}
 	if got := g.digest.Load(); got != want {
-		return fmt.Errorf("digest %x, but what is there sums up to %x", got, want)
+		return fmt.Errorf("digest = %x, want %x, the sum of the shared entries", got, want)
 	}
 	return auditTable(g.mem)
 }
@@ -211,7 +212,8 @@ func auditTable(t *store.Table) error {
 	return nil
 }
 
-// reopen gives an empty region another number of shards and bound of tombstones; 0 is the default.
+// reopen recreates an empty region's table with the given shard count and tombstone limit. 0
+// selects the default.
 func (g *rig) reopen(shards int, tombstones int64) {
 	c := g.tableConfig()
 	c.Shards, c.MaxTombstones = shards, tombstones
@@ -227,7 +229,7 @@ func (g *rig) mustAudit() {
 
 func text(s string) cache.Value { return cache.Value{Bytes: s} }
 
-// at is the stamp of a node, so many milliseconds after the start.
+// at returns a stamp of node, ms milliseconds after base.
 func at(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(base+ms, node) }
 
 // Short names for the tables of these tests.

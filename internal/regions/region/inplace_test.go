@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A region that may change entries in place behaves as one that may not.
+// In-place writes have the same observable results as writes on the general path.
 func TestInPlaceAsPut(t *testing.T) {
 	lab.Sequential(t)
 	taken := 0
@@ -29,12 +29,12 @@ func TestInPlaceAsPut(t *testing.T) {
 		}
 	}
 	if taken < 50 {
-		t.Errorf("too little was done in place: %v", taken)
+		t.Errorf("%v writes were made in place, want at least 50", taken)
 	}
 }
 
-// playWrites returns what can be observed after each of some random writes. Without a counter they
-// take the general path.
+// playWrites applies random writes and returns the observable state after each. It counts in-place
+// writes in taken. If taken is nil, all writes use the general path.
 func playWrites(t *testing.T, seed uint64, taken *int) (trace []string) {
 	rnd, g := rand.New(rand.NewPCG(seed, 0)), &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
@@ -97,7 +97,7 @@ func playWrites(t *testing.T, seed uint64, taken *int) (trace []string) {
 			g.do(c)
 		}
 		if old.Value.Encoded().Bytes != before.Bytes {
-			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)
+			t.Fatalf("seed %d, step %d: a write modified a value that a reader still holds", seed, step)
 		}
 		rec, _, _ := g.lookup(c.Key)
 		st := g.Status()
@@ -113,7 +113,7 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 		r.PutBytes(base, "k", "first", nil, false)
 		r.mem.Borrow(base, "k", func(string) {})
 	}); n > 0 && !raceEnabled {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations per put and borrow, want 0", n)
 	}
 	for name, read := range map[string]func() string{
 		"Read": func() string { s, _, _ := r.Read(base, "k"); return s },
@@ -126,13 +126,14 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 			kept := read()
 			r.PutBytes(base, "k", next, nil, false)
 			if r.mem.Borrow(base, "k", func(s string) { borrowed = strings.Clone(s) }); kept != old || borrowed != next {
-				t.Errorf("%s of %d bytes has %.9q, the region %.9q", name, size, kept, borrowed)
+				t.Errorf("%s of %d bytes has %.9q, the region %.9q; want the old and the new value", name, size, kept, borrowed)
 			}
 		}
 	}
 }
 
-// The writer of a collection does not record the removal of all keys that preceded it.
+// A replica applies a collection's deltas after a RemoveAll, although the deltas do not record that
+// removal.
 func TestReplicaTakesDeltasAfterRemoveAll(t *testing.T) {
 	g := &rig{t: t, now: base}
 	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
@@ -146,11 +147,12 @@ func TestReplicaTakesDeltasAfterRemoveAll(t *testing.T) {
 		set, last = set.Merge(d, 0), at(1+i, 1)
 	}
 	if held, _ := g.mem.Lookup("s"); held.Collection().Checksum() != set.Checksum() {
-		t.Error("the replica has another set")
+		t.Error("the replica's set differs from the writer's")
 	}
 }
 
-// A Go program may put a hash that it has not derived from the one that it replaces.
+// A received hash is merged even if it directly follows the local version, because a Go program may
+// put a hash that it did not derive from that version.
 func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
 	for name, floor := range map[string]cache.Stamp{"other": at(0, 1), "first": {}} {
 		g := &rig{t: t, now: base}
@@ -162,7 +164,7 @@ func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
 		e, _ := g.Get(base, "h")
 		h, _ := fields.Decode(e.Value.Bytes, e.Stamp)
 		if floor, all := h.Versions(); floor != at(0, 1) || all[0].Name != "first" || all[len(all)-1].Name != name {
-			t.Errorf("after a write of %s: floor %v, fields %v", name, floor, all)
+			t.Errorf("after a write of %s: floor %v, fields %v; want the original floor and the fields of both writes", name, floor, all)
 		}
 	}
 }

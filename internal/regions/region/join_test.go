@@ -15,12 +15,12 @@ import (
 	"lateral/internal/regions/merge"
 )
 
-// A node of TestHashesConverge: a region and what it has told its peers.
+// A hashNode is a replicated region, with a record of the changes that it has sent to peers.
 type hashNode struct {
 	*Region
-	ear    recorder
-	digest sum
-	read   []int // of what each node told, how much was delivered here
+	outgoing recorder
+	digest   sum
+	read     []int // by sender: the number of changes delivered to this node
 }
 
 func hashNodes(t rapid.TB, n int) []*hashNode {
@@ -28,7 +28,7 @@ func hashNodes(t rapid.TB, n int) []*hashNode {
 	for i := range n {
 		h := &hashNode{read: make([]int, n)}
 		r, err := New(Settings{Name: "s", MaxObjects: -1, Attr: cache.DefaultAttributes, Join: fields.Merge,
-			Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &h.ear, Filters: sendsValues}}},
+			Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &h.outgoing, Filters: sendsValues}}},
 			&cache.Clock{Node: cache.NodeID(i + 1)}, &h.digest)
 		if err != nil {
 			t.Fatal(err)
@@ -51,8 +51,8 @@ func (h *hashNode) view(t rapid.TB, now int64) string {
 	return fmt.Sprint(maps.Collect(f.All()))
 }
 
-// write makes one change as a front does: read, change, put if nothing else
-// came in between.
+// write makes one change as a protocol server does: it reads the key, modifies the value, and
+// writes it if the key is unchanged.
 func (h *hashNode) write(t *rapid.T, now int64, what int) {
 	c := cache.Command{Op: cache.Put, Key: "k"}
 	e, ok := h.Get(now, "k")
@@ -79,16 +79,16 @@ func (h *hashNode) write(t *rapid.T, now int64, what int) {
 	}
 	c.Seen = &e.Stamp
 	if rep, err := h.Apply(now, c); err != nil || rep.Conflict {
-		t.Fatalf("%v, conflict %v", err, rep.Conflict)
+		t.Fatalf("Apply = %v, conflict %v; want success", err, rep.Conflict)
 	}
 }
 
 func (h *hashNode) deliver(t rapid.TB, now int64, from *hashNode, n int) {
-	h.deliverSome(t, now, from, n, len(from.ear.changes))
+	h.deliverSome(t, now, from, n, len(from.outgoing.changes))
 }
 
 func (h *hashNode) deliverSome(t rapid.TB, now int64, from *hashNode, n, most int) {
-	told := from.ear.changes[h.read[n]:]
+	told := from.outgoing.changes[h.read[n]:]
 	for _, c := range told[:min(most, len(told))] {
 		h.read[n]++
 		e := c.Element
@@ -98,8 +98,8 @@ func (h *hashNode) deliverSome(t rapid.TB, now int64, from *hashNode, n, most in
 	}
 }
 
-// sync makes two nodes compare the one key as the mesh does: the larger stamp
-// goes to the other side, or both if only the TTLs differ (converge.Settle).
+// sync compares the key "k" between two nodes as converge.Settle does. The newer version is sent to
+// the other node, and both are sent if only their TTLs differ.
 func (h *hashNode) sync(t rapid.TB, now int64, o *hashNode) {
 	a, ok := h.Lookup("k")
 	b, ok2 := o.Lookup("k")
@@ -119,8 +119,8 @@ func (h *hashNode) merge(t rapid.TB, now int64, e cache.Element) {
 	h.do(t, now, cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, State: e.State})
 }
 
-// Whatever three nodes write into one key, in whatever order they hear of it,
-// once all is delivered and synced they hold the same fields under one stamp.
+// Three nodes that write one key converge on the same fields and stamp, whatever the order of
+// delivery.
 func TestHashesConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ns, now := hashNodes(t, 3), base
@@ -140,7 +140,7 @@ func TestHashesConverge(t *testing.T) {
 	})
 }
 
-// settleHashes delivers everything, has all compared, and wants them to be equal.
+// settleHashes delivers all changes, syncs the nodes, and checks that they are equal.
 func settleHashes(t rapid.TB, now int64, ns []*hashNode) {
 	t.Helper()
 	for i, n := range ns {
@@ -150,8 +150,7 @@ func settleHashes(t rapid.TB, now int64, ns []*hashNode) {
 			}
 		}
 	}
-	// Each round of syncs brings some two nodes together; what is joined
-	// only grows, so a few rounds are enough for three.
+	// Merged state only grows, so a few rounds of pairwise syncs are enough for three nodes.
 	for range 6 {
 		ns[0].sync(t, now, ns[1])
 		ns[1].sync(t, now, ns[2])
@@ -159,12 +158,12 @@ func settleHashes(t rapid.TB, now int64, ns []*hashNode) {
 	}
 	for _, n := range ns[1:] {
 		if a, b := ns[0].view(t, now), n.view(t, now); a != b || ns[0].digest.Load() != n.digest.Load() {
-			t.Fatalf("%s and %s, digests %x and %x", a, b, ns[0].digest.Load(), n.digest.Load())
+			t.Fatalf("the nodes differ: %s and %s, digests %x and %x", a, b, ns[0].digest.Load(), n.digest.Load())
 		}
 	}
 }
 
-// Two nodes write different fields of one hash before they hear of each other.
+// Concurrent writes to different fields of a hash are both kept.
 func TestHashKeepsBothFields(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ns := hashNodes(t, 2)
@@ -181,7 +180,7 @@ func TestHashKeepsBothFields(t *testing.T) {
 		ns[1].deliver(t, base+2, ns[0], 0)
 		for i, n := range ns {
 			if got := n.view(t, base+2); got != "map[x:1 y:1]" {
-				t.Fatalf("node %d: %s", i, got)
+				t.Fatalf("node %d: %s, want the fields x and y", i, got)
 			}
 		}
 		if ns[0].digest.Load() != ns[1].digest.Load() {
@@ -190,14 +189,13 @@ func TestHashKeepsBothFields(t *testing.T) {
 	})
 }
 
-// A field written while the removal of its hash by a peer is not answered yet
-// counts as written before it. What is written later begins a new hash, and so
-// does what a caller writes whole.
+// A field written within one round trip of a peer's removal of the hash is removed too. A later
+// field write starts a new hash, and so does a put of a whole hash.
 func TestFieldCrossesRemoval(t *testing.T) {
 	const trip = 10 * time.Millisecond
 	g := open(t, Replicate, Settings{MaxObjects: -1, Join: fields.Merge, Peers: merge.Peers{Unanswered: func(writer cache.NodeID) time.Duration {
 		if writer != 2 {
-			t.Errorf("asked for writer %v", writer)
+			t.Errorf("asked for writer %v, want 2", writer)
 		}
 		return trip
 	}}})

@@ -86,7 +86,7 @@ func (g *rig) writeAtRandom(random *rand.Rand) {
 		c.Value = text(strings.Repeat("v", 1+random.IntN(50)))
 	default:
 		kind := []collection.Kind{collection.Set, collection.Hash}[n%2]
-		value := []string{"", strings.Repeat("v", 1+random.IntN(2)*5000)}[n%2] // a long one ends the flat form
+		value := []string{"", strings.Repeat("v", 1+random.IntN(2)*5000)}[n%2] // a long value converts the hash from the flat encoding
 		name, removes := fmt.Sprint(random.IntN(3)), random.IntN(5) < 2
 		change := func(e *collection.Edit) bool {
 			if removes {
@@ -137,8 +137,8 @@ func (g *rig) describe() (lines []string) {
 	return lines
 }
 
-// The journal alone, and a snapshot that was read between writes followed by the journal from its beginning on,
-// both give what the region holds.
+// A region can be restored from the journal alone. It can also be restored from a snapshot taken
+// during writes, followed by the journal since the snapshot began.
 func TestJournalRestoresTheRegion(t *testing.T) {
 	for seed := range lab.Count[uint64](300, 3000) {
 		var files, snapshot tape
@@ -200,7 +200,7 @@ func TestJournalGrowsByTheChange(t *testing.T) {
 		add(5000, 5001)
 		g.do(cache.Command{Op: cache.Expire, Key: "set", Attr: &cache.Attributes{Lateral: true, MaxLife: time.Hour}})
 		if grown := len(files) - before; grown > 250 {
-			t.Errorf("seed %d: a member and a lifetime take %d bytes", seed, grown)
+			t.Errorf("seed %d: adding a member and a TTL grew the journal by %d bytes, want at most 250", seed, grown)
 		}
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// lawKeys are few, so that deliveries meet: plain, of prefixes, of groups.
+// lawKeys has plain, prefixed and group keys. There are few, so that random changes often collide.
 var lawKeys = []string{"a", "b", "p:1", "p:2", "p:q:1", cache.GroupKey("g", "1"), cache.GroupKey("g", "2"), cache.GroupKey("h", "1")}
 
-// deliveries draws what peers may send: each stamp is given once, as clocks do.
+// deliveries draws random changes from peers. Their stamps are unique, as with real clocks.
 func deliveries(t *rapid.T) []cache.Command {
 	var all []cache.Command
 	n := rapid.IntRange(0, 30).Draw(t, "deliveries")
@@ -34,7 +34,7 @@ func deliveries(t *rapid.T) []cache.Command {
 			c.Key, c.State = rapid.SampledFrom(allFloors).Draw(t, "floor"), cache.Floor
 		case kind <= 3:
 			c.State = cache.Tombstone
-		case kind <= 6: // the same thing, told as a change
+		case kind <= 6: // a put from the log instead of a sync
 			c.Op, c.Origin = cache.Put, cache.FromLateral
 		}
 		if c.State != cache.Live {
@@ -47,7 +47,7 @@ func deliveries(t *rapid.T) []cache.Command {
 	return all
 }
 
-// lawTags are of elements that have none, one and two of two tags.
+// lawTags holds attributes with zero, one and two tags.
 var lawTags = []*cache.Attributes{nil, nil, tagged(cache.DefaultAttributes, "x"), tagged(cache.DefaultAttributes, "x", "y")}
 
 func tagged(a cache.Attributes, tags ...string) *cache.Attributes {
@@ -62,14 +62,14 @@ var allFloors = []string{cache.FloorKey(cache.RemoveAll, ""), cache.FloorKey(cac
 	cache.FloorKey(cache.Remove, "p:"), cache.FloorKey(cache.Remove, "p:q:"),
 	cache.FloorKey(cache.RemoveTag, "x"), cache.FloorKey(cache.RemoveTag, "y")}
 
-// bounded opens a replicated region of at most n elements in so many shards.
+// bounded opens a replicated region of at most n elements, with the given number of shards.
 func bounded(t rapid.TB, n, shards int) *rig {
 	g := open(t, Replicate, Settings{MaxObjects: n})
 	g.reopen(shards, 0)
 	return g
 }
 
-// ideal computes without any region what must remain of the deliveries.
+// ideal is the reference model: it computes the entries that must remain after all deliveries.
 func ideal(all []cache.Command) map[string]cache.Element {
 	newest := map[string]cache.Element{}
 	for _, c := range all {
@@ -113,7 +113,8 @@ func show(m map[string]cache.Element) string {
 	return s
 }
 
-// deliver hands everything over in an order of its own, some of it twice.
+// deliver applies the commands in a random order, some of them twice, and audits the region after
+// each.
 func (g *rig) deliver(t *rapid.T, all []cache.Command, seed int) {
 	rng := rand.New(rand.NewSource(int64(seed)))
 	twice := slices.Clone(all)
@@ -133,10 +134,9 @@ func (g *rig) deliver(t *rapid.T, all []cache.Command, seed int) {
 	}
 }
 
-// Merge is idempotent, commutative and associative: whatever the order and
-// however often it is delivered, the newest of each key above the floors
-// remains. What a bound pushes out depends on whether a removal made room
-// before: replicas that have compared agree on it, and hold nothing else.
+// Merge is idempotent, commutative and associative: in any delivery order, the newest version of
+// each key above the floors remains. With a size limit, evictions do depend on the order, but
+// replicas agree after a sync and hold no outdated value.
 func TestMergeLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.SampledFrom([]int{-1, 1, 3, 5}).Draw(t, "bound")
@@ -147,7 +147,7 @@ func TestMergeLaws(t *testing.T) {
 			g := bounded(t, n, shards)
 			g.deliver(t, all, rapid.Int().Draw(t, "order"))
 			if got := g.shares(); n < 0 && !same(got, want) {
-				t.Fatalf("replica %d holds%s\nbut should%s", i, show(got), show(want))
+				t.Fatalf("replica %d holds%s\nwant%s", i, show(got), show(want))
 			}
 			c.nodes = append(c.nodes, g)
 		}
@@ -166,7 +166,7 @@ func TestMergeLaws(t *testing.T) {
 	})
 }
 
-// After any sequence of anything the digest is that of what is there.
+// The digest matches the region's contents after any sequence of operations.
 func TestDigestFollows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Settings{

@@ -8,7 +8,7 @@ import (
 	"lateral/cache"
 )
 
-// from is a put of a peer that replaced a version there.
+// from applies a peer's put with stamp s, which overwrote the version replaced on that peer.
 func (g *rig) from(key, value string, s, replaced cache.Stamp) {
 	g.t.Helper()
 	g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: key, Value: text(value), Stamp: s, Replaced: replaced})
@@ -44,7 +44,7 @@ func TestOverwrites(t *testing.T) {
 	g.from("own", "0", at(51, 2), cache.Stamp{})
 	expect("older than a removal", 3)
 	g.see("own", "")
-	// What we replace is told.
+	// Each outgoing put carries the stamp of the live version that it replaced.
 	g.peers.take()
 	s := g.put("told", "1").Stamp
 	g.put("told", "2")
@@ -57,17 +57,18 @@ func TestOverwrites(t *testing.T) {
 		}
 	}
 	if len(got) != 3 || !got[0].IsZero() || got[1] != s || !got[2].IsZero() {
-		t.Errorf("told were %v", got)
+		t.Errorf("Replaced stamps = %v, want zero, %v, zero", got, s)
 	}
 	inv := open(t, Invalidate, Settings{MaxObjects: -1})
 	inv.put("k", "1")
 	inv.from("k", "2", at(2, 2), cache.Stamp{})
 	if inv.Stats().Overwrites != 0 {
-		t.Error("counted where values do not travel")
+		t.Error("an overwrite was counted in invalidate mode")
 	}
 }
 
-// The winner merges, once, and its result is a write like any other.
+// After concurrent writes, only the node whose write won runs the merger. The result is replicated
+// as a normal put.
 func TestMerger(t *testing.T) {
 	union := func(key string, ours, theirs cache.Element) (cache.Value, bool) {
 		return text(ours.Value.Bytes + "+" + theirs.Value.Bytes), theirs.Value.Bytes != "same"
@@ -83,7 +84,7 @@ func TestMerger(t *testing.T) {
 	g.see("k", "b")
 	h.see("k", "b+a")
 	if got := h.peers.take(); got != "put k=b, put k=b+a" {
-		t.Errorf("told was %s", got)
+		t.Errorf("peers received %s, want put k=b, put k=b+a", got)
 	}
 	h.put("l", "b")
 	h.from("l", "same", at(0, 1), cache.Stamp{})

@@ -27,7 +27,7 @@ func replica(t *testing.T, node cache.NodeID) *rig {
 	return g
 }
 
-// sendTo applies what the rig has sent to a peer, and returns it.
+// sendTo applies the rig's outgoing changes to peer, and returns them.
 func (g *rig) sendTo(peer *rig) []cache.Change {
 	changes := g.peers.changes
 	g.peers.changes = nil
@@ -46,8 +46,8 @@ func (g *rig) setByte(key string, at int, to byte, mayHoldBack bool) PatchResult
 	})
 }
 
-// Whatever is mixed with patches, a peer gets versions that follow each other and ends with the
-// writer's, and no value changes in the hands of a reader.
+// When patches are mixed with puts and reads, a peer receives an unbroken chain of versions and
+// ends with the writer's value. A value that a reader holds is never modified.
 func TestPatchesReachAPeerInOrder(t *testing.T) {
 	results := map[PatchResult]int{}
 	for seed := range uint64(20) {
@@ -93,12 +93,12 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 			t.Errorf("seed %d: the replicas differ from the model or from each other", seed)
 		}
 		if read != readThen {
-			t.Errorf("seed %d: a value has changed in the hands of a reader", seed)
+			t.Errorf("seed %d: a patch modified a value that a reader still holds", seed)
 		}
 		g.mustAudit()
 	}
 	if results[PatchDeferred] < 50 || results[PatchStored] < 50 {
-		t.Errorf("results: %v", results)
+		t.Errorf("patch results: %v, want at least 50 deferred and 50 stored", results)
 	}
 }
 
@@ -112,11 +112,11 @@ func TestPatchesOfALongValueAreSentAsOne(t *testing.T) {
 	e, _ := g.Get(g.now, "k")
 	g.clock.Settled(g.now + 1)
 	if settled := g.clock.Settled(g.now + 2); settled >= e.Stamp.Time || len(g.peers.changes) > 0 {
-		t.Errorf("settled %d, held back %d, %d changes sent", settled, e.Stamp.Time, len(g.peers.changes))
+		t.Errorf("settled time %d, deferred write at %d, %d changes sent; want the write unsettled and unsent", settled, e.Stamp.Time, len(g.peers.changes))
 	}
 	g.SendDeferred("k")
 	if settled := g.clock.Settled(g.now + 3); settled < e.Stamp.Time || len(g.peers.changes) != 1 {
-		t.Errorf("settled %d, sent %d in %d changes", settled, e.Stamp.Time, len(g.peers.changes))
+		t.Errorf("settled time %d, write at %d, %d changes sent; want the write settled and sent once", settled, e.Stamp.Time, len(g.peers.changes))
 	}
 }
 
@@ -128,7 +128,8 @@ func largeSet() *collection.Edit {
 	return edit
 }
 
-// What a key has seen between the plan and the put takes no member of a replacement, and leaves none.
+// A planned replacement of a set stores exactly its own members, even if the key changes between
+// Plan and the put.
 func TestPlanIsOutdatedByAWrite(t *testing.T) {
 	other := collection.Replace(collection.Set)
 	for _, between := range []cache.Command{
@@ -174,7 +175,7 @@ func TestPeerPlansALargeDelta(t *testing.T) {
 	peer.mem.Unlock(hash)
 	runtime.ReadMemStats(&after)
 	if objects := after.Mallocs - before.Mallocs; objects > 200 || peer.digest.Load() != g.digest.Load() {
-		t.Errorf("%d objects are allocated under the lock; digests %x and %x", objects, peer.digest.Load(), g.digest.Load())
+		t.Errorf("%d objects are allocated under the lock; digests %x and %x; want at most 200 and equal digests", objects, peer.digest.Load(), g.digest.Load())
 	}
 }
 
@@ -192,6 +193,6 @@ func TestFrequentPatchesOfAShortValueAreSentAsOne(t *testing.T) {
 	}
 	g.SendDeferred("k")
 	if sent := g.sendTo(peer); len(sent) != 1 || sent[0].Element.Value.Bytes != "d" {
-		t.Errorf("sent %v", sent)
+		t.Errorf("sent %v, want one change with the value d", sent)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// play runs a script of puts (+a) and gets (?a), so many milliseconds apart,
-// and returns the keys in the order in which they were evicted.
+// play runs a script of puts (+a) and gets (?a), step milliseconds apart, and returns the evicted
+// keys in order.
 func (g *rig) play(script string, step int64) string {
 	g.t.Helper()
 	g.disk.take()
@@ -37,17 +37,17 @@ func (g *rig) play(script string, step int64) string {
 	return strings.Join(out, "")
 }
 
-// The order of eviction of each policy as the list of its JCS class gives it,
-// with three elements in memory.
+// Each policy evicts in the same order as the corresponding JCS memory cache. The region holds
+// three elements.
 func TestPolicies(t *testing.T) {
 	for _, c := range []struct{ policies, script, evicted string }{
 		{"fifo", "+a +b +c ?a ?b +d +e +f", "abc"},
-		{"fifo", "+a +b +c +a +d +e +f", "bca"}, // a put again is an arrival
+		{"fifo", "+a +b +c +a +d +e +f", "bca"}, // a second put moves the key to the back of the queue
 		{"lru lhmlru soft nonsense", "+a +b +c ?a ?b +d +e +f", "cab"},
 		{"lru lhmlru soft", "+a +b +c +a +d +e +f", "bca"},
-		{"lru lhmlru soft", "+a +b +c ?a ?c ?a +d ?b", "?"}, // b is gone: see below
+		{"lru lhmlru soft", "+a +b +c ?a ?c ?a +d ?b", "?"}, // "?" selects the special case below
 		{"mru", "+a +b +c ?a ?b +d +e +f", "bac"},           // the last one read first, then the oldest put
-		{"mru", "+a +b +c ?a +a +d +e +f", "bca"},           // a put takes it back to the front
+		{"mru", "+a +b +c ?a +a +d +e +f", "bca"},           // a put cancels the effect of the earlier read
 		{"mru", "+a +b +c ?c ?a ?c +d +e +f", "cab"},
 	} {
 		for _, policy := range strings.Fields(c.policies) {
@@ -63,7 +63,7 @@ func TestPolicies(t *testing.T) {
 					t.Errorf("%s, %d ms apart, %s: evicts %s, want %s", policy, step, c.script, got, c.evicted)
 				}
 				if st := g.Status(); st.Elements != 3 || st.Policy != policy || st.Stats.Evictions != uint64(len(c.evicted)) {
-					t.Errorf("%s: %+v", policy, st)
+					t.Errorf("%s: status = %+v, want this policy, 3 elements and all evictions counted", policy, st)
 				}
 				g.mustAudit()
 			}
@@ -71,13 +71,13 @@ func TestPolicies(t *testing.T) {
 	}
 }
 
-// Over many shards the order is exact to the millisecond.
+// Across shards, the eviction order is exact for accesses at least a millisecond apart.
 func TestPolicyOfManyShards(t *testing.T) {
 	const n = 6144
 	for policy, hot := range map[string]bool{"lru": true, "fifo": false} {
 		g := open(t, Local, Settings{MaxObjects: n, Policy: policy})
 		if g.mem.ShardOf(math.MaxUint64) != store.MaxShards-1 {
-			t.Fatal("one shard")
+			t.Fatal("the region does not have MaxShards shards")
 		}
 		var script []string
 		for i := range n {
@@ -98,13 +98,13 @@ func TestPolicyOfManyShards(t *testing.T) {
 			}
 		}
 		if got := g.play(strings.Join(script, " "), 1); got != want {
-			t.Errorf("%s evicts %s", policy, got)
+			t.Errorf("%s evicts %s, want %s", policy, got, want)
 		}
 		g.mustAudit()
 	}
 }
 
-// What arrives from a disk or a peer with an old stamp is new to this memory.
+// An element loaded with an old stamp counts as newly inserted for eviction.
 func TestOldArrivalsStay(t *testing.T) {
 	for _, policy := range []string{"lru", "fifo", "mru"} {
 		g := open(t, Local, Settings{MaxObjects: 2, Policy: policy})
@@ -140,7 +140,7 @@ func TestScanResistance(t *testing.T) {
 		return n
 	}
 	if tiny, lru := hits(""), hits("lru"); tiny < 9_500 || tiny <= lru {
-		t.Errorf("of 10,000 reads of a hot set the default policy answers %d, LRU %d", tiny, lru)
+		t.Errorf("of 10,000 reads of a hot set the default policy answers %d, LRU %d; want at least 9,500 and more than LRU", tiny, lru)
 	}
 }
 
@@ -159,11 +159,11 @@ func TestMaxObjects(t *testing.T) {
 				}
 				st := g.Status()
 				if st.Elements != want || st.Bytes != int64(7*want) || st.MaxObjects != n {
-					t.Errorf("%s %q with at most %d: %+v", m, policy, n, st)
+					t.Errorf("%s %q with at most %d: status = %+v, want %d elements of 7 bytes", m, policy, n, st, want)
 				}
 				// Everything is in memory or was handed to the disk.
 				if got := len(g.disk.changes); got != 100-want {
-					t.Errorf("%s %q with at most %d: %d spooled", m, policy, n, got)
+					t.Errorf("%s %q with at most %d: %d spooled, want %d", m, policy, n, got, 100-want)
 				}
 				g.mustAudit()
 				g.put("last", "v")
@@ -177,8 +177,7 @@ func TestMaxObjects(t *testing.T) {
 	}
 }
 
-// Removals evict no element: tombstones have a bound of their own, in the order
-// of their stamps.
+// Tombstones never evict elements. They have their own limit, and the oldest are dropped first.
 func TestBoundOfTombstones(t *testing.T) {
 	for _, shards := range []int{1, store.MaxShards} {
 		g := open(t, Replicate, Settings{MaxObjects: 10})
@@ -188,27 +187,28 @@ func TestBoundOfTombstones(t *testing.T) {
 		}
 		for i := range 100 {
 			g.now++
-			g.remove(fmt.Sprint(i)) // of what is not there
+			g.remove(fmt.Sprint(i)) // an absent key
 		}
 		if st := g.Status(); st.Tombstones != 20 || st.Elements != 10 || st.Stats.Evictions != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want 20 tombstones, 10 elements and no evictions", st)
 		}
 		if _, ok := g.shares()["80"]; !ok {
-			t.Error("the newest removals are not those that are remembered")
+			t.Error("one of the 20 newest tombstones was dropped")
 		}
 		g.left("k0 k1 k2 k3 k4 k5 k6 k7 k8 k9")
 		g.mustAudit()
 	}
 }
 
-// By bytes a small old element may have a place beside a larger new one.
+// Under a byte limit, an evicted version is accepted again once it fits, but an older version is
+// not.
 func TestBoundOfBytes(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, MaxBytes: 10})
 	g.arrives("a", "12345", at(2, 2))
 	g.arrives("b", "1234567", at(3, 2))
 	g.see("a", "")
 	g.arrives("b", "1", at(4, 2))
-	g.arrives("a", "12345", at(1, 2)) // that it replaced
+	g.arrives("a", "12345", at(1, 2)) // older than the evicted version
 	g.see("a", "")
 	g.arrives("a", "12345", at(2, 2))
 	g.see("a", "12345")
@@ -223,25 +223,26 @@ func TestMaxBytes(t *testing.T) {
 			put(fmt.Sprintf("%02d", i), 18)
 		}
 		g.left("15 16 17 18 19")
-		put("15", 38) // a larger value pushes out, too
+		put("15", 38) // growing a value also causes eviction
 		g.left("17 18 19 15")
 		put("15", 1)
 		put("x", 1)
 		g.left("17 18 19 15 x")
 		g.disk.take()
-		put("x", 100) // would never fit: it pushes out nothing but its former self
+		put("x", 100) // too large to fit, so only x itself is evicted
 		g.left("17 18 19 15")
 		if len(g.disk.changes) != 1 || g.disk.changes[0].Element.Key != "x" {
-			t.Errorf("spooled %s", g.disk.take())
+			t.Errorf("spooled %s, want only x", g.disk.take())
 		}
 		if st := g.Status(); st.Bytes != 63 || m == Local && st.Policy != "lru" {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want 63 bytes, and the lru policy in local mode", st)
 		}
 		g.mustAudit()
 	}
 }
 
-// What does not spool, or was written when it was put, is not handed over.
+// Eviction skips the disk if the element has Spool=false, or if DiskUpdate already writes every
+// put.
 func TestSpool(t *testing.T) {
 	g := open(t, Local, Settings{MaxObjects: 1, Policy: "lru"})
 	no := cache.DefaultAttributes
@@ -257,7 +258,8 @@ func TestSpool(t *testing.T) {
 	g.wantSent("", "put d=4", "put d=4")
 }
 
-// The window grows where recency counts, and old popularity wears off.
+// TinyLFU adapts when the workload changes: its window grows when recency matters, and old
+// frequencies decay.
 func TestFrequencyAdapts(t *testing.T) {
 	r, rnd := benchRegion(t, Local, Settings{MaxObjects: 200}), rand.New(rand.NewPCG(1, 2))
 	for _, phase := range []struct {

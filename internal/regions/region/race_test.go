@@ -13,10 +13,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Many goroutines do everything at once; afterwards digest, index, heap and
-// counters fit together and the bounds are kept. A value tells its key, so a
-// reader sees when it is handed another's.
-func TestConcurrently(t *testing.T) {
+// After concurrent operations of every kind, the digest, index, heap and counters are consistent
+// and the limits hold. Each value contains its key, so a reader can detect a value of the wrong
+// key.
+func TestConcurrentOperationsKeepInvariants(t *testing.T) {
 	for name, c := range map[string]struct {
 		m Mode
 		s Settings
@@ -40,9 +40,9 @@ func TestConcurrently(t *testing.T) {
 			wg.Wait()
 			g.mustAudit()
 			if live, _, _ := g.mem.Counts(); c.s.MaxObjects > 0 && live > c.s.MaxObjects {
-				t.Errorf("%d elements", live)
+				t.Errorf("%d elements, want at most %d", live, c.s.MaxObjects)
 			}
-			// Ordinary life goes on, and a last pass empties everything.
+			// The region can still be emptied completely and used again.
 			g.pass(10 * second)
 			g.DropAll(g.now)
 			g.Shrink(g.now)
@@ -89,7 +89,7 @@ func (g *rig) hammer(worker uint64) {
 				g.Peek(now, key)
 			}
 			if _, err := g.Fill(now, c, uint64(rng.IntN(3)), t); err != nil {
-				g.t.Errorf("%v", err)
+				g.t.Errorf("Fill: %v", err)
 			}
 			continue
 		case 17:
@@ -110,7 +110,7 @@ func (g *rig) hammer(worker uint64) {
 			}
 		}
 		if _, err := g.Apply(now, c); err != nil {
-			g.t.Errorf("%v", err)
+			g.t.Errorf("Apply: %v", err)
 		}
 	}
 }

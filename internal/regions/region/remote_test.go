@@ -8,8 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// What a remote tier had is kept unless the key was invalidated since it was
-// asked: it tells of every change after, so nothing need be quiet before.
+// A value from the remote tier is cached unless the key was invalidated during the read. No quiet
+// period is needed, because the tier reports every later change.
 func TestFromRemote(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, swap(-1))
@@ -28,7 +28,7 @@ func TestFromRemote(t *testing.T) {
 			t.Errorf("%s: not kept, though nothing was invalidated since it was asked for", m)
 		}
 		g.see("k", "v")
-		g.wantSent("", "remove k", "") // a disk is; no other node
+		g.wantSent("", "remove k", "") // the removal reaches only the disk
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: "k", Stamp: at(20, 3)})
 		if kept := fill(15, before); kept && m != Replicate {
 			t.Errorf("%s: kept, though it was invalidated since it was asked for", m)
@@ -37,8 +37,8 @@ func TestFromRemote(t *testing.T) {
 	}
 }
 
-// A value that may not go to the remote tier makes what is there void; a peer's removal is
-// told to it as one that another node writes.
+// A put with Remote=false marks the remote tier's version as outdated. A peer's removal reaches the
+// tier with the state Forgotten, because the peer writes the removal itself.
 func TestRemoteIsSuperseded(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, swap(-1))
@@ -46,13 +46,13 @@ func TestRemoteIsSuperseded(t *testing.T) {
 		own.Remote = false
 		rep := g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("1"), Attr: &own})
 		if v := g.remote.void; len(v) != 1 || v[0].Key != "k" || v[0].Stamp != rep.Stamp {
-			t.Errorf("%s: void are %v", m, v)
+			t.Errorf("%s: outdated in the remote tier: %v, want k at the put's stamp", m, v)
 		}
 		g.remote.void = nil
 		g.put("k", "2")
 		g.do(cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Key: "k", Value: text("3"), Attr: &own})
 		if v := g.remote.void; len(v) != 0 {
-			t.Errorf("%s: void are %v", m, v)
+			t.Errorf("%s: outdated in the remote tier: %v, want nothing", m, v)
 		}
 		g.remote.take()
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(1000, 2)})
@@ -60,7 +60,7 @@ func TestRemoteIsSuperseded(t *testing.T) {
 		told := g.remote.changes
 		g.remote.mu.Unlock()
 		if len(told) != 1 || told[0].Op != cache.Remove || told[0].Element.State != cache.Forgotten || told[0].Element.Stamp != at(1000, 2) {
-			t.Errorf("%s: told %+v", m, told)
+			t.Errorf("%s: the remote tier received %+v, want one Forgotten removal with the peer's stamp", m, told)
 		}
 	}
 }

@@ -36,11 +36,11 @@ func TestRemoveMany(t *testing.T) {
 			g.fillMany()
 			rep := g.do(cache.Command{Op: c.op, Key: c.key})
 			if rep.Count != c.count || rep.Found != (c.count > 0) {
-				t.Errorf("%s %s: %+v", c.op, c.key, rep)
+				t.Errorf("%s %s = %+v, want %d keys removed", c.op, c.key, rep, c.count)
 			}
 			g.wantSent(g.unlessLocal(c.told), c.told, c.told)
 			g.left(c.left)
-			// A put that is newer is seen, whatever was removed.
+			// A put after the removal is visible.
 			for _, k := range []string{"p:q:1", cache.GroupKey("g", "1")} {
 				g.put(k, "new")
 				g.see(k, "new")
@@ -49,7 +49,7 @@ func TestRemoveMany(t *testing.T) {
 	}
 }
 
-// left compares the live keys; the order is the keys' own.
+// left checks that the live keys are exactly the space-separated keys in want, in any order.
 func (g *rig) left(want string) {
 	g.t.Helper()
 	has := map[string]bool{}
@@ -58,16 +58,17 @@ func (g *rig) left(want string) {
 	}
 	for _, k := range strings.Fields(want) {
 		if !has[k] {
-			g.t.Errorf("%q is gone", k)
+			g.t.Errorf("key %q is missing", k)
 		}
 		delete(has, k)
 	}
 	if len(has) > 0 {
-		g.t.Errorf("still there: %v", has)
+		g.t.Errorf("unexpected keys: %v", has)
 	}
 }
 
-// Nothing older than a floor comes back, by whichever path it arrives.
+// A floor (the record of a bulk removal) blocks older versions, whether they come from the disk, a
+// peer's log or a sync.
 func TestFloorsResurrectNothing(t *testing.T) {
 	for _, c := range []struct {
 		op      cache.Op
@@ -92,7 +93,7 @@ func TestFloorsResurrectNothing(t *testing.T) {
 			}
 			arrive(key, at(9, 9))
 			arrive(key, at(10, 4))
-			arrive(key, at(10, 5)) // the floor itself is not newer than the floor
+			arrive(key, at(10, 5)) // a stamp equal to the floor's is covered too
 			g.do(cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: key, Value: text("v"), Stamp: at(9, 2)})
 			g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: key, State: cache.Tombstone, Stamp: at(9, 2)})
 			if e, _ := g.Lookup(key); e.State == cache.Live && !e.Stamp.IsZero() || e.Value.Bytes != "" {
@@ -109,7 +110,7 @@ func TestFloorsResurrectNothing(t *testing.T) {
 	}
 }
 
-func TestFloorsOfThemselves(t *testing.T) {
+func TestFloorsSupersedeOlderFloors(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	floor := func(op cache.Op, name string, s cache.Stamp) {
 		g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: cache.FloorKey(op, name), State: cache.Floor, Stamp: s})
@@ -119,19 +120,19 @@ func TestFloorsOfThemselves(t *testing.T) {
 	floor(cache.Remove, "p:", at(4, 1))
 	floor(cache.RemoveGroup, "g", at(7, 1))
 	if e, ok := g.Lookup(cache.FloorKey(cache.Remove, "p:")); !ok || e.Stamp != at(5, 1) || e.State != cache.Floor {
-		t.Errorf("%+v %v", e, ok)
+		t.Errorf("Lookup of the prefix floor = %+v %v, want the newer of the two", e, ok)
 	}
-	floor(cache.RemoveAll, "", at(6, 1)) // says what the floor of p: says
+	floor(cache.RemoveAll, "", at(6, 1)) // makes the floor of p: redundant
 	if n := len(g.shares()); n != 2 {
-		t.Errorf("%d floors", n)
+		t.Errorf("%d floors, want 2", n)
 	}
 	floor(cache.Remove, "p:", at(5, 1))
 	if _, ok := g.Lookup(cache.FloorKey(cache.Remove, "p:")); ok || g.Status().Tombstones != 2 {
-		t.Errorf("a floor below that of all is kept: %+v", g.Status())
+		t.Errorf("a floor older than the RemoveAll floor is kept: %+v", g.Status())
 	}
 	floor(cache.Remove, "p:", at(8, 1))
 	if n := len(g.shares()); n != 3 {
-		t.Errorf("%d floors", n)
+		t.Errorf("%d floors, want 3", n)
 	}
 }
 
@@ -149,7 +150,7 @@ func TestMatching(t *testing.T) {
 			{"user:.", "user:1"},
 			{"user:.*", "user:1 user:12"},
 			{"er:1", ""},
-			{"user:1|other", "other user:1"}, // the bars are inside of ours
+			{"user:1|other", "other user:1"}, // the implicit anchors apply to both alternatives
 			{"line.*", "line\nbreak"},
 			{"g/.*", "\x00g\x01gx"},
 			{"(?i)OTHER", "other"},
@@ -163,7 +164,7 @@ func TestMatching(t *testing.T) {
 			for _, e := range rep.Elements {
 				keys = append(keys, e.Key)
 				if e.Value.Bytes != "v-"+e.Key {
-					t.Errorf("%q has %q", e.Key, e.Value.Bytes)
+					t.Errorf("%q has %q, want v- followed by the key", e.Key, e.Value.Bytes)
 				}
 			}
 			if got := strings.Join(keys, " "); got != c.want || rep.Count != len(keys) {
@@ -173,7 +174,8 @@ func TestMatching(t *testing.T) {
 	})
 }
 
-// After a gap everything goes, from disks, too, and no peer is told.
+// DropAll, which follows a gap in the log, empties memory and disks without sending anything to
+// peers.
 func TestDropAll(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.fillMany()
@@ -182,13 +184,13 @@ func TestDropAll(t *testing.T) {
 		g.disk.take()
 		g.remote.take()
 		if n := g.DropAll(g.now); n != 7 {
-			t.Errorf("%d dropped", n)
+			t.Errorf("DropAll = %d, want 7", n)
 		}
 		g.wantSent("", "remove-all", "")
 		g.left("")
 		g.mustAudit()
 		if st := g.Stats(); st.GapDrops != 7 || st.Evictions != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 7 gap drops and no evictions", st)
 		}
 		g.put("a", "1")
 		g.see("a", "1")

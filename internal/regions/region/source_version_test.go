@@ -13,12 +13,13 @@ func (g *rig) fillVersion(key string, version uint64, want bool) {
 	g.t.Helper()
 	stored, err := g.Fill(g.now, cache.Command{Key: key, Value: text(fmt.Sprint("v", version))}, version, g.Ticket(key))
 	if err != nil || stored != want {
-		g.t.Errorf("%s of version %d: stored is %v, %v", key, version, stored, err)
+		g.t.Errorf("Fill of %s at version %d = %v, %v, want %v", key, version, stored, err, want)
 	}
 }
 
-// The newest version known keeps out what a lagging replica says.
-func TestVersions(t *testing.T) {
+// A fill is rejected if its source version is below the newest known one, as when it was read from
+// a lagging database replica.
+func TestOlderSourceVersionsAreRejected(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.fillVersion("k", 5, true)
 		g.fillVersion("k", 4, false)
@@ -28,7 +29,7 @@ func TestVersions(t *testing.T) {
 		g.see("k", "")
 		g.fillVersion("k", 6, false)
 		g.see("k", "")
-		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(6)}) // late; lowers nothing
+		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(6)}) // a late removal does not lower the known version
 		g.fillVersion("k", 6, false)
 		g.fillVersion("k", 7, true)
 		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(1 << 63)})
@@ -37,24 +38,24 @@ func TestVersions(t *testing.T) {
 		g.fill("k", "of no version", g.Ticket("k"))
 		g.see("k", "of no version")
 		if st := g.Stats(); st.RejectedFills != 4 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 4 rejected fills", st)
 		}
-		// The ticket counts as well.
+		// A current version does not make up for an outdated ticket.
 		old := g.Ticket("k")
 		g.remove("k")
 		if ok, _ := g.Fill(g.now, cache.Command{Key: "k", Value: text("v")}, 1<<63, old); ok {
-			t.Error("stored")
+			t.Error("Fill stored a value with an outdated ticket")
 		}
 	})
 }
 
-// The version travels with the removal, and with nothing else.
-func TestVersionTravels(t *testing.T) {
+// A source version is sent to peers only with the removal that specifies it.
+func TestSourceVersionIsSentWithRemoval(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: 10})
 	g.do(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(7)})
 	g.remove("k")
 	if got := []string{g.peers.changes[0].Element.Value.Bytes, g.peers.changes[1].Element.Value.Bytes}; got[0] != VersionValue(7).Bytes || got[1] != "" {
-		t.Errorf("%q", got)
+		t.Errorf("values of the removals = %q, want version 7 and none", got)
 	}
 }
 
@@ -79,16 +80,16 @@ func TestVersionsAreBounded(t *testing.T) {
 		v.raise(base, fmt.Sprint(i), 9)
 	}
 	if v.raise(base, "0", 8) || len(v.young) != 1 || len(v.old) != maxVersions/2 {
-		t.Errorf("%d young, %d old", len(v.young), len(v.old))
+		t.Errorf("%d young, %d old; want 1 and maxVersions/2, with key 0 still remembered", len(v.young), len(v.old))
 	}
 	v.raise(base, "1", 9) // used, so it is young again
 	for i := range maxVersions / 2 {
 		v.raise(base, fmt.Sprint("more", i), 9)
 	}
 	if !v.raise(base, "0", 8) || v.raise(base, "1", 8) {
-		t.Error("the last used are not those that are remembered")
+		t.Error("want the unused key 0 forgotten and the recently used key 1 remembered")
 	}
 	if len(v.young)+len(v.old) > maxVersions || v.forgotten == 0 {
-		t.Errorf("%d young, %d old, %d forgotten", len(v.young), len(v.old), v.forgotten)
+		t.Errorf("%d young, %d old, %d forgotten; want at most maxVersions kept and some forgotten", len(v.young), len(v.old), v.forgotten)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// When a node leaves its memory to the disk it does so in the order of keys, without what is
-// removed, asks before each, and stops when it is told to. No lock is held while it asks.
-func TestKeepIsInOrder(t *testing.T) {
+// SpoolAll writes the live elements to disk in key order. It calls its callback before each
+// element, without holding a lock, and stops when the callback returns false.
+func TestSpoolAllWritesInKeyOrder(t *testing.T) {
 	for _, m := range []Mode{Local, Replicate} {
 		for _, policy := range []string{"lru", "tinylfu"} {
 			g := open(t, m, Settings{MaxObjects: 10_000, Policy: policy})
@@ -25,7 +25,7 @@ func TestKeepIsInOrder(t *testing.T) {
 			kept := g.SpoolAll(func(n int) bool {
 				asked, bytes = asked+1, bytes+n
 				if asked == 100 {
-					g.remove("key5") // would wait for ever for a lock that is held
+					g.remove("key5") // deadlocks if SpoolAll holds a lock
 					g.put("key6", "newer")
 				}
 				return asked <= 490
@@ -37,13 +37,13 @@ func TestKeepIsInOrder(t *testing.T) {
 				}
 			}
 			if !slices.IsSorted(keys) || len(keys) != 489 || kept != 490 || asked != 490+1 {
-				t.Errorf("%s, %s: %d kept of %d that were asked about, %d noted, in order: %t", m, policy, kept, asked, len(keys), slices.IsSorted(keys))
+				t.Errorf("%s, %s: %d spooled, %d callbacks, %d recorded, sorted %t; want 490, 491, 489 and true", m, policy, kept, asked, len(keys), slices.IsSorted(keys))
 			}
 			if slices.Contains(keys, "key3") || slices.Contains(keys, "key5") {
-				t.Errorf("%s, %s: what is removed is kept", m, policy)
+				t.Errorf("%s, %s: a removed key was spooled", m, policy)
 			}
 			if bytes < 491*len("key0value") {
-				t.Errorf("%s, %s: %d bytes in all", m, policy, bytes)
+				t.Errorf("%s, %s: the callback saw %d bytes, want at least those of 491 keys and values", m, policy, bytes)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// What every node has need not be remembered, and only that.
+// Settle purges exactly the tombstones and floors that every node has received.
 func TestSettle(t *testing.T) {
 	for _, shards := range []int{1, store.MaxShards} {
 		stable := uint64(0)
@@ -24,7 +24,7 @@ func TestSettle(t *testing.T) {
 			g.remove(key)
 			g.now++
 			if i%3 == 0 {
-				g.put(key, "again") // an empty purgeRef
+				g.put(key, "again") // leaves a stale entry in the purge queue
 			}
 		}
 		g.do(cache.Command{Op: cache.RemoveGroup, Key: "g"})
@@ -33,47 +33,48 @@ func TestSettle(t *testing.T) {
 		last := g.do(cache.Command{Op: cache.Remove, Key: "p:"}).Stamp
 		before := g.Status()
 		if g.Merge().Settle() != 0 || before.Tombstones != 333+3 {
-			t.Fatalf("%+v", before)
+			t.Fatalf("status = %+v, want 336 tombstones and none purged", before)
 		}
-		stable = at(250, 0).Time // of the 250 before: 166 are dead
+		stable = at(250, 0).Time // 166 of the 250 earlier keys are tombstones
 		if n := g.Merge().Settle(); n != 166 {
-			t.Errorf("%d went", n)
+			t.Errorf("Settle = %d, want 166", n)
 		}
 		g.mustAudit()
-		stable = last.Time // floors go with the millisecond after theirs
+		stable = last.Time // a floor is purged only in the millisecond after its stamp
 		if n := g.Merge().Settle(); n != 333-166 || g.Status().Tombstones != 1 {
-			t.Errorf("%d went, %+v", n, g.Status())
+			t.Errorf("Settle = %d, status %+v; want 167 and 1 tombstone left", n, g.Status())
 		}
 		stable = at(last.UnixMilli()-base+1, 0).Time
 		if g.Merge().Settle(); g.Status().Tombstones != 0 || g.Status().Elements != 167 {
-			t.Errorf("%+v", g.Status())
+			t.Errorf("status = %+v, want no tombstones and 167 elements", g.Status())
 		}
 		g.mustAudit()
-		// A removal that all have says nothing new where it removes nothing.
+		// A stable removal that matches no key leaves no tombstone.
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "nothing", Stamp: cache.Stamp{Time: last.Time, Node: 9}})
 		g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: "new", Stamp: at(1, 2), State: cache.Tombstone})
 		g.do(cache.Command{Op: cache.RemoveGroup, Origin: cache.FromLateral, Key: "g", Stamp: cache.Stamp{Time: last.Time, Node: 9}})
 		if st := g.Status(); st.Tombstones != 0 || st.Elements != 167 || st.Stats.Stale != 3 {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want no tombstones, 167 elements and 3 stale changes", st)
 		}
 		g.arrives("new", "v", at(1, 2))
 		g.see("new", "v")
-		// An answer to a get may have been overtaken by a removal that is forgotten.
+		// A peer's reply from before the stable time may predate a removal whose tombstone is
+		// already purged.
 		c := cache.Command{Origin: cache.FromLateral, Key: "answered", Value: text("v"), Stamp: at(3, 2)}
 		if ok, err := g.Fill(g.now, c, 0, g.Ticket(c.Key)); ok || err != nil {
-			t.Error("an answer from before is kept", err)
+			t.Errorf("Fill from before the stable time = %v, %v, want false, nil", ok, err)
 		}
 		c.Stamp.Time = stable + 1
 		if ok, _ := g.Fill(g.now, c, 0, g.Ticket(c.Key)); !ok {
-			t.Error("a later one is not")
+			t.Error("Fill from after the stable time was rejected")
 		}
 		g.mustAudit()
 	}
 }
 
-// Tombstones have a bound of their own. What one that it pushed out had removed
-// does not come back from a member that was away: that is told to remove it.
-// What this node never had is taken, however old, and nothing that it holds goes.
+// A removed key does not return from a reconnecting member after the tombstone limit has evicted
+// its tombstone; that member is told to remove the key. Versions that this node never received are
+// still accepted, and live keys are kept.
 func TestForgottenRemovalHolds(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		stable, had := uint64(0), at(100, 0)
@@ -88,14 +89,14 @@ func TestForgottenRemovalHolds(t *testing.T) {
 			g.remove(fmt.Sprint("other", i))
 		}
 		if st := g.Status(); st.Tombstones != 2 || st.Elements != 1 {
-			t.Fatalf("%+v", st)
+			t.Fatalf("status = %+v, want 2 tombstones and 1 element", st)
 		}
 		if known {
 			stable = at(g.now-base, 9).Time
 		}
 		rep := g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: "k", Value: text("v"), Stamp: at(1, 2)})
 		if known != rep.Gone.IsZero() || !known && rep.Gone.Compare(at(1, 2)) <= 0 {
-			t.Errorf("all have the removal: %v; the peer is to remove it as of %v", known, rep.Gone)
+			t.Errorf("removal is stable = %v: Gone = %v, want a newer stamp only if it is not stable", known, rep.Gone)
 		}
 		if !known {
 			g.see("k", "")
@@ -113,7 +114,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 	}
 }
 
-// More removals of many than there is room for cost no element either.
+// Exceeding the limit on floors neither drops live elements nor restores removed ones.
 func TestForgottenFloors(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -126,7 +127,7 @@ func TestForgottenFloors(t *testing.T) {
 		g.do(cache.Command{Op: cache.Remove, Key: fmt.Sprintf("p%d:", i)})
 	}
 	if n, _ := g.Merge().Counts(); n > maxRangeTombstones {
-		t.Errorf("%d floors", n)
+		t.Errorf("%d floors, want at most maxRangeTombstones", n)
 	}
 	g.see("lives", "v")
 	g.arrives("p0:1", "v", at(1, 2))
@@ -134,9 +135,8 @@ func TestForgottenFloors(t *testing.T) {
 	g.mustAudit()
 }
 
-// A node that the others did not count when it removed something has met them:
-// that counts where it removes what is older, and is remembered until all have
-// what is known by then.
+// A node that was not yet a member can send a removal from before the stable time. The removal
+// still deletes older versions, and its tombstone is kept until the time of its arrival is stable.
 func TestLateRemovals(t *testing.T) {
 	stable := at(1000, 0).Time
 	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Stable: func() uint64 { return stable }}})
@@ -151,14 +151,14 @@ func TestLateRemovals(t *testing.T) {
 	late(cache.Command{Op: cache.Remove, Key: "g:"})
 	for _, key := range []string{"k", "g:1", "g:2"} {
 		g.see(key, "")
-		g.arrives(key, "v", at(10, 2)) // of a peer that has not met it yet
+		g.arrives(key, "v", at(10, 2)) // from a peer that has not seen the removal yet
 		g.see(key, "")
 	}
 	g.see("newer", "v")
 	g.Merge().Settle()
 	stable = at(1999, 0).Time
 	if g.Merge().Settle(); g.Status().Tombstones == 0 {
-		t.Error("forgotten before all have met it")
+		t.Error("the late tombstones were purged before their arrival time was stable")
 	}
 	g.arrives("k", "v", at(10, 2))
 	g.arrives("g:1", "v", at(10, 2))
@@ -166,14 +166,14 @@ func TestLateRemovals(t *testing.T) {
 	g.see("g:1", "")
 	stable = at(2001, 0).Time
 	if g.Merge().Settle(); g.Status().Tombstones != 0 {
-		t.Errorf("%+v", g.Status())
+		t.Errorf("status = %+v, want no tombstones", g.Status())
 	}
 	g.mustAudit()
 }
 
-// What was pushed out may be at a peer when there is room again: that is to be
-// compared, once for each time.
-func TestLacks(t *testing.T) {
+// HasSpaceAfterEviction returns true once when space frees up after an eviction, so that a sync can
+// fetch the evicted elements from peers.
+func TestHasSpaceAfterEviction(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: 2})
 	for _, key := range []string{"a", "b"} {
 		g.put(key, "v")
@@ -181,17 +181,17 @@ func TestLacks(t *testing.T) {
 	}
 	g.remove("x") // evicts nothing
 	if g.Merge().HasSpaceAfterEviction() {
-		t.Error("nothing was pushed out")
+		t.Error("HasSpaceAfterEviction = true before any eviction")
 	}
 	g.put("c", "v")
 	if g.Merge().HasSpaceAfterEviction() {
-		t.Error("there is no room")
+		t.Error("HasSpaceAfterEviction = true while the region is full")
 	}
 	g.remove("b")
 	if !g.Merge().HasSpaceAfterEviction() {
-		t.Error("a may be somewhere")
+		t.Error("HasSpaceAfterEviction = false after a removal freed space")
 	}
 	if g.Merge().HasSpaceAfterEviction() {
-		t.Error("it was said already")
+		t.Error("HasSpaceAfterEviction = true twice for one eviction")
 	}
 }

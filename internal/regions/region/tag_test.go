@@ -21,17 +21,17 @@ func TestRemoveTag(t *testing.T) {
 		g.putTagged("c", "v", "xx", "y")
 		g.put("d", "v")
 		g.putTagged("e", "v", "x")
-		g.put("e", "v") // which has none any more
+		g.put("e", "v") // overwriting e drops its tag
 		if e, ok := g.Get(g.now, "b"); !ok || e.Attr.Tags != "x\x00y" {
-			t.Errorf("%+v", e)
+			t.Errorf("Get = %+v, want the tags x and y, sorted", e)
 		}
 		g.peers.take()
 		g.disk.take()
 		g.remote.take()
-		for i, want := range []int{3, 0} { // and again
+		for i, want := range []int{3, 0} { // the second removal finds nothing
 			rep := g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 			if rep.Count != want || rep.Found != (want > 0) {
-				t.Errorf("removal %d: %+v", i, rep)
+				t.Errorf("removal %d = %+v, want %d keys removed", i, rep, want)
 			}
 			g.wantSent(g.unlessLocal("remove-tag x"), "remove-tag x", "remove-tag x")
 			g.left("c d e")
@@ -40,13 +40,13 @@ func TestRemoveTag(t *testing.T) {
 		g.putTagged("a", "new", "x")
 		g.see("a", "new")
 		if e, _ := g.Get(g.now, "a"); e.Attr.Tags != "x" {
-			t.Errorf("%+v", e)
+			t.Errorf("Get = %+v, want the tag x", e)
 		}
 	})
 }
 
-// What arrives after the removal of its tag stays dead if it is older, by
-// whichever path; it is the tags of the version that count.
+// The removal of a tag blocks older versions with that tag, whether they come from the disk, a
+// peer's log or a sync. Each version is matched by its own tags.
 func TestTagsResurrectNothing(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	arrive := func(o cache.Origin, key string, s cache.Stamp, tags ...string) {
@@ -62,9 +62,9 @@ func TestTagsResurrectNothing(t *testing.T) {
 		}
 		arrive(cache.FromLateral, key, at(9, 9), "x")
 		arrive(cache.FromSync, key, at(10, 4), "w", "x", "y")
-		arrive(cache.FromLateral, key, at(10, 5), "x") // the floor itself is not newer than the floor
+		arrive(cache.FromLateral, key, at(10, 5), "x") // a stamp equal to the floor's is covered too
 		if e, shared := g.Lookup(key); !shared || e.State != cache.Tombstone || e.Stamp != at(10, 5) || e.Value.Bytes != "" {
-			t.Errorf("%q: %+v %v", key, e, shared)
+			t.Errorf("Lookup(%q) = %+v, %v, want a shared tombstone at the floor's stamp", key, e, shared)
 		}
 		arrive(cache.FromLateral, key, at(10, 6), "x")
 		g.see(key, "v")
@@ -73,22 +73,22 @@ func TestTagsResurrectNothing(t *testing.T) {
 	g.see("other", "v")
 	arrive(cache.FromLateral, "none", at(9, 1))
 	g.see("none", "v")
-	// A newer version without the tag is not what was removed.
+	// The removal does not cover a newer version that lacks the tag.
 	arrive(cache.FromLateral, "was", at(8, 1), "x")
 	g.see("was", "")
 	arrive(cache.FromLateral, "was", at(9, 1))
 	g.see("was", "v")
 }
 
-// What hides an element here has tags of its own.
-func TestTagsOfWhatHides(t *testing.T) {
+// A local-only value and the shared version that it hides have separate tags.
+func TestTagsOfLocalOnlyValues(t *testing.T) {
 	for _, c := range []struct {
 		peers, hides []string
 		see          string
 		state        cache.State
 	}{
 		{nil, nil, "own", cache.Forgotten},
-		{nil, []string{"x"}, "", cache.Forgotten}, // peers hold theirs still
+		{nil, []string{"x"}, "", cache.Forgotten}, // peers still hold the shared version
 		{[]string{"x"}, nil, "", cache.Tombstone},
 		{[]string{"x"}, []string{"x"}, "", cache.Tombstone},
 	} {
@@ -100,7 +100,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 		g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 		g.see("k", c.see)
 		if e, shared := g.Merge().Shared("k"); !shared || e.State != c.state || e.Stamp != s {
-			t.Errorf("peers have %q, hidden by %q: %+v %v", c.peers, c.hides, e, shared)
+			t.Errorf("shared tags %q, local tags %q: Shared = %+v, %v, want state %v at %v", c.peers, c.hides, e, shared, c.state, s)
 		}
 		g.mustAudit()
 		g.now++
@@ -108,7 +108,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 		g.see("k", "newer")
 		g.mustAudit()
 	}
-	// Over a tombstone: of what was removed the tags are gone, too.
+	// A local-only value over a tombstone does not inherit the removed version's tags.
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.putTagged("k", "v", "x")
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
@@ -121,12 +121,12 @@ func TestTagsOfWhatHides(t *testing.T) {
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 	g.see("k", "")
 	if e, shared := g.Merge().Shared("k"); !shared || e.State != cache.Tombstone {
-		t.Errorf("%+v %v", e, shared)
+		t.Errorf("Shared = %+v %v, want a tombstone", e, shared)
 	}
 	g.mustAudit()
 }
 
-// Watchers are told of the tag, once.
+// A watcher gets one event for the removal of a tag.
 func TestWatchTag(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: -1})
 	g.putTagged("k", "v", "x")
@@ -134,6 +134,6 @@ func TestWatchTag(t *testing.T) {
 	defer w.Close()
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 	if got, err := w.Next(t.Context()); err != nil || len(got) != 1 || got[0].Kind != cache.Removed || got[0].Op != cache.RemoveTag || got[0].Element.Key != "x" || !got[0].Found {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Next = %+v, %v, want one RemoveTag event for x", got, err)
 	}
 }

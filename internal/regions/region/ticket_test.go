@@ -12,8 +12,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// interleave runs every order in which actors with so many steps each can take
-// them. run is handed, step by step, whose turn it is.
+// interleave calls run for every interleaving of actors, where actor i takes steps[i] steps. Each
+// order lists the actor of every step. It returns the number of orders.
 func interleave(steps []int, run func(order []int)) (n int) {
 	left := append([]int(nil), steps...)
 	var order []int
@@ -46,8 +46,8 @@ type world struct {
 	nodes  []*rig
 	key    string
 	source int
-	ticket bool              // taken before the load; else when its value is kept
-	attr   *cache.Attributes // of fills
+	ticket bool              // take the ticket before the load, rather than just before the fill
+	attr   *cache.Attributes // the attributes of filled values
 }
 
 // loader has three steps: ticket, load, fill.
@@ -80,7 +80,7 @@ func (w *world) run(order []int, actors ...[]func()) {
 	}
 }
 
-// stale counts the nodes that hold something else than the source.
+// stale counts the nodes whose cached value differs from the source.
 func (w *world) stale() (n int) {
 	for _, g := range w.nodes {
 		if e, ok := g.Peek(g.now, w.key); ok && e.Value.Bytes != fmt.Sprint(w.source) {
@@ -90,9 +90,8 @@ func (w *world) stale() (n int) {
 	return n
 }
 
-// Two writers and the loaders of one node, in every order, for every way in
-// which a key can be invalidated: a stale value stays without tickets, and
-// never with them.
+// Tickets prevent stale fills in every interleaving of two writers with a node's loaders, for every
+// kind of invalidation. As a control, some interleaving must leave a stale value without tickets.
 func TestStaleFillLocally(t *testing.T) {
 	group := cache.GroupKey("g", "p")
 	for name, c := range map[string]struct {
@@ -125,7 +124,7 @@ func TestStaleFillLocally(t *testing.T) {
 					got, runs := staleLocally(t, m, ticket, loaders, c.key, c.do)
 					t.Logf("%s, tickets %v: %d of %d orders", m, ticket, got, runs)
 					if ticket && got != 0 || !ticket && got == 0 {
-						t.Errorf("%s, tickets %v: a stale value is held after %d of %d orders", m, ticket, got, runs)
+						t.Errorf("%s, tickets %v: a stale value is held after %d of %d orders, want none with tickets and some without", m, ticket, got, runs)
 					}
 				}
 			}
@@ -151,20 +150,20 @@ func staleLocally(t *testing.T, m Mode, ticket bool, loaders int, key string, in
 	return stale, runs
 }
 
-// A removal that is skipped because the value held equals the peer's voids
-// tickets all the same: what is being loaded may be older.
+// A removal that the hash filter skips still invalidates tickets, because a load in progress may
+// have read an older value.
 func TestFilteredRemovalVoids(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: 10})
 	g.put("k", "new")
 	old := g.Ticket("k")
 	g.receive(cache.Command{Op: cache.Remove, Key: "k", Hash: ValueHash("new")})
 	if g.Stats().Filtered != 1 || g.fill("k", "old", old) {
-		t.Errorf("%+v", g.Stats())
+		t.Errorf("stats = %+v, want 1 filtered removal and the fill rejected", g.Stats())
 	}
 	g.see("k", "new")
 }
 
-// receive applies what a peer did just now.
+// receive applies c as a change that node 2 has just made.
 func (g *rig) receive(c cache.Command) {
 	g.t.Helper()
 	c.Origin, c.Stamp = cache.FromLateral, g.clock.Next(g.now)
@@ -172,8 +171,8 @@ func (g *rig) receive(c cache.Command) {
 	g.do(c)
 }
 
-// Two nodes with a writer and a loader each, in every order of commits,
-// removals, their arrival at the other node, and loads.
+// Tickets prevent stale fills on two nodes, in every interleaving of commits, removals, their
+// delivery, and loads.
 func TestStaleFillAcrossNodes(t *testing.T) {
 	for _, ticket := range []bool{false, true} {
 		a, b := open(t, Invalidate, Settings{MaxObjects: -1, Policy: "lru"}), open(t, Invalidate, Settings{MaxObjects: -1, Policy: "lru"})
@@ -189,7 +188,7 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 				},
 				func() {
 					if len(sent) != 1 {
-						t.Fatalf("told %v", sent)
+						t.Fatalf("sent %v, want one removal", sent)
 					}
 					to.do(cache.Command{Op: sent[0].Op, Origin: cache.FromLateral, Key: sent[0].Element.Key, Stamp: sent[0].Element.Stamp, Hash: sent[0].Hash})
 				}}
@@ -213,13 +212,13 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 		})
 		t.Logf("tickets %v: %d orders, %d end with a stale value", ticket, runs, stale)
 		if ticket && stale != 0 || !ticket && stale == 0 {
-			t.Errorf("tickets %v: %d of %d", ticket, stale, runs)
+			t.Errorf("tickets %v: %d of %d orders left a stale value, want none with tickets and some without", ticket, stale, runs)
 		}
 	}
 }
 
-// Whatever stores a value voids tickets too: a load that began before it must
-// not take its place. What does not change a key does not.
+// Any write to a key invalidates its tickets, so that an earlier load cannot overwrite the write.
+// Reads, fills and writes to other keys do not.
 func TestTicket(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		for name, c := range map[string]struct {
@@ -244,20 +243,20 @@ func TestTicket(t *testing.T) {
 			ticket := g.Ticket(key)
 			c.do(key)
 			if (g.Ticket(key) != ticket) != c.void {
-				t.Errorf("%s: new tickets differ is %v", name, !c.void)
+				t.Errorf("%s: ticket changed = %v, want %v", name, !c.void, c.void)
 			}
 			if stored := g.fill(key, "loaded", ticket); stored == c.void {
-				t.Errorf("%s: stored is %v", name, stored)
+				t.Errorf("%s: stored = %v, want %v", name, stored, !c.void)
 			}
 			if after := g.Stats(); (after.RejectedFills != before.RejectedFills) != c.void {
-				t.Errorf("%s: rejected fills %d, %d before", name, after.RejectedFills, before.RejectedFills)
+				t.Errorf("%s: rejected fills %d, %d before; want an increase only for an invalidated ticket", name, after.RejectedFills, before.RejectedFills)
 			}
 			g.see(key, map[bool]string{true: "new", false: "loaded"}[c.void])
 		}
 	})
 }
 
-// apart returns a key that shares no counter with another one.
+// apart returns a key whose ticket counter is in a different stripe from key's.
 func (g *rig) apart(key string) string {
 	other := "other"
 	for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash(key)) {
@@ -275,21 +274,21 @@ func (g *rig) fill(key, value string, t Ticket) bool {
 	return stored
 }
 
-// A fill is not a write: nothing is sent, nothing is counted as a put, and what a peer writes
-// takes its place whatever the stamps.
+// A fill is neither sent to auxiliaries nor counted as a put. In a replicated region, a peer's
+// write replaces it regardless of stamps.
 func TestFillIsNoWrite(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		if !g.fill("k", "v", g.Ticket("k")) {
-			t.Fatal("rejected")
+			t.Fatal("Fill with a fresh ticket was rejected")
 		}
 		g.see("k", "v")
 		g.wantSent("", "", "")
 		if st := g.Stats(); st.Puts != 0 || st.Fills != 1 || st.Received != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want only 1 fill", st)
 		}
 		if g.Mode() == Replicate {
 			if _, shared := g.Lookup("k"); shared {
-				t.Error("the digest counts it")
+				t.Error("the filled value is shared with peers")
 			}
 			g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("peer's"), Stamp: at(-1000, 2)})
 			g.see("k", "peer's")
@@ -298,20 +297,20 @@ func TestFillIsNoWrite(t *testing.T) {
 			g.remove("other")
 			g.DropAll(g.now)
 			if ok, err := g.Fill(g.now, cache.Command{Origin: cache.FromLateral, Key: "k", Value: text("peer's"), Stamp: at(-1000, 2)}, 0, old); !ok || err != nil {
-				t.Error(ok, err)
+				t.Errorf("Fill from a peer with an old ticket = %v, %v, want true, nil", ok, err)
 			}
 			g.see("k", "peer's")
 		}
 		for _, c := range []cache.Command{{Key: ""}, {Key: "p:"}, {Key: "k", Value: text(strings.Repeat("x", cache.MaxValue+1))}} {
 			if ok, err := g.Fill(g.now, c, 0, g.Ticket(c.Key)); ok || err == nil {
-				t.Errorf("%q: %v, %v", c.Key, ok, err)
+				t.Errorf("invalid Fill of %q: %v, %v, want an error", c.Key, ok, err)
 			}
 		}
 	})
 }
 
-// A peer's answer is kept only where no removal can have arrived here and not
-// there.
+// A peer's reply is not cached during the quiet period after an invalidation, because the peer may
+// not have received the removal yet.
 func TestQuiet(t *testing.T) {
 	for name, invalidate := range map[string]func(g *rig){
 		"remove": func(g *rig) { g.remove("k") },
@@ -332,7 +331,7 @@ func TestQuiet(t *testing.T) {
 				t.Helper()
 				got, err := g.Fill(g.now, cache.Command{Origin: cache.FromLateral, Key: key, Value: text("v"), Stamp: at(5, 2)}, 0, g.Ticket(key))
 				if err != nil || got != want {
-					t.Errorf("%s: kept is %v, %v", name, got, err)
+					t.Errorf("%s: Fill = %v, %v, want %v", name, got, err, want)
 				}
 			}
 			invalidate(g) // before the first ticket
@@ -344,7 +343,7 @@ func TestQuiet(t *testing.T) {
 			answer("k", false)
 			g.see("k", "")
 			if !g.fill("k", "from the source", g.Ticket("k")) {
-				t.Error("only peers may be behind")
+				t.Error("a fill from the source was rejected during the quiet period")
 			}
 			g.do(cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: "k"})
 			g.pass(3 * second)
@@ -355,8 +354,7 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// A fill that meets a removal of everything is before it, and goes, or after
-// it, and is rejected.
+// A fill that races with a prefix removal never survives: it is either removed or rejected.
 func TestFillsMeetRemovalOfMany(t *testing.T) {
 	rounds := 3000
 	if raceEnabled || !lab.Exhaustive() {
@@ -384,7 +382,7 @@ func TestFillsMeetRemovalOfMany(t *testing.T) {
 			wg.Wait()
 			for _, key := range keys {
 				if _, ok := g.Peek(g.now, key); ok {
-					t.Fatalf("%s stays", key)
+					t.Fatalf("the stale fill of %s survived the removal", key)
 				}
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/regions/merge"
 )
 
-// A cluster is some replicas that send each other what they change, in order,
-// but as late as the test likes.
+// A cluster is a set of replicas whose changes are delivered in order, at times that the test
+// chooses.
 type cluster struct {
 	t     rapid.TB
 	nodes []*rig
@@ -36,7 +36,7 @@ func (c *cluster) pass(d time.Duration) {
 	}
 }
 
-// flush puts what the nodes have changed on its way.
+// flush queues each node's new changes for all other nodes.
 func (c *cluster) flush() {
 	for i, g := range c.nodes {
 		g.peers.mu.Lock()
@@ -73,13 +73,13 @@ func (c *cluster) deliverAll() {
 	}
 }
 
-// lose is a gap: what is on its way never arrives.
+// lose discards all undelivered changes, which simulates a gap in the log.
 func (c *cluster) lose() {
 	c.flush()
 	clear(c.sent)
 }
 
-// sync has each node offer each other all that it shares, as a round does.
+// sync merges every node's shared entries into every other node, as a sync round does.
 func (c *cluster) sync() {
 	for range 2 {
 		for i, g := range c.nodes {
@@ -114,8 +114,8 @@ func (g *rig) lives(key string, want time.Duration) {
 	}
 }
 
-// Of a TTL and a write or a removal at the same time on another node the
-// value is what was written, or nothing; whatever the order of arrival.
+// A TTL change never restores the old value over a concurrent write or removal on another node,
+// whether it arrives by the log or by a sync.
 func TestTTLCarriesNoValue(t *testing.T) {
 	for name, other := range map[string]struct {
 		do   func(g *rig)
@@ -133,7 +133,7 @@ func TestTTLCarriesNoValue(t *testing.T) {
 				other.do(c.nodes[0])
 				c.pass(time.Second) // so that the TTL has the larger stamp
 				if !c.nodes[1].expireIn("k", time.Hour) {
-					t.Error("a node that has not heard of it has nothing to prolong")
+					t.Error("Expire missed the key on a node that has not seen the other change")
 				}
 				if lost {
 					c.lose()
@@ -146,15 +146,15 @@ func TestTTLCarriesNoValue(t *testing.T) {
 					g.mustAudit()
 				}
 				if other.want == "" && c.nodes[1].expireIn("k", time.Hour) {
-					t.Error("what is removed can be prolonged")
+					t.Error("Expire found a removed key")
 				}
 			})
 		}
 	}
 }
 
-// The later of two TTLs counts on all nodes, also the shorter; a write that
-// keeps the TTL takes over one that was set meanwhile, one that sets it does not.
+// The later of two TTL changes wins on all nodes, even if it is shorter. A write that keeps the TTL
+// adopts a concurrent TTL change, while a write that sets a TTL does not.
 func TestTTLsMerge(t *testing.T) {
 	c := openCluster(t, 3, Settings{MaxObjects: -1})
 	a, b := c.nodes[0], c.nodes[1]
@@ -192,9 +192,9 @@ func TestTTLsMerge(t *testing.T) {
 	}
 }
 
-// An element whose life was shortened does not come back from a member that
-// missed it, and takes no later write with it.
-func TestShortenedLifeStaysOver(t *testing.T) {
+// An element that expired after its TTL was shortened does not return from a member that missed the
+// change. Its expiry does not remove a newer value either.
+func TestShortenedTTLStaysExpired(t *testing.T) {
 	c := openCluster(t, 2, Settings{MaxObjects: -1})
 	a, b := c.nodes[0], c.nodes[1]
 	a.put("k", "old")
@@ -217,29 +217,29 @@ func TestShortenedLifeStaysOver(t *testing.T) {
 	}
 }
 
-// With a member that knows no TTL apart from the value it is written as
-// that member knows it.
+// While a legacy peer is present, a TTL change is stored as a new write, because that peer cannot
+// version a TTL separately from its value.
 func TestTTLForOldMembers(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{HasLegacyPeer: func() bool { return true }}})
 	before := g.put("k", "v").Stamp
 	g.pass(time.Second)
 	if !g.expireIn("k", time.Minute) {
-		t.Error("not found")
+		t.Error("Expire did not find the key")
 	}
 	e, _ := g.Get(g.now, "k")
 	if !before.Before(e.Stamp) || e.Attr.LifeFrom != 0 {
-		t.Errorf("%+v %+v", e, e.Attr)
+		t.Errorf("element = %+v %+v, want a newer stamp and no LifeFrom", e, e.Attr)
 	}
 	g.lives("k", time.Minute)
 	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("2"), Attr: e.Attr.WithLife(&e)})
 	if e, _ := g.Get(g.now, "k"); e.Attr.LifeFrom != 0 {
-		t.Errorf("%+v", e.Attr)
+		t.Errorf("attributes = %+v, want no LifeFrom", e.Attr)
 	}
 	g.lives("k", time.Minute)
 	g.mustAudit()
 }
 
-// What is prolonged again and again outlives the retention.
+// An element whose TTL is extended repeatedly can outlive the retention.
 func TestProlongedOutlivesRetention(t *testing.T) {
 	alone := false
 	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: time.Hour, Peers: merge.Peers{Alone: func() bool { return alone }}})
@@ -251,31 +251,30 @@ func TestProlongedOutlivesRetention(t *testing.T) {
 			g.Shrink(g.now)
 		}
 		if _, ok := g.Get(g.now, "k"); !ok {
-			t.Errorf("alone %v: found %v", alone, ok)
+			t.Errorf("alone %v: found %v, want true", alone, ok)
 		}
 	}
 	g.mustAudit()
 }
 
-// Of two writes of the same millisecond the later version stays with the TTL that it was given, not with
-// the longer of the two: a lock would not end.
+// Of two writes in the same millisecond, the winner keeps its own TTL. Taking the longer TTL would
+// keep a lock held for too long.
 func TestTTLsOfOneInstant(t *testing.T) {
 	c := openCluster(t, 2, Settings{MaxObjects: -1})
-	lives := []time.Duration{time.Hour, time.Minute} // the second is of the later version, and the shorter
+	lives := []time.Duration{time.Hour, time.Minute} // node 2 wins the tie and has the shorter TTL
 	for i, g := range c.nodes {
 		g.do(cache.Command{Op: cache.Put, Key: "lock", Value: text("v"), Attr: lasting(lives[i])})
 	}
 	c.deliverAll()
 	for i, g := range c.nodes {
 		if e, ok := g.Get(g.now, "lock"); !ok || e.Stamp.Node != 2 || e.Attr.MaxLife != time.Minute {
-			t.Errorf("node %d has %+v of node %d", i, e.Attr, e.Stamp.Node)
+			t.Errorf("node %d has %+v of node %d, want node 2's write with a TTL of 1m", i, e.Attr, e.Stamp.Node)
 		}
 	}
 }
 
-// Whatever nodes write, keep, prolong, shorten and remove, and however late it
-// arrives or is lost: after syncs they hold the same with the same TTLs; of
-// a key that value which was written last, and nothing if it was removed after that.
+// After any writes, TTL changes and removals, with delayed or lost delivery, a sync leaves all
+// nodes with the same values and TTLs. The last write or removal of each key wins.
 func TestTTLsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := openCluster(t, 3, Settings{MaxObjects: -1})

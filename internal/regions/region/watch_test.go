@@ -14,7 +14,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// heard returns what a watcher has been told since the last call.
+// heard formats a watcher's events since the last call. "!" marks Found, and "@n" the caller.
 func heard(t *testing.T, w *store.Watcher) string {
 	t.Helper()
 	var out []string
@@ -49,7 +49,7 @@ func TestWatch(t *testing.T) {
 			expect := func(want string) {
 				t.Helper()
 				if got := heard(t, w); got != want {
-					t.Errorf("heard %q, want %q", got, want)
+					t.Errorf("events = %q, want %q", got, want)
 				}
 			}
 			g.do(cache.Command{Op: cache.Put, Key: "a", Value: cache.Value{Bytes: "1"}, Caller: 7})
@@ -83,13 +83,13 @@ func TestWatchHearsOfEviction(t *testing.T) {
 	g.now++
 	g.do(cache.Command{Op: cache.Put, Key: "b"})
 	if got := heard(t, w); got != "written a=, written b=, evicted a" {
-		t.Error(got)
+		t.Errorf("events = %q, want two writes and the eviction of a", got)
 	}
 	w.Close()
 	w.Close()
 	g.do(cache.Command{Op: cache.Put, Key: "c"})
 	if got := heard(t, w); got != "" || g.watchers.Want(store.Keys) {
-		t.Errorf("after Close it heard %q", got)
+		t.Errorf("events after Close = %q, want none and no registered watcher", got)
 	}
 }
 
@@ -102,57 +102,57 @@ func TestSlowWatcherHearsOfItsGap(t *testing.T) {
 		g.do(cache.Command{Op: cache.Put, Key: fmt.Sprint(i)})
 	}
 	if got := heard(t, slow); got != "missed, written 3=, written 4=" {
-		t.Errorf("the slow one heard %q", got)
+		t.Errorf("the slow watcher got %q, want missed and the last 2 writes", got)
 	}
 	if got := heard(t, quick); got != "written 0=, written 1=, written 2=, written 3=, written 4=" {
-		t.Errorf("the quick one heard %q", got)
+		t.Errorf("the fast watcher got %q, want all 5 writes", got)
 	}
 	g.do(cache.Command{Op: cache.Put, Key: "next"})
 	if events, err := slow.Next(t.Context()); len(events) != 1 || err != nil {
-		t.Errorf("Next returns %v, %v", events, err)
+		t.Errorf("Next returns %v, %v, want 1 event", events, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := slow.Next(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("with nothing to tell: %v", err)
+		t.Errorf("Next with a cancelled context and no events = %v, want Canceled", err)
 	}
 }
 
-func TestSeen(t *testing.T) {
+func TestConditionalWritesCheckSeenStamp(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, Settings{MaxObjects: -1})
 		none, other := cache.Stamp{}, cache.StampAt(5, 5)
 		first := g.do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "1"}, Seen: &none})
 		if first.Conflict {
-			t.Fatalf("%s: nothing was there, as was seen", m)
+			t.Fatalf("%s: a put that expects an absent key conflicted, although the key is absent", m)
 		}
 		for _, op := range []cache.Op{cache.Put, cache.Remove} {
 			for _, seen := range []*cache.Stamp{&none, &other} {
 				if rep := g.do(cache.Command{Op: op, Key: "k", Seen: seen}); !rep.Conflict || !rep.Found || rep.Element.Value.Bytes != "1" {
-					t.Errorf("%s, %s: something else was seen: %+v", m, op, rep)
+					t.Errorf("%s: %s with a wrong stamp = %+v, want a conflict with the current value", m, op, rep)
 				}
 			}
 		}
 		second := g.do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "2"}, Seen: &first.Stamp})
 		if e, ok := g.Get(g.now, "k"); second.Conflict || !ok || e.Value.Bytes != "2" {
-			t.Errorf("%s: what was seen is there: %+v", m, second)
+			t.Errorf("%s: put with the current stamp = %+v, want it stored", m, second)
 		}
 		if rep := g.do(cache.Command{Op: cache.Remove, Key: "k", Seen: &second.Stamp}); rep.Conflict || !rep.Found {
-			t.Errorf("%s: what was seen is not removed: %+v", m, rep)
+			t.Errorf("%s: removal with the current stamp = %+v, want Found without a conflict", m, rep)
 		}
 		if rep := g.do(cache.Command{Op: cache.Remove, Key: "k", Seen: &second.Stamp}); !rep.Conflict || rep.Found {
-			t.Errorf("%s: nothing is there any more: %+v", m, rep)
+			t.Errorf("%s: repeated removal = %+v, want a conflict without Found", m, rep)
 		}
 	}
 }
 
-// A watcher of a region hears of the end of a life at the next look, also where
-// the key is not read, or a write finds it first.
-func TestExpiryIsHeard(t *testing.T) {
+// A watcher gets an expiry event at the next ExpireDue even if the key is never read, or earlier if
+// a write finds the expired key.
+func TestWatcherReceivesExpiry(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
-		g.putFor("before", cache.Attributes{MaxLife: second}) // any watcher
+		g.putFor("before", cache.Attributes{MaxLife: second}) // written before any watcher exists
 		if g.watchers.Want(store.Losses) {
-			t.Error("watched by nobody")
+			t.Error("Want(Losses) = true without a watcher")
 		}
 		w := g.watchers.Watch(100)
 		defer w.Close()
@@ -165,7 +165,7 @@ func TestExpiryIsHeard(t *testing.T) {
 				}
 			}
 			if got != want {
-				t.Errorf("heard of the end of %q, want %q", got, want)
+				t.Errorf("expired keys = %q, want %q", got, want)
 			}
 		}
 		g.mem.ExpireDue(g.now)
@@ -189,7 +189,7 @@ func TestExpiryIsHeard(t *testing.T) {
 		g.mem.ExpireDue(g.now)
 		heard("idle ")
 		if e := g.Status().Elements; e != 1 {
-			t.Errorf("%d elements", e)
+			t.Errorf("%d elements, want 1", e)
 		}
 		g.mustAudit()
 	})

@@ -35,8 +35,8 @@ func (h *hashNode) do(t rapid.TB, now int64, c cache.Command) {
 	}
 }
 
-// Node 0 removes a hash and writes the key again, while node 1 still writes into the
-// former one. In whatever order that arrives, what was written again is on all nodes.
+// Node 0 removes a hash and writes the key again, while node 1 writes a field of the old hash. In
+// any delivery order, all nodes end with node 0's result.
 func TestWrittenAgain(t *testing.T) {
 	for what, again := range map[string]struct {
 		write func(t rapid.TB, h *hashNode, now int64)

@@ -41,7 +41,7 @@ func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, 
 
 // An empty node is bootstrapped by several peers, each element by one of them and without a
 // list of keys; a sync with each then finds no difference.
-func TestFillInShares(t *testing.T) {
+func TestBootstrapFromSeveralPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		const elements = 20_000
@@ -55,17 +55,17 @@ func TestFillInShares(t *testing.T) {
 			out := s.Synced("State").ElementsOut
 			sum += out
 			if out < elements/chunks {
-				t.Errorf("%d gave %d of %d", s.ID(), out, elements)
+				t.Errorf("donor %d sent %d of %d elements, want at least one chunk", s.ID(), out, elements)
 			}
 			if !equal(s, j) {
-				t.Errorf("%d is not equal", s.ID())
+				t.Errorf("donor %d and the joiner have different digests", s.ID())
 			}
 		}
 		if tr := j.Synced("State"); sum != elements || tr.ElementsIn != elements || tr.ElementsOut != 0 || tr.BytesOut > 2000 {
-			t.Errorf("%d were given, %+v", sum, tr)
+			t.Errorf("donors sent %d elements, joiner's traffic %+v; want each element once, and at most 2000 bytes back", sum, tr)
 		}
 		if _, _, ok := j.bootstraps.percent("State"); ok || j.bootstraps.fresh("State") {
-			t.Error("the fill is not over")
+			t.Error("the bootstrap has not finished")
 		}
 		for _, s := range append(all, j) {
 			s.Stop()
@@ -75,7 +75,7 @@ func TestFillInShares(t *testing.T) {
 
 // The chunk of a donor that leaves in the middle is requested from another peer, while writes
 // continue.
-func TestFillSurvivesDonors(t *testing.T) {
+func TestBootstrapSurvivesLossOfDonors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		j, all := donors(t, n, 3, 30_000)
@@ -87,7 +87,7 @@ func TestFillSurvivesDonors(t *testing.T) {
 		j.Put(j.State, "key8", "own")
 		meshtest.Until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && syncedSince(j.Member(1), 0) })
 		if e, _ := j.State.Get(0, "key7"); e.Value.Bytes != "new" {
-			t.Errorf("%+v", e)
+			t.Errorf("key7 = %+v, want the value new", e)
 		}
 		for _, s := range append(all, j) {
 			s.Stop()
@@ -95,9 +95,9 @@ func TestFillSurvivesDonors(t *testing.T) {
 	})
 }
 
-// Empty nodes that start together neither bootstrap nor wait for each other. A node that is
-// being bootstrapped sends nothing, and is not compared with before it has finished.
-func TestFillOfNothing(t *testing.T) {
+// Empty nodes that start together do not wait for each other, and later get the elements of a node
+// that has data.
+func TestEmptyNodesStartTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
@@ -116,12 +116,12 @@ func TestFillOfNothing(t *testing.T) {
 	})
 }
 
-// Chunks are neither lost nor sent twice when links end.
-func TestShares(t *testing.T) {
+// Every bootstrap chunk is requested, even if links close and release their chunks.
+func TestBootstrapChunkAssignment(t *testing.T) {
 	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
 	a, b, c := &link{}, &link{}, &link{}
 	if _, turn := f.next(a, "r", false); turn != actionCompare {
-		t.Error("nothing is to be filled")
+		t.Error("next without a bootstrap did not return actionCompare")
 	}
 	seen := map[converge.Range]int{}
 	take := func(l *link) bootstrapAction {
@@ -135,13 +135,13 @@ func TestShares(t *testing.T) {
 	take(b)
 	f.progress(a, "r", 100, 50)
 	if p, n, ok := f.percent("r"); !ok || p != 100/chunks/2 || n != 2 {
-		t.Error(p, n, ok)
+		t.Errorf("percent = %v, %v, %v, want half a chunk from 2 donors", p, n, ok)
 	}
 	f.finishChunk(b, "r", true)
-	f.releaseChunks(b) // between two chunks: it has none to give back
+	f.releaseChunks(b) // b is between chunks, so it has none to release
 	f.finishChunk(a, "r", false)
 	if _, _, ok := f.percent("r"); ok || !f.fresh("r") {
-		t.Error("the bootstrap goes on without a peer that sends")
+		t.Error("the bootstrap was not reset after its last donor failed")
 	}
 	clear(seen)
 	for take(a) == actionRequest { // from the beginning
@@ -154,10 +154,10 @@ func TestShares(t *testing.T) {
 		}
 	}
 	if len(seen) != chunks {
-		t.Errorf("%v", seen)
+		t.Errorf("requested chunks = %v, want all of them", seen)
 	}
 	f.next(a, "r", true)
 	if _, turn := f.next(a, "none", false); turn != actionCompare {
-		t.Error(turn)
+		t.Errorf("next for another region = %v, want actionCompare", turn)
 	}
 }

@@ -43,7 +43,7 @@ func FuzzFrames(f *testing.F) {
 	meshtest.Fuzz(f, func(s *meshtest.Station) { register(s) }, extremes()...)
 }
 
-// Each frame type alone, in the middle of a sync of either side.
+// FuzzPayload fuzzes a single frame while both an incoming and an outgoing sync are in progress.
 func FuzzPayload(f *testing.F) {
 	for _, s := range extremes() {
 		f.Add(s[0], s[mesh.HeaderSize:])
@@ -62,7 +62,7 @@ func FuzzPayload(f *testing.F) {
 			s := &syncer{rp: a.Repairer, l: l, ctx: t.Context()}
 			s.peerRound, s.incoming = &incomingRound{n: 1}, &incomingSync{syncRange: syncRange{a.State, converge.All}, n: 1}
 			s.round, s.outgoing = &round{n: 1, refused: map[string]bool{}}, &outgoingSync{syncRange: syncRange{a.State, converge.All}, n: 1, level: 6}
-			if len(p)%2 == 0 { // its sketch has come
+			if len(p)%2 == 0 { // the peer's sketch has already arrived
 				s.outgoing.localOnly, s.outgoing.entriesAllowed = map[string]cache.Stamp{"a": {}}, 2
 			}
 			s.outgoing.filling = len(p)%3 == 0

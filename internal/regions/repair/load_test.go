@@ -31,15 +31,15 @@ func TestReadyWhenFilled(t *testing.T) {
 			word, _, _ := strings.Cut(why, " ")
 			said[word] = true
 			if why == "" && !equal(j, all[0]) {
-				t.Error("ready, and not equal")
+				t.Error("the joiner is ready before its digest matches the donor's")
 			}
 			return why == ""
 		})
 		if !said["no"] || !said["syncing"] || !said["comparing"] {
-			t.Errorf("said %v", said)
+			t.Errorf("first words of the unready reasons = %v, want no, syncing and comparing", said)
 		}
 		if j.Supervisor().Unready(j.User) != "" {
-			t.Error("an invalidated region has nothing to wait for")
+			t.Error("an invalidated region is not ready, although it needs no sync")
 		}
 		late := newStation(t, n, 9, 9)
 		late.Keep(late.State, "more")
@@ -79,10 +79,10 @@ func TestReadyWithoutPeers(t *testing.T) {
 				s.Start()
 				synctest.Wait()
 				if why := s.Supervisor().Unready(s.State); why != x.why {
-					t.Errorf("it says %q, want %q", why, x.why)
+					t.Errorf("Unready = %q, want %q", why, x.why)
 				}
 				if took := meshtest.Until(t, time.Minute, "ready", func() bool { return s.Supervisor().Unready(s.State) == "" }); took != x.after {
-					t.Errorf("after %v, want %v", took, x.after)
+					t.Errorf("ready after %v, want %v", took, x.after)
 				}
 				s.Stop()
 			})
@@ -90,9 +90,9 @@ func TestReadyWithoutPeers(t *testing.T) {
 	}
 }
 
-// A node waits equally long for a linked peer that does not answer, and beside a peer
-// without the region only as long as if it were alone.
-func TestReadyBesideTheMute(t *testing.T) {
+// A node waits readyTimeout for a linked peer that never responds, but only SettleTime if that peer
+// does not replicate the region.
+func TestReadyWithUnresponsivePeer(t *testing.T) {
 	for mode, after := range map[coherence.Mode]time.Duration{"replicate": readyTimeout, "invalidate": mesh.SettleTime} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
@@ -102,7 +102,7 @@ func TestReadyBesideTheMute(t *testing.T) {
 			c := meshtest.Greet(t, n, 2, s, func(h *meshtest.Hello) { h.State = mode })
 			synctest.Wait()
 			if took := meshtest.Until(t, time.Hour, "ready", func() bool { return s.Supervisor().Unready(s.State) == "" }); took != after {
-				t.Errorf("%s: after %v, want %v", mode, took, after)
+				t.Errorf("%s: ready after %v, want %v", mode, took, after)
 			}
 			c.Close()
 			s.Stop()

@@ -48,14 +48,14 @@ func TestLastTogetherAfterARestart(t *testing.T) {
 			l.process.Persists, l.process.Receive = true, true
 			rp.restartWait.linked(l)
 			if got := rp.restartWait.lastTogether(l); got != test.want {
-				t.Errorf("got %d, want %d", got, test.want)
+				t.Errorf("lastTogether = %d, want %d", got, test.want)
 			}
 		})
 	}
 }
 
-// A closing link vouches only for what the peer has reported or written, unless the peer has said
-// goodbye without a backlog.
+// When a link closes, changes count as delivered only up to the peer's last report or write. After
+// a goodbye without a backlog, all of them count.
 func TestDeliveredUntil(t *testing.T) {
 	const now = 100_000
 	at := func(milli int64) uint64 { return cache.StampAt(milli, 0).Time }
@@ -73,7 +73,7 @@ func TestDeliveredUntil(t *testing.T) {
 		"peer's clock is ahead":       {mesh.MemberState{Intact: true}, at(now + 500), now},
 	} {
 		if got := deliveredUntil(test.state, test.heard, now, time.Second); got != test.want {
-			t.Errorf("%s: got %d, want %d", name, got, test.want)
+			t.Errorf("%s: deliveredUntil = %d, want %d", name, got, test.want)
 		}
 	}
 }

@@ -35,12 +35,12 @@ func TestRound(t *testing.T) {
 			time.Sleep(time.Second)
 			pa, pb := a.Member(2), b.Member(1)
 			pa.Link().RequestRound()
-			time.Sleep(30 * time.Millisecond) // under way
+			time.Sleep(30 * time.Millisecond) // the first round is now in progress
 			a.Keep(a.State, "a")
 			b.Keep(b.State, "b")
 			began, done := pa.State().Begun, b.Member(1).State().Begun
 			if syncedSince(pa, began) {
-				t.Error("complete before it began")
+				t.Error("the next round counts as complete before it has begun")
 			}
 			pa.Link().RequestRound()
 			if both {
@@ -48,10 +48,10 @@ func TestRound(t *testing.T) {
 			}
 			meshtest.Until(t, time.Second, "synced", func() bool { return syncedSince(pa, began) && (!both || syncedSince(pb, done)) })
 			if !a.holds(a.State, "b") || !b.holds(b.State, "a") {
-				t.Error("a complete round, and something is missing")
+				t.Error("an element is missing after a complete round")
 			}
 			if pa.SyncedRegion("State") != began+1 || pa.SyncedRegion("User") != 0 {
-				t.Errorf("regions of the round: %v", pa.State().Compared)
+				t.Errorf("regions of the round: %v, want only State", pa.State().Compared)
 			}
 			if got := pb.State().Through; got != a.Logged()+1 {
 				t.Errorf("the answerer holds the log before number %d, want %d", got, a.Logged()+1)
@@ -74,12 +74,12 @@ func TestRoundSurvivesItsLink(t *testing.T) {
 		b.Member(1).Link().RequestRound()
 		meshtest.Until(t, 10*time.Second, "noticed", func() bool { return b.Member(1).Link() == nil && a.Member(2).Link() == nil })
 		if syncedSince(b.Member(1), began) || b.Member(1).State().Begun != began+1 {
-			t.Error("complete without the peer")
+			t.Error("want one round begun and none completed during the partition")
 		}
 		n.HealAll()
 		took := meshtest.Until(t, 5*time.Second, "synced", func() bool { return syncedSince(b.Member(1), began+1) })
 		if !b.holds(b.State, "k") {
-			t.Errorf("synced after %v, and nothing is here", took)
+			t.Errorf("synced after %v, but the key k is missing", took)
 		}
 		a.Stop()
 		b.Stop()
@@ -122,13 +122,13 @@ func TestRoundIsTriedAgain(t *testing.T) {
 				c.Write(meshtest.Frame(frameSame, 1)) // an answer to the first sync, which was abandoned long ago
 				synctest.Wait()
 				if syncedSince(p, 0) {
-					t.Error("an answer to a sync that was given up counts")
+					t.Error("a reply to an abandoned sync completed the round")
 				}
 				c.Write(meshtest.Frame(frameSame, int(sc.Uvarint64())))
 			case frameEnd:
 				synctest.Wait()
 				if syncedSince(p, 0) {
-					t.Error("complete, and the peer has not said so")
+					t.Error("the round is complete before the peer has confirmed its end")
 				}
 				c.Write(meshtest.Frame(frameEnded, int(sc.Uvarint64())))
 				ended = true
@@ -136,7 +136,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(asked) != 2 || asked[1].Sub(began) > mesh.SyncTimeout+time.Second || !syncedSince(p, 1) || syncedSince(p, 2) {
-			t.Errorf("asked at %v, %+v", asked, p.State())
+			t.Errorf("sync requests at %v, state %+v; want one retry after SyncTimeout, and round 2 complete", asked, p.State())
 		}
 		c.Close()
 		a.Stop()
@@ -145,7 +145,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 
 // With a peer that does not receive, a round is complete without a frame. A region that is
 // created later is compared by another round.
-func TestRoundOfNothingAndOfLater(t *testing.T) {
+func TestRoundsWithSendOnlyPeerAndNewRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2, func(c *mesh.Config) { c.Receive = false })
@@ -181,7 +181,7 @@ func TestRoundOfNothingAndOfLater(t *testing.T) {
 		a.Member(2).Link().RequestRound()
 		synctest.Wait()
 		if !syncedSince(a.Member(2), began) || a.traffic.syncs.Load() != syncs || b.Counters()["syncs"] != 0 {
-			t.Errorf("%+v, %d syncs", a.Member(2).State(), a.traffic.syncs.Load()-syncs)
+			t.Errorf("state %+v, %d syncs; want a complete round with no syncs", a.Member(2).State(), a.traffic.syncs.Load()-syncs)
 		}
 		for i := range 5 {
 			c.Keep(late[c], fmt.Sprint("k", i))
@@ -222,7 +222,7 @@ func TestOneSyncPerMeeting(t *testing.T) {
 		a, b := two(t, n)
 		time.Sleep(10 * time.Second)
 		if k := a.traffic.syncs.Load() + b.traffic.syncs.Load(); k != 2 {
-			t.Errorf("%d syncs", k)
+			t.Errorf("%d syncs, want 2", k)
 		}
 		n.Cut(meshtest.At(1), meshtest.At(2))
 		synctest.Wait()
@@ -232,7 +232,7 @@ func TestOneSyncPerMeeting(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if k := a.traffic.syncs.Load() + b.traffic.syncs.Load(); k != 2 {
-			t.Errorf("%d syncs after a break that the log closes", k)
+			t.Errorf("%d syncs after a reconnect without a gap, want still 2", k)
 		}
 	})
 }
@@ -240,7 +240,7 @@ func TestOneSyncPerMeeting(t *testing.T) {
 // A node that joins with empty memory gets all elements and tombstones by a sync, and
 // contributes its own.
 func TestJoin(t *testing.T) {
-	for _, joiner := range []cache.NodeID{1, 9} { // before and after the other in the order of ids
+	for _, joiner := range []cache.NodeID{1, 9} { // a smaller and a larger id than the existing node's
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			a := newStation(t, n, 1, 5, meshtest.SmallLog)
@@ -259,11 +259,11 @@ func TestJoin(t *testing.T) {
 			b.Start()
 			took := meshtest.Until(t, 5*time.Second, "equal", func() bool { return a.State.Digest().Root() == b.State.Digest().Root() })
 			if e, ok := b.State.Lookup("k3"); !ok || e.State != cache.Tombstone || len(b.State.Held) != 2300 || len(a.State.Held) != 2300 {
-				t.Errorf("%d and %d elements, %+v", len(a.State.Held), len(b.State.Held), e)
+				t.Errorf("%d and %d elements, %+v; want 2300 each and a tombstone for k3", len(a.State.Held), len(b.State.Held), e)
 			}
 			t.Logf("joined in %v, %v", took, b.Counters())
-			if sum := a.traffic.syncs.Load() + b.traffic.syncs.Load(); sum > 5 { // each after the link and after the gap, one of them deferred
-				t.Errorf("%d syncs for one join", sum)
+			if sum := a.traffic.syncs.Load() + b.traffic.syncs.Load(); sum > 5 { // each node syncs after the link and after the gap, and one sync may be deferred
+				t.Errorf("%d syncs for one join, want at most 5", sum)
 			}
 			a.Stop()
 			b.Stop()
@@ -296,20 +296,20 @@ func TestGap(t *testing.T) {
 			t.Error(err)
 		}
 		if err := a.Supervisor().WaitAcks(t.Context(), "State", a.Logged()-200, 1); err != nil {
-			t.Errorf("a change that the sync has brought: %v", err)
+			t.Errorf("WaitAcks for a change delivered by the sync: %v", err)
 		}
 		meshtest.Until(t, 5*time.Second, "equal", func() bool { return a.State.Digest().Root() == b.State.Digest().Root() })
 		if e, ok := b.State.Lookup("doomed"); !ok || e.State != cache.Tombstone {
-			t.Errorf("the tombstone did not travel: %+v", e)
+			t.Errorf("the removed key = %+v on the peer, want a tombstone", e)
 		}
 		if e, _ := a.State.Get(0, "theirs"); e.Value.Bytes != "2" {
-			t.Errorf("%+v", e)
+			t.Errorf("the peer's write = %+v, want the value 2", e)
 		}
 		if b.User.Gaps != 1 || len(b.User.Held) != 0 {
-			t.Errorf("the peer that missed removals keeps %v, emptied %d times", b.User.Held, b.User.Gaps)
+			t.Errorf("the peer that missed removals keeps %v, emptied %d times; want it emptied once", b.User.Held, b.User.Gaps)
 		}
 		if a.User.Gaps != 0 || len(a.User.Held) != 1 {
-			t.Error("the one that missed nothing was emptied")
+			t.Error("the invalidated region was emptied on the node that missed nothing")
 		}
 		applied := len(b.State.OpsFromLog())
 		a.Put(a.State, "k0", "after")
@@ -319,7 +319,7 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// No sync brings anything to a node that does not receive.
+// Syncs send no elements to a send-only node.
 func TestSendOnlyIsNotFilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -328,7 +328,7 @@ func TestSendOnlyIsNotFilled(t *testing.T) {
 		meshtest.Join(t, a, b)
 		time.Sleep(2 * time.Minute) // a sync is due twice
 		if ops := b.State.Ops(); len(ops) != 0 || b.Counters()["unapplied"] != 0 {
-			t.Errorf("applied %v, %v", ops, b.Counters())
+			t.Errorf("the send-only node applied %v, counters %v; want nothing received", ops, b.Counters())
 		}
 	})
 }

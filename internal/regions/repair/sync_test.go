@@ -82,18 +82,18 @@ func TestSyncCostsTheDifference(t *testing.T) {
 				ea, ba := moved(a)
 				eb, bb := moved(b)
 				if !equal(a, b) || !maps.EqualFunc(a.State.Held, b.State.Held, func(x, y cache.Element) bool { return x.Stamp == y.Stamp }) {
-					t.Error("not equal")
+					t.Error("the replicas differ after the sync")
 				}
 				if ea+eb != int64(x.d) {
 					t.Errorf("%d and %d elements were sent, %d differed", ea, eb, x.d)
 				}
 				if bytes := int(ba + bb); bytes > x.bytes+x.d*(size+60) {
-					t.Errorf("%d bytes for %d elements of %d, at most %d beyond them", bytes, x.d, size, x.bytes)
+					t.Errorf("%d bytes for %d elements of %d bytes, want an overhead of at most %d", bytes, x.d, size, x.bytes)
 				} else {
 					t.Logf("%d differ of %d: %d bytes, %d beyond keys and values", x.d, x.common, bytes, bytes-x.d*(size+30))
 				}
 				if x, y := a.Synced("State"), b.Synced("State"); x.Last+y.Last == 0 != (ea+eb == 0) || x.BytesIn+x.BytesOut < x.Last {
-					t.Errorf("%+v, %+v", x, y)
+					t.Errorf("sync statistics are inconsistent with the traffic: %+v, %+v", x, y)
 				}
 				a.Stop()
 				b.Stop()
@@ -117,7 +117,7 @@ func TestSyncInParts(t *testing.T) {
 		ea, _ := moved(a)
 		eb, _ := moved(b)
 		if !equal(a, b) || ea+eb != 1000 || a.Synced("State").Syncs+b.Synced("State").Syncs < 5 {
-			t.Errorf("%d and %d elements of 1000, %+v", ea, eb, a.Synced("State"))
+			t.Errorf("sent %d and %d elements, traffic %+v; want 1000 in total, at least 5 syncs and equal digests", ea, eb, a.Synced("State"))
 		}
 		a.Stop()
 		b.Stop()
@@ -147,7 +147,7 @@ func TestSyncAmongWriters(t *testing.T) {
 		meshtest.Until(t, time.Minute, "equal", func() bool { return equal(a, b) })
 		for i := range 300 {
 			if e, ok := b.State.Lookup(fmt.Sprint("key", i+700)); !ok || e.State != cache.Tombstone {
-				t.Fatalf("%+v", e)
+				t.Fatalf("removed key = %+v, want a tombstone", e)
 			}
 		}
 		a.Stop()
@@ -155,7 +155,7 @@ func TestSyncAmongWriters(t *testing.T) {
 	})
 }
 
-// speak answers a station's sync frames until the round has ended, and returns the requests.
+// speak acts as a peer of s, and passes each sync frame to answer until the round or the link ends.
 func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byte), ft mesh.FrameType, sc *mesh.Payload)) {
 	c := meshtest.Greet(t, n, 2, s)
 	c.Write(meshtest.Frame(meshtest.Replay, uint64(1)))
@@ -177,7 +177,7 @@ func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byt
 
 // Sketches that are equal although the sums differ are compared again, then with a salt, a
 // limited number of times.
-func TestSyncInVain(t *testing.T) {
+func TestEqualSketchesAreRetriedWithSalt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1)
@@ -195,14 +195,14 @@ func TestSyncInVain(t *testing.T) {
 			write(meshtest.Frame(frameCells, id, []byte{level}, converge.AppendWords(nil, same)))
 		})
 		if len(salts) != maxEqualSketches+1 || salts[maxEqualSketches-1] != 0 || salts[maxEqualSketches] == 0 {
-			t.Errorf("%x", salts)
+			t.Errorf("salts = %x, want maxEqualSketches zeros and then one salt", salts)
 		}
 		s.Stop()
 	})
 }
 
-// A peer can make this node hold no more than it asked for, and no more frames than may be
-// unanswered.
+// Unrequested or malformed sync replies are protocol errors, and the queue of sync frames has a
+// byte limit.
 func TestSyncIsBounded(t *testing.T) {
 	for name, lie := range map[string]func(write func([]byte), ft mesh.FrameType, sc *mesh.Payload){
 		"keys without end": func(write func([]byte), ft mesh.FrameType, sc *mesh.Payload) {
@@ -243,7 +243,7 @@ func TestSyncIsBounded(t *testing.T) {
 				speak(t, n, s, lie)
 				synctest.Wait()
 				if s.Counters()["protocol_errors"] != 1 {
-					t.Errorf("%v", s.Counters())
+					t.Errorf("counters = %v, want 1 protocol error", s.Counters())
 				}
 				s.Stop()
 			})
@@ -257,7 +257,7 @@ func TestSyncIsBounded(t *testing.T) {
 		}
 	}
 	if l.queueSync(newScan("x")) == nil {
-		t.Error("bytes that wait are not bounded")
+		t.Error("queueSync accepted a frame beyond its byte limit")
 	}
 }
 
@@ -327,7 +327,7 @@ func TestSyncOfLargeElements(t *testing.T) {
 		b.Start()
 		meshtest.Until(t, 5*time.Second, "equal", func() bool { return a.State.Digest().Root() == b.State.Digest().Root() })
 		if c := a.Counters(); c["protocol_errors"] != 0 {
-			t.Error(c)
+			t.Errorf("counters = %v, want no protocol errors", c)
 		}
 		a.Stop()
 		b.Stop()
@@ -338,15 +338,15 @@ func TestPayloadRoundTrips(t *testing.T) {
 	e := converge.Entry{Key: "k", Stamp: cache.Stamp{Time: 5, Node: cache.NodeID(meshtest.Most)}}
 	sc := newScan(string(appendEntry(appendEntry(nil, e), converge.Entry{})))
 	if a, b := readEntry(sc), readEntry(sc); a != e || b != (converge.Entry{}) || sc.Bad != "" || sc.Rest != "" {
-		t.Errorf("%+v, %+v", a, b)
+		t.Errorf("decoded %+v, %+v, want the two encoded entries", a, b)
 	}
 	words := []uint64{0, 1, meshtest.Most}
 	if got := converge.ReadWords(&valuecodec.Reader{Rest: string(converge.AppendWords(nil, words))}, 3); !slices.Equal(got, words) {
-		t.Error(got)
+		t.Errorf("ReadWords = %v, want %v", got, words)
 	}
 	sc = newScan(string(converge.AppendWords(nil, words)))
 	converge.ReadWords(&sc.Reader, 2)
 	if sc.Bad == "" {
-		t.Error("more words than are allowed")
+		t.Error("ReadWords accepted more words than its limit")
 	}
 }

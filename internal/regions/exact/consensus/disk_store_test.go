@@ -25,16 +25,17 @@ func onDisks(t *testing.T, seed uint64, members, slots int) *world {
 	w.run(4 * time.Second)
 	w.expect(t, 0, opIncr, 1)
 	w.run(time.Second)
-	t.Cleanup(func() { w.judge(t, seed) })
+	t.Cleanup(func() { w.reportFaults(t, seed) })
 	return w
 }
 
-// goesOn fails unless a process serves soon, with a value of the counter.
-func (w *world) goesOn(t *testing.T, slot int, want uint64) {
+// expectServing fails unless the process in slot becomes ready within 10 s and reads the counter as
+// want.
+func (w *world) expectServing(t *testing.T, slot int, want uint64) {
 	t.Helper()
 	p := w.procs[slot]
 	if !w.until(10*time.Second, func() bool { return p.serves() && p.unready() == "" }) {
-		t.Fatalf("slot %d: %s%s", slot, p.problem(), p.unready())
+		t.Fatalf("slot %d is not serving: %s%s", slot, p.problem(), p.unready())
 	}
 	w.expect(t, slot, opRead, want)
 }
@@ -50,7 +51,7 @@ func (w *world) clone(from, to int) {
 	w.disks[to], w.lastIDs[to] = w.disks[from].Clone(), w.lastIDs[from]
 }
 
-func TestRestartedMembersAreThemselves(t *testing.T) {
+func TestRestartedMembersKeepTheirIdentity(t *testing.T) {
 	for seed := range uint64(6) {
 		n := 2 + int(seed%2)
 		w := onDisks(t, seed, n, n)
@@ -61,9 +62,9 @@ func TestRestartedMembersAreThemselves(t *testing.T) {
 			w.run(w.upTo(20 * time.Second))
 		}
 		for slot, p := range w.procs {
-			w.goesOn(t, slot, 1)
+			w.expectServing(t, slot, 1)
 			if p.id != ids[slot] || p.group != group {
-				t.Errorf("seed %d: slot %d is another member", seed, slot)
+				t.Errorf("seed %d: slot %d has a different id or group after the restart", seed, slot)
 			}
 		}
 	}
@@ -75,7 +76,7 @@ func TestMajorityGoesOnAfterAJointStop(t *testing.T) {
 		w.stopAll([]int{0, 1, 2}, 30*time.Millisecond)
 		w.start((off + 1) % 3)
 		w.start((off + 2) % 3)
-		w.goesOn(t, (off+1)%3, 1)
+		w.expectServing(t, (off+1)%3, 1)
 	}
 }
 
@@ -84,16 +85,16 @@ func TestFirstToStopWaitsForTheLast(t *testing.T) {
 	w.handsOver(t, w.procs[0])
 	w.expect(t, 1, opIncr, 2)
 	if d := w.leave(w.procs[1]); !d.last || d.err != nil {
-		t.Fatalf("%+v", d)
+		t.Fatalf("departure = %+v, want the last member and no error", d)
 	}
 	w.start(0)
 	w.run(time.Minute)
 	w.refuses(t, 0, "waits for h1/s1, which may have later writes")
 	if risk, err := w.procs[0].recoverable(); err != nil || !strings.Contains(risk, "only h1/s1 received") {
-		t.Errorf("%q, %v", risk, err)
+		t.Errorf("recoverable = %q, %v, want a warning about writes that only h1/s1 received", risk, err)
 	}
 	w.start(1)
-	w.goesOn(t, 0, 2)
+	w.expectServing(t, 0, 2)
 }
 
 func TestRestartedMemberForgetsItsPartner(t *testing.T) {
@@ -103,11 +104,11 @@ func TestRestartedMemberForgetsItsPartner(t *testing.T) {
 	w.run(10 * time.Second)
 	w.refuses(t, 0, "waits for h1/s1")
 	w.procs[0].forget("h1/s1")
-	w.goesOn(t, 0, 1)
+	w.expectServing(t, 0, 1)
 	w.expect(t, 0, opIncr, 2)
 	w.powerFail(0)
 	w.startAll()
-	w.goesOn(t, 1, 2)
+	w.expectServing(t, 1, 2)
 }
 
 func TestClockCountsTheOutage(t *testing.T) {
@@ -115,10 +116,10 @@ func TestClockCountsTheOutage(t *testing.T) {
 	w.failAll()
 	w.run(time.Hour)
 	w.startAll()
-	w.goesOn(t, 0, 1)
+	w.expectServing(t, 0, 1)
 	for _, p := range w.procs {
 		if behind := p.Wall() - p.now(); behind < 0 || behind > 100 {
-			t.Errorf("the group's clock is %d ms behind", behind)
+			t.Errorf("the group's clock is %d ms behind, want 0 to 100", behind)
 		}
 	}
 }
@@ -139,7 +140,7 @@ func TestVoteOutlastsARestart(t *testing.T) {
 	w.powerFail(voter.slot)
 	w.start(voter.slot)
 	if got := w.procs[voter.slot].hard; got.GetTerm() <= term || got.GetVote() != vote {
-		t.Errorf("it had voted for %x after term %d, and has %v", vote, term, got)
+		t.Errorf("the member voted for %x after term %d, but restarted with the hard state %v", vote, term, got)
 	}
 }
 
@@ -168,9 +169,9 @@ func TestPairHealsWithoutDisks(t *testing.T) {
 				w.run(w.upTo(time.Second))
 				w.start(slot)
 			}
-			w.goesOn(t, slot, want)
+			w.expectServing(t, slot, want)
 		}
-		w.judge(t, seed)
+		w.reportFaults(t, seed)
 	}
 }
 
@@ -193,7 +194,7 @@ func TestSurvivorThatWasBeingRemovedWaits(t *testing.T) {
 	w.start(l.slot)
 	w.run(20 * time.Second)
 	if got, err := w.do(p.slot, opRead); err == nil {
-		t.Errorf("it goes on from %d", got)
+		t.Errorf("the removed member read %d, want an error", got)
 	}
 }
 
@@ -202,12 +203,12 @@ func TestOneDiskOfTwoIsEnough(t *testing.T) {
 	w.disks[1] = nil
 	counted(t, w).run(time.Second)
 	if st := w.procs[0].status(); !strings.Contains(strings.Join(st.Warnings, ""), "h1/s1 does not have Persist=true") {
-		t.Error(st.Warnings)
+		t.Errorf("warnings = %q, want one about h1/s1 lacking Persist", st.Warnings)
 	}
 	w.expect(t, 1, opIncr, 2)
 	w.failAll()
 	w.startAll()
-	w.goesOn(t, 1, 2)
+	w.expectServing(t, 1, 2)
 }
 
 func TestDamagedMemberIsFilledFromItsPeer(t *testing.T) {
@@ -220,28 +221,28 @@ func TestDamagedMemberIsFilledFromItsPeer(t *testing.T) {
 		if suffix == ".snap" {
 			w.corrupt(0, suffix)
 		} else {
-			w.disks[0].Corrupt(diskDir+"/1.log", 600) // behind its first record
+			w.disks[0].Corrupt(diskDir+"/1.log", 600) // after the first record
 			w.corrupted[0] = true
 		}
 		w.start(0)
 		w.run(5 * time.Second)
 		w.refuses(t, 0, diskDir+"/1"+suffix+" is damaged")
 		if w.procs[0].id == old {
-			t.Fatal("it has the id of the damaged files")
+			t.Fatal("the member reused the id from its damaged files")
 		}
 		w.start(1)
-		w.goesOn(t, 0, 2)
+		w.expectServing(t, 0, 2)
 		w.run(time.Second)
 		if _, kept := w.disks[0].Files()[diskDir+"/1"+suffix+".damaged"]; !kept {
-			t.Error(w.disks[0].Files())
+			t.Errorf("files = %v, want the damaged file kept with the suffix .damaged", w.disks[0].Files())
 		}
 		w.failAll()
 		w.startAll()
-		w.goesOn(t, 0, 2)
+		w.expectServing(t, 0, 2)
 	}
 }
 
-func TestOnlyCopyWithDamageNeedsARecovery(t *testing.T) {
+func TestDamagedSoleReplicaNeedsRecovery(t *testing.T) {
 	w := onDisks(t, 1, 1, 1)
 	w.kill(0)
 	w.disks[0].Corrupt(diskDir+"/1.log", int64(w.lastRecords(t, 0)))
@@ -254,14 +255,15 @@ func TestOnlyCopyWithDamageNeedsARecovery(t *testing.T) {
 	}
 	w.chain = nil // a recovery may lose batches
 	w.procs[0].recover()
-	w.goesOn(t, 0, 1)
+	w.expectServing(t, 0, 1)
 }
 
-// lastRecords has a stopped process write more, and returns an offset in that.
+// lastRecords restarts a stopped process so that it appends to its log, kills it again, and returns
+// an offset within the new records.
 func (w *world) lastRecords(t *testing.T, slot int) int {
 	w.start(slot)
 	_, before := w.procs[slot].store.files.Size()
-	w.goesOn(t, slot, 1)
+	w.expectServing(t, slot, 1)
 	w.run(time.Second)
 	w.kill(slot)
 	return int(before) + 20
@@ -272,12 +274,12 @@ func TestFullDiskOfOneOfThree(t *testing.T) {
 	l, p := w.leader(), w.follower(1)
 	w.disks[l.slot].SetFailure(syscall.ENOSPC)
 	w.expect(t, p.slot, opIncr, 2)
-	w.expect(t, p.slot, opRead, 2) // needs another leader
+	w.expect(t, p.slot, opRead, 2) // succeeds only after a leader change
 	if st := l.status(); !strings.Contains(l.unready(), "no space left") || !strings.Contains(st.Disk.Problem, "no space left") {
-		t.Errorf("%q, %+v", l.unready(), st.Disk)
+		t.Errorf("unready = %q, disk status = %+v; want both to report the full disk", l.unready(), st.Disk)
 	}
 	w.disks[l.slot].SetFailure(nil)
-	w.goesOn(t, l.slot, 2)
+	w.expectServing(t, l.slot, 2)
 }
 
 func TestFullDiskOfOneOfTwoRefusesCommands(t *testing.T) {
@@ -290,10 +292,10 @@ func TestFullDiskOfOneOfTwoRefusesCommands(t *testing.T) {
 	w.refuses(t, l.slot, "no space left")
 	w.refuses(t, p.slot, "no space left")
 	w.disks[p.slot].SetFailure(nil)
-	w.goesOn(t, p.slot, 2)
+	w.expectServing(t, p.slot, 2)
 	w.failAll()
 	w.startAll()
-	w.goesOn(t, 0, 2)
+	w.expectServing(t, 0, 2)
 }
 
 func TestSnapshotThatDidNotFitIsWrittenWhole(t *testing.T) {
@@ -303,14 +305,14 @@ func TestSnapshotThatDidNotFitIsWrittenWhole(t *testing.T) {
 	w.start(1)
 	w.run(10 * time.Second)
 	if why := w.procs[1].unready(); !strings.Contains(why, "no space left") {
-		t.Errorf("it says %q", why)
+		t.Errorf("unready = %q, want it to report the full disk", why)
 	}
 	w.expect(t, 0, opIncr, 2)
 	w.disks[1].SetCapacity(0)
-	w.goesOn(t, 1, 2)
+	w.expectServing(t, 1, 2)
 	w.failAll()
 	w.startAll()
-	w.goesOn(t, 1, 2)
+	w.expectServing(t, 1, 2)
 }
 
 func TestSlowDiskIsReported(t *testing.T) {
@@ -318,13 +320,13 @@ func TestSlowDiskIsReported(t *testing.T) {
 	l, p := w.leader(), w.follower(1)
 	w.slowDisks[l.slot] = time.Minute
 	w.expect(t, p.slot, opIncr, 2)
-	w.expect(t, p.slot, opRead, 2) // needs another leader
+	w.expect(t, p.slot, opRead, 2) // succeeds only after a leader change
 	if !strings.Contains(l.unready(), "takes more than 2s") || !strings.Contains(strings.Join(p.status().Warnings, ""), "takes more") {
-		t.Errorf("%q, %q", l.unready(), p.status().Warnings)
+		t.Errorf("unready = %q, peer's warnings = %q; want both to report the slow disk", l.unready(), p.status().Warnings)
 	}
 	w.slowDisks[l.slot] = 0
 	w.run(time.Minute)
-	w.goesOn(t, l.slot, 2)
+	w.expectServing(t, l.slot, 2)
 }
 
 func TestClientsShareOneSync(t *testing.T) {
@@ -345,7 +347,7 @@ func TestClientsShareOneSync(t *testing.T) {
 	}
 	w.until(time.Second, func() bool { return answered == clients*each })
 	if syncs := w.disks[0].Syncs() - before; answered != clients*each || syncs > each*3/2 {
-		t.Errorf("%d syncs for %d requests of %d clients", syncs, answered, clients)
+		t.Errorf("%d syncs for %d requests of %d clients, want all requests answered with at most 1.5 syncs per round", syncs, answered, clients)
 	}
 }
 
@@ -356,11 +358,11 @@ func TestFilesStaySmall(t *testing.T) {
 	for want := uint64(2); want < 300; want++ {
 		w.expect(t, 0, opIncr, want)
 		if snapshot, logs := w.procs[1].store.files.Size(); snapshot+logs > int64(3*w.ballast) {
-			t.Fatalf("%d bytes in snapshots and %d in logs", snapshot, logs)
+			t.Fatalf("%d bytes in snapshots and %d in logs, want at most three times the state's size", snapshot, logs)
 		}
 	}
 	w.run(time.Second)
 	if files := w.disks[1].Files(); len(files) != 2 {
-		t.Error(files)
+		t.Errorf("files = %v, want one snapshot and one log", files)
 	}
 }

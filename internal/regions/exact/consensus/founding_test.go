@@ -29,7 +29,7 @@ func TestNoFoundingBesideAnUnlinkedMember(t *testing.T) {
 
 func TestFoundersAgreeOnTheirSet(t *testing.T) {
 	w := newWorld(1, 4, 3)
-	w.versions = [9]int{1, 1, 1, 1} // they relay nothing
+	w.versions = [9]int{1, 1, 1, 1} // the previous version does not relay messages
 	counted(t, w).unlinked = true
 	w.isolate(0)
 	w.cut[0][1], w.cut[1][0] = false, false // only one of the three new processes sees the survivor
@@ -84,7 +84,8 @@ func TestRestartsBehindAPartitionFoundNothing(t *testing.T) {
 	w.expect(t, 5, opRead, 2)
 }
 
-// Neither of the first two members has ever been in a group with one of the last two.
+// Restarted former members do not form a second group while the current members are unreachable.
+// That holds even for the first two, which never shared a group with the current members.
 func TestRecordsLeadToTheLivingGroup(t *testing.T) {
 	w := newWorld(1, 6, 0)
 	w.start(0)
@@ -101,7 +102,7 @@ func TestRecordsLeadToTheLivingGroup(t *testing.T) {
 	for slot := range 4 {
 		w.start(slot)
 		if w.run(5 * time.Second); w.procs[slot].raft != nil {
-			t.Fatalf("%d former members found a group", slot+1)
+			t.Fatalf("%d former members formed a second group", slot+1)
 		}
 	}
 }
@@ -122,7 +123,7 @@ func TestAllRestart(t *testing.T) {
 	restart(2)
 	w.refuses(t, 0, "waiting for h2/s2,")
 	if risk, err := w.procs[0].recoverable(); err != nil || !strings.Contains(risk, "starts empty") {
-		t.Fatal(risk, err)
+		t.Fatalf("recoverable = %q, %v, want a warning that the region starts empty", risk, err)
 	}
 	w.procs[0].recover()
 	w.run(2 * time.Second)
@@ -133,7 +134,7 @@ func TestAllRestart(t *testing.T) {
 func TestRecordOutlastsAnIncompleteView(t *testing.T) {
 	for _, snapshots := range []bool{false, true} {
 		w := newWorld(1, 3, 0)
-		w.versions = [9]int{1, 1, 1} // they relay nothing
+		w.versions = [9]int{1, 1, 1} // the previous version does not relay messages
 		l := counted(t, w).leader()
 		slot, third := (l.slot+1)%3, (l.slot+2)%3
 		before := w.records[slot]
@@ -145,7 +146,7 @@ func TestRecordOutlastsAnIncompleteView(t *testing.T) {
 			}
 		}
 		if w.run(2 * time.Second); w.procs[slot].raft == nil || len(before) != 2 || !slices.Equal(w.records[slot], before) {
-			t.Errorf("snapshots %t: %v became %v", snapshots, before, w.records[slot])
+			t.Errorf("snapshots %t: the member record %v became %v, want a joined member with both names kept", snapshots, before, w.records[slot])
 		}
 	}
 }
@@ -154,13 +155,13 @@ func TestSurvivorOfAnEndedGroup(t *testing.T) {
 	w := counted(t, newWorld(1, 4, 0))
 	w.unlinked = true
 	w.isolate(3)
-	w.run(time.Minute) // the group drops it
+	w.run(time.Minute) // the group removes the isolated member
 	clear(w.procs[:3])
 	counted(t, w).isolate()
 	w.run(3 * time.Second)
 	w.refuses(t, 3, "restart this process")
 	if st := w.procs[0].status(); len(st.Warnings) != 1 || !strings.Contains(st.Warnings[0], "h3/s3 has the data of another group") {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want one warning that h3/s3 has another group's data", st)
 	}
 	w.start(3)
 	w.expect(t, 3, opIncr, 2)

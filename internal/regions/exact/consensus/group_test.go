@@ -22,11 +22,11 @@ type trio struct {
 	members [3]*echo
 	packets atomic.Int64
 	cut     atomic.Bool
-	gate    chan struct{} // a slow request waits for it
+	gate    chan struct{} // slow requests block until this is closed
 	stop    func()
 }
 
-// An echo is the transport and the machine of a group. It answers a request with itself.
+// An echo is one member's transport and state machine. It returns each request as the reply.
 type echo struct {
 	noState
 	*Group
@@ -64,7 +64,8 @@ func (e *echo) ask(request string) chan error {
 	return result
 }
 
-// inTrio calls test between two ticks, with the two followers.
+// inTrio starts three members, waits for a leader, and calls test between two ticks with the other
+// two members.
 func inTrio(t *testing.T, test func(t *testing.T, c *trio, a, b *echo)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
@@ -92,7 +93,7 @@ func TestWriteTakesThreePackets(t *testing.T) {
 			synctest.Wait()
 		}
 		if n := c.packets.Load(); n != 30 {
-			t.Errorf("%d packets for 10 writes", n)
+			t.Errorf("%d packets for 10 writes, want 30", n)
 		}
 		if time.Sleep(3 * holdTime); b.applied.Load() != 10 {
 			t.Errorf("the other follower has %d of 10 writes", b.applied.Load())
@@ -108,10 +109,10 @@ func TestExpectFollowsFewRequestsOnly(t *testing.T) {
 		a.Drive()
 		synctest.Wait()
 		if n := a.expects.Load(); n != 0 || a.applied.Load() != 1 {
-			t.Errorf("%d calls after heartbeats and a large batch; %d batches", n, a.applied.Load())
+			t.Errorf("%d Expect calls after heartbeats and a large batch, and %d batches; want 0 and 1", n, a.applied.Load())
 		}
 		if must(<-a.ask("x")); a.expects.Load() == 0 {
-			t.Error("no call after a single request")
+			t.Error("Expect was not called after a single request")
 		}
 	})
 }
@@ -122,14 +123,14 @@ func TestStatusHasNewVotersBeforeTheNextTick(t *testing.T) {
 		a.Drive()
 		synctest.Wait()
 		if st := a.Status(); st.Leader != fmt.Sprint(a.addr-1, "/") {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want the recovered member as leader", st)
 		}
 	})
 }
 
 func TestSlowRequestDoesNotHoldTheLink(t *testing.T) {
 	inTrio(t, func(t *testing.T, c *trio, a, _ *echo) {
-		result := a.ask("slow") // would deadlock
+		result := a.ask("slow") // deadlocks if the request runs on the link's goroutine
 		close(c.gate)
 		if err := <-result; err != nil {
 			t.Error(err)
@@ -145,7 +146,7 @@ func TestStopAnswersEveryRequestOnce(t *testing.T) {
 		synctest.Wait()
 		for result, want := range map[chan error]error{sent: cache.ErrInDoubt, unsent: cache.ErrClosed, a.ask("z"): cache.ErrClosed} {
 			if err := <-result; !errors.Is(err, want) || len(result) > 0 {
-				t.Errorf("%v and %d more; want %v", err, len(result), want)
+				t.Errorf("result = %v, followed by %d more; want only %v", err, len(result), want)
 			}
 		}
 	})

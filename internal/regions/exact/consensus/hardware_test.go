@@ -14,17 +14,17 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// hardware is the part of a world that outlasts its processes.
+// hardware holds the simulated disks and other state that survives a process restart.
 type hardware struct {
 	disks      [9]*memfs.Disk // by slot; nil: no Persist
 	diskTime   time.Duration  // the longest that a write takes
 	slowDisks  [9]time.Duration
-	fuses      [9]int // by slot: the operations on its disk after which the process ends; 0: none
+	fuses      [9]int // by slot: disk operations left until the process crashes; 0: never
 	places     [9]string
 	recordsIDs bool
 	lastIDs    [9]uint64
 	corrupted  [9]bool
-	salvaging  bool              // what is applied need not be committed
+	salvaging  bool              // a damaged log is being replayed, so applied entries may be uncommitted
 	chain      map[uint64]uint64 // by the number of a batch: when it was executed
 }
 
@@ -38,12 +38,12 @@ func (w *world) withDisks() *world {
 	return w
 }
 
-// A job is work for the disk that has not begun.
+// A job is a disk operation that has been queued but not started.
 type job struct {
 	work func(context.Context) func()
 }
 
-// equip gives a new process what its predecessor has left.
+// equip gives a new process the disk and the recorded id of the previous process in its slot.
 func (w *world) equip(p *process) {
 	slot := p.slot
 	if w.recordsIDs {
@@ -72,7 +72,7 @@ func (w *world) equip(p *process) {
 	w.salvaging, w.corrupted[slot] = false, p.store.damage != ""
 }
 
-// kill ends a process in the middle of its writes.
+// kill crashes the process in slot, possibly in the middle of its pending disk writes.
 func (w *world) kill(slot int) {
 	p := w.procs[slot]
 	w.procs[slot] = nil
@@ -102,7 +102,8 @@ func (w *world) repairDisks() {
 	}
 }
 
-// stopAll tells processes to leave, each a while after the other, and ends each when it has.
+// stopAll shuts down the given slots cleanly, starting one shutdown every gap, and waits until they
+// have exited.
 func (w *world) stopAll(slots []int, gap time.Duration) {
 	running := func() bool {
 		for _, p := range w.procs {
@@ -133,8 +134,8 @@ func (w *world) corrupt(slot int, suffix string) {
 	}
 }
 
-// allCopiesVote reports whether all processes serve in one group, and all its voters run.
-func (w *world) allCopiesVote() bool {
+// allReplicasVote reports whether all processes serve in one group, and all its voters run.
+func (w *world) allReplicasVote() bool {
 	l := w.leader()
 	if l == nil || slices.Contains(w.procs, nil) || !w.allServe() {
 		return false
@@ -160,7 +161,8 @@ func (w *world) checkChain(m *machine) {
 	w.chain[m.batches] = m.at
 }
 
-// A fusedFS ends its process before one of the operations that make something durable.
+// A fusedFS simulates a crash just before a chosen sync or rename. The countdown is in
+// hardware.fuses.
 type fusedFS struct {
 	vfs.FS
 	w    *world

@@ -15,7 +15,7 @@ import (
 func (w *world) handsOver(t *testing.T, p *process) {
 	t.Helper()
 	if d := w.leave(p); !d.done || d.last || d.err != nil {
-		t.Fatalf("slot %d leaves with %+v", p.slot, *d)
+		t.Fatalf("slot %d leaves with %+v, want a successful handover", p.slot, *d)
 	}
 }
 
@@ -23,39 +23,40 @@ func (w *world) handsOver(t *testing.T, p *process) {
 func (w *world) follower(n int) *process { return w.procs[(w.leader().slot+n)%len(w.procs)] }
 
 func TestOnlyCopyWaitsForItsSuccessor(t *testing.T) {
-	w := slowCopy(t, 1)
+	w := slowSnapshotWorld(t, 1)
 	w.start(1)
 	began := w.now
 	w.handsOver(t, w.procs[0])
 	if took := w.now - began; took < 2*stallTicks*tickInterval {
-		t.Errorf("the copy took only %v", took)
+		t.Errorf("the snapshot transfer took only %v, too short to exercise the stall timeout", took)
 	}
 	w.expect(t, 1, opIncr, 2)
 }
 
 func TestLeaverGivesUpWithoutProgress(t *testing.T) {
-	w := slowCopy(t, 1)
+	w := slowSnapshotWorld(t, 1)
 	w.start(1)
 	w.after(3*time.Second, func() { w.procs[1].paused = time.Hour })
 	began := w.now
 	d := w.leave(w.procs[0])
 	if !errors.Is(d.err, cache.ErrNotReplicated) || !strings.Contains(d.err.Error(), "complete copy") || w.now-began > 14*time.Second {
-		t.Errorf("%+v after %v", *d, w.now-began)
+		t.Errorf("departure = %+v after %v, want ErrNotReplicated within 14s", *d, w.now-began)
 	}
 }
 
-func TestLastMemberEndsAtOnce(t *testing.T) {
+func TestLastMemberExitsAtOnce(t *testing.T) {
 	w := counted(t, newWorld(1, 2, 2))
 	w.handsOver(t, w.procs[0])
 	began := w.now
 	if d := w.leave(w.procs[1]); !d.last || d.err != nil || w.now-began > 2*tickInterval {
-		t.Errorf("%+v after %v", *d, w.now-began)
+		t.Errorf("departure = %+v after %v, want the last member to leave within two ticks", *d, w.now-began)
 	}
 }
 
-// The leader promotes the learner before it hears that the learner leaves.
+// A learner that is promoted just as it starts to leave is still removed, so that the group keeps
+// its quorum.
 func TestLearnerIsNotLeftAsADeadVoter(t *testing.T) {
-	w := slowCopy(t, 1)
+	w := slowSnapshotWorld(t, 1)
 	w.ballast = 0
 	w.start(1)
 	p := w.procs[1]
@@ -138,11 +139,11 @@ func TestForgetAtAFollowerRemovesTheVoter(t *testing.T) {
 	w.procs[lost.slot] = nil
 	w.run(time.Minute)
 	if !l.votes(lost.id) || len(p.forget(name)) != 1 {
-		t.Fatalf("%+v", l.status())
+		t.Fatalf("the lost member should still vote and be accepted by forget; status: %+v", l.status())
 	}
 	w.run(time.Second)
 	if l.inGroup(lost.id) || len(p.forgotten) > 0 {
-		t.Errorf("%+v", l.status())
+		t.Errorf("the forgotten member has not been removed completely; status: %+v", l.status())
 	}
 }
 

@@ -59,7 +59,8 @@ func (s state) step(in input) (_ state, out uint64) {
 	return s, out
 }
 
-// A machine's effects are its whole next state, with the ids of the requests that wrote.
+// A machine is the test's state machine. The effects of a batch are the whole next state and the
+// ids of the requests that changed it.
 type machine struct {
 	state
 	w               *world
@@ -111,7 +112,8 @@ func (m *machine) decode(b []byte) error {
 func (m *machine) Slow(request []byte) bool { return len(request) > 0 && request[0] == opSlow }
 func (m *machine) Due(int64) bool           { return false }
 
-// Snapshot yields numbered pieces: ballast, of which some needs several parts, and then the state.
+// Snapshot yields numbered pieces of padding, followed by the state. Some pieces are large enough
+// to need several messages.
 func (m *machine) Snapshot() Source {
 	state, ballast, n := m.encode(), m.w.ballast, uint64(0)
 	m.w.snapshots++
@@ -179,8 +181,8 @@ func (m *machine) Apply(b []byte) error {
 		w.fault("the group's clock moved by %d ms in %v", passed, real)
 	}
 	w.batches, w.clock.ms, w.clock.at = m.batches, int64(m.ms), time.Duration(m.at)
-	// Requests without an answer make the check exponential. Those that commit get their
-	// outcome here, and linearizable drops the others; that only narrows what passes.
+	// Unanswered requests make the linearizability check exponential. Record the outcome of those
+	// that commit; linearizable drops the rest. This can only make the check stricter.
 	for _, it := range m.wrote {
 		if op := &w.history[it.attempt-1]; op.Output == nil {
 			op.Output, op.Return = it.term, int64(w.now)

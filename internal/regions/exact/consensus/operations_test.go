@@ -10,10 +10,10 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// An operator does to a group what is meant to go unnoticed: restarts, tolerated crashes, slow
-// hosts and broken links. Clients keep sending on every host, over links of limited bandwidth.
-// Beside linearizability the judge demands that no client of a healthy host gets an error, that
-// no recovery is needed, and that a stop reports success only if the data lives on.
+// An operator simulates events that clients should not notice: restarts, tolerated crashes, slow
+// hosts and broken links. Clients keep sending on every host, over links of limited bandwidth. The
+// history must be linearizable, no client of a healthy host may get an error, no recovery may be
+// needed, and a shutdown may report success only if the data survives.
 type operator struct {
 	*world
 	sick    [9]bool // by slot: its clients may get errors
@@ -21,7 +21,7 @@ type operator struct {
 	waits   [9]*process // by slot: the process whose answer its client awaits
 }
 
-// maxWait bounds every wait of an operator. A copy takes up to 8 s.
+// maxWait bounds every wait of an operator. A snapshot transfer takes up to 8 s.
 const maxWait = time.Minute
 
 func operate(seed uint64) *world {
@@ -38,7 +38,7 @@ func operate(seed uint64) *world {
 		o.client(slot)
 	}
 	o.run(time.Second)
-	acts := []func(){o.restartInTurn, o.restartInHaste, o.abortDeployment, o.crash, o.restartBesideLostHost, o.slowHost, o.cutLink}
+	acts := []func(){o.restartInTurn, o.restartInHaste, o.abortDeployment, o.crash, o.restartWhileHostIsDown, o.slowHost, o.cutLink}
 	for range 3 {
 		if len(o.faults) == 0 {
 			i := o.rand.IntN(len(acts))
@@ -60,8 +60,8 @@ func operate(seed uint64) *world {
 	return o.world
 }
 
-// client sends to one host, like a service that holds commands while its member is unready. It has
-// one request under way, as the check of many that overlap takes exponential time.
+// client sends requests to one host, and pauses while that host's member is not ready. It keeps one
+// request in flight, because checking many overlapping requests takes exponential time.
 func (o *operator) client(slot int) {
 	if o.stopped {
 		return
@@ -81,7 +81,8 @@ func (o *operator) client(slot int) {
 	})
 }
 
-// settle waits for what lateral mesh waits for.
+// settle waits until every running process serves and has no pending members, as `lateral mesh`
+// does.
 func (o *operator) settle() {
 	whole := func() bool {
 		return !slices.ContainsFunc(o.procs, func(p *process) bool { return p != nil && (!p.serves() || p.pendingMembers() != "") })
@@ -102,7 +103,7 @@ func (o *operator) otherSlot(than int) int {
 	return (than + 1 + o.rand.IntN(len(o.procs)-1)) % len(o.procs)
 }
 
-// stop demands a handover.
+// stop shuts down a process, and records a fault unless the handover succeeds.
 func (o *operator) stop(slot int) {
 	o.note("slot %d stops", slot)
 	if d := o.leave(o.procs[slot]); !d.done || d.last || d.err != nil {
@@ -129,7 +130,8 @@ func (o *operator) restartInTurn() {
 	}
 }
 
-// restartInHaste does not wait for readiness, so a stop has to wait for its successor.
+// restartInHaste restarts all processes without waiting for readiness, so each shutdown must itself
+// wait for a successor.
 func (o *operator) restartInHaste() {
 	for _, slot := range o.rand.Perm(len(o.procs)) {
 		o.stop(slot)
@@ -138,7 +140,7 @@ func (o *operator) restartInHaste() {
 	}
 }
 
-// abortDeployment stops a process at any moment of its joining.
+// abortDeployment repeatedly stops a process at a random point while it joins.
 func (o *operator) abortDeployment() {
 	slot := o.anySlot()
 	o.stop(slot)
@@ -158,7 +160,7 @@ func (o *operator) tolerated() int { return (len(o.procs) - 1) / 2 }
 func (o *operator) kill(slot int) {
 	o.note("slot %d crashes", slot)
 	o.procs[slot] = nil
-	o.silent[slot] = o.now + time.Duration(o.rand.IntN(2))*5*time.Second // a power failure ends no link
+	o.silent[slot] = o.now + time.Duration(o.rand.IntN(2))*5*time.Second // after a power failure, peers still see the link as up
 }
 
 func (o *operator) crash() {
@@ -172,12 +174,12 @@ func (o *operator) crash() {
 	o.startAll()
 }
 
-func (o *operator) restartBesideLostHost() {
+func (o *operator) restartWhileHostIsDown() {
 	if o.tolerated() == 0 {
 		return
 	}
 	lost := o.anySlot()
-	if o.witnesses > 0 { // of the copies one has to stay
+	if o.witnesses > 0 { // lose the witness, because one full replica must keep running
 		lost = len(o.procs) - 1
 	}
 	o.kill(lost)
@@ -189,7 +191,8 @@ func (o *operator) restartBesideLostHost() {
 	o.start(lost)
 }
 
-// slowHost lets a process run for a twentieth of each second, or gives it a link that the writes exceed.
+// slowHost either pauses a process for 95% of each second, or throttles its link below the write
+// rate.
 func (o *operator) slowHost() {
 	if o.tolerated() == 0 {
 		return
@@ -213,7 +216,8 @@ func (o *operator) slowHost() {
 	o.sick[slot] = false
 }
 
-// cutLink separates the leader from one follower. What is under way then is lost.
+// cutLink disconnects the leader from one follower. That follower must become ready again by
+// relaying through a third member.
 func (o *operator) cutLink() {
 	if o.tolerated() == 0 {
 		return
@@ -232,7 +236,8 @@ func (o *operator) cutLink() {
 	o.run(time.Second) // until the relay is no longer in use
 }
 
-// stopAll stops all processes at about the same time. That is prompt, and one of them warns.
+// stopAll stops all processes at about the same time. All must exit promptly, and one must report
+// that it was the last member.
 func (o *operator) stopAll() {
 	var departures []*departure
 	for _, p := range o.procs {
@@ -260,7 +265,8 @@ func (o *operator) stopAll() {
 	}
 }
 
-// loseSuccessor lets the only successor of the last copy crash while it is being filled.
+// loseSuccessor crashes the last replica's only successor during the snapshot transfer. The
+// replica's shutdown must then fail.
 func (o *operator) loseSuccessor() {
 	for slot := 1; slot < len(o.procs); slot++ {
 		o.stop(slot)
@@ -273,7 +279,8 @@ func (o *operator) loseSuccessor() {
 	}
 }
 
-// operationShare divides the flag -rounds, as these schedules are longer.
+// operationShare is the divisor of -rounds for TestOperations, whose schedules are longer than the
+// others.
 const operationShare = 12
 
 func TestOperations(t *testing.T) {
@@ -282,11 +289,11 @@ func TestOperations(t *testing.T) {
 	answered := 0
 	for seed := *firstSeed; seed < *firstSeed+*rounds/operationShare; seed++ {
 		w := operate(seed)
-		w.judge(t, seed)
+		w.reportFaults(t, seed)
 		answered += w.answered()
 	}
 	t.Logf("%d schedules, %d requests carried out", *rounds/operationShare, answered)
 	if *rounds >= 100 && answered < 100*int(*rounds/operationShare) {
-		t.Error("the schedules do too little to show anything")
+		t.Error("too few requests were answered for the schedules to be meaningful")
 	}
 }

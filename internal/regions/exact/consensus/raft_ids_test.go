@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// distinct fails unless all running processes serve, each as a member of its own.
+// distinct fails unless all running processes read the counter as want and have distinct Raft ids.
 func (w *world) distinct(t *testing.T, want uint64) {
 	t.Helper()
 	ids := map[uint64]bool{}
@@ -15,7 +15,7 @@ func (w *world) distinct(t *testing.T, want uint64) {
 		if p == nil {
 			continue
 		}
-		w.goesOn(t, slot, want)
+		w.expectServing(t, slot, want)
 		if ids[p.id] {
 			t.Fatalf("two processes have the id %x", p.id)
 		}
@@ -32,7 +32,7 @@ func TestCloneOfARunningMemberIsANewOne(t *testing.T) {
 		w.start(members)
 		w.distinct(t, 1)
 		if original.id != id {
-			t.Errorf("of %d members, the original has lost its seat", members)
+			t.Errorf("with %d members, the original lost its Raft id to the clone", members)
 		}
 	}
 }
@@ -56,20 +56,21 @@ func TestCloneThatCannotSeeItsOriginal(t *testing.T) {
 	w := onDisks(t, 1, 2, 3)
 	w.cut[0][2], w.cut[2][0] = true, true
 	w.cut[1][2] = true
-	w.clone(0, 2) // of an idle member, so its files are not older
+	w.clone(0, 2) // the member is idle, so the cloned files are up to date
 	w.places[2] = w.places[0]
 	w.start(2)
 	original := w.procs[0]
 	for range 300 {
 		w.run(10 * time.Millisecond)
 		if holder := w.procs[1].peer(original.id); holder == nil || holder.addr() != original.Addr {
-			t.Fatal("the clone has the seat")
+			t.Fatal("the original's Raft id no longer maps to its address")
 		}
 	}
 	w.expect(t, 1, opIncr, 2)
 }
 
-// Each side of the partition has two of three seats.
+// A clone must not form a quorum behind a partition, although each side then holds two of the three
+// Raft ids.
 func TestCloneBehindAPartitionMakesNoMajority(t *testing.T) {
 	w := onDisks(t, 1, 3, 4)
 	w.isolate(2, 3)
@@ -84,7 +85,7 @@ func TestCloneBehindAPartitionMakesNoMajority(t *testing.T) {
 	w.distinct(t, 2)
 }
 
-func TestMovedMembersGoOnWhenAllAreBack(t *testing.T) {
+func TestMovedMembersResumeWhenAllAreBack(t *testing.T) {
 	w := onDisks(t, 1, 3, 3)
 	w.failAll()
 	w.places = [9]string{"a", "b", "c"}
@@ -92,7 +93,8 @@ func TestMovedMembersGoOnWhenAllAreBack(t *testing.T) {
 	w.distinct(t, 1)
 }
 
-// The backup and the member that was cut off both lack a write, and must not elect each other.
+// A member restored from a backup and a member that was partitioned both lack a write, so they must
+// not elect a leader together.
 func TestBackupDoesNotVote(t *testing.T) {
 	w := onDisks(t, 1, 3, 3)
 	backup := w.disks[0].Clone()
@@ -116,7 +118,7 @@ func TestLeaderNoticesAShortenedLog(t *testing.T) {
 	w := onDisks(t, 1, 3, 3)
 	l, p := w.leader(), w.follower(1)
 	backup := w.disks[p.slot].Clone()
-	w.expect(t, p.slot, opIncr, 2) // too shortly before the end for a beacon
+	w.expect(t, p.slot, opIncr, 2) // the crash follows before an announcement can report this write
 	w.kill(p.slot)
 	w.disks[p.slot] = backup
 	for _, other := range []*process{l, w.follower(2)} {
@@ -125,7 +127,7 @@ func TestLeaderNoticesAShortenedLog(t *testing.T) {
 	w.start(p.slot)
 	w.distinct(t, 2)
 	if w.procs[p.slot].id == p.id {
-		t.Error("it has kept its id")
+		t.Error("the member kept its Raft id despite a shortened log")
 	}
 }
 
@@ -136,7 +138,7 @@ func TestEarlierReleaseJoinsResumedMembers(t *testing.T) {
 		for slot := range members {
 			w.start(slot)
 		}
-		w.goesOn(t, 0, 1)
+		w.expectServing(t, 0, 1)
 		w.disks[members], w.versions[members] = nil, 1
 		w.start(members)
 		w.run(5 * time.Second)
@@ -159,6 +161,6 @@ func TestChangeToWitnessDropsTheRaftID(t *testing.T) {
 	w.start(2)
 	w.distinct(t, 1)
 	if w.procs[2].id == id {
-		t.Error("the files of a witness pass for a copy")
+		t.Error("a full replica reused the Raft id from a witness's files")
 	}
 }

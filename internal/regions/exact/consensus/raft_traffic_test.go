@@ -20,16 +20,16 @@ func TestExtend(t *testing.T) {
 	held := lazyAppend(2, 4, 5, log[:1]...)
 	for why, other := range map[string]*message{"another term": lazyAppend(3, 5, 5, next), "a gap": lazyAppend(2, 6, 5), "a repetition": lazyAppend(2, 4, 5), "a request": {kind: kindRequests}} {
 		if held.extend(other) {
-			t.Fatalf("it is extended despite %s", why)
+			t.Fatalf("the held append was extended despite %s", why)
 		}
 	}
 	urgent := lazyAppend(2, 6, 4)
 	urgent.lazy = false
 	if !held.extend(lazyAppend(2, 5, 6, next)) || !held.extend(urgent) || held.lazy || !proto.Equal(held.raft, lazyAppend(2, 4, 6, log[0], next).raft) {
-		t.Errorf("lazy: %t, %v", held.lazy, held.raft)
+		t.Errorf("merged append: lazy: %t, %v; want it urgent, with entries 5 and 6 and commit 6", held.lazy, held.raft)
 	}
 	if log[1] != nil {
-		t.Error("the log was written to")
+		t.Error("extend wrote into the log's backing array")
 	}
 }
 

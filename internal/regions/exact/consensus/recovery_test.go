@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-func TestGroupThatNeverWroteGivesWay(t *testing.T) {
+func TestGroupWithoutWritesJoinsTheOtherGroup(t *testing.T) {
 	for seed := range uint64(12) {
 		w := newWorld(seed, 5, 2)
 		w.unlinked, w.bareReads = true, true
@@ -45,7 +45,7 @@ func TestEntryThatCannotBeAppliedLeavesARecovery(t *testing.T) {
 	var chosen *process
 	for _, p := range w.procs {
 		if p.failure != nil && !strings.Contains(p.unready(), "cannot be applied") {
-			t.Errorf("slot %d has failed and says %q", p.slot, p.unready())
+			t.Errorf("slot %d has failed and says %q, want a report that an entry cannot be applied", p.slot, p.unready())
 		}
 		if _, err := p.recoverable(); err == nil {
 			chosen = p
@@ -61,20 +61,20 @@ func TestEntryThatCannotBeAppliedLeavesARecovery(t *testing.T) {
 	}
 }
 
-func TestFailedMemberGetsANewCopy(t *testing.T) {
+func TestFailedMemberIsResynced(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
 	p := w.follower(1)
 	p.fail(errors.New("unknown effect"))
 	w.run(time.Second)
 	w.expect(t, w.leader().slot, opIncr, 2)
 	if p.unready() == "" {
-		t.Error("it is ready")
+		t.Error("the failed member reports that it is ready")
 	}
 	w.until(time.Minute, func() bool { return p.unready() == "" })
 	w.expect(t, p.slot, opIncr, 3)
 }
 
-func TestRequestThatEndedTheLeaderIsNotRepeated(t *testing.T) {
+func TestRequestThatStalledTheLeaderIsNotRepeated(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
 	l, p := w.leader(), w.follower(1)
 	l.paused = time.Hour
@@ -88,7 +88,7 @@ func TestRequestThatEndedTheLeaderIsNotRepeated(t *testing.T) {
 	}
 	w.run(2 * time.Second)
 	if len(errs) != 2 || !errors.Is(errs[opSlow], errLeaderLost) || errs[opIncr] != nil {
-		t.Error(errs)
+		t.Errorf("errors by operation = %v, want errLeaderLost for opSlow and nil for opIncr", errs)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestProcessesStartOneAfterTheOther(t *testing.T) {
 		for slot := range w.procs {
 			w.start(slot)
 			if !w.until(6*time.Second, func() bool { return w.procs[slot].unready() == "" }) {
-				t.Fatalf("slot %d: %s", slot, w.procs[slot].unready())
+				t.Fatalf("slot %d is not ready: %s", slot, w.procs[slot].unready())
 			}
 		}
 		w.expect(t, 0, opIncr, 1)
@@ -112,7 +112,7 @@ func TestMemberWithoutAMajorityIsReadyAndRefuses(t *testing.T) {
 	p := w.follower(1)
 	w.isolate(p.slot)
 	if w.until(10*time.Second, func() bool { return p.unready() != "" }) {
-		t.Error(p.unready())
+		t.Errorf("the isolated member became unready: %s", p.unready())
 	}
 	w.refuses(t, p.slot, "1 of 3 voters")
 }

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// counted starts all processes and counts to 1.
+// counted starts all processes and increments the shared counter to 1.
 func counted(t *testing.T, w *world) *world {
 	t.Helper()
 	w.startAll()
@@ -60,17 +60,18 @@ func TestMajorityRestartsAndRecovery(t *testing.T) {
 	w.run(time.Minute)
 	w.refuses(t, 1, "the group of h0/s0 has no leader")
 	if _, err := w.procs[1].recoverable(); err == nil || !strings.Contains(err.Error(), "h0/s0 has newer data") {
-		t.Fatalf("recovery at an empty member: %v", err)
+		t.Fatalf("recovery at an empty member: %v, want an error that h0/s0 has newer data", err)
 	}
 	if risk, err := w.procs[0].recoverable(); err != nil || !strings.Contains(risk, "only h1/s1, h2/s2 received") {
-		t.Fatal(risk, err)
+		t.Fatalf("recoverable = %q, %v, want a warning about writes that only h1/s1 and h2/s2 received", risk, err)
 	}
 	w.procs[0].recover()
 	w.run(time.Second)
 	w.expect(t, 2, opIncr, 2)
 }
 
-// The first attempt only read, but the second may write.
+// A late reply to an earlier attempt must not complete a retried request: the first attempt may
+// only have read, while the retry writes.
 func TestLateReplyDoesNotAnswerTheNextAttempt(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
 	origin, c := w.procs[(w.leader().slot+1)%3], &pendingRequest{done: func([]byte, error) {}}
@@ -84,7 +85,8 @@ func TestLateReplyDoesNotAnswerTheNextAttempt(t *testing.T) {
 	}
 }
 
-// The first entry of a term makes an origin repeat what it has sent.
+// A member forwards no request to a new leader until it has the term's first entry. That entry
+// triggers a retry of all sent requests, so an earlier request would run twice.
 func TestRequestWaitsForTheFirstEntryOfItsTerm(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
 	l, next, origin := w.leader(), w.follower(1), w.follower(2)
@@ -108,7 +110,7 @@ func TestRecoveryKeepsWhatTheSurvivorReceived(t *testing.T) {
 		other := w.procs[(l.slot+1)%n]
 		_, before := other.lastEntry()
 		l.send = func(to Addr, m *message) {
-			if n == 2 || m.raft.GetCommit() <= before { // of two voters the append announces the commit
+			if n == 2 || m.raft.GetCommit() <= before { // with two voters, the append itself announces the commit
 				w.send(l, to, m)
 			}
 		}
@@ -145,7 +147,7 @@ func TestFailoverWithinASecond(t *testing.T) {
 		slot, began := w.leader().slot, w.now
 		w.isolate(slot)
 		if w.expect(t, (slot+1)%3, opIncr, 2); w.now-began > time.Second {
-			t.Errorf("seed %d: %v of simulated time", seed, w.now-began)
+			t.Errorf("seed %d: failover took %v of simulated time, want at most 1s", seed, w.now-began)
 		}
 	}
 }
@@ -159,9 +161,9 @@ func TestVoters(t *testing.T) {
 			for range 2 {
 				l := w.leader()
 				if st := l.status(); len(l.conf.GetVoters()) != c.voters || st.SurvivesHosts != c.survives {
-					t.Fatalf("%+v: %+v", c, st)
+					t.Fatalf("want %+v, got status %+v", c, st)
 				}
-				if c.survives > 0 { // a learner takes the place
+				if c.survives > 0 { // crash the leader, so that any spare learner is promoted
 					w.procs[l.slot] = nil
 					w.run(4 * time.Second)
 				}
@@ -200,13 +202,14 @@ func TestPreferredMemberLeads(t *testing.T) {
 	for _, p := range w.procs {
 		p.preferred = true
 		if w.run(2 * time.Second); w.leader() != p {
-			t.Fatalf("slot %d: %+v", p.slot, p.status())
+			t.Fatalf("preferred slot %d is not the leader: %+v", p.slot, p.status())
 		}
 		p.preferred = false
 	}
 }
 
-// Under its old id the member would be told to commit entries that it no longer has.
+// A member that abandons its group rejoins with a new id. Under its old id, it would be told to
+// commit entries that it no longer has.
 func TestAbandoningMemberReturnsAsANewOne(t *testing.T) {
 	w := newWorld(1, 3, 3)
 	w.startAll()
@@ -233,11 +236,12 @@ func TestCommitsSpreadWithoutALeader(t *testing.T) {
 	w.run(tickInterval)
 	w.isolate(told.slot, untold.slot)
 	if w.run(3 * time.Second); untold.applied != before+1 {
-		t.Errorf("entry %d is applied, and %d at its peer", untold.applied, told.applied)
+		t.Errorf("the member has applied entry %d, want %d like its peer", untold.applied, told.applied)
 	}
 }
 
-// A learner is no majority together with the leader, so its acceptance commits nothing.
+// A learner and the leader are not a quorum, so the learner must not apply an entry that only they
+// have.
 func TestLearnerWaitsForTheCommit(t *testing.T) {
 	w := counted(t, newWorld(1, 4, 4))
 	l := w.leader()

@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// schedule runs clients and random faults, from before the founding on, then ends the faults.
+// schedule runs clients under random faults, which may begin before the group has formed. It then
+// stops the faults and checks availability and linearizability.
 func schedule(seed uint64) *world {
 	n := []int{3, 3, 3, 3, 2, 4, 4, 5}[seed%8]
 	w := newWorld(seed, n, n)
@@ -35,7 +36,7 @@ func schedule(seed uint64) *world {
 		w.versions[0], w.versions[2] = 1, 1
 	}
 	w.startAll()
-	if seed%5 < 2 { // a first start cannot be told from a partition, but all later ones can
+	if seed%5 < 2 { // Founders is unset, so the group must form before any partition
 		for _, p := range w.procs {
 			w.founders, p.Founders = 0, 0
 		}
@@ -69,7 +70,8 @@ func schedule(seed uint64) *world {
 	return w
 }
 
-// powerSchedule is a schedule of members with disks. Whatever fails, no recovery may be needed.
+// powerSchedule runs clients against members with disks, under power failures and other faults. The
+// group must always resume without a manual recovery.
 func powerSchedule(seed uint64) *world {
 	n := []int{2, 3, 3, 2, 3, 4, 5, 1}[seed%8]
 	w := newWorld(seed, n, n).withDisks()
@@ -84,7 +86,7 @@ func powerSchedule(seed uint64) *world {
 		w.client(&stopped)
 	}
 	w.run(time.Second + w.upTo(time.Second))
-	if seed%3 == 0 && n-w.witnesses > 1 && w.allCopiesVote() {
+	if seed%3 == 0 && n-w.witnesses > 1 && w.allReplicasVote() {
 		w.damageOne()
 	}
 	for range 8 {
@@ -136,7 +138,7 @@ func (w *world) disturbPower() {
 	}
 }
 
-// outage ends processes at once, and starts most of them again, one by one.
+// outage stops the given slots simultaneously with end, and restarts most of them one by one.
 func (w *world) outage(slots []int, end func(slot int)) {
 	for _, slot := range slots {
 		end(slot)
@@ -156,7 +158,7 @@ func (w *world) damageOne() {
 	w.powerFail(slot)
 	w.corrupt(slot, []string{".log", ".snap"}[w.rand.IntN(2)])
 	w.start(slot)
-	if !w.until(30*time.Second, w.allCopiesVote) {
+	if !w.until(30*time.Second, w.allReplicasVote) {
 		w.fault("a damaged member is not replaced")
 	}
 }
@@ -185,7 +187,8 @@ func (w *world) disturb() {
 		w.start(slot)
 		return
 	}
-	// With the last copy of the data gone a new, empty group is correct.
+	// Never kill the last replica with data. A new, empty group would then be correct, but would
+	// fail the history check.
 	mayEnd := func() bool {
 		return !p.hasData || slices.ContainsFunc(w.procs, func(o *process) bool { return o != nil && o != p && o.hasData && !o.Witness })
 	}
@@ -214,7 +217,7 @@ func (w *world) disturb() {
 		w.lossy = w.rand.Float64() / 4
 	case 9:
 		p.skew, p.preferred = w.rand.Int64N(2e7)-1e7, !p.preferred
-		if p.store != nil { // only the wall clock can tell for how long all were stopped
+		if p.store != nil { // members with disks measure a full outage by the wall clock
 			p.skew = 0
 		}
 	default:
@@ -222,8 +225,8 @@ func (w *world) disturb() {
 	}
 }
 
-// majorityLost reports whether some member with data has a configuration of which half has ended,
-// or entries are left nowhere.
+// majorityLost reports whether the group cannot continue: a member with data has lost at least half
+// of its voters, or no member holds some needed entries.
 func (w *world) majorityLost() bool {
 	return slices.ContainsFunc(w.procs, func(p *process) bool {
 		alive := 0
@@ -232,12 +235,12 @@ func (w *world) majorityLost() bool {
 				alive++
 			}
 		}
-		return p.hasData && alive <= len(p.conf.GetVoters())/2 || p.Witness && p.raft != nil && w.noCopyReaches(p)
+		return p.hasData && alive <= len(p.conf.GetVoters())/2 || p.Witness && p.raft != nil && w.noReplicaReaches(p)
 	})
 }
 
-// noCopyReaches reports whether all copies end before the log of a witness begins.
-func (w *world) noCopyReaches(witness *process) bool {
+// noReplicaReaches reports whether every full replica's log ends before the witness's log begins.
+func (w *world) noReplicaReaches(witness *process) bool {
 	first, _ := witness.log.FirstIndex()
 	term, _ := witness.log.Term(first - 1)
 	return witness.hasData && !slices.ContainsFunc(w.procs, func(p *process) bool {
@@ -246,7 +249,7 @@ func (w *world) noCopyReaches(witness *process) bool {
 	})
 }
 
-func (w *world) judge(t *testing.T, seed uint64) {
+func (w *world) reportFaults(t *testing.T, seed uint64) {
 	t.Helper()
 	if len(w.faults) == 0 {
 		return
@@ -274,7 +277,7 @@ func TestSchedules(t *testing.T) {
 	var answered, lost uint64
 	for seed := *firstSeed; seed < *firstSeed+*rounds; seed++ {
 		w := schedule(seed)
-		w.judge(t, seed)
+		w.reportFaults(t, seed)
 		answered += uint64(w.answered())
 		if w.majorityLost() {
 			lost++
@@ -282,7 +285,7 @@ func TestSchedules(t *testing.T) {
 	}
 	t.Logf("%d schedules, %d requests carried out, %d schedules lost their majority", *rounds, answered, lost)
 	if *rounds >= 100 && (answered < 20**rounds || lost > *rounds/3) {
-		t.Error("the schedules do too little to show anything")
+		t.Error("too few requests were answered, or too many schedules lost their quorum, to be meaningful")
 	}
 }
 
@@ -293,12 +296,12 @@ func TestSchedulesWithPowerFailures(t *testing.T) {
 	n := max(*rounds/4, 1)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		w := powerSchedule(seed)
-		w.judge(t, seed)
+		w.reportFaults(t, seed)
 		answered += uint64(w.answered())
 	}
 	t.Logf("%d schedules, %d requests carried out", n, answered)
 	if n >= 25 && answered < 20*n {
-		t.Error("the schedules do too little to show anything")
+		t.Error("too few requests were answered for the schedules to be meaningful")
 	}
 }
 
@@ -322,10 +325,10 @@ func FuzzDecode(f *testing.F) {
 		decodePacket(nil, 0, b)
 		if m, err := decode(b); err == nil {
 			if events, err := decodePacket(nil, addrOf(m.from), appendToPacket(appendToPacket(nil, m), m)); len(events) != 2 {
-				t.Errorf("a packet of two has %d: %v", len(events), err)
+				t.Errorf("decoded %d messages from a packet, want 2 (error: %v)", len(events), err)
 			}
 			if again, err := decode(m.append(nil)); err != nil || !reflect.DeepEqual(m.items, again.items) || !reflect.DeepEqual(m.part, again.part) {
-				t.Errorf("%+v became %+v, %v", m, again, err)
+				t.Errorf("round trip: %+v became %+v, %v", m, again, err)
 			}
 		}
 	})

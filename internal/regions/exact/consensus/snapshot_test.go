@@ -12,8 +12,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// slowCopy returns n hosts that have counted to 1, and a slot for one more, whose copy takes about 20 s.
-func slowCopy(t *testing.T, n int) *world {
+// slowSnapshotWorld returns a group of n members with the counter at 1, and a spare slot. Sending a snapshot
+// to that slot takes about 20 s.
+func slowSnapshotWorld(t *testing.T, n int) *world {
 	t.Helper()
 	w := newWorld(1, n+1, n)
 	w.keepLog, w.padding = 16<<10, 1000
@@ -26,7 +27,7 @@ func slowCopy(t *testing.T, n int) *world {
 	return w
 }
 
-// writeSteadily increments the counter until the world ends.
+// writeSteadily increments the counter at the given interval for the rest of the simulation.
 func (w *world) writeSteadily(p *process, every time.Duration) {
 	w.submit(p, input{op: opIncr}, func(_ uint64, err error) {
 		if err != nil {
@@ -37,33 +38,33 @@ func (w *world) writeSteadily(p *process, every time.Duration) {
 }
 
 func TestBusyGroupSendsOneSnapshot(t *testing.T) {
-	w := slowCopy(t, 2)
+	w := slowSnapshotWorld(t, 2)
 	w.writeSteadily(w.leader(), 50*time.Millisecond)
 	w.start(2)
 	p := w.procs[2]
 	w.run(10 * time.Second)
 	if why := p.unready(); !strings.Contains(why, "receiving a copy") || !strings.Contains(w.leader().pendingMembers(), "h2/s2") {
-		t.Errorf("unready: %q; pending: %q", why, w.leader().pendingMembers())
+		t.Errorf("unready: %q; pending: %q; want both to report the joining member", why, w.leader().pendingMembers())
 	}
 	if _, err := w.do(2, opIncr); !errors.Is(err, cache.ErrLoading) {
-		t.Errorf("a command during the copy: %v", err)
+		t.Errorf("a command during the snapshot transfer: %v, want ErrLoading", err)
 	}
 	before := p.progress
 	if !w.until(20*time.Second, func() bool { return p.unready() == "" }) || !p.votes(p.id) || p.progress == before {
-		t.Fatalf("%+v", p.status())
+		t.Fatalf("the new member did not progress to a ready voter: %+v", p.status())
 	}
 	if w.snapshots != 1 {
-		t.Errorf("%d snapshots", w.snapshots)
+		t.Errorf("%d snapshots were taken, want 1", w.snapshots)
 	}
 	w.run(time.Second)
 	if n := len(w.leader().log.segments); n > 2 {
-		t.Errorf("the leader still keeps %d segments of the log", n)
+		t.Errorf("the leader still keeps %d segments of the log, want at most 2", n)
 	}
-	w.judge(t, 1)
+	w.reportFaults(t, 1)
 }
 
 func TestSnapshotOutlastsLostParts(t *testing.T) {
-	w := slowCopy(t, 2)
+	w := slowSnapshotWorld(t, 2)
 	w.start(2)
 	l, parts := w.leader(), 0
 	l.send = func(to Addr, m *message) {
@@ -73,14 +74,14 @@ func TestSnapshotOutlastsLostParts(t *testing.T) {
 		}
 	}
 	if !w.until(time.Minute, w.allServe) || w.snapshots != 1 {
-		t.Fatalf("%d snapshots; %+v", w.snapshots, w.procs[2].status())
+		t.Fatalf("%d snapshots, want 1 and all members serving; status: %+v", w.snapshots, w.procs[2].status())
 	}
 	w.expect(t, 2, opRead, 1)
-	w.judge(t, 1)
+	w.reportFaults(t, 1)
 }
 
 func TestSnapshotEndsWithItsLink(t *testing.T) {
-	w := slowCopy(t, 2)
+	w := slowSnapshotWorld(t, 2)
 	w.start(2)
 	w.run(5 * time.Second)
 	l := w.leader()
@@ -92,7 +93,7 @@ func TestSnapshotEndsWithItsLink(t *testing.T) {
 	}
 	w.isolate()
 	if !w.until(30*time.Second, w.allServe) {
-		t.Fatalf("%+v", w.procs[2].status())
+		t.Fatalf("not all members serve after reconnecting: %+v", w.procs[2].status())
 	}
 }
 
@@ -113,15 +114,15 @@ func TestSlowLinkHoldsCommandsAndLeavesNoneInDoubt(t *testing.T) {
 			case errors.Is(err, cache.ErrLoading):
 				refused++
 			default:
-				t.Errorf("at %v: %v", w.now, err)
+				t.Errorf("request at %v: %v, want success or ErrLoading", w.now, err)
 			}
 		})
 		w.run(200 * time.Millisecond)
 	}
 	if answered == 0 || refused == 0 || !strings.Contains(slow.unready(), "catching up") {
-		t.Errorf("%d answered, %d refused; unready: %q", answered, refused, slow.unready())
+		t.Errorf("%d answered, %d refused; unready: %q; want some of each, and the member catching up", answered, refused, slow.unready())
 	}
-	w.judge(t, 1)
+	w.reportFaults(t, 1)
 }
 
 func TestVersionsMix(t *testing.T) {
@@ -131,17 +132,17 @@ func TestVersionsMix(t *testing.T) {
 		counted(t, w)
 		for slot := range 2 {
 			if d := w.leave(w.procs[slot]); !d.done || d.last || d.err != nil {
-				t.Fatalf("%v: %+v", versions, d)
+				t.Fatalf("versions %v: departure = %+v, want a successful handover", versions, d)
 			}
 			w.start(slot)
 			w.expect(t, slot, opIncr, uint64(slot+2))
 		}
-		w.judge(t, 1)
+		w.reportFaults(t, 1)
 	}
 }
 
 func TestMemberThatIsTooOldStaysOutside(t *testing.T) {
-	w := slowCopy(t, 2)
+	w := slowSnapshotWorld(t, 2)
 	for _, p := range w.procs[:2] {
 		p.version, p.needs = version+1, version+1
 	}
@@ -151,6 +152,6 @@ func TestMemberThatIsTooOldStaysOutside(t *testing.T) {
 	old := w.procs[2]
 	w.refuses(t, 2, "upgrade it")
 	if old.unready() == "" || w.leader().inGroup(old.id) {
-		t.Errorf("%+v", w.leader().status())
+		t.Errorf("the outdated member is ready or in the group; leader's status: %+v", w.leader().status())
 	}
 }

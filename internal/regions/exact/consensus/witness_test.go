@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// twoAndAWitness returns the slots of the leader and of the other copy. The witness has slot 2.
+// twoAndAWitness starts two full replicas and a witness in slot 2. It returns the slots of the
+// leader and of the other replica.
 func twoAndAWitness(t *testing.T, seed uint64, keep int) (w *world, leader, other int) {
 	t.Helper()
 	w = newWorld(seed, 3, 3)
@@ -23,7 +24,7 @@ func TestWitnessPassesOnWhatOnlyItHas(t *testing.T) {
 	for seed := range uint64(30) {
 		w, leader, other := twoAndAWitness(t, seed, 100)
 		if st := w.procs[other].status(); st.SurvivesHosts != 1 || !st.Members[2].Witness {
-			t.Fatalf("%+v", st)
+			t.Fatalf("status = %+v, want a witness and tolerance of one host failure", st)
 		}
 		w.isolate(other)
 		for n := range uint64(8) {
@@ -32,10 +33,10 @@ func TestWitnessPassesOnWhatOnlyItHas(t *testing.T) {
 		w.isolate(leader)
 		began := w.now
 		if w.expect(t, other, opIncr, 10); w.now-began > time.Second {
-			t.Errorf("seed %d: %v of simulated time", seed, w.now-began)
+			t.Errorf("seed %d: failover took %v of simulated time, want at most 1s", seed, w.now-began)
 		}
 		if _, err := w.do(2, opRead); !errors.Is(err, ErrWitness) || len(w.faults) > 0 {
-			t.Fatal(err, w.faults)
+			t.Fatalf("read on the witness: %v, faults %q; want ErrWitness and no faults", err, w.faults)
 		}
 	}
 }
@@ -54,7 +55,7 @@ func TestWitnessCannotFillALongGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	if risk, err := w.procs[other].recoverable(); err != nil || !strings.Contains(risk, "are lost") {
-		t.Fatal(risk, err)
+		t.Fatalf("recoverable = %q, %v, want a warning about lost writes", risk, err)
 	}
 	w.procs[other].recover()
 	w.expect(t, other, opRead, 1)
@@ -85,7 +86,7 @@ func TestWitnessVotesOnlyWhereNeeded(t *testing.T) {
 			}
 		}
 		if len(l.conf.GetVoters()) != c.voters || voting != c.voting {
-			t.Errorf("%+v: %+v", c, l.status())
+			t.Errorf("want %+v, got status %+v", c, l.status())
 		}
 	}
 }
@@ -106,10 +107,10 @@ func TestNoRecoveryWhileAWitnessCanHelp(t *testing.T) {
 	w.expect(t, leader, opIncr, 2)
 	w.procs[leader] = nil
 	w.run(3 * time.Second)
-	w.cut[2][other] = false // beacons arrive, but no election succeeds yet
+	w.cut[2][other] = false // announcements arrive, but no election succeeds yet
 	w.run(time.Second)
 	if risk, err := w.procs[other].recoverable(); err == nil || !strings.Contains(err.Error(), "passing on newer writes") {
-		t.Fatal(risk, err)
+		t.Fatalf("recoverable = %q, %v, want an error that the witness is passing on newer writes", risk, err)
 	}
 }
 
@@ -125,7 +126,7 @@ func TestWitnessHandsOverWithoutACommit(t *testing.T) {
 	w.procs[leader], w.procs[(leader+3)%4] = nil, nil
 	w.run(tickInterval)
 	w.isolate()
-	w.procs[current].campaignAt = math.MaxInt // the witness wins
+	w.procs[current].campaignAt = math.MaxInt // let the witness win the election
 	w.run(3 * time.Second)
 	w.expect(t, behind, opRead, 21)
 }

@@ -23,34 +23,34 @@ type world struct {
 	now       time.Duration
 	agenda    agenda
 	procs     []*process  // by slot; nil: stopped
-	records   [9][]string // by slot; they outlast a process
+	records   [9][]string // by slot: remembered member names, which survive a restart
 	founders  int
 	witnesses int // in the last slots
 	hosts     int
 	keepLog   int
 	cut       [9][9]bool       // packets from one slot to another are dropped
-	unlinked  bool             // cuts are known to the processes, as ended links
-	lossy     float64          // share of the messages that are lost, and of those that are late
+	unlinked  bool             // processes see a partition as a closed link
+	lossy     float64          // scales the probability that a message is lost or delayed
 	versions  [9]int           // by slot: by how many versions its program is behind
-	silent    [9]time.Duration // by slot: until when others keep their links to its ended process
-	addrs     [9]Addr          // by slot: of its last process
+	silent    [9]time.Duration // by slot: until when peers still see a crashed process as linked
+	addrs     [9]Addr          // by slot: the address of the latest process
 
 	bandwidth float64    // of each link, in bytes a second; 0: unlimited, and messages overtake each other
-	throttled [9]float64 // by slot: a lower one
+	throttled [9]float64 // by slot: overrides bandwidth
 	queues    [9][9]wire // from one slot to another
-	ballast   int        // bytes of a snapshot beside the state
-	padding   int        // the same for the effects of a batch
+	ballast   int        // extra bytes in each snapshot
+	padding   int        // extra bytes in the effects of each batch
 	bareReads bool       // batches that only read have no effects
-	snapshots int        // that were begun
+	snapshots int        // the number of snapshots started
 
 	hardware
 
 	history []porcupine.Operation
-	group   uint64 // the last that answered
+	group   uint64 // the group that answered most recently
 	clock   struct {
 		ms int64
 		at time.Duration
-	} // of the last applied batch
+	} // group time and simulated time of the last applied batch
 	batches uint64
 	faults  []string
 	notes   []string // for the report of a fault
@@ -59,13 +59,14 @@ type world struct {
 type process struct {
 	*member
 	slot   int
-	paused time.Duration // until
+	paused time.Duration // the time at which the process resumes
 	skew   int64
-	jobs   []*job      // that wait for the disk
+	jobs   []*job      // pending disk operations
 	held   [9]*message // by slot: the last one sent, if it was lazy
 }
 
-// A wire delivers messages in order, each after the time that its bytes take.
+// A wire is the queue of a link with limited bandwidth. It delivers messages in order, each after
+// its transmission time.
 type wire []sized
 
 type sized struct {
@@ -192,9 +193,9 @@ func (w *world) send(from *process, addr Addr, m *message) {
 		return
 	}
 	from.held[to.slot] = nil
-	if m.lazy { // as in an outbox
+	if m.lazy { // hold it, as the real outbox does, so that later appends can extend it
 		from.held[to.slot] = m
-	} else if m.state != nil || m.part != nil || m.inner != nil || w.rand.IntN(64) == 0 { // encoding all would double the time
+	} else if m.state != nil || m.part != nil || m.inner != nil || w.rand.IntN(64) == 0 { // encoding every message would double the run time
 		m = mustDecode(m.append(nil))
 	}
 	delay := w.upTo(4 * time.Millisecond)
@@ -247,7 +248,7 @@ func (w *world) pump(from, to int) {
 	})
 }
 
-// isolate cuts the slots off from all others.
+// isolate partitions the given slots from all others. Without arguments, it heals the network.
 func (w *world) isolate(slots ...int) {
 	for i := range w.procs {
 		for j := range w.procs {
@@ -278,7 +279,7 @@ func (w *world) leave(p *process) *departure {
 	return p.departure
 }
 
-// closedBy reports whether a request was refused as its process had begun to leave.
+// closedBy reports whether a request was refused because p had begun to shut down.
 func closedBy(p *process, err error) bool {
 	return p.departure != nil && errors.Is(err, cache.ErrClosed)
 }
@@ -298,7 +299,7 @@ func (w *world) submit(p *process, in input, then func(uint64, error)) {
 				}
 				w.group = p.group
 			} else if !errors.Is(err, cache.ErrInDoubt) {
-				w.history[i].Input = nil // it must have no effect
+				w.history[i].Input = nil // a refused request must have no effect
 			}
 			then(out, err)
 		}})

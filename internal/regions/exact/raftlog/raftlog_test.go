@@ -50,7 +50,7 @@ func write(t testing.TB, l *Log, updates ...Update) (c *Compaction) {
 	for _, u := range updates {
 		n, due, err := l.Write([]Update{u})
 		if n != 1 || err != nil {
-			t.Fatal(n, err)
+			t.Fatalf("Write = %d, %v, want 1, nil", n, err)
 		}
 		if due != nil {
 			c = due
@@ -59,7 +59,8 @@ func write(t testing.TB, l *Log, updates ...Update) (c *Compaction) {
 	return c
 }
 
-// filled has a snapshot at 1 and two logs, with the entries up to 5 and a last record without any.
+// filled returns a disk with a snapshot at index 1 and two log files that hold entries 2 to 5. The
+// last record has no entries.
 func filled(t testing.TB) *memfs.Disk {
 	disk := memfs.New()
 	l, _, _ := open(t, disk.Mount())
@@ -77,7 +78,7 @@ func TestEntriesAreReplacedAndCompacted(t *testing.T) {
 	disk := filled(t)
 	l, s, snapshot := open(t, disk.Mount())
 	if snapshot != "state 1" || len(s.Entries) != 4 || string(s.Note) != "note" || s.Damage != nil {
-		t.Fatalf("%q, %+v", snapshot, s)
+		t.Fatalf("Open = %q, %+v; want state 1, 4 entries, the note and no damage", snapshot, s)
 	}
 	c := write(t, l, entry(4, 100<<10), base(4, false), entry(5, 7))
 	if err := c.Run(t.Context()); err != nil {
@@ -85,11 +86,11 @@ func TestEntriesAreReplacedAndCompacted(t *testing.T) {
 	}
 	_, s, snapshot = open(t, disk.Mount())
 	if snapshot != "state 4" || s.LastIndex() != 5 || len(s.Entries[0].Data) != 7 || names(disk) != "3.log 3.snap" {
-		t.Errorf("%q, %+v, %s", snapshot, s, names(disk))
+		t.Errorf("after compaction: %q, %+v, %s; want state 4, entry 5 and only 3.log and 3.snap", snapshot, s, names(disk))
 	}
 }
 
-// A fuse ends the process before a sync.
+// A fuse is a file system that simulates a crash just before the nth sync, where n is syncs.
 type fuse struct {
 	vfs.FS
 	disk  *memfs.Disk
@@ -116,7 +117,8 @@ func (f *fuse) OpenFile(path string, flag int) (vfs.File, error) {
 func (f *fuse) SyncDir(dir string) error { f.burn(); return f.FS.SyncDir(dir) }
 func (f fusedFile) Sync() error          { f.fuse.burn(); return f.File.Sync() }
 
-// What Write or Open has returned is never lost, and no crash looks like damage.
+// A crash at any sync loses no entry that Write acknowledged or Open returned, and is never
+// reported as damage.
 func TestCrashAtEverySync(t *testing.T) {
 	for seed := range uint64(60) {
 		random, disk := rand.New(rand.NewPCG(seed, 0)), filled(t)
@@ -125,7 +127,7 @@ func TestCrashAtEverySync(t *testing.T) {
 			f := &fuse{FS: disk.Mount(), disk: disk}
 			l, s, snapshot := open(t, f)
 			if s == nil || s.Damage != nil || s.LastIndex() < known || snapshot != fmt.Sprint("state ", s.PriorIndex) {
-				t.Fatalf("seed %d: after %d: %+v, %q, %s", seed, known, s, snapshot, names(disk))
+				t.Fatalf("seed %d: want an undamaged log up to at least entry %d, got %+v, snapshot %q, files %s", seed, known, s, snapshot, names(disk))
 			}
 			known = s.LastIndex()
 			f.syncs = random.IntN(12)
@@ -159,13 +161,13 @@ func TestRecordsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 		disk.Repair()
 		l, s, _ := open(t, disk.Mount())
 		if s.LastIndex() != 6 {
-			t.Fatalf("the page cache has entry %d", s.LastIndex())
+			t.Fatalf("the log in the page cache ends with entry %d, want 6", s.LastIndex())
 		}
 		write(t, l, entry(7, 10), entry(8, 10))
 		l.Close()
 		disk.Reboot()
 		if _, s, _ := open(t, disk.Mount()); s.Damage != nil || s.LastIndex() != 8 {
-			t.Errorf("a record of %d bytes: the log ends with entry %d; damage: %v", size, s.LastIndex(), s.Damage)
+			t.Errorf("a record of %d bytes: the log ends with entry %d; damage: %v; want 8 and no damage", size, s.LastIndex(), s.Damage)
 		}
 	}
 }
@@ -178,10 +180,10 @@ func TestChangedByteIsFoundOrHarmless(t *testing.T) {
 			bad.Corrupt(path, offset)
 			_, s, _ := open(t, bad.Mount())
 			if s.Damage == nil && (s.LastIndex() != 5 || offset < size-30) {
-				t.Fatalf("%s, byte %d of %d: %+v", path, offset, size, s)
+				t.Fatalf("undetected corruption in %s, byte %d of %d: %+v", path, offset, size, s)
 			}
 			if s.Damage != nil && !strings.Contains(s.Damage.Error(), path) {
-				t.Fatalf("%s, byte %d: %v", path, offset, s.Damage)
+				t.Fatalf("%s, byte %d: %v, want the error to mention the file", path, offset, s.Damage)
 			}
 		}
 	}
@@ -195,12 +197,12 @@ func TestMissingFileIsDamageUntilReplaced(t *testing.T) {
 		open(t, fsys)
 		l, s, _ := open(t, fsys)
 		if s.Damage == nil {
-			t.Fatalf("without %s: %+v", missing, s)
+			t.Fatalf("without %s: %+v, want damage reported", missing, s)
 		}
 		write(t, l, base(9, true))
 		_, s, _ = open(t, fsys)
 		if s.Damage != nil || s.LastIndex() != 9 || !strings.HasSuffix(names(disk), "2.log.damaged 3.log 3.snap") {
-			t.Errorf("%+v, %s", s, names(disk))
+			t.Errorf("after a new snapshot: %+v, %s; want index 9, no damage and the old files renamed to .damaged", s, names(disk))
 		}
 	}
 }
@@ -211,13 +213,13 @@ func TestFailedWriteIsRepeatedInANewFile(t *testing.T) {
 	disk.SetCapacity(disk.Used() + 50)
 	for range 2 {
 		if n, _, err := l.Write([]Update{entry(6, 100)}); n != 0 || !errors.Is(err, syscall.ENOSPC) {
-			t.Fatal(n, err)
+			t.Fatalf("Write on a full disk = %d, %v, want 0 and ENOSPC", n, err)
 		}
 	}
 	disk.SetCapacity(0)
 	write(t, l, entry(6, 100), entry(7, 1))
 	if _, s, _ := open(t, disk.Mount()); s.Damage != nil || s.LastIndex() != 7 || names(disk) != "1.log 1.snap 2.log 3.log" {
-		t.Errorf("%+v, %s", s, names(disk))
+		t.Errorf("after the retry: %+v, %s; want index 7, no damage and a new 3.log", s, names(disk))
 	}
 }
 
@@ -236,19 +238,19 @@ func TestLaterVersionIsRefusedAndLeftAlone(t *testing.T) {
 	putRecords(t, disk.Mount(), "2.log", appendNumbers([]byte(logMagic), formatVersion+1))
 	_, _, err := Open(disk.Mount(), dir, func([]byte) error { return nil })
 	if !errors.Is(err, ErrVersion) || names(disk) != "1.log 1.snap 2.log" {
-		t.Error(err, names(disk))
+		t.Errorf("Open = %v with files %s, want ErrVersion and unchanged files", err, names(disk))
 	}
 }
 
 func TestFilesThatAreSetAsideAreNotRead(t *testing.T) {
 	disk := filled(t)
 	if found, err := SetAside(disk.Mount(), dir); !found || err != nil {
-		t.Fatal(found, err)
+		t.Fatalf("SetAside = %v, %v, want true, nil", found, err)
 	}
 	l, s, _ := open(t, disk.Mount())
 	write(t, l, base(1, true))
 	if s != nil || names(disk) != "1.log.old 1.snap.old 2.log.old 3.log 3.snap" {
-		t.Error(s, names(disk))
+		t.Errorf("state %v, files %s; want no state and the old files renamed to .old", s, names(disk))
 	}
 }
 
@@ -262,12 +264,13 @@ func TestFilesArePrivate(t *testing.T) {
 	write(t, l, base(1, true), entry(2, 1))
 	for name, want := range map[string]fs.FileMode{"..": 0o700, ".": 0o700, "1.log": 0o600, "1.snap": 0o600} {
 		if info, err := os.Stat(filepath.Join(own, name)); err != nil || info.Mode().Perm() != want {
-			t.Errorf("%s: %v, %v", name, info, err)
+			t.Errorf("Stat(%s) = %v, %v, want mode %v", name, info, err, want)
 		}
 	}
 }
 
-// FuzzOpen gives its input valid checksums, as updates and as a snapshot's header, and also takes it for a whole file.
+// FuzzOpen checks that Open returns only consecutive entries. The input is used as an update and as
+// a snapshot header, both with valid checksums, and as a raw log file.
 func FuzzOpen(f *testing.F) {
 	u := entry(4, 3)
 	f.Add(u.append(nil))

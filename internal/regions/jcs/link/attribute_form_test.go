@@ -19,7 +19,7 @@ func (l *listener) answerFormTest(reads attributeForm) (rejected int) {
 		c, in := l.accept()
 		m := read(l.t, c, &in)
 		if m.Op != jcs.Get || m.Attr == nil {
-			l.t.Fatalf("%s is not a test of the form", m.Op)
+			l.t.Fatalf("received %s, want a GET with attributes that tests the form", m.Op)
 		}
 		if formOf(m.Attr) == reads {
 			reply(l.t, c, jcs.JCS13, nil)
@@ -72,7 +72,7 @@ func TestRepliesHaveTheFormThatThePeerReads(t *testing.T) {
 	get := jcs.Message{Op: jcs.Get, Element: jcs.Element{Key: text("k")}}
 	wantAtomic := func(t *testing.T, d *dialler) {
 		if e, err := jcs.ParseElement(d.reply()); err != nil || !e.Attr.Atomic {
-			t.Errorf("the reply is %+v, %v", e, err)
+			t.Errorf("the reply is %+v, %v, want atomic attributes", e, err)
 		}
 	}
 	t.Run("after a put", func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestRejectedPutIsReported(t *testing.T) {
 			losses, _ := r.Losses()
 			counted := slices.ContainsFunc(losses, func(l cache.JavaLoss) bool { return l.Why == rejectedPutCause && l.Key == "k" })
 			if put := r.RejectedPuts()[l.addr()]; (put == `key "k" in region alpha`) != c.reported || counted != c.reported {
-				t.Errorf("the status has %q, and the losses are %+v", put, losses)
+				t.Errorf("rejected put = %q, losses = %+v; want reported = %t", put, losses, c.reported)
 			}
 		})
 	}

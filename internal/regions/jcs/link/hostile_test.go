@@ -30,7 +30,7 @@ import (
 
 var costs = flag.String("costs", "", "write what each attack costs to this file")
 
-// A cost is what an attack took of this process in total.
+// A cost is the CPU time and memory that this process spent on one hostile input.
 type cost struct {
 	name            string
 	sent, allocated uint64
@@ -50,7 +50,7 @@ func spent() (cpu time.Duration, allocated uint64) {
 type attack struct {
 	name   string
 	bytes  []byte
-	whole  bool // a message, which is applied
+	whole  bool // the input is a valid message and must be applied
 	denied bool
 }
 
@@ -102,16 +102,16 @@ func TestHostile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.Write(a.bytes) // which ends early if it is refused early
+		c.Write(a.bytes) // fails if the node rejects the input early
 		c.(*net.TCPConn).CloseWrite()
-		io.Copy(io.Discard, c) // until it was read
+		io.Copy(io.Discard, c) // wait until the node closes the connection
 		c.Close()
 		ended := func() int64 {
 			n := r.Counters()
 			return n["jcs_refused"] + n["jcs_skipped"] + n["jcs_messages_in"]
 		}
 		await(t, a.name+": an end", func() bool { return ended() > before["jcs_refused"]+before["jcs_skipped"]+before["jcs_messages_in"] })
-		if !a.whole { // the connection's goroutine counts and logs after that
+		if !a.whole { // the log line is written after the counter changes
 			await(t, a.name+": a line in the log", func() bool {
 				log := lines.String()[said:]
 				return log != "" && (!a.denied || strings.Contains(log, "a class that is refused"))
@@ -124,13 +124,13 @@ func TestHostile(t *testing.T) {
 		case a.whole:
 			k.end = "held"
 			if refused != 0 || r.value("k") == "" {
-				t.Errorf("%s: it is a value like others; refused %d times", a.name, refused)
+				t.Errorf("%s: refused %d times, want the value stored", a.name, refused)
 			}
 		case refused != 1:
-			t.Errorf("%s: refused %d times", a.name, refused)
+			t.Errorf("%s: refused %d times, want 1", a.name, refused)
 		}
-		// the total of all allocations, including lists that were reallocated while growing:
-		// several times the peak
+		// k.allocated sums all allocations, including regrown lists, so it is several times the
+		// peak usage.
 		if k.allocated > uint64(2<<20+96*len(a.bytes)) && k.allocated > javaser.DefaultMemory || k.allocated > 4*javaser.DefaultMemory {
 			t.Errorf("%s: %d bytes were allocated for %d", a.name, k.allocated, k.sent)
 		}
@@ -140,7 +140,7 @@ func TestHostile(t *testing.T) {
 	d.send(update("after", "v", 0))
 	d.fence()
 	if r.value("after") != "v" {
-		t.Error("afterwards nothing is taken any more")
+		t.Error("a valid put after the hostile inputs was not applied")
 	}
 	all = append(all, flooded(t))
 	if *costs != "" {
@@ -159,7 +159,8 @@ func (s stuck) Apply(now int64, c cache.Command) (cache.Reply, error) {
 	return s.Region.Apply(now, c)
 }
 
-// flooded makes more connections send more than is read ahead, while no message is applied.
+// flooded sends more data than the read-ahead limit over many connections while the region is
+// blocked, and checks that memory stays bounded.
 func flooded(t *testing.T) cost {
 	const connections, each = 20, 8 << 20
 	free := make(chan struct{})
@@ -182,7 +183,7 @@ func flooded(t *testing.T) cost {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		go c.Write(b) // which may have to wait
+		go c.Write(b) // may block
 	}
 	settled := func() bool {
 		n := r.Counters()["jcs_bytes_in"]
@@ -196,7 +197,7 @@ func flooded(t *testing.T) cost {
 	cpu2, allocated2 := spent()
 	k.cpu, k.allocated, k.sent = cpu2-cpu, allocated2-allocated, uint64(r.Counters()["jcs_bytes_in"])
 	if n := r.readAheadBytes.Load(); n > maxTotalReadAhead+connections*(minReadAhead+2*maxChunkSize) || k.allocated > 2*uint64(n) {
-		t.Errorf("%d bytes are read ahead, %d were allocated", n, k.allocated)
+		t.Errorf("%d bytes are read ahead, %d were allocated; want both within the read-ahead limits", n, k.allocated)
 	}
 	close(free)
 	return k
@@ -240,13 +241,13 @@ func TestHostileHash(t *testing.T) {
 			m2.Value = v
 			d.send(m2)
 		}
-		d.fence() // which would otherwise not return for years
+		d.fence() // would time out if hashing expanded the value
 	}
 }
 
-// TestDrip: a client that sends a message byte by byte has two minutes for it; an idle client
+// TestSlowMessageTimesOut: a client that sends a message byte by byte has two minutes for it; an idle client
 // is never disconnected.
-func TestDrip(t *testing.T) {
+func TestSlowMessageTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(Config{Requester: ourID, Gen: jcs.JCS3, Receive: true, Regions: func() []Region { return nil }, Region: func(string) (Region, bool) { return nil, false }})
 		for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
@@ -266,7 +267,7 @@ func TestDrip(t *testing.T) {
 				time.Sleep(24 * time.Hour)
 			}
 			if n := l.Counters()["jcs_refused"]; n != 0 {
-				t.Errorf("JCS %s: silence is refused", g.Name)
+				t.Errorf("JCS %s: an idle connection was refused", g.Name)
 			}
 			began := time.Now()
 			sent := 0
@@ -280,10 +281,10 @@ func TestDrip(t *testing.T) {
 			<-done
 			theirs.Close()
 			if took := time.Since(began); took < messageTime || took > messageTime+5*time.Second || sent == len(b) {
-				t.Errorf("JCS %s: %d of %d bytes within %v", g.Name, sent, len(b), took)
+				t.Errorf("JCS %s: sent %d of %d bytes in %v, want a disconnect after messageTime", g.Name, sent, len(b), took)
 			}
 			if n := l.Counters()["jcs_refused"]; n != 1 {
-				t.Errorf("JCS %s: refused %d times", g.Name, n)
+				t.Errorf("JCS %s: refused %d times, want 1", g.Name, n)
 			}
 			l.counters.refused.Store(0)
 		}

@@ -23,7 +23,7 @@ import (
 
 func text(s string) *javaser.String { return &javaser.String{S: s} }
 
-// TestReceive: every change of every generation, in order.
+// Puts and removals from every JCS generation are applied in order, and are not forwarded.
 func TestReceive(t *testing.T) {
 	for _, g := range jcs.Generations {
 		t.Run(g.Name, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestReceive(t *testing.T) {
 			d.send(remove(g.JavaGroup("alpha", "grp")))
 			d.fence()
 			if r.value("k") != "v" || r.value("a:1")+r.value(cache.GroupKey("grp", "user")) != "" {
-				t.Error("the prefix or the group is there, or more than them is gone")
+				t.Error("removing a prefix and a group did not remove exactly their keys")
 			}
 			d.send(remove(text("k")))
 			d.send(update("l", "v", 1))
@@ -53,17 +53,17 @@ func TestReceive(t *testing.T) {
 			d.send(update("m", "v", 2)) // created before the clear arrived, sent after it
 			d.fence()
 			if r.value("k")+r.value("l") != "" || r.value("m") != "v" {
-				t.Errorf("%q %q %q", r.value("k"), r.value("l"), r.value("m"))
+				t.Errorf("k, l and m = %q %q %q, want only m to have a value", r.value("k"), r.value("l"), r.value("m"))
 			}
 			if n := r.log.Next(); n != 1 {
-				t.Errorf("%d changes were sent on", n-1)
+				t.Errorf("%d changes were forwarded, want 0", n-1)
 			}
 		})
 	}
 }
 
-// TestStamps: a node's later change is newer whatever its clock; between nodes the creation
-// time decides; and expiry does not depend on this node's clock.
+// A Java node's later change wins over its earlier changes, whatever its clock says. Between nodes,
+// the creation time decides. This node's own messages are ignored.
 func TestStamps(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS133)
@@ -72,20 +72,20 @@ func TestStamps(t *testing.T) {
 	d.fence()
 	e, _ := r.alpha.Get(time.Now().UnixMilli(), "k")
 	if want := (cache.Stamp{Time: cache.StampAt(origins, 0).Time + 1, Node: 99}); e.Value.Bytes != "second" || e.Stamp != want {
-		t.Errorf("%q, %v, want %v", e.Value.Bytes, e.Stamp, want)
+		t.Errorf("value %q with stamp %v, want second with %v", e.Value.Bytes, e.Stamp, want)
 	}
 	older := update("k", "older", -1)
 	older.Requester = 98
 	d.send(older)
 	d.fence()
 	if r.value("k") != "second" {
-		t.Errorf("an older put of another node counts: %q", r.value("k"))
+		t.Errorf("value after another node's older put = %q, want second", r.value("k"))
 	}
 	d.send(remove(text("k")))
 	d.send(update("k", "after", 1)) // JCS 1.3 puts into a group like this
 	d.fence()
 	if r.value("k") != "after" {
-		t.Errorf("behind its own removal a put is lost: %q", r.value("k"))
+		t.Errorf("value after a removal and a put by one node = %q, want after", r.value("k"))
 	}
 	own := update("k", "own", 9000)
 	own.Requester = ourID
@@ -96,8 +96,8 @@ func TestStamps(t *testing.T) {
 	}
 }
 
-// TestFilter: a removal that announces a put of the same value does nothing.
-func TestFilter(t *testing.T) {
+// A removal that carries the hash of the current value is ignored.
+func TestRemovalIsFilteredByHash(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS2)
 	for value, hash := range map[string]int32{"same": javaser.HashString("same"), "other": javaser.HashString("same"), "unknown": jcs.NoHash} {
@@ -108,11 +108,11 @@ func TestFilter(t *testing.T) {
 	}
 	d.fence()
 	if r.value("same") != "same" || r.value("other")+r.value("unknown") != "" || r.Counters()["jcs_filtered"] != 1 {
-		t.Errorf("%q %q %q", r.value("same"), r.value("other"), r.value("unknown"))
+		t.Errorf("same, other and unknown = %q %q %q, want only the first kept and 1 removal filtered", r.value("same"), r.value("other"), r.value("unknown"))
 	}
 }
 
-// TestAnswers: requests of every generation, hits and misses.
+// Requests from every JCS generation get the right reply, for both hits and misses.
 func TestAnswers(t *testing.T) {
 	for _, g := range jcs.Generations {
 		r := newRig(t, nil)
@@ -126,11 +126,11 @@ func TestAnswers(t *testing.T) {
 			d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: text("user:1")}})
 			e, err := jcs.ParseElement(d.reply())
 			if err != nil || e.Value.(*javaser.String).S != "one" || e.Attr == nil || e.Region != "alpha" {
-				t.Errorf("%s: %+v, %v", g.Name, e, err)
+				t.Errorf("%s: GET = %+v, %v, want the value one in alpha, with attributes", g.Name, e, err)
 			}
 			d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Region: "nowhere", Key: text("user:1")}})
 			if v := d.reply(); v != nil {
-				t.Errorf("%s: a region that is not here: %v", g.Name, v)
+				t.Errorf("%s: GET in an unknown region = %v, want null", g.Name, v)
 			}
 			d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: text("user:null")}})
 			if v := d.reply(); v != nil {
@@ -139,13 +139,13 @@ func TestAnswers(t *testing.T) {
 			if g != jcs.JCS13 {
 				d.send(jcs.Message{Op: jcs.GetMatching, Hash: jcs.NoHash, Element: jcs.Element{Key: text("user.*")}})
 				if v := javaser.Tree(d.reply()); !strings.HasPrefix(v, "HashMap {2}") {
-					t.Errorf("%s: %s", g.Name, v)
+					t.Errorf("%s: GetMatching = %s, want a map of 2", g.Name, v)
 				}
 			}
 			if g.Framed || g == jcs.JCS2 {
 				d.send(jcs.Message{Op: jcs.GetKeySet, Hash: jcs.NoHash})
 				if v := javaser.Tree(d.reply()); !strings.HasPrefix(v, "HashSet [4]") || !strings.Contains(v, "7 (Integer)") {
-					t.Errorf("%s: %s", g.Name, v)
+					t.Errorf("%s: GetKeySet = %s, want 4 keys, including the Integer 7", g.Name, v)
 				}
 			}
 		}
@@ -162,20 +162,20 @@ func TestBadMessages(t *testing.T) {
 	d.send(update("k", "v", 0))
 	d.fence()
 	if r.value("k") != "v" || r.Counters()["jcs_skipped"] != 1 {
-		t.Errorf("%q, %v", r.value("k"), r.Counters())
+		t.Errorf("value %q, counters %v; want v and 1 skipped message", r.value("k"), r.Counters())
 	}
 	for range maxSkipped + 1 {
 		d.Write(bad)
 	}
 	if _, err := d.Read(make([]byte, 1)); err == nil {
-		t.Error("nonsense without end is read")
+		t.Error("the connection stays open after more than maxSkipped invalid messages")
 	}
 	for name, head := range map[string]string{"HTTP": "GET / HTTP", "negative": "\xff\xff\xff\xff", "a length that 3.2.1 would die of": "LTR1"} {
 		d := r.dialler(jcs.JCS3)
 		io.WriteString(d, head)
 		d.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if n, err := d.Read(make([]byte, 1)); n > 0 || err == nil {
-			t.Errorf("%s: an answer", name)
+			t.Errorf("%s: got a reply, want the connection closed", name)
 		}
 	}
 }
@@ -211,7 +211,7 @@ func TestSend(t *testing.T) {
 			r.do(cache.Command{Op: cache.Put, Key: cache.GroupKey("grp", "user"), Value: cache.Value{Bytes: "\xff", Form: cache.FormByteArray}})
 			r.do(cache.Command{Op: cache.Put, Key: "bad \xff", Value: cache.Value{Bytes: "v"}}) // not a valid Java String
 			r.do(cache.Command{Op: cache.Remove, Key: "k"})
-			r.do(cache.Command{Op: cache.Put, Key: "null", Value: must(jcs.Make(nil))}) // no value in JCS
+			r.do(cache.Command{Op: cache.Put, Key: "null", Value: must(jcs.Make(nil))}) // JCS has no null values, so this is sent as a removal
 			r.do(cache.Command{Op: cache.RemoveTag, Key: "t"})                          // JCS has no tags: counted, and logged once
 			r.do(cache.Command{Op: cache.RemoveTag, Key: "u"})
 			r.do(cache.Command{Op: cache.RemoveGroup, Key: "grp"})
@@ -223,7 +223,7 @@ func TestSend(t *testing.T) {
 			for range 6 {
 				m := read(t, c, &in)
 				if m.Requester != ourID || m.Region != "alpha" {
-					t.Errorf("%+v", m)
+					t.Errorf("message = %+v, want our requester id and region alpha", m)
 				}
 				key, whole, err := jcs.KeyOf(m.Key)
 				if err != nil {
@@ -233,18 +233,18 @@ func TestSend(t *testing.T) {
 			}
 			want := []string{"UPDATE k false", "UPDATE grp/user false", "REMOVE k false", "REMOVE null false", "REMOVE grp true", "REMOVEALL ALL false"}
 			if fmt.Sprint(got) != fmt.Sprint(want) {
-				t.Errorf("%v, want %v", got, want)
+				t.Errorf("messages = %v, want %v", got, want)
 			}
 			if n := r.Counters()["jcs_untold"]; n != 3 {
-				t.Errorf("%d changes could not be sent", n)
+				t.Errorf("%d changes could not be sent, want 3", n)
 			}
 			if n := strings.Count(lines.String(), "removed by tag"); n != 1 {
-				t.Errorf("%d lines about tags: %s", n, lines.String())
+				t.Errorf("%d log lines about tags, want 1: %s", n, lines.String())
 			}
 			links, _ := r.Status()
 			await(t, "it is known to have arrived", func() bool { links, _ = r.Status(); return links[0].Lag.Changes == 0 })
 			if links[0].Protocol != g.Family || links[0].Direction != "out" || fmt.Sprint(links[0].Regions) != "[alpha]" {
-				t.Errorf("%+v", links[0])
+				t.Errorf("link = %+v, want an outgoing link of this generation for alpha", links[0])
 			}
 		})
 	}
@@ -257,25 +257,25 @@ func TestRegionsAreChosen(t *testing.T) {
 	r, l := newRig(t, func(c *Config) { c.Freed = func() { freed = true } }), newListener(t)
 	p := &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"beta"}}
 	if !r.Announced(l.addr(), p) || r.Announced(l.addr(), p) {
-		t.Error("news is what was not known")
+		t.Error("Announced must return true only for the first announcement")
 	}
 	c, in := l.accept()
 	r.put("k", "v")
 	if !silent(c) {
-		t.Error("it hears of a region that it has not")
+		t.Error("the node was sent a change of a region that it did not announce")
 	}
 	p.Regions = []string{"beta", "alpha"}
 	r.Announced(l.addr(), p)
 	r.put("l", "v")
 	if m := read(t, c, &in); m.Key.(*javaser.String).S != "l" {
-		t.Errorf("%+v", m)
+		t.Errorf("message = %+v, want the put of l", m)
 	}
 	r.Withdrawn(l.addr())
 	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("it said goodbye, and changes are still sent to it")
+		t.Error("changes are still sent to a node that has withdrawn")
 	}
 	if r.IsJavaAddr(l.addr()) || !freed {
-		t.Error("it is not dropped, or its address is not reported as free")
+		t.Error("the withdrawn node is still known, or its address is not reported as free")
 	}
 }
 
@@ -299,16 +299,17 @@ func TestReconnect(t *testing.T) {
 		c, in = l.accept()
 		for i := 1; i < 20; i++ {
 			if m := read(t, c, &in); m.Key.(*javaser.String).S != fmt.Sprint("k", i) {
-				t.Fatalf("%s: k%d is %v", g.Name, i, m.Key)
+				t.Fatalf("%s: want the key k%d, got %v", g.Name, i, m.Key)
 			}
 		}
 		if n := r.Counters()["jcs_gaps"]; n != 0 {
-			t.Errorf("%d gaps", n)
+			t.Errorf("%d gaps, want 0", n)
 		}
 	}
 }
 
-// TestOldAnnouncement: a JCS 3 node may have taken the address, and a stream header would end its listener.
+// An address with a stale JCS 1.3 announcement is probed first. A JCS 3 node may have taken the
+// address, and a stream header would crash its listener.
 func TestOldAnnouncement(t *testing.T) {
 	r, l := newRig(t, func(c *Config) { c.Gen, c.Fresh = jcs.JCS133, -1 }), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS133, Requester: 5, Regions: []string{"alpha"}})
@@ -316,13 +317,13 @@ func TestOldAnnouncement(t *testing.T) {
 	r.put("k", "v")
 	m := read(t, c, &in)
 	if m.Region != probeRegion {
-		t.Errorf("the first message is %s in %s, and no probe", m.Op, m.Region)
+		t.Errorf("the first message is %s in %s, want a probe", m.Op, m.Region)
 	}
 }
 
-// TestSettle: a new or returning node is sent no changes until it can have created its
+// TestChangesWaitForSettleTime: a new or returning node is sent no changes until it can have created its
 // regions, but requests are sent; then it gets the changes that were waiting.
-func TestSettle(t *testing.T) {
+func TestChangesWaitForSettleTime(t *testing.T) {
 	g := jcs.JCS3
 	for _, pause := range []time.Duration{time.Millisecond, time.Hour} {
 		r, l := newRig(t, func(c *Config) { c.Settle = pause }), newListener(t)
@@ -332,16 +333,16 @@ func TestSettle(t *testing.T) {
 			c, in := l.accept()
 			if pause < time.Hour {
 				if m := read(t, c, &in); m.Op != jcs.Update || m.Key.(*javaser.String).S != key {
-					t.Errorf("%s of %v", m.Op, m.Key)
+					t.Errorf("received %s of %v, want an update of %s", m.Op, m.Key, key)
 				}
 				await(t, "it is known to have arrived", func() bool { links, _ := r.Status(); return len(links) == 1 && links[0].Lag.Changes == 0 })
 			} else {
 				if !silent(c) {
-					t.Errorf("%s: it is sent a change before it can have regions", key)
+					t.Errorf("%s: a change was sent before the settle time had passed", key)
 				}
 				await(t, "the link", func() bool { links, _ := r.Status(); return len(links) == 1 })
 				if _, ok := r.ask(l, g, nil, "k"); ok {
-					t.Error("a miss was a hit")
+					t.Error("Fetch reported a hit for a null reply")
 				}
 			}
 			l.down()
@@ -352,9 +353,9 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// TestConfigured: a configured node also gets what was written before it was recognised as a
+// TestConfiguredNodeGetsEarlierChanges: a configured node also gets what was written before it was recognised as a
 // Java node.
-func TestConfigured(t *testing.T) {
+func TestConfiguredNodeGetsEarlierChanges(t *testing.T) {
 	t.Parallel()
 	r, l := newRig(t, nil), newListener(t)
 	r.put("early", "v")
@@ -363,12 +364,12 @@ func TestConfigured(t *testing.T) {
 	c, in := l.accept()
 	for _, want := range []jcs.Op{jcs.Dispose, jcs.Update} {
 		if m := read(t, c, &in); m.Op != want {
-			t.Errorf("%s of %v", m.Op, m.Key)
+			t.Errorf("received %s of %v, want %s", m.Op, m.Key, want)
 		}
 	}
 }
 
-// TestGap: changes that the log can't hold are counted.
+// If the log overflows while a Java node is disconnected, exactly one gap is counted.
 func TestGap(t *testing.T) {
 	t.Parallel()
 	r, l := newRig(t, nil), newListener(t)
@@ -404,9 +405,9 @@ func TestGap(t *testing.T) {
 	}
 }
 
-// TestSlow: a peer that does not read costs no memory and gets no partial frame: the next one
-// is written only after the kernel has sent the last.
-func TestSlow(t *testing.T) {
+// A Java node that stops reading shows up as lag, and later receives every message whole and in
+// order.
+func TestSlowReaderCatchesUp(t *testing.T) {
 	lab.Slow(t)
 	r, l := newRig(t, func(c *Config) { c.Log = changelog.New(7, 64<<20) }), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
@@ -419,7 +420,7 @@ func TestSlow(t *testing.T) {
 	await(t, "it falls behind", func() bool { links, _ = r.Status(); return len(links) == 1 && links[0].Lag.Bytes > 1<<20 })
 	for i := range n {
 		if m := read(t, c, &in); m.Key.(*javaser.String).S != fmt.Sprint("k", i) {
-			t.Fatalf("k%d is %v", i, m.Key)
+			t.Fatalf("want the key k%d, got %v", i, m.Key)
 		}
 	}
 	await(t, "it has caught up", func() bool { links, _ = r.Status(); return links[0].Lag.Changes == 0 })
@@ -433,30 +434,30 @@ func TestProbe(t *testing.T) {
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
 		r, other := newRig(t, func(c *Config) { c.Gen = g }), newRig(t, nil)
 		if err := r.Probe(ctx, other.ln.Addr().String()); err != nil || r.IsJavaAddr(other.ln.Addr().String()) {
-			t.Errorf("a Lateral node: %v", err)
+			t.Errorf("Probe of a Lateral node: %v, want nil and no Java address", err)
 		}
 		l := newListener(t)
 		done := make(chan error, 1)
 		go func() { done <- r.Probe(ctx, l.addr()) }()
 		l.asked(g.Framed)
 		if err := <-done; err != ErrJava || !r.IsJavaAddr(l.addr()) {
-			t.Errorf("a Java node: %v", err)
+			t.Errorf("Probe of a Java node: %v, want ErrJava and a Java address", err)
 		}
-		c, in := l.accept() // it is dialled
+		c, in := l.accept() // the recognised Java node is dialled
 		if m := read(t, c, &in); m.Op != jcs.Dispose {
-			t.Errorf("first is %s", m.Op)
+			t.Errorf("the first message is %s, want Dispose", m.Op)
 		}
 		if err := r.Probe(ctx, l.addr()); err != ErrJava {
-			t.Errorf("while it is connected: %v", err)
+			t.Errorf("Probe of a connected Java node: %v, want ErrJava", err)
 		}
-		io.WriteString(c, netconn.Magic) // Lateral by now
+		io.WriteString(c, netconn.Magic) // a Lateral node has taken over the address
 		await(t, "it is Lateral's", func() bool { return !r.IsJavaAddr(l.addr()) })
 	}
 	r := newRig(t, nil)
 	l := newListener(t)
 	l.ln.Close()
 	if err := r.Probe(ctx, l.addr()); err == nil || err == ErrJava {
-		t.Errorf("without a listener: %v", err)
+		t.Errorf("Probe without a listener: %v, want a dial error", err)
 	}
 }
 
@@ -474,12 +475,12 @@ func TestBridge(t *testing.T) {
 	from.send(remove(jcs.JCS3.JavaGroup("alpha", "grp")))
 	same := remove(text("k"))
 	same.Hash = javaser.HashString("v")
-	from.send(same) // which has no effect here
+	from.send(same) // filtered locally by its hash, but still relayed
 	old.answerFormTest(stockForm)
 	for _, want := range []string{"UPDATE k", "REMOVE grp", "REMOVE k"} {
 		m := read(t, oc, &oin)
 		if key, _, _ := jcs.KeyOf(m.Key); m.Op.String()+" "+key != want || m.Requester != ourID {
-			t.Errorf("%s %v, want %s", m.Op, m.Key, want)
+			t.Errorf("relayed %s %v, want %s", m.Op, m.Key, want)
 		}
 	}
 	if !silent(yc) {
@@ -487,10 +488,10 @@ func TestBridge(t *testing.T) {
 	}
 	r.put("own", "v")
 	if m := read(t, yc, &yin); m.Key.(*javaser.String).S != "own" {
-		t.Errorf("%+v", m)
+		t.Errorf("message = %+v, want the put of own", m)
 	}
 	if c := r.Counters(); c["jcs_bridged"] != 3 || c["jcs_bridged_foreign"] != 0 {
-		t.Errorf("%v", c)
+		t.Errorf("counters = %v, want 3 bridged changes and none foreign", c)
 	}
 }
 
@@ -502,6 +503,6 @@ func TestSharerOfARegion(t *testing.T) {
 	l.Announced("listed:1", &jcs.Packet{Gen: jcs.JCS3, Regions: []string{"beta"}})
 	got := []string{l.Sharer("alpha", false), l.Sharer("beta", false), l.Sharer("gamma", false), l.Sharer("gamma", true)}
 	if !slices.Equal(got, []string{"found:1", "listed:1", "", "listed:1"}) || changes != 3 {
-		t.Errorf("the sharers are %q, after %d changes", got, changes)
+		t.Errorf("the sharers are %q, after %d changes; want found:1, listed:1, none and listed:1 after 3", got, changes)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"lateral/javaser"
 )
 
-// losses returns the ledger as lines.
+// losses returns one line for each recorded loss and for each direction of relayed changes.
 func (r *rig) losses() (lines []string) {
 	list, relayed := r.Losses()
 	for _, l := range list {
@@ -45,9 +45,9 @@ func object(name string) *javaser.Object {
 
 const gadget = "org.apache.commons.collections.functors.InvokerTransformer"
 
-// TestUntoldIsNamed: elements that can't be sent to Java nodes, as changes or as answers, are
+// TestUnsendableElementsAreCounted: elements that can't be sent to Java nodes, as changes or as answers, are
 // counted by cause.
-func TestUntoldIsNamed(t *testing.T) {
+func TestUnsendableElementsAreCounted(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
 	c, in := l.accept()
@@ -63,12 +63,12 @@ func TestUntoldIsNamed(t *testing.T) {
 	r.do(cache.Command{Op: cache.RemoveTag, Key: "tag"})
 	r.put("good", "v")
 	if m := read(t, c, &in); m.Key.(*javaser.String).S != "good" {
-		t.Errorf("%+v", m)
+		t.Errorf("message = %+v, want the put of good", m)
 	}
 	d := r.dialler(jcs.JCS133)
 	d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: text("gadget1")}})
 	if v := d.reply(); v != nil {
-		t.Error(tree(v))
+		t.Errorf("GET of a denied class = %s, want null", tree(v))
 	}
 	r.loses("untold|lateral → jcs-3|alpha|"+gadget+"|JCS refuses the class|2|gadget2",
 		"untold|lateral → jcs-1.3|alpha|"+gadget+"|JCS refuses the class|1|gadget1",
@@ -76,12 +76,12 @@ func TestUntoldIsNamed(t *testing.T) {
 		"untold|lateral → jcs-3|alpha||a key that is not UTF-8|1|"+cache.KeyText("bad \xff"),
 		"untold|lateral → jcs-3|alpha||a tag was removed, but JCS has no tags: |1|tag")
 	if n := r.Counters()["jcs_untold"]; n != 6 {
-		t.Errorf("%d", n)
+		t.Errorf("jcs_untold = %d, want 6", n)
 	}
 }
 
-// TestRefusedIsNamed: for a refused message the class is recorded.
-func TestRefusedIsNamed(t *testing.T) {
+// TestRefusedClassIsRecorded: for a refused message the class is recorded.
+func TestRefusedClassIsRecorded(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS3)
 	d.send(update("good", "v", 0))
@@ -125,7 +125,7 @@ func TestBridgeNamesClasses(t *testing.T) {
 		"relayed|jcs-3 → jcs-1.3|3", "relayed|jcs-3 → jcs-2|3")
 }
 
-// TestLedgerIsBounded: clients can invent any number of classes, with long names.
+// The record of losses stays bounded, although clients can invent any number of long class names.
 func TestLedgerIsBounded(t *testing.T) {
 	var l Links
 	for i := range 10_000 {
@@ -138,11 +138,11 @@ func TestLedgerIsBounded(t *testing.T) {
 	for _, x := range list {
 		sum += x.Count
 		if len(x.Class) > maxLossText || len(x.Key) > maxLossText {
-			t.Errorf("%d, %d bytes", len(x.Class), len(x.Key))
+			t.Errorf("class and key have %d, %d bytes, want at most maxLossText", len(x.Class), len(x.Key))
 		}
 	}
 	if len(list) > cache.MaxJavaLosses || sum != 30_000 {
-		t.Errorf("%d losses, %d in all", len(list), sum)
+		t.Errorf("%d entries count %d losses, want at most MaxJavaLosses entries that count 30,000", len(list), sum)
 	}
 }
 
@@ -158,6 +158,6 @@ func TestBridgeFromTheStart(t *testing.T) {
 	from.send(update("early", "v", 0))
 	from.fence()
 	if m := read(t, c, &in); m.Key.(*javaser.String).S != "early" {
-		t.Errorf("%+v", m)
+		t.Errorf("message = %+v, want the put of early", m)
 	}
 }

@@ -15,25 +15,25 @@ import (
 	"lateral/javaser"
 )
 
-// A teller sends changes to a table at given times.
-type teller struct {
+// A changeFeeder records scripted changes in a keyTable, on a simulated clock.
+type changeFeeder struct {
 	t *testing.T
 	keyTable
 	now time.Time
 }
 
-func newTeller(t *testing.T) *teller { return &teller{t: t, now: time.Unix(1e9, 0)} }
+func newChangeFeeder(t *testing.T) *changeFeeder { return &changeFeeder{t: t, now: time.Unix(1e9, 0)} }
 
 // say takes one change per text: "2 +30 k=v" is node 2, 30 ms later, putting v under k; "k="
 // removes it; "*" removes all, "a:" a prefix, "g/" a group.
-func (x *teller) say(words ...string) {
+func (x *changeFeeder) say(words ...string) {
 	x.t.Helper()
 	for _, text := range words {
 		var node int64
 		var ms int
 		var what string
 		if _, err := fmt.Sscanf(text, "%d +%d %s", &node, &ms, &what); err != nil {
-			x.t.Fatal(text, err)
+			x.t.Fatalf("parsing the change %q: %v", text, err)
 		}
 		x.now = x.now.Add(time.Duration(ms) * time.Millisecond)
 		w := nodeChange{scope: scopeKey, source: node, at: x.now}
@@ -52,8 +52,9 @@ func (x *teller) say(words ...string) {
 	}
 }
 
-// want compares the settled disputes after a while: "crossed k", "in-turn k".
-func (x *teller) want(after time.Duration, want ...string) {
+// want checks the disputes that are listed once after has elapsed. Each is written as "crossed KEY"
+// or "in-turn KEY".
+func (x *changeFeeder) want(after time.Duration, want ...string) {
 	x.t.Helper()
 	var got []string
 	list, crossed, turns := x.list(x.now.Add(after), "", requesterText)
@@ -61,12 +62,12 @@ func (x *teller) want(after time.Duration, want ...string) {
 		got = append(got, d.Kind+" "+d.Key)
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) || crossed+turns != len(want) {
-		x.t.Errorf("%v (%d, %d), want %v", got, crossed, turns, want)
+		x.t.Errorf("disputes = %v (%d crossed, %d in turn), want %v", got, crossed, turns, want)
 	}
 	var sum cache.Observed
 	x.count(x.now.Add(after), &sum, requesterText)
 	if n := min(crossed, cache.MaxLatest); len(sum.Latest) != n || n > 0 && !reflect.DeepEqual(sum.Latest, list[:n]) {
-		x.t.Errorf("named %+v of %+v", sum.Latest, list)
+		x.t.Errorf("Latest = %+v, want the first crossed disputes of %+v", sum.Latest, list)
 	}
 	if sum.Crossed != crossed || sum.InTurn != turns {
 		x.t.Errorf("counted %+v, listed %d and %d", sum, crossed, turns)
@@ -75,7 +76,8 @@ func (x *teller) want(after time.Duration, want ...string) {
 
 const settled = settleTime
 
-// TestDisputes: which keys count as crossed, which as in turn, and what ends that.
+// Conflicting changes of a key by different nodes are "crossed" if nearly simultaneous, and
+// "in-turn" otherwise. A later removal clears the dispute.
 func TestDisputes(t *testing.T) {
 	for name, c := range map[string]struct{ say, want string }{
 		"two at once":               {"1 +0 k=a,2 +5 k=b", "crossed k"},
@@ -101,7 +103,7 @@ func TestDisputes(t *testing.T) {
 		"order of kinds":            {"1 +0 x=a,2 +500 x=b,1 +500 k=a,2 +5 k=b", "crossed k in-turn x"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newTeller(t)
+			x := newChangeFeeder(t)
 			x.say(strings.Split(c.say, ",")...)
 			var want []string
 			for f := strings.Fields(c.want); len(f) > 1; f = f[2:] {
@@ -112,48 +114,49 @@ func TestDisputes(t *testing.T) {
 	}
 }
 
-// TestLateralNodes: changes by Lateral nodes are ordered by version; with a Java node they may
-// differ.
+// Concurrent changes by Lateral nodes are not disputes, because versions order them. A dispute
+// needs a Java node.
 func TestLateralNodes(t *testing.T) {
-	x := newTeller(t)
+	x := newChangeFeeder(t)
 	x.say("8589934592 +0 k=a", "8589934593 +5 k=b", "1 +5000 l=a", "8589934593 +5 l=b")
 	x.want(settled, "crossed l")
 	x.say("8589934592 +900 k=c")
 	x.want(settled, "crossed l")
 }
 
-// TestSettles: a recent write does not count yet, and a later one within that time settles it.
+// A dispute is not listed until settleTime has passed. A later write within that time can resolve a
+// crossing.
 func TestSettles(t *testing.T) {
-	x := newTeller(t)
+	x := newChangeFeeder(t)
 	x.say("1 +0 k=a", "2 +5 k=b")
 	x.want(settled - time.Millisecond)
 	var sum cache.Observed
 	if x.count(x.now, &sum, requesterText); sum.Unsettled != 1 || sum.Keys != 1 {
-		t.Errorf("%+v", sum)
+		t.Errorf("summary = %+v, want 1 key, unsettled", sum)
 	}
 	x.say("1 +1000 k=c")
 	x.want(settled, "in-turn k")
 }
 
-// TestGroups: a group is removed by its name.
+// The removal of a group conflicts only with concurrent puts in that group.
 func TestGroups(t *testing.T) {
-	x := newTeller(t)
+	x := newChangeFeeder(t)
 	key := cache.GroupKey("g", "n")
 	x.note("r", key, nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 7})
 	x.note("r", "n", nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 7})
 	x.say("2 +5 g/")
 	list, _, _ := x.list(x.now.Add(settled), "", requesterText)
 	if len(list) != 1 || list[0].String() != "g/n" || list[0].Said[0].Value != "" || list[0].Said[1].Value == "" || list[0].Gap != 5*time.Millisecond {
-		t.Errorf("%+v", list)
+		t.Errorf("disputes = %+v, want only g/n, with a removal and a put 5ms apart", list)
 	}
 	if list, _, _ = x.list(x.now.Add(settled), "other", requesterText); len(list) != 0 {
 		t.Error("regions are mixed up")
 	}
 }
 
-// TestLives: what has expired on all nodes is over.
-func TestLives(t *testing.T) {
-	x := newTeller(t)
+// A dispute disappears once the key has expired on all nodes.
+func TestDisputesExpire(t *testing.T) {
+	x := newChangeFeeder(t)
 	for node := range int64(2) {
 		x.note("r", "k", nodeChange{scope: scopeKey, source: node, at: x.now, hash: uint64(node + 1), ttl: time.Minute})
 	}
@@ -165,13 +168,13 @@ func TestLives(t *testing.T) {
 // others.
 func TestKeyLimits(t *testing.T) {
 	lab.Slow(t)
-	x := newTeller(t)
+	x := newChangeFeeder(t)
 	x.say("1 +0 k=a", "2 +5 k=b")
 	for i := range maxUncrossed + 10 {
 		x.note("r", fmt.Sprint("calm", i), nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 1})
 	}
 	if x.uncrossed.Len() != maxUncrossed || len(x.byKey) != maxUncrossed+1 || x.forgotten != 10 {
-		t.Errorf("%d, %d, %d forgotten", x.uncrossed.Len(), len(x.byKey), x.forgotten)
+		t.Errorf("%d uncrossed keys, %d in total, %d forgotten; want maxUncrossed, one more, and 10", x.uncrossed.Len(), len(x.byKey), x.forgotten)
 	}
 	x.want(settled, "crossed k")
 	for node := range int64(2) {
@@ -180,7 +183,7 @@ func TestKeyLimits(t *testing.T) {
 		}
 	}
 	if x.crossed.Len() != maxCrossed {
-		t.Errorf("%d are crossed", x.crossed.Len())
+		t.Errorf("%d keys are crossed, want maxCrossed", x.crossed.Len())
 	}
 	long := strings.Repeat("x", cache.MaxKey-8)
 	for i := range 2 * maxKeyBytes / cache.MaxKey {
@@ -191,13 +194,13 @@ func TestKeyLimits(t *testing.T) {
 		bytes += len(id.region) + len(id.key)
 	}
 	if bytes != x.bytes || bytes > maxKeyBytes || len(x.byKey) != x.uncrossed.Len()+x.crossed.Len() {
-		t.Errorf("%d bytes, counted as %d; %d keys", bytes, x.bytes, len(x.byKey))
+		t.Errorf("%d bytes, counted as %d; %d keys; want consistent counts within maxKeyBytes", bytes, x.bytes, len(x.byKey))
 	}
 	for i := range int64(maxNodesPerKey + 5) {
 		x.note("r", "many nodes", nodeChange{scope: scopeKey, source: i, at: x.now, hash: uint64(i + 1)})
 	}
 	if e := x.byKey[keyID{"r", "many nodes"}].Value.(*keyHistory); len(e.changes) != maxNodesPerKey || e.changes[maxNodesPerKey-1].source != maxNodesPerKey+4 {
-		t.Errorf("%d nodes are remembered", len(e.changes))
+		t.Errorf("%d nodes are remembered, want the latest maxNodesPerKey", len(e.changes))
 	}
 	for i := range maxRangeRegions + 10 {
 		x.note(fmt.Sprint("r", i), "", nodeChange{scope: scopeAll, source: 1, at: x.now})
@@ -206,7 +209,7 @@ func TestKeyLimits(t *testing.T) {
 		x.note("last", "", nodeChange{scope: scopeAll, source: 1, at: x.now})
 	}
 	if len(x.rangeRemovals) > maxRangeRegions || len(x.rangeRemovals["last"]) != maxRangeRemovals {
-		t.Errorf("removals of many: %d regions, %d of one", len(x.rangeRemovals), len(x.rangeRemovals["last"]))
+		t.Errorf("range removals: %d regions, %d in one region; want both capped at their limits", len(x.rangeRemovals), len(x.rangeRemovals["last"]))
 	}
 }
 
@@ -222,14 +225,14 @@ func TestValueHash(t *testing.T) {
 	}
 	same := []any{setOf("a", "b"), setOf("b", "a"), mapOf("k", "1", "l", "2"), mapOf("l", "2", "k", "1")}
 	if hash(same[0]) != hash(same[1]) || hash(same[2]) != hash(same[3]) {
-		t.Error("order counts in a set or a map")
+		t.Error("the hash of a set or map depends on its order")
 	}
 	met := map[uint64]any{}
 	for _, p := range []any{"a", "", []byte("a"), int32(1), int64(1), true, "1", []any{"a", "b"}, []any{"b", "a"}, []any{"ab"}, []any{[]any{"a"}, "b"},
 		setOf("a", "b"), setOf("ab"), mapOf("k", "1"), mapOf("1", "k"), mapOf("k", "2")} {
 		h := hash(p)
 		if old, ok := met[h]; ok || h == 0 {
-			t.Errorf("%#v is taken for %#v", p, old)
+			t.Errorf("the hash of %#v is 0 or equals that of %#v", p, old)
 		}
 		met[h] = p
 	}

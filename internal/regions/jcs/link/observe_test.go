@@ -48,39 +48,39 @@ func TestObserver(t *testing.T) {
 		d.send(remove(text("l")))
 		d.fence()
 		if r.value("k") != "longer" {
-			t.Errorf("%s: it holds %q", g.Name, r.value("k"))
+			t.Errorf("%s: value = %q, want longer", g.Name, r.value("k"))
 		}
 		d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: text("k")}})
 		if v := d.reply(); v != nil {
-			t.Errorf("%s: it answers with what it heard: %v", g.Name, v)
+			t.Errorf("%s: the observer answered GET with %v, want a miss", g.Name, v)
 		}
 		for op, want := range map[jcs.Op]string{jcs.GetMatching: "HashMap {0}", jcs.GetKeySet: "HashSet [0]"} {
 			if op == jcs.GetMatching && g == jcs.JCS13 || op == jcs.GetKeySet && !g.Framed && g != jcs.JCS2 {
-				continue // it has no answer
+				continue // this generation does not support the request
 			}
 			d.send(jcs.Message{Op: op, Hash: jcs.NoHash, Element: jcs.Element{Key: text(".*")}})
 			if v := tree(d.reply()); !strings.HasPrefix(v, want) {
-				t.Errorf("%s: %s is answered with %s", g.Name, op, v)
+				t.Errorf("%s: %s is answered with %s, want an empty result", g.Name, op, v)
 			}
 		}
 		d.send(jcs.Message{Op: jcs.RemoveAll, Hash: jcs.NoHash, Element: jcs.Element{Key: text("ALL")}})
 		d.fence()
 		o := r.Observed()
 		if len(o.Nodes) != 1 || len(o.Nodes[0].Regions) != 1 {
-			t.Fatalf("%s: %+v", g.Name, o)
+			t.Fatalf("%s: Observed = %+v, want one node with one region", g.Name, o)
 		}
 		n, a := o.Nodes[0], o.Nodes[0].Regions[0]
 		if n.Addr != l.addr() || n.Generation != g.Family || a.Region != "alpha" || a.Puts != 2 || a.Removes != 1 || a.Clears != 1 || a.Questions < 3 || a.Bytes != 7 || a.PerSecond <= 0 {
-			t.Errorf("%s: %+v", g.Name, n)
+			t.Errorf("%s: node = %+v, want 2 puts of 7 bytes, 1 removal, 1 clear and at least 3 requests", g.Name, n)
 		}
 		if links, down := r.Status(); len(links) != 1 || links[0].Direction != "in" || len(down) != 0 {
-			t.Errorf("%s: %v, %v", g.Name, links, down)
+			t.Errorf("%s: links %v, down %v; want only one incoming link", g.Name, links, down)
 		}
 		if e, ok, err := r.Fetch(t.Context(), "alpha", "x"); ok || err != nil {
-			t.Errorf("%s: a question is put: %v, %v", g.Name, e, err)
+			t.Errorf("%s: Fetch = %v, %v, want a miss", g.Name, e, err)
 		}
 		if c := r.Counters(); c["jcs_messages_out"]+c["jcs_asked"]+c["jcs_dialled"]+c["jcs_refused"] != 0 {
-			t.Errorf("%s: %v", g.Name, c)
+			t.Errorf("%s: counters = %v, want nothing sent, dialled or refused", g.Name, c)
 		}
 	}
 	if n := dialled.Load(); n != 0 {
@@ -88,7 +88,7 @@ func TestObserver(t *testing.T) {
 	}
 }
 
-// TestObserverIsNoMember: the mesh's hello is refused with the reason.
+// An observer refuses a mesh connection, and logs ListenOnly as the reason.
 func TestObserverIsNoMember(t *testing.T) {
 	log := make(lines, 16)
 	var dialled atomic.Int64
@@ -100,14 +100,14 @@ func TestObserverIsNoMember(t *testing.T) {
 	defer c.Close()
 	io.WriteString(c, netconn.Magic)
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
-		t.Errorf("% x, %v", b, err)
+		t.Errorf("read % x, %v, want the connection closed without a reply", b, err)
 	}
 	if l := <-log; !strings.Contains(l, "ListenOnly") || r.Counters()["jcs_refused"] != 1 {
-		t.Error(l)
+		t.Errorf("log line = %q, want one refusal that mentions ListenOnly", l)
 	}
 }
 
-// lines of a log.
+// lines is a log writer that sends each line to a channel.
 type lines chan string
 
 func (l lines) Write(b []byte) (int, error) {
@@ -115,19 +115,19 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestUnheard: a Java node whose datagrams arrive but that does not connect is reported;
+// TestObserverReportsUnconnectedNode: a Java node whose datagrams arrive but that does not connect is reported;
 // another observer is not.
-func TestUnheard(t *testing.T) {
+func TestObserverReportsUnconnectedNode(t *testing.T) {
 	var dialled atomic.Int64
 	r := newObserver(t, io.Discard, &dialled)
 	r.Announced("127.0.0.1:1", &jcs.Packet{Gen: jcs.JCS3, Requester: 99, Regions: []string{"alpha"}})
 	r.Announced("127.0.0.1:2", &jcs.Packet{Gen: jcs.JCS3, Requester: 98, Regions: []string{"alpha"}})
 	r.Announced("127.0.0.1:3", &jcs.Packet{Gen: jcs.JCS3, Requester: jcs.ObserverID(), Regions: []string{"alpha"}})
 	d := r.dialler(jcs.JCS3)
-	d.send(update("k", "v", 0)) // as 99
+	d.send(update("k", "v", 0)) // sent as node 99
 	d.fence()
 	if _, down := r.Status(); len(down) != 1 || !strings.Contains(down["127.0.0.1:2"], "has not connected") {
-		t.Errorf("%v", down)
+		t.Errorf("down = %v, want only 127.0.0.1:2, as not connected", down)
 	}
 }
 
@@ -148,14 +148,14 @@ func TestDisputesAreNamed(t *testing.T) {
 		time.Sleep(settleTime)
 		list, crossed, inTurn := o.Disputes("alpha")
 		if len(list) != 1 || crossed != 1 || inTurn != 0 {
-			t.Fatalf("%v, %d, %d", list, crossed, inTurn)
+			t.Fatalf("Disputes = %v, %d, %d, want one crossed key", list, crossed, inTurn)
 		}
 		d := list[0]
 		if d.Key != "k" || d.Kind != cache.Crossed || len(d.Said) != 2 || d.Said[0].Node != "b:998" || d.Said[1].Node != "a:1" || d.Said[0].Value == d.Said[1].Value {
-			t.Errorf("%+v", d.Said)
+			t.Errorf("changes = %+v, want different values of k from b:998 and a:1", d.Said)
 		}
 		if s := o.Observed(); s.Crossed != 1 || s.Keys != 2 {
-			t.Errorf("%+v", s)
+			t.Errorf("Observed = %+v, want 2 keys, 1 of them crossed", s)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestRates(t *testing.T) {
 			}
 		}
 		if m.perSecond(time.Now()) != 0 {
-			t.Error("a rate of nothing")
+			t.Error("the rate of a new meter is not 0")
 		}
 		run := func(seconds, perSecond int) {
 			for range seconds * perSecond {
@@ -188,7 +188,7 @@ func TestRates(t *testing.T) {
 		near(10 / 2.718)
 		time.Sleep(20 * time.Minute)
 		if m.perSecond(time.Now()) > 0.001 {
-			t.Error("it does not end")
+			t.Error("the rate has not decayed to 0 after 20 idle minutes")
 		}
 	})
 }
@@ -207,7 +207,7 @@ func TestObserverLimits(t *testing.T) {
 	}
 	say(1, strings.Repeat("x", cache.MaxRegion+1))
 	if o.tallies != maxTallies+1 || len(o.sources[1].regions) != maxTallies+1 || o.sources[1].regions[""].puts != 11 {
-		t.Errorf("%d tallies", o.tallies)
+		t.Errorf("%d tallies, want maxTallies plus an overflow tally of 11 puts", o.tallies)
 	}
 	for i := range int64(maxSources + 10) {
 		say(i+1, "r")
@@ -217,6 +217,6 @@ func TestObserverLimits(t *testing.T) {
 		n += len(s.regions)
 	}
 	if len(o.sources) != maxSources || o.tallies != n || o.sources[maxSources+10] == nil {
-		t.Errorf("%d nodes, %d tallies counted as %d", len(o.sources), n, o.tallies)
+		t.Errorf("%d nodes, %d tallies counted as %d; want the latest maxSources nodes and equal counts", len(o.sources), n, o.tallies)
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A town is a virtual network with one listener and the Links under test.
-type town struct {
+// A probeTarget is a listener on a virtual network that records how each connection starts.
+type probeTarget struct {
 	addr string
 	dial func(ctx context.Context, addr string) (net.Conn, error)
 
@@ -29,15 +29,15 @@ type town struct {
 	opened []string // the first 4 bytes of each connection that was read
 }
 
-// settle creates a town whose listener handles connections with serve.
-func settle(t *testing.T, serve func(c net.Conn, opening string)) *town {
+// newProbeTarget starts a listener that handles connections with serve.
+func newProbeTarget(t *testing.T, serve func(c net.Conn, opening string)) *probeTarget {
 	n := memnet.New()
 	us, them := n.Host(netip.MustParseAddr("10.0.0.1")).Process(), n.Host(netip.MustParseAddr("10.0.0.2")).Process()
 	ln, err := them.Listen(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &town{addr: ln.Addr().String(), dial: us.Dial}
+	w := &probeTarget{addr: ln.Addr().String(), dial: us.Dial}
 	var open []net.Conn
 	go func() {
 		for {
@@ -66,12 +66,12 @@ func settle(t *testing.T, serve func(c net.Conn, opening string)) *town {
 	return w
 }
 
-// Listeners, defined by the first bytes they accept and their reaction.
+// These handlers imitate the kinds of server that a probe may reach.
 var (
-	oldJava = func(opens string) func(net.Conn, string) { // JCS 1.3 or 2, by the class that it knows
+	oldJava = func(opens string) func(net.Conn, string) { // JCS 1.3 or 2, depending on the root package in opens
 		return func(c net.Conn, opening string) {
 			if opening != "\xac\xed\x00\x05" {
-				return // and leaves the connection to the garbage collector
+				return // Java leaves the connection open until it is garbage collected
 			}
 			if m, err := jcs.NewReader(c, []byte(opening), jcs.Serializer{}).Next(); err != nil || m.Gen.Root != opens {
 				c.Close()
@@ -86,7 +86,7 @@ var (
 		io.WriteString(c, netconn.Magic)
 		c.Close()
 	}
-	hangsUp = func(c net.Conn, _ string) { c.Close() } // with bytes unread: a node with a secret that does not know the question
+	hangsUp = func(c net.Conn, _ string) { c.Close() } // a Lateral node with a secret that predates probes
 	answers = func(c net.Conn, _ string) { io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n"); c.Close() }
 	nodes   = map[string]func(net.Conn, string){"JCS 1.3": oldJava(jcs.JCS133.Root), "JCS 2": oldJava(jcs.JCS2.Root), "JCS 3": java3}
 )
@@ -95,32 +95,31 @@ var (
 func TestProber(t *testing.T) {
 	for name, serve := range map[string]func(net.Conn, string){"Lateral": lateral, "an older Lateral": hangsUp, "HTTP": answers, "JCS 1.3": nodes["JCS 1.3"], "JCS 3": java3} {
 		synctest.Test(t, func(t *testing.T) {
-			w := settle(t, serve)
+			w := newProbeTarget(t, serve)
 			p := Prober{Dial: w.dial}
 			defer p.Close()
 			java := nodes[name] != nil
 			for range 3 {
 				if err := p.Probe(t.Context(), w.addr); (err == ErrJavaNotEnabled) != java || !java && err != nil {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("%s: Probe = %v, want ErrJavaNotEnabled for Java and nil otherwise", name, err)
 				}
 			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if n := len(w.opened); java != (n == 1) {
-				t.Errorf("%s was asked %d times", name, n)
+				t.Errorf("%s was probed %d times, want only Java nodes to be probed just once", name, n)
 			}
 		})
 	}
 }
 
-// TestGenerations: whatever classes the configuration names, a JCS 3 listener is sent only its
-// own messages, and a JCS 1.3 or 2 one gets messages of its generation if the configuration
-// names one of the two.
+// A JCS 3 listener receives only framed messages, whichever generation is configured. A JCS 1.3 or
+// 2 listener is linked in its own generation if either of those two is configured.
 func TestGenerations(t *testing.T) {
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS2, jcs.JCS3, jcs.JCS4} {
 		for name, serve := range nodes {
 			synctest.Test(t, func(t *testing.T) {
-				w := settle(t, serve)
+				w := newProbeTarget(t, serve)
 				l := New(Config{Requester: ourID, Gen: g, Receive: true, OpenTime: time.Second, Log: changelog.New(7, 64<<10), Dial: w.dial,
 					Regions: func() []Region { return nil }, Region: func(string) (Region, bool) { return nil, false }})
 				ctx, stop := context.WithCancel(t.Context())
@@ -139,7 +138,7 @@ func TestGenerations(t *testing.T) {
 					speaks = map[string]string{jcs.JCS133.Family: "JCS 1.3", jcs.JCS2.Family: "JCS 2", jcs.JCS3.Family: "JCS 3", jcs.JCS4.Family: "JCS 3"}[links[0].Protocol]
 				}
 				if known := !g.Framed || name == "JCS 3"; known != (len(links) == 1) || known && speaks != name || known == (len(down) == 1) {
-					t.Errorf("a configuration of JCS %s and a node of %s: %+v, %v", g.Name, name, links, down)
+					t.Errorf("JCS %s configured, %s listening: links %+v, down %v; want a link in the listener's generation = %t", g.Name, name, links, down, known)
 				}
 				w.mu.Lock()
 				defer w.mu.Unlock()
@@ -147,7 +146,7 @@ func TestGenerations(t *testing.T) {
 					n := binary.BigEndian.Uint32([]byte(head))
 					return n == 0 || n > 4096
 				}) {
-					t.Errorf("a configuration of JCS %s: a node of JCS 3 is sent %q", g.Name, w.opened)
+					t.Errorf("a configuration of JCS %s: a node of JCS 3 is sent %q, want only valid frame lengths", g.Name, w.opened)
 				}
 			})
 		}

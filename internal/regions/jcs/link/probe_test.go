@@ -33,7 +33,7 @@ func TestProbeFarAway(t *testing.T) {
 				}
 			}()
 			if err := l.Probe(t.Context(), "10.0.0.1:1110"); (err == nil) != lateral || l.IsJavaAddr("10.0.0.1:1110") == lateral {
-				t.Errorf("lateral is %v: %v", lateral, err)
+				t.Errorf("peer is Lateral = %v: Probe = %v, want nil only for Lateral", lateral, err)
 			}
 			theirs.Close()
 		})

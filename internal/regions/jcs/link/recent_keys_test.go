@@ -12,7 +12,8 @@ import (
 	"lateral/javaser"
 )
 
-// equalKeys returns three equal lists, of which the streams share no, all and some references.
+// equalKeys returns three equal lists that serialize differently: none, all or some of their items
+// are the same object.
 func equalKeys() []javaser.Value {
 	a, b, c := &javaser.String{S: "7"}, &javaser.String{S: "7"}, &javaser.String{S: "7"}
 	return []javaser.Value{javaser.List([]javaser.Value{a, b, c}), javaser.List([]javaser.Value{a, a, a}), javaser.List([]javaser.Value{a, a, c})}
@@ -36,7 +37,7 @@ func TestEqualObjectsAreOneKey(t *testing.T) {
 		d.send(remove(removed))
 		d.fence()
 		if before != 1 || r.alpha.Len() != 0 {
-			t.Errorf("%d keys before the removal of form %d, and %d after it", before, i, r.alpha.Len())
+			t.Errorf("%d keys before the removal of form %d, and %d after it; want 1 and 0", before, i, r.alpha.Len())
 		}
 	}
 }
@@ -53,7 +54,7 @@ func TestKeysOfEarlierBuildsFollowJava(t *testing.T) {
 		d.send(remove(keys[c.sent]))
 		d.fence()
 		if after != "new" || r.alpha.Len() != 0 {
-			t.Errorf("%+v: %q after the put, and %d keys after the removal", c, after, r.alpha.Len())
+			t.Errorf("%+v: %q after the put, and %d keys after the removal; want new and 0", c, after, r.alpha.Len())
 		}
 	}
 }
@@ -72,18 +73,18 @@ func TestRemovalsAreRemembered(t *testing.T) {
 	}
 	key, _, _ := jcs.KeyOf(equalKeys()[0])
 	if !slices.Equal(got, []string{"127.0.0.1 " + cache.KeyText(key), "127.0.0.1 (removal of prefix a:)"}) {
-		t.Errorf("removals: %q", got)
+		t.Errorf("removals: %q, want the object key and the prefix a:", got)
 	}
 	boxed := cache.JavaKey('I', "1")
 	r.rememberListed("alpha", &cache.JavaHeld{Keys: []string{"text", boxed}})
 	if !slices.Equal(r.Recent("alpha"), []string{key, boxed}) || r.Recent("beta") != nil || !slices.Equal(r.Samples(), []Sample{{Region: "alpha", Text: true, Object: key}}) {
-		t.Errorf("recent keys %q, samples %v", r.Recent("alpha"), r.Samples())
+		t.Errorf("recent keys %q, samples %v; want the object and Integer keys, and one sample for alpha", r.Recent("alpha"), r.Samples())
 	}
 	for range maxRecentBytes / costRecent {
 		r.removed.add(recentKey{region: "beta"})
 	}
 	if left := r.removed.of("alpha"); len(left) > 0 || r.removed.bytes > maxRecentBytes {
-		t.Errorf("%d old removals are kept, in %d bytes", len(left), r.removed.bytes)
+		t.Errorf("%d old removals are kept, in %d bytes; want none, within maxRecentBytes", len(left), r.removed.bytes)
 	}
 }
 
@@ -97,7 +98,7 @@ func TestFetchByEarlierKey(t *testing.T) {
 	m.Region, m.Key = "alpha", read(t, q, &in).Key
 	reply(t, q, jcs.JCS13, m.Element.Object(jcs.JCS13))
 	if e := <-got; e == nil || e.Key != key {
-		t.Errorf("fetched %+v", e)
+		t.Errorf("fetched %+v, want an element with the requested key", e)
 	}
 }
 
@@ -116,7 +117,7 @@ func TestOneResetIsNoRefusal(t *testing.T) {
 	readable := make(chan bool, 1)
 	go func() {
 		reads, _ := r.Reads(t.Context(), "alpha", "probe")
-		l.down() // so that the test does not wait for a second try in vain
+		l.down() // the test fails instead of hanging if Reads does not retry
 		readable <- reads
 	}()
 	q, in := l.accept()

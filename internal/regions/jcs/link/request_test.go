@@ -55,7 +55,7 @@ func (r *rig) ask(l *listener, g *jcs.Generation, v javaser.Value, key string) (
 	got := r.fetch(key)
 	q, in := l.accept()
 	if m := read(r.t, q, &in); m.Op != jcs.Get || m.Key.(*javaser.String).S != key {
-		r.t.Errorf("%s: %+v", g.Name, m)
+		r.t.Errorf("%s: request = %+v, want a GET of %s", g.Name, m, key)
 	}
 	reply(r.t, q, g, v)
 	q.Close()
@@ -78,10 +78,10 @@ func ended(c net.Conn) bool {
 	return n == 0 && err != nil && !(timeout && ne.Timeout())
 }
 
-// TestAsk: requests to Java nodes have their own connections, one request at a time. A
+// TestRequestsUseTheirOwnConnections: requests to Java nodes have their own connections, one request at a time. A
 // connection without an answer is not reused, so a late answer cannot be taken for that of
 // another request; and JCS 2 closes each connection on which it has answered.
-func TestAsk(t *testing.T) {
+func TestRequestsUseTheirOwnConnections(t *testing.T) {
 	t.Parallel()
 	for _, g := range jcs.Generations {
 		t.Run(g.Name, func(t *testing.T) {
@@ -92,18 +92,18 @@ func TestAsk(t *testing.T) {
 			got := r.fetch("k")
 			q, _ := l.accept()
 			if m := read(t, q, &qin); m.Op != jcs.Get || m.Region != "alpha" || m.Key.(*javaser.String).S != "k" || (m.Requester != 0) != (g == jcs.JCS4) {
-				t.Errorf("%+v", m)
+				t.Errorf("request = %+v, want a GET of k in alpha, with a requester only for JCS 4", m)
 			}
 			r.put("meanwhile", "v")
 			if g.Family == jcs.JCS13.Family {
 				l.answerFormTest(stockForm)
 			}
 			if m := read(t, c, &in); m.Key.(*javaser.String).S != "meanwhile" {
-				t.Errorf("while a question waits: %+v", m)
+				t.Errorf("message during a pending request = %+v, want the put of meanwhile", m)
 			}
 			reply(t, q, g, elementOf(g, "k", "v"))
 			if e := <-got; e == nil || e.Value.Bytes != "v" || e.Stamp.Node != 5 {
-				t.Errorf("%+v", e)
+				t.Errorf("Fetch = %+v, want v from node 5", e)
 			}
 			r.c.AnswerTime = 300 * time.Millisecond // only for the request that gets no answer
 			if g == jcs.JCS2 {
@@ -118,28 +118,28 @@ func TestAsk(t *testing.T) {
 			}
 			read(t, q, &qin)
 			if e := <-got; e != nil {
-				t.Errorf("%+v", e)
+				t.Errorf("Fetch without a reply = %+v, want a miss", e)
 			}
 			if !ended(q) {
-				t.Error("a connection is kept whose question has no answer yet")
+				t.Error("the connection of a timed-out request is still open")
 			}
 			r.c.AnswerTime = 20 * time.Second
 			if e, ok := r.ask(l, g, elementOf(g, "l", "w"), "l"); !ok || e.Value.Bytes != "w" {
-				t.Errorf("%+v", e)
+				t.Errorf("Fetch after a timeout = %+v, want w", e)
 			}
 			if e, ok := r.ask(l, g, elementOf(g, "another", "x"), "n"); ok {
-				t.Errorf("an answer to another question is taken: %+v", e)
+				t.Errorf("a reply for another key was accepted: %+v", e)
 			}
 			if e, ok := r.ask(l, g, elementOf(g, "m", "x"), "m"); !ok || e.Value.Bytes != "x" {
-				t.Errorf("behind a kept connection that has ended: %+v", e)
+				t.Errorf("Fetch after an idle connection closed = %+v, want x", e)
 			}
 		})
 	}
 }
 
-// TestAskBounded: the number of requests waiting for one node is limited, and further ones are
+// TestConcurrentRequestsAreBounded: the number of requests waiting for one node is limited, and further ones are
 // a miss at once. When the node is dropped no connection stays open.
-func TestAskBounded(t *testing.T) {
+func TestConcurrentRequestsAreBounded(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	r.meet(l, jcs.JCS3, 5)
 	var waiting []chan *cache.Element
@@ -150,18 +150,18 @@ func TestAskBounded(t *testing.T) {
 		conns = append(conns, c)
 	}
 	if e := <-r.fetch("over"); e != nil {
-		t.Errorf("%+v", e)
+		t.Errorf("Fetch beyond the limit = %+v, want a miss", e)
 	}
 	for i, c := range conns {
 		var in *jcs.Reader
 		reply(t, c, jcs.JCS3, elementOf(jcs.JCS3, read(t, c, &in).Key.(*javaser.String).S, "v"))
 		if e := <-waiting[i]; e == nil {
-			t.Error("no answer")
+			t.Error("Fetch missed, want the node's reply")
 		}
 	}
 	for _, c := range conns[maxIdle:] {
 		if !ended(c) {
-			t.Error("more connections are kept than one asks on")
+			t.Error("more than maxIdle connections are kept open")
 		}
 	}
 	r.Withdrawn(l.addr())
@@ -172,9 +172,9 @@ func TestAskBounded(t *testing.T) {
 	}
 }
 
-// TestAskGeneration: an idle connection is not used when the address has changed to another
+// TestGenerationChangeDropsIdleConnections: an idle connection is not used when the address has changed to another
 // generation.
-func TestAskGeneration(t *testing.T) {
+func TestGenerationChangeDropsIdleConnections(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	r.meet(l, jcs.JCS133, 5)
 	got := r.fetch("k")
@@ -182,19 +182,20 @@ func TestAskGeneration(t *testing.T) {
 	read(t, old, &in)
 	reply(t, old, jcs.JCS133, elementOf(jcs.JCS133, "k", "v"))
 	if e := <-got; e == nil {
-		t.Fatal("no answer")
+		t.Fatal("Fetch missed, want the node's reply")
 	}
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 6, Regions: []string{"alpha"}})
 	if e, ok := r.ask(l, jcs.JCS3, elementOf(jcs.JCS3, "l", "w"), "l"); !ok || e.Value.Bytes != "w" {
-		t.Errorf("%+v", e)
+		t.Errorf("Fetch from the new generation = %+v, want w", e)
 	}
 	if !ended(old) {
 		t.Error("the old connection is kept")
 	}
 }
 
-// TestHeld requests what each generation holds, with the request that it supports.
-func TestHeld(t *testing.T) {
+// ListHeld lists a Java node's keys or elements, using the request that the node's generation
+// supports.
+func TestListHeld(t *testing.T) {
 	user1, seven := &javaser.String{S: "user:1"}, must(javaser.Of(int32(7)))
 	for _, g := range jcs.Generations {
 		for _, op := range []cache.Op{cache.Keys, cache.GetMatching} {
@@ -211,12 +212,12 @@ func TestHeld(t *testing.T) {
 					m := read(t, q, &in)
 					if g == jcs.JCS133 || op == cache.GetMatching {
 						if p, ok := m.Key.(*javaser.String); m.Op != jcs.GetMatching || !ok || p.S != "user.*" {
-							t.Errorf("%s of %v", m.Op, m.Key)
+							t.Errorf("request = %s of %v, want GetMatching of user.*", m.Op, m.Key)
 						}
 						reply(t, q, g, javaser.HashMap([]javaser.Value{user1, elementOf(g, "user:1", "one")}))
 					} else {
 						if m.Op != jcs.GetKeySet {
-							t.Errorf("%s", m.Op)
+							t.Errorf("request = %s, want GetKeySet", m.Op)
 						}
 						group := g.GroupKey(text("alpha"), "user", text("x"))
 						reply(t, q, g, javaser.HashSet([]javaser.Value{seven, user1, group, g.JavaGroup("alpha", "user")}))
@@ -224,25 +225,25 @@ func TestHeld(t *testing.T) {
 				}
 				h := (<-done)[0]
 				if h.Addr != l.addr() || h.Generation != g.Family || h.ID == "" || len(h.Keys) > 0 && len(h.Elements) > 0 {
-					t.Errorf("%+v", h)
+					t.Errorf("listing = %+v, want the node's identity, and not both keys and elements", h)
 				}
 				group := cache.GroupKey("user", "x")
 				switch {
 				case g == jcs.JCS13:
 					if !strings.Contains(h.Err, "cannot be asked") {
-						t.Errorf("%+v", h)
+						t.Errorf("listing = %+v, want an error that JCS 1.3 cannot be asked", h)
 					}
 				case op == cache.GetMatching:
 					if h.Err != "" || len(h.Elements) != 1 || h.Elements[0].Value.Bytes != "one" || h.Elements[0].Stamp.Node != 5 {
-						t.Errorf("%+v", h)
+						t.Errorf("listing = %+v, want the element from node 5", h)
 					}
 				case g == jcs.JCS133:
 					if h.Err != "" || fmt.Sprint(h.Keys) != "[user:1]" {
-						t.Errorf("%+v", h)
+						t.Errorf("listing = %+v, want only user:1", h)
 					}
 				default:
 					if h.Err != "" || len(h.Keys) != 2 || h.Keys[0] != group || h.Keys[1] != "user:1" {
-						t.Errorf("%+v", h)
+						t.Errorf("listing = %+v, want the group key and user:1", h)
 					}
 				}
 			})
@@ -257,14 +258,13 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// TestHeldFailures: the result contains the reason for each node that can't be asked, beside
-// the answers of the others.
-func TestHeldFailures(t *testing.T) {
+// ListHeld reports an error for each node that fails, along with the results of the other nodes.
+func TestListHeldFailures(t *testing.T) {
 	r := newRig(t, nil)
 	one, two, three := newListener(t), newListener(t), newListener(t)
 	r.meet(one, jcs.JCS3, 5)
 	r.meet(two, jcs.JCS2, 6)
-	r.Announced(three.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 7, Regions: []string{"beta"}}) // does not share it
+	r.Announced(three.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 7, Regions: []string{"beta"}}) // does not share alpha
 	gone := newListener(t)
 	gone.ln.Close()
 	r.Announced(gone.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 8, Regions: []string{"alpha"}})
@@ -278,13 +278,13 @@ func TestHeldFailures(t *testing.T) {
 	read(t, q1, &in1)
 	reply(t, q1, jcs.JCS3, javaser.HashSet([]javaser.Value{text("k")}))
 	q2, _ := two.accept()
-	read(t, q2, &in2) // and does not answer
+	read(t, q2, &in2) // the second node never replies
 	await(t, "the answer of the one", func() bool { p := r.byAddr(one.addr()); p.mu.Lock(); defer p.mu.Unlock(); return len(p.idleConns) == 1 })
 	cancel()
 	for _, h := range <-done {
 		want := map[string]string{one.addr(): "", two.addr(): "not answered", gone.addr(): "not connected"}[h.Addr]
 		if (h.Err == "") != (want == "") || !strings.Contains(h.Err, want) || h.Addr == three.addr() || want == "" && fmt.Sprint(h.Keys) != "[k]" {
-			t.Errorf("%+v", h)
+			t.Errorf("listing = %+v, want the error %q, or the key k if that is empty", h, want)
 		}
 	}
 	late := map[string]string{}
@@ -292,20 +292,20 @@ func TestHeldFailures(t *testing.T) {
 		late[h.Addr] = h.Err
 	}
 	if late[one.addr()] != errNoTimeLeft.Error() || !strings.Contains(late[gone.addr()], "not connected") {
-		t.Errorf("without time: %q", late)
+		t.Errorf("errors with a cancelled context = %q, want errNoTimeLeft and not connected", late)
 	}
 	if h, err := r.ListHeld(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "a)|(b"}); err == nil {
-		t.Errorf("%+v", h)
+		t.Errorf("ListHeld with an invalid pattern = %+v, want an error", h)
 	}
 	left := &memoryBudget{left: 200}
 	if _, err := heldKeys(javaser.HashSet([]javaser.Value{text("k"), text("l")}), func(string) bool { return true }, left); err != errListingTooLarge {
-		t.Errorf("%v", err)
+		t.Errorf("heldKeys over budget = %v, want errListingTooLarge", err)
 	}
 	if _, err := heldKeys(text("k"), nil, left); err == nil {
-		t.Error("a text is a set of keys")
+		t.Error("heldKeys accepted a string as a key set")
 	}
 	if _, err := r.byAddr(one.addr()).heldElements(javaser.HashMap([]javaser.Value{text("k"), text("v")}), left); err == nil {
-		t.Error("a text is an element")
+		t.Error("heldElements accepted a string as an element")
 	}
 }
 

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 
 const ourID = 0x5eed
 
-// A rig is one endpoint's Java side with a region, on loopback.
+// A rig runs the Links under test on loopback, with one region named alpha.
 type rig struct {
 	*Links
 	t     *testing.T
@@ -79,7 +79,7 @@ func (n noter) Fetch(context.Context, string, string) (cache.Element, bool, erro
 	return cache.Element{}, false, nil
 }
 
-// put and remove are writes by the application.
+// put writes a value as the local application would.
 func (r *rig) put(key, value string) {
 	r.do(cache.Command{Op: cache.Put, Key: key, Value: cache.Value{Bytes: value}})
 }
@@ -97,7 +97,7 @@ func (r *rig) value(key string) string {
 	return e.Value.Bytes
 }
 
-// await waits for the effect of other goroutines.
+// await polls f until it returns true, and fails the test after 20 s.
 func await(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !f(); time.Sleep(time.Millisecond) {
@@ -164,7 +164,7 @@ func (d *dialler) fence() {
 	d.t.Helper()
 	d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: &javaser.String{S: "no such key"}}})
 	if v := d.reply(); v != nil {
-		d.t.Fatalf("%v", javaser.Tree(v))
+		d.t.Fatalf("GET of a missing key = %v, want null", javaser.Tree(v))
 	}
 }
 
@@ -195,7 +195,7 @@ func newListener(t *testing.T) *listener {
 
 func (l *listener) addr() string { return l.ln.Addr().String() }
 
-// down and up stop the node and start it on the same port.
+// down closes the listener. Call up to reopen it on the same port.
 func (l *listener) down() { l.ln.Close() }
 
 func (l *listener) up() {
@@ -208,7 +208,7 @@ func (l *listener) up() {
 	l.ln = ln
 }
 
-// accept returns the next connection and a reader of its messages.
+// accept returns the next connection and a nil reader, which read initialises on first use.
 func (l *listener) accept() (net.Conn, *jcs.Reader) {
 	l.t.Helper()
 	c, err := l.ln.Accept()
@@ -219,8 +219,8 @@ func (l *listener) accept() (net.Conn, *jcs.Reader) {
 	return c, nil
 }
 
-// asked handles a probe as a Java node does: JCS 3 closes the connection when its other half
-// is closed, JCS 1.3 and 2 never read it.
+// asked handles a probe as a Java node does. JCS 3 (framed) reads to EOF and closes the connection,
+// while JCS 1.3 and 2 never read it.
 func (l *listener) asked(framed bool) {
 	l.t.Helper()
 	c, _ := l.accept()
@@ -228,7 +228,7 @@ func (l *listener) asked(framed bool) {
 		return
 	}
 	if b, err := io.ReadAll(c); err != nil || string(b) != ProbeFrame {
-		l.t.Errorf("the first bytes are %q, %v", b, err)
+		l.t.Errorf("the first bytes are %q, %v, want ProbeFrame", b, err)
 	}
 	c.Close()
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// counted counts what is read from it.
+// counted is a reader that counts the bytes read.
 type counted struct {
 	io.Reader
 	n atomic.Int64
@@ -27,9 +27,9 @@ func (c *counted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestAhead: a reader gets exactly the bytes that arrived, however they were split, and then
-// the end.
-func TestAhead(t *testing.T) {
+// The read-ahead buffer returns exactly the bytes that arrived, however they were split, followed
+// by EOF.
+func TestReadAheadPreservesBytes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	want := make([]byte, 5<<20)
 	for i := range want {
@@ -72,10 +72,9 @@ func TestAhead(t *testing.T) {
 	}
 }
 
-// TestAheadIsBounded: a connection that is not read holds no more than its limit; one that
-// comes when the total is exhausted still gets its minimum; and after a read, more is
-// received.
-func TestAheadIsBounded(t *testing.T) {
+// An unread connection buffers no more than its limit, and resumes after a read. A new connection
+// gets the minimum buffer even when the shared budget is exhausted.
+func TestReadAheadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var used atomic.Int64
 		open := func() (*readAheadBuffer, *counted, func()) {
@@ -94,12 +93,12 @@ func TestAheadIsBounded(t *testing.T) {
 		a, in, end := open()
 		synctest.Wait()
 		if n := in.n.Load(); n < maxReadAhead-2*maxChunkSize || n > maxReadAhead+maxChunkSize || used.Load() > maxReadAhead+maxChunkSize {
-			t.Errorf("one connection holds %d bytes, %d are counted", n, used.Load())
+			t.Errorf("one connection holds %d bytes, %d are counted; want about maxReadAhead", n, used.Load())
 		}
 		_, second, end2 := open()
 		synctest.Wait()
 		if n := second.n.Load(); n < minReadAhead/2 || n > minReadAhead+maxChunkSize {
-			t.Errorf("another one holds %d bytes beside it", n)
+			t.Errorf("a second connection holds %d bytes, want about minReadAhead", n)
 		}
 		before := in.n.Load()
 		for taken := 0; taken < 4<<20; {
@@ -110,7 +109,7 @@ func TestAheadIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if more := in.n.Load() - before; more < 3<<20 {
-			t.Errorf("after 4 MiB were taken, %d more bytes were read", more)
+			t.Errorf("after 4 MiB were taken, %d more bytes were read, want at least 3 MiB", more)
 		}
 		end()
 		end2()
@@ -120,21 +119,20 @@ func TestAheadIsBounded(t *testing.T) {
 	})
 }
 
-// TestAheadWaits: read waits until its deadline and no longer, and stop ends the reader at
-// once even while bytes arrive.
-func TestAheadWaits(t *testing.T) {
+// A read times out exactly at its deadline, and later reads still get the data and EOF.
+func TestReadAheadDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		var used atomic.Int64
 		a, stop := readAhead(ours, &used)
 		began := time.Now()
 		if n, err := a.read(make([]byte, 10), began.Add(time.Minute)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Minute {
-			t.Errorf("%d, %v after %v", n, err, time.Since(began))
+			t.Errorf("read = %d, %v after %v, want a timeout after 1m", n, err, time.Since(began))
 		}
 		go theirs.Write([]byte("late"))
 		b := make([]byte, 10)
 		if n, err := a.read(b, time.Time{}); string(b[:n]) != "late" || err != nil {
-			t.Errorf("%q, %v", b[:n], err)
+			t.Errorf("read = %q, %v, want late", b[:n], err)
 		}
 		theirs.Close()
 		if _, err := a.read(b, time.Time{}); err != io.EOF {

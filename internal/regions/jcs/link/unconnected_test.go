@@ -39,14 +39,14 @@ func TestUnconnected(t *testing.T) {
 	r.meet(first, jcs.JCS13, 5)
 	r.meet(second, jcs.JCS13, 6)
 	if list := r.Unconnected(); len(list) != 2 || list[0].Ambiguous || !list[0].Discovered {
-		t.Errorf("without connections: %+v", list)
+		t.Errorf("Unconnected without connections: %+v, want 2 discovered nodes, not ambiguous", list)
 	}
 	// A connection that shows no ID may belong to either node, on however many ports it exists.
 	anonymous := r.dialler(jcs.JCS13)
 	anonymous.fence()
 	r.secondPort().dialler(jcs.JCS13).fence()
 	if list := r.Unconnected(); len(list) != 2 || !list[0].Ambiguous {
-		t.Errorf("with one unidentified node: %+v", list)
+		t.Errorf("Unconnected with one unidentified node: %+v, want 2 ambiguous nodes", list)
 	}
 	anonymous.Close()
 	r.connect(5)
@@ -57,7 +57,7 @@ func TestUnconnected(t *testing.T) {
 	})
 	conn := r.connect(6)
 	if list := r.Unconnected(); len(list) != 0 {
-		t.Errorf("with both nodes: %+v", list)
+		t.Errorf("Unconnected with both nodes: %+v, want none", list)
 	}
 	conn.Close()
 	await(t, "the second node is reported again", func() bool { return len(r.Unconnected()) == 1 })
@@ -67,7 +67,7 @@ func TestNoNodeMustConnectWithoutReceive(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Receive = false })
 	r.meet(newListener(t), jcs.JCS13, 5)
 	if list := r.Unconnected(); len(list) != 0 {
-		t.Errorf("%+v", list)
+		t.Errorf("Unconnected = %+v, want none", list)
 	}
 }
 
@@ -140,14 +140,14 @@ func TestFirewalledFramedNodeNeedsFreshPort(t *testing.T) {
 	r.Announced(framed, &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
 	r.Announced(newListener(t).addr(), &jcs.Packet{Gen: jcs.JCS13, Requester: 6, Regions: []string{"alpha"}})
 	if list := r.FreshPortCandidates(); len(list) != 1 || list[0].Addr != framed || !list[0].Discovered {
-		t.Errorf("candidates for a fresh port: %+v", list)
+		t.Errorf("candidates for a fresh port: %+v, want only the JCS 3 node", list)
 	}
 	if list := r.Unconnected(); len(list) != 0 {
 		t.Errorf("unreachable nodes are reported: %+v", list)
 	}
 	r.connect(5)
 	if list := r.FreshPortCandidates(); len(list) != 0 {
-		t.Errorf("after the node has connected: %+v", list)
+		t.Errorf("candidates after the node has connected: %+v, want none", list)
 	}
 }
 

@@ -61,11 +61,11 @@ func fill(t *testing.T, fd int) (n int) {
 	return n
 }
 
-// TestWiden: a connection with widen receives more before its first byte is read.
-func TestWiden(t *testing.T) {
+// enlargeReceiveBuffer at least doubles how much a connection can receive before it is first read.
+func TestEnlargeReceiveBuffer(t *testing.T) {
 	before, after := accepted(t, false), accepted(t, true)
 	t.Logf("%d bytes, widened %d", before, after)
 	if after < 2*before {
-		t.Errorf("%d bytes are taken in, and widened %d", before, after)
+		t.Errorf("buffered %d bytes by default and %d when enlarged, want at least double", before, after)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"lateral/javaser"
 )
 
-// peers stands for one Java node, and the memory of this node.
+// peers is a fake of one Java node, together with the keys that this node holds.
 type peers struct {
 	held, recent []string
 	samples      []link.Sample
@@ -40,7 +40,7 @@ func (p *peers) resolve(t *testing.T, op cache.Op, region, key string) cache.Res
 		}}
 	res, err := r.Resolve(t.Context(), cache.Command{Op: op, Region: region, Key: key})
 	if err != nil || !slices.Contains(res.Keys, key) {
-		t.Fatalf("%q does not stand for itself: %q, %v", key, res.Keys, err)
+		t.Fatalf("Resolve(%q) = %q, %v, want the keys to include the typed text", key, res.Keys, err)
 	}
 	return res
 }
@@ -61,7 +61,7 @@ func TestListedNamesAreResolved(t *testing.T) {
 		for _, p := range []peers{{held: known}, {recent: known}} {
 			for _, text := range typed {
 				if res := p.resolve(t, cache.Remove, "Any", text); !slices.Contains(res.Keys, key) || slices.Contains(res.Keys, known[0]) || res.Unmatched != "" {
-					t.Errorf("%q: %+v", text, res)
+					t.Errorf("Resolve(%q) = %+v, want a match for %q and no unrelated key", text, res, key)
 				}
 			}
 		}
@@ -76,7 +76,7 @@ func TestRemovals(t *testing.T) {
 	for name, c := range map[string]struct {
 		peers
 		region, key string
-		want        []string // the ends of the names of the other keys
+		want        []string // name suffixes of the resolved keys, excluding the typed key
 		unmatched   string
 	}{
 		"form seen elsewhere": {peers{samples: seen("SessionCache", user)}, "User", "1:3", []string{asStrings}, ""},
@@ -115,7 +115,7 @@ func TestRemovals(t *testing.T) {
 			}
 		}
 		if !slices.EqualFunc(names, c.want, strings.HasSuffix) || !strings.Contains(res.Unmatched, c.unmatched) || (c.unmatched == "") != (res.Unmatched == "") {
-			t.Errorf("%s: %q, unmatched %q", name, names, res.Unmatched)
+			t.Errorf("%s: keys %q, unmatched %q; want suffixes %q, unmatched %q", name, names, res.Unmatched, c.want, c.unmatched)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func TestOpenXchangeInvalidations(t *testing.T) {
 	}
 	// A read must not return a related entry in place of the one that was asked for.
 	if got := shortNames(p.resolve(t, cache.Get, "Group", "7:1"), "7:1"); got != `7["1"]` {
-		t.Errorf("a get tries %s", got)
+		t.Errorf("a get tries %s, want only the requested key", got)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestOtherClustersHaveTextKeys(t *testing.T) {
 	for _, typed := range []string{"1:3", "[1,3]", "index"} {
 		res, err := r.Resolve(t.Context(), cache.Command{Op: cache.Remove, Key: typed})
 		if err != nil || len(res.Keys) != 1 || res.Unmatched != "" {
-			t.Errorf("%s: %+v, %v", typed, res, err)
+			t.Errorf("Resolve(%s) = %+v, %v, want only the typed key", typed, res, err)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func TestTextKeysKeepTheirMeaning(t *testing.T) {
 	for _, op := range []cache.Op{cache.Get, cache.Put, cache.Update, cache.Remove} {
 		for _, key := range p.held {
 			if res := p.resolve(t, op, "User", key); res.Keys[0] != key {
-				t.Errorf("%s of %s begins with %q", op, key, res.Keys[0])
+				t.Errorf("%s of %s begins with %q, want the text key first", op, key, res.Keys[0])
 			}
 		}
 	}
@@ -196,7 +196,7 @@ func TestTextKeysKeepTheirMeaning(t *testing.T) {
 func TestPutsWriteText(t *testing.T) {
 	for _, op := range []cache.Op{cache.Put, cache.PutIfAbsent, cache.Update} {
 		if res := new(peers).resolve(t, op, "Own", "42 (Integer)"); res.Keys[0] != "42 (Integer)" {
-			t.Errorf("%s writes %q", op, res.Keys[0])
+			t.Errorf("%s writes %q, want the typed text as the key", op, res.Keys[0])
 		}
 	}
 }
@@ -209,13 +209,13 @@ func TestTextNeedsNoSearchWithoutJava(t *testing.T) {
 	for _, op := range []cache.Op{cache.Get, cache.Put, cache.Update, cache.Remove} {
 		res, err := r.Resolve(t.Context(), cache.Command{Op: op, Key: "java:list[0]"})
 		if err != nil || res.Unmatched != "" {
-			t.Errorf("%s: %+v, %v", op, res, err)
+			t.Errorf("%s: Resolve = %+v, %v, want success without a search", op, res, err)
 		}
 	}
 	r.Database = true
 	_, err := r.Resolve(t.Context(), cache.Command{Op: cache.Get, Key: cache.KeyText(user)})
 	if err != nil {
-		t.Errorf("a database: %v", err)
+		t.Errorf("Resolve in a database: %v, want no search", err)
 	}
 }
 
@@ -228,7 +228,7 @@ func FuzzResolve(f *testing.F) {
 		for _, region := range []string{"Own", "GlobalFolderCache", "Context", "MailAccount", "OXDBPoolCache"} {
 			p := peers{recent: []string{sent}, samples: []link.Sample{{Region: region, Object: sent}}, reads: stringForm[0].Probe()}
 			if res := p.resolve(t, cache.Remove, region, text); len(res.Keys) > 128 { // at most 4 keys, each in 16 combinations of types, in 2 forms
-				t.Errorf("%q stands for %d keys", text, len(res.Keys))
+				t.Errorf("%q resolves to %d keys, want at most 128", text, len(res.Keys))
 			}
 		}
 	})
