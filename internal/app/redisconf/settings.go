@@ -245,7 +245,7 @@ func (r *reader) reportDifferences() {
 		r.MaxMemory = ccf.MinMemory
 		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the minimum for a process", "limit the data of database 0 with maxmemory-db0")
 	} else if r.MaxMemory > 0 {
-		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, of which a little over half is available for data", "", ""))
+		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, and not only the data; lateral status shows how much the data may use", "", ""))
 	}
 }
 
@@ -276,7 +276,7 @@ func abbreviate(names []string) (short []string) {
 		count[ignoredPrefixOf(name)]++
 	}
 	for _, name := range names {
-		if family := ignoredPrefixOf(name); family != "" && count[family] > 1 {
+		if family := ignoredPrefixOf(name); family != "" && count[family] > 1 && !hasSettings(family) {
 			name = family + "*"
 		}
 		if !slices.Contains(short, name) {
@@ -284,4 +284,11 @@ func abbreviate(names []string) (short []string) {
 		}
 	}
 	return short
+}
+
+// hasSettings reports whether some directives with the prefix do have an effect, as cluster-enabled has.
+func hasSettings(prefix string) bool {
+	return slices.ContainsFunc(setting.All(), func(s *setting.Setting) bool {
+		return strings.HasPrefix(s.Name, prefix) || strings.HasPrefix(s.Alias, prefix)
+	})
 }

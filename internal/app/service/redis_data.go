@@ -27,6 +27,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"lateral/internal/cluster/local"
+	"lateral/internal/redis/setting"
 )
 
 // On its first start, a service imports the data files that Redis would load, without modifying
@@ -71,6 +72,10 @@ func (o *Options) findRedisData() {
 		o.redisData, f.Saw = found[0], "the first start loads Redis's data"
 	}
 	o.findings = append(o.findings, f)
+	if o.redisData != "" && s.Get(setting.ClusterEnabled).Text == "yes" {
+		o.findings = append(o.findings, ccf.Finding{File: o.redisData, Severity: ccf.Warning, Saw: "with cluster-enabled, this file may hold only one shard of a Redis Cluster",
+			Why: "the keys of the other shards would be missing", Do: "add the snapshot of each other master with lateral import"})
+	}
 }
 
 func (o *Options) loadMarker() string {

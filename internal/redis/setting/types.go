@@ -126,6 +126,7 @@ var (
 
 var (
 	dnsName    = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}$`)
+	mistypedIP = regexp.MustCompile(`\.[0-9]+\.?$`) // no top-level domain is a number
 	masterName = regexp.MustCompile(`^[!-~]{1,128}$`)
 
 	// hostOrIP accepts an address that clients can connect to, or "" for the default.
@@ -134,13 +135,13 @@ var (
 		switch {
 		case err == nil && !ip.IsUnspecified() && ip.Zone() == "":
 			return Value{Text: ip.Unmap().String()}, nil
-		case text == "", err != nil && dnsName.MatchString(text):
+		case text == "", err != nil && dnsName.MatchString(text) && !mistypedIP.MatchString(text):
 			return Value{Text: text}, nil
 		}
 		return Value{}, errors.New("argument must be an IP address or a DNS name")
 	}}
 	masterNames = Type{Placeholder: "NAME", Expected: "1 to 16 names of at most 128 ASCII characters", Several: true, Parse: func(text string) (Value, error) {
-		names := strings.Fields(text)
+		names := strings.Fields(strings.ReplaceAll(text, ",", " "))
 		if len(names) == 0 || len(names) > 16 || slices.ContainsFunc(names, func(name string) bool { return !masterName.MatchString(name) }) {
 			return Value{}, errors.New("argument must be 1 to 16 names")
 		}
