@@ -34,6 +34,10 @@ type Status struct {
 	UnknownVariables []string      `json:"unknown_variables,omitempty"`
 	Backup           *BackupStatus `json:"backup,omitempty"` // nil without Redis databases, and on a witness
 	Access           ClientAccess  `json:"access,omitzero"`
+
+	// Profiles holds this node's profile, followed by those of its linked peers. Releases up to
+	// ac8f50ed send none. The profiles must not be modified.
+	Profiles []*Profile `json:"profiles,omitempty"`
 }
 
 // ClientAccess says which credentials a service asks of its clients.
@@ -43,6 +47,8 @@ type ClientAccess struct {
 	// FailoverObstacle says why Sentinel or Cluster clients on other hosts cannot use this host. It is
 	// "" if they can, or if the service offers neither protocol.
 	FailoverObstacle string `json:"failover_obstacle,omitempty"`
+	// PathFailures lists the announced addresses of other hosts that this host has tried in vain.
+	PathFailures []PathFailure `json:"path_failures,omitempty"`
 }
 
 // EndpointStatus describes one endpoint of a node. An endpoint is what a lateral auxiliary in the

@@ -43,10 +43,14 @@ func CheckHost(services ...Service) []Finding {
 // usageFindings returns the findings that depend on how the Config is used (DatabaseFindings and
 // Unlinked), except any that are already in Findings.
 func (c *Config) usageFindings() []Finding {
-	if len(c.errs) > 0 {
+	// A Config without blocks was never read, because an invalid flag stopped the start earlier.
+	if len(c.errs) > 0 || len(c.blocks) == 0 {
 		return nil
 	}
 	list := c.DatabaseFindings()
+	if len(c.databaseMap()) == 0 { // nothing suggests Redis clients
+		list = slices.DeleteFunc(list, func(f Finding) bool { return f.Severity == Note })
+	}
 	if f, ok := c.Unlinked(); ok {
 		list = append(list, f)
 	}
@@ -74,6 +78,8 @@ func (a Auxiliary) key(name string) string { return "jcs.auxiliary." + a.Name + 
 func checkSockets(fs *findings, x, y Service) {
 	for _, a := range x.laterals() {
 		for _, b := range y.laterals() {
+			checkReconnectPorts(fs, a, b)
+			checkReconnectPorts(fs, b, a)
 			l, m := a.Lateral, b.Lateral
 			if sameListener(l, m) {
 				fs.add(Error, b.posOf("TcpListenerPort"), b.key("TcpListenerPort"),

@@ -273,8 +273,9 @@ type Lateral struct {
 	InvitedBy         []string      `json:"invited_by,omitempty"` // host:port of cluster nodes, needed only for the first link
 	Standalone        bool          `json:"standalone,omitempty"` // no listener, no discovery and no peers
 	LogBytes          int64         `json:"log_bytes"`
-	Bridge            bool          `json:"bridge"`      // relay between generations of JCS
-	ListenOnly        bool          `json:"listen_only"` // observe Java nodes, and change nothing
+	ReconnectPorts    PortRange     `json:"reconnect_ports,omitzero"` // offered to Java nodes that do not reconnect
+	Bridge            bool          `json:"bridge"`                   // relay between generations of JCS
+	ListenOnly        bool          `json:"listen_only"`              // observe Java nodes, and change nothing
 	HeartbeatInterval time.Duration `json:"heartbeat_interval_ns"`
 	LinkTimeout       time.Duration `json:"link_timeout_ns"`
 	MaxClockSkew      time.Duration `json:"max_clock_skew_ns"`

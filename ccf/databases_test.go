@@ -49,6 +49,7 @@ func TestDatabaseRegion(t *testing.T) {
 				t.Errorf("%+v, %v", r, c.errs)
 			}
 			said := ""
+			c.Databases = append(c.databaseMap(), Database{Name: "9", Region: DatabasePrefix + "9"}) // as in a service with Redis clients
 			for _, f := range c.DatabaseFindings() {
 				said += f.Severity.String() + ": " + f.String()
 				if !slices.Contains(CheckHost(Service{"s", c}), f) {

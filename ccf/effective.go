@@ -15,6 +15,9 @@ type Setting struct {
 	Value  string `json:"value"`
 	Source string `json:"source"` // file:line, with the environment variables that the line uses, or "default"
 	Doc    string `json:"doc"`
+	// Hosts says how the values on different hosts must relate: agree, differ or meet. It is "" if
+	// they are free.
+	Hosts string `json:"hosts,omitempty"`
 }
 
 // notShown is displayed in place of a secret.
@@ -27,7 +30,7 @@ func (c *Config) Effective() []Setting {
 	var list []Setting
 	for _, b := range c.blocks {
 		if b.head != "" {
-			list = append(list, Setting{b.head, b.value, b.source(b.pos), b.doc})
+			list = append(list, Setting{Key: b.head, Value: b.value, Source: b.source(b.pos), Doc: b.doc})
 		}
 		for _, s := range b.scopes {
 			list = append(list, b.effective(s)...)
@@ -58,7 +61,7 @@ func (b *block) effective(s scope) []Setting {
 		if sp == nil || k.unneededReason != "" && !written {
 			continue
 		}
-		e := Setting{Key: sp.name, Value: sp.def, Source: b.source(st.pos), Doc: k.doc}
+		e := Setting{Key: sp.name, Value: sp.def, Source: b.source(st.pos), Doc: k.doc, Hosts: string(k.hosts)}
 		if b.prefix != "" {
 			e.Key = b.prefix + "." + sp.name
 		}

@@ -71,6 +71,7 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 	r.checkPeers(b, l)
 	r.checkObserver(b, l)
 	r.checkTimes(b, l)
+	r.readReconnectPorts(b, l)
 	return l
 }
 

@@ -78,6 +78,13 @@ func (r *reader) ownLine(g Region, name string) (entry, bool) {
 // checkSharing reports region settings that cannot work with the region's auxiliaries, such as Acks
 // without peers.
 func (r *reader) checkSharing() {
+	endpoints := Service{Config: r.c}.laterals()
+	for i, a := range endpoints {
+		for _, b := range endpoints[:i] {
+			checkReconnectPorts(r.fs, a, b)
+			checkReconnectPorts(r.fs, b, a)
+		}
+	}
 	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
 	// Earlier releases ignore an Acks setting that cannot be met, and start anyway. To stay
 	// compatible, make it an error only in files that those releases cannot read: files with short

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/internal/base/agreement"
 	"lateral/internal/base/coherence"
 )
 
@@ -172,6 +173,8 @@ type key struct {
 	low            int64    // the minimum of a tTime (ms) or tSize (bytes)
 	// zeroOff allows a size of 0, which turns the limit off, although 0 is below the minimum.
 	zeroOff bool
+	// hosts says how the values on different hosts must relate. test/mistakes checks it for each key.
+	hosts agreement.Rule
 
 	// A region's key applies in every mode, unless one of these fields is set.
 	onlyMode   coherence.Mode // the key applies only in this mode
@@ -234,6 +237,10 @@ func (k *key) shown(like string) *key      { k.example = like; return k }
 func (k *key) hidden() *key                { k.secret = true; return k }
 func (k *key) orZero() *key                { k.zeroOff = true; return k }
 func (k *key) least(n int64) *key          { k.low = n; return k }
+
+func (k *key) mustAgree() *key  { k.hosts = agreement.Agree; return k }
+func (k *key) mustDiffer() *key { k.hosts = agreement.Differ; return k }
+func (k *key) mustMeet() *key   { k.hosts = agreement.Meet; return k }
 
 func (k *key) onlyIn(m coherence.Mode) *key { k.onlyMode = m; return k }
 func (k *key) notIn(m coherence.Mode) *key  { k.exceptMode = m; return k }

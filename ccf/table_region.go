@@ -41,15 +41,15 @@ var memoryPolicies = []struct {
 // cacheKeys are the keys of a region's cacheattributes: JCS's engine.CompositeCacheAttributes, and
 // Lateral's own.
 var cacheKeys = []*key{
-	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
-	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Maximum elements in memory; 0 keeps none. The default is 100000 with a Mode, and -1 (no limit) in a Redis database."),
-	mine(scopeCache, "MaxBytes", tSize, "0", "Maximum bytes of keys and values in memory, not counting tags; 0 means no limit."),
+	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered).mustAgree(),
+	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Maximum elements in memory; 0 keeps none. The default is 100000 with a Mode, and -1 (no limit) in a Redis database.").mustAgree(),
+	mine(scopeCache, "MaxBytes", tSize, "0", "Maximum bytes of keys and values in memory, not counting tags; 0 means no limit.").mustAgree(),
 	mine(scopeCache, "Persist", tBool, "false", "Store the region in the state directory, so that it survives a stop of all nodes. The default is true for lateral run, unless both --service and --config are given.").
 		notIn(coherence.Invalidate),
 	mine(scopeCache, "PersistWait", tTime, "30s", "After all nodes have stopped, how long the first node to start waits for the others, which may have newer data.").least(0).
 		notIn(coherence.Exact),
 	mine(scopeCache, "Acks", tAcks, "0", "Peers that must hold a replicated value before a put succeeds: a number, all (at least one) or linked (those that keep up, as with Mode=ordered).").
-		notIn(coherence.Exact),
+		notIn(coherence.Exact).mustAgree(),
 	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for acknowledgements. With Acks=linked or Mode=ordered, the put then succeeds without the late peers.").least(1).
 		notIn(coherence.Exact),
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
@@ -65,10 +65,10 @@ var cacheKeys = []*key{
 		onlyIn(coherence.Exact),
 	mine(scopeCache, "Strict", tBool, "false",
 		"A removal returns only when no node serves the old value. For invalidated regions only; set it on all nodes or on none.").
-		notIn(coherence.Exact),
+		notIn(coherence.Exact).mustAgree(),
 	mine(scopeCache, "Lease", tTime, "2s", "How long a strict region is served without contact with its peers, and how long a removal may wait: 100ms to 1m. The shortest lease on an endpoint applies.").least(100).
 		notIn(coherence.Exact),
-	mine(scopeCache, "RespMap", tRespMap, "", "Redis databases and key prefixes of this region, such as 0,session:*."),
+	mine(scopeCache, "RespMap", tRespMap, "", "Redis databases and key prefixes of this region, such as 0,session:*.").mustAgree(),
 	mine(scopeCache, "RespNotify", tString, "", "Redis keyspace notifications, such as Egx; merged over all regions."),
 	row(scopeCache, gAll, "MemoryCacheName", tClass, "",
 		"Eviction class of JCS: LRU, LHMLRU, FIFO, MRU or SoftReference. The default keeps frequently used elements.").shown("org.apache.jcs.engine.memory.lru.LRUMemoryCache"),
@@ -78,10 +78,10 @@ var cacheKeys = []*key{
 	row(scopeCache, g13to3, "MaxMemoryIdleTimeSeconds", tSeconds, "7200", "The shrinker evicts elements after this idle time; -1 means never.").
 		or(g4, "MaxMemoryIdleTime", tISO, "PT2H"),
 	row(scopeCache, gAll, "MaxSpoolPerRun", tInt, "-1", "Maximum elements per run of the shrinker; -1 means no limit."),
-	row(scopeCache, gAll, "SpoolChunkSize", tInt, "2", "Number of elements evicted at once when the region exceeds MaxObjects."),
+	row(scopeCache, gAll, "SpoolChunkSize", tInt, "2", "Ignored: Lateral evicts only as many elements as necessary."),
 	row(scopeCache, g13to3, "DiskUsagePatternName", tWord, "SWAP", "SWAP writes to disk on eviction, UPDATE on every put. Also DiskUsagePattern in JCS 2 and 3.").
 		or(g4, "DiskUsagePattern", tWord, "SWAP").alias(g2to3, "DiskUsagePattern").of("SWAP", "UPDATE"),
-	row(scopeCache, g13to3, "UseLateral", tBool, "true", "Send puts to peers."),
+	row(scopeCache, g13to3, "UseLateral", tBool, "true", "Send puts to peers.").mustAgree(),
 	row(scopeCache, g13to3, "UseRemote", tBool, "true", "Use the remote tier."),
 	row(scopeCache, g13to3, "UseDisk", tBool, "true", "Write to disk on every put if the disk usage pattern is UPDATE."),
 	row(scopeCache, g13to3, "CacheName", tString, "", "Set by JCS itself.").or(g4, "cacheName", tString, "").
@@ -96,7 +96,7 @@ var elementKeys = []*key{
 	row(scopeElement, g13to3, "IdleTime", tSeconds, "-1", "Expire an element this many seconds after its last access; -1 means never.").
 		or(g4, "MaxIdleTime", tISO, "-1"),
 	row(scopeElement, gAll, "IsSpool", tBool, "true", "Elements may be written to disk."),
-	row(scopeElement, gAll, "IsLateral", tBool, "true", "Send values to peers. With false, peers receive only removals."),
+	row(scopeElement, gAll, "IsLateral", tBool, "true", "Send values to peers. With false, peers receive only removals.").mustAgree(),
 	row(scopeElement, gAll, "IsRemote", tBool, "true", "Elements may be written to a remote tier."),
 	row(scopeElement, g13to3, "Size", tInt, "0", "Informational."),
 	row(scopeElement, g2to3, "TimeFactorForMilliseconds", tLong, "1000", "Milliseconds per unit of MaxLife and IdleTime."),

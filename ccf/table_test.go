@@ -69,6 +69,9 @@ func other(k *key, sp spelling, g gen) string {
 	case tAcks:
 		return "all"
 	}
+	if k.name() == "ReconnectPorts" {
+		return k.example
+	}
 	return "7"
 }
 

@@ -48,13 +48,21 @@ groups:
           summary: "{{ $labels.instance }}: Certificate expired"
           description: "lateral status has the details. Why it matters: peers refuse new links with an expired certificate. What to do: renew the certificate in CertFile."
 
+      - alert: LateralClientPath
+        expr: lateral_health_problems{code="client-path"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Client port fails"
+          description: "lateral status has the details. Why it matters: Sentinel and Cluster clients are given that address, so they cannot fail over to NAME. What to do: on NAME, check the firewall with lateral doctor, and --bind and the --announce flags with lateral config show. If only clients can reach that address, start that host with --announce-check no."
+
       - alert: LateralClientsFull
         expr: lateral_health_problems{code="clients-full"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Too many clients"
-          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a connection leak with CLIENT LIST, or raise the limit on that host (the command asks for the value): lateral config set maxclients -."
+          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a connection leak with CLIENT LIST, or with INFO on the Sentinel port, which has the same limit. Or raise the limit on that host (the command asks for the value): lateral config set maxclients -."
 
       - alert: LateralClockRefused
         expr: increase(lateral_links_refused_clock_total[10m]) > 0
@@ -285,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Java node not connected"
-          description: "lateral status has the details. Why it matters: this node misses the puts and removals of that Java node, and may serve stale values. What to do: wait half a minute, in which this node announces a fresh port. Otherwise check the firewall, or restart the Java process. JCS 2 connects only to the nodes in its TcpServers."
+          description: "lateral status has the details. Why it matters: this node misses the puts and removals of that Java node, and may serve stale values. What to do: wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. JCS 2 connects only to the nodes in its TcpServers."
 
       - alert: LateralJavaUntold
         expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
@@ -449,6 +457,14 @@ groups:
           summary: "{{ $labels.instance }}: Limit reached"
           description: "lateral status has the details. Why it matters: writes that need more memory are refused. What to do: delete keys, or raise that limit on all hosts."
 
+      - alert: LateralRegionSplit
+        expr: lateral_health_problems{code="region-split"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Region split"
+          description: "lateral status has the details. Why it matters: what one node writes or removes is missing or stale on the other. What to do: give both nodes the same files and discovery settings, without TcpServers, and restart the changed node. If two services on one host belong to separate clusters, give them different values of ClusterName."
+
       - alert: LateralRegionUnwritable
         expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
         for: 1m
@@ -504,6 +520,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Old secret valid"
           description: "lateral status has the details. Why it matters: earlier invitations and removed hosts can still use the old secret. What to do: start, repair or upgrade that host, or remove it with lateral remove; the rotation then finishes by itself."
+
+      - alert: LateralSameIdentity
+        expr: lateral_health_problems{code="same-identity"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Cloned host"
+          description: "lateral status has the details. Why it matters: the value identifies a host, so commands, peers or clients may take one machine for the other. What to do: give each machine its own value, and restart it. The name of a host is its hostname, unless --host sets another."
 
       - alert: LateralSettingsDiffer
         expr: lateral_mesh_settings_differing > 0

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"lateral/internal/testutil/lab"
@@ -40,8 +41,8 @@ func newModifiedInstallation(t *testing.T) *installation {
 }
 
 // startBeside starts Lateral on the first host, and returns a function that kills it.
-func (x *installation) startBeside() (kill func()) {
-	cmd := x.Hosts[0].Command(needProgram(x.t), "run", "--beside", filepath.Join(x.etc, "groupware"))
+func (x *installation) startBeside(flags ...string) (kill func()) {
+	cmd := x.Hosts[0].Command(needProgram(x.t), append([]string{"run", "--beside", filepath.Join(x.etc, "groupware")}, flags...)...)
 	cmd.Env = x.env
 	p, err := x.Hosts[0].StartCmd(cmd)
 	x.check(err)
@@ -99,8 +100,17 @@ func TestOpenXchangeModifiedBuild(t *testing.T) {
 	x.await("lateral status", 0, "healthy")
 
 	// An outage after which the Java processes no longer redial.
+	// The firewall admits only the ports that the manual lists.
 	kill()
-	x.startBeside()
+	x.Hosts[0].Run("iptables", "-w", "-A", "INPUT", "-i", "eth0", "-p", "tcp", "--syn", "-m", "multiport", "!", "--dports", "57462,58849,57562,58949,57600:57639", "-j", "DROP")
+	// Without ReconnectPorts, Java is not sent to any other port, which would delay its own links.
+	kill = x.startBeside()
+	x.want("lateral mesh --wait 35s --nodes 4", 1, "has not connected")
+	if rules := x.Hosts[0].Run("iptables", "-w", "-v", "-S", "INPUT"); !strings.Contains(rules, "-c 0 0 -j DROP") {
+		t.Errorf("firewall rules with counters = %s, want no dropped connection", rules)
+	}
+	kill()
+	x.startBeside("-D", "jcs.auxiliary.LTCP.attributes.ReconnectPorts=57600-57619", "-D", "jcs.auxiliary.SessionLTCP.attributes.ReconnectPorts=57620-57639")
 	x.await("lateral mesh", 1, "has not connected…mesh incomplete")
 	x.want("lateral status", 1, "has not connected")
 	x.want("lateral mesh --wait 90s --nodes 3", 0, "mesh complete")

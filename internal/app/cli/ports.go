@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
@@ -44,6 +45,8 @@ type portUse struct {
 	At       string `json:"at"` // file and line
 }
 
+const reconnectUse = "Java nodes that reconnect"
+
 var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.Sentinel: "Sentinel clients", preflight.Cluster: "Cluster clients",
 	preflight.HTTP: "HTTP API and dashboard", preflight.Metrics: "metrics and probes"}
 
@@ -76,8 +79,9 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 		return s.Out.JSON(uses)
 	}
 	t := &console.Table{Head: []string{"service", "endpoint", "protocol", "address", "port", "use", "at"}, Right: map[int]bool{4: true}}
-	for _, u := range uses {
-		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
+	uses, ports := foldRanges(uses)
+	for i, u := range uses {
+		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, ports[i], u.Use, u.At)
 	}
 	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.NounsOf(v.Config) == textfmt.JCS }) {
 		// Redis users do not know the term endpoint. Rename the column rather than dropping it,
@@ -93,10 +97,26 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
+// foldRanges keeps one entry for the ReconnectPorts of each endpoint, and returns the port or the range
+// of each remaining entry as text. The JSON output lists every port, because scripts expect a number.
+func foldRanges(uses []portUse) (folded []portUse, ports []string) {
+	for _, u := range uses {
+		if last := len(folded) - 1; last >= 0 && u.Use == reconnectUse && folded[last].Use == reconnectUse && folded[last].Endpoint == u.Endpoint {
+			ports[last] = ccf.PortRange{First: folded[last].Port, Last: u.Port}.String()
+			continue
+		}
+		folded, ports = append(folded, u), append(ports, strconv.Itoa(u.Port))
+	}
+	return folded, ports
+}
+
 func portsOf(service string, a ccf.Auxiliary) (out []portUse) {
 	l := a.Lateral
 	if l.Receive {
 		out = append(out, portUse{service, a.Name, "tcp", cmp.Or(l.TcpListenerHost, "*"), l.TcpListenerPort, "links from peers", ccffiles.Position(a, "TcpListenerPort").String()})
+	}
+	for i := range l.ReconnectPorts.Len() {
+		out = append(out, portUse{service, a.Name, "tcp", cmp.Or(l.TcpListenerHost, "*"), l.ReconnectPorts.First + i, reconnectUse, ccffiles.Position(a, "ReconnectPorts").String()})
 	}
 	if l.UdpDiscoveryEnabled {
 		out = append(out, portUse{service, a.Name, "udp", l.UdpDiscoveryAddr.String(), l.UdpDiscoveryPort, "discovery by multicast", ccffiles.Position(a, "UdpDiscoveryPort").String()})

@@ -179,7 +179,9 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	mc.Rejected, mc.Refused, mc.MemoryChanged = e.Net.Reject, e.RefusedAt, n.local.Limiter.Wake
 	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.ProbeFrame
 	mc.Keys, mc.Rotates = e.keyCount, e.Net.Rotates()
-	mc.Settings = e.Settings().Bounded()
+	settings := e.Settings()
+	settings.Profile = n.ownProfile()
+	mc.Settings = settings.Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil
 	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, func() []string { return n.exact.ActiveRegions(&e.Net) }

@@ -86,6 +86,7 @@ type Node struct {
 	persistence persistence
 	flushes     *flushed.Keeper // saves flushed data for recovery; nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
+	profile     atomic.Pointer[cache.Profile]             // caches ownProfile
 	access      atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess
 
 	stop context.CancelFunc

@@ -86,7 +86,7 @@ func TestSettingsAreCompared(t *testing.T) {
 		"private region of another application": {one: replicate, two: regionLines("Mode=local") + other, service: "shop", remark: "Mode is local"},
 		"no Redis clients":                      {one: replicate, two: replicate, mapOne: mapped},
 		"witness":                               {one: regionLines("Mode=exact MaxObjects=10") + other, two: regionLines("Mode=exact Witness=true"), mapOne: mapped, mapTwo: unmapped},
-		"only sends":                            {one: replicate, two: regionLines("Mode=replicate MaxObjects=0") + "jcs.auxiliary.LTCP.attributes.Receive=false\n", remark: "MaxObjects is 0"},
+		"only sends":                            {one: replicate, two: regionLines("Mode=replicate MaxObjects=0") + "jcs.auxiliary.LTCP.attributes.Receive=false\n", service: "sender", remark: "MaxObjects is 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

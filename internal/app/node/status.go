@@ -46,7 +46,7 @@ func (n *Node) Status() cache.Status {
 		status.Unwritable = cmp.Or(r.ModeRefusal(), abandonedImport(r), unwritable())
 		st.Regions = append(st.Regions, status)
 	}
-	st.Databases = n.regions.byDatabase
+	st.Databases, st.Profiles = n.regions.byDatabase, n.profiles()
 	st.Memory, st.Order = n.Memory(), n.replicationStatus()
 	st.Persistence = n.persistenceStatus()
 	st.Backup, st.Overridden = n.archive.Load().Status(), n.overridden()

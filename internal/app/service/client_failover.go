@@ -214,6 +214,7 @@ func (v *service) announcement() topology.Config {
 		Replicator: node.OfNode(v.node).Replicator(), Cluster: o.redis.Get(setting.ClusterEnabled).Text == "yes",
 		Accepts:       func() bool { return !v.loadsRedisData.Load() },
 		AcceptsRemote: func() bool { return v.failoverObstacle() == "" },
+		Avoid:         v.paths.Avoids,
 		OnLinkIP:      func(ip netip.Addr) { v.linkIPNotServed.Store(!o.listensOnFamilyOf(ip)) },
 	}
 	// The announced address may have both a plain port and a TLS port.

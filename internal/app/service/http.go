@@ -49,6 +49,7 @@ func (v *service) closeHTTP() {
 func (v *service) access() (a cache.ClientAccess) {
 	if server := v.resp.Load(); server != nil {
 		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
+		a.PathFailures = v.paths.Failures()
 	}
 	if v.http.auth == nil {
 		for _, ln := range v.http.lns {

@@ -87,6 +87,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
 	e.watchFiles(ctx, g, v.log)
+	g.Go(func() error { v.checkClientPaths(ctx); return nil })
 	files := v.options.respListeners()
 	g.Go(func() error {
 		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)

@@ -28,6 +28,8 @@ type Settings struct {
 	Kind string `json:"kind,omitempty"`
 	// Light is true for a light host, which caches only the database keys that it reads.
 	Light bool `json:"light,omitempty"`
+	// Profile describes the whole node. It is nil in releases up to ac8f50ed.
+	Profile *cache.Profile `json:"profile,omitempty"`
 }
 
 // RegionSettings are the settings of one region. A zero Setting has its default.
@@ -39,6 +41,7 @@ type RegionSettings struct {
 	Strict     cache.Setting `json:"strict,omitzero"`
 	TTL        cache.Setting `json:"lifetime,omitzero"`
 	Persist    cache.Setting `json:"persist,omitzero"`
+	Puts       cache.Setting `json:"puts,omitzero"` // whether a put invalidates; zero in other modes, and up to release ac8f50ed
 	Witness    bool          `json:"witness,omitempty"`
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
 }
@@ -51,10 +54,13 @@ const (
 )
 
 // Bounded returns s if it fits into a hello. Otherwise it leaves out the region settings, and peers
-// then compare only the region modes, as they do for older releases. It returns nil if the rest is
-// still too large.
+// then compare only the region modes, as they do for older releases. The profile is left out next.
+// It returns nil if the rest is still too large.
 func (s *Settings) Bounded() *Settings {
-	for _, part := range []*Settings{s, {Databases: s.Databases, Kind: s.Kind, Light: s.Light}} {
+	withoutRegions, least := *s, *s
+	withoutRegions.Regions = nil
+	least.Regions, least.Profile = nil, nil
+	for _, part := range []*Settings{s, &withoutRegions, &least} {
 		text, _ := json.Marshal(part) // strings and maps of them cannot fail
 		if len(text) <= maxSettings {
 			return part
@@ -112,6 +118,7 @@ func (m *Mesh) differences(l *Link) []cache.SettingDifference {
 func compareSettings(here, there *endpointSettings) []cache.SettingDifference {
 	list := compareDatabases(here, there)
 	for _, name := range sortedKeys(here.Regions, here.modes) {
+		list = append(list, comparePuts(name, here, there)...)
 		if name != "" {
 			list = append(list, compareRegion(name, here, there)...)
 		}
@@ -217,6 +224,17 @@ func compareRegion(name string, here, there *endpointSettings) (list []cache.Set
 	return list
 }
 
+// comparePuts reports a region, or jcs.default, in which a put invalidates on only one of two nodes.
+// Services with different names may differ on purpose: one only loads values, and the other changes them.
+func comparePuts(name string, here, there *endpointSettings) []cache.SettingDifference {
+	a, b := here.Regions[name].Puts, there.Regions[name].Puts
+	if a.Value == b.Value || a.Value == "" || b.Value == "" || here.service != there.service || !here.receives || !there.receives {
+		return nil
+	}
+	return []cache.SettingDifference{{Region: cmp.Or(name, "jcs.default"), Key: "the effect of a put (IsLateral, UseLateral, IssueRemoveOnPut)",
+		Here: a, There: b, Effect: "after a put on one host, the other host serves the old value"}}
+}
+
 // modeEffect describes the consequence of two nodes using different modes for a region, or returns
 // "" if it is harmless.
 func modeEffect(a, b coherence.Mode, here, there *endpointSettings) string {
@@ -244,4 +262,12 @@ func limitEffect(mode coherence.Mode, tiered bool) string {
 		return "the host with the smaller limit evicts keys that others still serve"
 	}
 	return ""
+}
+
+// Profile returns the peer's profile, or nil if the peer has sent none.
+func (l *Link) Profile() *cache.Profile {
+	if l.peerHello.Settings == nil {
+		return nil
+	}
+	return l.peerHello.Settings.Profile
 }

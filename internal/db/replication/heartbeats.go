@@ -51,6 +51,7 @@ type State struct {
 
 	Tier    Tier    `json:"tier,omitzero"`
 	Contact Contact `json:"contact,omitzero"`
+	Paths   string  `json:"paths,omitempty"` // see PathReport
 
 	// The next two fields are zero except on the primary.
 	EpochNumber uint64 `json:"claim,omitempty"`  // the number of the epoch's first view

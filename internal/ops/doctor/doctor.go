@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"lateral/internal/ops/health"
 )
 
 // DefaultTimeout is the default time limit of each check. It is long enough to hear a neighbour
@@ -54,6 +56,10 @@ type Port struct {
 	// ForClients marks a port for clients. Peers do not connect to it, and systemd may hold it for
 	// socket activation.
 	ForClients bool
+	// Announced marks a port for clients to which Sentinel or Cluster clients on other hosts are sent.
+	Announced bool
+	// Last is the last port of a range that begins at Port. It is 0 for a single port.
+	Last uint16
 }
 
 // A Neighbour is another node whose announcement was received.
@@ -78,6 +84,8 @@ func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" }
 type Options struct {
 	Groups []Group
 	Ports  []Port
+	// ReconnectPorts are the ranges that are offered to Java nodes. They are opened only when needed.
+	ReconnectPorts []Port
 	// OwnPIDs are the processes of the running services, which are allowed to hold the ports.
 	OwnPIDs []int
 	// Neighbours listens for announcements and returns the nodes that it heard, at the latest when
@@ -132,7 +140,12 @@ func runAll(ctx context.Context, checks []Check) Report {
 			all = append(all, f)
 		}
 	}
-	return newReport(checks, all)
+	r := newReport(checks, all)
+	// If no other host was heard, all other findings describe only this host, so say that first.
+	if i := slices.IndexFunc(all, func(f Finding) bool { return f.Code == health.NoOtherHost && f.Because == "" }); i > 0 {
+		r.Findings = slices.Concat(all[i:i+1], all[:i], all[i+1:])
+	}
+	return r
 }
 
 // deadlineGrace is the extra time that a check gets after the deadline to return its partial
@@ -182,7 +195,7 @@ func buildChecks(o Options, m machine) []Check {
 	if len(o.Ports) > 0 {
 		checks = append(checks, Check{Name: "listener-ports", Run: s.checkPorts})
 	}
-	if slices.ContainsFunc(o.Ports, func(p Port) bool { return !p.ForClients }) {
+	if slices.ContainsFunc(o.Ports, func(p Port) bool { return !p.ForClients || p.Announced }) {
 		checks = append(checks, Check{Name: "packet-filter", Run: s.checkPacketFilter})
 	}
 	if len(o.Groups) > 0 {

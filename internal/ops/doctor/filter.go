@@ -104,12 +104,13 @@ func droppingChains(ruleset string) (out []nftChain) {
 // An allowRule describes traffic that a packet filter should accept. It is as narrow as possible,
 // so that a port that is opened for members stays closed to everything else.
 type allowRule struct {
-	dev   string       // the interface; "" matches any
-	from  netip.Prefix // the source network; zero matches any
-	to    netip.Addr   // the destination, a group or a member; zero matches any
-	proto string       // udp, tcp
-	port  uint16
-	out   bool // the rule is for outgoing instead of incoming packets
+	dev      string       // the interface; "" matches any
+	from     netip.Prefix // the source network; zero matches any
+	to       netip.Addr   // the destination, a group or a member; zero matches any
+	proto    string       // udp, tcp
+	port     uint16
+	lastPort uint16 // the end of a range that begins at port; 0 for a single port
+	out      bool   // the rule is for outgoing instead of incoming packets
 }
 
 // allowCommands returns the shell commands that add t to the packet filters that this machine uses.
@@ -138,7 +139,7 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 		if t.to.IsValid() {
 			to = t.to.WithZone("").String()
 		}
-		return []string{strings.Join(append(words, fmt.Sprintf("to %s port %d proto %s", to, t.port, t.proto)), " ")}
+		return []string{strings.Join(append(words, fmt.Sprintf("to %s port %s proto %s", to, t.ports(":"), t.proto)), " ")}
 	}
 	f = f.forFamily(t.isIPv6())
 	// Without a front end, every chain that may drop the packet needs its own rule.
@@ -154,6 +155,14 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 		commands = append(commands, t.iptablesCommand())
 	}
 	return commands
+}
+
+// ports formats the port, or the range with the separator that a firewall expects.
+func (t allowRule) ports(separator string) string {
+	if t.lastPort == 0 {
+		return fmt.Sprint(t.port)
+	}
+	return fmt.Sprint(t.port, separator, t.lastPort)
 }
 
 func (t allowRule) hook() string {
@@ -189,7 +198,7 @@ func (t allowRule) firewalldRule() string {
 	if t.to.IsValid() {
 		words = append(words, fmt.Sprintf(`destination address="%s"`, t.to.WithZone("")))
 	}
-	return strings.Join(append(words, fmt.Sprintf(`port port="%d" protocol="%s" accept`, t.port, t.proto)), " ")
+	return strings.Join(append(words, fmt.Sprintf(`port port="%s" protocol="%s" accept`, t.ports("-"), t.proto)), " ")
 }
 
 func (t allowRule) nftCommand(c nftChain) string {
@@ -207,7 +216,7 @@ func (t allowRule) nftCommand(c nftChain) string {
 	if t.to.IsValid() {
 		words = append(words, ip, "daddr", t.to.WithZone("").String())
 	}
-	return strings.Join(append(words, t.proto, "dport", fmt.Sprint(t.port), "accept"), " ")
+	return strings.Join(append(words, t.proto, "dport", t.ports("-"), "accept"), " ")
 }
 
 func (t allowRule) iptablesCommand() string {
@@ -224,7 +233,7 @@ func (t allowRule) iptablesCommand() string {
 	if t.to.IsValid() {
 		words = append(words, "-d", t.to.WithZone("").String())
 	}
-	return strings.Join(append(words, "-p", t.proto, "--dport", fmt.Sprint(t.port), "-j ACCEPT"), " ")
+	return strings.Join(append(words, "-p", t.proto, "--dport", t.ports(":"), "-j ACCEPT"), " ")
 }
 
 // iptablesProgram returns iptables or ip6tables, whichever handles the address family of g.

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// checkPacketFilter checks whether this host's packet filter lets other hosts connect to the peer
+// checkPacketFilter checks whether this host's packet filter lets other hosts connect to its
 // ports, as far as that can be determined from its rules.
 func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 	fs, all := s.filters()
@@ -19,34 +19,60 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 		return []Finding{{Saw: "the packet filter's rules are not readable: as root, lateral doctor checks whether they block peers"}}
 	}
 	var out []Finding
-	for _, p := range s.Ports {
-		if p.Addr.IsLoopback() || p.ForClients {
+	for _, p := range slices.Concat(s.Ports, s.ReconnectPorts) {
+		if p.Addr.IsLoopback() {
 			continue
 		}
-		// Evaluate the rules for a simulated new connection to the port.
-		dev := s.inboundInterface(p.Service)
-		sources := s.peerSources(ctx, p.Service)
-		where, v, blocked := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: p.Port}, p.Addr, sources)
-		f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}, Saw: fmt.Sprintf("no packet filter rule is known to block TCP port %d", p.Port)}
-		switch v {
-		case verdictUnknown:
-			f.Saw = fmt.Sprintf("whether the packet filter (%s) allows TCP port %d depends on conditions such as the source", where, p.Port)
-		case verdictDrop:
-			f.Severity = Warning
-			f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %d%s", where, p.Port, inParens(p.At))
-			f.Why = "peers can't connect to this host; a link comes up only where this host can connect to them"
-			// Open the port only to the networks that peers connect from.
-			for _, from := range blocked {
-				f.Run = append(f.Run, fs.allowCommands(allowRule{dev: from.dev, from: from.net, proto: "tcp", port: p.Port})...)
-			}
-			f.Do = "allow TCP from the peers only; lateral ports lists the ports"
-			if len(f.Run) > 0 {
-				f.Do = "lateral ports lists all ports; add a rule for each other network with peers; " + fs.persistRules(f.Run)
-			}
+		// A port for clients may be closed on purpose, unless clients on other hosts are sent to it.
+		f := s.checkFilterOfPort(ctx, fs, p)
+		if !p.ForClients || p.Announced {
+			out = append(out, f)
+		} else if f.Severity != Ok {
+			out = append(out, Finding{About: f.About, Saw: f.Saw + ", so only clients on this host can use it"})
 		}
-		out = append(out, f)
 	}
 	return out
+}
+
+// checkFilterOfPort evaluates the rules for a simulated new connection to a port, or to each port of a
+// range.
+func (s *hostChecker) checkFilterOfPort(ctx context.Context, fs packetFilters, p Port) Finding {
+	dev, sources := s.inboundInterface(p.Service), s.peerSources(ctx, p.Service)
+	where, v, blocked := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: p.Port}, p.Addr, sources)
+	for port := p.Last; port > p.Port && v != verdictDrop; port-- {
+		chain, verdict, networks := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: port}, p.Addr, sources)
+		if verdict.isWorseThan(v) {
+			where, v, blocked = chain, verdict, networks
+		}
+	}
+	rule := allowRule{proto: "tcp", port: p.Port, lastPort: p.Last}
+	ports := rule.ports("-")
+	f := Finding{About: []string{"tcp/" + ports}, Saw: "no packet filter rule is known to block TCP port " + ports, Incidental: p.ForClients || p.Last != 0}
+	if v == verdictUnknown {
+		f.Saw = fmt.Sprintf("whether the packet filter (%s) allows TCP port %s depends on conditions such as the source", where, ports)
+	}
+	if v != verdictDrop {
+		return f
+	}
+	f.Severity = Warning
+	f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %s%s", where, ports, inParens(p.At))
+	f.Why = "peers can't connect to this host; a link comes up only where this host can connect to them"
+	f.Do = "allow TCP from the peers only; lateral ports lists the ports"
+	switch {
+	case p.ForClients:
+		f.Why, f.Do = "Sentinel and Cluster clients cannot fail over to this host", "allow TCP from the clients and the other hosts; lateral ports lists the ports"
+	case p.Last != 0:
+		f.Why = "these are ReconnectPorts; a Java node that dials a blocked one also delays its changes to other Java nodes"
+	}
+	// Open the port only to the networks that peers connect from.
+	for _, from := range blocked {
+		rule.dev, rule.from = from.dev, from.net
+		f.Run = append(f.Run, fs.allowCommands(rule)...)
+	}
+	if len(f.Run) > 0 {
+		f.Do = "lateral ports lists all ports; add a rule for each other network with peers; " + fs.persistRules(f.Run)
+	}
+	return f
 }
 
 // evaluateForPeers predicts the fate of the packet k for each IP version that peers use, and returns

@@ -61,6 +61,8 @@ type Finding struct {
 	// About lists the subjects of the finding, such as interfaces, groups and ports. A cause hides
 	// a consequence only if they share a subject. An empty list matches every subject.
 	About []string `json:"about,omitempty"`
+	// Incidental marks a problem that stops no packets, such as a missing secret. It hides no finding.
+	Incidental bool `json:"-"`
 	// Because is the name of the check whose finding explains this one. If it is set, the finding
 	// is neither printed nor counted in the exit code.
 	Because string `json:"because,omitempty"`
@@ -111,7 +113,7 @@ func newReport(checks []Check, findings []Finding) Report {
 		// A cause must come from a check that f's check depends on, be at least as severe, and
 		// share a subject with f.
 		for _, c := range findings {
-			if c.Severity >= f.Severity && above[f.Check][c.Check] && sharesSubject(c.About, f.About) {
+			if c.Severity >= f.Severity && !c.Incidental && above[f.Check][c.Check] && sharesSubject(c.About, f.About) {
 				f.Because = c.Check
 				break
 			}

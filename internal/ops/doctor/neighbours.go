@@ -5,10 +5,12 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
 )
 
 // checkNeighbours listens for other nodes with Options.Neighbours, and reports which were heard. It
@@ -61,7 +63,7 @@ const listenLonger = "\nMembers with another secret or cluster name do not answe
 // explainNoNeighbours turns f into the warning that no member on another host was heard, with the
 // most likely cause. near is the number of members heard on this host.
 func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near int) {
-	f.Severity = Warning
+	f.Severity, f.Code = Warning, health.NoOtherHost
 	f.Saw = fmt.Sprintf("no peer on another host was heard (%d on this one)", near)
 	f.Why = "if there are others, their packets don't arrive here"
 	f.Do = "run lateral doctor on the other hosts too; check that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
@@ -85,6 +87,7 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 	}
 	switch len(clusters) {
 	case 0:
+		f.Do = s.otherInterfacesRemedy() + f.Do
 	case 1:
 		f.Why = "peers must have the same ClusterName; nothing is exchanged with other clusters"
 		f.Do = "only if they are meant to be one cluster"
@@ -93,6 +96,31 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 		f.Why = "all peers of a cluster have the same name (attribute ClusterName)"
 		f.Do = "if one of them is meant, set ClusterName to it: " + strings.Join(clusters, ", ")
 	}
+}
+
+// otherInterfacesRemedy lists the interfaces that discovery does not use, each with the command that
+// selects it. It returns "" if there are none.
+func (s *hostChecker) otherInterfacesRemedy() string {
+	var lines []string
+	for _, group := range s.groupAddrs() {
+		used := s.usedInterfaces(group)
+		for _, i := range s.ifs {
+			addr := slices.IndexFunc(i.Addrs, func(p netip.Prefix) bool { return p.Addr().Is4() == group.Is4() })
+			if i.Loopback || !i.Up || addr < 0 || slices.Contains(used, i.Name) {
+				continue
+			}
+			commands, _ := s.routeRemedy(group, i.Name)
+			if !s.usesKernelRoute(group) {
+				commands = s.setCommands(group, "Interface", i.Name)
+			}
+			if len(commands) == 0 {
+				commands = []string{"set Interface=" + i.Name + " in the ccf"}
+			}
+			lines = append(lines, fmt.Sprintf("discovery uses %s; if the other hosts are on %s (%s):\n    %s\n",
+				strings.Join(used, ", "), i.Name, i.Addrs[addr], strings.Join(commands, "\n    ")))
+		}
+	}
+	return strings.Join(distinct(lines), "")
 }
 
 // dnsPeersRemedy returns text to append to a remedy, with the commands that switch the services

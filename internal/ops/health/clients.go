@@ -3,9 +3,11 @@
 package health
 
 import (
+	"fmt"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // Codes of conditions that are based on the errors returned to Redis clients. Because they count
@@ -23,7 +25,7 @@ var clientConditions = []*Condition{
 		Code: ClientsFull, Level: Failure, Topic: TopicSpeed, Headline: "Too many clients", Sampled: true, Linger: refusalLinger, Delay: time.Minute,
 		Sentence: "{subject} refuses connections; maxclients is {value}",
 		Why:      "new clients cannot connect",
-		Remedy:   "look for a connection leak with CLIENT LIST, or raise the limit on that host (the command asks for the value):\n    lateral config set maxclients -",
+		Remedy:   "look for a connection leak with CLIENT LIST, or with INFO on the Sentinel port, which has the same limit. Or raise the limit on that host (the command asks for the value):\n    lateral config set maxclients -",
 	},
 	{
 		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
@@ -44,6 +46,32 @@ var clientConditions = []*Condition{
 			}
 		}),
 	},
+	{
+		Code: "client-path", Level: Failure, Topic: TopicMesh, Headline: "Client port fails", Delay: time.Minute,
+		Sentence: "{node} cannot use {value}",
+		Why:      "Sentinel and Cluster clients are given that address, so they cannot fail over to {subject}",
+		Remedy: "on {subject}, check the firewall with lateral doctor, and --bind and the --announce flags with lateral config show. " +
+			"If only clients can reach that address, start that host with --announce-check no",
+		Find: findPathFailures(false),
+	},
+	{
+		Code: "client-path-unknown", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Client port untested", Only: InMesh | InOverview | InDoctor,
+		Sentence: "{node} cannot test {value}",
+		Why:      "no host reaches an announced address. That is usual behind NAT, but then a wrong address goes unnoticed",
+		Remedy:   "try the address from a client's machine. If it works there, start the hosts with --announce-check no",
+		Find:     findPathFailures(true),
+	},
+}
+
+func findPathFailures(behindNAT bool) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		for _, f := range n.Access.PathFailures {
+			if f.BehindNAT == behindNAT {
+				report(Problem{Subject: f.Host, Key: f.Port, Elsewhere: true,
+					Value: fmt.Sprintf("the %s port that %s announces, %s: %s", f.Port, textfmt.Host(f.Host), f.Address, f.Cause)})
+			}
+		}
+	})
 }
 
 // RefusalCodes are the Redis error prefixes that indicate a problem with the cluster, as opposed to

@@ -21,6 +21,8 @@ type Cluster struct {
 
 	// links caches the result of Links.
 	links *cache.MeshStatus
+	// comparison caches the result of compareProfiles.
+	comparison *comparison
 }
 
 // Of returns a Cluster for the given node statuses.

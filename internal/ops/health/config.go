@@ -16,12 +16,12 @@ import (
 
 var configConditions = []*Condition{
 	{
-		Code: "config-differs", Level: Warning, Topic: TopicAgreement, Headline: "Hosts differ", Delay: 15 * time.Minute,
+		Code: configDiffers, Level: Warning, Topic: TopicAgreement, Headline: "Hosts differ", Delay: 15 * time.Minute,
 		Sentence:  "{value}",
 		Why:       "replies or access depend on which host a client connects to, or on which host is the primary",
 		Remedy:    "give all hosts the same flags and redis.conf, or set one value for the cluster (the command asks for it):\n    lateral config set {arg} -",
 		RemedyFor: remedyForDifference,
-		Find:      findConfig(false),
+		Find:      allOf(findConfig(false), compared(configDiffers)),
 	},
 	{
 		Code: "takeover-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Takeover waits differ", Delay: 15 * time.Minute,

@@ -28,6 +28,7 @@
 //
 //   - condition.go: the table and the fields of a row.
 //   - hosts.go: typical rows, with their Find functions.
+//   - compare.go: how the settings and regions of two nodes are compared.
 //   - problem.go: how a row and the facts become a message.
 //   - report.go: what one host reports.
 //   - evaluate.go: how the reports become one verdict.

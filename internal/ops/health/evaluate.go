@@ -219,7 +219,7 @@ func Join(all []Status, more ...Problem) Status {
 		// comes from the host itself.
 		known := len(s.Hosts)
 		for _, h := range part.Hosts {
-			at := slices.IndexFunc(s.Hosts[:known], func(o Host) bool { return o.Name == h.Name })
+			at := slices.IndexFunc(s.Hosts[:known], h.isSame)
 			switch {
 			case at < 0:
 				s.Hosts = append(s.Hosts, h)

@@ -31,7 +31,7 @@ var javaConditions = []*Condition{
 		Only:     InMesh | InOverview | InAlerts, // the doctor has its own check, jcs-nodes
 		Sentence: "the Java node at {value} has not connected to {node}, and sends it no changes",
 		Why:      "this node misses the puts and removals of that Java node, and may serve stale values",
-		Remedy: "wait half a minute, in which this node announces a fresh port. Otherwise check the firewall, or restart the Java process. " +
+		Remedy: "wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. " +
 			"JCS 2 connects only to the nodes in its TcpServers",
 		Find: findUnconnectedJava(true),
 	},

@@ -13,13 +13,14 @@ import (
 
 // Codes of conditions of links.
 const (
-	Incomplete = "incomplete"
-	Down       = "down"
-	Stalled    = "stalled"
-	Apart      = "apart"
-	Behind     = "behind"
-	Slow       = "slow"
-	Excluded   = "excluded"
+	Incomplete  = "incomplete"
+	Down        = "down"
+	Stalled     = "stalled"
+	Apart       = "apart"
+	Behind      = "behind"
+	Slow        = "slow"
+	Excluded    = "excluded"
+	NoOtherHost = "no-other-host"
 )
 
 const linkWhy = "changes are not delivered between the ends of a missing link"
@@ -50,6 +51,14 @@ var linkConditions = []*Condition{
 		Why:      "discovery finds only the nodes of that host, so the other hosts miss its changes",
 		Remedy:   "add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
 		Find:     EachNode(findMissingRoute), Delay: time.Minute,
+	},
+	{
+		Code: NoOtherHost, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No other host",
+		Only:     InOverview, // mesh and doctor say it in their own words
+		Sentence: "{node} has heard no other host",
+		Why:      "if there are other hosts, it exchanges no changes with them",
+		Remedy:   "if there should be others, find the cause:\n    lateral doctor",
+		Find:     EachNode(findAlone),
 	},
 	{
 		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,

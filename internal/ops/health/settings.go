@@ -25,7 +25,7 @@ var settingConditions = []*Condition{
 		Sentence: "{value}",
 		Why:      "clients get different answers from these hosts",
 		Remedy:   "give all hosts the same value, and restart the changed hosts one at a time; a reload does not apply it",
-		Find:     findSettings,
+		Find:     allOf(findSettings, compared(cache.FaultSettings)),
 		Delay:    15 * time.Minute, Alert: Alert{"LateralSettingsDiffer", "lateral_mesh_settings_differing > 0",
 			"{{ $labels.instance }} and its peers differ in {{ $value }} settings",
 			"Clients get different answers from them. lateral status shows the configuration lines."},

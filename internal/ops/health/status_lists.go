@@ -17,7 +17,7 @@ import (
 func hostsOf(n *cache.Status, reports []Report) []Host {
 	hosts := listedHosts(n)
 	add := func(h Host) {
-		same := func(o Host) bool { return o.Name == h.Name || o.Address == h.Name }
+		same := func(o Host) bool { return o.isSame(h) || o.Address == h.Name }
 		if !slices.ContainsFunc(hosts, same) {
 			hosts = append(hosts, h)
 		}
@@ -29,12 +29,9 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 	}
 	// Add the peers that are not in the member list. Linked peers come first, so that any member
 	// added afterwards is one without a link.
-	for _, e := range n.Endpoints {
-		for _, l := range e.Links {
-			add(Host{Name: processName(l.To), Address: l.To.Addr, Role: "peer", State: StateLinked})
-		}
+	for _, h := range linkedHosts(n) {
+		add(h)
 	}
-	add(Host{Name: nodeName(n), Self: true, Role: "peer", State: StateLinked})
 	for _, e := range n.Endpoints {
 		for _, m := range e.Members {
 			h := Host{Name: processName(MemberParty(m)), Address: m.Addr, Role: "peer", State: cache.HostMissing}
@@ -68,6 +65,34 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 	for i := range hosts {
 		hosts[i].Lag = writer.Delays[hosts[i].Name].Milliseconds()
 		hosts[i].Phase = hosts[i].StateText()
+	}
+	return hosts
+}
+
+// isSame reports whether two entries describe one host. Peers with the same name differ in their ID.
+func (h Host) isSame(o Host) bool {
+	twins := h.Role == "peer" && o.Role == "peer" && h.ID != "" && o.ID != "" && h.ID != o.ID
+	return h.Name == o.Name && !twins
+}
+
+// linkedHosts returns an entry for each link of n, and one for n itself. Only processes that share
+// their name with another process get an ID.
+func linkedHosts(n *cache.Status) (hosts []Host) {
+	for i := range n.Endpoints {
+		for _, l := range n.Endpoints[i].Links {
+			// The link's own address has a random port if the peer has dialled.
+			m := memberOf(&n.Endpoints[i], l.PeerID)
+			if l.Protocol != "mesh" {
+				m = cache.Member{}
+			}
+			hosts = append(hosts, Host{Name: processName(l.To), ID: m.Node, Address: cmp.Or(m.Addr, l.To.Addr), Role: "peer", State: StateLinked})
+		}
+	}
+	hosts = append(hosts, Host{Name: nodeName(n), ID: n.Node, Self: true, Role: "peer", State: StateLinked})
+	for i, h := range hosts {
+		if !slices.ContainsFunc(hosts, func(o Host) bool { return o.Name == h.Name && !o.isSame(h) }) {
+			hosts[i].ID = ""
+		}
 	}
 	return hosts
 }

@@ -60,6 +60,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	// the other hosts.
 	case listed && primaryOf(n.Order) == "":
 		s.Restart = false
+	case !s.Restart && onlyCaches(n): // a cache is not expected to survive a restart
 	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
 	case listed && !votesOf(n.Order).canStoreMajority():
@@ -74,6 +75,12 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 		s.Text = append(s.Text, "It survives a restart of all hosts.")
 	}
 	return s
+}
+
+// onlyCaches reports whether a node has only cache regions, and keeps none of them in files.
+func onlyCaches(n *cache.Status) bool {
+	isExact := func(r cache.RegionStatus) bool { return r.Exact != nil }
+	return n.Order == nil && n.Persistence == nil && len(n.Databases) == 0 && !slices.ContainsFunc(n.Regions, isExact)
 }
 
 // limitTo reduces s to the failures that both s and o survive, and adds o's sentences.
@@ -161,7 +168,10 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 	}
 	// A partition loses no writes if no host takes over automatically (TakeoverAfter is 0). A host
 	// that has no member list yet does not know that setting, and so promises nothing.
-	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0}
+	// A witness never takes over, so a split brain also needs two hosts with data.
+	dataHosts := len(slices.DeleteFunc(slices.Clone(o.Hosts), func(h cache.HostStatus) bool { return h.Witness }))
+	maySplit := o.TakeoverAfter != 0 && dataHosts != 1
+	s := Survival{Split: !maySplit && len(o.Hosts) > 0}
 	var text string
 	switch spare := min(heirs, votes.spare(), upcomingVotes(o).spare()); {
 	case primary == "":
@@ -189,7 +199,7 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 	}
 	s.Text = []string{text}
 	switch {
-	case o.TakeoverAfter != 0:
+	case maySplit:
 		s.Text = append(s.Text, fmt.Sprintf("After a network partition of over %v, one host's writes are discarded; a witness or a third host with all keys prevents that.", o.TakeoverAfter))
 	case len(o.Hosts) > 1:
 		s.Text = append(s.Text, "It survives a network partition: at most one side accepts writes.")

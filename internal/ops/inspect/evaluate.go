@@ -24,9 +24,10 @@ func (r *Report) Evaluate(ctx context.Context) {
 	}
 	all.Wait()
 	var given []health.Status
-	// The services do not know about --nodes, so carry over TooFewNodes from this report. A service
-	// that does not answer is a problem too.
-	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p health.Problem) bool { return p.Code != health.TooFewNodes })
+	// The services do not know about --nodes, nor about the services on this host with which they have
+	// no link, so carry over those problems from this report. A service that does not answer is a
+	// problem too.
+	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p health.Problem) bool { return p.Code != health.TooFewNodes && p.Code != health.RegionSplit })
 	for i, err := range errs {
 		if err == nil {
 			given = append(given, verdicts[i])

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
+	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
@@ -176,7 +177,12 @@ func databaseTable(list []health.Database) *console.Table {
 	// needless says, by column, whether to drop it. Drop columns from right to left, so that the
 	// indexes stay valid.
 	mayEvict := func(d health.Database) bool { return d.Limit > 0 || d.Evictions > 0 }
-	needless := []bool{0: oneService, 1: !slices.ContainsFunc(list, isNumbered), 2: plain, 3: plain, 7: !slices.ContainsFunc(list, mayEvict)}
+	mayPersist := func(d health.Database) bool {
+		mode := coherence.Mode(d.Mode)
+		return d.OnDisk || isNumbered(d) || mode == coherence.Ordered || mode.Consensus()
+	}
+	needless := []bool{0: oneService, 1: !slices.ContainsFunc(list, isNumbered), 2: plain, 3: plain, 7: !slices.ContainsFunc(list, mayEvict),
+		8: !slices.ContainsFunc(list, mayPersist)}
 	for column, drop := range slices.Backward(needless) {
 		if drop {
 			t.Drop(column)

@@ -68,7 +68,7 @@ func TestHints(t *testing.T) {
 		{cache.EndpointStatus{Members: []cache.Member{here, there}, Security: refused}, "refused neighbours are not counted"},
 	} {
 		nodes := []cache.Status{{Endpoints: []cache.EndpointStatus{c.endpoint}}}
-		r := Report{MeshStatus: cache.MeshStatus{Complete: true, Nodes: 2}, oneHost: onOneHost(nodes), refusesPeers: refusesNeighbours(nodes)}
+		r := Report{MeshStatus: cache.MeshStatus{Complete: true, Nodes: 2}, OneHost: health.OnOneHost(nodes...), refusesPeers: refusesNeighbours(nodes)}
 		if got := r.hint(); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%q, want %q", got, c.want)
 		}

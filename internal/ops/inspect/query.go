@@ -163,11 +163,16 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		return Answer{}, "", err
 	}
 	answers := Ask(ctx, cs)
+	// A service that declares the region takes precedence over one that has created it on demand.
+	isDeclared := slices.ContainsFunc(answers, func(a Answer) bool { return declares(&a.Status, name) })
 	var has []*web.Client
 	var picked Answer
 	for _, a := range answers {
 		if a.Err != nil {
 			return Answer{}, "", a.Err
+		}
+		if isDeclared && len(a.Status.Profiles) > 0 && !declares(&a.Status, name) {
+			continue
 		}
 		// A service chosen with --service need not have the region yet, because it can create the
 		// region from the jcs.default settings.
@@ -185,6 +190,15 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 	nouns := health.NounsOf(Statuses(answers)...)
 	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", nouns.Region(), name, Names(has)),
 		Why: "each service holds its own keys", Do: "choose one with --service"}
+}
+
+// declares reports whether the files of a service declare a region that is not a Redis database.
+func declares(st *cache.Status, region string) bool {
+	if len(st.Profiles) == 0 || textfmt.IsDatabase(region) {
+		return false
+	}
+	uses := func(e cache.EndpointProfile) bool { return slices.Contains(e.Regions, region) }
+	return slices.Contains(st.Profiles[0].LocalRegions, region) || slices.ContainsFunc(st.Profiles[0].Endpoints, uses)
 }
 
 // RegionOf resolves name, which is a region's name or a database number, to a region's name. If it

@@ -5,7 +5,6 @@ package inspect
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"lateral/cache"
@@ -20,6 +19,7 @@ import (
 type Report struct {
 	cache.MeshStatus
 	Healthy     bool           `json:"healthy"`                // copied from Status
+	OneHost     bool           `json:"one_host,omitempty"`     // no other host has been heard
 	Wanted      int            `json:"nodes_wanted,omitempty"` // the minimum number of nodes, from --nodes
 	Services    []Service      `json:"services"`               // the services that were queried
 	Groups      []Group        `json:"groups"`
@@ -39,7 +39,6 @@ type Report struct {
 	linksComplete bool // no link, node or answer is missing
 	restarted     bool // a service has started recently; see justStarted
 	unready       bool // at least one service is not ready
-	oneHost       bool // all known nodes are on this host
 	allStandalone bool // all nodes are standalone
 	refusesPeers  bool // a neighbour was refused in the last few minutes
 }
@@ -99,7 +98,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.addExact(nodes)
 	r.Replication, r.Nouns = replications(nodes), health.NounsOf(nodes...)
 	r.allStandalone = AllStandalone(nodes)
-	r.oneHost, r.refusesPeers = onOneHost(nodes), refusesNeighbours(nodes)
+	r.OneHost, r.refusesPeers = health.OnOneHost(nodes...), refusesNeighbours(nodes)
 	r.linksComplete, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	for _, p := range cluster.Problems() {
 		r.addProblem(p)
@@ -150,7 +149,7 @@ func (r *Report) hint() string {
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"
 	case r.Complete && r.Nodes+r.JavaNodes == 1 && r.Expected == 0:
 		return "only this " + r.Nouns.Node() + " is known. If there should be others: lateral doctor"
-	case r.Complete && r.oneHost:
+	case r.Complete && r.OneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
 		return "start the host that is down, or run lateral doctor on both hosts. If it is permanently gone: lateral remove HOST"
@@ -158,32 +157,6 @@ func (r *Report) hint() string {
 		return ""
 	}
 	return "to find the cause, run lateral doctor on both ends of the missing link"
-}
-
-// onOneHost reports whether all of the nodes are on one host, and know no Lateral or Java peer on
-// any other host.
-func onOneHost(nodes []cache.Status) bool {
-	hosts := map[string]bool{}
-	for _, n := range nodes {
-		for _, e := range n.Endpoints {
-			if slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.Protocol != "mesh" }) {
-				return false // a Java node does not report its host name, so it may be elsewhere
-			}
-			if slices.ContainsFunc(e.Links, leavesHost) {
-				return false // check addresses too, because cloned machines share a host name
-			}
-			for _, m := range e.Members {
-				hosts[m.Host] = true
-			}
-		}
-	}
-	return len(hosts) == 1
-}
-
-func leavesHost(l cache.LinkStatus) bool {
-	local, _ := netip.ParseAddrPort(l.Local)
-	remote, _ := netip.ParseAddrPort(l.Remote)
-	return local.Addr() != remote.Addr() && !remote.Addr().IsLoopback()
 }
 
 func refusesNeighbours(nodes []cache.Status) bool {
@@ -202,6 +175,9 @@ func (r *Report) nodesText() string {
 	}
 	if r.JavaNodes > 0 {
 		text += fmt.Sprintf(" (%d Java)", r.JavaNodes)
+	}
+	if r.Complete && r.OneHost && !r.allStandalone {
+		text += "; no other host was heard"
 	}
 	return text
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"lateral/internal/base/agreement"
 	"lateral/internal/storage/eviction"
 )
 
@@ -35,6 +36,9 @@ type Setting struct {
 	Scope   Scope
 	Help    string
 
+	// Hosts says how the values on different hosts must relate, for a setting with the scope Start.
+	// test/mistakes checks it for each row. Other settings must agree, unless they are Harmless.
+	Hosts agreement.Rule
 	// Harmless means that clients get the same replies even if hosts have different values.
 	Harmless bool
 	// Published means that a flag given on one host applies to all hosts. This is used for eviction

@@ -5,6 +5,7 @@ package setting
 import (
 	"math"
 
+	"lateral/internal/base/agreement"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/transfer/archive/retention"
 )
@@ -70,7 +71,7 @@ var (
 		Help: `With yes, the data is kept on disk. To keep nothing on disk, use --save "", because no alone does not turn persistence off.`})
 	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start,
 		Help: "Directory for the data. Default: $STATE_DIRECTORY, else an explicit --runtime-dir on a disk, else ~/.local/state/lateral."})
-	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start,
+	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start, Hosts: agreement.Agree,
 		Help: "Number of databases."})
 )
 
@@ -94,11 +95,11 @@ var (
 
 // Listeners.
 var (
-	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start,
+	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start, Hosts: agreement.AllOrNone,
 		Help: "Port for Redis clients; 0 turns TCP off."})
 	Bind = add(Setting{Name: "bind", Type: addresses, Scope: Start,
 		Help: "Addresses to listen on. * means all IPv4 addresses, ::* all IPv6 addresses, and -ADDR is skipped if the host lacks it. Clients on other machines need a password. Default: 127.0.0.1, or all addresses with --requirepass or --protected-mode no."})
-	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start,
+	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start, Hosts: agreement.Agree,
 		Help: "With no, clients on other machines are served even without a password."})
 	UsersFile = add(Setting{Name: "aclfile", Type: file, Scope: Start,
 		Help: "A file with ACL users, in Redis's format."})
@@ -108,7 +109,7 @@ var (
 		Help: "Permissions of the unix sockets for Redis clients, in octal. Default: 600."})
 	SocketGroup = add(Setting{Name: "unixsocketgroup", Type: text("GROUP"), Scope: Start,
 		Help: "Group that owns the unix sockets for Redis clients. The service's user must be a member."})
-	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start,
+	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone,
 		Help: "Port for Redis clients with TLS; 0 turns TLS off."})
 	TLSCertFile = add(Setting{Name: "tls-cert-file", Type: file, Scope: Start,
 		Help: "Server certificate (PEM) for --tls-port."})
@@ -118,7 +119,7 @@ var (
 		Help: "CA certificates (PEM) for verifying client certificates."})
 	TLSCADir = add(Setting{Name: "tls-ca-cert-dir", Type: directory, Scope: Start,
 		Help: "A directory of CA certificates for verifying client certificates."})
-	TLSAuthClients = add(Setting{Name: "tls-auth-clients", Type: oneOf("yes no optional"), Default: "yes", Scope: Start,
+	TLSAuthClients = add(Setting{Name: "tls-auth-clients", Type: oneOf("yes no optional"), Default: "yes", Scope: Start, Hosts: agreement.Agree,
 		Help: "Whether TLS clients must present a certificate."})
 	TLSProtocols = add(Setting{Name: "tls-protocols", Type: text("VERSIONS"), Scope: Start,
 		Help: "Allowed TLS versions. With only TLSv1.3, clients that use TLS 1.2 are refused."})
@@ -126,16 +127,18 @@ var (
 
 // Failover of Sentinel and Cluster clients.
 var (
-	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start,
+	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone,
 		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 turns it off."})
-	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start,
-		Help: "Master names for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
-	ClusterClientPort = add(Setting{Name: "cluster-client-port", Type: port, Default: "0", Scope: Start,
+	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start, Hosts: agreement.Agree,
+		Help: "Master names, separated by spaces or commas, for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
+	ClusterClientPort = add(Setting{Name: "cluster-client-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone,
 		Help: "Port for Cluster clients, usually 7379, on the addresses of --bind; 0 turns it off."})
-	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start,
+	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start, Hosts: agreement.Agree,
 		Help: "With yes, the ordinary ports serve Cluster clients too. Some other clients then mistake Lateral for a cluster, so prefer --cluster-client-port."})
-	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start,
+	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start, Hosts: agreement.Differ,
 		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host. Default: the address of --bind, or else the address that the other hosts use."})
+	AnnounceCheck = add(Setting{Name: "announce-check", Type: yesOrNo, Default: "yes", Scope: Start,
+		Help: "With no, this host neither tries the announced ports of the other hosts, nor is tried by them. Use it if only clients can reach those ports."})
 	AnnouncePort = add(Setting{Name: "announce-port", Alias: "cluster-announce-port", Type: port, Default: "0", Scope: Start,
 		Help: "Port at which Sentinel and Cluster clients reach --port through NAT, or --tls-port if that is the only port; 0 means the same port."})
 	AnnounceTLSPort = add(Setting{Name: "announce-tls-port", Alias: "cluster-announce-tls-port", Type: port, Default: "0", Scope: Start,

@@ -27,7 +27,11 @@ func (e *Peers) Settings() *mesh.Settings {
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
 		if mode != "" && !isExtraDatabase(r.Name) {
-			s.Regions[r.Name] = regionSettings(c, &r, mode)
+			settings := regionSettings(c, &r, mode)
+			if mode == coherence.Invalidate {
+				settings.Puts = e.effectOfPut(&r)
+			}
+			s.Regions[r.Name] = settings
 		}
 	}
 	// Kind is a hash of the declared region names, which identifies the kind of service.
@@ -53,6 +57,14 @@ func (e *Peers) Settings() *mesh.Settings {
 		}
 	}
 	return s
+}
+
+// effectOfPut says whether a put into an invalidated region removes the key on the endpoint's peers.
+func (e *Peers) effectOfPut(r *ccf.Region) cache.Setting {
+	if r.UseLateral && r.Attr.Lateral && e.Net.Config.IssueRemoveOnPut {
+		return cache.Setting{Value: "a removal"}
+	}
+	return cache.Setting{Value: "local"}
 }
 
 // modeOf returns the mode of a region according to its configuration, or "" if the region is shared

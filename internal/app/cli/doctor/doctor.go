@@ -115,6 +115,9 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(o.Groups) > 0 && wantMembers(services) {
 		o.Neighbours = findNeighbours(running, services, c.Listen)
 	}
+	if len(o.Groups) == 0 {
+		o.Checks = append(o.Checks, aloneWithoutDiscovery(running))
+	}
 	dir, err := filepath.Abs(c.Dir())
 	if err != nil {
 		return err
@@ -257,6 +260,10 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 		addr, _ := netip.ParseAddr(l.TcpListenerHost) // zero: all addresses
 		o.Ports = append(o.Ports, doctor.Port{Addr: addr, Port: uint16(l.TcpListenerPort),
 			At: ccffiles.Position(a, "TcpListenerPort").String(), Service: service, RemoveAddrCommand: commentOut(a, "TcpListenerHost")})
+		if ports := l.ReconnectPorts; ports.Len() > 0 {
+			o.ReconnectPorts = append(o.ReconnectPorts, doctor.Port{Addr: addr, Port: uint16(ports.First), Last: uint16(ports.Last),
+				At: ccffiles.Position(a, "ReconnectPorts").String(), Service: service})
+		}
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/sysinfo"
 	"lateral/secret"
 )
@@ -50,7 +51,9 @@ func knownMembers(running []cache.Status, services []ccf.Service) (out []doctor.
 				}
 				seen[m.ID] = true
 				addr, _ := netip.ParseAddrPort(m.Addr) // zero if it cannot be dialled
-				out = append(out, doctor.Neighbour{Name: m.Host + " " + m.Service, Addr: addr, Group: e.Group, ThisHost: m.Host == st.Host, HeardFrom: linkedFrom(e, m.ID)})
+				// A cloned machine has the same name, but another address.
+				elsewhere := slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.PeerID == m.ID && health.LeavesHost(l) })
+				out = append(out, doctor.Neighbour{Name: m.Host + " " + m.Service, Addr: addr, Group: e.Group, ThisHost: m.Host == st.Host && !elsewhere, HeardFrom: linkedFrom(e, m.ID)})
 			}
 			for addr, cluster := range e.Others {
 				n := doctor.Neighbour{Group: e.Group, Cluster: cluster, Join: joinClusterCommand(services, e.Group, cluster)}

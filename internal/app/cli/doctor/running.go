@@ -39,3 +39,15 @@ func links(running []cache.Status) doctor.Check {
 			return []doctor.Finding{{Saw: health.LinksUp(health.Of(running...).Links())}}
 		}}
 }
+
+// aloneWithoutDiscovery returns the check for services that use no multicast and know no other host.
+func aloneWithoutDiscovery(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: "neighbours", Run: func(context.Context) []doctor.Finding {
+		alone := health.Of(running...).Select(func(c *health.Condition) bool { return c.Code == health.NoOtherHost })
+		if len(alone) == 0 {
+			return nil
+		}
+		return []doctor.Finding{{Code: health.NoOtherHost, Severity: doctor.Warning, Saw: alone[0].Text + ", and discovery is off", Why: alone[0].Why,
+			Do: "comment out TcpServers and set UdpDiscoveryEnabled=true, or list another host in TcpServers"}}
+	}}
+}

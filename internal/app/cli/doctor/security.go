@@ -46,7 +46,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 		for _, st := range running {
 			for _, e := range st.Endpoints {
 				if e.Security.Optional && !filesAllowUnauthenticated(services, st.Service, e.Endpoint) {
-					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
+					out = append(out, doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
 						Why: "anyone can join it without the secret", Do: "restart the service"})
 				}
 			}
@@ -109,7 +109,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	if l.CertFile != "" {
 		p, err := user.OpenPKI(l.CertFile, l.KeyFile, l.CAFile, nil)
 		if err == nil && time.Until(p.Ends()) < 7*24*time.Hour {
-			return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s is valid only until %s", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
+			return &doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%s: %s is valid only until %s", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
 				Why: "from then on no new links are made with this host", Do: "replace the certificate and its key; they are reloaded automatically"}
 		}
 		if err != nil {
@@ -117,7 +117,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		}
 	}
 	if l.Secured() && l.AllowUnauthenticatedPeers {
-		return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
+		return &doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
 			Why: "anyone who reaches the port can join, and read, change and remove all its keys",
 			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
 	}
@@ -126,7 +126,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	if l.Secured() || !l.Receive || err == nil && host.IsLoopback() {
 		return nil
 	}
-	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
+	return &doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
 		Why: "anyone who reaches the port can join, and read, change and remove all its keys",
 		Do: "run lateral keygen, copy the file to all hosts, and add it to their cache.ccf:\n" +
 			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/ops/doctor"
+	"lateral/internal/redis/setting"
 )
 
 // services returns the services to check. These are the services of --config if it is given.
@@ -56,7 +57,8 @@ func addListeners(o *doctor.Options, v preflight.Service) {
 	for _, l := range v.Listeners {
 		if l.Port != 0 {
 			addr, _ := netip.ParseAddr(l.Host) // zero: all addresses
-			o.Ports = append(o.Ports, doctor.Port{Addr: addr, Port: uint16(l.Port), At: l.At, Service: v.Name, ForClients: true})
+			o.Ports = append(o.Ports, doctor.Port{Addr: addr, Port: uint16(l.Port), At: l.At, Service: v.Name, ForClients: true,
+				Announced: setting.OffersFailover(v.Settings) && l.API != preflight.HTTP && l.API != preflight.Metrics})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
+	"lateral/internal/redis/setting"
 	"lateral/web"
 )
 
@@ -147,12 +149,30 @@ func (u systemdUnit) launchSpec() (s launchSpec, found []ccf.Finding) {
 		found = append(found, ccf.Finding{File: s.origin, Line: line, Severity: ccf.Warning, Saw: "the line is not NAME=VALUE",
 			Why: "systemd skips it", Do: "write LATERAL_PORT=6380 or LATERAL_FLAGS=--port 6380, without export and without a byte order mark"})
 	}
+	found = append(found, unprefixedSettings(s.origin, variables)...)
 	maps.Copy(s.env, variables)
 	if u.instance == "" {
 		s.env["CONFIGURATION_DIRECTORY"] = u.dir
 	}
 	s.args = append(u.args(), splitWords(variables["LATERAL_FLAGS"])...)
 	return s, found
+}
+
+// unprefixedSettings warns of the variables of a flags file that have the name of a setting or flag
+// without LATERAL_, such as maxmemory. It does not show their values, which may be passwords.
+func unprefixedSettings(file string, variables map[string]string) (found []ccf.Finding) {
+	for _, variable := range slices.Sorted(maps.Keys(variables)) {
+		name := strings.ToLower(strings.ReplaceAll(variable, "_", "-"))
+		field, isField := reflect.TypeFor[service.Options]().FieldByNameFunc(func(field string) bool {
+			return strings.EqualFold(field, strings.ReplaceAll(name, "-", ""))
+		})
+		isFlag := isField && field.Tag.Get("help") != ""
+		if isFlag || setting.Lookup(name) != nil || name == "flags" {
+			found = append(found, ccf.Finding{File: file, Key: variable, Severity: ccf.Warning, Saw: "the name does not begin with LATERAL_",
+				Why: "the line has no effect", Do: "write " + setting.Variable(name) + "=…"})
+		}
+	}
+	return found
 }
 
 var overridePattern = regexp.MustCompile(`(?m)^\s*(ExecStart|Environment\w*|\w*User|\w*Groups?|\w*Credential\w*|\w+Paths|\w+Directory|` +

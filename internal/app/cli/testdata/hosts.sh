@@ -29,7 +29,7 @@ fi
 if [ $service = lateral ]; then
   lateral run >> $file.log 2>&1 &
 else
-  lateral run --service $service --config /run/etc/$service >> $file.log 2>&1 &
+  lateral run --service $service --config ${UNIT_FILES:-/run/etc}/$service >> $file.log 2>&1 &
 fi
 echo $! > $file.pid
 END
@@ -86,6 +86,14 @@ beside() {
   ip -n oxgw02 route add 224.0.0.0/8 dev eth0
   cp -r $CHECKOUT/ccf/stock /run/etc
   for service in groupware admindaemon; do ssh oxgw02 systemctl restart lateral@$service; done
+}
+
+# packaged lets this machine use systemctl, and gives it an /etc/lateral of its own.
+packaged() {
+  mkdir -p /run/oxgw01 /run/own-etc/lateral
+  cp -a /etc/alternatives /etc/hosts /etc/protocols /run/own-etc/ 2> /dev/null || true
+  mount --bind /run/own-etc /etc
+  export SSH_HOST=oxgw01 UNIT_FILES=/etc/lateral
 }
 
 # redis HOST sends the command on standard input.

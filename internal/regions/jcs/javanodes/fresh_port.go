@@ -26,6 +26,10 @@ import (
 //
 // But all of them dial a port that is announced for the first time. JCS 2 ignores announcements, so
 // a fresh port cannot help it.
+//
+// A port that a firewall blocks harms JCS 1.3: it redials the port for ever, and each attempt holds up
+// the one thread that also repairs its links to other Java nodes. This process cannot see the firewalls
+// on the way, so JCS 1.3 is offered only ports that the operator has listed in ReconnectPorts.
 
 const (
 	// framedPatience is how long a JCS 3 or 4 node may take to connect before a new port is
@@ -121,7 +125,7 @@ func (j *Side) offerFreshPorts(ctx context.Context, g *errgroup.Group, forFramed
 		case !n.Discovered:
 		case n.Gen.Framed:
 			framed = append(framed, n.Addr)
-		case n.Gen.Family == jcs.JCS13.Family:
+		case n.Gen.Family == jcs.JCS13.Family && j.e.Config.ReconnectPorts.Len() > 0:
 			jcs13 = append(jcs13, n.Addr)
 		}
 	}
@@ -150,7 +154,7 @@ func (j *Side) renew(ctx context.Context, g *errgroup.Group, p *freshPort, uncon
 	if !p.schedule.due(time.Now(), unconnected) {
 		return 0
 	}
-	ln, err := j.e.Process.Network.Listen(j.e.Config.TcpListenerHost, 0)
+	ln, err := j.listenOnFreshPort()
 	if err != nil {
 		j.e.Process.Log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.Name, "error", err)
 		clear(p.schedule.waiters) // start the nodes' wait over, which retries later
@@ -166,6 +170,27 @@ func (j *Side) renew(ctx context.Context, g *errgroup.Group, p *freshPort, uncon
 	}
 	j.e.Process.Log.Info("Java nodes have not connected to this node: a fresh port is announced to them", "endpoint", j.e.Name, "port", port, "nodes", unconnected)
 	return port
+}
+
+// listenOnFreshPort opens the next free port of ReconnectPorts, or any port if there is no such range.
+func (j *Side) listenOnFreshPort() (ln net.Listener, err error) {
+	host, ports := j.e.Config.TcpListenerHost, j.e.Config.ReconnectPorts
+	if ports.Len() == 0 {
+		return j.e.Process.Network.Listen(host, 0)
+	}
+	// Java nodes ignore a port that an earlier process has offered. Starting at a position that
+	// advances with the time avoids the ports of the latest restarts.
+	if j.portCursor == 0 {
+		j.portCursor = int(time.Now().Unix() / int64(jcs13Patience.Seconds()))
+	}
+	for range ports.Len() {
+		j.portCursor++
+		ln, err = j.e.Process.Network.Listen(host, ports.First+j.portCursor%ports.Len())
+		if err == nil {
+			break
+		}
+	}
+	return ln, err
 }
 
 // setPort sets one of the announced ports, which j.mu guards.

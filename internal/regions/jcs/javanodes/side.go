@@ -33,6 +33,8 @@ type Side struct {
 	ser       jcs.Serializer
 	gen       *jcs.Generation // the JCS version configured in the ccf file
 
+	portCursor int // selects the last port of ReconnectPorts that was opened; used only by watch
+
 	mu sync.Mutex // guards what follows
 	// JCS versions to announce to: the configured one, and those of received datagrams
 	gens           []*jcs.Generation
@@ -131,6 +133,9 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	forFramed, forJCS13 := newFreshPort(framedPatience, 0), newFreshPort(jcs13Patience, firstRetryPause)
+	if j.e.Config.ReconnectPorts.Len() > 0 { // a node may know the first port from an earlier process
+		forFramed.schedule.retryPause = firstRetryPause
+	}
 	for {
 		select {
 		case <-ctx.Done():

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/agreement"
+	"lateral/internal/cluster/endpoints"
+	"lateral/internal/redis/setting"
+)
+
+// ownProfile returns what other nodes compare with their own configuration.
+func (n *Node) ownProfile() *cache.Profile {
+	if n.profile.Load() == nil {
+		n.profile.Store(n.buildProfile())
+	}
+	return n.profile.Load()
+}
+
+func (n *Node) buildProfile() *cache.Profile {
+	c := n.local.CCF
+	p := &cache.Profile{Host: n.local.Host, Service: n.local.Service, Node: n.local.Clock.Node.String(),
+		Witness:  slices.ContainsFunc(c.Regions, func(r ccf.Region) bool { return r.Witness }),
+		Settings: []cache.ComparedSetting{{Name: "host", Rule: string(agreement.Differ), Setting: cache.Setting{Value: n.local.Host}}}}
+	light, shared := false, map[string]bool{}
+	for _, a := range c.Auxiliaries {
+		if a.Lateral == nil {
+			continue
+		}
+		light, p.Witness = light || a.Lateral.Light, p.Witness || a.Lateral.Witness
+		e := cache.EndpointProfile{Name: a.Name, Cluster: endpoints.ClusterOf(a.Lateral), Group: a.Lateral.Group(), Settings: c.ComparedKeys(a)}
+		for _, r := range append([]ccf.Region{c.Default}, c.Regions...) {
+			if slices.Contains(r.Auxiliaries, a.Name) {
+				e.Regions, shared[r.Name] = append(e.Regions, r.Name), true
+			}
+		}
+		slices.Sort(e.Regions)
+		p.Endpoints = append(p.Endpoints, e)
+	}
+	for _, r := range c.Regions {
+		if !shared[r.Name] {
+			p.LocalRegions = append(p.LocalRegions, r.Name)
+		}
+	}
+	slices.Sort(p.LocalRegions)
+	if len(c.Databases) > 0 && len(c.Directives) > 0 { // the node is a service with Redis clients
+		p.Settings = append(p.Settings, setting.Compared(c.Directives, !light && !p.Witness)...)
+	}
+	return p
+}
+
+// profiles returns the value of cache.Status.Profiles.
+func (n *Node) profiles() []*cache.Profile {
+	list := []*cache.Profile{n.ownProfile()}
+	for _, e := range n.endpoints {
+		earlier := list // a peer may be linked through several endpoints
+		for _, l := range e.mesh.MemberList().Links() {
+			p := l.Profile()
+			if p != nil && !slices.ContainsFunc(earlier, func(o *cache.Profile) bool { return o.Node == p.Node }) {
+				list = append(list, p)
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+
+	"lateral/internal/app/node"
+	"lateral/internal/cluster/local"
+	"lateral/internal/redis/clientpath"
+	"lateral/internal/redis/setting"
+)
+
+// checkClientPaths tries the other hosts' announced ports until ctx is done. It returns at once if the
+// service has no Sentinel or Cluster clients.
+func (v *service) checkClientPaths(ctx context.Context) {
+	replicator := node.OfNode(v.node).Replicator()
+	if replicator == nil || v.options.failoverDirective() == "" {
+		return
+	}
+	v.paths.Run(ctx, clientpath.Config{Cluster: replicator, Dial: local.Machine{}.Dial, ServerTLS: v.clientTLS,
+		Passive: v.options.redis.Get(setting.AnnounceCheck).Text == "no"})
+}

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package clientpath
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/internal/redis/topology"
+)
+
+const (
+	// probeTimeout limits the connection, and then the reply. It allows for one lost SYN.
+	probeTimeout = 2 * time.Second
+	maxReply     = 512
+)
+
+var (
+	errNoConnection = errors.New("no connection")
+	errOtherServer  = errors.New("another host or program answers there")
+	// errInconclusive means that this host or the other is too busy to tell.
+	errInconclusive = errors.New("inconclusive")
+)
+
+// probe connects to a port and asks who answers. It sends no password, because the address may lead to
+// a stranger.
+func (c Config) probe(ctx context.Context, t target) error {
+	dialCtx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := c.Dial(dialCtx, t.address)
+	if err != nil {
+		return dialFailure(err)
+	}
+	raw := conn
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.Close() })()
+	conn.SetDeadline(time.Now().Add(probeTimeout))
+
+	askedForCertificate := false
+	if t.tls {
+		// This host does not know which authorities and names the clients trust.
+		conn = tls.Client(raw, &tls.Config{InsecureSkipVerify: true, VerifyConnection: checkValidity,
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				askedForCertificate = true
+				return c.ownCertificate(), nil
+			}})
+	}
+	reply, err := askIdentity(conn, t.kind)
+	switch {
+	case ctx.Err() != nil, errors.Is(err, os.ErrDeadlineExceeded), strings.HasPrefix(reply, "-ERR max number of clients"):
+		return errInconclusive
+	case err != nil && askedForCertificate:
+		return nil // the port works, and admits only the certificates of real clients
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+		return errors.New("the connection is closed without a reply")
+	case err != nil:
+		return err
+	case !strings.Contains(reply, topology.IDOf(t.host)):
+		return errOtherServer
+	}
+	return nil
+}
+
+// askIdentity returns the line of the reply that should contain the host's ID.
+func askIdentity(conn net.Conn, kind string) (string, error) {
+	request := "*2\r\n$13\r\nLATERAL.CHECK\r\n$2\r\nID\r\n"
+	if kind == sentinelKind {
+		request = "*2\r\n$8\r\nSENTINEL\r\n$4\r\nMYID\r\n"
+	}
+	if _, err := io.WriteString(conn, request); err != nil {
+		return "", err
+	}
+	lines := bufio.NewReaderSize(io.LimitReader(conn, maxReply), maxReply)
+	line, err := lines.ReadString('\n')
+	if err == nil && line[0] == '$' {
+		line, err = lines.ReadString('\n')
+	}
+	if line != "" && errors.Is(err, io.EOF) {
+		return line, nil
+	}
+	return line, err
+}
+
+func dialFailure(err error) error {
+	_, isDNS := errors.AsType[*net.DNSError](err)
+	switch {
+	case errors.Is(err, context.Canceled), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return errInconclusive
+	case isDNS:
+		return fmt.Errorf("%w, because the name does not resolve", errNoConnection)
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Errorf("%w, because nothing listens there or a firewall rejects it", errNoConnection)
+	}
+	return fmt.Errorf("%w, because a firewall drops it or the address is wrong", errNoConnection)
+}
+
+// checkValidity refuses a certificate that every client refuses, whichever authority it trusts.
+func checkValidity(state tls.ConnectionState) error {
+	leaf, now := state.PeerCertificates[0], time.Now()
+	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		return fmt.Errorf("its tls-cert-file is valid only from %s to %s UTC", leaf.NotBefore.UTC().Format(time.DateTime), leaf.NotAfter.UTC().Format(time.DateTime))
+	}
+	return nil
+}
+
+// ownCertificate returns the certificate of this host's TLS port, or an empty certificate.
+func (c Config) ownCertificate() *tls.Certificate {
+	if c.ServerTLS != nil && c.ServerTLS.GetCertificate != nil {
+		if own, err := c.ServerTLS.GetCertificate(&tls.ClientHelloInfo{}); err == nil {
+			return own
+		}
+	}
+	return &tls.Certificate{}
+}
