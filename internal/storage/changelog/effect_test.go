@@ -24,7 +24,7 @@ func TestPartsAreJoinedOnlyIfComplete(t *testing.T) {
 			got, err = j.Add(&parts[digit-'0'].Element, parts[digit-'0'].Hash)
 		}
 		if got != want || (err == nil) != (want != "") {
-			t.Errorf("parts %s: %d bytes, %v", order, len(got), err)
+			t.Errorf("joining parts %s = %d bytes, %v; want %d bytes, and an error only if 0", order, len(got), err, len(want))
 		}
 	}
 }
@@ -45,7 +45,7 @@ func FuzzPatch(f *testing.F) {
 		copy(got, old)
 		ApplyPatch(got, patch)
 		if err != nil || string(got) != next {
-			t.Fatalf("%q, want %q: %v", got, next, err)
+			t.Fatalf("patched value = %q, want %q; error %v", got, next, err)
 		}
 	})
 }

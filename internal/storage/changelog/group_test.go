@@ -24,10 +24,10 @@ func TestGroupMayExceedTheLimitForAWhile(t *testing.T) {
 	l.Group(false)
 	write(5)
 	if _, err := l.Cursor(first); err != nil {
-		t.Error(err)
+		t.Errorf("Cursor at the start of the oversized group = %v, want nil", err)
 	}
 	write(500)
 	if held := l.Status().Bytes; held > limit {
-		t.Errorf("the log still holds %d bytes", held)
+		t.Errorf("the log holds %d bytes, want at most %d", held, limit)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Each fault is found by its check in every build, and in a checking build by an ordinary call too.
+// Each invariant check detects its corruption of the log. In builds with invariants enabled, ordinary
+// log operations detect it too.
 func TestInvariants(t *testing.T) {
 	for want, c := range map[string]struct{ fault, check, call func(*Log) }{
 		"a chunk begins": {

@@ -26,7 +26,7 @@ func put(region, key, value string, ms int64) *cache.Change {
 		Attr: &cache.DefaultAttributes, Stamp: cache.StampAt(ms, owner)}}
 }
 
-// keys decodes what a cursor has read.
+// keys decodes the records that a cursor has read, and returns their keys.
 func keys(t interface{ Fatal(...any) }, records []byte) (out []string) {
 	for rest := string(records); rest != ""; {
 		c, _, more, err := Decode(rest, owner, nil)
@@ -38,18 +38,20 @@ func keys(t interface{ Fatal(...any) }, records []byte) (out []string) {
 	return out
 }
 
+// The log numbers changes from 1 and lists regions in order of first use. A cursor can start only
+// within the log.
 func TestNumbersAndNames(t *testing.T) {
 	l := New(owner, 0)
 	if st := l.Status(); st.First != 1 || st.Next != 1 || st.Limit != DefaultLimit || l.Next() != 1 || l.Owner() != owner {
-		t.Errorf("%+v", st)
+		t.Errorf("status of a new log = %+v, want First and Next 1, the default limit and the given owner", st)
 	}
 	for i, r := range []string{"a", "b", "a", "c"} {
 		if seq := l.Append(put(r, "k", "v", 1)); seq != uint64(i+1) {
-			t.Errorf("number %d, want %d", seq, i+1)
+			t.Errorf("sequence number = %d, want %d", seq, i+1)
 		}
 	}
 	if n := fmt.Sprint(l.Names(0), l.Names(2), l.Names(3), l.Names(99)); n != "[a b c] [c] [] []" {
-		t.Error(n)
+		t.Errorf("Names from 0, 2, 3 and 99 = %s, want [a b c] [c] [] []", n)
 	}
 	cur, err := l.Cursor(3)
 	if err != nil {
@@ -57,18 +59,19 @@ func TestNumbersAndNames(t *testing.T) {
 	}
 	records, first, count, err := cur.Read()
 	if err != nil || first != 3 || count != 2 || len(keys(t, records)) != 2 || cur.Seq() != 5 {
-		t.Errorf("%d changes from %d on, then %d, %v", count, first, cur.Seq(), err)
+		t.Errorf("Read = %d changes from %d, next %d, error %v; want 2 from 3, next 5", count, first, cur.Seq(), err)
 	}
 	if _, _, count, err := cur.Read(); count != 0 || err != nil {
-		t.Errorf("%d more, %v", count, err)
+		t.Errorf("Read at the end = %d changes, %v; want 0, nil", count, err)
 	}
 	for _, seq := range []uint64{0, 6, 1<<64 - 1} {
 		if _, err := l.Cursor(seq); !errors.Is(err, ErrGap) {
-			t.Errorf("cursor at %d: %v", seq, err)
+			t.Errorf("Cursor(%d) = %v, want ErrGap", seq, err)
 		}
 	}
 }
 
+// The log drops its oldest changes to stay within its limit, and a cursor that needs them gets ErrGap.
 func TestGapAndMemory(t *testing.T) {
 	const limit = 64 << 10
 	l := New(owner, limit)
@@ -86,32 +89,32 @@ func TestGapAndMemory(t *testing.T) {
 	}
 	st := l.Status()
 	if st.First == 1 || st.Next != 501 || st.Bytes < limit/2 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want old changes dropped, Next 501 and at least half the limit used", st)
 	}
 	if _, _, _, err := slow.Read(); !errors.Is(err, ErrGap) {
-		t.Errorf("a cursor whose change is gone: %v", err)
+		t.Errorf("Read of a dropped change = %v, want ErrGap", err)
 	}
 	if _, err := l.Cursor(st.First - 1); !errors.Is(err, ErrGap) {
-		t.Error(err)
+		t.Errorf("Cursor before the first change = %v, want ErrGap", err)
 	}
 	if cur, err := l.Cursor(st.First); err != nil {
 		t.Error(err)
 	} else if _, first, _, err := cur.Read(); first != st.First || err != nil {
-		t.Error(first, err)
+		t.Errorf("Read starts at %d, error %v; want %d", first, err, st.First)
 	}
-	// A change larger than the limit is held alone.
+	// A change larger than the limit displaces all other changes.
 	l.Append(put("r", "k", strings.Repeat("x", 10*limit), 1))
 	if st := l.Status(); st.First != 501 || len(l.chunks) != 1 {
-		t.Errorf("%+v in %d chunks", st, len(l.chunks))
+		t.Errorf("status = %+v with %d chunks, want only change 501 in one chunk", st, len(l.chunks))
 	}
 	l.Append(put("r", "k", "v", 1))
 	if st := l.Status(); len(l.chunks) > 2 || st.Next != 503 {
-		t.Errorf("%+v in %d chunks", st, len(l.chunks))
+		t.Errorf("status = %+v with %d chunks, want Next 503 and at most 2 chunks", st, len(l.chunks))
 	}
 }
 
-// TestTrim: what all readers have read is dropped, down to the bytes that the log keeps; a
-// slow reader loses nothing by it.
+// Trim drops changes that all readers have read, until about keepBytes remain. It keeps every change
+// that a slow reader still needs.
 func TestTrim(t *testing.T) {
 	l := New(owner, 32<<20)
 	value := strings.Repeat("x", 10_000)
@@ -127,16 +130,16 @@ func TestTrim(t *testing.T) {
 	}
 	before := l.Status()
 	if long := l.Trim(0); !long || l.Status() != before {
-		t.Errorf("nothing was read, and %+v of %+v is left", l.Status(), before)
+		t.Errorf("status after Trim(0) = %+v, want %+v and a result of true", l.Status(), before)
 	}
 	if long := l.Trim(499); !long || l.Status().First == 1 || l.Status().First > 500 {
-		t.Errorf("499 are read, and the log has %+v", l.Status())
+		t.Errorf("status after Trim(499) = %+v, want First in 2..500 and a result of true", l.Status())
 	}
 	if _, first, _, err := behind.Read(); first != 500 || err != nil {
-		t.Errorf("a slow reader reads change %d, %v", first, err)
+		t.Errorf("slow reader got change %d, %v; want 500", first, err)
 	}
 	if long := l.Trim(before.Next - 1); long || l.Status().Bytes > l.keepBytes() || l.Status().Bytes < l.keepBytes()/2 {
-		t.Errorf("all is read, and the log has %+v", l.Status())
+		t.Errorf("status after trimming everything = %+v, want between half of keepBytes and keepBytes, and a result of false", l.Status())
 	}
 	held := 0
 	for _, k := range l.chunks {
@@ -146,7 +149,7 @@ func TestTrim(t *testing.T) {
 		t.Errorf("%d bytes are held, %d counted", held, l.allocated)
 	}
 	if seq := l.Append(put("r", "k", value, 1)); seq != before.Next {
-		t.Errorf("change %d after %d", seq, before.Next-1)
+		t.Errorf("Append returned sequence number %d, want the one after %d", seq, before.Next-1)
 	}
 }
 
@@ -162,20 +165,20 @@ func TestLag(t *testing.T) {
 	lag := l.Lag(4, 6000)
 	if lag.Changes != 7 || lag.Millis != 6000-1004 || lag.Regions["a"].Changes != 3 || lag.Regions["b"].Changes != 4 ||
 		lag.Regions["b"].Millis != 6000-1005 || lag.Bytes != lag.Regions["a"].Bytes+lag.Regions["b"].Bytes || lag.Bytes < 6*3000 {
-		t.Errorf("%+v", lag)
+		t.Errorf("Lag(4) = %+v, want 7 changes (3 in a, 4 in b) with their sizes and ages", lag)
 	}
 	if lag := l.Lag(11, 6000); lag.Changes != 0 || lag.Regions != nil {
-		t.Errorf("nothing is missing: %+v", lag)
+		t.Errorf("Lag at the end of the log = %+v, want none", lag)
 	}
 	if lag := l.Lag(10, 6000); lag.Changes != 1 || lag.Millis != 1000 || lag.Regions["b"].Changes != 1 {
-		t.Errorf("%+v", lag)
+		t.Errorf("Lag(10) = %+v, want one change in b, 1000 ms old", lag)
 	}
 	for range 100 {
 		l.Append(put("a", "k", value, 2000))
 	}
 	// Changes that are no longer in the log are counted, without their regions.
 	if lag := l.Lag(0, 3000); lag.Changes != 111 || lag.Regions["a"].Changes >= 111 || lag.Regions["a"].Changes == 0 {
-		t.Errorf("%+v", lag)
+		t.Errorf("Lag(0) = %+v, want 111 changes, only some of them attributed to a", lag)
 	}
 }
 
@@ -197,7 +200,7 @@ func TestCursorReadsWhatWasAppended(t *testing.T) {
 					all = append(all, key)
 					size := rapid.SampledFrom([]int{0, 10, 1000, 5000, 70 << 10}).Draw(t, "size")
 					if seq := l.Append(put("r", key, strings.Repeat("x", size), 1)); seq != uint64(len(all)) {
-						t.Fatalf("number %d, want %d", seq, len(all))
+						t.Fatalf("sequence number = %d, want %d", seq, len(all))
 					}
 				}
 			},
@@ -215,7 +218,7 @@ func TestCursorReadsWhatWasAppended(t *testing.T) {
 				st := l.Status()
 				c, err := l.Cursor(seq)
 				if held := seq >= st.First && seq <= st.Next; held != (err == nil) {
-					t.Fatalf("cursor at %d of %+v: %v", seq, st, err)
+					t.Fatalf("Cursor(%d) in log %+v = %v, want success: %t", seq, st, err, held)
 				}
 				if err == nil {
 					readers = append(readers, &reader{c, seq})
@@ -229,7 +232,7 @@ func TestCursorReadsWhatWasAppended(t *testing.T) {
 				st := l.Status()
 				records, first, count, err := r.c.Read()
 				if lost := r.next < st.First; lost != errors.Is(err, ErrGap) {
-					t.Fatalf("reader at %d of %+v: %v", r.next, st, err)
+					t.Fatalf("Read at %d in log %+v = %v, want ErrGap: %t", r.next, st, err, lost)
 				}
 				if err != nil {
 					return
@@ -246,8 +249,9 @@ func TestCursorReadsWhatWasAppended(t *testing.T) {
 	})
 }
 
-// A stalled reader costs neither the writer nor memory; others get everything, in order.
-func TestRace(t *testing.T) {
+// A stalled reader neither blocks writers nor makes the log exceed its limit. Concurrent readers get
+// changes in order, or ErrGap if they fall behind.
+func TestConcurrentReadersAndWriters(t *testing.T) {
 	const limit, writers, each = 1 << 20, 4, 5000
 	l := New(owner, limit)
 	ctx, stop := context.WithCancel(t.Context())
@@ -265,19 +269,19 @@ func TestRace(t *testing.T) {
 			seen := uint64(0)
 			for err == nil && seen < writers*each+1 {
 				if !c.Wait(ctx, nil) {
-					t.Error("woken for nothing")
+					t.Error("Wait = false before the context was cancelled")
 					return
 				}
 				var first, count uint64
 				_, first, count, err = c.Read()
 				if err == nil && first != seen+1 {
-					t.Errorf("change %d after %d", first, seen)
+					t.Errorf("Read starts at change %d, want the one after %d", first, seen)
 				}
 				if err == nil {
 					seen += count
 				}
 			}
-			if err != nil && !errors.Is(err, ErrGap) { // the writers may be faster than the scheduler
+			if err != nil && !errors.Is(err, ErrGap) { // a reader may fall behind the writers
 				t.Error(err)
 			}
 		})
@@ -301,10 +305,10 @@ func TestRace(t *testing.T) {
 		t.Error("bytes that a reader holds were changed")
 	}
 	if _, _, _, err := slow.Read(); !errors.Is(err, ErrGap) {
-		t.Error(err)
+		t.Errorf("Read by the stalled reader = %v, want ErrGap", err)
 	}
 	if l.allocated > limit {
-		t.Errorf("%d bytes", l.allocated)
+		t.Errorf("the log has allocated %d bytes, want at most %d", l.allocated, limit)
 	}
 	runtime.KeepAlive(held)
 }
@@ -322,39 +326,39 @@ func TestWait(t *testing.T) {
 		go wait()
 		synctest.Wait()
 		if len(got) != 0 {
-			t.Fatal("did not wait")
+			t.Fatal("Wait returned although the log is empty")
 		}
 		l.Append(put("r", "k", "v", 1))
 		if !<-got {
-			t.Error("not woken by a change")
+			t.Error("Wait after Append = false, want true")
 		}
 		c.Read()
 		go wait()
 		other <- struct{}{}
 		if <-got {
-			t.Error("the other channel is no change")
+			t.Error("Wait after a signal on the extra channel = true, want false")
 		}
 		go wait()
 		synctest.Wait()
 		stop()
 		if <-got {
-			t.Error("the end is no change")
+			t.Error("Wait after cancellation = true, want false")
 		}
 		<-done
-		l.Append(put("r", "k", "v", 1)) // there are no readers any more: it must not block
+		l.Append(put("r", "k", "v", 1)) // Append must not block after Run has returned
 		l.Append(put("r", "k", "v", 1))
 	})
 }
 
-// A change that will be followed by more wakes no reader until Tell; one that reads anyway
-// gets it.
+// A change with More set does not wake waiting readers until Tell is called. A new reader sees the
+// change immediately.
 func TestTell(t *testing.T) {
 	for _, waiting := range []int{1, fewWaiting + 1} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			l := New(owner, 0)
 			go l.Run(ctx)
-			var mu sync.Mutex // guards awake; once all wait it is read without
+			var mu sync.Mutex // serializes increments of awake, which is read after synctest.Wait
 			awake := 0
 			for range waiting {
 				cur, err := l.Cursor(1)
@@ -369,27 +373,27 @@ func TestTell(t *testing.T) {
 					}
 				}()
 			}
-			l.Tell() // nothing
+			l.Tell() // no effect on an empty log
 			synctest.Wait()
 			c := put("r", "k", "v", 1)
 			c.More = true
 			l.Append(c)
 			synctest.Wait()
 			if cur, err := l.Cursor(1); err != nil || awake != 0 || !cur.Wait(ctx, nil) {
-				t.Errorf("%d were woken, %v", awake, err)
+				t.Errorf("before Tell: %d readers woken, Cursor error %v; want none woken and the change visible to a new cursor", awake, err)
 			}
 			l.Tell()
 			synctest.Wait()
 			if awake != waiting {
-				t.Errorf("%d of %d were woken", awake, waiting)
+				t.Errorf("Tell woke %d readers, want %d", awake, waiting)
 			}
 			stop()
 		})
 	}
 }
 
-// A few waiting cursors are woken by the writer itself, many by Run: the test distinguishes
-// the two by running Run or not.
+// Append wakes up to fewWaiting cursors itself, and leaves larger numbers to Run. The test
+// distinguishes the two cases by starting Run late.
 func TestWhoWakes(t *testing.T) {
 	for _, waiting := range []int{1, fewWaiting, fewWaiting + 1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -416,12 +420,12 @@ func TestWhoWakes(t *testing.T) {
 				want = 0
 			}
 			if woken.Load() != int64(want) {
-				t.Errorf("%d wait and the log is not running: %d are woken, want %d", waiting, woken.Load(), want)
+				t.Errorf("with %d waiting cursors, Append woke %d, want %d", waiting, woken.Load(), want)
 			}
 			go l.Run(ctx)
 			synctest.Wait()
 			if woken.Load() != int64(waiting) {
-				t.Errorf("%d wait: %d are woken", waiting, woken.Load())
+				t.Errorf("with %d waiting cursors and Run started, %d woke, want all", waiting, woken.Load())
 			}
 			cancel()
 			synctest.Wait()
@@ -439,16 +443,16 @@ func TestRecordsOutliveTheirChunk(t *testing.T) {
 		l.Append(c)
 	}
 	if got, _, _, err := Decode(string(records), 1, nil); got.Element.Key != "first" || l.Status().First == 1 {
-		t.Errorf("a slow reader has %q: %v", got.Element.Key, err)
+		t.Errorf("key in a dropped chunk = %q, %v; want first", got.Element.Key, err)
 	}
 }
 
 func TestLagOfARecordWithWritten(t *testing.T) {
 	l := New(1, 0)
-	l.Append(&cache.Change{Op: cache.RemoveAll, Region: "First"}) // a misread number would be its 0
+	l.Append(&cache.Change{Op: cache.RemoveAll, Region: "First"}) // takes region number 0, which a misparsed record would refer to
 	l.Append(&cache.Change{Op: cache.Remove, Region: "R", Element: cache.Element{Key: "k", Stamp: cache.StampAt(1000, 1), Attr: &cache.Attributes{Written: cache.StampAt(900, 2)}}})
 	if lag := l.Lag(0, 1500).Regions["R"]; lag.Changes != 1 || lag.Millis != 500 {
-		t.Errorf("%+v", lag)
+		t.Errorf("lag of R = %+v, want one change, 500 ms old", lag)
 	}
 }
 
@@ -462,7 +466,7 @@ func TestLogReturnsToItsLimitAfterALoan(t *testing.T) {
 			l.Append(&c)
 		}
 		if got := l.Memory(); got != limit+loan {
-			t.Errorf("with a loan of %d bytes, the log takes %d", loan, got)
+			t.Errorf("with %d extra bytes retained, Memory = %d, want %d", loan, got, limit+loan)
 		}
 	}
 }

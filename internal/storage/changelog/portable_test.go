@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// A portable record is copied as if it were encoded again, whichever fields precede its region.
+// Copying a portable record gives the same bytes as encoding its change again, whichever optional
+// fields precede the region number.
 func TestAppendOrCopy(t *testing.T) {
 	const writer = 7
 	own, other := cache.StampAt(1000, writer), cache.StampAt(900, 8)
@@ -18,7 +19,7 @@ func TestAppendOrCopy(t *testing.T) {
 	attrs := []*cache.Attributes{nil, {MaxLife: time.Hour, Tags: "tag"}, {LifeFrom: own.Time}, {LifeFrom: own.Time, Written: other}}
 	for _, attr := range attrs {
 		for _, replaced := range []cache.Stamp{{}, other, cache.StampAt(900, writer)} {
-			for size := range 130 { // across the length at which a record's own takes a second byte
+			for size := range 130 { // crosses the size at which the length prefix needs a second byte
 				c := &cache.Change{Op: cache.Put, Replaced: replaced,
 					Element: cache.Element{Key: "k", Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: attr, Stamp: own}}
 				for i, from := range regions {
@@ -38,7 +39,7 @@ func TestRecordWithoutItsWriterIsNotPortable(t *testing.T) {
 	for owner, want := range map[cache.NodeID]bool{7: false, 8: true, NoOwner: true} {
 		record := string(AppendOrCopy(nil, c, "", 3, owner))
 		if record != string(Append(nil, c, 3, owner)) || IsPortable(record) != want {
-			t.Errorf("owner %d: %x, portable: %v", owner, record, IsPortable(record))
+			t.Errorf("owner %d: record %x, portable %v; want the result of Append, portable %v", owner, record, IsPortable(record), want)
 		}
 	}
 }

@@ -33,14 +33,14 @@ func TestDumpInDoc(t *testing.T) {
 	}
 	c, region, rest, err := Decode(string(dump), owner, nil)
 	if err != nil || rest != "" || region != 3 {
-		t.Fatalf("% x: region %d, rest %q, %v", dump, region, rest, err)
+		t.Fatalf("Decode(% x) = region %d, rest %q, %v; want region 3 and no rest", dump, region, rest, err)
 	}
 	if e := c.Element; c.Op != cache.Put || e.Key != "k" || e.Value.Bytes != "v" || *e.Attr != cache.DefaultAttributes ||
 		e.Stamp != (cache.Stamp{Time: 0x0190_0000_0000_0007, Node: owner}) {
-		t.Errorf("%+v", c)
+		t.Errorf("decoded change = %+v, want the put of k=v described in doc.go", c)
 	}
 	if again := Append(nil, &c, 3, owner); string(again) != string(dump) {
-		t.Errorf("written again: % x, dump: % x", again, dump)
+		t.Errorf("re-encoded record = % x, want % x", again, dump)
 	}
 }
 
@@ -109,29 +109,30 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatalf("%+v became %+v in region %d (%d), rest %q, %v", c, got, n, region, rest, err)
 		}
 		if len(b)-len("before") > len(c.Element.Key)+len(c.Element.Value.Bytes)+len(tagsOf(c))+recordOverhead {
-			t.Fatalf("%d bytes are more than a chunk reckons with", len(b))
+			t.Fatalf("%d bytes exceed the size estimated with recordOverhead", len(b))
 		}
 		// A truncated record is refused.
 		cut := rapid.IntRange(0, len(b)-len("before")-1).Draw(t, "cut")
 		if _, _, _, err := Decode(string(b[len("before"):len("before")+cut]), owner, nil); err == nil {
-			t.Fatalf("cut after %d of %d bytes is taken", cut, len(b))
+			t.Fatalf("Decode accepted a record truncated to %d of %d bytes", cut, len(b))
 		}
 	})
 }
 
-// The longest lengths need every byte of the room that Append leaves for them.
+// Records survive a round trip at the sizes where the length prefix grows, up to the largest value.
 func TestLongRecords(t *testing.T) {
 	for _, n := range []int{0, 30, 40, 127, 128, 16200, 16300, 16383, 16384, 1 << 21, 1<<21 - 100, cache.MaxValue} {
 		c := &cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1, Node: owner}}}
 		c.Element.Value.Bytes = strings.Repeat("x", n)
 		got, _, rest, err := Decode(string(Append(nil, c, 0, owner)), owner, nil)
 		if err != nil || rest != "" || got.Element.Value.Bytes != c.Element.Value.Bytes || got.Element.Key != "k" {
-			t.Errorf("%d bytes: %d back, rest %d, %v", n, len(got.Element.Value.Bytes), len(rest), err)
+			t.Errorf("value of %d bytes decoded to %d bytes, rest %d, error %v; want the same value and no rest", n, len(got.Element.Value.Bytes), len(rest), err)
 		}
 	}
 }
 
-// Tags have their maximum length, and belong to puts only.
+// Tags of the maximum size survive a round trip. Decode rejects malformed or oversized tags, and tags
+// on a RemoveAll.
 func TestTags(t *testing.T) {
 	var tags []string
 	for i := range cache.MaxTags {
@@ -146,7 +147,7 @@ func TestTags(t *testing.T) {
 	rec := string(Append(nil, c, 0, owner))
 	got, _, rest, err := Decode(rec, owner, &cache.DefaultAttributes)
 	if err != nil || rest != "" || *got.Element.Attr != a {
-		t.Errorf("%+v, %v", got.Element.Attr, err)
+		t.Errorf("decoded attributes = %+v, %v; want %+v", got.Element.Attr, err, a)
 	}
 	a.Tags = "t"
 	rec = string(Append(nil, c, 0, owner))
@@ -154,26 +155,26 @@ func TestTags(t *testing.T) {
 		t.Errorf("equal attributes were allocated again: %+v, %v", got.Element.Attr, err)
 	}
 	if want := "\x0f\x22\x0f" + rec[3:11] + "\x00\x01t\x01k"; rec != want {
-		t.Fatalf("% x, want % x", rec, want)
+		t.Fatalf("record = % x, want % x", rec, want)
 	}
 	for name, bad := range map[string]string{
 		"of all": strings.Replace(rec, "\x22", "\x26", 1), "none": strings.Replace(rec, "\x01t", "\x00t", 1),
 		"longer than the record": strings.Replace(rec, "\x01t", "\x7ft", 1), "no tags": strings.Replace(rec, "\x01t", "\x01\x00", 1),
 	} {
 		if bad == rec {
-			t.Fatal(name)
+			t.Fatalf("case %q did not modify the record", name)
 		}
 		if _, _, _, err := Decode(bad, owner, nil); err == nil {
-			t.Errorf("tags %s are taken", name)
+			t.Errorf("Decode accepted invalid tags (%s)", name)
 		}
 	}
 	a.Tags = strings.Repeat("x", cache.MaxTagsBytes+1)
 	if _, _, _, err := Decode(string(Append(nil, c, 0, owner)), owner, nil); err == nil {
-		t.Error("longer tags than allowed are taken")
+		t.Error("Decode accepted tags longer than MaxTagsBytes")
 	}
 	gone := &cache.Change{Op: cache.RemoveTag, Element: cache.Element{Key: "news", Attr: &a, Stamp: cache.Stamp{Time: 1, Node: owner}}}
 	if got, _, _, err := Decode(string(Append(nil, gone, 0, owner)), owner, nil); err != nil || got.Op != cache.RemoveTag || got.Element.Key != "news" || got.Element.State != cache.Tombstone {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Decode = %+v, %v; want a RemoveTag tombstone for news", got, err)
 	}
 }
 
@@ -188,7 +189,7 @@ func TestAttributesAreShared(t *testing.T) {
 	same.MaxLife++
 	got, _, _, _ = Decode(string(Append(nil, c, 0, owner)), owner, &same)
 	if got.Element.Attr == &same || *got.Element.Attr != a {
-		t.Errorf("%+v", got.Element.Attr)
+		t.Errorf("decoded attributes = %+v, want a new copy of %+v", got.Element.Attr, a)
 	}
 }
 
@@ -196,8 +197,8 @@ func FuzzDecode(f *testing.F) {
 	for _, s := range []string{
 		"", "\x00", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", "\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80",
 		"\x0e\x02\x0f\x01\x90\x00\x00\x00\x00\x00\x07\x03\x01kv",
-		"\x0c\x02\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00",                                                           // every flag, nothing behind
-		"\x1b\x02\x1e\x00\x00\x00\x00\x00\x00\x00\x01\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\x00\x00kk", // a life of 2^63 ms
+		"\x0c\x02\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00",                                                           // all flags set, but their fields missing
+		"\x1b\x02\x1e\x00\x00\x00\x00\x00\x00\x00\x01\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\x00\x00kk", // a TTL of 2^63 ms
 		"\x15\x02\x0f\x00\x00\x00\x00\x00\x00\x00\x01\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",                   // a key of 2^64-1 bytes
 		"\x0d\x02\x0f\x00\x00\x00\x00\x00\x00\x00\x01\x00\x02k",                                                      // a key longer than the record
 		"\x0f\x22\x0f\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01t\x01k",                                                 // a tag
@@ -214,10 +215,10 @@ func FuzzDecode(f *testing.F) {
 				return
 			}
 			if len(more) >= len(rest) {
-				t.Fatal("nothing was taken")
+				t.Fatal("Decode succeeded without consuming input")
 			}
 			again, n, left, err := Decode(string(Append(nil, &c, region, owner)), owner, nil)
-			if c.Hash == 0 && c.Op == cache.Put { // a removal writes no attributes, a hash of 0 is none
+			if c.Hash == 0 && c.Op == cache.Put { // only puts without a hash are compared; removals omit attributes
 				if err != nil || n != region || left != "" || again.Element.Key != c.Element.Key || again.Element.Value != c.Element.Value || again.Element.Stamp != c.Element.Stamp || again.Element.Attr.Tags != c.Element.Attr.Tags {
 					t.Fatalf("%+v became %+v, %v", c, again, err)
 				}

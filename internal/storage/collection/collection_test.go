@@ -65,7 +65,8 @@ func balanced(t tree) bool {
 	return len(n.children) < maxChildren && n.size == measured.size && n.weight == measured.weight
 }
 
-// A tree grows to three levels and shrinks to nothing, in place between snapshots.
+// A tree matches a sorted slice while it grows to three levels and shrinks to empty. In-place changes
+// do not affect earlier snapshots.
 func TestTreeAgainstASlice(t *testing.T) {
 	text := strings.Repeat("0123456789", 500)
 	for _, order := range []sortOrder{byHash, byPosition, byScore} {
@@ -82,7 +83,7 @@ func TestTreeAgainstASlice(t *testing.T) {
 			i, found := slices.BinarySearchFunc(model, m, compare)
 			old, has := live.find(&m)
 			if has != found || (found && old != model[i]) || live.rank(order.key(&m), name) != i || live.search(func(x Member) bool { return compare(x, m) >= 0 }) != i {
-				t.Fatalf("order %d, step %d: %s is not sought at rank %d", order, step, name, i)
+				t.Fatalf("order %d, step %d: find, rank or search of %s disagrees with the model's rank %d", order, step, name, i)
 			}
 			switch {
 			case step >= 1500 && step%8 != 0:
@@ -164,13 +165,13 @@ func TestListAgainstASlice(t *testing.T) {
 			model = slices.Insert(model, rank, strconv.Itoa(i))
 		})
 		if !slices.EqualFunc(slices.Collect(c.All()), model, func(m Member, v string) bool { return m.Value == v }) {
-			t.Fatalf("step %d: not %v", i, model)
+			t.Fatalf("step %d: list differs from the model %v", i, model)
 		}
 	}
 }
 
-// Whatever the order, and however often and in whichever parts deltas arrive, the result is that
-// of applying them in the order of their stamps.
+// Merging deltas in any order, including duplicated and split ones, gives the same result as applying
+// them in stamp order.
 func TestMergeInAnyOrder(t *testing.T) {
 	for seed := range uint64(500) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
@@ -215,16 +216,16 @@ func TestTombstonesStayUntilStableOrTooMany(t *testing.T) {
 	c, added := apply(Empty(Set), at(1), func(e *Edit) { e.Set("a", "") })
 	c, _ = apply(c, at(5), func(e *Edit) { e.Remove("a") })
 	if purged(purged(c, 4, 1000), 4, 1000).Merge(added, 6).Has("a") {
-		t.Error("purged before it was stable")
+		t.Error("a removed member came back: its tombstone was purged before it was stable")
 	}
 	if p := purged(c, 5, 1000); p.RemovedBytes() != 0 || p.Purged() != 5 {
-		t.Errorf("%d bytes are left, purged up to %d", p.RemovedBytes(), p.Purged())
+		t.Errorf("after Purge: %d bytes of tombstones, purged up to %d; want 0 and 5", p.RemovedBytes(), p.Purged())
 	}
 	for i := 6; i < 1000; i++ {
 		c, _ = apply(purged(c, 0, 1000), at(i), func(e *Edit) { e.Set(strconv.Itoa(i), ""); e.Remove(strconv.Itoa(i - 1)) })
 	}
 	if n := c.RemovedBytes(); n < 1000 || n > 2100 {
-		t.Errorf("%d bytes of tombstones", n)
+		t.Errorf("tombstones take %d bytes, want 1000 to 2100", n)
 	}
 }
 
@@ -241,11 +242,11 @@ func FuzzDecode(f *testing.F) {
 		c := d.Collect()
 		again, err := Of(cache.Value{Bytes: c.Encode(), Form: cache.FormCollection}, cache.Stamp{})
 		if err != nil || !maps.Equal(contents(again), contents(c)) {
-			t.Fatalf("does not survive encoding: %v", err)
+			t.Fatalf("collection changed in an encoding round trip; error %v", err)
 		}
 		if flat, ok := c.Flat(); ok {
 			if h, err := fields.Decode(flat.Bytes, at(1)); err != nil || h.Len() != c.Len() {
-				t.Fatalf("flat: %d of %d fields: %v", h.Len(), c.Len(), err)
+				t.Fatalf("flat hash has %d fields, want %d; error %v", h.Len(), c.Len(), err)
 			}
 		}
 		for m := range c.All() {

@@ -14,8 +14,8 @@ import (
 	"lateral/fields"
 )
 
-// lives returns the value and the deadline of each field.
-func lives(c *Collection) map[string]string {
+// fieldTTLs maps each field of a hash to "value@deadline".
+func fieldTTLs(c *Collection) map[string]string {
 	all := map[string]string{}
 	for m := range c.All() {
 		all[m.Name] = fmt.Sprint(m.Value, "@", m.Deadline())
@@ -23,7 +23,7 @@ func lives(c *Collection) map[string]string {
 	return all
 }
 
-// checkDeadlines compares the second tree and the counters with the members.
+// checkDeadlines checks that a hash's deadline index and counters agree with its members.
 func checkDeadlines(t testing.TB, c *Collection) {
 	t.Helper()
 	var timed, bytes int
@@ -35,14 +35,14 @@ func checkDeadlines(t testing.TB, c *Collection) {
 		}
 		timed++
 		if indexed, _ := c.index.find(&m); indexed.expiry != m.expiry {
-			t.Fatalf("%q is not under its deadline", m.Name)
+			t.Fatalf("field %q is not indexed under its deadline", m.Name)
 		}
 		if m.Deadline() != 0 && (next == 0 || m.Deadline() < next) {
 			next = m.Deadline()
 		}
 	}
 	if timed != c.TTLs() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
-		t.Fatalf("%d lifetimes, the next at %d, %d bytes; want %d, %d, %d", c.TTLs(), c.NextDeadline(), c.bytes, timed, next, bytes)
+		t.Fatalf("%d TTLs, next deadline %d, %d bytes; want %d, %d, %d", c.TTLs(), c.NextDeadline(), c.bytes, timed, next, bytes)
 	}
 }
 
@@ -75,8 +75,9 @@ func randomFieldChange(random *rand.Rand, e *Edit, now int64) {
 	}
 }
 
-// Replicas with skewed clocks change and expire fields, and get each other's deltas in any order, twice,
-// or as a whole. They end with what one gets that merges all deltas and expires nothing before the end.
+// Replicas with skewed clocks change and expire fields, and exchange deltas and full states in any
+// order, with duplicates. They must converge to the result of merging all deltas first and expiring
+// fields only at the end.
 func TestFieldTTLsConverge(t *testing.T) {
 	const steps = 60
 	for seed := range uint64(300) {
@@ -94,7 +95,7 @@ func TestFieldTTLsConverge(t *testing.T) {
 			default:
 				c = c.Fork()
 				var e Edit
-				for n := range 2 { // the second may overwrite in place
+				for n := range 2 { // the second edit may overwrite in place
 					e.Begin(c)
 					randomFieldChange(random, &e, now)
 					randomFieldChange(random, &e, now)
@@ -109,7 +110,7 @@ func TestFieldTTLsConverge(t *testing.T) {
 			checkDeadlines(t, c)
 			replicas[i] = c
 		}
-		const end = steps + 6 // of the fastest clock
+		const end = steps + 6 // the final time on the fastest clock
 		want := Empty(Hash)
 		for _, encoded := range log {
 			want = want.Merge(decoded(t, encoded), 1)
@@ -119,8 +120,8 @@ func TestFieldTTLsConverge(t *testing.T) {
 			for _, n := range random.Perm(len(log)) {
 				c = expire(c.Merge(decoded(t, log[n]), 1), end)
 			}
-			if !maps.Equal(lives(c), lives(want)) || c.Checksum() != want.Checksum() {
-				t.Fatalf("seed %d: replica %d has %v, want %v", seed, i, lives(c), lives(want))
+			if !maps.Equal(fieldTTLs(c), fieldTTLs(want)) || c.Checksum() != want.Checksum() {
+				t.Fatalf("seed %d: replica %d has %v, want %v", seed, i, fieldTTLs(c), fieldTTLs(want))
 			}
 		}
 	}
@@ -133,8 +134,8 @@ func TestConcurrentChangesOfAField(t *testing.T) {
 	_, remove := apply(base, at(2), func(e *Edit) { e.Remove("f") })
 	for want, other := range map[string]*Delta{"new@0": write, "": remove, "old@200": base.Expiry(100, 1)} {
 		for _, order := range [][]*Delta{{prolong, other}, {other, prolong}} {
-			if got := lives(base.Merge(order[0], 1).Merge(order[1], 1))["f"]; got != want {
-				t.Errorf("got %q, want %q", got, want)
+			if got := fieldTTLs(base.Merge(order[0], 1).Merge(order[1], 1))["f"]; got != want {
+				t.Errorf("field after merging = %q, want %q", got, want)
 			}
 		}
 	}
@@ -149,32 +150,32 @@ func TestManyFieldsExpireAtOnce(t *testing.T) {
 	})
 	checkDeadlines(t, c)
 	if some := c.Merge(c.Expiry(100, 10), 1); some.Len() != n-10 {
-		t.Errorf("%d fields are left after an expiry of ten", some.Len())
+		t.Errorf("%d fields are left after expiring ten, want %d", some.Len(), n-10)
 	}
 	rest := expire(c, 199)
 	checkDeadlines(t, rest)
 	if rest.Len() != 2*1024 || rest.NextDeadline() != 200 || rest.Over(200) || c.Len() != n {
-		t.Errorf("%d fields are left, the next until %d", rest.Len(), rest.NextDeadline())
+		t.Errorf("%d fields are left with next deadline %d, want 2048 and 200, and an unchanged original", rest.Len(), rest.NextDeadline())
 	}
 }
 
-func TestEarlierProgramsGetNoExpiringField(t *testing.T) {
+func TestOlderReleasesGetNoFieldsWithTTLs(t *testing.T) {
 	earlier, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.Set("plain", "1"); e.Set("timed", "stale") })
 	c, _ := apply(earlier, at(2), func(e *Edit) { e.SetUntil("timed", "2", 100); e.SetUntil("persisted", "3", 100) })
 	c, _ = apply(c, at(3), func(e *Edit) { e.SetDeadline("persisted", 0) })
 	basic, err := WithoutExtensions(c.Encode())
 	if err != nil || HasExtensions(basic) || !HasExtensions(c.Encode()) {
-		t.Fatalf("%q: %v", basic, err)
+		t.Fatalf("WithoutExtensions = %q, %v; want extensions only in the original", basic, err)
 	}
 	earlier = earlier.Merge(decoded(t, basic), 1)
-	if got, want := lives(earlier), map[string]string{"plain": "1@0", "persisted": "3@0"}; !maps.Equal(got, want) {
-		t.Errorf("it has %v, want %v", got, want)
+	if got, want := fieldTTLs(earlier), map[string]string{"plain": "1@0", "persisted": "3@0"}; !maps.Equal(got, want) {
+		t.Errorf("the older release has %v, want %v", got, want)
 	}
 	if back := c.Merge(earlier.Whole(), 1); back.Checksum() != c.Checksum() {
-		t.Errorf("its copy turns %v into %v", lives(c), lives(back))
+		t.Errorf("merging the older release's state changed %v to %v", fieldTTLs(c), fieldTTLs(back))
 	}
 	if _, ok := Flatten(cache.Element{Value: c.Value()}); ok {
-		t.Error("the hash has a flat version")
+		t.Error("Flatten accepted a hash with field TTLs")
 	}
 }
 
@@ -186,12 +187,13 @@ func TestFlatHashThatIsPutBackKeepsTTLs(t *testing.T) {
 	}
 	h.Set("changed", "3")
 	got := c.KeepingTTLs(h.Value()).Held.(*Edit).Commit(c, at(2), 0).Collect()
-	if want := map[string]string{"kept": "1@100", "changed": "3@0"}; !maps.Equal(lives(got), want) {
-		t.Errorf("got %v, want %v", lives(got), want)
+	if want := map[string]string{"kept": "1@100", "changed": "3@0"}; !maps.Equal(fieldTTLs(got), want) {
+		t.Errorf("got %v, want %v", fieldTTLs(got), want)
 	}
 }
 
-// FuzzTTLs checks that what reads an encoding without decoding it agrees with Decode.
+// FuzzTTLs checks that Over, DropExpired and WithoutExtensions, which take encoded hashes, agree with
+// Decode.
 func FuzzTTLs(f *testing.F) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("a", "1", 10); e.SetUntil("b", "2", 20) })
 	f.Add(c.Encode(), int64(20))
@@ -215,15 +217,15 @@ func FuzzTTLs(f *testing.F) {
 			return
 		}
 		checkDeadlines(t, c)
-		if again := decoded(t, c.Encode()).Collect(); !maps.Equal(lives(again), lives(c)) || again.Checksum() != c.Checksum() {
-			t.Fatalf("%v is %v after encoding", lives(c), lives(again))
+		if again := decoded(t, c.Encode()).Collect(); !maps.Equal(fieldTTLs(again), fieldTTLs(c)) || again.Checksum() != c.Checksum() {
+			t.Fatalf("%v is %v after encoding", fieldTTLs(c), fieldTTLs(again))
 		}
 		left, err := Of(e.Value, cache.Stamp{})
 		if err != nil || slices.ContainsFunc(slices.Collect(left.All()), func(m Member) bool { return m.Deadline() != 0 && m.Deadline() <= now }) {
-			t.Fatalf("at %d there is %v: %v", now, lives(left), err)
+			t.Fatalf("DropExpired at %d left %v, %v; want no expired fields", now, fieldTTLs(left), err)
 		}
 		if exists == c.Over(now) || (over && left.Len() > 0) {
-			t.Fatalf("at %d, of %v: exists is %t, and over %t", now, lives(c), exists, over)
+			t.Fatalf("at %d, hash %v disagrees with DropExpired = %t or Over = %t", now, fieldTTLs(c), exists, over)
 		}
 	})
 }

@@ -11,15 +11,15 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Edits in place have the result of edits that copy. They leave
-// snapshots alone, and a replica gets the same from their encodings.
+// In-place edits give the same result as copying edits and do not affect snapshots. A replica that
+// applies the encoded deltas gets the same result too.
 func TestEditsInPlace(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
 	for _, names := range []int{60, 2500} {
 		rnd, time := rand.New(rand.NewPCG(1, 2)), 1
 		model, _ := apply(Empty(SortedSet), at(time), func(e *Edit) {
-			for i := range names + 1 { // the last one stays
+			for i := range names + 1 { // the extra member is never removed
 				e.Set(strconv.Itoa(i), Score(0))
 			}
 		})
@@ -58,7 +58,7 @@ func TestEditsInPlace(t *testing.T) {
 			for _, got := range []*Collection{c, replica} {
 				if got.Checksum() != model.Checksum() || !balanced(got.members) || !balanced(got.index) ||
 					!slices.EqualFunc(slices.Collect(got.All()), slices.Collect(model.All()), func(a, b Member) bool { return a == b }) {
-					t.Fatalf("%d names, round %d: other members; replica: %v", names, round, got == replica)
+					t.Fatalf("%d names, round %d: collection differs from the model (on the replica: %v)", names, round, got == replica)
 				}
 			}
 			if round%25 == 0 {

@@ -82,7 +82,8 @@ func TestFieldThatHadExpiredIsReplayedAtTheEnd(t *testing.T) {
 	}
 }
 
-// A hash outgrows its leaf by its number of fields or by their size. An inverse could not restore the order then.
+// A hash switches from insertion order to hash order when its fields become too many or too large for
+// one leaf. The inverse of that edit is incomplete, because it cannot restore the order.
 func TestHashIsSortedWhenItOutgrowsItsLeaf(t *testing.T) {
 	for value, most := range map[string]int{"v": maxLeafMembers, strings.Repeat("v", 1000): 8} {
 		hash := Empty(Hash).ForkPlain()
@@ -92,7 +93,7 @@ func TestHashIsSortedWhenItOutgrowsItsLeaf(t *testing.T) {
 			_, complete := e.AppendInverse(nil, math.MaxInt)
 			hash = e.Result(hash)
 			if small := n <= most; hash.members.isUnsorted() != small || complete != small {
-				t.Fatalf("%d fields of %d bytes: unsorted %v, inverse %v", n, len(value), hash.members.isUnsorted(), complete)
+				t.Fatalf("%d fields of %d bytes: unsorted %v, inverse complete %v; want both %v", n, len(value), hash.members.isUnsorted(), complete, small)
 			}
 		}
 		if !slices.Equal(namesOf(hash), namesOf(hash.Versioned())) {
@@ -101,7 +102,7 @@ func TestHashIsSortedWhenItOutgrowsItsLeaf(t *testing.T) {
 	}
 }
 
-// A cursor of a hash that has become small since still finds the rest of it.
+// A scan returns all remaining fields even if the hash shrinks to a single leaf between calls.
 func TestScanOfHashThatShrinks(t *testing.T) {
 	hash := Empty(Hash).ForkPlain()
 	for n := range 300 {
@@ -115,6 +116,6 @@ func TestScanOfHashThatShrinks(t *testing.T) {
 	rest, cursor := small.Scan(cursor, 1)
 	found = slices.DeleteFunc(append(found, rest...), func(m Member) bool { return !small.Has(m.Name) })
 	if len(found) != 50 || cursor != 0 {
-		t.Errorf("%d of 50 fields, and the cursor %d", len(found), cursor)
+		t.Errorf("scan returned %d fields and cursor %d, want 50 and 0", len(found), cursor)
 	}
 }

@@ -65,10 +65,10 @@ func TestKeptValuesAreOverwritten(t *testing.T) {
 				seen = strings.Clone(kept)
 			})
 			if seen != "value" || kept != poisoned(5) || view.Len() != 0 {
-				t.Errorf("%s, %s: saw %q, kept %q and %d members", lender, name, seen, kept, view.Len())
+				t.Errorf("%s, %s: read %q in the callback, then %q and %d members; want value, then poison bytes and 0", lender, name, seen, kept, view.Len())
 			}
 			if got := read(c); got != "value" {
-				t.Errorf("%s, %s: the collection has %q", lender, name, got)
+				t.Errorf("%s, %s: the collection has %q, want value", lender, name, got)
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func editInPlace(c *Collection, edit *Edit, time int, f func(*Edit)) {
 	c.Apply(edit.Commit(c, at(time), 0), 0)
 }
 
-// Long values and removed members outlast their callback, and later writes in place.
+// A callback may keep long values and removed members. They stay valid after later in-place writes.
 func TestWhatCallbacksMayKeep(t *testing.T) {
 	var edit Edit
 	c := hashOf("other", "")
@@ -104,7 +104,7 @@ func TestWhatCallbacksMayKeep(t *testing.T) {
 	editInPlace(c, &edit, 5, func(e *Edit) { removed = e.RemoveAt(slices.Index(keptNames, "name")) })
 	editInPlace(c, &edit, 6, func(e *Edit) { e.Set("name", "SHORT") })
 	if keptValue != long || removed.Name != "name" || removed.Value != "short" {
-		t.Errorf("kept the value %.9q and the member %q=%q", keptValue, removed.Name, removed.Value)
+		t.Errorf("kept value %.9q and member %q=%q, want the original long value and name=short", keptValue, removed.Name, removed.Value)
 	}
 }
 
@@ -129,19 +129,19 @@ func TestEditsKeepNoArgument(t *testing.T) {
 			for _, c := range []*Collection{copied, inPlace} {
 				m := c.At(c.Len() - 1)
 				if !strings.HasSuffix(m.Value, want) || (kind == Hash && m.Name != want) {
-					t.Errorf("%s, %d bytes: the member is %.9q=%.9q", kind, size, m.Name, m.Value)
+					t.Errorf("%s, %d bytes: member = %.9q=%.9q, want the argument's original bytes", kind, size, m.Name, m.Value)
 				}
 			}
 		}
 	}
 }
 
-// The check costs normal builds no memory.
+// The tracking of borrowed strings takes no memory in builds without the race detector.
 func TestLoansTakeNoMemory(t *testing.T) {
 	if borrow.Checked {
 		t.Skip("the race detector is on")
 	}
 	if size := unsafe.Sizeof(loans{}); size > 0 {
-		t.Errorf("loans have %d bytes", size)
+		t.Errorf("size of loans = %d, want 0", size)
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// randomEdit makes the same changes in any form of a collection, given the same seed.
+// randomEdit makes random changes. The same seed produces the same changes in plain and versioned
+// collections.
 func randomEdit(e *Edit, seed uint64, grows bool) {
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	text := func(n int) string {
@@ -46,7 +47,7 @@ func randomEdit(e *Edit, seed uint64, grows bool) {
 				e.SetPending("g", Pending{ID: id, Consumer: strconv.Itoa(rnd.IntN(2))})
 			}
 		}
-	case kind == Hash && (seed%2 == 0 || from == to): // its ranks differ between the forms
+	case kind == Hash && (seed%2 == 0 || from == to): // remove by name, because plain and versioned hashes differ in order
 		for _, m := range byName(base)[from:to] {
 			e.Remove(m.Name)
 		}
@@ -71,7 +72,7 @@ func byName(c *Collection) []Member {
 	return slices.SortedFunc(c.All(), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// visible returns what commands can see of a collection, but for the order of a hash.
+// visible returns the state of a collection that commands can observe. Hash fields are sorted by name.
 func visible(c *Collection) (all []Member) {
 	members := slices.Collect(c.All())
 	if c.kind == Hash {
@@ -91,8 +92,9 @@ func visible(c *Collection) (all []Member) {
 	return append(all, Member{Value: fmt.Sprint(c.NextDeadline(), c.AllPending())})
 }
 
-// The writer of a plain collection, a copy that repeats its operations and is packed whenever it can be, and each
-// conversion have the members of a collection with versions.
+// A plain collection has the same members as a versioned collection after the same edits. So do a
+// replica that replays the operations, packed whenever possible, and every conversion between the
+// forms.
 func TestPlainAsVersioned(t *testing.T) {
 	lab.Slow(t)
 	for kind := Hash; kind <= Stream; kind++ {
@@ -124,7 +126,7 @@ func TestPlainAsVersioned(t *testing.T) {
 			}
 		}
 		if largest <= maxLeafMembers || (packed == 0) != (kind == Stream) {
-			t.Errorf("%s: up to %d members, packed %d times", kind, largest, packed)
+			t.Errorf("%s: at most %d members, packed %d times; want more than one leaf, and packing for all kinds except streams", kind, largest, packed)
 		}
 	}
 }
@@ -139,7 +141,7 @@ func checkForms(t *testing.T, want, writer, replica *Collection) {
 	}
 	sent, err := Decode(writer.Encode())
 	if err != nil || len(writer.Encode()) > writer.Size() || loaded.Size() != writer.Size() || replica.Size() != writer.Size() {
-		t.Fatalf("%s: sizes of %d, %d and %d: %v", want.kind, writer.Size(), loaded.Size(), replica.Size(), err)
+		t.Fatalf("%s: sizes of writer, loaded and replica = %d, %d, %d, error %v; want equal sizes that cover the encoding", want.kind, writer.Size(), loaded.Size(), replica.Size(), err)
 	}
 	for name, got := range map[string]*Collection{"writer": writer, "replica": replica, "loaded": loaded,
 		"sent": sent.Collect(), "versioned": writer.Versioned(), "plain": want.ForkPlain()} {
@@ -204,7 +206,7 @@ func TestLongMemberIsCopiedOnce(t *testing.T) {
 		result := e.Result(e.Base())
 		runtime.ReadMemStats(&after)
 		if allocated := int(after.TotalAlloc - before.TotalAlloc); allocated > len(long)*3/2 || result.Size() < len(long) {
-			t.Errorf("a %s of %d bytes has taken %d", kind, result.Size(), allocated)
+			t.Errorf("a %s of %d bytes allocated %d bytes, want at most 1.5 times the member's size", kind, result.Size(), allocated)
 		}
 	}
 }
@@ -217,6 +219,6 @@ func TestLongReplayPauses(t *testing.T) {
 	c, pauses := Empty(Set).ForkPlain(), 0
 	err := c.ReplayPaced(string(e.AppendOperations(nil)), func() { pauses++ })
 	if err != nil || c.Len() != e.Len() || pauses != 10 {
-		t.Errorf("%d members after %d pauses: %v", c.Len(), pauses, err)
+		t.Errorf("ReplayPaced: %d members, %d pauses, error %v; want all members and 10 pauses", c.Len(), pauses, err)
 	}
 }

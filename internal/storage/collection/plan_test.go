@@ -14,7 +14,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// randomDelta has writes and removals with stamps between two times, and names some members twice.
+// randomDelta returns random writes and removals with stamps in [from, to). A member may appear more
+// than once.
 func randomDelta(random *rand.Rand, kind Kind, size, names, from, to int) *Delta {
 	d := &Delta{header: header{kind: kind, born: at(1)}}
 	for i := range size {
@@ -28,7 +29,7 @@ func randomDelta(random *rand.Rand, kind Kind, size, names, from, to int) *Delta
 	return d
 }
 
-// mergeSingly is Merge  without a plan.
+// mergeSingly merges d into a fork of c one member at a time, without using a plan.
 func mergeSingly(c *Collection, d *Delta, now uint64) *Collection {
 	c = c.Fork()
 	if hasMembers := c.applyHeader(d); hasMembers {
@@ -51,7 +52,8 @@ func difference(got, want *Collection) string {
 	return ""
 }
 
-// lostTombstone names a removal that want would hold against an older write, and got would not.
+// lostTombstone describes a tombstone in want for which got has no equal or newer version. It returns
+// "" if there is none.
 func lostTombstone(got, want *Collection) string {
 	for m := range want.removed[0].members.all {
 		if !got.hasSameOrNewer(&m, false) {
@@ -61,9 +63,9 @@ func lostTombstone(got, want *Collection) string {
 	return ""
 }
 
-// A delta has the same effect member by member and by a plan, whatever happens to the
-// collection between the plan and the merge.
-func TestPlanAsSingly(t *testing.T) {
+// Merging a delta with a precomputed plan gives the same result as merging it member by member, even
+// if the collection changed after planning.
+func TestPlannedMergeMatchesMemberwiseMerge(t *testing.T) {
 	outcomes := map[string]int{}
 	for seed := range lab.Count[uint64](12, 200) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -93,7 +95,7 @@ func TestPlanAsSingly(t *testing.T) {
 	}
 	for _, outcome := range []string{"nothing true", "writes true", "purged writes false", "a cut false"} {
 		if outcomes[outcome] == 0 {
-			t.Errorf("whether a plan was used, by what happened meanwhile: %v", outcomes)
+			t.Errorf("outcomes (intervening change, plan used) = %v, want at least one %q", outcomes, outcome)
 		}
 	}
 }

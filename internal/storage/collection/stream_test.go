@@ -12,7 +12,7 @@ import (
 
 var someWords = [][]byte{[]byte("f"), []byte("v")}
 
-// An earlier release writes only the last ID, and reads no further.
+// The stream state stays compatible with older releases, which write and read only the last ID.
 func TestStreamStateOfAnEarlierRelease(t *testing.T) {
 	c, _ := apply(Empty(Stream), at(1), func(e *Edit) {
 		e.Append(ID{1, 0}, someWords)
@@ -33,7 +33,8 @@ var (
 	testConsumers = []string{"", "ann", "anne", "bob"}
 )
 
-// changeGroups makes one random change. A few are large.
+// changeGroups makes one random change to a stream or its consumer groups. A few changes add 1024
+// pending entries.
 func changeGroups(random *rand.Rand, e *Edit) {
 	group, consumer := testGroups[random.IntN(4)], testConsumers[random.IntN(4)]
 	id := ID{uint64(random.IntN(3)), uint64(1 + random.IntN(500))}
@@ -58,7 +59,8 @@ func changeGroups(random *rand.Rand, e *Edit) {
 	}
 }
 
-// checkOwners compares the second tree with the first.
+// checkOwners checks that the index of pending entries by consumer agrees with each group's pending
+// list.
 func checkOwners(t *testing.T, c *Collection) {
 	t.Helper()
 	for _, group := range testGroups {
@@ -103,7 +105,7 @@ func TestGroupsOfTwoWritersMerge(t *testing.T) {
 			checkOwners(t, c)
 			for m := range c.Range(c.Len()-c.Entries(), c.Len(), false) {
 				if _, words := m.Entry(); len(words) != 2 {
-					t.Fatalf("%q passes for an entry", m.Name)
+					t.Fatalf("member %q is listed as a stream entry, but is not one", m.Name)
 				}
 			}
 		}

@@ -52,7 +52,7 @@ func TestReusedBuffersChangeNoSnapshot(t *testing.T) {
 	for round, c := range snapshots[1:] {
 		for i := range members {
 			if value, _ := c.Get(fmt.Sprint(i)); value != valueOf(round, i) {
-				t.Fatalf("round %d, field %d: %q", round, i, value)
+				t.Fatalf("snapshot of round %d: field %d = %q, want %q", round, i, value, valueOf(round, i))
 			}
 		}
 	}

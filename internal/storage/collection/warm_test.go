@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// BenchmarkWarm overwrites random members of a large hash, sixteen at a time, with and without.
+// BenchmarkWarm overwrites random members of a large hash, with and without calling Warm for each
+// batch of sixteen.
 func BenchmarkWarm(b *testing.B) {
 	const members, batch = 1 << 17, 16
 	names := make([]string, members)

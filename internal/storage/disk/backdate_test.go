@@ -14,16 +14,16 @@ import (
 	"lateral/cache"
 )
 
-// TestClockBehindLastLife: if records are ahead of the clock when a file is opened, writes and
-// removals of this run win against them, and their remaining TTLs do not grow.
-func TestClockBehindLastLife(t *testing.T) {
+// If the clock was set back between runs, new writes and removals still win over the stored records,
+// and the remaining TTLs of those records do not grow.
+func TestClockSetBackBetweenRuns(t *testing.T) {
 	t.Parallel()
 	for _, behind := range []time.Duration{2 * time.Minute, 24 * time.Hour, 365 * 24 * time.Hour} {
 		for _, byStamp := range []bool{false, true} {
 			t.Run(fmt.Sprint(behind, byStamp), func(t *testing.T) {
 				c := config(t)
 				c.ByStamp, c.unsynced, c.Retention = byStamp, true, 500*24*time.Hour
-				end := 500 * 24 * time.Hour // of the previous run, after t0
+				end := 500 * 24 * time.Hour // the clock's offset from t0
 				c.Now = func() time.Time { return time.UnixMilli(t0).Add(end) }
 				ms := func(before time.Duration) int { return int((end - before).Milliseconds()) }
 				d := Open(c)
@@ -56,37 +56,37 @@ func TestClockBehindLastLife(t *testing.T) {
 					}
 				})
 				if l.Latest == 0 || l.Until != 0 || byStamp && l.Forgot == 0 {
-					t.Errorf("%+v", l)
+					t.Errorf("Restore = %+v, want Latest set, Until 0, and Forgot set with ByStamp", l)
 				}
-				holds(t, d, "p:before", "")
-				holds(t, d, "p:after", "v")
-				holds(t, d, "old", "v")
-				holds(t, d, "short", "v")
-				holds(t, d, "set", "v")
+				expectValue(t, d, "p:before", "")
+				expectValue(t, d, "p:after", "v")
+				expectValue(t, d, "old", "v")
+				expectValue(t, d, "short", "v")
+				expectValue(t, d, "set", "v")
 				d.Note(removeOf(cache.Remove, "k1", ms(-time.Second)))
 				d.Note(putOf("k2", "new", ms(-time.Second)))
 				d.Note(putOf("k3", "late", ms(time.Hour)))
 				d.write()
 				end += 11 * time.Second
-				holds(t, d, "short", "")
-				holds(t, d, "set", "")
+				expectValue(t, d, "short", "")
+				expectValue(t, d, "set", "")
 				d.Close()
 				d = Open(c)
 				defer d.Close()
-				holds(t, d, "k1", "")
-				holds(t, d, "k2", "new")
-				holds(t, d, "k3", "old")
-				holds(t, d, fmt.Sprint("k", 2*listChunk-1), "old")
+				expectValue(t, d, "k1", "")
+				expectValue(t, d, "k2", "new")
+				expectValue(t, d, "k3", "old")
+				expectValue(t, d, fmt.Sprint("k", 2*listChunk-1), "old")
 				if st := d.Status(); st.Harmed != 0 || !st.Works || st.Elements < 2*listChunk {
-					t.Errorf("%+v", st)
+					t.Errorf("status = %+v, want a working, undamaged disk that kept its elements", st)
 				}
 			})
 		}
 	}
 }
 
-// TestFileDeleted: if a file is deleted or replaced while it is open, the next write or the
-// end of the node notices it, and a new one is made; the replacement is kept.
+// If the open file is deleted or replaced, the disk reports the loss and starts a new file. The
+// contents of a replacement are not served.
 func TestFileDeleted(t *testing.T) {
 	t.Parallel()
 	for _, replaced := range []bool{false, true} {
@@ -108,24 +108,23 @@ func TestFileDeleted(t *testing.T) {
 		before, _ := d.RestartsAndLosses()
 		d.Repair(context.Background())
 		if st := d.Status(); !st.Works || st.Cause != "deleted" || st.Failures != 1 || (st.Unproven == 1) != replaced {
-			t.Errorf("replaced %t: %+v", replaced, st)
+			t.Errorf("replaced %t: status = %+v, want a working disk, one failure with cause deleted, and Unproven only if replaced", replaced, st)
 		}
 		if after, _ := d.RestartsAndLosses(); after != before+1 {
-			t.Errorf("it is not said that the disk lacks what memory has: %d, %d", before, after)
+			t.Errorf("restart count went from %d to %d, want one more", before, after)
 		}
-		holds(t, d, "k", "")
-		holds(t, d, "other", "")
+		expectValue(t, d, "k", "")
+		expectValue(t, d, "other", "")
 		d.Note(putOf("k", "v", 1))
 		flush(t, d)
 		stop()
 		d, _ = start(t, c)
-		holds(t, d, "k", "v")
+		expectValue(t, d, "k", "v")
 	}
 }
 
-// TestOldBackup: files that were restored from a backup, both or only the elements, are
-// distinguished from those of the previous run, and not used if peers may have removed
-// something since; changed permissions do not make a copy.
+// Files that were restored from a backup are detected, and are used only with TrustAll, because peers
+// may have removed keys since the backup. A change of permissions is not mistaken for a restore.
 func TestOldBackup(t *testing.T) {
 	t.Parallel()
 	copied := func(preserve bool, names ...string) func(t *testing.T, from, to string) {
@@ -149,7 +148,7 @@ func TestOldBackup(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		restore func(t *testing.T, from, to string)
-		keeps   string // with TrustAlone
+		keeps   string // the expected value with TrustAlone
 	}{
 		"nothing":          {func(*testing.T, string, string) {}, "new"},
 		"rights":           {func(t *testing.T, _, to string) { os.Chmod(filepath.Join(to, stateFile), 0o640) }, "new"},
@@ -161,7 +160,7 @@ func TestOldBackup(t *testing.T) {
 			t.Run(fmt.Sprint(name, trust), func(t *testing.T) {
 				t.Parallel()
 				c := config(t)
-				if name == "with their times" && !knowsBirths(t) {
+				if name == "with their times" && !hasCreationTimes(t) {
 					t.Skip("the file system does not know when files were made")
 				}
 				c.Trust, c.unsynced, c.ByStamp = trust, true, true
@@ -191,16 +190,16 @@ func TestOldBackup(t *testing.T) {
 				if want == "" && trust == TrustAll {
 					want = "old"
 				}
-				holds(t, d, "k", want)
+				expectValue(t, d, "k", want)
 				if l := d.Restore(-1, func(cache.Element) {}); test.keeps == "" && l.Until != 0 {
-					t.Errorf("%+v", l)
+					t.Errorf("Restore from a backup = %+v, want Until 0", l)
 				}
 			})
 		}
 	}
 }
 
-// age makes the state say that it was written an hour ago.
+// age backdates the state file in dir by an hour, both in its contents and in its modification time.
 func age(t *testing.T, dir string) {
 	s := readState(dir, "r")
 	path := filepath.Join(dir, stateFile)
@@ -217,7 +216,7 @@ func age(t *testing.T, dir string) {
 	}
 }
 
-func knowsBirths(t *testing.T) bool {
+func hasCreationTimes(t *testing.T) bool {
 	f, err := os.CreateTemp(t.TempDir(), "")
 	if err != nil {
 		t.Fatal(err)

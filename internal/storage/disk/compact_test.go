@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestPack writes and reads while a file is compacted again and again.
-func TestPack(t *testing.T) {
+// Concurrent reads and writes stay correct while the file is compacted repeatedly.
+func TestReadsAndWritesDuringCompactions(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
 	c := config(t)
@@ -30,10 +30,10 @@ func TestPack(t *testing.T) {
 			flush(t, d)
 		}
 	}
-	d.Note(putOf("same", "v", 1))               // only in the file from now on
-	d.Note(removeOf(cache.RemoveGroup, "g", 1)) // is copied, too
+	d.Note(putOf("same", "v", 1))               // never written again
+	d.Note(removeOf(cache.RemoveGroup, "g", 1)) // compaction must also copy range tombstones
 	var all sync.WaitGroup
-	last := make([]int, keys) // the round in which a key was written; even: removed
+	last := make([]int, keys) // the last round that changed each key; even rounds remove
 	done := make(chan struct{})
 	all.Go(func() {
 		r := rand.New(rand.NewPCG(1, 1))
@@ -46,7 +46,7 @@ func TestPack(t *testing.T) {
 			i := r.IntN(keys)
 			e, ok, err := d.Fetch(t.Context(), "r", fmt.Sprint("k", i))
 			if err != nil || ok && !strings.HasPrefix(e.Value.Bytes, fmt.Sprint(i, "-")) {
-				t.Errorf("k%d: %q, %v", i, e.Value.Bytes, err)
+				t.Errorf("Fetch(k%d) = %q, %v; want a miss or a value of that key", i, e.Value.Bytes, err)
 				return
 			}
 		}
@@ -67,7 +67,7 @@ func TestPack(t *testing.T) {
 	close(done)
 	all.Wait()
 	if st := d.Status(); st.Packed < 3 || st.Harmed > 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want at least 3 compactions and no damage", st)
 	}
 	stop()
 	d, _ = start(t, c)
@@ -76,28 +76,26 @@ func TestPack(t *testing.T) {
 		if round%2 == 1 || round == 0 {
 			want = fmt.Sprint(i, "-", round)
 		}
-		holds(t, d, fmt.Sprint("k", i), want)
+		expectValue(t, d, fmt.Sprint("k", i), want)
 	}
 	if st := d.Status(); st.Harmed > 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after reopening = %+v, want no damage", st)
 	}
 }
 
-// between is a context that calls a function whenever it is checked, which is between two
-// parts of a compaction.
-type between struct {
+// A hookContext calls a function on every call to Err. Compaction calls Err between chunks.
+type hookContext struct {
 	context.Context
 	do func()
 }
 
-func (b between) Err() error {
+func (b hookContext) Err() error {
 	b.do()
 	return nil
 }
 
-// TestGetsWhilePacked: during a compaction gets are answered, from the file and from the
-// queue, and writes are accepted.
-func TestGetsWhilePacked(t *testing.T) {
+// Compaction blocks neither writes nor reads from the file or the queue.
+func TestCompactionDoesNotBlockReads(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	c.unsynced = true
@@ -109,14 +107,14 @@ func TestGetsWhilePacked(t *testing.T) {
 		}
 	}
 	parts := 0
-	d.compact(between{t.Context(), func() {
+	d.compact(hookContext{t.Context(), func() {
 		parts++
 		answered := make(chan struct{})
 		go func() {
 			defer close(answered)
-			holds(t, d, "k7", "v")
+			expectValue(t, d, "k7", "v")
 			d.Note(putOf(fmt.Sprint("meanwhile", parts), "v", 2))
-			holds(t, d, fmt.Sprint("meanwhile", parts), "v")
+			expectValue(t, d, fmt.Sprint("meanwhile", parts), "v")
 			d.Status()
 		}()
 		select {
@@ -126,20 +124,19 @@ func TestGetsWhilePacked(t *testing.T) {
 		}
 	}})
 	if st := d.Status(); parts < 3 || st.Packed != 1 {
-		t.Errorf("%d parts, %+v", parts, st)
+		t.Errorf("%d chunks, status %+v; want one compaction of at least 3 chunks", parts, st)
 	}
 	d.write()
 	d.Close()
 	d = Open(c)
 	for i := range parts {
-		holds(t, d, fmt.Sprint("meanwhile", i+1), "v")
+		expectValue(t, d, fmt.Sprint("meanwhile", i+1), "v")
 	}
 	d.Close()
 }
 
-// TestWipedWhilePacked: what was copied before the disk is emptied is not in the compacted
-// file.
-func TestWipedWhilePacked(t *testing.T) {
+// If the disk is wiped during a compaction, the records that were already copied do not come back.
+func TestWipeDuringCompaction(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	c.unsynced = true
@@ -151,7 +148,7 @@ func TestWipedWhilePacked(t *testing.T) {
 		}
 	}
 	parts := 0
-	d.compact(between{t.Context(), func() {
+	d.compact(hookContext{t.Context(), func() {
 		if parts++; parts == 1 {
 			d.Wipe()
 			d.Note(putOf("new", "v", 2))
@@ -162,23 +159,23 @@ func TestWipedWhilePacked(t *testing.T) {
 		return keys
 	}
 	if got := listed(); len(got) != 1 || got[0] != "new" {
-		t.Errorf("%d keys are listed", len(got))
+		t.Errorf("Each listed %d keys, want only the key new", len(got))
 	}
 	d.compact(t.Context())
 	if st := d.Status(); st.Packed != 1 || st.Elements != 1 || st.Harmed > 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want one compaction, one element and no damage", st)
 	}
 	d.Close()
 	d = Open(c)
 	if got, st := listed(), d.Status(); len(got) != 1 || st.Elements != 1 || st.Harmed > 0 {
-		t.Errorf("%d keys are listed, %+v", len(got), st)
+		t.Errorf("after reopening: %d keys, status %+v; want one key and no damage", len(got), st)
 	}
 	d.Close()
 }
 
-// TestPackAtEnd: a file with much free space is compacted when the node stops, if configured;
-// and the incomplete file of a process that was killed meanwhile is deleted.
-func TestPackAtEnd(t *testing.T) {
+// With CompactOnClose, Close compacts a mostly empty file. Open deletes the temporary file of an
+// interrupted compaction.
+func TestCompactOnClose(t *testing.T) {
 	t.Parallel()
 	for _, packs := range []bool{false, true} {
 		c := config(t)
@@ -197,18 +194,18 @@ func TestPackAtEnd(t *testing.T) {
 		}
 		d = Open(c)
 		if st := d.Status(); st.Elements != 4 || st.Harmed > 0 || (st.FileBytes < 24<<20) != packs {
-			t.Errorf("packs %t: %+v", packs, st)
+			t.Errorf("CompactOnClose=%t: status = %+v, want 4 elements, no damage, and a smaller file only if set", packs, st)
 		}
 		if _, err := os.Stat(d.file(compactSuffix)); !os.IsNotExist(err) {
-			t.Errorf("what is left of packing is there: %v", err)
+			t.Errorf("Stat of the leftover compaction file = %v, want not found", err)
 		}
 		d.Close()
 	}
 }
 
-// TestParts: a file is read some MB at a time, however large its records are, and only the
-// requested keys.
-func TestParts(t *testing.T) {
+// Listing and compaction read a few MB at a time, even with large records. Each returns only the live
+// keys with the requested prefix.
+func TestFileIsReadInChunks(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	c.unsynced, c.ByStamp = true, true
@@ -223,18 +220,18 @@ func TestParts(t *testing.T) {
 	d.Note(putOf("l", "v", 2))
 	d.Note(removeOf(cache.Remove, "k07", 2))
 	if part, at := d.readChunk("", ""); len(part) > partBytes>>20+1 || at == "" {
-		t.Errorf("%d MB at once", len(part))
+		t.Errorf("readChunk returned %d records of 1 MB, want about partBytes and a position to continue from", len(part))
 	}
 	parts := 0
-	d.compact(between{t.Context(), func() { parts++ }})
+	d.compact(hookContext{t.Context(), func() { parts++ }})
 	if st := d.Status(); parts < 3 || st.Packed != 1 {
-		t.Errorf("packed in %d parts: %+v", parts, st)
+		t.Errorf("%d chunks, status %+v; want one compaction of at least 3 chunks", parts, st)
 	}
 	for prefix, want := range map[string]int{"": 21, "k": 10, "k0": 9, "small": 10, "l": 1, "x": 0} {
 		n := 0
 		d.Each([]string{prefix}, func(e *cache.Element) bool {
 			if n++; !strings.HasPrefix(e.Key, prefix) || e.Key == "k07" {
-				t.Errorf("%q for %q", e.Key, prefix)
+				t.Errorf("Each returned %q, want only live keys with prefix %q", e.Key, prefix)
 			}
 			return true
 		})

@@ -68,43 +68,44 @@ func flush(t testing.TB, d *Disk) {
 	}
 }
 
-// holds checks the value of a key: "" is none.
-func holds(t rapid.TB, d *Disk, key, value string) {
+// expectValue checks the value that Fetch returns for key. An empty value means that the key must be
+// missing.
+func expectValue(t rapid.TB, d *Disk, key, value string) {
 	t.Helper()
 	e, ok, err := d.Fetch(context.Background(), "r", key)
 	if err != nil || ok != (value != "") || e.Value.Bytes != value {
-		t.Errorf("%q: %q, %v, %v; want %q", key, e.Value.Bytes, ok, err, value)
+		t.Errorf("Fetch(%q) = %q, %v, %v; want %q", key, e.Value.Bytes, ok, err, value)
 	}
 }
 
-func TestReopened(t *testing.T) {
+func TestElementsSurviveReopening(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	d, stop := start(t, c)
 	for i := range 3000 {
 		d.Note(putOf(fmt.Sprint("k", i), fmt.Sprint("v", i), i/10))
 	}
-	holds(t, d, "k7", "v7") // from the queue or from the file
+	expectValue(t, d, "k7", "v7") // from the queue or from the file
 	d.Note(removeOf(cache.Remove, "k8", 400))
-	holds(t, d, "k8", "")
+	expectValue(t, d, "k8", "")
 	flush(t, d)
-	holds(t, d, "k7", "v7")
-	holds(t, d, "k8", "")
+	expectValue(t, d, "k7", "v7")
+	expectValue(t, d, "k8", "")
 	st := d.Status()
 	if !st.Works || st.Elements != 2999 || st.Written != 3000 && st.Written != 2999 || st.Queued != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a working disk with 2999 elements written and an empty queue", st)
 	}
 	stop()
 	d, _ = start(t, c)
-	holds(t, d, "k2999", "v2999")
-	holds(t, d, "k8", "")
+	expectValue(t, d, "k2999", "v2999")
+	expectValue(t, d, "k8", "")
 	if st := d.Status(); st.Elements != 2999 || st.Bytes == 0 || st.FileBytes == 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after reopening = %+v, want 2999 elements and non-zero sizes", st)
 	}
 }
 
-// TestLongKeys: a key that the store does not accept is not stored, and nothing else is lost
-// with it.
+// Keys that are empty or too long for the file are dropped without losing the other writes in their
+// batch.
 func TestLongKeys(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("k", 40_000) // a region accepts 64 KiB
@@ -119,18 +120,18 @@ func TestLongKeys(t *testing.T) {
 		d.Note(removeOf(cache.Remove, long+"2", 2))
 		d.Note(putOf("k2", "v", 2))
 		d.write()
-		holds(t, d, "k", "v")
-		holds(t, d, "k2", "v")
-		holds(t, d, long, "")
+		expectValue(t, d, "k", "v")
+		expectValue(t, d, "k2", "v")
+		expectValue(t, d, long, "")
 		if st := d.Status(); st.Harmed > 0 || st.Lost != 2 || st.Elements != 2 {
-			t.Errorf("by stamp %t: %+v", byStamp, st)
+			t.Errorf("ByStamp=%t: status = %+v, want 2 elements, 2 lost and no damage", byStamp, st)
 		}
-		d.Note(removeOf(cache.Remove, long+":", 3)) // a range removal: by stamp its tombstone would have to be stored
+		d.Note(removeOf(cache.Remove, long+":", 3)) // a prefix removal, whose tombstone is too long to store with ByStamp
 		d.Note(putOf("after", "v", 4))
 		d.write()
-		holds(t, d, "after", "v")
+		expectValue(t, d, "after", "v")
 		if st := d.Status(); st.Harmed > 0 || (st.Wiped == 1) != byStamp || !st.Works {
-			t.Errorf("by stamp %t: %+v", byStamp, st)
+			t.Errorf("ByStamp=%t: status = %+v, want a working, undamaged disk, wiped only with ByStamp", byStamp, st)
 		}
 		d.Close()
 	}
@@ -152,7 +153,7 @@ func TestProtectedElementsStay(t *testing.T) {
 		t.Helper()
 		flush(t, d)
 		if st := d.Status(); st.Elements != elements || st.Lost != 0 || d.Full() != full {
-			t.Errorf("%s: full is %v with %+v", when, d.Full(), st)
+			t.Errorf("%s: Full = %v, status %+v; want %v, %d elements and none lost", when, d.Full(), st, full, elements)
 		}
 	}
 	d.Note(putOf("oldest", "v", 1))
@@ -160,14 +161,14 @@ func TestProtectedElementsStay(t *testing.T) {
 		timed(fmt.Sprint("timed", i), 10+i)
 	}
 	expect("with lifetimes", 3, false)
-	holds(t, d, "oldest", "v")
-	holds(t, d, "timed1", "")
+	expectValue(t, d, "oldest", "v")
+	expectValue(t, d, "timed1", "")
 	for i := range 9 {
 		d.Note(putOf(fmt.Sprint("kept", i), "v", 20+i))
 	}
 	expect("without any", 10, true)
 	timed("early", 2)
-	holds(t, d, "early", "")
+	expectValue(t, d, "early", "")
 	protection.Store(uint32(ProtectNone))
 	lab.Eventually(t, time.Minute, func() error {
 		if d.Full() {
@@ -192,6 +193,6 @@ func TestDeletedFileKeepsProtectedElements(t *testing.T) {
 	d.Repair(t.Context())
 	stop()
 	d, _ = start(t, c)
-	holds(t, d, "before", "v")
-	holds(t, d, "after", "v")
+	expectValue(t, d, "before", "v")
+	expectValue(t, d, "after", "v")
 }

@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A commit of bbolt syncs its data pages, and then one of the two meta pages at the beginning of the file. Either sync
-// may fail. With a Protection the file stays in use, and has to be whole after a reboot.
+// A bbolt commit syncs its data pages, and then one of the two meta pages at the start of the file.
+// Either sync may fail. With Protection set, the file stays in use and must be intact after a reboot.
 func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 	for _, c := range []struct {
 		name             string
@@ -57,7 +57,7 @@ func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 				volume.FreePool()
 				d.Repair(t.Context())
 				flush(t, d)
-				holds(t, d, "during", value)
+				expectValue(t, d, "during", value)
 			}
 			d.Note(putOf("after", "v", 30))
 			flush(t, d)
@@ -65,10 +65,10 @@ func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 
 			volume.Reboot()
 			d, _ = start(t, settings)
-			holds(t, d, "before", "v")
-			holds(t, d, "after", "v")
+			expectValue(t, d, "before", "v")
+			expectValue(t, d, "after", "v")
 			if !c.stops {
-				holds(t, d, "during", value)
+				expectValue(t, d, "during", value)
 			}
 		})
 	}
@@ -92,11 +92,12 @@ func TestNewFileWhoseSyncHasFailedIsRemoved(t *testing.T) {
 	d := Open(settings)
 	defer d.Close()
 	if _, err := os.Stat(d.file("")); d.Status().Works || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the file is left (%v): %+v", err, d.Status())
+		t.Errorf("Stat = %v, status %+v; want the file removed and the disk not working", err, d.Status())
 	}
 }
 
-// A process may be killed after a failed sync, and leave pages behind those that bbolt has allocated.
+// A process that is killed after a failed sync can leave pages beyond the end of bbolt's allocated
+// area. Open must discard them.
 func TestOpenDiscardsTheUnusedEndOfTheFile(t *testing.T) {
 	settings := config(t)
 	d, stop := start(t, settings)
@@ -114,7 +115,7 @@ func TestOpenDiscardsTheUnusedEndOfTheFile(t *testing.T) {
 	}
 
 	d, _ = start(t, settings)
-	holds(t, d, "k", "v")
+	expectValue(t, d, "k", "v")
 	if fileContains(t, d, leftover) {
 		t.Error("the file still has the page")
 	}

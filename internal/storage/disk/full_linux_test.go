@@ -25,8 +25,8 @@ func mount(t *testing.T, size string) (dir string) {
 	return dir
 }
 
-// TestFullDisk: a full disk loses its elements, which is reported, and is used again when
-// there is room; what was removed meanwhile does not come back.
+// A full disk drops its elements, reports the loss, and works again once there is free space. Keys
+// that were removed in the meantime do not come back.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	c := config(t)
@@ -39,28 +39,28 @@ func TestFullDisk(t *testing.T) {
 		d.Note(putOf(fmt.Sprint("k", i), big, i))
 		d.Flush(t.Context())
 		if i > 500 {
-			t.Fatal("5 MB fit into 1 MB")
+			t.Fatal("the disk still works after writing 5 MB to a 1 MB file system")
 		}
 	}
 	if st := d.Status(); !strings.Contains(st.Why, "no space") || st.Failures == 0 || st.Lost == 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a 'no space' failure and lost elements", st)
 	}
 	d.Note(removeOf(cache.Remove, "removed", 2))
 	d.Note(putOf("meanwhile", "v", 3))
-	holds(t, d, "k0", "")
+	expectValue(t, d, "k0", "")
 	eventually(t, func() bool { return d.Status().Works })
-	holds(t, d, "removed", "")
-	holds(t, d, "k0", "")
+	expectValue(t, d, "removed", "")
+	expectValue(t, d, "k0", "")
 	d.Note(putOf("later", "v", 4))
 	flush(t, d)
 	stop()
 	d, _ = start(t, c)
-	holds(t, d, "later", "v")
-	holds(t, d, "removed", "")
+	expectValue(t, d, "later", "v")
+	expectValue(t, d, "removed", "")
 }
 
-// TestReadOnlyDisk: nothing is stored, which is reported, and existing elements are not
-// served: their removal could not be recorded.
+// On a read-only file system, the disk reports that it cannot store anything. It does not serve
+// existing elements, because it could not record their removal.
 func TestReadOnlyDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -74,19 +74,19 @@ func TestReadOnlyDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		d, stop = start(t, c)
-		holds(t, d, "k", "")
+		expectValue(t, d, "k", "")
 		d.Note(putOf("k2", "v", 2))
 		if st := d.Status(); st.Works || !strings.Contains(st.Why, "read-only") || st.Lost != 1 {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want a read-only failure and one lost element", st)
 		}
 		if err := d.Flush(t.Context()); err == nil {
-			t.Error("it is flushed")
+			t.Error("Flush on a read-only file system succeeded, want an error")
 		}
 		if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, ""); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, func() bool { return d.Status().Works })
-		holds(t, d, "k", "") // it may have been removed meanwhile
+		expectValue(t, d, "k", "") // it may have been removed meanwhile
 		stop()
 		if _, err := os.Stat(d.file("")); err != nil {
 			t.Error(err)
@@ -109,13 +109,13 @@ func TestFullDiskKeepsProtectedElements(t *testing.T) {
 	holdsAll := func() {
 		t.Helper()
 		for i := range keys {
-			holds(t, d, fmt.Sprint("k", i), big)
+			expectValue(t, d, fmt.Sprint("k", i), big)
 		}
-		holds(t, d, "removed", "")
-		holds(t, d, "meanwhile", "v")
+		expectValue(t, d, "removed", "")
+		expectValue(t, d, "meanwhile", "v")
 	}
 	if st := d.Status(); st.Works || st.Cause != "full" || st.Lost != 0 || d.CanStore("more") {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a full disk that refuses new keys and has lost nothing", st)
 	}
 	holdsAll()
 	if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, "size=16m"); err != nil {

@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// FuzzRecord: any record in a file is either refused or decodes to an element that is encoded
-// the same way; without a checksum that always holds.
+// FuzzRecord checks that a record with a wrong checksum is always rejected. A record with a correct
+// checksum must be rejected or survive an encoding round trip.
 func FuzzRecord(f *testing.F) {
 	extreme := cache.Attributes{MaxLife: math.MaxInt64, MaxIdle: math.MaxInt64, Size: math.MaxInt32, Tags: "a\x00b"}
 	for _, e := range []cache.Element{
@@ -32,7 +32,7 @@ func FuzzRecord(f *testing.F) {
 			wrong := append(make([]byte, sumBytes), body...)
 			binary.BigEndian.PutUint64(wrong, checksum(key, body)+1)
 			if _, _, err := decode(key, wrong, nil); err == nil {
-				t.Error("a wrong checksum is believed")
+				t.Error("decode accepted a wrong checksum")
 			}
 		}
 		b := append(make([]byte, sumBytes), body...)

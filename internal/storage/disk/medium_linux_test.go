@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// attach mounts an image of a file system at a new directory, one that writes nothing unless
-// it is synced: by default ext4 syncs a file that replaces another.
+// attach mounts a file system image at a new directory. It sets noauto_da_alloc, because ext4 would
+// otherwise hide a missing sync when one file replaces another.
 func attach(t *testing.T, snapshot string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -27,10 +27,9 @@ func attach(t *testing.T, snapshot string) (dir string) {
 	return dir
 }
 
-// TestPowerLoss: unlike kill -9 a power loss also loses what only the kernel has. Acknowledged
-// writes are on the medium: they are in a copy of the medium that is made at that moment; also
-// if the file system has no journal, which would write more than is synced, and the file was
-// compacted a moment before.
+// Acknowledged writes survive a power failure, which unlike kill -9 also loses the page cache. The
+// test simulates one by copying the mounted file system's image, also right after a compaction. It
+// runs without a journal too, because a journal can hide missing syncs.
 func TestPowerLoss(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -56,7 +55,7 @@ func TestPowerLoss(t *testing.T) {
 			shows := false
 			for round := range rounds {
 				d.Note(putOf("old", fmt.Sprint("v", round), round))
-				for i := range 10 { // nine of which are removed in the next round, and the file is then compacted
+				for i := range 10 { // the next round removes nine of these keys, which triggers a compaction
 					d.Note(putOf(fmt.Sprint("k", round, i), "v", round))
 					if round > 0 && i > 0 {
 						d.Note(removeOf(cache.Remove, fmt.Sprint("k", round-1, i), round))
@@ -76,13 +75,14 @@ func TestPowerLoss(t *testing.T) {
 				shows = afterLoss(t, snapshot, c, round, fmt.Sprint("v", round)) || shows
 			}
 			if !shows {
-				t.Error("what was not synced is there, too: the test shows nothing")
+				t.Error("unsynced data survived every round, so the test did not simulate a power failure")
 			}
 		})
 	}
 }
 
-// afterLoss checks a copy of the medium. It reports whether unsynced data is missing.
+// afterLoss mounts a copy of the file system image and checks the round's writes. It reports whether
+// the unsynced control file was lost.
 func afterLoss(t *testing.T, snapshot string, c Config, round int, last string) (gone bool) {
 	b, err := os.ReadFile(snapshot)
 	copied := filepath.Join(t.TempDir(), "copy")
@@ -93,24 +93,24 @@ func afterLoss(t *testing.T, snapshot string, c Config, round int, last string) 
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("e2fsck", "-fy", copied).CombinedOutput(); err != nil && !strings.Contains(string(out), "FILE SYSTEM WAS MODIFIED") {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("e2fsck: %v: %s", err, out)
 	}
 	dir := attach(t, copied)
 	c.Dir = filepath.Join(dir, "r")
 	d, stop := start(t, c)
 	defer stop()
-	holds(t, d, "old", fmt.Sprint("v", round))
-	holds(t, d, fmt.Sprint("k", round, 0), "v")
-	holds(t, d, fmt.Sprint("k", round, 9), "v")
+	expectValue(t, d, "old", fmt.Sprint("v", round))
+	expectValue(t, d, fmt.Sprint("k", round, 0), "v")
+	expectValue(t, d, fmt.Sprint("k", round, 9), "v")
 	if last != "" {
-		holds(t, d, "last", last)
+		expectValue(t, d, "last", last)
 	}
 	if round > 0 {
-		holds(t, d, fmt.Sprint("k", round-1, 1), "")
-		holds(t, d, fmt.Sprint("k", round-1, 0), "v")
+		expectValue(t, d, fmt.Sprint("k", round-1, 1), "")
+		expectValue(t, d, fmt.Sprint("k", round-1, 0), "v")
 	}
 	if st := d.Status(); st.Harmed > 0 || !st.Works {
-		t.Errorf("round %d: %+v", round, st)
+		t.Errorf("round %d: status = %+v, want a working, undamaged disk", round, st)
 	}
 	text, err := os.ReadFile(filepath.Join(dir, fmt.Sprint("unsynced", round)))
 	return err != nil || string(text) != "v"

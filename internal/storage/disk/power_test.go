@@ -24,11 +24,11 @@ import (
 
 var rounds = flag.Int("rounds", 0, "how often a trial of a power cut is repeated (default: a few times)")
 
-// times is how often a trial is repeated.
+// times returns the number of trials: the value of -rounds, or few by default.
 func times(few int) int { return cmp.Or(*rounds, few) }
 
-// TestChild is not a test: TestPowerCut runs it in its own process, which writes and prints
-// what is acknowledged until it is killed.
+// TestChild is the child process of TestPowerCut. It writes and prints each acknowledged round until
+// it is killed.
 func TestChild(t *testing.T) {
 	dir := os.Getenv(lab.Child)
 	if dir == "" {
@@ -62,9 +62,8 @@ func TestChild(t *testing.T) {
 	}
 }
 
-// TestPowerCut kills a process that writes, with signal 9 at a random moment; every third one
-// compacts its file after each round. Afterwards what was acknowledged is there, or what was
-// written later; and what was removed is not.
+// Acknowledged writes and removals survive a SIGKILL at a random moment. In every third trial, the
+// process also compacts its file after each round.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	for trial := range times(6) {
@@ -98,11 +97,11 @@ func TestPowerCut(t *testing.T) {
 			}
 			cmd.Wait()
 			if acked < after {
-				t.Fatalf("it ended by itself after %d", acked)
+				t.Fatalf("the child exited by itself after round %d", acked)
 			}
 			d, _ := start(t, c)
 			if st := d.Status(); !st.Works || st.Harmed > 0 {
-				t.Fatalf("%+v", st)
+				t.Fatalf("status after the kill = %+v, want a working, undamaged disk", st)
 			}
 			for k := range 40 {
 				checkKey(t, d, fmt.Sprint("k", k), acked, func(i int) bool { return k%4 == i%4 }, 20+k*10)
@@ -128,16 +127,16 @@ func checkKey(t *testing.T, d *Disk, key string, acked int, removed func(int) bo
 	text, _, _ := strings.Cut(e.Value.Bytes, ";")
 	i, err := strconv.Atoi(text)
 	if err != nil || e.Value.Bytes != strings.Repeat(fmt.Sprint(i, ";"), times) || e.Stamp != at(i) {
-		t.Errorf("%s: garbage %.40q", key, e.Value.Bytes)
+		t.Errorf("%s = %.40q, want the complete value and stamp of one round", key, e.Value.Bytes)
 	}
 	if i < acked || removed(i) {
-		t.Errorf("%s is of round %d, %d was acknowledged", key, i, acked)
+		t.Errorf("%s has the value of round %d, want a put from acknowledged round %d or later", key, i, acked)
 	}
 }
 
-// TestHarm changes bytes of a closed file, or truncates it, at seeded places: nothing wrong is
-// served, nothing that was removed comes back, and the disk continues to work.
-func TestHarm(t *testing.T) {
+// After its file is corrupted or truncated at a random place, the disk serves no wrong or removed
+// values, reports any loss, and keeps working.
+func TestCorruptFile(t *testing.T) {
 	lab.Heavy(t)
 	t.Parallel()
 	base := config(t)
@@ -160,8 +159,8 @@ func TestHarm(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := rand.New(rand.NewPCG(seed, 1))
-		harm(t, filepath.Join(c.Dir, elementsFile), r)
-		while := seed%3 == 2 // corrupted while it is open, after it was read
+		corrupt(t, filepath.Join(c.Dir, elementsFile), r)
+		while := seed%3 == 2 // corrupt the file while it is open instead
 		if while {
 			if err := os.RemoveAll(c.Dir); err != nil {
 				t.Fatal(err)
@@ -172,7 +171,7 @@ func TestHarm(t *testing.T) {
 		}
 		d, stop := start(t, c)
 		if while {
-			harm(t, filepath.Join(c.Dir, elementsFile), r)
+			corrupt(t, filepath.Join(c.Dir, elementsFile), r)
 		}
 		served := 0
 		for i := range 2000 {
@@ -184,7 +183,7 @@ func TestHarm(t *testing.T) {
 				continue
 			}
 			if served++; i%10 == 0 || e.Value.Bytes != strings.Repeat(fmt.Sprint("v", i, ";"), 20) || e.Stamp != at(i) {
-				t.Fatalf("seed %d: k%d is %.40q of %s", seed, i, e.Value.Bytes, e.Stamp)
+				t.Fatalf("seed %d: k%d = %.40q with stamp %s, which is corrupt or was removed", seed, i, e.Value.Bytes, e.Stamp)
 			}
 		}
 		d.Note(putOf("after", "v", 6000))
@@ -194,7 +193,7 @@ func TestHarm(t *testing.T) {
 			return d.Flush(ctx) == nil
 		})
 		st := d.Status()
-		if while && served != 1800 && st.Harmed == 0 { // it was read before that: the loss is noticed when it is read again
+		if while && served != 1800 && st.Harmed == 0 { // Open checked the file before the corruption, so reopen it
 			stop()
 			d, stop = start(t, c)
 			st = d.Status()
@@ -202,30 +201,30 @@ func TestHarm(t *testing.T) {
 		if st.Harmed > 0 {
 			harmed++
 		} else if served != 1800 {
-			t.Errorf("seed %d: %d of 1800 are served, and no harm is counted: %+v", seed, served, st)
+			t.Errorf("seed %d: %d of 1800 keys are served, but no damage is reported: %+v", seed, served, st)
 		}
 		if !st.Works {
-			t.Errorf("seed %d: %+v", seed, st)
+			t.Errorf("seed %d: status = %+v, want a working disk", seed, st)
 		}
 		stop()
 	}
 	if harmed == 0 {
-		t.Error("no harm was ever noticed")
+		t.Error("no trial detected any corruption")
 	}
-	t.Logf("harm was noticed %d times", harmed)
+	t.Logf("corruption was detected %d times", harmed)
 }
 
-// eventually waits for the effect of another goroutine.
+// eventually polls ok until it returns true, and fails the test after 30 seconds.
 func eventually(t testing.TB, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("not within 30 s")
+			t.Fatal("condition not met within 30 s")
 		}
 	}
 }
 
-func harm(t *testing.T, file string, r *rand.Rand) {
+func corrupt(t *testing.T, file string, r *rand.Rand) {
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)

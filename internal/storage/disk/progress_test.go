@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// One batch empties all leaves of both trees, and then writes.
+// A put is stored even if a RemoveAll in the same batch has just emptied every leaf of both buckets.
 func TestWriteAfterRemovalOfEverything(t *testing.T) {
 	t.Parallel()
 	for _, byStamp := range []bool{false, true} {
@@ -26,13 +26,14 @@ func TestWriteAfterRemovalOfEverything(t *testing.T) {
 		d.Note(putOf("new", "v", 601))
 		d.Close()
 		d = Open(c)
-		holds(t, d, "old7", "")
-		holds(t, d, "new", "v")
+		expectValue(t, d, "old7", "")
+		expectValue(t, d, "new", "v")
 		d.Close()
 	}
 }
 
-// Memory has prolonged a version, and evicts it while the record with the former TTL is deleted.
+// Deleting an expired record must not delete the same version with an extended TTL, which is being
+// evicted from memory to disk at the same time.
 func TestExpiredRecordSparesItsProlongedVersion(t *testing.T) {
 	t.Parallel()
 	short := cache.DefaultAttributes
@@ -55,9 +56,9 @@ func TestExpiredRecordSparesItsProlongedVersion(t *testing.T) {
 		if !evictedFirst {
 			d.Note(put)
 		}
-		holds(t, d, "k", "v")
+		expectValue(t, d, "k", "v")
 		d.write()
-		holds(t, d, "k", "v")
+		expectValue(t, d, "k", "v")
 		d.Close()
 	}
 }
@@ -76,10 +77,10 @@ func TestStallEndsWithTheNextBatch(t *testing.T) {
 	}
 	d.Tick(time.Second)
 	if st := d.Status(); st.Works || !strings.Contains(st.Why, "no progress for 30s") {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a failure with 'no progress for 30s'", st)
 	}
 	d.write()
 	if st := d.Status(); !st.Works {
-		t.Errorf("%+v", st)
+		t.Errorf("status after writing a batch = %+v, want a working disk", st)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestQueueIsFull: values are dropped and counted, removals are not; and no key that was
-// removed or replaced has an older value.
+// A full queue drops and counts values, but keeps removals. A key that was removed or overwritten
+// never returns its older value.
 func TestQueueIsFull(t *testing.T) {
 	t.Parallel()
 	c := config(t)
@@ -25,34 +25,35 @@ func TestQueueIsFull(t *testing.T) {
 		d.Note(putOf(fmt.Sprint("k", i), "v", i))
 	}
 	if st := d.Status(); st.Lost != 90 || st.Queued != 10 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want 90 lost and 10 queued", st)
 	}
-	holds(t, d, "k9", "v")
-	holds(t, d, "k10", "")
+	expectValue(t, d, "k9", "v")
+	expectValue(t, d, "k10", "")
 	d.write()
 	for i := range 10 {
 		d.Note(putOf(fmt.Sprint("other", i), "v", 200))
 	}
-	d.Note(putOf("k1", "newer", 201)) // no room: the version on disk is void all the same
+	d.Note(putOf("k1", "newer", 201)) // dropped, but still invalidates the version on disk
 	d.Note(removeOf(cache.Remove, "k2", 202))
-	holds(t, d, "k1", "")
-	holds(t, d, "k2", "")
-	holds(t, d, "k3", "v")
+	expectValue(t, d, "k1", "")
+	expectValue(t, d, "k2", "")
+	expectValue(t, d, "k3", "v")
 	d.write()
-	holds(t, d, "k1", "")
-	holds(t, d, "k2", "")
-	holds(t, d, "k3", "v")
+	expectValue(t, d, "k1", "")
+	expectValue(t, d, "k2", "")
+	expectValue(t, d, "k3", "v")
 	big := strings.Repeat("x", maxQueued/4)
 	for i := range 5 {
 		d.Note(putOf(fmt.Sprint("big", i), big, 300))
 	}
 	if st := d.Status(); st.Queued > 5 || st.Lost < 92 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want at most 5 queued and at least 92 lost", st)
 	}
 	d.Close()
 }
 
-// TestTooManyRemovals: removals beyond the limit make everything older void.
+// If range removals overflow the queue, the disk discards all older elements. Removals of single
+// missing keys do not have that effect.
 func TestTooManyRemovals(t *testing.T) {
 	lab.Heavy(t)
 	t.Parallel()
@@ -64,39 +65,38 @@ func TestTooManyRemovals(t *testing.T) {
 			d.Note(putOf(fmt.Sprint("k", i), "v", i))
 		}
 		d.write()
-		for i := range maxExtraQueued + 20 { // of keys that do not exist
+		for i := range maxExtraQueued + 20 { // remove keys that do not exist
 			d.Note(removeOf(cache.Remove, fmt.Sprint("r", i), 20+i))
 		}
-		holds(t, d, "k1", "v")
+		expectValue(t, d, "k1", "v")
 		d.write()
-		holds(t, d, "k1", "v")
+		expectValue(t, d, "k1", "v")
 		if st := d.Status(); st.Wiped != 0 {
-			t.Errorf("by stamp %v: removals of what is not there have emptied the disk: %+v", byStamp, st)
+			t.Errorf("ByStamp=%v: removals of missing keys wiped the disk: %+v", byStamp, st)
 		}
 		op := func(i int) (cache.Op, string) { return cache.Remove, fmt.Sprint("r", i, ":") }
 		for i := range maxExtraQueued + 20 {
 			o, key := op(i)
 			d.Note(removeOf(o, key, 100+i))
 		}
-		holds(t, d, "k1", "")
+		expectValue(t, d, "k1", "")
 		d.Note(putOf("after", "v", 1_000_000))
-		holds(t, d, "after", "v")
+		expectValue(t, d, "after", "v")
 		d.write()
-		holds(t, d, "after", "v")
-		holds(t, d, "k1", "")
+		expectValue(t, d, "after", "v")
+		expectValue(t, d, "k1", "")
 		if st := d.Status(); st.Wiped == 0 || !st.Works {
-			t.Errorf("by stamp %v: %+v", byStamp, st)
+			t.Errorf("ByStamp=%v: status = %+v, want a wiped, working disk", byStamp, st)
 		}
 		d.Close()
 		d = Open(c)
-		holds(t, d, "k1", "")
-		holds(t, d, "after", "v")
+		expectValue(t, d, "k1", "")
+		expectValue(t, d, "after", "v")
 		d.Close()
 	}
 }
 
-// TestTTLs: expired elements are not served, and are deleted; tombstones are kept for the
-// retention, and no longer.
+// Expired elements are not served and are deleted. Tombstones are deleted after the retention time.
 func TestTTLs(t *testing.T) {
 	t.Parallel()
 	c := config(t)
@@ -113,38 +113,39 @@ func TestTTLs(t *testing.T) {
 	d.Note(putOf("long", "v", 0))
 	d.Note(removeOf(cache.Remove, "gone", 0))
 	d.Note(removeOf(cache.RemoveGroup, "g", 0))
-	holds(t, d, "short", "v")
+	expectValue(t, d, "short", "v")
 	d.write()
 	pass := func(d time.Duration) { mu.Lock(); now += d.Milliseconds(); mu.Unlock() }
 	pass(2 * time.Minute)
-	holds(t, d, "short", "")
-	holds(t, d, "long", "v")
+	expectValue(t, d, "short", "")
+	expectValue(t, d, "long", "v")
 	d.expire("")
 	d.write()
 	if st := d.Status(); st.Elements != 1 || st.Tombstones != 1 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after the TTL = %+v, want one element and one tombstone", st)
 	}
 	pass(time.Hour)
-	holds(t, d, "long", "v")
+	expectValue(t, d, "long", "v")
 	pass(2 * time.Minute)
 	d.expire("")
 	d.write()
 	if st := d.Status(); st.Elements != 1 || st.Tombstones != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after the retention time = %+v, want one element and no tombstones", st)
 	}
 	d.Close()
 	d = Open(c)
 	d.Restore(-1, func(e cache.Element) {
 		if e.Key != "long" {
-			t.Errorf("%q is remembered", e.Key)
+			t.Errorf("Restore returned %q, want only the key long", e.Key)
 		}
 	})
 	if len(d.floors) > 0 || d.Status().Harmed > 0 {
-		t.Errorf("%v, %+v", d.floors, d.Status())
+		t.Errorf("range tombstones %v, status %+v; want none and no damage", d.floors, d.Status())
 	}
 }
 
-// TestTrust: the contents of a previous run are used under the right conditions.
+// The Trust setting decides whether the data of a previous run is used. A second Open of a locked file
+// never changes that data.
 func TestTrust(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -162,11 +163,11 @@ func TestTrust(t *testing.T) {
 			flush(t, d)
 			stop()
 			d, stop = start(t, cfg)
-			holds(t, d, "k", map[bool]string{true: "v"}[c.keeps])
+			expectValue(t, d, "k", map[bool]string{true: "v"}[c.keeps])
 			restored := 0
 			l := d.Restore(-1, func(cache.Element) { restored++ })
 			if (l.Latest != 0) != c.keeps || (l.Until != 0) != c.keeps || (restored == 1) != c.keeps {
-				t.Errorf("%+v: restored %d, %+v", c, restored, l)
+				t.Errorf("Restore returned %[2]d elements and %+[3]v, want the outcome of case %+[1]v", c, restored, l)
 			}
 			stop()
 		}
@@ -174,9 +175,9 @@ func TestTrust(t *testing.T) {
 		a, stop := start(t, cfg)
 		b, _ := start(t, cfg) // another process would get the same result
 		if a, b := a.Status(), b.Status(); !a.Works || b.Works || !strings.Contains(b.Why, "another process has the file open") || b.Cause != "locked" {
-			t.Errorf("%+v\n%+v", a, b)
+			t.Errorf("want the first disk working and the second locked, got:\n%+v\n%+v", a, b)
 		}
-		for _, c := range []Config{cfg, {Trust: TrustNone}, {Clear: true}, {Trust: TrustAlone}} { // nor is anything taken from the owner
+		for _, c := range []Config{cfg, {Trust: TrustNone}, {Clear: true}, {Trust: TrustAlone}} { // no setting may clear a locked file
 			c.Dir, c.Region, c.Now, c.Log, c.MaxElements, c.MaxQueued = cfg.Dir, cfg.Region, cfg.Now, cfg.Log, -1, 10
 			a.Note(putOf("k", "mine", 5))
 			flush(t, a)
@@ -188,7 +189,7 @@ func TestTrust(t *testing.T) {
 		}
 		stop()
 		a, _ = start(t, cfg)
-		holds(t, a, "k", "mine")
-		holds(t, a, "k2", "mine")
+		expectValue(t, a, "k", "mine")
+		expectValue(t, a, "k2", "mine")
 	})
 }

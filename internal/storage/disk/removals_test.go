@@ -13,15 +13,15 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestRemovalsEvictNothing: tombstones have their own limits, by number and by bytes, and what
-// is dropped beyond these is reported when the file is opened again.
+// Tombstones have their own count and size limits, so they never evict elements. After reopening,
+// Restore reports up to which time tombstones were dropped.
 func TestRemovalsEvictNothing(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	c.ByStamp, c.unsynced, c.MaxElements, c.MaxBytes = true, true, 100, 10_000
 	d := Open(c)
 	if d.limits.tombstones < c.MaxElements || d.limits.tombstoneBytes < 1<<20 {
-		t.Errorf("%+v", d.limits)
+		t.Errorf("limits = %+v, want at least MaxElements tombstones and 1 MiB for them", d.limits)
 	}
 	d.limits.tombstones, d.limits.tombstoneBytes = 200, 100_000
 	for i := range 100 {
@@ -36,9 +36,9 @@ func TestRemovalsEvictNothing(t *testing.T) {
 	}
 	d.write()
 	if st := d.Status(); st.Elements != 100 || st.Tombstones != 200 || st.Evicted != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want 100 elements, 200 tombstones and no evictions", st)
 	}
-	d.Note(putOf("late", "v", 0)) // older than all that is there
+	d.Note(putOf("late", "v", 0)) // no newer than any stored element
 	d.Note(removeOf(cache.Remove, "late", 999))
 	d.write()
 	long := strings.Repeat("x", 1000)
@@ -49,15 +49,15 @@ func TestRemovalsEvictNothing(t *testing.T) {
 	d.write()
 	st := d.Status()
 	if st.Elements != 100 || st.Evicted != 1 || st.Tombstones > 100 || st.Tombstones < 40 || st.Bytes > 110_000 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want 100 elements, one eviction, 40 to 100 tombstones and at most 110000 bytes", st)
 	}
-	holds(t, d, "k0", "")
-	holds(t, d, "k1", "v")
+	expectValue(t, d, "k0", "")
+	expectValue(t, d, "k1", "v")
 	d.Close()
 	d = Open(c)
 	defer d.Close()
 	if again := d.Status(); again.Elements != 100 || again.Tombstones != st.Tombstones || again.Harmed > 0 {
-		t.Errorf("%+v, before %+v", again, st)
+		t.Errorf("status after reopening = %+v, want no damage and the counts of %+v", again, st)
 	}
 	live, dead, oldest := 0, 0, cache.Stamp{}
 	l := d.Restore(120, func(e cache.Element) {
@@ -70,11 +70,11 @@ func TestRemovalsEvictNothing(t *testing.T) {
 		}
 	})
 	if live != 100 || dead != 20 || l.Forgot == 0 || l.Forgot >= oldest.Time || l.Latest != at(200_000).Time {
-		t.Errorf("%d elements and %d tombstones from %v on, %+v", live, dead, oldest, l)
+		t.Errorf("Restore = %d elements, %d tombstones from %v, %+v; want 100, 20, Forgot before the first tombstone and Latest at the last put", live, dead, oldest, l)
 	}
 }
 
-// TestFloorsEvictNothing: the same for range tombstones, however many there are.
+// Exceeding the limit on range tombstones drops the oldest of them, and evicts no elements.
 func TestFloorsEvictNothing(t *testing.T) {
 	lab.Heavy(t)
 	t.Parallel()
@@ -89,25 +89,24 @@ func TestFloorsEvictNothing(t *testing.T) {
 			d.write()
 		}
 	}
-	holds(t, d, "k", "v")
-	holds(t, d, "p5:x", "")
+	expectValue(t, d, "k", "v")
+	expectValue(t, d, "p5:x", "")
 	d.write()
 	d.Close()
 	d = Open(c)
 	defer d.Close()
-	holds(t, d, "k", "v")
-	holds(t, d, "p5:x", "")
+	expectValue(t, d, "k", "v")
+	expectValue(t, d, "p5:x", "")
 	if l := d.Restore(-1, func(cache.Element) {}); len(d.floors) > maxFloors || l.Forgot < at(10).Time || l.Forgot > at(10+maxFloors/8).Time {
-		t.Errorf("%d floors, %+v", len(d.floors), l)
+		t.Errorf("%d range tombstones, Restore = %+v; want at most maxFloors, with only the oldest forgotten", len(d.floors), l)
 	}
 	if st := d.Status(); st.Wiped != 0 || st.Harmed != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want no wipe and no damage", st)
 	}
 }
 
-// TestBounds: in whatever order elements and removals arrive, late ones included, both stay
-// within their limits, the newest of both are kept, and the file is consistent when it is
-// opened again.
+// Elements and tombstones stay within their limits in any arrival order. The newest of each are kept,
+// and the counts are unchanged after reopening.
 func TestBounds(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
@@ -124,7 +123,7 @@ func TestBounds(t *testing.T) {
 		newest := map[bool]int{}
 		for i := range rapid.IntRange(1, 80).Draw(rt, "steps") {
 			ms := i + rapid.IntRange(0, 40).Draw(rt, "late")
-			key := fmt.Sprint("k", i) // no two stamps for one key
+			key := fmt.Sprint("k", i) // each key is written once
 			live := rapid.Bool().Draw(rt, "live")
 			if newest[live] = max(newest[live], ms); live {
 				d.Note(putOf(key, "v", ms))
@@ -142,7 +141,7 @@ func TestBounds(t *testing.T) {
 		d.write()
 		st := d.Status()
 		if st.Elements > c.MaxElements || st.Tombstones > most || st.Harmed > 0 || !st.Works {
-			rt.Fatalf("%+v", st)
+			rt.Fatalf("status = %+v, want a working disk with at most %d elements and %d tombstones", st, c.MaxElements, most)
 		}
 		found := map[bool]int{}
 		d.Restore(-1, func(e cache.Element) {
@@ -150,12 +149,12 @@ func TestBounds(t *testing.T) {
 			found[live] = max(found[live], int(e.Stamp.UnixMilli()-t0))
 		})
 		if c.MaxElements > 0 && found[true] != newest[true] || most > 0 && found[false] != newest[false] {
-			rt.Errorf("the newest are %v, there are %v", newest, found)
+			rt.Errorf("newest stamps by liveness: want %v, got %v", newest, found)
 		}
 		d.Close()
 		d = open()
 		if again := d.Status(); again.Elements != st.Elements || again.Tombstones != st.Tombstones || again.Harmed > 0 {
-			rt.Errorf("%+v, before %+v", again, st)
+			rt.Errorf("status after reopening = %+v, want no damage and the counts of %+v", again, st)
 		}
 		d.Close()
 	})

@@ -32,8 +32,8 @@ func subject(t *testing.T, c Config) auxtest.Subject {
 	return auxtest.Subject{Auxiliary: d, Base: t0, Settle: func() { flush(t, d) }, Reopen: func() auxtest.Subject { stop(); return subject(t, c) }}
 }
 
-// model is what a disk must answer: for each key the version with the largest stamp, unless a
-// range tombstone with a larger one covers it.
+// A model predicts what a disk returns: the newest version of each key, unless a newer range tombstone
+// covers it.
 type model struct {
 	byStamp bool
 	keys    map[string]cache.Element
@@ -77,8 +77,8 @@ func (m *model) floor(k floor, s cache.Stamp) {
 
 var propertyKeys = []string{"a", "b", "p:1", "p:2", "p:q:3", cache.GroupKey("g", "x"), cache.GroupKey("h", "x")}
 
-// TestMergeAtReopening: in whatever order of stamps changes arrive, and whenever the disk is
-// flushed and opened again, it answers as the merge by stamp does.
+// The disk agrees with the model for changes in any stamp order, with flushes and restarts at any
+// point.
 func TestMergeAtReopening(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
@@ -93,10 +93,10 @@ func TestMergeAtReopening(t *testing.T) {
 			key := rapid.SampledFrom(propertyKeys).Draw(rt, "key")
 			now++
 			ms := now
-			if c.ByStamp { // late arrivals; but not from before what memory said is void
+			if c.ByStamp { // a change may be late, but is newer than the key's last invalidation
 				ms = max(now-rapid.IntRange(0, 20).Draw(rt, "late by"), void[key]+1)
 			}
-			unique := func(s cache.Stamp) cache.Stamp { s.Time |= uint64(i); return s } // as stamps are
+			unique := func(s cache.Stamp) cache.Stamp { s.Time |= uint64(i); return s } // real stamps are unique too
 			switch rapid.IntRange(0, 9).Draw(rt, "what") {
 			case 0, 1, 2:
 				e := element(key, fmt.Sprint("v", i), ms)
@@ -135,25 +135,25 @@ func TestMergeAtReopening(t *testing.T) {
 				stop()
 				d, stop = start(t, c)
 			default:
-				holds(rt, d, key, m.get(key))
+				expectValue(rt, d, key, m.get(key))
 			}
 		}
 		for _, key := range propertyKeys {
-			holds(rt, d, key, m.get(key))
+			expectValue(rt, d, key, m.get(key))
 		}
 		stop()
 		d, stop = start(t, c)
 		for _, key := range propertyKeys {
-			holds(rt, d, key, m.get(key))
+			expectValue(rt, d, key, m.get(key))
 		}
 		if st := d.Status(); st.Harmed != 0 || !st.Works {
-			rt.Errorf("%+v", st)
+			rt.Errorf("status = %+v, want a working, undamaged disk", st)
 		}
 		stop()
 	})
 }
 
-// TestOldestGoFirst: within its limits a disk keeps the newest.
+// A disk that reaches its element or byte limit evicts the oldest elements first.
 func TestOldestGoFirst(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
@@ -172,10 +172,10 @@ func TestOldestGoFirst(t *testing.T) {
 		}
 		flush(t, d)
 		for ms := range 30 {
-			holds(rt, d, fmt.Sprint("k", ms), map[bool]string{true: "v"}[ms >= 30-c.MaxElements])
+			expectValue(rt, d, fmt.Sprint("k", ms), map[bool]string{true: "v"}[ms >= 30-c.MaxElements])
 		}
 		if st := d.Status(); st.Elements != c.MaxElements {
-			rt.Errorf("%+v", st)
+			rt.Errorf("status = %+v, want %d elements", st, c.MaxElements)
 		}
 	})
 	c := config(t)
@@ -186,10 +186,10 @@ func TestOldestGoFirst(t *testing.T) {
 	}
 	flush(t, d)
 	if st := d.Status(); st.Bytes > 10_000 || st.Elements < 8 || st.Evicted != uint64(100-st.Elements) {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want at most 10000 bytes, at least 8 elements and the rest evicted", st)
 	}
-	holds(t, d, "k99", strings.Repeat("x", 1000))
-	holds(t, d, "k0", "")
+	expectValue(t, d, "k99", strings.Repeat("x", 1000))
+	expectValue(t, d, "k0", "")
 }
 
 func seq(n int) (s []int) {

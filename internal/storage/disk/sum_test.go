@@ -11,9 +11,9 @@ import (
 	"lateral/cache"
 )
 
-// TestSum: a record that is missing, under another key, or replaced by an old one that is
-// valid in itself, is detected when the file is opened.
-func TestSum(t *testing.T) {
+// Open detects a record that is missing, stored under the wrong key, or replaced by an older valid
+// record.
+func TestOpenDetectsInconsistentRecords(t *testing.T) {
 	t.Parallel()
 	for name, harm := range map[string]func(e, o *bbolt.Bucket, old []byte) error{
 		"nothing": func(e, o *bbolt.Bucket, old []byte) error { return nil },
@@ -54,9 +54,9 @@ func TestSum(t *testing.T) {
 			want = 0
 		}
 		if st := d.Status(); st.Harmed != want || !st.Works {
-			t.Errorf("%s: %+v", name, st)
+			t.Errorf("%s: status = %+v, want a working disk with Harmed = %d", name, st, want)
 		}
-		holds(t, d, "k", "")
+		expectValue(t, d, "k", "")
 		d.Close()
 	}
 }
@@ -68,9 +68,8 @@ func inFile(t *testing.T, db *bbolt.DB, f func(e, o *bbolt.Bucket) error) {
 	}
 }
 
-// TestTagOfTheNewest: the removal by a tag covers the newest version, which has the tag, and
-// brings back no older one, which has not.
-func TestTagOfTheNewest(t *testing.T) {
+// Removing a key's newest version by its tag does not bring back an older, untagged version.
+func TestTagRemovalRevivesNoOlderVersion(t *testing.T) {
 	t.Parallel()
 	for _, written := range []bool{false, true} {
 		c := config(t)
@@ -87,15 +86,15 @@ func TestTagOfTheNewest(t *testing.T) {
 			d.write()
 		}
 		d.Note(removeOf(cache.RemoveTag, "t", 3))
-		holds(t, d, "k", "")
+		expectValue(t, d, "k", "")
 		d.write()
-		holds(t, d, "k", "")
+		expectValue(t, d, "k", "")
 		d.Note(putOf("k", "older", 1))
 		d.write()
-		holds(t, d, "k", "")
+		expectValue(t, d, "k", "")
 		d.Note(putOf("k", "later", 4))
 		d.write()
-		holds(t, d, "k", "later")
+		expectValue(t, d, "k", "later")
 		d.Close()
 	}
 }

@@ -14,11 +14,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The round trips of random writes are tests of the two engines, in packages db and region. These are of incomplete files.
+// These tests cover restoring from incomplete files. Packages db and region test round trips of random
+// writes.
 
 const now = int64(1_700_000_000_000)
 
-// noHistory is that of a dataset without tiers and peers.
+// noHistory is the History of a dataset without tiers or peers.
 type noHistory struct{ History }
 
 func (noHistory) Replaced(string, cache.Stamp, cache.Stamp) {}
@@ -28,7 +29,7 @@ func newDataset() *Dataset {
 	return &Dataset{Table: store.New(store.Config{MaxObjects: -1, Attr: cache.DefaultAttributes}), Clock: new(cache.Clock), History: noHistory{}}
 }
 
-// addition returns the effect that adds a member to a set, and makes a version of the one before it.
+// addition returns an effect record that adds a member to the set "k", turning version-1 into version.
 func addition(version int64, member string) *cache.Change {
 	edit := collection.Empty(collection.Set).Edit()
 	edit.Set(member, "")
@@ -43,7 +44,7 @@ func addition(version int64, member string) *cache.Change {
 func TestRestoreOfEffects(t *testing.T) {
 	for name, x := range map[string]struct {
 		from    Origin
-		records string // the letters of the members, each of which stands for the version with its number
+		records string // one added member per letter: a is version 0, b is version 1, and so on
 		want    string
 		err     error
 	}{
@@ -77,7 +78,8 @@ type changes []cache.Change
 
 func (cs *changes) Append(_ byte, c cache.Change) { *cs = append(*cs, c) }
 
-// A journal may begin amid the parts of a value, which the snapshot then has. A full sync may not.
+// A journal may start in the middle of a multi-part value, because the snapshot has that value. In a
+// full sync, a missing first part is an error.
 func TestRestoreOfParts(t *testing.T) {
 	long := cache.Element{Key: "k", Stamp: cache.StampAt(now, 1), Value: cache.Value{Bytes: strings.Repeat("v", 2*changelog.PartSize+1)}}
 	var parts changes
@@ -92,7 +94,7 @@ func TestRestoreOfParts(t *testing.T) {
 			rec, _ := d.Table.Lookup("k")
 			complete, refused := rec.Value.Bytes == long.Value.Bytes, errors.Is(err, changelog.ErrPart)
 			if len(parts) != 3 || complete != (first == 0) || refused != (first > 0 && from == FullSync) {
-				t.Errorf("origin %d, from part %d of %d: %d bytes, error %v", from, first, len(parts), len(rec.Value.Bytes), err)
+				t.Errorf("origin %d, from part %d of %d: %d bytes, error %v; want the value only from part 0, otherwise ErrPart only in a full sync", from, first, len(parts), len(rec.Value.Bytes), err)
 			}
 		}
 	}
@@ -101,7 +103,7 @@ func TestRestoreOfParts(t *testing.T) {
 func TestRestoreRefusesUnknownRecords(t *testing.T) {
 	for kind, key := range map[byte]string{0: "k", Effect + 1: "k", Effect: "k", Stored: ""} {
 		if newDataset().Restore(now, kind, &cache.Change{Op: cache.Put, Element: cache.Element{Key: key}}, Files) == nil {
-			t.Errorf("a plain put of %q is taken as the kind %d", key, kind)
+			t.Errorf("Restore accepted a plain put of %q as record kind %d, want an error", key, kind)
 		}
 	}
 }

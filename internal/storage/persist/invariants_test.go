@@ -9,7 +9,8 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Each fault is found by its check in every build, and in a checking build by an ordinary call too.
+// Each invariant check detects its corruption of the writer. In builds with invariants enabled,
+// ordinary operations detect it too.
 func TestInvariants(t *testing.T) {
 	for want, c := range map[string]struct{ fault, check, call func(*writer) }{
 		"nest": {

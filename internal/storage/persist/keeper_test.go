@@ -13,7 +13,8 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// A testKeeper has a change under way for as long as it is busy.
+// A testKeeper records the last chain of files that it was given. While busy is set, it reports a
+// change in progress.
 type testKeeper struct {
 	busy  atomic.Bool
 	chain atomic.Pointer[Chain]
@@ -42,7 +43,7 @@ func TestKeeperGetsTheFilesBeforeTheyAreReplaced(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			chain := k.chain.Load()
 			if chain.Behind != behind || !slices.EqualFunc(chain.Files, want, func(p Part, name string) bool { return p.Name == "0000000"+name }) {
-				t.Errorf("%+v, want %v", chain, want)
+				t.Errorf("chain = %+v, want files %v and Behind = %t", chain, want, behind)
 			}
 		}
 		k.busy.Store(true)

@@ -51,9 +51,9 @@ func TestWriteOutOutlastsKills(t *testing.T) {
 				g.set(0, answered+1)
 				g.expectWriteOut(0)
 				g = g.kill()
-				g.expectMoment()
+				g.expectConsistent()
 				if g.last != answered {
-					t.Fatalf("seed %d: write %d was answered, and the files end with %d", seed, answered, g.last)
+					t.Fatalf("seed %d: write %d was acknowledged, but the files end with %d", seed, answered, g.last)
 				}
 			}
 		})
@@ -115,7 +115,7 @@ func TestStalledDiskDelaysWriteOutOnce(t *testing.T) {
 	})
 }
 
-func TestStalledDiskKeepsOnlyTheFirstCaller(t *testing.T) {
+func TestStalledDiskBlocksOnlyTheFirstCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
 		defer func() { g.abandon() }()
@@ -133,7 +133,7 @@ func TestStalledDiskKeepsOnlyTheFirstCaller(t *testing.T) {
 		others := time.Since(began)
 		first.Wait()
 		if others != tailTimeout || time.Since(began) < time.Second {
-			t.Errorf("the first caller returned after %v, and the others after %v", time.Since(began), others)
+			t.Errorf("the first caller returned after %v and the others after %v, want at least 1s and exactly %v", time.Since(began), others, tailTimeout)
 		}
 		g.tailDelay.Store(0)
 	})
@@ -150,7 +150,7 @@ func TestMarkOutlastsSnapshotsAndRestarts(t *testing.T) {
 				g.close()
 				g = open(t, g.disk)
 				if g.loaded.Mark != mark || g.loaded.AfterMark != after {
-					t.Fatalf("%+v, want %q and %v", g.loaded, mark, after)
+					t.Fatalf("loaded %+v, want Mark %q and AfterMark %v", g.loaded, mark, after)
 				}
 			}
 		}
@@ -177,7 +177,7 @@ func TestMarkOutlastsSnapshotsAndRestarts(t *testing.T) {
 	})
 }
 
-// fullSync replaces the data by that of a later history.
+// fullSync begins a full sync and replaces all data with later writes. It does not call EndFullSync.
 func (g *rig) fullSync() {
 	g.BeginFullSync()
 	g.mu.Lock()
@@ -216,7 +216,7 @@ func TestFullSyncReplacesTheFilesAtOnce(t *testing.T) {
 			}
 			g.close()
 			delete(g.data, "unordered")
-			g.expectMoment()
+			g.expectConsistent()
 		})
 	}
 }
@@ -234,12 +234,12 @@ func TestUnsavedFullSyncCountsAsLag(t *testing.T) {
 			t.Error("the full sync was saved on a hanging disk")
 		}
 		if st := g.Status(); !st.Lagging || st.Behind < fullSyncTimeout || st.Problem == "" {
-			t.Errorf("with a hanging disk, the status is %+v", st)
+			t.Errorf("status with a hanging disk = %+v, want lag and a problem", st)
 		}
 		g.disk.Repair()
 		time.Sleep(5 * MaxBehind)
 		if st := g.Status(); st.Lagging || st.Problem != "" {
-			t.Errorf("after the repair, the status is %+v", st)
+			t.Errorf("status after the repair = %+v, want no lag and no problem", st)
 		}
 	})
 }
@@ -253,9 +253,9 @@ func TestCloseDuringFullSyncKeepsTheOldCopy(t *testing.T) {
 		g.close()
 		g = open(t, g.disk)
 		defer g.abandon()
-		g.expectMoment()
+		g.expectConsistent()
 		if g.last != 1 {
-			t.Errorf("the files have write %d", g.last)
+			t.Errorf("the files end with write %d, want 1", g.last)
 		}
 	})
 }
@@ -304,7 +304,7 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 				g.set(0, g.last+1)
 			}
 			g.Atomic(false)
-			g.padding *= 3 // records with chunks of their own
+			g.padding *= 3 // large enough that each record gets its own chunk
 		}
 		began := time.Now()
 		g.WriteOut()
@@ -312,7 +312,7 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 			t.Error("the queue has overflowed")
 		}
 		if waited := time.Since(began); waited == tailTimeout {
-			t.Error("WriteOut has given up on a disk that works")
+			t.Error("WriteOut timed out on a working disk")
 		}
 		g.abandon()
 	})

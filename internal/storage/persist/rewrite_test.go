@@ -48,7 +48,7 @@ func (g *rig) expectKeptByReboot() {
 	if again.last != g.last || len(again.loaded.Damage) > 0 {
 		g.t.Fatalf("write %d was synced, and the files end with %d; %+v", g.last, again.last, again.loaded)
 	}
-	again.expectMoment()
+	again.expectConsistent()
 }
 
 func TestWritesAfterAFailedSyncOutlastAReboot(t *testing.T) {
@@ -119,7 +119,8 @@ func TestHeaderOfALogIsWrittenAgain(t *testing.T) {
 	})
 }
 
-// An earlier release has appended behind the block whose sync had failed.
+// Load repairs a hole in the middle of a log. Older releases leave such a hole by appending after a
+// block whose sync failed.
 func TestHoleInTheMiddleOfALogIsFilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := &rig{disk: afterFailedSync(t, chunkSize, stopProcess)}
@@ -128,7 +129,7 @@ func TestHoleInTheMiddleOfALogIsFilled(t *testing.T) {
 		opened, _ := old.disk.Mount().OpenFile(path, os.O_RDWR)
 		f := &file{File: opened, size: size}
 		f.readHeader()
-		for _, padding := range []int{256 << 10, 0} { // the last block is many pages behind the hole
+		for _, padding := range []int{256 << 10, 0} { // the last block is many pages after the hole
 			h := blockHead{owner: 1, notes: map[string]string{"padding": strings.Repeat("x", padding)}, end: streamPoint{stream: 7, markState: markState{mark: "4"}}}
 			f.size, _ = f.writeBlock(h.encode(), nil)
 		}
@@ -139,8 +140,8 @@ func TestHoleInTheMiddleOfALogIsFilled(t *testing.T) {
 	})
 }
 
-// hookedFS calls a function after each sync of a directory. Load does one after it has synced the tail files, if there
-// are any, and one after it has read all files.
+// hookedFS calls a function after each directory sync. Load syncs the directory after syncing the tail
+// files, if there are any, and again after reading all files.
 type hookedFS struct {
 	vfs.FS
 	afterSyncDir func()
@@ -157,13 +158,14 @@ func TestPagesThatAreEvictedDuringTheLoadAreReplacedByASnapshot(t *testing.T) {
 		disk.Repair()
 		g, err := tryOpenOn(t, disk, hookedFS{disk.Mount(), disk.EvictCleanPages})
 		if err != nil || g.last != 4 {
-			t.Fatalf("the start has loaded write %d: %v", g.last, err)
+			t.Fatalf("loaded write %d, error %v; want write 4", g.last, err)
 		}
 		g.expectKeptByReboot()
 	})
 }
 
-// The last writes of a killed process are only in the tail, and the first start after it fails to sync them.
+// Writes that are only in the tail files survive when the first restart fails to sync them and the
+// power fails during the second restart.
 func TestTailOutlastsAPowerFailureDuringTheLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
@@ -262,7 +264,7 @@ func TestStartWritesLittleOfALongLog(t *testing.T) {
 		}
 		defer again.close()
 		if size < 1<<20 || written.Load() > 200<<10 {
-			t.Errorf("the start has written %d bytes for a log of %d", written.Load(), size)
+			t.Errorf("startup wrote %d bytes for a log of %d bytes, want at most 200 KiB for at least 1 MiB", written.Load(), size)
 		}
 	})
 }

@@ -34,7 +34,8 @@ const (
 	accessKind = 2
 )
 
-// A rig is a Store of one region. Write number n sets the keys n and n+1, modulo keys, to n in one transaction.
+// A rig wraps a Store with one region. Write number n sets the keys n and n+1, modulo keys, to n in
+// one transaction.
 type rig struct {
 	*Store
 	t       *testing.T
@@ -158,8 +159,9 @@ func (g *rig) writeMany(count int) {
 	}
 }
 
-// expectMoment fails unless the data is that after one of the writes.
-func (g *rig) expectMoment() {
+// expectConsistent checks that the loaded data and mark are exactly the state after write g.last, and
+// that the notes are no newer.
+func (g *rig) expectConsistent() {
 	g.t.Helper()
 	want, got := map[string]int{}, map[string]int{}
 	for n := max(g.last-keys, 1); n <= g.last; n++ {
@@ -172,10 +174,10 @@ func (g *rig) expectMoment() {
 		g.t.Fatalf("after write %d the data is %v, and should be %v; %+v", g.last, got, want, g.loaded)
 	}
 	if numberOf(g.loaded.Mark) != g.last || g.loaded.AfterMark {
-		g.t.Fatalf("the data is of write %d; %+v", g.last, g.loaded)
+		g.t.Fatalf("want the mark of write %d and no records after it, loaded %+v", g.last, g.loaded)
 	}
 	if noted := numberOf(g.loaded.Notes["last"]); noted > g.last {
-		g.t.Fatalf("the notes are of write %d, the data of %d", noted, g.last)
+		g.t.Fatalf("the notes are from write %d, want no later than the data's write %d", noted, g.last)
 	}
 }
 
@@ -201,9 +203,9 @@ func (g *rig) file(suffix string) (path string, size int64) {
 	return path, files[path]
 }
 
-// Whatever the disk does and whenever the power fails, the files have the state of one moment. That is at most
-// a second old, unless a problem was reported.
-func TestFilesHoldOneMoment(t *testing.T) {
+// After any disk faults and crashes, the files hold a consistent point-in-time state. That state is at
+// most a second old, unless the store reported a problem.
+func TestFilesHoldAConsistentState(t *testing.T) {
 	for seed := range lab.Count[uint64](25, 3000) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Log("seed", seed)
@@ -211,9 +213,9 @@ func TestFilesHoldOneMoment(t *testing.T) {
 			for range 6 {
 				g := open(t, disk)
 				defer func() { disk.Kill(); g.abandon() }()
-				g.expectMoment()
+				g.expectConsistent()
 				if g.last < promised || len(g.loaded.Damage) > 0 {
-					t.Fatalf("write %d was to be on disk, which has %d; %+v", promised, g.last, g.loaded)
+					t.Fatalf("write %d should be durable, but the files end with %d; loaded %+v", promised, g.last, g.loaded)
 				}
 				promised = g.play(random)
 				disk.Repair()
@@ -223,7 +225,7 @@ func TestFilesHoldOneMoment(t *testing.T) {
 	}
 }
 
-// abandon ends a Store that may be closed already.
+// abandon closes the Store unless it is already closed, and ignores errors.
 func (g *rig) abandon() {
 	select {
 	case <-g.stop:
@@ -232,7 +234,8 @@ func (g *rig) abandon() {
 	}
 }
 
-// play writes through troubles until the process ends, and returns the last write that must have reached the disk.
+// play writes while injecting random disk faults, and then stops or crashes the store. It returns the
+// last write that must have reached the disk.
 func (g *rig) play(random *rand.Rand) (promised int) {
 	promised, g.padding = g.last, random.IntN(2)*random.IntN(40<<10)
 	answered := map[int]time.Time{}
@@ -293,7 +296,7 @@ func TestBlockHasWholeTransactions(t *testing.T) {
 		g.write(0)
 		g.Atomic(true)
 		g.set(2, 2)
-		g.Compact() // the snapshot has that half
+		g.Compact() // the snapshot sees half of the transaction
 		time.Sleep(5 * time.Second)
 		if st := g.Status(); st.Problem != "" {
 			t.Errorf("a long script is reported as %q", st.Problem)
@@ -301,14 +304,14 @@ func TestBlockHasWholeTransactions(t *testing.T) {
 		g.powerFail(rand.New(rand.NewPCG(1, 1)))
 		g = open(t, g.disk)
 		defer g.abandon()
-		g.expectMoment()
+		g.expectConsistent()
 		if g.last != 1 {
 			t.Errorf("the write before the transaction is missing")
 		}
 	})
 }
 
-func TestFilesStayNearTheData(t *testing.T) {
+func TestFileSizeStaysProportionalToData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
 		defer g.abandon()
@@ -320,10 +323,10 @@ func TestFilesStayNearTheData(t *testing.T) {
 			largest = max(largest, g.disk.Used())
 		}
 		if data := g.bytes(); largest > 3*data {
-			t.Errorf("the files took %d bytes for %d", largest, data)
+			t.Errorf("the files took %d bytes, want at most three times the %d bytes of data", largest, data)
 		}
 		if st := g.Status(); st.Bytes != g.disk.Used() || st.Snapshots > 30 {
-			t.Errorf("%+v beside %d bytes", st, g.disk.Used())
+			t.Errorf("status = %+v, want Bytes = %d and at most 30 snapshots", st, g.disk.Used())
 		}
 		time.Sleep(time.Minute)
 		syncs := g.disk.Syncs()
@@ -342,26 +345,26 @@ func TestSlowDiskIsReportedAndCatchesUp(t *testing.T) {
 		began := time.Now()
 		g.writeMany(20)
 		if took := time.Since(began); took != 5*time.Second {
-			t.Errorf("the writes have waited: %v", took)
+			t.Errorf("writes on a slow disk took %v, want only the 5s of pauses", took)
 		}
 		if st := g.Status(); !strings.Contains(st.Problem, "is too slow") || g.queue.bytes > 3*g.c.MaxQueue {
-			t.Errorf("%+v with %d bytes queued", st, g.queue.bytes)
+			t.Errorf("status = %+v with %d bytes queued, want 'is too slow' and at most 3 times MaxQueue", st, g.queue.bytes)
 		}
 		g.disk.SetDelay(0)
 		time.Sleep(30 * time.Second)
 		if st := g.Status(); st.Problem != "" || st.Behind != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("status after the disk recovered = %+v, want no problem and no lag", st)
 		}
 		g.powerFail(rand.New(rand.NewPCG(1, 1)))
 		g = open(t, g.disk)
 		defer g.abandon()
 		if g.last != 20 {
-			t.Errorf("the files end with write %d", g.last)
+			t.Errorf("the files end with write %d, want 20", g.last)
 		}
 	})
 }
 
-// filled returns a disk with a snapshot and a log, whose store has ended without a clean stop.
+// filled returns the rig of a killed store, whose disk holds a snapshot and a log.
 func filled(t *testing.T) *rig {
 	g := open(t, memfs.New())
 	g.writeMany(3)
@@ -388,10 +391,10 @@ func TestEveryWrongByteIsFound(t *testing.T) {
 					continue // the empty block at the end
 				}
 				if len(found.Damage) == 0 || !strings.HasSuffix(path, strings.Split(found.Damage[0], ":")[0]) {
-					t.Fatalf("byte %d of %s: %+v", offset, path, found)
+					t.Fatalf("corrupt byte %d of %s: loaded %+v, want damage reported for that file", offset, path, found)
 				}
 				if kept := disk.Files()[found.AsideDir+strings.TrimPrefix(path, dir)]; kept != size {
-					t.Fatalf("byte %d of %s: it is not kept: %v", offset, path, disk.Files())
+					t.Fatalf("corrupt byte %d of %s: the file is not in the backup directory; files: %v", offset, path, disk.Files())
 				}
 				again := open(t, disk)
 				again.close()
@@ -413,13 +416,13 @@ func TestMissingFileIsDamage(t *testing.T) {
 			g := open(t, disk)
 			g.close()
 			if said := fmt.Sprint(g.loaded.Damage); !strings.Contains(said, "missing") {
-				t.Errorf("without %s it says %s", path, said)
+				t.Errorf("damage without %s = %s, want a missing file", path, said)
 			}
 		}
 	})
 }
 
-func TestRegionThatIsNotKeptAnyMoreIsSetAside(t *testing.T) {
+func TestFilesOfUnusedRegionAreBackedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
 		g.write(0)
@@ -428,12 +431,12 @@ func TestRegionThatIsNotKeptAnyMoreIsSetAside(t *testing.T) {
 		g = open(t, g.disk)
 		g.close()
 		if fmt.Sprint(g.loaded.Unused) != "[other]" || g.disk.Files()[g.loaded.AsideDir+"/00000001.log"] == 0 {
-			t.Errorf("%+v with the files %v", g.loaded, g.disk.Files())
+			t.Errorf("loaded %+v with files %v, want region other unused and its log in the backup directory", g.loaded, g.disk.Files())
 		}
 		g = open(t, g.disk)
 		g.close()
 		if g.last != 1 || len(g.loaded.Unused) > 0 {
-			t.Errorf("write %d and %+v", g.last, g.loaded)
+			t.Errorf("second restart: write %d, loaded %+v; want write 1 and no unused regions", g.last, g.loaded)
 		}
 	})
 }
@@ -453,7 +456,7 @@ func TestOnlyEffectsRaiseTheVersion(t *testing.T) {
 				}
 			}
 			if !slices.Equal(versions, []int{version + 1}) {
-				t.Errorf("a record %s is in files of the versions %v", value, versions)
+				t.Errorf("a record %s is in files of versions %v, want [%d]", value, versions, version+1)
 			}
 		}
 	})
@@ -470,7 +473,7 @@ func TestLaterFormatIsLeftAlone(t *testing.T) {
 		before := g.disk.Files()
 		_, err := tryOpen(t, g.disk)
 		if !errors.Is(err, ErrVersion) || !maps.Equal(before, g.disk.Files()) {
-			t.Errorf("%v, and the files %v became %v", err, before, g.disk.Files())
+			t.Errorf("Load = %v, files before %v and after %v; want ErrVersion and unchanged files", err, before, g.disk.Files())
 		}
 	})
 }
@@ -499,7 +502,8 @@ func sampleBlock() []byte {
 	return s.records
 }
 
-// FuzzBlock gets past the checksums.
+// FuzzBlock loads a log block with arbitrary contents and a valid checksum, so that the input reaches
+// the block parser.
 func FuzzBlock(f *testing.F) {
 	f.Add(sampleBlock())
 	f.Fuzz(func(t *testing.T, content []byte) {
@@ -550,10 +554,10 @@ func TestNotesEndWithTheProcessThatWroteThem(t *testing.T) {
 		}
 		found, _ = run(3, nil)
 		if !found.NotesEnd.Equal(first) || !found.End.Equal(second) {
-			t.Errorf("after one without: %+v, want %v for the notes and %v for the files", found, first, second)
+			t.Errorf("after a process without notes: %+v, want %v for the notes and %v for the files", found, first, second)
 		}
 		if found.NotesOwner != 1 || !found.NotesClean {
-			t.Errorf("after one without: %+v, want the clean stop of process 1 for the notes", found)
+			t.Errorf("after a process without notes: %+v, want the clean stop of process 1 for the notes", found)
 		}
 	})
 }

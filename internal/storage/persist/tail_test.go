@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// The tail may still be writing an excerpt when the log has synced its records, and the queue takes new ones.
+// An excerpt stays valid after the queue has recycled its chunks for new records, because the tail
+// writer may still be using it.
 func TestExcerptOutlastsItsRecords(t *testing.T) {
 	for _, size := range []int{tailKept / 4, 2 * tailKept} {
 		q := &queue{limit: 64 * tailKept, wake: make(chan struct{}, 1)}
@@ -32,7 +33,7 @@ func TestExcerptOutlastsItsRecords(t *testing.T) {
 			t.Errorf("an excerpt of %d bytes differs from its records", size)
 		}
 		if len(x.buf) > tailKept {
-			t.Errorf("%d bytes are copied", len(x.buf))
+			t.Errorf("excerpt copied %d bytes, want at most %d", len(x.buf), tailKept)
 		}
 	}
 }

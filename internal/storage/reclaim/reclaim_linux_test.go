@@ -102,7 +102,7 @@ func TestQueue(t *testing.T) {
 		var lengths []int64
 		for len(q.files) > 0 && len(lengths) < 10 {
 			if pause := q.round(); pause < minPause {
-				t.Errorf("the pause is %v", pause)
+				t.Errorf("pause = %v, want at least %v", pause, minPause)
 			}
 			lengths = append(lengths, f.length())
 		}
@@ -132,7 +132,7 @@ func TestQueue(t *testing.T) {
 		})
 		q.round()
 		if lengthAtSync != testSize {
-			t.Errorf("the directory was synced at a length of %d", lengthAtSync)
+			t.Errorf("the directory was synced at a file length of %d, want %d", lengthAtSync, testSize)
 		}
 		f.expectLength(3 * stepSize)
 	})
@@ -157,7 +157,7 @@ func TestQueue(t *testing.T) {
 		q.round()
 		q.hasFreeSpace = func(*os.File) bool { return len(q.files) < 2 }
 		if pause := q.round(); pause != 0 || len(q.files) != 1 {
-			t.Fatalf("%d files are left, and the pause is %v", len(q.files), pause)
+			t.Fatalf("%d files are left and the pause is %v, want 1 and 0", len(q.files), pause)
 		}
 		// With enough free space again, the next file is freed gradually.
 		q.round()
@@ -249,7 +249,7 @@ func TestRemoval(t *testing.T) {
 		Wait(t.Context())
 		last, err := io.ReadAll(io.NewSectionReader(reader, testSize-1, 1))
 		if string(last) != "z" {
-			t.Errorf("the last byte is %q: %v", last, err)
+			t.Errorf("last byte = %q, %v; want z", last, err)
 		}
 	})
 
@@ -305,7 +305,7 @@ func TestOnlyLocalDisksWithFreeSpaceAreGradual(t *testing.T) {
 		{unix.Statfs_t{Type: unix.OVERLAYFS_SUPER_MAGIC, Bsize: block, Bavail: minFreeSpace}, false},
 	} {
 		if got := allowsGradual(&c.disk); got != c.want {
-			t.Errorf("type %#x with %d free blocks: got %t", c.disk.Type, c.disk.Bavail, got)
+			t.Errorf("allowsGradual for type %#x with %d free blocks = %t, want %t", c.disk.Type, c.disk.Bavail, got, c.want)
 		}
 	}
 }

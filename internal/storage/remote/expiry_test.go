@@ -40,11 +40,11 @@ func TestKeyExpiresDuringItsWrite(t *testing.T) {
 	r.put("k", "v")
 	r.flush()
 	if got := r.get("k"); got != "v" || due.Load() {
-		t.Errorf("the server has %q; the key is yet to be deleted: %v", got, due.Load())
+		t.Errorf("value = %q, DEL still pending = %v; want v, false", got, due.Load())
 	}
 }
 
-func TestEndedVersionLeavesTimeForANewerOne(t *testing.T) {
+func TestExpiredVersionLeavesTimeForANewerOne(t *testing.T) {
 	r := run(t, quick(redistest.Start(t).Addr()), false).works()
 	cl, err := r.s.dataClient()
 	if err != nil {
@@ -53,6 +53,6 @@ func TestEndedVersionLeavesTimeForANewerOne(t *testing.T) {
 	ended := cache.Element{Key: "k", Attr: &cache.Attributes{MaxLife: time.Millisecond}, Stamp: cache.StampAt(1000, 1)}
 	command := r.expireCommand(cl, "k", &ended, 5000)
 	if ms, _ := strconv.Atoi(command.Commands()[2]); ms < 1000 {
-		t.Errorf("the key ends in %d ms", ms)
+		t.Errorf("TTL on the server = %d ms, want at least 1000", ms)
 	}
 }

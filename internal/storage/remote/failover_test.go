@@ -15,9 +15,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// TestCluster: three masters with a replica each. One master is killed: what was found before
-// is dropped when its replica is tracked instead, and everything can be written and read
-// again.
+// The tier follows a failover in a Redis Cluster with three masters. It tracks the promoted replica,
+// reports a gap in invalidations, and can read and write all keys again.
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.Cluster(t, 3, true)
@@ -27,20 +26,20 @@ func TestCluster(t *testing.T) {
 	}
 	r := run(t, quick(addrs...), false).works()
 	if st := r.Status(); st.Mode != "cluster" || len(st.Tracked) != 3 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status = %+v, want cluster mode with 3 tracked masters", st)
 	}
-	for i := range 60 { // on all masters
+	for i := range 60 { // enough keys to reach every master
 		r.put(fmt.Sprint("k", i), "1")
 	}
 	r.flush()
 	for i := range 60 {
 		if got := r.get(fmt.Sprint("k", i)); got != "1" {
-			t.Fatalf("k%d: %q", i, got)
+			t.Fatalf("get(k%d) = %q, want 1", i, got)
 		}
 	}
 	nodes[0].CLI("-c", "SET", "lateral:aux:outside", "x")
 	r.until("an invalidation of any master", func() bool { return at(r.m, func(m *memory) int { return m.drops["outside"] }) > 0 })
-	for i, s := range nodes[:3] { // replicas have it all
+	for i, s := range nodes[:3] { // wait until the replicas have all writes
 		s.CLI("WAIT", "1", "10000")
 		_ = i
 	}
@@ -51,11 +50,11 @@ func TestCluster(t *testing.T) {
 	r.works()
 	r.flush()
 	if at(r.m, func(m *memory) int { return m.gaps }) == gaps {
-		t.Error("no gap")
+		t.Error("the failover was not reported as a gap in invalidations")
 	}
 	st := r.Status()
 	if len(st.Tracked) != 3 || slices.Contains(st.Tracked, nodes[1].Addr()) || !slices.Contains(st.Tracked, nodes[4].Addr()) {
-		t.Errorf("tracked are %v; %s took over from %s", st.Tracked, nodes[4].Addr(), nodes[1].Addr())
+		t.Errorf("tracked masters = %v, want three, with %s instead of %s", st.Tracked, nodes[4].Addr(), nodes[1].Addr())
 	}
 	for i := range 60 {
 		key := fmt.Sprint("k", i)
@@ -66,14 +65,14 @@ func TestCluster(t *testing.T) {
 	for i := range 60 {
 		key := fmt.Sprint("k", i)
 		if got := r.get(key); got != "2" {
-			t.Errorf("%s: %q", key, got)
+			t.Errorf("get(%s) after failover = %q, want 2", key, got)
 		}
 		r.until("an invalidation of "+key, func() bool { return at(r.m, func(m *memory) int { return m.drops["outside"+key] }) > 0 })
 	}
 }
 
-// TestSentinel: the master of some Sentinels is killed, and another is elected; with no
-// passwords, and with different ones for Sentinels and servers.
+// The tier follows a Sentinel failover, both without passwords and with different passwords for
+// Sentinels and servers.
 func TestSentinel(t *testing.T) {
 	t.Run("open", func(t *testing.T) { t.Parallel(); failover(t, "", "") })
 	t.Run("passwords", func(t *testing.T) { t.Parallel(); failover(t, "secret", "secret-of-Sentinels") })
@@ -86,7 +85,7 @@ func TestSentinel(t *testing.T) {
 	})
 }
 
-// The user has the permissions that the manual lists.
+// The ACL permissions that the manual lists are sufficient behind Sentinel.
 func TestSentinelWithDocumentedACL(t *testing.T) {
 	t.Parallel()
 	master, _, watch := redistest.Sentinel(t, 1, "", "")
@@ -94,9 +93,9 @@ func TestSentinelWithDocumentedACL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := regexp.MustCompile(`ACL SETUSER .*tracking.*`).FindString(string(manual)) // the user of a cache
+	command := regexp.MustCompile(`ACL SETUSER .*tracking.*`).FindString(string(manual)) // the ACL user for cache regions
 	if reply := master.CLI(strings.Fields(strings.ReplaceAll(command, "'", ""))...); reply != "OK" {
-		t.Fatalf("%s: %s", command, reply)
+		t.Fatalf("%s = %s, want OK", command, reply)
 	}
 	c := quick(watch[0].Addr())
 	c.Master, c.Username, c.Password = "mymaster", "lateral", says("secret")
@@ -104,7 +103,7 @@ func TestSentinelWithDocumentedACL(t *testing.T) {
 	r.put("k", "v")
 	r.flush()
 	if got := master.CLI("HVALS", "lateral:aux:k"); got != "v" {
-		t.Errorf("%q, %+v", got, r.Status())
+		t.Errorf("value on the master = %q, want v; status %+v", got, r.Status())
 	}
 }
 
@@ -118,14 +117,14 @@ func failover(t *testing.T, password, sentinelPassword string) {
 	c.Master = "mymaster"
 	if password != "" {
 		wrong := c
-		wrong.Password, wrong.SentinelPassword = says(password), says(password) // that of the servers
+		wrong.Password, wrong.SentinelPassword = says(password), says(password) // give the Sentinels the servers' password
 		r := run(t, wrong, false)
 		r.until("it is said that the Sentinels' password is wrong", func() bool { return strings.Contains(r.Status().Why, "WRONGPASS") })
 		c.Password, c.SentinelPassword = says(password), says(sentinelPassword)
 	}
 	r := run(t, c, false).works()
 	if st := r.Status(); st.Mode != "sentinel" || !slices.Equal(st.Tracked, []string{master.Addr()}) {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status = %+v, want sentinel mode with only the master tracked", st)
 	}
 	r.put("k", "1")
 	r.flush()
@@ -137,10 +136,10 @@ func failover(t *testing.T, password, sentinelPassword string) {
 	r.works()
 	r.flush()
 	if st := r.Status(); !slices.Equal(st.Tracked, []string{replica.Addr()}) || at(r.m, func(m *memory) int { return m.gaps }) == gaps {
-		t.Errorf("%+v", st)
+		t.Errorf("status after failover = %+v, want only the promoted replica tracked and a gap reported", st)
 	}
 	if r.get("k") != "1" || r.get("meanwhile") != "2" {
-		t.Errorf("%q %q", r.get("k"), r.get("meanwhile"))
+		t.Errorf("values after failover = %q, %q; want 1, 2", r.get("k"), r.get("meanwhile"))
 	}
 	replica.CLI("SET", "lateral:aux:k", "outside")
 	r.until("the invalidation is here", func() bool { return at(r.m, func(m *memory) int { return m.drops["k"] }) > 0 })
@@ -150,9 +149,8 @@ func says(password string) func() (string, error) {
 	return func() (string, error) { return password, nil }
 }
 
-// TestGuarded: TLS with authentication on both sides, and an ACL user with only the documented
-// permissions.
-func TestGuarded(t *testing.T) {
+// The tier works with mutual TLS and an ACL user that has only the documented permissions.
+func TestMutualTLSAndACL(t *testing.T) {
 	t.Parallel()
 	ca, cert, key, pool := redistest.Certificate(t)
 	port := lab.Port(t)
@@ -177,11 +175,11 @@ func TestGuarded(t *testing.T) {
 	r.put("k", "v")
 	r.flush()
 	if got := srv.CLI("HVALS", "lateral:aux:k"); got != "v" || r.get("k") != "v" {
-		t.Errorf("%q %+v", got, r.Status())
+		t.Errorf("value on the server = %q, want v there and from the tier; status %+v", got, r.Status())
 	}
 	srv.CLI("SET", "lateral:aux:k", "x")
 	r.until("the invalidation is here", func() bool { return at(r.m, func(m *memory) int { return m.drops["k"] }) > 0 })
 	if got := r.get("k"); got != "x" {
-		t.Errorf("%q", got)
+		t.Errorf("get after an external SET = %q, want x", got)
 	}
 }

@@ -21,8 +21,8 @@ var seedFields = []string{"", " ", "-", "removed", "2026-11-28T23:15:04.123Z+0@0
 	"2026-11-28T23:15:04.123Z+0@00000000000000a7 ESLR", "all 2026-11-28T23:15:04.123Z+0@00000000000000a7", "prefix 2026-11-28T23:15:04.123Z+0@00000000000000a7 a:b:",
 	"tag 2026-11-28T23:15:04.123Z+0@00000000000000a7 ", strings.Repeat("x", 1<<20)}
 
-// FuzzField: the server may have any fields. Every one that is accepted is one that would be
-// written.
+// FuzzField parses arbitrary hash field names from the server. Every accepted name must survive a
+// round trip through formatting and parsing.
 func FuzzField(f *testing.F) {
 	for _, s := range seedFields {
 		f.Add(s)
@@ -31,7 +31,7 @@ func FuzzField(f *testing.F) {
 		if e, err := format.ParseField(field); err == nil {
 			again, err := format.ParseField(format.Field(&e))
 			if err != nil || again.Stamp != e.Stamp || again.State != e.State || e.State == cache.Live && *again.Attr != *e.Attr {
-				t.Errorf("%q is %+v, then %+v, %v", field, e, again, err)
+				t.Errorf("%q parsed as %+v, but as %+v, %v after a round trip", field, e, again, err)
 			}
 			if text, _, _ := strings.Cut(format.Field(&e), " "); text != e.Stamp.String() {
 				t.Errorf("%s is written as %s", e.Stamp, text)
@@ -40,7 +40,7 @@ func FuzzField(f *testing.F) {
 		}
 		if k, s, ok := format.ParseFloor(field); ok {
 			if k2, s2, ok := format.ParseFloor(k.Field(s)); !ok || k2 != k || s2 != s {
-				t.Errorf("%q is %v at %s, then %v at %s, %t", field, k, s, k2, s2, ok)
+				t.Errorf("%q parsed as %v at %s, but as %v at %s, %t after a round trip", field, k, s, k2, s2, ok)
 			}
 		}
 		format.Newest([]string{field, seedFields[4], field})
@@ -49,7 +49,8 @@ func FuzzField(f *testing.F) {
 	})
 }
 
-// FuzzVersions: of any two fields and values, a reader takes no older version than a writer keeps.
+// FuzzVersions checks that, of any two stored versions, a reader never picks an older one than a
+// writer would keep.
 func FuzzVersions(f *testing.F) {
 	const later = "2026-11-28T23:15:04.124Z+0@00000000000000a8"
 	members := collection.Empty(collection.Set).Edit()
@@ -63,16 +64,16 @@ func FuzzVersions(f *testing.F) {
 		kept, top, _ := format.Newest([]string{a, b})
 		read := resolve(versionsOf("k", map[string]string{a: ofA, b: ofB}))
 		if read.Stamp.Before(top.Stamp) {
-			t.Errorf("%s is read, and %q is kept", read.Stamp, kept)
+			t.Errorf("reader picked %s, which is older than the kept field %q", read.Stamp, kept)
 		}
 		own, err := format.ParseField(b)
 		if err == nil && format.IsEarlier(a, format.Field(&own)) && a != b && kept != b {
-			t.Errorf("%q passes for earlier than %q", a, b)
+			t.Errorf("IsEarlier(%q, %q) = true, but Newest disagrees", a, b)
 		}
 	})
 }
 
-// FuzzKeys: a key that the server names is of the region and element for which it would be written.
+// FuzzKeys checks that the region and element name from splitKey join to the original server key.
 func FuzzKeys(f *testing.F) {
 	for _, key := range []string{"p:a:b:c", "p:a", "p:%", "p:a%3Ab:", "p:", "q:a:b"} {
 		f.Add(key)
@@ -84,13 +85,13 @@ func FuzzKeys(f *testing.F) {
 			want = "p:" + region
 		}
 		if ok && key != want {
-			t.Errorf("%q is %q of %q", key, name, region)
+			t.Errorf("splitKey(%q) = name %q in region %q, which joins to a different key", key, name, region)
 		}
 	})
 }
 
-// TestFields: every element is read as it was written, and the newest of several versions does
-// not depend on their order.
+// An element's metadata survives a round trip through its field name, and Newest picks the same
+// version in any order.
 func TestFields(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		life := rapid.OneOf(rapid.Just(time.Duration(-1)), rapid.Just(time.Duration(0)), rapid.Map(rapid.Int64Range(math.MinInt64, math.MaxInt64), func(n int64) time.Duration { return time.Duration(n) }))
@@ -119,25 +120,25 @@ func TestFields(t *testing.T) {
 			perm := rapid.Permutation(fields).Draw(rt, "order")
 			field, e, older := format.Newest(perm)
 			if e.Stamp != want || len(older) != len(fields)-1 || slices.Contains(older, field) {
-				rt.Fatalf("of %q the newest is %q, older %q", perm, field, older)
+				rt.Fatalf("Newest(%q) = %q, older %q; want stamp %s and all other fields older", perm, field, older, want)
 			}
 		}
 	})
 }
 
-// TestNames: different regions and keys have different keys on the server.
+// Different pairs of region and key map to different keys on the server.
 func TestNames(t *testing.T) {
 	seen := map[string]string{}
 	for _, region := range []string{"a", "a:b", "a%3Ab", "a%", "ü", "", " "} {
 		for _, key := range []string{"", "c", "b:c", "\x00g\x01gk"} {
 			k := "p:" + format.RegionName(region) + ":" + key
 			if other, twice := seen[k]; twice {
-				t.Errorf("%q is %q and %q of %q", k, other, key, region)
+				t.Errorf("server key %q is used for both %q and %q of region %q", k, other, key, region)
 			}
 			seen[k] = key
 			r, name, many, ok := splitKey("p", k)
 			if region != "" && (!ok || many || r != format.RegionName(region) || name != key) {
-				t.Errorf("%q: %q %q %t %t", k, r, name, many, ok)
+				t.Errorf("splitKey(%q) = %q, %q, %t, %t; want region %q and key %q", k, r, name, many, ok, region, key)
 			}
 		}
 	}

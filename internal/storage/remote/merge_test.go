@@ -17,8 +17,8 @@ import (
 
 const epoch = 1_700_000_000_000
 
-// edited returns the version of the set "k" that a node makes of another at a time, by adding members
-// and removing those with a minus. base may be zero.
+// edited returns the set "k" after node has changed base at time ms. For example, the changes "a -b"
+// add a and remove b. base may be the zero Element.
 func edited(base cache.Element, node cache.NodeID, ms int64, changes string) cache.Element {
 	members := collection.Empty(collection.Set)
 	if hasMembers(&base) {
@@ -45,7 +45,7 @@ func deleted(node cache.NodeID, ms int64) cache.Element {
 	return cache.Element{Key: "k", Stamp: cache.StampAt(epoch+ms, node), State: cache.Tombstone}
 }
 
-// stored returns what a reader makes of versions on the server.
+// stored returns the element that a reader gets if the server holds the given versions.
 func stored(versions ...cache.Element) cache.Element {
 	hash := map[string]string{}
 	for _, e := range versions {
@@ -103,7 +103,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// EXPIRE is written with the stamp of a version that has been joined meanwhile.
+// An EXPIRE takes effect even if it carries the stamp of a version that has since been merged with
+// another node's version.
 func TestJoinTakesLaterTTL(t *testing.T) {
 	own := edited(cache.Element{}, 3, 2, "b")
 	joined := stored(edited(cache.Element{}, 1, 1, "a"), own)
@@ -111,11 +112,12 @@ func TestJoinTakesLaterTTL(t *testing.T) {
 	attr.Eternal, attr.MaxLife = false, time.Hour
 	own.Attr = &attr
 	if got := stored(joined, own); namesOf(got) != "a b" || got.Attr.MaxLife != time.Hour {
-		t.Errorf("%q with %+v", namesOf(got), got.Attr)
+		t.Errorf("merged set = %q with %+v, want members a b and a TTL of 1h", namesOf(got), got.Attr)
 	}
 }
 
-// Within a millisecond a node creates a set, reads its join with the removal before it, and gives that a TTL.
+// A TTL takes effect even if a node creates a set, reads it merged with an earlier removal, and sets
+// the TTL, all within one millisecond.
 func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 	end, created := deleted(1, 1), edited(cache.Element{}, 1, 2, "a")
 	own := stored(end, created)
@@ -124,7 +126,7 @@ func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 	own.Attr = &attr
 	check := func(t *testing.T, got cache.Element) {
 		if namesOf(got) != "a" || got.Attr.MaxLife != time.Hour {
-			t.Errorf("%q with %+v", namesOf(got), got.Attr)
+			t.Errorf("merged set = %q with %+v, want member a and a TTL of 1h", namesOf(got), got.Attr)
 		}
 	}
 	t.Run("written", func(t *testing.T) {
@@ -145,7 +147,8 @@ func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 	})
 }
 
-// The server has another node's set, which this node removes and creates again before anything is written.
+// If a set is removed and recreated before the queue is written, the removal still applies to the
+// members that another node stored on the server.
 func TestQueueKeepsTheEndOfMembers(t *testing.T) {
 	var none cache.Element
 	theirs := edited(none, 3, 0, "x y")
@@ -161,13 +164,14 @@ func TestQueueKeepsTheEndOfMembers(t *testing.T) {
 			tier.Note(cache.Change{Op: cache.Put, Element: edited(created, 1, 3, "b")})
 			tier.finish(tier.writing)
 			if got := namesOf(stored(append(tier.unwritten("k"), theirs)...)); got != "a b" {
-				t.Errorf("%s, retried %t: %q", name, retried, got)
+				t.Errorf("%s, retried %t: members = %q, want a b", name, retried, got)
 			}
 		}
 	}
 }
 
-// The server's reply names an earlier write of this node, and the latest value is too large for the server.
+// A value that is too large for the server stays in memory when the server reports an older write.
+// Only a newer write by another node invalidates it.
 func TestOwnWritesDoNotDropMemory(t *testing.T) {
 	stamp := func(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(epoch+ms, node) }
 	for name, c := range map[string]struct {
@@ -187,12 +191,12 @@ func TestOwnWritesDoNotDropMemory(t *testing.T) {
 		}
 		tier.compare(t.Context(), "k", cache.Element{Stamp: c.there})
 		if dropped := m.drops["k"] > 0; dropped != c.dropped {
-			t.Errorf("%s: dropped is %t", name, dropped)
+			t.Errorf("%s: dropped from memory = %t, want %t", name, dropped, c.dropped)
 		}
 	}
 }
 
-// This node adds a member while the server's version, which has a larger stamp, is being joined.
+// A member that this node adds while merging the server's newer version is not lost.
 func TestJoinSparesConcurrentWrite(t *testing.T) {
 	tier := away(t, Config{})
 	m := tier.c.Hear.(*memory)
@@ -201,6 +205,6 @@ func TestJoinSparesConcurrentWrite(t *testing.T) {
 	m.meanwhile = func() { m.held["k"] = edited(first, 1, 2, "b") }
 	tier.joinMemory(edited(cache.Element{}, 3, 3, "x"))
 	if got := namesOf(m.held["k"]); got != "a b x" {
-		t.Errorf("memory has %q", got)
+		t.Errorf("members in memory = %q, want a b x", got)
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// away returns a tier without a connection, which is not running: everything stays in the
-// queue.
+// away returns a tier that never connects to a server, so all changes stay in its queue.
 func away(t *testing.T, c Config) *Tier {
 	c.Addrs = []string{"127.0.0.1:1"}
 	m := &memory{held: map[string]cache.Element{}, drops: map[string]int{}, clock: cache.Clock{Node: 1}}
@@ -32,8 +31,8 @@ func removed(t *Tier, op cache.Op, key string, s cache.Stamp, state cache.State)
 	t.Note(cache.Change{Op: op, Element: cache.Element{Key: key, Stamp: s, State: state}})
 }
 
-// TestQueueBounds: values beyond the limits of elements, of bytes, and of one value are
-// dropped and counted, and the server's versions count as removed.
+// A value that exceeds the queue's count, byte or value size limit is counted as lost. A tombstone is
+// queued instead, to remove the server's outdated version.
 func TestQueueBounds(t *testing.T) {
 	now := time.Now().UnixMilli()
 	for name, c := range map[string]Config{"elements": {MaxQueued: 3}, "bytes": {MaxQueuedBytes: 3 * 102}, "one value": {MaxValue: 99}} {
@@ -46,7 +45,7 @@ func TestQueueBounds(t *testing.T) {
 			held = 0
 		}
 		if st := tier.Status(); st.Lost != uint64(5-held) || st.Queued != 5 || tier.bytes > 5*102 {
-			t.Errorf("%s: %+v, %d bytes", name, st, tier.bytes)
+			t.Errorf("%s: status %+v, %d bytes; want 5 queued, %d lost and at most 510 bytes", name, st, tier.bytes, 5-held)
 		}
 		for i := range 5 {
 			want := cache.Live
@@ -54,14 +53,13 @@ func TestQueueBounds(t *testing.T) {
 				want = cache.Tombstone
 			}
 			if e, ok := tier.queuedVersion(fmt.Sprint("k", i)); !ok || e.State != want || e.Stamp != cache.StampAt(now+int64(i), 1) {
-				t.Errorf("%s: k%d waits as %+v", name, i, e)
+				t.Errorf("%s: k%d is queued as %+v, want state %v with the original stamp", name, i, e, want)
 			}
 		}
 	}
 }
 
-// TestTooManyRemovals: removals beyond the limit become the removal of everything, up to the
-// last queued one.
+// Removals that overflow the queue are replaced by one RemoveAll with the newest queued stamp.
 func TestTooManyRemovals(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }
@@ -73,24 +71,23 @@ func TestTooManyRemovals(t *testing.T) {
 	}
 	st := tier.Status()
 	if s := tier.queue.floors[format.Floor{Op: cache.RemoveAll}]; st.Wiped != 1 || st.Lost != 1 || s != at(200_000) || st.Queued > 20 {
-		t.Errorf("%+v, everything up to %v", st, s)
+		t.Errorf("status %+v, RemoveAll at %v; want one wipe at the newest stamp, one lost value and at most 20 queued", st, s)
 	}
 	old := cache.Element{Key: "last", Attr: &cache.DefaultAttributes, Stamp: at(199_999)}
 	if _, ok, _ := tier.serveIfLive(old); ok {
-		t.Error("what was removed is believed")
+		t.Error("a removed element is served")
 	}
-	for i := range format.MaxFloors + 10 { // the same for range tombstones
+	for i := range format.MaxFloors + 10 { // range tombstones overflow in the same way
 		removed(tier, cache.RemoveGroup, fmt.Sprint("g", i), at(300_000-i), cache.Tombstone)
 	}
 	if st := tier.Status(); st.Wiped != 2 || tier.queue.floors[format.Floor{Op: cache.RemoveAll}] != at(300_000) {
-		t.Errorf("%+v, everything up to %v", st, tier.queue.floors[format.Floor{Op: cache.RemoveAll}])
+		t.Errorf("status %+v, RemoveAll at %v; want a second wipe at the newest stamp", st, tier.queue.floors[format.Floor{Op: cache.RemoveAll}])
 	}
 }
 
-// TestManyOfPeers: the number of remembered range tombstones by peers is limited, and none is
-// dropped before it is on the server: of too many the older half is replaced by the removal of
-// everything.
-func TestManyOfPeers(t *testing.T) {
+// The tier remembers a limited number of its peers' range tombstones, but each stays in effect until
+// the server has it. At the limit, a RemoveAll replaces the older half.
+func TestPeerRangeTombstonesAreBounded(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }
 	tier := away(t, Config{})
@@ -98,20 +95,20 @@ func TestManyOfPeers(t *testing.T) {
 	for i := range n {
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
 		if len(tier.peers) > format.MaxFloors {
-			t.Fatalf("%d are remembered", len(tier.peers))
+			t.Fatalf("the tier keeps %d range tombstones of peers, want at most MaxFloors", len(tier.peers))
 		}
 	}
 	for i := range n {
 		e := cache.Element{Key: fmt.Sprint("p", i, ":k"), Attr: &cache.DefaultAttributes, Stamp: at(i - 1)}
 		if _, ok, _ := tier.serveIfLive(e); ok {
-			t.Fatalf("%s is believed, whose prefix was removed", e.Key)
+			t.Fatalf("%s is served although its prefix was removed", e.Key)
 		}
 	}
 	if _, ok, _ := tier.serveIfLive(cache.Element{Key: "other", Attr: &cache.DefaultAttributes, Stamp: at(n - 1)}); !ok {
-		t.Error("all are taken for removed")
+		t.Error("a recent element outside the removed prefixes is not served")
 	}
 	tier = away(t, Config{})
-	for i := range n { // they are on the server a moment later
+	for i := range n { // this time, each tombstone reaches the server immediately
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
 		tier.floors = format.Floors{}
 		for j := range i + 1 {
@@ -122,38 +119,38 @@ func TestManyOfPeers(t *testing.T) {
 		}
 	}
 	if _, ok := tier.peers[format.Floor{Op: cache.RemoveAll}]; ok {
-		t.Error("everything is taken for removed, though the server has all of it")
+		t.Error("the tier fell back to RemoveAll although the server has every tombstone")
 	}
 	if st := tier.Status(); st.Queued != 0 {
-		t.Errorf("what peers write waits here: %+v", st)
+		t.Errorf("status = %+v, want no peer's removal in the queue", st)
 	}
 }
 
-// TestLag: the lag is the age of the oldest queued change, whatever is queued after it.
+// The lag is the age of the oldest queued change, regardless of retries and later changes.
 func TestLag(t *testing.T) {
 	now := time.Now()
 	tier := away(t, Config{Now: func() time.Time { return now }})
 	for i := range 10 {
 		put(tier, fmt.Sprint("k", i), "v", cache.StampAt(now.UnixMilli(), 1))
 		now = now.Add(time.Second)
-		if !tier.take() { // it is tried, and the server does not answer
+		if !tier.take() { // simulate a write attempt that the server does not answer
 			t.Fatal("nothing to write")
 		}
 		put(tier, fmt.Sprint("other", i), "v", cache.StampAt(now.UnixMilli(), 1))
 		tier.finish(tier.writing)
 	}
 	if st := tier.Status(); st.Lag != 10*time.Second || st.Queued != 20 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a lag of 10s and 20 queued", st)
 	}
 	tier.take()
 	tier.finish(newBatch())
 	put(tier, "later", "v", cache.StampAt(now.UnixMilli(), 1))
 	if st := tier.Status(); st.Lag != 0 || st.Queued != 1 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after a successful write = %+v, want no lag and 1 queued", st)
 	}
 }
 
-// TestGetOnly: a read-only tier writes nothing, and receives changes.
+// A read-only tier writes nothing to the server, but still receives invalidations.
 func TestGetOnly(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -162,7 +159,7 @@ func TestGetOnly(t *testing.T) {
 	r := run(t, c, false).works()
 	srv.CLI("-n", "3", "SET", "lateral:aux:k", "theirs")
 	if got := r.get("k"); got != "theirs" {
-		t.Errorf("%q", got)
+		t.Errorf("get = %q, want theirs", got)
 	}
 	s := r.put("k", "mine")
 	for _, op := range []cache.Op{cache.Remove, cache.RemoveAll} {
@@ -171,19 +168,18 @@ func TestGetOnly(t *testing.T) {
 	r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: cache.Element{Key: "k", Stamp: s, State: cache.Forgotten}})
 	r.flush()
 	if got := srv.CLI("-n", "3", "GET", "lateral:aux:k"); got != "theirs" || srv.CLI("-n", "3", "DBSIZE") != "1" || srv.CLI("DBSIZE") != "0" {
-		t.Errorf("the server has %q, %s keys", got, srv.CLI("-n", "3", "DBSIZE"))
+		t.Errorf("the server has value %q and %s keys, want theirs as the only key", got, srv.CLI("-n", "3", "DBSIZE"))
 	}
 	srv.CLI("-n", "3", "SET", "lateral:aux:k", "changed")
 	r.until("the invalidation is here", func() bool { _, ok := r.m.Look("k"); return !ok })
 	if got := r.get("k"); got != "changed" {
-		t.Errorf("%q", got)
+		t.Errorf("get after an external SET = %q, want changed", got)
 	}
 }
 
-// TestClusterTroubles: of three masters of a Cluster one is slow, loses a tracking connection,
-// and is killed and comes back empty. Each of these is a gap, after which nothing from before
-// is served.
-func TestClusterTroubles(t *testing.T) {
+// One master of a Redis Cluster loses its tracking connection, then hangs, and then restarts empty.
+// The tier reports a gap in invalidations each time, and serves no stale value afterwards.
+func TestClusterMasterFaults(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.Cluster(t, 3, false)
 	r := run(t, quick(nodes[0].Addr(), nodes[1].Addr()), false).works()
@@ -225,7 +221,7 @@ func TestClusterTroubles(t *testing.T) {
 	r.until("the loss is a gap", func() bool { return gaps() > before })
 	r.works()
 	if _, ok := r.m.Look(key[at3]); ok {
-		t.Error("what was changed meanwhile is held")
+		t.Error("a key that changed while tracking was lost is still in memory")
 	}
 	serves("tracking lost", "outside")
 
@@ -234,7 +230,7 @@ func TestClusterTroubles(t *testing.T) {
 	at3.Stop()
 	r.until("the silence is noticed", func() bool { _, down := r.s.Since(); return down })
 	if _, ok, err := r.Fetch(t.Context(), "", key[at3]); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("of a master that is stopped: %v %v", ok, err)
+		t.Errorf("Fetch from a paused master = %v, %v; want ErrDown", ok, err)
 	}
 	r.put(key[at3], "meanwhile")
 	at3.Continue()
@@ -255,9 +251,9 @@ func TestClusterTroubles(t *testing.T) {
 	serves("written again", "v")
 }
 
-// TestNewerThanWhatWaits: a queued write, while the server refuses this node's writes, is not
-// served if the server has a newer one by another node.
-func TestNewerThanWhatWaits(t *testing.T) {
+// While the server refuses this node's writes, another node's newer value on the server takes
+// precedence over the queued write.
+func TestNewerServerValueOverridesQueuedWrite(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--user", "reader", "on", "nopass", "~*", "+@all", "-hset")
 	c := patient(srv.Addr())
@@ -267,18 +263,18 @@ func TestNewerThanWhatWaits(t *testing.T) {
 	r.put("k", "old")
 	r.until("it was refused", func() bool { return r.Status().Failures > 0 })
 	if got := r.get("k"); got != "old" {
-		t.Errorf("%q", got)
+		t.Errorf("get of the queued write = %q, want old", got)
 	}
 	writer.m.clock.Observe(time.Now().UnixMilli(), r.m.Stamp())
 	writer.put("k", "new")
 	writer.flush()
 	r.until("memory has let it go", func() bool { _, ok := r.m.Look("k"); return !ok })
 	if got := r.get("k"); got != "new" || r.Status().Queued == 0 {
-		t.Errorf("%q, %+v", got, r.Status())
+		t.Errorf("get = %q, status %+v; want new, with the old write still queued", got, r.Status())
 	}
 	srv.CLI("ACL", "SETUSER", "reader", "+hset")
 	r.flush()
 	if got := r.get("k"); got != "new" || writer.get("k") != "new" {
-		t.Errorf("%q", got)
+		t.Errorf("get after the flush = %q, want new on both nodes", got)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// address is a proxy that leads new connections to the current server, as managed servers
-// have.
+// An address is a TCP proxy that forwards each new connection to the current server, like the stable
+// address of a managed Redis service.
 type address struct {
 	net.Listener
 	to atomic.Pointer[string]
@@ -61,8 +61,8 @@ func newFilter(t *testing.T, to string, filter func(server io.Writer) io.Writer)
 	return a
 }
 
-// TestFailoverByAddress: a server becomes a replica, and its address leads new connections to
-// another.
+// The tier follows a failover behind a stable address: the old server becomes a replica, and new
+// connections reach the new master.
 func TestFailoverByAddress(t *testing.T) {
 	t.Parallel()
 	old, next := redistest.Start(t), redistest.Start(t)
@@ -76,24 +76,24 @@ func TestFailoverByAddress(t *testing.T) {
 		return r.Status().Cause == "readonly" && strings.HasPrefix(r.Status().Refuses, "READONLY")
 	})
 	if st := r.Status(); st.Queued != 1 || !st.Works {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want a working tier with one queued write", st)
 	}
 	to := next.Addr()
 	at.to.Store(&to)
 	r.flush()
 	if got := next.CLI("HVALS", "lateral:aux:k"); got != "2" {
-		t.Errorf("the new master has %q", got)
+		t.Errorf("the new master has %q, want 2", got)
 	}
 	r.works()
 	if st := r.Status(); st.Refuses != "" || st.Cause != "" {
-		t.Errorf("%+v", st)
+		t.Errorf("status after failover = %+v, want no refusal", st)
 	}
 	next.CLI("SET", "lateral:aux:k", "3")
 	r.until("it is tracked there", func() bool { _, ok := r.m.Look("k"); return !ok })
 }
 
-// TestRefusedWrites: the reason why a server refuses writes is reported, and they are written
-// when it accepts them again.
+// The tier reports why the server refuses writes, and retries the writes until the server accepts
+// them.
 func TestRefusedWrites(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t, "--user", "writer", "on", "nopass", "~*", "+@all")
@@ -110,12 +110,12 @@ func TestRefusedWrites(t *testing.T) {
 		srv.CLI(how[1]...)
 		r.flush()
 		if st := r.Status(); st.Cause != "" || r.get("k") != cause {
-			t.Errorf("%s: %+v", cause, st)
+			t.Errorf("after recovery from %s: status = %+v, want no cause and the write stored", cause, st)
 		}
 	}
 }
 
-// TestGlob: special characters in names are escaped, so that no other key is swept.
+// Glob escapes special characters, so that the pattern for one prefix matches no other keys.
 func TestGlob(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -125,13 +125,12 @@ func TestGlob(t *testing.T) {
 	}
 	for _, n := range names {
 		if got := strings.TrimSpace(srv.CLI("KEYS", format.Glob(n)+"*")); got != n+"1" {
-			t.Errorf("%s: the server finds %q", n, got)
+			t.Errorf("KEYS for prefix %s = %q, want %q", n, got, n+"1")
 		}
 	}
 }
 
-// TestEvictingServer: there is a warning for a server that may evict tombstones, if it has a
-// memory limit.
+// The tier warns if the server's memory limit and eviction policy allow it to evict tombstones.
 func TestEvictingServer(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -145,12 +144,12 @@ func TestEvictingServer(t *testing.T) {
 		s := Open(Config{Addrs: []string{srv.Addr()}, Timeout: 10 * time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))})
 		s.warnEvicts(*r.s.client.Load())
 		if got := strings.Contains(log.String(), "policy="+x.policy); got != x.warns {
-			t.Errorf("maxmemory %s, %s: %q", x.limit, x.policy, log.String())
+			t.Errorf("maxmemory %s, %s: log = %q, want a warning: %t", x.limit, x.policy, log.String(), x.warns)
 		}
 	}
 }
 
-// TestServerIsAhead: TTLs do not depend on the server's clock.
+// TTLs do not depend on the server's clock.
 func TestServerIsAhead(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -164,11 +163,11 @@ func TestServerIsAhead(t *testing.T) {
 	r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: e})
 	r.flush()
 	if got := r.get("k"); got != "v" {
-		t.Errorf("%q", got)
+		t.Errorf("get = %q, want v", got)
 	}
 	var ms int64
 	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:k"), &ms); ms < 30_000 || ms > 60_001 {
-		t.Errorf("its expiry is in %d ms", ms)
+		t.Errorf("PTTL = %d, want 30 to 60 seconds", ms)
 	}
 }
 
@@ -176,8 +175,7 @@ func (r *rig) removeMany(op cache.Op, name string) {
 	r.Note(cache.Change{Op: op, Region: auxtest.Region, Element: cache.Element{Key: name, Stamp: r.m.Stamp(), State: cache.Tombstone}})
 }
 
-// TestRemovalsOnFullServer: range removals also work on a full server, and other nodes receive
-// them.
+// Range removals also work on a full server, and other nodes receive them.
 func TestRemovalsOnFullServer(t *testing.T) {
 	t.Parallel()
 	for name, many := range map[string]struct {
@@ -206,22 +204,22 @@ func TestRemovalsOnFullServer(t *testing.T) {
 				b.until(key+" is gone for others", func() bool { return b.get(key) == "" })
 			}
 			if got := b.get("other"); got != map[bool]string{false: "v"}[many.op == cache.RemoveAll] {
-				t.Errorf("another element: %q", got)
+				t.Errorf("key outside the range = %q, want it removed only by RemoveAll", got)
 			}
 			if st := a.Status(); st.Cause != "oom" || st.Queued != 1 {
-				t.Errorf("%+v", st)
+				t.Errorf("status = %+v, want cause oom and one queued change", st)
 			}
 			srv.CLI("CONFIG", "SET", "maxmemory", "0")
 			a.flush()
 			if got := srv.CLI("HLEN", "lateral:aux"); got != "1" {
-				t.Errorf("%s removals are noted", got)
+				t.Errorf("the server has %s range tombstones, want 1", got)
 			}
 		})
 	}
 }
 
-// TestStringsAreRemoved: range removals also cover strings that other programs have written,
-// and nothing that they write later.
+// A range removal deletes plain strings that other programs wrote before it, but not strings that they
+// write afterwards.
 func TestStringsAreRemoved(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -234,7 +232,7 @@ func TestStringsAreRemoved(t *testing.T) {
 		}
 		a.removeMany(cache.Remove, "p:")
 		if got := a.get("p:x"); got != "" {
-			t.Errorf("%s: it is served by the node that removed it: %q", prefix, got)
+			t.Errorf("prefix %s: get on the removing node = %q, want a miss", prefix, got)
 		}
 		b.until("others do not serve it", func() bool { return b.get("p:x") == "" })
 		if b.get("q:x") != "eve" || b.get("r") != "joe" {
@@ -244,22 +242,22 @@ func TestStringsAreRemoved(t *testing.T) {
 			return at(a.m, func(*memory) bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.strings) == 0 })
 		})
 		srv.CLI("SET", prefix+":aux:p:x", "again")
-		a.removeMany(cache.Remove, "q:") // it covers nothing else
+		a.removeMany(cache.Remove, "q:") // must not apply the earlier removal of p: again
 		b.until("q:x is removed", func() bool { return b.get("q:x") == "" })
 		if a.get("p:x") != "again" || b.get("p:x") != "again" {
-			t.Errorf("%s: what was set after the removal is gone", prefix)
+			t.Errorf("prefix %s: a string that was set after the removal is gone", prefix)
 		}
 		a.removeMany(cache.RemoveAll, "")
 		for _, key := range []string{"p:x", "r"} {
 			b.until(key+" is gone", func() bool { return b.get(key) == "" })
 		}
 		if i == 0 && srv.CLI("EXISTS", "lateral:aux:r") != "0" {
-			t.Error("it is on the server")
+			t.Error("a string is still on the server after RemoveAll")
 		}
 	}
 }
 
-// TestSwapDB: a change without an invalidation is noticed.
+// The tier notices SWAPDB, although the server sends no invalidation for it.
 func TestSwapDB(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -280,8 +278,8 @@ func TestSwapDB(t *testing.T) {
 	}
 }
 
-// TestSingleServers: of several servers that are not a Cluster the first that answers is used,
-// and the next if it is lost; older data there is ignored, unless it was a replica of the last
+// Given several standalone servers, the tier uses the first available master and fails over to the
+// next. It ignores existing data on the next server, unless that server was a replica of the previous
 // one.
 func TestSingleServers(t *testing.T) {
 	t.Parallel()
@@ -302,7 +300,7 @@ func TestSingleServers(t *testing.T) {
 			}
 			r.works()
 			if st := r.Status(); len(st.Tracked) != 1 || st.Tracked[0] != first.Addr() {
-				t.Fatalf("%+v", st)
+				t.Fatalf("status = %+v, want only the first server tracked", st)
 			}
 			r.put("k", "new")
 			r.flush()
@@ -315,14 +313,14 @@ func TestSingleServers(t *testing.T) {
 			}
 			r.until("the next is used", func() bool { st := r.Status(); return st.Works && st.Tracked[0] == second.Addr() })
 			if got := r.get("k"); got != map[bool]string{true: "new"}[replica] {
-				t.Errorf("%q", got)
+				t.Errorf("get after failover = %q, want new from a former replica and a miss otherwise", got)
 			}
 			r.put("k", "newer")
 			r.flush()
 			first.Start()
 			r.until("it is served", func() bool { return r.get("k") == "newer" })
 			if got := second.CLI("HVALS", "lateral:aux:k"); got != "newer" {
-				t.Errorf("the server has %q", got)
+				t.Errorf("the second server has %q, want newer", got)
 			}
 		})
 	}

@@ -23,14 +23,15 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1")) // a delayed refresh of the layout, which ends within a second
 }
 
-// memory is a region as a tier sees it: it records events, and holds what a test puts there.
+// memory is a fake in-memory region. It stores the elements that a test puts there, and records the
+// invalidations, merges and gaps that the tier reports.
 type memory struct {
 	mu     sync.Mutex
 	held   map[string]cache.Element
 	drops  map[string]int
 	merged []cache.Element
 	gaps   int
-	inUse  string // a key that has always just been read
+	inUse  string // a key that is always reported as just read
 	clock  cache.Clock
 
 	meanwhile func() // is called before Replace
@@ -97,7 +98,7 @@ func (m *memory) Stamp() cache.Stamp { return m.clock.Next(time.Now().UnixMilli(
 
 var nodes atomic.Uint64
 
-// at reads a field under its lock.
+// at calls f while holding the lock of m, and returns the result.
 func at[T any](m *memory, f func(*memory) T) T {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,7 +112,7 @@ func (l testLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A rig is a tier of one node with its region.
+// A rig is the remote tier of one node, connected to a fake in-memory region.
 type rig struct {
 	*Tier
 	s    *Server
@@ -141,7 +142,7 @@ func (r *rig) until(what string, ok func() bool) {
 	r.t.Helper()
 	for end := time.Now().Add(60 * time.Second); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			r.t.Fatalf("not within a minute: %s; %+v", what, r.Status())
+			r.t.Fatalf("condition not met within a minute: %s; status %+v", what, r.Status())
 		}
 	}
 }
@@ -175,7 +176,7 @@ func (r *rig) get(key string) string {
 	r.t.Helper()
 	e, ok, err := r.Fetch(context.Background(), auxtest.Region, key)
 	if err != nil {
-		r.t.Fatalf("%s: %v", key, err)
+		r.t.Fatalf("Fetch(%s): %v", key, err)
 	}
 	if !ok {
 		return ""

@@ -17,56 +17,58 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// quick has times that are short enough for tests.
+// quick returns a Config with short timeouts, so that the tier detects a lost server quickly.
 func quick(addrs ...string) Config {
 	return Config{Addrs: addrs, Timeout: 500 * time.Millisecond, Heartbeat: 50 * time.Millisecond, Silent: time.Second}
 }
 
-// patient is for tests that lose no connection: a stalled process does not pass for a lost server.
+// patient returns a Config with long timeouts, so that a busy test machine is not mistaken for a lost
+// server.
 func patient(addrs ...string) Config {
 	c := quick(addrs...)
 	c.Timeout, c.Silent = 20*time.Second, 20*time.Second
 	return c
 }
 
-// TestReadable: redis-cli shows what the package comment says.
-func TestReadable(t *testing.T) {
+// Values, TTLs and tombstones appear in redis-cli as the package comment describes.
+func TestFormatOnTheServer(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	r := run(t, patient(srv.Addr()), false).works()
 	s := r.put("4711", "anna")
 	r.flush()
 	if got := srv.CLI("HGETALL", "lateral:aux:4711"); got != s.String()+"\nanna" {
-		t.Errorf("HGETALL: %q", got)
+		t.Errorf("HGETALL = %q, want stamp %s and anna", got, s)
 	}
 	r.put("4711", "bob")
 	r.flush()
 	if got := srv.CLI("HVALS", "lateral:aux:4711"); got != "bob" {
-		t.Errorf("older versions are there still: %q", got)
+		t.Errorf("HVALS after an overwrite = %q, want only bob", got)
 	}
 	var ms int64
 	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < 290*365*24*3600_000 {
-		t.Errorf("its expiry is in %d ms, though it is eternal", ms)
+		t.Errorf("PTTL of an eternal element = %d, want at least 290 years", ms)
 	}
 	life := cache.Attributes{Lateral: true, Remote: true, Spool: true, MaxLife: time.Minute, MaxIdle: -1}
 	r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: cache.Element{Key: "short", Value: cache.Value{Bytes: "v"}, Attr: &life, Stamp: r.m.Stamp()}})
 	r.flush()
 	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:short"), &ms); ms < 50_000 || ms > 60_001 {
-		t.Errorf("its expiry is in %d ms, not its lifetime", ms)
+		t.Errorf("PTTL = %d, want about the element's TTL of one minute", ms)
 	}
 	s = r.m.Stamp()
 	r.Note(cache.Change{Op: cache.Remove, Region: auxtest.Region, Element: cache.Element{Key: "4711", Stamp: s, State: cache.Tombstone}})
 	r.flush()
 	if got := srv.CLI("HGETALL", "lateral:aux:4711"); got != s.String()+" removed" {
-		t.Errorf("its removal: %q", got)
+		t.Errorf("HGETALL after the removal = %q, want a tombstone with stamp %s", got, s)
 	}
 	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < maxWriteDelay.Milliseconds() || ms > 2*maxWriteDelay.Milliseconds()+1 {
-		t.Errorf("the removal is remembered for %d ms", ms)
+		t.Errorf("PTTL of the tombstone = %d, want one to two times maxWriteDelay", ms)
 	}
 }
 
-// TestFromOutside: other programs write versions and strings, and delete keys.
-func TestFromOutside(t *testing.T) {
+// The tier sees the writes and deletions of other programs, and treats keys in unknown formats as
+// misses.
+func TestChangesByOtherPrograms(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	r := run(t, patient(srv.Addr()), false).works()
@@ -80,43 +82,43 @@ func TestFromOutside(t *testing.T) {
 	srv.CLI("SET", "lateral:aux:k", "theirs")
 	r.until("k is dropped", func() bool { return !held() })
 	if got := r.get("k"); got != "theirs" {
-		t.Errorf("%q", got)
+		t.Errorf("get after an external SET = %q, want theirs", got)
 	}
 	srv.CLI("SET", "lateral:aux:k", "brief", "PX", "100000")
 	if e, ok, err := r.Fetch(t.Context(), "", "k"); !ok || err != nil || e.Attr.MaxLife <= 90*time.Second || e.Attr.MaxLife > 100*time.Second {
-		t.Errorf("%+v %v %v", e, ok, err)
+		t.Errorf("Fetch = %+v, %v, %v; want a TTL of 90 to 100 seconds", e, ok, err)
 	}
-	r.put("k", "mine again") // over a string
+	r.put("k", "mine again") // replaces a plain string
 	r.flush()
 	if got := srv.CLI("HVALS", "lateral:aux:k"); got != "mine again" {
-		t.Errorf("%q", got)
+		t.Errorf("HVALS = %q, want 'mine again'", got)
 	}
 	srv.CLI("DEL", "lateral:aux:k")
 	r.until("k is dropped", func() bool { return !held() })
 	if got := r.get("k"); got != "" {
-		t.Errorf("%q", got)
+		t.Errorf("get after an external DEL = %q, want a miss", got)
 	}
 	srv.CLI("HSET", "lateral:aux:odd", "some field", "x")
 	srv.CLI("RPUSH", "lateral:aux:list", "x")
-	srv.CLI("SET", "lateral:aux:prefix:", "x") // it would be a range removal
+	srv.CLI("SET", "lateral:aux:prefix:", "x") // invalidating this key would remove a whole prefix
 	srv.CLI("SET", "lateral:other:k", "x")     // no node here has that region
 	for _, k := range []string{"odd", "list"} {
 		if got := r.get(k); got != "" {
-			t.Errorf("%s: %q", k, got)
+			t.Errorf("get(%s) = %q, want a miss", k, got)
 		}
 	}
 	if st := r.Status(); st.Odd == 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want keys in unknown formats counted in Odd", st)
 	}
 	if n := at(r.m, func(m *memory) int { return m.drops["prefix:"] }); n != 0 {
-		t.Error("a key that stands for many was dropped")
+		t.Error("an external key that ends with a colon invalidated a whole prefix")
 	}
 	srv.CLI("FLUSHALL")
 	r.until("a gap", func() bool { return at(r.m, func(m *memory) int { return m.gaps }) >= 2 })
 }
 
-// TestIdle: an element that is only read here does not expire as idle, although the server
-// does not see the reads; one that is not read does.
+// Local reads keep an element from expiring as idle, although the server does not see them. An unread
+// element expires.
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -131,23 +133,23 @@ func TestIdle(t *testing.T) {
 		r.Note(cache.Change{Op: cache.Put, Region: auxtest.Region, Element: e})
 	}
 	r.flush()
-	time.Sleep(idle.MaxIdle / 8) // the invalidations of its own writes have arrived
+	time.Sleep(idle.MaxIdle / 8) // wait for the invalidations caused by these writes
 	r.mu.Lock()
-	clear(r.own) // as after some time
+	clear(r.own) // forget the node's own writes, as if ownFor had passed
 	r.mu.Unlock()
 	time.Sleep(3 * idle.MaxIdle)
 	if _, ok := r.m.Look("used"); !ok {
-		t.Error("it was dropped while it was in use")
+		t.Error("the element in use was dropped from memory")
 	}
 	r.until("it is on the server again", func() bool { return r.get("used") == "v" })
 	r.until("the other one is dropped", func() bool { _, ok := r.m.Look("unused"); return !ok })
 	if got := r.get("unused"); got != "" {
-		t.Errorf("%q", got)
+		t.Errorf("get of the idle element = %q, want a miss", got)
 	}
 }
 
-// TestRestart: a server is killed and returns empty. Changes made meanwhile are written,
-// whatever was found before is dropped, and writers never wait.
+// While the server is down, writes are queued without blocking. When it restarts empty, the tier
+// writes the queue and reports a gap in invalidations.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -159,20 +161,20 @@ func TestRestart(t *testing.T) {
 	srv.Kill()
 	r.until("the loss is noticed", func() bool { _, down := r.s.Since(); return down })
 	if r.s.Losses() == losses || r.Status().Why == "" {
-		t.Errorf("%+v", r.Status())
+		t.Errorf("status = %+v, want the lost connection counted and explained", r.Status())
 	}
 	if _, ok, err := r.Fetch(t.Context(), "", "before"); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("%v %v", ok, err)
+		t.Errorf("Fetch while the server is down = %v, %v; want ErrDown", ok, err)
 	}
 	for i := range 100 {
 		r.put(fmt.Sprint("k", i), "v")
 		r.put(fmt.Sprint("k", i), "w") // the later one wins
 	}
 	if got := r.get("k1"); got != "w" { // from the queue
-		t.Errorf("%q", got)
+		t.Errorf("get of a queued write = %q, want w", got)
 	}
 	if st := r.Status(); st.Queued != 100 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want 100 queued", st)
 	}
 	srv.Start()
 	r.works()
@@ -182,17 +184,17 @@ func TestRestart(t *testing.T) {
 	}
 	for i := range 100 {
 		if got := r.get(fmt.Sprint("k", i)); got != "w" {
-			t.Errorf("k%d: %q", i, got)
+			t.Errorf("get(k%d) = %q, want w", i, got)
 		}
 	}
 	if got := r.get("before"); got != "" {
-		t.Errorf("an empty server has %q", got)
+		t.Errorf("get of a key from before the restart = %q, want a miss", got)
 	}
 }
 
-// TestSlow: a suspended server does not delay writers, and a get for Timeout at most; queued
-// changes are written when it continues.
-func TestSlow(t *testing.T) {
+// A paused server does not block writers, and reads fail with ErrDown. Queued changes are written when
+// the server resumes.
+func TestPausedServer(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	c := quick(srv.Addr())
@@ -204,19 +206,19 @@ func TestSlow(t *testing.T) {
 	for i := range 200 {
 		r.put(fmt.Sprint("k", i), "v")
 	}
-	r.put("old", "new") // no room, unless a batch has just been taken: the server's version is void
+	r.put("old", "new") // usually dropped by the full queue, but must still invalidate the old value
 	r.until("the loss is noticed", func() bool { _, down := r.s.Since(); return down })
 	if _, ok, err := r.Fetch(t.Context(), "", "none"); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("%v %v", ok, err)
+		t.Errorf("Fetch from a paused server = %v, %v; want ErrDown", ok, err)
 	}
 	if st := r.Status(); st.Lost < 100 || st.Queued > 50+201 || st.Lag <= 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status = %+v, want at least 100 lost, at most 251 queued, and lag", st)
 	}
 	srv.Continue()
 	r.works()
 	r.flush()
 	if got := r.get("old"); got != "" && got != "new" {
-		t.Errorf("a value that was replaced is there: %q", got)
+		t.Errorf("get of an overwritten key = %q, want new or a miss", got)
 	}
 	n := 0
 	for i := range 200 {
@@ -225,12 +227,11 @@ func TestSlow(t *testing.T) {
 		}
 	}
 	if n < 40 || uint64(n)+r.Status().Lost < 200 {
-		t.Errorf("%d of 200 are there, %d are counted as lost", n, r.Status().Lost)
+		t.Errorf("%d of 200 writes are stored and %d counted as lost, want at least 40 stored and all accounted for", n, r.Status().Lost)
 	}
 }
 
-// TestTimeoutAfterReturn: a request that began during an outage and times out after it suspends
-// no requests. One that began afterwards does.
+// A timeout suspends further requests only if the request began after the last outage ended.
 func TestTimeoutAfterReturn(t *testing.T) {
 	s := Open(quick("127.0.0.1:1"))
 	_, end := s.requestContext(t.Context(), 0)
@@ -258,7 +259,7 @@ func trackers(srv *redistest.Server) (kill []string) {
 	return kill
 }
 
-// TestTrackingLost: only the connection that reports changes is killed.
+// The tier does not miss a change that happens while its client tracking connection is down.
 func TestTrackingLost(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -273,20 +274,20 @@ func TestTrackingLost(t *testing.T) {
 		// In one transaction: the change is made while there is no connection to report it.
 		srv.Pipe(append(append([]string{"MULTI"}, trackers(srv)...), fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, format.Field(&newer)), "EXEC")...)
 		r.until("the loss is noticed", func() bool { return r.s.Losses() > losses })
-		if byStamp { // compared: the newer version is merged
+		if byStamp { // the tier compares stamps and merges the newer version
 			r.until("the newer version is here", func() bool { e, _ := r.m.Look("k"); return e.Value.Bytes == "2" })
 			continue
 		}
 		r.until("a gap", func() bool { return at(r.m, func(m *memory) int { return m.gaps }) > gaps })
 		r.works()
 		if got := r.get("k"); got != "2" {
-			t.Errorf("%q", got)
+			t.Errorf("get after tracking was restored = %q, want 2", got)
 		}
 	}
 }
 
-// TestTwoNodes: of two nodes' writes the larger stamp wins, whichever arrives first, and both
-// nodes end up with it.
+// When two nodes write the same key, the newer stamp wins on both nodes, even if the older write
+// reaches the server last.
 func TestTwoNodes(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -309,12 +310,12 @@ func TestTwoNodes(t *testing.T) {
 		b.flush()
 		b.until("what is older is let go", func() bool { e, ok := b.m.Look("k"); return !ok || e.Value.Bytes == "newer" })
 		if a.get("k") != "newer" || b.get("k") != "newer" {
-			t.Errorf("%q %q", a.get("k"), b.get("k"))
+			t.Errorf("values on the two nodes = %q, %q; want newer on both", a.get("k"), b.get("k"))
 		}
 		if got := srv.CLI("HVALS", c.Prefix+":aux:k"); got != "newer" {
-			t.Errorf("%q", got)
+			t.Errorf("HVALS = %q, want only newer", got)
 		}
-		// A range removal by one is received by the other.
+		// Node b receives node a's range removal through the server.
 		s := a.m.Stamp()
 		a.Note(cache.Change{Op: cache.RemoveAll, Region: auxtest.Region, Element: cache.Element{Stamp: s, State: cache.Tombstone}})
 		a.flush()
@@ -324,14 +325,14 @@ func TestTwoNodes(t *testing.T) {
 			})
 		})
 		if got := b.get("k"); got != "" {
-			t.Errorf("%q", got)
+			t.Errorf("get after the other node's RemoveAll = %q, want a miss", got)
 		}
 		a.until("what was removed is deleted", func() bool { return srv.CLI("EXISTS", c.Prefix+":aux:k") == "0" })
 	}
 }
 
-// TestPeersRemovals: an element that a peer has removed is ignored, although the removal is
-// not on the server yet; a newer one is not.
+// An element that a peer has removed is not served, even before the removal reaches the server. A
+// later write of the key is served.
 func TestPeersRemovals(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -348,21 +349,21 @@ func TestPeersRemovals(t *testing.T) {
 	receive(cache.Remove, "p:")
 	for _, key := range []string{"k", "p:1", "p:2"} {
 		if got := r.get(key); got != "" {
-			t.Errorf("%s: %q", key, got)
+			t.Errorf("get(%s) after a peer's removal = %q, want a miss", key, got)
 		}
 	}
 	if st := r.Status(); st.Queued != 0 || srv.CLI("HVALS", "lateral:aux:k") != "v" {
-		t.Errorf("what peers write was written here, too: %+v", st)
+		t.Errorf("a peer's removal was queued or written by this node; status %+v", st)
 	}
 	writer.m.clock.Observe(time.Now().UnixMilli(), r.m.Stamp())
 	writer.put("k", "newer")
 	writer.flush()
 	if got := r.get("k"); got != "newer" {
-		t.Errorf("%q", got)
+		t.Errorf("get after a later write = %q, want newer", got)
 	}
 }
 
-// TestFull: a full server stores nothing new, and keeps nothing outdated.
+// If the server is too full to store a new value, the outdated value is not served either.
 func TestFull(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -373,12 +374,13 @@ func TestFull(t *testing.T) {
 	r.put("k", "new")
 	r.flush()
 	if got := r.get("k"); got != "" || r.Status().Lost != 1 {
-		t.Errorf("%q %+v", got, r.Status())
+		t.Errorf("get = %q, status %+v; want a miss and one lost write", got, r.Status())
 	}
 }
 
-// TestMany: more range removals than the limit become the removal of everything.
-func TestMany(t *testing.T) {
+// Range tombstones beyond the server-side limit are replaced by a RemoveAll, which does not affect
+// later writes.
+func TestRangeTombstonesOnServerAreBounded(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	r := run(t, patient(srv.Addr()), false).works()
@@ -396,21 +398,22 @@ func TestMany(t *testing.T) {
 	r.put("fresh", "v")
 	r.flush()
 	if r.get("fresh") != "v" || r.get("other") != "" {
-		t.Errorf("%q %q", r.get("fresh"), r.get("other"))
+		t.Errorf("new key = %q, old key = %q; want v and a miss", r.get("fresh"), r.get("other"))
 	}
 }
 
-// TestEnds: calls that wait when a tier ends return.
-func TestEnds(t *testing.T) {
+// With an unreachable server, Flush respects its deadline, queued writes stay readable, and the tier
+// can stop.
+func TestUnreachableServer(t *testing.T) {
 	r := run(t, quick("127.0.0.1:1"), false)
 	r.put("k", "v")
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := r.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Error(err)
+		t.Errorf("Flush = %v, want DeadlineExceeded", err)
 	}
 	if got := r.get("k"); got != "v" {
-		t.Errorf("%q", got)
+		t.Errorf("get of a queued write = %q, want v", got)
 	}
 	r.stop()
 }

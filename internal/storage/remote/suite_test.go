@@ -11,7 +11,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// TestSuite: a server fulfils the requirements of every auxiliary, and so does a Cluster.
+// The remote tier passes the common tests for auxiliaries, with a single server and with a Redis
+// Cluster.
 func TestSuite(t *testing.T) {
 	t.Parallel()
 	one := redistest.Start(t)
@@ -24,7 +25,7 @@ func TestSuite(t *testing.T) {
 		for _, byStamp := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", by stamp ", byStamp), func(t *testing.T) {
 				auxtest.Run(t, func(t *testing.T) auxtest.Subject {
-					n++ // nothing is there under another prefix
+					n++ // a new key prefix gives each test an empty tier
 					return subject(t, Config{Addrs: list, Prefix: fmt.Sprint("p", n), Timeout: 20 * time.Second}, byStamp)
 				})
 			})

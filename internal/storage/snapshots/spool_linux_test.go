@@ -60,6 +60,6 @@ func TestLostPageFailsTheSpool(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.Each(func(*cache.Element) bool { return true }); !errors.Is(err, errSpoolDamaged) {
-		t.Errorf("got %v", err)
+		t.Errorf("Each = %v, want errSpoolDamaged", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-func TestSpoolOutlastsItsFileWhileMemoryHasRoom(t *testing.T) {
+func TestSpoolFallsBackToMemoryWithinItsBudget(t *testing.T) {
 	budget := store.NewBudget(func() int64 { return 0 })
 	budget.SetLimit(1 << 20)
 	s := NewSpool(t.TempDir(), 0, budget)
@@ -27,7 +27,7 @@ func TestSpoolOutlastsItsFileWhileMemoryHasRoom(t *testing.T) {
 		return err
 	}
 	if err := add(2000); err != nil || budget.Used() != 0 {
-		t.Fatalf("with a file it takes %d bytes: %v", budget.Used(), err)
+		t.Fatalf("spool with a working file uses %d bytes of memory, error %v; want 0", budget.Used(), err)
 	}
 	s.failure = cache.ErrFull
 	if err := add(300); err != nil {
@@ -39,13 +39,13 @@ func TestSpoolOutlastsItsFileWhileMemoryHasRoom(t *testing.T) {
 		return e.Value.Bytes == value(read-1)
 	})
 	if err != nil || read != added {
-		t.Errorf("%d of %d elements: %v", read, added, err)
+		t.Errorf("Each read %d elements, want %d; error %v", read, added, err)
 	}
 	if add(700) == nil {
-		t.Error("it takes all memory")
+		t.Error("the spool filled the memory budget without an error")
 	}
 	s.Close()
 	if budget.Used() != 0 {
-		t.Errorf("%d bytes stay counted", budget.Used())
+		t.Errorf("budget in use after Close = %d, want 0", budget.Used())
 	}
 }

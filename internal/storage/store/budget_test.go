@@ -20,7 +20,7 @@ func TestBudgetTakesExpiredElementsFirst(t *testing.T) {
 	data, _ := g.Memory()
 	b.SetLimit(data * 9 / 10)
 	if evicted, _ := b.Evictions(); g.holds("old") != 500 || evicted != 0 || g.Len() > 900 {
-		t.Errorf("%d evicted, %d of 500 left, %d in all", evicted, g.holds("old"), g.Len())
+		t.Errorf("%d evictions, %d unexpired and %d total elements left; want 0, 500 and at most 900", evicted, g.holds("old"), g.Len())
 	}
 }
 
@@ -35,7 +35,7 @@ func TestManySmallElementsDoNotFillTheSample(t *testing.T) {
 	small.putMany("k", 10_000, 20, forAnHour)
 	b.SetLimit(4 << 20)
 	if small.Len() != 10_000 || pages.Len() > 170 {
-		t.Errorf("%d small elements and %d older large ones are left", small.Len(), pages.Len())
+		t.Errorf("%d small and %d older large elements are left, want 10000 and at most 170", small.Len(), pages.Len())
 	}
 }
 
@@ -47,7 +47,7 @@ func TestBudgetEvictsOnlyWhatMayBeLost(t *testing.T) {
 		g.putMany("page", 100, 1000, forAnHour)
 		b.SetLimit(1000)
 		if g.holds("job") != want || g.holds("page") != 0 || b.Admit() != hasCopies {
-			t.Errorf("copies: %v; %d jobs and %d pages are left", hasCopies, g.holds("job"), g.holds("page"))
+			t.Errorf("HasCopies=%v: %d jobs and %d pages are left; want %d and 0, and writes admitted only with HasCopies", hasCopies, g.holds("job"), g.holds("page"), want)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestEvictOlderWaitsForThaw(t *testing.T) {
 	frozen := g.Len()
 	b.Thaw()
 	if frozen != 2 || g.holds("old") != 0 || g.holds("new") != 1 || spared != 1 {
-		t.Errorf("%d elements during the freeze, %d after it, %d spared", frozen, g.Len(), spared)
+		t.Errorf("%d elements while frozen, %d after Thaw, %d spared; want 2, only the new one, and 1", frozen, g.Len(), spared)
 	}
 }
 
@@ -100,8 +100,8 @@ func (o *switchableOrder) Role() Role  { return o.role }
 func (o *switchableOrder) Enter() bool { return o.role == Primary }
 func (*switchableOrder) Leave()        {}
 
-// A transaction cannot evict, so it relies on the last search for a victim. A search during a
-// failover finds none, although the cache has plenty.
+// A transaction cannot evict, so its admission depends on the last search for an eviction victim. A
+// search during a failover finds no victim, which must not make later transactions fail.
 func TestPausedEvictionRefusesNoLaterTransaction(t *testing.T) {
 	for _, x := range []struct {
 		attr *cache.Attributes
@@ -116,7 +116,7 @@ func TestPausedEvictionRefusesNoLaterTransaction(t *testing.T) {
 		order.role = Primary
 		b.Freeze()
 		if got := b.Admit() && b.AdmitForReplica(); got != x.want {
-			t.Errorf("%+v: admitted is %v", x.attr, got)
+			t.Errorf("%+v: admitted = %v, want %v", x.attr, got, x.want)
 		}
 		b.Thaw()
 	}

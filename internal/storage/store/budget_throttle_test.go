@@ -4,19 +4,19 @@ package store
 
 import "testing"
 
-// A testHeap has a fixed room, and counts the calls of its brake.
+// A testHeap has a fixed amount of free memory, and counts the calls to Throttle by step.
 type testHeap struct {
-	room   int64
-	braked [PinnedStep + 1]int
+	room      int64
+	throttled [PinnedStep + 1]int
 }
 
-func (h *testHeap) Throttle(_ int64, by Step) { h.braked[by]++ }
+func (h *testHeap) Throttle(_ int64, by Step) { h.throttled[by]++ }
 func (h *testHeap) Fits(size int64) bool      { return size <= h.room }
 
 func TestThrottleIsCalledFromHalfOfTheLimit(t *testing.T) {
 	b, heap := NewBudget(func() int64 { return base }), new(testHeap)
 	b.SetHeap(heap)
-	calls := heap.braked[:]
+	calls := heap.throttled[:]
 	b.SetLimit(1 << 30)
 	expect := func(what string, step func(), plain, pinned int) {
 		clear(calls)
@@ -24,7 +24,7 @@ func TestThrottleIsCalledFromHalfOfTheLimit(t *testing.T) {
 			step()
 		}
 		if calls[FreeStep] != plain || calls[PinnedStep] != pinned {
-			t.Errorf("%s: %v", what, calls)
+			t.Errorf("%s: Throttle calls by step = %v, want %d for FreeStep and %d for PinnedStep", what, calls, plain, pinned)
 		}
 	}
 	write := open(t, Config{MaxObjects: -1, Budget: b}).Evict
@@ -37,7 +37,7 @@ func TestThrottleIsCalledFromHalfOfTheLimit(t *testing.T) {
 	b.Unpin()
 	expect("after it", write, 1, 0)
 	expect("under the lock of a shard", b.Throttle, 0, 0)
-	if braked := calls[LockedStep]; braked != 1 {
-		t.Errorf("the brake is called %d times", braked)
+	if throttled := calls[LockedStep]; throttled != 1 {
+		t.Errorf("Throttle calls with LockedStep = %d, want 1", throttled)
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 const workLimit = 4 << 20
 
-// fullBudget has keys up to its limit, of which so many percent have a TTL.
+// fullBudget returns a budget and a table that nearly fills it. The given percentage of the keys have
+// a TTL.
 func fullBudget(t *testing.T, percent int) (*Budget, *fixture) {
 	b := NewBudget(func() int64 { return base })
 	g := open(t, Config{MaxObjects: -1, Budget: b})
@@ -35,7 +36,7 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 	b.Add(3 * evictionStep)
 	before := b.Used()
 	if !b.Admit() || before-b.Used() > 2*evictionStep {
-		t.Errorf("one write has evicted %d bytes", before-b.Used())
+		t.Errorf("one write evicted %d bytes, want it admitted after at most %d", before-b.Used(), 2*evictionStep)
 	}
 	b.Reconcile()
 	if b.Used() > limit {
@@ -47,7 +48,7 @@ func TestClaimsAddUp(t *testing.T) {
 	b := NewBudget(func() int64 { return base })
 	b.SetHeap(&testHeap{room: 100})
 	if !b.Reserve(60) || b.Reserve(50) || !b.Reserve(40) {
-		t.Error("the claims that fit together must be granted, and the other not")
+		t.Error("with 100 bytes free, want Reserve to grant 60, refuse 50 and grant 40")
 	}
 	b.Release(60)
 	if !b.Reserve(50) {
@@ -59,11 +60,11 @@ func TestCanStoreWhatEvictionsMakeRoomFor(t *testing.T) {
 	for percent, most := range map[int]int64{0: minSyncHeadroom, 50: workLimit / 2, 100: workLimit} {
 		b, g := fullBudget(t, percent)
 		if !b.CanStore(most/10*9) || b.CanStore(most/10*11) {
-			t.Errorf("with %d %% of TTLs the bound is not near %d", percent, most)
+			t.Errorf("with TTLs on %d%% of keys, CanStore's limit is not within 10%% of %d", percent, most)
 		}
 		g.lockAll()
 		if !b.CanStore(most / 10 * 9) {
-			t.Errorf("with %d %% of TTLs a caller that has locked the shards gets another answer", percent)
+			t.Errorf("with TTLs on %d%% of keys, CanStore = false while the shards are locked, want true", percent)
 		}
 		g.unlockAll()
 	}
@@ -76,10 +77,10 @@ func TestTransactionGainsNoRoomByItsRemovals(t *testing.T) {
 	b.Freeze()
 	b.Add(-removed)
 	if room := b.WorkMemory(); room != before || b.Withheld() != removed {
-		t.Errorf("it may claim %d bytes in place of %d, and %d are withheld", room, before, b.Withheld())
+		t.Errorf("while frozen: WorkMemory = %d, want %d; Withheld = %d, want %d", room, before, b.Withheld(), removed)
 	}
 	b.Thaw()
 	if room := b.WorkMemory(); room <= before || b.Withheld() != 0 {
-		t.Errorf("afterwards a command may claim %d bytes, and %d are withheld", room, b.Withheld())
+		t.Errorf("after Thaw: WorkMemory = %d, Withheld = %d; want more than %d, and 0", room, b.Withheld(), before)
 	}
 }

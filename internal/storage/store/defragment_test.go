@@ -33,12 +33,12 @@ func TestDefragmentFreesSpans(t *testing.T) {
 		before := spansInUse()
 		b.Defragment(false)
 		if freed := before - spansInUse(); freed < bytes/3 {
-			t.Errorf("values of %d bytes: %d bytes of spans were freed", size, freed)
+			t.Errorf("values of %d bytes: Defragment freed %d bytes, want at least %d", size, freed, bytes/3)
 		}
 		for i := range bytes / size {
 			key := fmt.Sprint("k", i)
 			if e, _ := g.Get(base, key); kept(key) && (e.Value.Bytes != strings.Repeat("v", size) || *e.Attr != *forAnHour) {
-				t.Fatalf("%s holds %.20q with %+v", key, e.Value.Bytes, e.Attr)
+				t.Fatalf("after Defragment, %s = %.20q with %+v, want the original value and TTL", key, e.Value.Bytes, e.Attr)
 			}
 		}
 	}
@@ -64,12 +64,12 @@ func TestDefragmentMovesLeavesUnlessPinned(t *testing.T) {
 	before := spansInUse()
 	b.Pin()
 	if freed := b.Defragment(false); freed > bytes/100 {
-		t.Errorf("%d bytes were moved during a pin", freed)
+		t.Errorf("Defragment while pinned = %d bytes, want at most %d", freed, bytes/100)
 	}
 	b.Unpin()
 	b.Defragment(false)
 	if freed := before - spansInUse(); freed < bytes/16 {
-		t.Errorf("%d bytes of spans were freed", freed)
+		t.Errorf("Defragment freed %d bytes, want at least %d", freed, bytes/16)
 	}
 	g.Check()
 }

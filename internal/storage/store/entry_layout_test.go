@@ -14,19 +14,20 @@ import (
 
 func TestEntrySize(t *testing.T) {
 	if size := unsafe.Sizeof(Entry{}); size > 32 || unsafe.Sizeof(chunk{})+8 > pageSize {
-		t.Errorf("an entry takes %d bytes, a chunk %d", size, unsafe.Sizeof(chunk{}))
+		t.Errorf("Entry has %d bytes and chunk %d, want at most 32 and %d", size, unsafe.Sizeof(chunk{}), pageSize-8)
 	}
 }
 
 func TestSizeClassesAreTheRuntimes(t *testing.T) {
 	for size := 100; size < 100_000; size += size / 20 {
 		if got, want := allocated(size), cap(append([]byte(nil), make([]byte, size)...)); got != int64(want) {
-			t.Errorf("%d bytes take %d, not %d", size, want, got)
+			t.Errorf("allocated(%[1]d) = %[3]d, want %[2]d", size, want, got)
 		}
 	}
 }
 
-// Writes move a key between the layouts. It keeps value and attributes, and what a reader has got never changes.
+// An entry keeps its value and attributes when writes move it between memory layouts, and records that
+// were read earlier never change.
 func TestLayoutsHoldWhatWasWritten(t *testing.T) {
 	g, r := open(t, Config{Policy: ByStamp, MaxObjects: -1}), rand.New(rand.NewPCG(1, 2))
 	attrs := []cache.Attributes{cache.DefaultAttributes, {MaxLife: time.Hour}, {MaxLife: time.Minute, LifeFrom: cache.StampAt(base, 1).Time},
@@ -67,7 +68,7 @@ func TestLayoutsHoldWhatWasWritten(t *testing.T) {
 	}
 }
 
-func TestPatchedStringWeighsItsRoom(t *testing.T) {
+func TestPatchedStringCountsItsSpareCapacity(t *testing.T) {
 	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
 	g.putMany("k", 1, 1<<20, nil)
 	var c Cursor
@@ -75,6 +76,6 @@ func TestPatchedStringWeighsItsRoom(t *testing.T) {
 	c.PatchBytes(1<<20, func([]byte) bool { return true })
 	g.storeLocked(c.Entry.Record(), g.Hash("k0"), base)
 	if weight, _ := g.Memory(); weight < 9<<17 {
-		t.Errorf("the weight is %d", weight)
+		t.Errorf("memory of a patched 1 MiB string = %d, want at least %d", weight, 9<<17)
 	}
 }

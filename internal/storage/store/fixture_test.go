@@ -16,7 +16,8 @@ const base = int64(1_700_000_000_000)
 
 var forAnHour = &cache.Attributes{MaxLife: time.Hour}
 
-// A fixture is the simplest owner of a table. With ByStamp its elements are shared and leave tombstones.
+// A fixture wraps a Table with a manual clock and minimal hooks. With the ByStamp policy, its elements
+// are marked as shared and removals leave tombstones.
 type fixture struct {
 	*Table
 	now   int64

@@ -13,7 +13,7 @@ func TestFootprintsAddUpAndHoldNoLock(t *testing.T) {
 	for f := range g.Footprints {
 		free := g.shards[0].mu.TryLock()
 		if !free {
-			t.Fatal("a writer would wait for the caller")
+			t.Fatal("Footprints holds the shard lock while it yields")
 		}
 		g.shards[0].mu.Unlock()
 		count++

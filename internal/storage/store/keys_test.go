@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-func TestKeysAreThoseOfAScan(t *testing.T) {
-	g := open(t, Config{Policy: ByStamp, MaxObjects: -1}) // it keeps tombstones
+func TestKeysAgreesWithScan(t *testing.T) {
+	g := open(t, Config{Policy: ByStamp, MaxObjects: -1}) // ByStamp keeps tombstones, which Keys must skip
 	g.putKeys("k", 0, 10_000)
 	g.putKeys("other", 0, 100)
 	g.removeKeys("k", 1000, 2000)
@@ -30,12 +30,13 @@ func TestKeysAllocatesOnlyForMatches(t *testing.T) {
 	g := open(t, Config{Policy: ByFrequency, MaxObjects: -1})
 	g.putKeys("k", 0, 10_000)
 	if n := testing.AllocsPerRun(3, func() { g.Keys(g.now, func(string) bool { return false }) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Keys without matches made %v allocations, want 0", n)
 	}
 }
 
-// The function that matches writes to the table here, as another client might between two steps of the walk.
-func TestKeysHasAKeyOnceThatMoves(t *testing.T) {
+// Keys lists a key only once, even if it moves to a later slot during the walk. The match function
+// writes to the table to simulate a concurrent client.
+func TestKeysListsAMovedKeyOnce(t *testing.T) {
 	const size = 2 * walkSlots
 	g := open(t, Config{Policy: ByFrequency, MaxObjects: -1, Shards: 1})
 	g.putKeys("k", 0, size)

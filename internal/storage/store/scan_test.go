@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Every key that is there all the time comes once, whatever else is written.
+// Scan returns each key that exists throughout the scan exactly once, even while other keys are added.
 func TestScan(t *testing.T) {
 	lab.Sequential(t)
 	for _, m := range []Policy{ByFrequency, ByStamp} {
@@ -31,18 +31,18 @@ func TestScan(t *testing.T) {
 					}
 				}
 				if from&(1<<19-1) != 0 {
-					t.Fatalf("place %x", from)
+					t.Fatalf("cursor = %x, want the low 19 bits clear", from)
 				}
 				more = from != 0
 				g.put(fmt.Sprint("new", calls), "")
 			}
 			for k, n := range seen {
 				if n != 1 {
-					t.Errorf("%v, %d keys: %s came %d times", m, size, k, n)
+					t.Errorf("policy %v, %d keys: Scan returned %s %d times, want once", m, size, k, n)
 				}
 			}
 			if len(seen) != size || calls > size/8+1 || calls < size/14 {
-				t.Errorf("%v: %d of %d keys in %d calls", m, len(seen), size, calls)
+				t.Errorf("policy %v: Scan returned %d of %d keys in %d calls, want all, about 10 per call", m, len(seen), size, calls)
 			}
 		}
 	}
@@ -67,12 +67,13 @@ func (g *fixture) cells() (n int) {
 	return n
 }
 
-// Between the calls of a scan the index grows and shrinks by large factors.
+// Scan returns each permanent key exactly once, even if the index grows and shrinks by large factors
+// between calls.
 func TestScanWhileIndexIsResized(t *testing.T) {
 	var grown, shrunk int
 	for seed := range lab.Count[uint64](4, 100) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		g := open(t, Config{Policy: ByFrequency, MaxObjects: fewObjects}) // one shard, which few keys resize
+		g := open(t, Config{Policy: ByFrequency, MaxObjects: fewObjects}) // a single shard, so that few keys trigger a resize
 		const lasting = 60
 		g.putKeys("k", 0, lasting)
 		seen, passing := map[string]int{}, 0
@@ -95,17 +96,18 @@ func TestScanWhileIndexIsResized(t *testing.T) {
 		}
 		for i := range lasting {
 			if key := fmt.Sprint("k", i); seen[key] != 1 {
-				t.Errorf("seed %d: %s came %d times", seed, key, seen[key])
+				t.Errorf("seed %d: Scan returned %s %d times, want once", seed, key, seen[key])
 			}
 		}
 	}
 	if grown < 4 || shrunk < 4 {
-		t.Errorf("the index grew %d times and shrank %d times", grown, shrunk)
+		t.Errorf("the index grew %d times and shrank %d times, want at least 4 each", grown, shrunk)
 	}
 }
 
-// A call passes over a bounded number of entries that are not live, and an emptied region has few cells.
-func TestScanCostsByItsKeys(t *testing.T) {
+// The work of one Scan call is bounded: it skips a limited number of tombstones, and the index shrinks
+// when keys are removed.
+func TestScanWorkIsBounded(t *testing.T) {
 	const size = 20_000
 	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
 	g.putKeys("k", 0, size)
@@ -125,7 +127,7 @@ func TestScanCostsByItsKeys(t *testing.T) {
 	g.putKeys("k", 0, size)
 	g.removeKeys("k", 10, size)
 	if g.cells() > MaxShards*smallIndex {
-		t.Errorf("%d cells for 10 keys", g.cells())
+		t.Errorf("the index has %d cells for 10 keys, want at most %d", g.cells(), MaxShards*smallIndex)
 	}
 }
 
@@ -140,20 +142,20 @@ func TestSampleIsUniformAndCheap(t *testing.T) {
 		drawn[e.Key()]++
 		return true
 	})
-	for i := range keys { // 100 is seven standard deviations off
+	for i := range keys { // the tolerance of 100 is seven standard deviations
 		if n := drawn[fmt.Sprint("k", i)]; n < each/2 || n > each*3/2 {
-			t.Errorf("k%d was drawn %d times", i, n)
+			t.Errorf("k%d was sampled %d times, want 100 to 300", i, n)
 		}
 	}
 	if len(drawn) != keys || numbers > 50*keys*each {
-		t.Errorf("%d keys were drawn with %d random numbers", len(drawn), numbers)
+		t.Errorf("sampled %d distinct keys with %d random numbers, want %d with at most %d", len(drawn), numbers, keys, 50*keys*each)
 	}
 	if key, found := open(t, Config{Policy: ByFrequency, MaxObjects: -1}).RandomKey(g.now); found {
-		t.Errorf("an empty region has %q", key)
+		t.Errorf("RandomKey of an empty table = %q, want none", key)
 	}
 }
 
-// The index by time follows puts, removals and evictions, and goes when it is not used.
+// The time index behind Since tracks puts, removals and evictions, and is dropped when it is idle.
 func TestSinceFollowsWrites(t *testing.T) {
 	for _, m := range []Policy{ByFrequency, ByStamp} {
 		random := rand.New(rand.NewPCG(1, 3))
@@ -185,7 +187,7 @@ func TestSinceFollowsWrites(t *testing.T) {
 		}
 		g.DropIdleTimeIndex(g.now + timeIndexIdle)
 		if g.byTime.keys != nil {
-			t.Errorf("%v: the unused index stays", m)
+			t.Errorf("policy %v: the idle time index was not dropped", m)
 		}
 	}
 }

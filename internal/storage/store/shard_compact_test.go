@@ -32,7 +32,7 @@ func TestLargeElementsTakeThePlaceOfSlots(t *testing.T) {
 	}
 	g.Check()
 	if jobs, slots := g.holds("job"), g.slots(); jobs != 100 || slots > g.Len()+MaxShards*minSparse {
-		t.Errorf("%d jobs; %d slots for %d elements", jobs, slots, g.Len())
+		t.Errorf("%d jobs, %d slots for %d elements; want 100 jobs and few spare slots", jobs, slots, g.Len())
 	}
 }
 
@@ -65,11 +65,11 @@ func TestCompactionKeepsElementsAndOrder(t *testing.T) {
 			before := fmt.Sprint(describe())
 			s.compact()
 			if after := fmt.Sprint(describe()); after != before || int(s.used) != s.count() {
-				t.Errorf("%d slots for %d entries; the same as before: %v", s.used, s.count(), after == before)
+				t.Errorf("after compaction: %d slots for %d entries, contents unchanged: %v; want no spare slots and true", s.used, s.count(), after == before)
 			}
 			g.putMany("more", 3000, 1, nil)
 			if g.Len() != 2000 {
-				t.Errorf("%d elements", g.Len())
+				t.Errorf("Len = %d, want 2000", g.Len())
 			}
 		})
 	}
@@ -86,7 +86,7 @@ func TestNoCompactionDuringAPass(t *testing.T) {
 	g.remove("k0")
 	seen := 0
 	g.Each(func(Record) bool {
-		g.shards[0].compact() // as if in a pause
+		g.shards[0].compact() // simulate a compaction while Each has released the lock
 		seen++
 		return true
 	})
@@ -111,6 +111,6 @@ func TestCompactionNeedsNoMemory(t *testing.T) {
 	g.shards[0].compact()
 	runtime.ReadMemStats(&after)
 	if bytes := after.TotalAlloc - before.TotalAlloc; bytes > keys || g.slots() != g.Len() {
-		t.Errorf("%d bytes were allocated; %d slots for %d elements", bytes, g.slots(), g.Len())
+		t.Errorf("compaction allocated %d bytes and left %d slots for %d elements, want at most %d bytes and no spare slots", bytes, g.slots(), g.Len(), keys)
 	}
 }

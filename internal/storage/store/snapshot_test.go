@@ -14,7 +14,8 @@ import (
 	"lateral/cache"
 )
 
-// A mapSink joins the values of a key that it gets twice.
+// A mapSink collects a snapshot in a map. It concatenates the values of a repeated key, so that
+// duplicates fail the comparison.
 type mapSink struct {
 	values  map[string]string
 	onFlush func()
@@ -27,7 +28,7 @@ func (s *mapSink) Flush() error {
 	return nil
 }
 
-func TestSnapshotIsOfOneMoment(t *testing.T) {
+func TestSnapshotIsPointInTime(t *testing.T) {
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		g := open(t, Config{Policy: Policy(seed % 3), MaxObjects: -1, Shards: 2})
@@ -63,7 +64,7 @@ func TestSnapshotIsOfOneMoment(t *testing.T) {
 		snapshot, taken := g.NewSnapshot(sink, false), maps.Clone(want)
 		snapshot.Take(func() {})
 		if err := snapshot.Copy(); err != nil || !maps.Equal(sink.values, taken) {
-			t.Fatalf("seed %d: the image of %d keys differs, with %d: %v", seed, len(taken), len(sink.values), err)
+			t.Fatalf("seed %d: the table had %d keys at Take, but the snapshot with %d keys differs; error %v", seed, len(taken), len(sink.values), err)
 		}
 	}
 }
@@ -79,7 +80,7 @@ func TestWritersDoNotOutrunASnapshot(t *testing.T) {
 	snapshot.Take(func() {})
 	g.putMany("k", 950, 999, nil)
 	if len(sink.values) < 930 || sink.values["k0"] != "="+strings.Repeat("v", 1000) {
-		t.Errorf("the sink has %d of 950 overwritten values", len(sink.values))
+		t.Errorf("the sink has %d of 950 overwritten values, want at least 930, with their old contents", len(sink.values))
 	}
 }
 
@@ -101,10 +102,10 @@ func TestReset(t *testing.T) {
 		}
 	}
 	if records != n {
-		t.Errorf("%d records for %d elements", records, n)
+		t.Errorf("Reset yielded %d live records, want %d", records, n)
 	}
 	if n != 999 || g.Size() != 0 || b.used.Load() != 0 || g.Marked() {
-		t.Errorf("%d elements were dropped; %d entries and %d bytes are left", n, g.Size(), b.used.Load())
+		t.Errorf("Reset dropped %d elements and left %d entries and %d bytes, want 999, 0, 0 and no marker", n, g.Size(), b.used.Load())
 	}
 	g.putMany("k", 100, 10, nil)
 }
@@ -115,6 +116,6 @@ func TestManyExpired(t *testing.T) {
 	g.putMany("many", 2000, 1, &cache.Attributes{MaxLife: time.Minute})
 	g.putMany("rest", 3000, 1, nil)
 	if early, late := g.ManyExpired(base+2000), g.ManyExpired(base+61_000); early || !late {
-		t.Errorf("many have expired: %v after 2 s, %v after 61 s", early, late)
+		t.Errorf("ManyExpired = %v after 2 s and %v after 61 s, want false and true", early, late)
 	}
 }

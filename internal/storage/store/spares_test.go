@@ -35,7 +35,7 @@ func (g *fixture) allocationOf(key string) unsafe.Pointer {
 func TestFullCacheReusesMemory(t *testing.T) {
 	g := fullDatabase(t)
 	const writes = 50_000
-	allocations := map[unsafe.Pointer]bool{} // it keeps them from the collector, so only the table can repeat one
+	allocations := map[unsafe.Pointer]bool{} // prevents garbage collection, so a repeated address means that the table reused it
 	for i := range writes {
 		key := fmt.Sprintf("key%06d", i)
 		g.pass(1e6)
@@ -44,11 +44,11 @@ func TestFullCacheReusesMemory(t *testing.T) {
 		allocations[g.allocationOf(key)] = true
 	}
 	if g.Len() > writes/5 || len(allocations) > 2*g.Len() {
-		t.Errorf("%d writes have taken %d allocations for %d keys", writes, len(allocations), g.Len())
+		t.Errorf("%d writes used %d allocations for %d remaining keys, want at most 2 per key and at most 10000 keys", writes, len(allocations), g.Len())
 	}
 }
 
-// A key may reach its size in steps, as by HSET and EXPIRE.
+// Memory is also reused for keys that grow in several steps, as with HSET followed by EXPIRE.
 func TestFullCacheReusesMemoryOfGrowingKeys(t *testing.T) {
 	g := fullDatabase(t)
 	const writes = 50_000
@@ -66,13 +66,13 @@ func TestFullCacheReusesMemoryOfGrowingKeys(t *testing.T) {
 		at.SetAttr(g.attrs.Of(forAnHour))
 		allocations[unsafe.Pointer(at.Entry.head)] = true
 		if at.Entry.LentKey() != key || at.Entry.Bytes() != final {
-			t.Errorf("%s has become %q: %q", key, at.Entry.LentKey(), at.Entry.Bytes())
+			t.Errorf("entry of %s = %q: %q, want the same key with its final value", key, at.Entry.LentKey(), at.Entry.Bytes())
 		}
 		g.Unlock(g.Hash(key))
 		g.budget.Admit()
 	}
-	if g.Len() > writes/5 || len(allocations) > 4*g.Len() { // three for each key until the cache is full
-		t.Errorf("%d keys have taken %d allocations, and %d are left", writes, len(allocations), g.Len())
+	if g.Len() > writes/5 || len(allocations) > 4*g.Len() { // each key needs three allocations until the cache is full
+		t.Errorf("%d keys used %d allocations and %d remain, want at most 4 per remaining key and at most 10000 keys", writes, len(allocations), g.Len())
 	}
 }
 
@@ -82,11 +82,12 @@ func TestLargeValuesLeaveNoSparesOfSmallOnes(t *testing.T) {
 	g.pass(time.Minute)
 	g.putMany("large", 5, 100<<10, forAnHour)
 	if kept := g.budget.spares.bytes.Load(); kept > 0 {
-		t.Errorf("%d bytes are kept for entries that do not come", kept)
+		t.Errorf("%d bytes of spare allocations are kept, want 0", kept)
 	}
 }
 
-// Whatever has left the table stays as it is, also when its entry is changed in place and then evicted.
+// Keys and values that the table has returned never change, even after their entry is overwritten or
+// evicted and its memory is reused.
 func TestReuseChangesNothingThatWasRead(t *testing.T) {
 	g, r := fullDatabase(t), rand.New(rand.NewPCG(1, 2))
 	var kept, copies []string
@@ -118,11 +119,11 @@ func TestReuseChangesNothingThatWasRead(t *testing.T) {
 		}
 	}
 	if !slices.Equal(kept, copies) {
-		t.Error("a text has changed after it was read")
+		t.Error("a string changed after the table returned it")
 	}
 	g.Each(func(rec Record) bool {
 		if rec.Value.Bytes != valueOf(rec.Key) {
-			t.Fatalf("%q holds %q", rec.Key, rec.Value.Bytes)
+			t.Fatalf("value of %q = %q, want %q", rec.Key, rec.Value.Bytes, valueOf(rec.Key))
 		}
 		return true
 	})
@@ -141,7 +142,7 @@ func TestPoolHasTheColdestOfASample(t *testing.T) {
 		var p victimPool
 		p.fill(sample, base)
 		if !slices.Equal(p.victims, want) {
-			t.Fatalf("of %d: %v, want %v", size, p.victims, want)
+			t.Fatalf("victims from a sample of %d = %v, want %v", size, p.victims, want)
 		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// A pass over a shard of millions of keys takes longer than a client may wait.
+// A pass over a shard releases the lock regularly, because a pass over millions of keys would
+// otherwise block writers for too long.
 func TestPassesLetWritersIn(t *testing.T) {
 	const keys = 3 * walkSlots
 	for name, pass := range map[string]func(g *fixture, visit func()){
@@ -32,20 +33,20 @@ func TestPassesLetWritersIn(t *testing.T) {
 				if visited > 1 {
 					return
 				}
-				s.entryLock.Lock() // for the writer, which is then the next in line
+				s.entryLock.Lock() // taken on behalf of the writer, so that it is next in line
 				writer.Go(func() {
 					s.mu.Lock()
 					writtenAfter = visited
 					s.unlock()
 				})
-				for s.mu.TryRLock() { // until it waits
+				for s.mu.TryRLock() { // spin until the writer is waiting for the lock
 					s.mu.RUnlock()
 					runtime.Gosched()
 				}
 			})
 			writer.Wait()
 			if visited != keys || writtenAfter > walkSlots {
-				t.Errorf("the writer has waited for %d of %d entries", writtenAfter, visited)
+				t.Errorf("the writer waited for %d of %d entries, want at most %d of %d", writtenAfter, visited, walkSlots, keys)
 			}
 		})
 	}
@@ -63,7 +64,7 @@ func TestManyRemovalsByALogBuildNoHeaps(t *testing.T) {
 	for i := range keys {
 		key := fmt.Sprint("k", i)
 		if _, found := g.Peek(key, g.Hash(key)); found != (i >= keys-kept) {
-			t.Fatalf("%s has a tombstone: %t", key, found)
+			t.Fatalf("%s has a tombstone: %t, want %t", key, found, !found)
 		}
 	}
 	if g.holds("again") != 1 {
@@ -78,7 +79,7 @@ func TestManyRemovalsByALogBuildNoHeaps(t *testing.T) {
 		}
 	}
 	if queued > 2*kept {
-		t.Errorf("%d references for %d tombstones", queued, kept)
+		t.Errorf("the purge queues have %d entries for %d tombstones, want at most twice as many", queued, kept)
 	}
 }
 
@@ -89,7 +90,7 @@ func TestLargeShardsGrowInTurn(t *testing.T) {
 		table.shards[i].index = index
 		room := table.shards[i].indexCapacity()
 		if room <= last || room > largeIndex*3/4 {
-			t.Fatalf("shard %d grows at %d entries, and the one before at %d", i, room, last)
+			t.Fatalf("shard %d grows at %d entries, want more than the previous shard's %d and at most 3/4 of the index", i, room, last)
 		}
 		last = room
 	}

@@ -17,17 +17,17 @@ import (
 	"lateral/cache"
 )
 
-// thing is what the model holds: a plain map of these.
-type thing struct {
+// A modelEntry is the model's record of one key.
+type modelEntry struct {
 	h     Record
-	order uint64 // of eviction
+	order uint64 // the lowest order is evicted first
 }
 
-// model does what a table does, slowly.
+// A model is a simple map-based reference implementation of Table.
 type model struct {
 	policy  Policy
 	max     int
-	things  map[string]*thing
+	entries map[string]*modelEntry
 	tick    uint64
 	evicted []string
 }
@@ -43,7 +43,7 @@ func (m *model) place(rec *Record) uint64 {
 	return m.tick
 }
 
-func (m *model) touch(x *thing) {
+func (m *model) touch(x *modelEntry) {
 	switch m.tick++; m.policy {
 	case ByAccess:
 		x.order = m.tick
@@ -54,17 +54,17 @@ func (m *model) touch(x *thing) {
 
 func (m *model) evict() {
 	m.evictOf(true, m.max)
-	m.evictOf(false, modelDead)
+	m.evictOf(false, modelMaxTombstones)
 }
 
-// modelDead is the bound of tombstones.
-const modelDead = 3
+// modelMaxTombstones is the tombstone limit of both the model and the table.
+const modelMaxTombstones = 3
 
 func (m *model) evictOf(live bool, most int) {
 	for {
-		var first *thing
+		var first *modelEntry
 		n := 0
-		for _, x := range m.things {
+		for _, x := range m.entries {
 			if isLive(x.h.State) != live {
 				continue
 			}
@@ -77,24 +77,24 @@ func (m *model) evictOf(live bool, most int) {
 			return
 		}
 		m.evicted = append(m.evicted, first.h.Key)
-		delete(m.things, first.h.Key)
+		delete(m.entries, first.h.Key)
 	}
 }
 
-// Index with backward-shift deletion, heap, slots and counters against a plain
-// map, with one shard and many, with hashes that collide.
+// A Table behaves like the model under random operations, with one shard or many. Colliding hashes
+// exercise the index's backward-shift deletion.
 func TestTableAgainstMap(t *testing.T) {
 	keySets := [][]string{collidingKeys(0x1f<<32 | 0x7f), collidingKeys(0x1c<<32 | 0x7c), collidingKeys(0)}
 	rapid.Check(t, func(t *rapid.T) {
 		var evicted []string
 		m := &model{
-			policy: rapid.SampledFrom([]Policy{ByStamp, ByArrival, ByAccess, ByMRU}).Draw(t, "policy"),
-			max:    rapid.SampledFrom([]int{-1, 1, 5, 20}).Draw(t, "max"),
-			things: map[string]*thing{},
+			policy:  rapid.SampledFrom([]Policy{ByStamp, ByArrival, ByAccess, ByMRU}).Draw(t, "policy"),
+			max:     rapid.SampledFrom([]int{-1, 1, 5, 20}).Draw(t, "max"),
+			entries: map[string]*modelEntry{},
 		}
 		shards := rapid.SampledFrom([]int{1, MaxShards}).Draw(t, "shards")
 		tab := newTable(m.policy, shards, m.max, func(rec Record) bool { evicted = append(evicted, rec.Key); return false })
-		tab.tombstoneLimit = modelDead
+		tab.tombstoneLimit = modelMaxTombstones
 		hash, key := tab.Hash, rapid.SampledFrom(keySets[rapid.IntRange(0, len(keySets)-1).Draw(t, "keys")])
 		attr, now := &cache.DefaultAttributes, base
 		t.Repeat(map[string]func(*rapid.T){
@@ -104,13 +104,13 @@ func TestTableAgainstMap(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !slices.Equal(evicted, m.evicted) {
-					t.Fatalf("evicted %v, the model %v", evicted, m.evicted)
+					t.Fatalf("evicted %v, want %v", evicted, m.evicted)
 				}
 			},
 			"store": func(t *rapid.T) {
 				k := key.Draw(t, "key")
 				rec := Record{Element: cache.Element{Key: k, Attr: attr, Accessed: now, Stamp: cache.Stamp{
-					Time: rapid.Uint64Range(1, 30).Draw(t, "time"), Node: cache.NodeID(len(m.evicted) + len(m.things) + int(now-base)*100)}}}
+					Time: rapid.Uint64Range(1, 30).Draw(t, "time"), Node: cache.NodeID(len(m.evicted) + len(m.entries) + int(now-base)*100)}}}
 				if rapid.Bool().Draw(t, "live") {
 					rec.Value = text(rapid.StringN(0, 5, -1).Draw(t, "value"))
 				} else {
@@ -119,7 +119,7 @@ func TestTableAgainstMap(t *testing.T) {
 				if m.policy == ByStamp && rapid.Bool().Draw(t, "hides") {
 					rec.Hidden = &HiddenVersion{Stamp: cache.Stamp{Time: rec.Stamp.Time - 1, Node: rec.Stamp.Node}, Attr: attr, State: cache.Tombstone}
 				}
-				m.things[k] = &thing{h: rec, order: m.place(&rec)}
+				m.entries[k] = &modelEntry{h: rec, order: m.place(&rec)}
 				tab.storeLocked(rec, hash(k), now)
 				m.evict()
 				tab.Evict()
@@ -127,7 +127,7 @@ func TestTableAgainstMap(t *testing.T) {
 			"get": func(t *rapid.T) {
 				k := key.Draw(t, "key")
 				e, ok, _ := tab.get(k, hash(k), now)
-				x := m.things[k]
+				x := m.entries[k]
 				if ok != (x != nil && x.h.State == cache.Live) || ok && (e.Value.Bytes != x.h.Value.Bytes || e.Key != k || e.Stamp != x.h.Stamp) {
 					t.Fatalf("got %+v %v, the model has %+v", e, ok, x)
 				}
@@ -138,22 +138,22 @@ func TestTableAgainstMap(t *testing.T) {
 			"peek": func(t *rapid.T) {
 				k := key.Draw(t, "key")
 				rec, ok := tab.Peek(k, hash(k))
-				if x := m.things[k]; ok != (x != nil) || ok && (rec.Key != k || rec.State != x.h.State || rec.OrderStamp() != x.h.OrderStamp()) {
+				if x := m.entries[k]; ok != (x != nil) || ok && (rec.Key != k || rec.State != x.h.State || rec.OrderStamp() != x.h.OrderStamp()) {
 					t.Fatalf("peeked %+v %v, the model has %+v", rec, ok, x)
 				}
 			},
 			"drop": func(t *rapid.T) {
 				k := key.Draw(t, "key")
 				tab.Drop(k, hash(k))
-				delete(m.things, k)
+				delete(m.entries, k)
 			},
 			"sweep": func(t *rapid.T) {
 				digit := "0123456789"[rapid.IntRange(0, 9).Draw(t, "digit")]
 				goaway := func(k string) bool { return k[len(k)-1] == digit }
 				want := 0
-				for k := range m.things {
+				for k := range m.entries {
 					if goaway(k) {
-						delete(m.things, k)
+						delete(m.entries, k)
 						want++
 					}
 				}
@@ -164,7 +164,7 @@ func TestTableAgainstMap(t *testing.T) {
 					return Keep
 				})
 				if n != want {
-					t.Fatalf("swept %d, the model %d", n, want)
+					t.Fatalf("Sweep = %d, want %d", n, want)
 				}
 			},
 			"strip": func(t *rapid.T) {
@@ -172,7 +172,7 @@ func TestTableAgainstMap(t *testing.T) {
 					t.Skip() // only shared elements leave tombstones
 				}
 				k := key.Draw(t, "key")
-				if x := m.things[k]; x != nil {
+				if x := m.entries[k]; x != nil {
 					x.h.Stamp, x.h.State, x.h.Value, x.h.Hidden = x.h.OrderStamp(), cache.Tombstone, cache.Value{}, nil
 				}
 				tab.Sweep(func(rec *Record) Verdict {
@@ -190,17 +190,17 @@ func TestTableAgainstMap(t *testing.T) {
 				}
 				n := 0
 				tab.Clear(func(*Record) { n++ })
-				if n != len(m.things) {
-					t.Fatalf("cleared %d, the model %d", n, len(m.things))
+				if n != len(m.entries) {
+					t.Fatalf("Clear visited %d records, want %d", n, len(m.entries))
 				}
-				clear(m.things)
+				clear(m.entries)
 			},
 		})
 	})
 }
 
-// The index tells hashes apart by what its length leaves over of them, whatever
-// its length.
+// Lookups stay correct as the index grows, which leaves fewer hash bits in each cell to distinguish
+// keys.
 func TestIndexGrows(t *testing.T) {
 	tab := newTable(ByStamp, 1, -1, nil)
 	const n = 50_000
@@ -210,7 +210,7 @@ func TestIndexGrows(t *testing.T) {
 		tab.storeLocked(rec, tab.Hash(k), base)
 		if i&(i-1) == 0 {
 			if err := tab.audit(); err != nil {
-				t.Fatal(i, err)
+				t.Fatalf("invariant check after key %d: %v", i, err)
 			}
 		}
 	}
@@ -226,12 +226,12 @@ func TestIndexGrows(t *testing.T) {
 	for i := range n {
 		k := fmt.Sprint(i)
 		if _, ok := tab.Peek(k, tab.Hash(k)); ok != (i%3 != 0) {
-			t.Fatalf("%d: %v", i, ok)
+			t.Fatalf("Peek(%d) found = %v, want %v", i, ok, !ok)
 		}
 	}
 }
 
-// Taking entries out of any place of the heap keeps it one.
+// The eviction heap stays ordered when entries are removed from arbitrary positions.
 func TestHeapKeepsOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	var evicted []uint64
@@ -251,12 +251,12 @@ func TestHeapKeepsOrder(t *testing.T) {
 	tab.maxObjects = 0
 	tab.Evict()
 	if len(evicted) != n/2 || !slices.IsSorted(evicted) {
-		t.Errorf("%d evicted: %v", len(evicted), evicted)
+		t.Errorf("evicted %d stamps, want 150 in ascending order: %v", len(evicted), evicted)
 	}
 }
 
-// The rank of a rewritten entry may be out of date, its writer is not: where
-// times are equal the heap must be told of another writer.
+// The eviction heap stays valid when another node overwrites an entry. The heap tolerates an outdated
+// time, but breaks ties by the entry's current writer.
 func TestHeapLearnsOfWriters(t *testing.T) {
 	tab := newTable(ByStamp, 1, -1, nil)
 	put := func(key string, s cache.Stamp) {
@@ -279,15 +279,15 @@ func (t *Table) get(key string, hash uint64, now int64) (el cache.Element, found
 	return el, e != nil, over
 }
 
-// The purgeQueue of a shard are bounded by what it holds.
-func TestGravesAreBounded(t *testing.T) {
+// A shard's purge queue stays small when the same key is put and removed repeatedly.
+func TestPurgeQueueIsBounded(t *testing.T) {
 	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
 	for range 10_000 {
 		g.put("k", "v")
 		g.remove("k")
 	}
 	if n := len(g.shard(g.Hash("k")).purgeQueue.list); n > 2+minPurgeQueue+1 {
-		t.Errorf("%d graves of one tombstone", n)
+		t.Errorf("the purge queue has %d entries for one tombstone, want at most %d", n, 2+minPurgeQueue+1)
 	}
 }
 
@@ -295,11 +295,11 @@ func TestSharedAttributesAreBounded(t *testing.T) {
 	attrs := newAttributes(&cache.DefaultAttributes)
 	for size := range 3 * maxInterned {
 		if got := attrs.Of(&cache.Attributes{Size: size}); got.Size != size {
-			t.Fatalf("size %d: %+v", size, got)
+			t.Fatalf("interned attributes for size %d = %+v, want the same size", size, got)
 		}
 	}
 	if n := len(attrs.interned); n > maxInterned {
-		t.Errorf("%d attributes kept", n)
+		t.Errorf("%d attribute sets are interned, want at most %d", n, maxInterned)
 	}
 }
 
@@ -310,13 +310,14 @@ func TestDueElementIsHiddenUntilTheHorizon(t *testing.T) {
 	g.pass(2 * time.Hour)
 	for _, want := range []int{1, 0} {
 		if _, found := g.Get(g.now, "k0"); found || g.Len() != want {
-			t.Errorf("found: %v; %d elements, want %d", found, g.Len(), want)
+			t.Errorf("Get of an expired key: found %v, Len %d; want false, %d", found, g.Len(), want)
 		}
 		logTime = g.now
 	}
 }
 
-// The fixture checks counters and weights at the end.
+// Writes through a Cursor do not change values that Get returned earlier. The fixture's cleanup also
+// checks the table's counters.
 func TestCursorChangesNoValueThatAReaderHas(t *testing.T) {
 	g := open(t, Config{MaxObjects: -1})
 	g.put("k", "old")
@@ -335,11 +336,12 @@ func TestCursorChangesNoValueThatAReaderHas(t *testing.T) {
 	third := change(func(c *Cursor) { c.PatchBytes(100, func(b []byte) bool { return copy(b, "e") > 0 }) })
 	got := []string{first.Value.Bytes, second.Value.Bytes, third.Value.Bytes}
 	if want := []string{"first", "other", "ether" + strings.Repeat("\x00", 95)}; !slices.Equal(got, want) {
-		t.Errorf("the readers have %q", got)
+		t.Errorf("values read = %q, want %q", got, want)
 	}
 }
 
-// collidingKeys returns keys whose hashes agree in some bits. The first two agree in all that an index uses.
+// collidingKeys returns two keys with the same 32-bit index hash, followed by keys whose hashes are
+// zero in the given bits.
 func collidingKeys(bits uint64) (keys []string) {
 	tab := newTable(ByStamp, 1, -1, nil)
 	seen := map[uint32]string{}

@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// What Warm fetches is what a lookup then looks at, before and after entries
-// were removed and the index has grown, and there is nothing for a key that is
-// not there.
+// Warm almost always prefetches the entry that a lookup will find, also after removals and index
+// growth. It never prefetches a removed key.
 func TestWarmLooksWhereFindDoes(t *testing.T) {
 	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
 	tab := g.Table
@@ -28,16 +27,16 @@ func TestWarmLooksWhereFindDoes(t *testing.T) {
 		if likely := tab.shard(hash).layout.Load().firstCandidate(uint32(hash)); e != nil && likely != e {
 			other++ // the upper bits of two hashes are the same
 		} else if e == nil && likely != nil && likely.Key() == key {
-			t.Errorf("%s is not there, and would be fetched", key)
+			t.Errorf("Warm would prefetch the removed key %s", key)
 		}
 	}
 	if other > len(keys)/50 {
-		t.Errorf("another entry than that of the key would be fetched for %d of %d", other, len(keys))
+		t.Errorf("Warm would prefetch the wrong entry for %d of %d keys, want at most 2%%", other, len(keys))
 	}
-	g.Warm(keys) // more than it looks at
+	g.Warm(keys) // more keys than one call prefetches
 	g.Warm(nil)
-	open(t, Config{Policy: ByStamp, MaxObjects: -1}).Warm(keys) // an empty one
+	open(t, Config{Policy: ByStamp, MaxObjects: -1}).Warm(keys) // an empty table
 	if n := testing.AllocsPerRun(100, func() { g.Warm(keys[:16]) }); n != 0 {
-		t.Errorf("%.1f allocations", n)
+		t.Errorf("Warm made %.1f allocations, want 0", n)
 	}
 }

@@ -12,7 +12,7 @@ func TestLongFileIsSyncedAsItGrows(t *testing.T) {
 	for i := range 6 {
 		_, err := w.Write(make([]byte, syncStep/2))
 		if synced := err != nil; synced != (i%2 == 1) {
-			t.Errorf("write %d: %v", i, err)
+			t.Errorf("write %d = %v, want the sync's error on exactly every second write", i, err)
 		}
 	}
 }

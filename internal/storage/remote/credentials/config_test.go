@@ -25,7 +25,7 @@ func TestServersAndSentinelsShareAPasswordFile(t *testing.T) {
 			continue
 		}
 		if password, err := read(); password != "shared" || err != nil {
-			t.Errorf("the %s get the password %q, and the error %v", name, password, err)
+			t.Errorf("password for the %s = %q, %v; want shared", name, password, err)
 		}
 	}
 }
