@@ -20,19 +20,20 @@ import (
 
 const (
 	quotaPeriod = 100 * time.Millisecond
-	adaptation  = 5 * time.Second      // from the beginning of a slowdown to that of its measurement
-	briskPace   = 5 * time.Millisecond // of the writes that are timed
-	// lossAllowance is what lost packets may add to the 99th percentile. Without probes the primary's writes exceed that.
+	adaptation  = 5 * time.Second      // time from the start of a slowdown until it is measured
+	briskPace   = 5 * time.Millisecond // pause between timed writes
+	// lossAllowance is the most that packet loss may add to the 99th percentile of write latency.
+	// Writes on the primary exceed it unless Lateral sends probes.
 	lossAllowance = 30 * time.Millisecond
 )
 
-// A slowdown is a fault that no timeout notices.
+// A slowdown is a fault that slows hosts down without triggering a timeout.
 type slowdown struct {
 	name      string
-	starved   func(*site) []*process.Host // they run for a tenth of the time
-	loss      int                         // percent of the packets on every way
-	atPrimary bool                        // the application runs there, and not on the third host
-	moves     bool                        // Lateral is to change a role
+	starved   func(*site) []*process.Host // the hosts that run for only a tenth of the time
+	loss      int                         // packet loss between all hosts, in percent
+	atPrimary bool                        // the application runs on the primary instead of the third host
+	moves     bool                        // Lateral is expected to change a host's role
 }
 
 func noHosts(*site) []*process.Host { return nil }
@@ -45,8 +46,8 @@ var slowdowns = []slowdown{
 	{name: "all hosts run a tenth of the time", starved: func(s *site) []*process.Host { return s.Hosts }},
 }
 
-// TestFailoverOfSlowHosts times the writes on the third of three hosts, before a slowdown and from 5 s after its
-// beginning. The runs take turns, since they would delay each other.
+// TestFailoverOfSlowHosts measures write latency in a three-host cluster, before a slowdown and from 5
+// s after its start. The runs are sequential, because they would slow each other down.
 func TestFailoverOfSlowHosts(t *testing.T) {
 	lab.Long(t)
 	rows := [][]string{{"fault", "three hosts", "Sentinel, 5 s"}}
@@ -63,10 +64,10 @@ func TestFailoverOfSlowHosts(t *testing.T) {
 			r := measureSlowdown(lateralSite(process.Start(t, process.Options{Hosts: 3})), d)
 			row[1] = r.String()
 			if r.moved != d.moves || r.flapped {
-				t.Errorf("a role has changed within %v: %v; later: %v", adaptation, r.moved, r.flapped)
+				t.Errorf("roles changed within %v: %v, and later: %v; want %v and false", adaptation, r.moved, r.flapped, d.moves)
 			}
 			if d.loss > 0 && r.slowed.percentile(99) > r.usual.percentile(99)+lossAllowance {
-				t.Error("lost packets wait for the timer of TCP:", r)
+				t.Error("packet loss added more than lossAllowance to p99; mean / p99 in ms:", r)
 			}
 		})
 		t.Run(fmt.Sprint("Sentinel/", i), func(t *testing.T) {
@@ -80,7 +81,7 @@ func TestFailoverOfSlowHosts(t *testing.T) {
 
 type slowdownResult struct {
 	usual, slowed  waits
-	moved, flapped bool // a role has changed during the adaptation, and after it
+	moved, flapped bool // whether a role changed during, and after, the adaptation time
 }
 
 func (r slowdownResult) String() string {
@@ -127,7 +128,7 @@ func (s *site) losePackets(percent int) {
 	}
 }
 
-// starve imitates a CPU quota until ctx ends.
+// starve imitates a CPU quota of 10% by pausing the process repeatedly until ctx is cancelled.
 func starve(ctx context.Context, p *lab.Proc) {
 	for ctx.Err() == nil {
 		p.Signal(syscall.SIGSTOP)
@@ -137,12 +138,12 @@ func starve(ctx context.Context, p *lab.Proc) {
 	}
 }
 
-// waits are those for the answers to writes, sorted.
+// waits is a sorted list of write latencies.
 type waits []time.Duration
 
 func (w waits) percentile(p int) time.Duration { return w[len(w)*p/100] }
 
-// String has the mean and the 99th percentile, in ms.
+// String formats the mean and the 99th percentile in milliseconds.
 func (w waits) String() string {
 	var sum time.Duration
 	for _, wait := range w {

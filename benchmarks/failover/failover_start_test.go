@@ -60,7 +60,8 @@ func fillSite(s *site, keys int) {
 	client.Expect("#1", "WAIT", "1", "0")
 }
 
-// measureStart returns when the server has its copy too.
+// measureStart launches a server and returns a table cell with two times: until its application is
+// served, and until the server has all the data.
 func measureStart(s *site, h *process.Host, launch func(*process.Host)) string {
 	app := &application{site: s, host: h}
 	began := time.Now()

@@ -26,7 +26,7 @@ type site struct {
 
 	launch func(*process.Host) // starts the server of a host
 	dial   func(context.Context, *process.Host) (net.Conn, error)
-	settle func()        // waits until there is one primary, which the other server follows
+	settle func()        // waits until one server is the primary and the other is its replica
 	roles  func() string // changes whenever a role does, as seen from the third host
 
 	grow    func() (_ *process.Host, launch func(*process.Host)) // prepares a third host
@@ -39,7 +39,7 @@ type site struct {
 type siteKind struct {
 	name     string
 	start    func(*testing.T) *site
-	promised func(fault) survivors // nil for Sentinel, which is measured but not judged
+	promised func(fault) survivors // nil for Sentinel, whose results are only reported
 }
 
 var sites = []siteKind{
@@ -170,7 +170,7 @@ func awaitReplica(s *site) {
 	})
 }
 
-// dialMaster asks the Sentinel of its own host.
+// dialMaster connects from h to the master that h's own Sentinel reports.
 func dialMaster(ctx context.Context, h *process.Host) (net.Conn, error) {
 	master := strings.Trim(ask(h, sentinelPort, "SENTINEL get-master-addr-by-name main"), "[]")
 	return dialFrom(ctx, h, strings.Replace(master, " ", ":", 1))
@@ -181,7 +181,7 @@ func dialFrom(ctx context.Context, h *process.Host, addr string) (conn net.Conn,
 	return conn, err
 }
 
-// ask returns the reply of a server on a host, or "".
+// ask sends a request to a local port of h and returns the reply, or "" if the request fails.
 func ask(h *process.Host, port, request string) string {
 	conn, err := dialFrom(h.T.Context(), h, "127.0.0.1:"+port)
 	if err != nil {

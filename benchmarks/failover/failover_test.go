@@ -25,7 +25,7 @@ const (
 	blip   = 10 * time.Second
 	outage = 45 * time.Second // longer than any of the systems waits for a primary
 
-	pace         = 50 * time.Millisecond // of each application's writes
+	pace         = 50 * time.Millisecond // pause between each application's writes
 	dialTimeout  = 250 * time.Millisecond
 	replyTimeout = time.Second
 )
@@ -33,8 +33,8 @@ const (
 type fault struct {
 	name  string
 	lasts time.Duration
-	// pair and witnessed are the hosts of Lateral that docs/guide/guarantees.md promises to go on during the fault,
-	// without a witness and with one.
+	// pair and witnessed are the Lateral hosts that must keep accepting writes during the fault,
+	// according to docs/guide/guarantees.md. pair applies without a witness, and witnessed with one.
 	pair, witnessed survivors
 	begin           func(*site)
 	end             func(*site) // after the network has been healed; may be nil
@@ -79,12 +79,12 @@ var faults = []fault{
 	{"primary cut off for 45 s", outage, bothApart, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
 }
 
-// TestFailover measures, for each fault, the answered writes that are lost and the seconds without service: of Lateral
-// on two hosts and with a witness, and of Redis with Sentinel on three. The faults of a system run at once, each on a
-// network of its own.
+// TestFailover measures lost acknowledged writes and downtime for each fault. It covers Lateral on two
+// hosts, with and without a witness, and Redis with Sentinel on three hosts. The faults of one system
+// run concurrently, each in its own network.
 //
-// Lateral has to go on where the manual says so, and to keep its answered writes. The seconds are only printed, since
-// ten clusters share the machine. TestOneOrder of test/faults judges them.
+// Lateral must keep serving and keep acknowledged writes wherever the manual promises it. Downtime is
+// only printed, because ten clusters share the machine. TestOneOrder in test/faults checks downtime.
 func TestFailover(t *testing.T) {
 	lab.Long(t)
 	rows := [][]string{{"fault"}}
@@ -98,7 +98,7 @@ func TestFailover(t *testing.T) {
 			running.Go(func() {
 				cell := "–"
 				// Subtests are numbered, because the name of a test becomes part of socket paths, which must be short.
-				t.Run(fmt.Sprint(column, "/", i), func(t *testing.T) { cell = kind.undergo(t, f).String() })
+				t.Run(fmt.Sprint(column, "/", i), func(t *testing.T) { cell = kind.runFault(t, f).String() })
 				rows[1+i] = append(rows[1+i], cell)
 			})
 		}
@@ -107,8 +107,8 @@ func TestFailover(t *testing.T) {
 	fmt.Print("\n", harness.Table(rows))
 }
 
-// undergo starts a site, measures a fault, and judges the lost writes if the site is Lateral's.
-func (k siteKind) undergo(t *testing.T, f fault) faultResult {
+// runFault starts a site and measures one fault. For Lateral, it also checks which writes were lost.
+func (k siteKind) runFault(t *testing.T, f fault) faultResult {
 	t.Logf("%s: %s", k.name, f.name)
 	if k.promised == nil {
 		if f.lasts >= blip {
@@ -116,28 +116,29 @@ func (k siteKind) undergo(t *testing.T, f fault) faultResult {
 		}
 		return measureFault(k.start(t), f, neither)
 	}
-	goOn := k.promised(f)
-	r := measureFault(k.start(t), f, goOn)
-	// Of two hosts that were apart, the one with more writes keeps them. The primary has a lead of 30 seconds.
+	mustServe := k.promised(f)
+	r := measureFault(k.start(t), f, mustServe)
+	// After a partition, the host with more writes keeps its data. That is the primary, which has a
+	// lead of 30 seconds.
 	if r.primary.lost > 0 {
-		t.Errorf("%d writes are lost that the primary has answered", r.primary.lost)
+		t.Errorf("lost %d writes that the primary acknowledged, want 0", r.primary.lost)
 	}
 	switch {
-	case goOn != bothApart && r.replica.lost > 0:
-		t.Errorf("%d writes are lost that the follower has answered", r.replica.lost)
-	case goOn == bothApart && r.replica.lost == 0:
-		t.Error("no write is lost, but the manual says that one host's writes are given up")
+	case mustServe != bothApart && r.replica.lost > 0:
+		t.Errorf("lost %d writes that the replica acknowledged, want 0", r.replica.lost)
+	case mustServe == bothApart && r.replica.lost == 0:
+		t.Error("no write was lost, but the manual says that one host's writes are discarded")
 	}
 	return r
 }
 
-// A harm is what a fault has done to the application on one host.
-type harm struct {
+// An impact is the downtime and data loss that a fault caused for the application on one host.
+type impact struct {
 	unserved time.Duration
-	lost     int // answered writes
+	lost     int // acknowledged writes that were lost
 }
 
-type faultResult struct{ primary, replica harm }
+type faultResult struct{ primary, replica impact }
 
 func (r faultResult) String() string {
 	cell := fmt.Sprintf("%.1f / %.1f", r.primary.unserved.Seconds(), r.replica.unserved.Seconds())
@@ -147,8 +148,9 @@ func (r faultResult) String() string {
 	return cell
 }
 
-// measureFault ends a fault only when the hosts that have to go on answer writes, and fails if they never do.
-func measureFault(s *site, f fault, goOn survivors) faultResult {
+// measureFault injects a fault while both applications write. The fault lasts for f.lasts, and at
+// least until the hosts in mustServe acknowledge writes. The test fails if they never do.
+func measureFault(s *site, f fault, mustServe survivors) faultResult {
 	atPrimary := &application{site: s, host: s.primary}
 	atReplica := &application{site: s, host: s.replica}
 	ctx, stop := context.WithCancel(s.T.Context())
@@ -160,10 +162,10 @@ func measureFault(s *site, f fault, goOn survivors) faultResult {
 	awaitWrites(atPrimary, atReplica)
 	f.begin(s)
 	over := time.After(f.lasts)
-	if goOn.primary || (s.clientsMove && f.stopsOnlyServer()) {
+	if mustServe.primary || (s.clientsMove && f.stopsOnlyServer()) {
 		awaitWrites(atPrimary)
 	}
-	if goOn.replica {
+	if mustServe.replica {
 		awaitWrites(atReplica)
 	}
 	<-over
@@ -176,7 +178,7 @@ func measureFault(s *site, f fault, goOn survivors) faultResult {
 	awaitWrites(atPrimary, atReplica)
 	stop()
 	running.Wait()
-	return faultResult{harm{atPrimary.unserved, atPrimary.lost()}, harm{atReplica.unserved, atReplica.lost()}}
+	return faultResult{impact{atPrimary.unserved, atPrimary.lost()}, impact{atReplica.unserved, atReplica.lost()}}
 }
 
 func awaitWrites(apps ...*application) {
@@ -191,15 +193,15 @@ func awaitWrites(apps ...*application) {
 	}
 }
 
-// An application adds numbers to a set of its own. It connects anew after an error or a timeout.
+// An application adds numbers to its own Redis set. It reconnects after an error or a timeout.
 type application struct {
 	*site
 	host  *process.Host
 	conn  *respconn.Conn
-	count atomic.Int64 // of answered
+	count atomic.Int64 // number of acknowledged writes
 
 	answered []string
-	unserved time.Duration // the sum of the waits for an answer that were longer than pace
+	unserved time.Duration // total of the delays between acknowledgements that exceeded pace
 }
 
 func (a *application) run(ctx context.Context) {
@@ -238,7 +240,8 @@ func (a *application) try(request string) string {
 	return reply
 }
 
-// lost repeats its request, which may miss replyTimeout on a busy machine.
+// lost counts the acknowledged writes that are missing from the set. It retries its query, which can
+// time out on a busy machine.
 func (a *application) lost() int {
 	var reply string
 	lab.Eventually(a.T, lab.MaxWait, func() error {

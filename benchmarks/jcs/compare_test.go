@@ -17,8 +17,9 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
+// lastOf computes the number of the last write to each key.
 func TestLastOf(t *testing.T) {
-	// What fill does, with the simplest bookkeeping.
+	// Compute the expected results by replaying the order in which fill writes.
 	for _, c := range []struct{ writers, keys, n int }{{1, 4, 0}, {1, 4, 3}, {1, 4, 9}, {2, 4, 1}, {2, 7, 5}, {3, 10, 100}} {
 		want := map[int]int{}
 		for w := range c.writers {
@@ -47,7 +48,7 @@ func TestCompareDumps(t *testing.T) {
 	}{
 		{"A:5", "A:5", 5, 3, false, 0, 0},
 		{"B:3", "B:3", 5, 3, false, 0, 0},
-		{"A:6", "A:6", 5, 3, false, 0, 0}, // a put that failed, and was done all the same
+		{"A:6", "A:6", 5, 3, false, 0, 0}, // a put that reported failure but was applied
 		{"A:4", "A:4", 5, 3, false, 0, 1},
 		{"A:5", "B:3", 5, 3, false, 1, 0},
 		{"-", "A:5", 5, -1, false, 1, 1},
@@ -58,21 +59,23 @@ func TestCompareDumps(t *testing.T) {
 	} {
 		differ, old := compareDumps([]string{c.va}, []string{c.vb}, []int64{c.la}, []int64{c.lb}, c.drops)
 		if differ != c.differ || old != c.old {
-			t.Errorf("%+v: %d differ, %d older", c, differ, old)
+			t.Errorf("compareDumps found %[2]d different and %[3]d outdated keys, want %+[1]v", c, differ, old)
 		}
 	}
 }
 
+// travel derives the propagation figures from the timestamps of puts and reads.
 func TestTravel(t *testing.T) {
 	f := harness.Figures{}
-	// Fresh before the put returned; stale 2 µs after; never.
+	// The first value is visible before its put returns, the second is still stale 2 µs afterwards,
+	// and the third never arrives.
 	travel([]int64{1000, 9000, 20_000, 30_000, 50_000, 60_000}, []int64{0, 5000, 32_000, 33_000, 70_000, -1}, f)
 	if f["fresh50"] != 4 || f["unseen"] != 1 || math.Round(f["stale"]) != 67 || f["stalemax"] != never {
-		t.Errorf("%v", f)
+		t.Errorf("figures = %v, want fresh50=4, unseen=1, stale=67, stalemax=never", f)
 	}
 	travel([]int64{20_000, 30_000}, []int64{32_000, 33_000}, f)
 	if f["stalemax"] != 2 || f["fresh99"] != 13 || f["stale"] != 100 {
-		t.Errorf("%v", f)
+		t.Errorf("figures = %v, want stalemax=2, fresh99=13, stale=100", f)
 	}
 }
 
@@ -88,7 +91,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	// Where Lateral is behind it is in bold, and notes cannot break a table.
+	// A result that beats Lateral is bold, and a pipe character in a note is escaped.
 	for _, want := range []string{"| **50** | 100 |", "| never | 2 |", `a \| b`, "](../benchmarks/join.svg)"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q in\n%s", want, page)
@@ -98,9 +101,9 @@ func TestReport(t *testing.T) {
 		t.Errorf("no %q in\n%s", want, got)
 	}
 	if svg := r.plots()["join"]; !strings.Contains(svg, "never") || !strings.Contains(svg, "not offered") {
-		t.Error(svg)
+		t.Errorf("join plot lacks the label 'never' or 'not offered':\n%s", svg)
 	}
-	for id := range r.Figures { // what is written is read again
+	for id := range r.Figures { // figures survive a JSON round trip
 		b, err := json.Marshal(r.Figures[id])
 		back := map[string][]cell{}
 		if err == nil {
@@ -128,12 +131,12 @@ func TestMerge(t *testing.T) {
 	newer.Settings = full
 	err := r.merge(newer)
 	if got := fmt.Sprint(r.Figures); err != nil || len(r.Notes) != 1 || got != "map[get1:map[jcs13:[1] lateral:[5]] join:map[lateral:[4]]]" {
-		t.Errorf("figures %s, notes %q, error %v", got, r.Notes, err)
+		t.Errorf("merged figures = %s, notes %q, error %v; want only Lateral's get1 replaced, and one note", got, r.Notes, err)
 	}
 	newer.Machine = "another"
 	err = r.merge(newer)
 	if err != nil || len(r.Notes) != 1 || !strings.HasSuffix(r.Notes[0], " on another") {
-		t.Errorf("the same command on another machine: notes %q, error %v", r.Notes, err)
+		t.Errorf("merge from another machine: notes %q, error %v; want one note with that machine's name", r.Notes, err)
 	}
 }
 
@@ -150,7 +153,7 @@ func TestWriteFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.writeFiles(dir); err == nil {
-		t.Error("a page without the marks was written to")
+		t.Error("writeFiles accepted a page without section markers")
 	}
 	if err := os.WriteFile(page, []byte("before\n"+compareSection.Begin()+"WAS\n"+compareSection.End()+"after\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -160,7 +163,7 @@ func TestWriteFiles(t *testing.T) {
 	}
 	text, _ := os.ReadFile(page)
 	if s := string(text); !strings.HasPrefix(s, "before\n"+compareSection.Begin()+"\n| | | Lateral") || !strings.HasSuffix(s, compareSection.End()+"after\n") || strings.Contains(s, "WAS") {
-		t.Error(s)
+		t.Errorf("page = %q, want only the marked section replaced", s)
 	}
 	for _, name := range []string{"docs/benchmarks/join.svg", "benchmarks/results/compare.txt", "benchmarks/results/compare.json"} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
@@ -169,11 +172,11 @@ func TestWriteFiles(t *testing.T) {
 	}
 }
 
-func TestMissing(t *testing.T) {
+func TestMissingProgramsAreReported(t *testing.T) {
 	err := missing(engines, func(string) (string, error) { return "", errors.New("no") })
 	for _, want := range []string{"java", "javac", "mvn", "redis-server"} {
 		if err == nil || !strings.Contains(err.Error(), want+" is not in PATH") {
-			t.Errorf("%s: %v", want, err)
+			t.Errorf("%s is not reported as missing in %v", want, err)
 		}
 	}
 	if err := missing([]*engine{engineOf("lateral")}, func(string) (string, error) { return "", errors.New("no") }); err != nil {

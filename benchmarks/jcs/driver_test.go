@@ -15,8 +15,9 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// asked runs a driver in this process and returns a function that asks it.
-func asked(t *testing.T, args ...string) func(question string) string {
+// startTestDriver runs a driver in this process. The returned function sends the driver a request and
+// returns its reply.
+func startTestDriver(t *testing.T, args ...string) func(question string) string {
 	qr, qw := io.Pipe()
 	ar, aw := io.Pipe()
 	done := make(chan error, 1)
@@ -29,7 +30,7 @@ func asked(t *testing.T, args ...string) func(question string) string {
 	t.Cleanup(func() {
 		qw.Close()
 		if err := <-done; err != nil {
-			t.Errorf("%v: %v", args, err)
+			t.Errorf("driver %v failed: %v", args, err)
 		}
 	})
 	next := func() string {
@@ -39,7 +40,7 @@ func asked(t *testing.T, args ...string) func(question string) string {
 		return out.Text()
 	}
 	if got := next(); got != "ready" {
-		t.Fatalf("%v: %q", args, got)
+		t.Fatalf("first line of driver %v = %q, want ready", args, got)
 	}
 	return func(question string) string {
 		fmt.Fprintln(qw, question)
@@ -47,8 +48,8 @@ func asked(t *testing.T, args ...string) func(question string) string {
 	}
 }
 
-// The questions do what protocol.go says, between two nodes over loopback.
-func TestQuestions(t *testing.T) {
+// The drivers of two nodes on loopback answer requests as protocol.go specifies.
+func TestDriverProtocol(t *testing.T) {
 	ports, err := harness.FreePorts(2)
 	if err != nil {
 		t.Fatal(err)
@@ -59,8 +60,8 @@ func TestQuestions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b := asked(t, "lateral", "b", dirs[1])
-	a := asked(t, "lateral", "a", dirs[0])
+	b := startTestDriver(t, "lateral", "b", dirs[1])
+	a := startTestDriver(t, "lateral", "a", dirs[0])
 	for _, step := range []struct {
 		ask      func(string) string
 		question string
@@ -68,10 +69,10 @@ func TestQuestions(t *testing.T) {
 	}{
 		{a, "seed 0 0 1", "ok"},
 		{b, "reset two", "ok"},
-		{b, "arrived 1 20 200000", "0 [0-9]{1,11}"}, // gives up when it is quiet, long before 200 s
+		{b, "arrived 1 20 200000", "0 [0-9]{1,11}"}, // returns when nothing more arrives, long before 200 s
 		{b, "reset one", "ok"},
 		{a, "burst one 250 100 20", "[0-9]+"},
-		{b, "arrived 250 20000 20000", "(2[5-9]|[3-9][0-9])[0-9] [0-9]+"}, // the first sync may bring some again
+		{b, "arrived 250 20000 20000", "(2[5-9]|[3-9][0-9])[0-9] [0-9]+"}, // the initial sync may deliver some updates twice
 		{b, "settle one 1 100 20000 20000 0 250", "100 100 [0-9]+"},
 		{b, "settle two 1 100 1 1 0 250", "0 100 [0-9]+"},
 		{b, "settle one 1 100 1 1 0 251", "99 100 [0-9]+"}, // as if the last put had been lost
@@ -95,12 +96,12 @@ func TestQuestions(t *testing.T) {
 	}
 }
 
-// JCS 1.3 is not told what it does not know.
+// Every configuration sets TcpListenerHost, except for JCS 1.3, which lacks that attribute.
 func TestListenerIsBound(t *testing.T) {
 	for _, e := range append(enginesOf([]string{"lateral"}), generations...) {
 		text := e.setup(full, 1, 2).String()
 		if strings.Contains(text, "TcpListenerHost") == (e.short == "jcs13") {
-			t.Errorf("%s:\n%s", e.name, text)
+			t.Errorf("%s: want TcpListenerHost in all versions except JCS 1.3, got:\n%s", e.name, text)
 		}
 	}
 }

@@ -20,7 +20,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// With lab.Child the test binary is the program, which starts itself again and again.
+// TestMain runs the benchmark program instead of the tests if lab.Child is set. The benchmark starts
+// its child processes from its own executable.
 func TestMain(m *testing.M) {
 	if os.Getenv(lab.Child) != "" {
 		main()
@@ -29,7 +30,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// smoke is the whole scenario compare with tiny counts; what it could not do fails.
+// smoke runs the compare scenario with tiny counts. It fails the test if the report has notes about
+// problems.
 func smoke(t *testing.T, args ...string) report {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), harness.Self, append([]string{"compare", "-smoke", "-json"}, args...)...)
@@ -38,19 +40,20 @@ func smoke(t *testing.T, args ...string) report {
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%v\n%s", err, errs.String())
+		t.Fatalf("compare -smoke failed: %v\n%s", err, errs.String())
 	}
 	var r report
 	if err := json.Unmarshal(out, &r); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}
 	if len(r.Notes) > 0 {
-		t.Errorf("%s\n%s", strings.Join(r.Notes, "\n"), errs.String())
+		t.Errorf("report has notes, want none: %s\n%s", strings.Join(r.Notes, "\n"), errs.String())
 	}
 	return r
 }
 
-// wants looks at figures that do not depend on the machine.
+// wants checks engine e's machine-independent figures against want, and checks that its main timings
+// were measured.
 func (r *report) wants(t *testing.T, e string, want map[string]float64) {
 	t.Helper()
 	for id, v := range want {
@@ -60,14 +63,14 @@ func (r *report) wants(t *testing.T, e string, want map[string]float64) {
 	}
 	for _, id := range []string{"put1-100", "all8-1024", "get1", "fresh50"} {
 		if got := harness.Median(r.Figures[id][e]); !finite(got) || got <= 0 {
-			t.Errorf("%s of %s is %v", id, e, got)
+			t.Errorf("%s of %s = %v, want a finite positive number", id, e, got)
 		}
 	}
 }
 
 var nothingLost = map[string]float64{"lost1-100": 0, "lost8-100": 0, "lost8-1024": 0, "unseen": 0, "unready": 0}
 
-// The harness runs, all parts of it, with what is driven from Go.
+// Every part of the benchmark runs for the systems that have a Go driver.
 func TestSmoke(t *testing.T) {
 	lab.Long(t)
 	if _, err := exec.LookPath("redis-server"); err != nil {
@@ -84,18 +87,18 @@ func TestSmoke(t *testing.T) {
 			t.Errorf("%s never healed", e)
 		}
 		if got := harness.Median(r.Figures["splitlongest"][e]); !finite(got) || got <= 0 {
-			t.Errorf("splitlongest of %s is %v", e, got)
+			t.Errorf("splitlongest of %s = %v, want a finite positive number", e, got)
 		}
 	}
 	r.wants(t, "lateral", map[string]float64{"acklost": 0, "lacks": 0})
 	r.wants(t, "lateral-strict", map[string]float64{"stale": 0})
-	// While B is cut off from the server its reads and writes fail; Lateral's do not.
+	// While B is partitioned, its reads and writes fail with Redis but succeed with Lateral.
 	r.wants(t, "redis", map[string]float64{"splitserved": 0})
 	r.wants(t, "lateral", map[string]float64{"splitserved": 1, "spliterrors": 0})
 }
 
-// … and with Java: one of each library that nothing else here runs, or in an
-// exhaustive run every system and part.
+// The benchmark runs with the Java driver. By default this covers one Hazelcast and one Infinispan
+// setup, which no other test runs. An exhaustive run covers every Java system and every part.
 func TestSmokeJava(t *testing.T) {
 	lab.Long(t) // mvn fetches 60 MB, and JVMs take half a minute of CPU
 	for _, tool := range []string{"java", "javac", "mvn"} {
@@ -113,8 +116,8 @@ func TestSmokeJava(t *testing.T) {
 	}
 }
 
-// The two drivers and the list in protocol.go know the same questions.
-func TestTwins(t *testing.T) {
+// The Go and Java drivers implement exactly the requests that protocol.go lists.
+func TestDriversImplementTheSameRequests(t *testing.T) {
 	find := func(path, pattern string) []string {
 		text, err := os.ReadFile(path)
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// A row says which rounds lost what, and how often a get was answered.
+// A table row shows the median and range of each figure, and in how many rounds the get was a hit.
 func TestMixedRow(t *testing.T) {
 	cells := pairing{generation: jcs2, name: "Java → Lateral"}.cells(harness.Samples{"rate": {100, 0, 300}, "lost": {0, 7, 0}, "cpuA": {1, 2, 3},
 		"cpuB": {5, 5, 5}, "fresh50": {100, 200, 300}, "fresh99": {20, never, never}, "miss": {0.5, 0.6, 0.7}, "hit": {1, 0, 1}})
@@ -23,27 +23,28 @@ func TestMixedRow(t *testing.T) {
 	}
 }
 
-// Only the memory of a Java node that reads has the hook.
+// Each JCS version has a memory cache class that counts arrivals. The default setup and Lateral do not
+// use one.
 func TestCountingMemory(t *testing.T) {
 	for e, want := range map[*engine]string{engineOf("jcs13"): "Counting13", jcs2: "Counting2", engineOf("jcs3"): "Counting3"} {
 		_, err := os.Stat(filepath.Join("java", "src", "peers", want+".java"))
 		if lines := e.counting(); err != nil || !strings.HasSuffix(lines[0], "=peers."+want) || strings.Contains(e.setup(full, 1, 2).String(), want) {
-			t.Errorf("%s: %q, %v", e.name, lines, err)
+			t.Errorf("%s: counting() = %q, source file error %v; want class %s, outside the default setup", e.name, lines, err, want)
 		}
 	}
 	if lines := engineOf("lateral").counting(); lines != nil {
-		t.Errorf("Lateral: %q", lines)
+		t.Errorf("counting() for Lateral = %q, want nil", lines)
 	}
 }
 
 // A note on lost updates quotes the cause, not what JCS says at every start.
-func TestTrouble(t *testing.T) {
+func TestLostUpdatesNoteQuotesTheCause(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	text := "SEVERE: Could not create sender\nINFO: fine\nSEVERE: Disabling lateral cache\nException in thread \"x\"\n"
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := trouble(path); got != "SEVERE: Disabling lateral cache" {
-		t.Errorf("got %q", got)
+		t.Errorf("trouble() = %q, want the line about disabling the lateral cache", got)
 	}
 }

@@ -19,28 +19,28 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// counts is what a cluster of some size costs each node, in numbers that do
-// not depend on the machine: time is virtual, the network is in memory and takes none.
+// counts holds the cost per node of a cluster of a given size. The cluster runs in virtual time on an
+// in-memory network without latency, so the costs do not depend on the machine.
 type counts struct {
 	nodes        int
 	formed       time.Duration
-	made         float64 // links that came up while it formed, of those that are kept
-	told         float64 // bytes that a node had read until it was at rest
-	frames       float64 // that a node reads in a second at rest
+	made         float64 // links opened while the cluster formed, divided by links kept
+	told         float64 // bytes that a node read until the cluster was idle
+	frames       float64 // frames that an idle node reads per second
 	bytes        float64
-	made0        float64 // bytes that it allocates in a second at rest
-	goroutines   float64 // of a node
-	memory       float64 // of a node: heap and stacks
-	allocs       float64 // of one put, in all nodes, for each peer
+	made0        float64 // bytes that an idle node allocates per second
+	goroutines   float64 // per node
+	memory       float64 // heap and stack bytes per node
+	allocs       float64 // allocations of one put across all nodes, per peer
 	joined       time.Duration
-	healed, took time.Duration // after half of the nodes were cut off; took is the time of the machine
+	healed, took time.Duration // recovery time after a partition; real duration of the whole run
 }
 
-// watched is how long a cluster may settle, and then is watched.
+// watched is both the time that a cluster gets to settle and the length of the idle measurement.
 const watched = 5 * time.Second
 
 func count(t *testing.T, mode string, nodes int, faults bool) (r counts) {
-	began := time.Now() // outside the bubble, so it is the time of the machine
+	began := time.Now() // real time, because this is outside the synctest bubble
 	synctest.Test(t, func(t *testing.T) {
 		c := inMemory(mode)
 		defer c.close()
@@ -68,7 +68,7 @@ func count(t *testing.T, mode string, nodes int, faults bool) (r counts) {
 		r.frames, r.bytes, r.made0 = (f1-f0)/per, (b1-b0)/per, float64(b.TotalAlloc-a.TotalAlloc)/per
 		r.allocs = c.putAllocs(t) / (each - 1)
 		if st := c.nodes[0].Mesh(); !st.Complete || st.Present != nodes*(nodes-1)/2 {
-			t.Errorf("%d of %d links are there by the first node's word", st.Present, st.Expected)
+			t.Errorf("first node reports %d of %d links, want a complete mesh", st.Present, st.Expected)
 		}
 		if faults {
 			r.joined, r.healed = c.faults(ctx, t)
@@ -78,7 +78,8 @@ func count(t *testing.T, mode string, nodes int, faults bool) (r counts) {
 	return r
 }
 
-// faults has one more node join, then cuts half of the nodes off for 20 s.
+// faults adds a node, and then partitions the cluster into halves for 20 s. It returns how long the
+// mesh took to become complete after each event.
 func (c *cluster) faults(ctx context.Context, t *testing.T) (joined, healed time.Duration) {
 	began := time.Now()
 	if err := c.start(); err != nil {
@@ -97,7 +98,7 @@ func (c *cluster) faults(ctx context.Context, t *testing.T) (joined, healed time
 	}
 	time.Sleep(20 * time.Second)
 	if c.nodes[0].Mesh().Complete {
-		t.Error("nobody misses the other half")
+		t.Error("mesh is reported as complete during the partition")
 	}
 	c.net.HealAll()
 	healed, err = c.linked(ctx, time.Now())
@@ -107,7 +108,7 @@ func (c *cluster) faults(ctx context.Context, t *testing.T) (joined, healed time
 	return joined, healed
 }
 
-// putAllocs is how much is allocated by all until a put is everywhere.
+// putAllocs returns the average number of allocations, across all nodes, to replicate one put.
 func (c *cluster) putAllocs(t *testing.T) float64 {
 	const puts = 20
 	synctest.Wait()
@@ -125,9 +126,9 @@ func (c *cluster) putAllocs(t *testing.T) float64 {
 
 var clusters = flag.String("clusters", "", `print the counts of these clusters, such as "invalidate 300"; "faultless" omits the faults`)
 
-// Nothing that a node has or does grows worse than the number of its peers. The
-// increase from 50 to 100 nodes is compared with that from 10 to 50: what is
-// proportional to peers has the same for each, what is to pairs 2.5 times as much.
+// A node's costs grow at most linearly with the number of peers. The test compares the cost per added
+// peer from 50 to 100 nodes with that from 10 to 50 nodes. The ratio is 1 for a linear cost and 2.5
+// for a quadratic cost.
 func TestScale(t *testing.T) {
 	if *clusters != "" {
 		printCounts(t, strings.Fields(*clusters))

@@ -20,12 +20,12 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// sizes are members. A string has 40 bytes for each.
+// sizes are the two key sizes to measure, in members. A string gets 40 bytes per member.
 var sizes = [2]int{200, 10_000}
 
 type cost struct{ link, disk int }
 
-// A trial is a case in one form.
+// A trial measures one write case, either by itself or inside MULTI.
 type trial struct {
 	writeCase
 	multi           bool
@@ -82,9 +82,9 @@ func traffic(c *cluster.Cluster) int {
 	return int(c.Net.Traffic(cluster.Addr(1), cluster.Addr(2)).Bytes + c.Net.Traffic(cluster.Addr(2), cluster.Addr(1)).Bytes)
 }
 
-// syncedLog waits for the newest log of a host.
+// syncedLog waits for pending log writes, and returns the path and size of the host's newest log file.
 func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
-	time.Sleep(637 * time.Millisecond) // for a block and the one that seals it, and out of step with heartbeats
+	time.Sleep(637 * time.Millisecond) // long enough for a block and its sealing block, and out of step with heartbeats
 	for path, bytes := range c.Disks[host].Files() {
 		kept := strings.Contains(path, "/flushed/") // a link to the log before a flush
 		if strings.HasSuffix(path, ".log") && !kept && path > name {
@@ -94,7 +94,8 @@ func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
 	return name, size
 }
 
-// measureLateral takes the least of some runs, since a heartbeat or a snapshot may fall into one.
+// measureLateral returns the lowest cost of four runs, because a heartbeat or a snapshot can inflate a
+// single run.
 func (x *trial) measureLateral(c *cluster.Cluster, conn *respconn.Conn, primary, size int) cost {
 	least := cost{math.MaxInt32, math.MaxInt32}
 	for range 4 {
@@ -110,16 +111,17 @@ func (x *trial) measureLateral(c *cluster.Cluster, conn *respconn.Conn, primary,
 	return least
 }
 
-// outgrows allows for longer numbers, and for another encoding of what grows in both.
+// outgrows reports whether own is clearly larger than other. The margin allows for longer numbers and
+// for differences in encoding.
 func outgrows(own, other int) bool { return own > 4*other+128 }
 
-// TestBytesOfWrites counts what each write command costs on the link and on disk, at two sizes of its key, alone and
-// in a transaction. It fails if a cost grows faster than that of Valkey 9 with a replica and appendonly, unless the
-// command computes a new large value.
+// TestBytesOfWrites counts the network and disk bytes of each write command, at two key sizes, by
+// itself and in a transaction. It fails if a cost grows faster than in Valkey 9 with a replica and
+// appendonly, unless the command computes a new large value.
 //
-// Lateral is the two default hosts of package cluster, whose network and disks count exactly. Its link has both
-// directions with their encryption, and its client is on the host that is not the primary unless the reply is long.
-// Valkey's is the replication stream alone.
+// Lateral runs as the default two-host cluster of package cluster, whose simulated network and disks
+// count bytes exactly. Its network cost includes both directions and encryption, and its client uses
+// the replica unless the reply is long. Valkey's network cost includes only the replication stream.
 func TestBytesOfWrites(t *testing.T) {
 	lab.Long(t)
 	var trials []*trial
@@ -165,7 +167,8 @@ func (x *trial) report(t *testing.T) {
 	}
 }
 
-// TestBytesOfAReturn counts all that a host exchanges from its start until it is current, having missed one command.
+// A replica that missed one command catches up without a full sync: its traffic from startup until it
+// is in sync does not grow with the dataset.
 func TestBytesOfAReturn(t *testing.T) {
 	lab.Long(t)
 	for _, both := range []bool{false, true} {
@@ -175,7 +178,7 @@ func TestBytesOfAReturn(t *testing.T) {
 		}
 		fmt.Printf("a return beside 10 kB and 10 MB (the primary has restarted: %v): %d and %d bytes\n", both, bytes[0], bytes[1])
 		if bytes[1] > 2*bytes[0] {
-			t.Error("the host has fetched more than it has missed")
+			t.Errorf("catching up took %d bytes with 10 MB of data, want at most twice the %d bytes with 10 kB", bytes[1], bytes[0])
 		}
 	}
 }

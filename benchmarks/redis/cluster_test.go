@@ -19,7 +19,7 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-func TestWorstHostStandsBesideBestServer(t *testing.T) {
+func TestSlowestHostIsComparedWithFastestServer(t *testing.T) {
 	of := func(name string, rate, cpu float64) *series {
 		return &series{system: &system{product: product{name: name}}, rates: []float64{rate}, cpu: []float64{cpu}}
 	}
@@ -35,7 +35,7 @@ func TestWrongRepliesAreErrors(t *testing.T) {
 		c := &client{replies: respclient.NewReader(strings.NewReader(reply))}
 		c.expectValue(value(1))
 		if (c.err == nil) != right {
-			t.Errorf("%q: %v", reply, c.err)
+			t.Errorf("reply %q: error = %v, want accepted: %t", reply, c.err, right)
 		}
 	}
 }
@@ -52,11 +52,11 @@ func TestPublishReplacesOnlyTheTable(t *testing.T) {
 	}
 	text, _ := os.ReadFile(filepath.Join(root, pagePath))
 	if !regexp.MustCompile(`(?s)^head\n.*a <rate>.*a wait.*Conditions.*tail\n$`).Match(text) || bytes.Contains(text, []byte("OLD")) {
-		t.Errorf("the page:\n%s", text)
+		t.Errorf("want only the table replaced, got page:\n%s", text)
 	}
 	svg, _ := os.ReadFile(filepath.Join(root, "docs", plotLink))
 	if err := xml.Unmarshal(svg, new(struct{})); err != nil || !bytes.Contains(svg, []byte(behindColor)) {
-		t.Errorf("the plot: %v\n%s", err, svg)
+		t.Errorf("want valid SVG that uses behindColor, got error %v for:\n%s", err, svg)
 	}
 }
 
@@ -68,11 +68,11 @@ func TestSmallRun(t *testing.T) {
 	job := new(clusterJob)
 	execute(t, job, "-servers", server, "-rows", "get-16|bullmq|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
 	if len(job.results) != 6 {
-		t.Fatalf("%d rows", len(job.results))
+		t.Fatalf("got %d result rows, want 6", len(job.results))
 	}
 	for _, r := range job.results {
 		if r.failed || r.ratio <= 0 {
-			t.Errorf("%v", r.cells())
+			t.Errorf("row = %v, want a successful run with a positive ratio", r.cells())
 		}
 	}
 }

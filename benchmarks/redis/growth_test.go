@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// The commands that need a connection are checked by the benchmark itself, with COMMAND LIST.
-// A run asks the server for its commands, and fails for those that have no case.
+// withoutCase finds commands that have no growth case. The benchmark applies it to the server's
+// COMMAND LIST, so that a new command cannot go unmeasured.
 func TestCommandWithoutAGrowthCaseIsFound(t *testing.T) {
 	if missing := withoutCase([]string{"GET", "NEWCOMMAND", "ZADD"}); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
-		t.Errorf("without a case: %v", missing)
+		t.Errorf("commands without a case = %v, want [NEWCOMMAND]", missing)
 	}
 }
 

@@ -33,13 +33,14 @@ var largeRuns = []struct {
 
 const oneOfEachKind = `^(SET own long$|GET |MGET src|SADD|ZREM |SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`
 
-// TestLargeCommands holds each case of the scenario "large" to the manual.
+// TestLargeCommands checks each case of the "large" scenario against the manual's memory guarantees.
 func TestLargeCommands(t *testing.T) {
 	lab.Long(t)
 	execute(t, &largeCheck{t: t})
 }
 
-// A largeCheck is the job of TestLargeCommands. It starts no other server, since it compares with the manual.
+// A largeCheck is the harness job of TestLargeCommands. It starts only Lateral, because the expected
+// results come from the manual.
 type largeCheck struct {
 	bench
 	t *testing.T
@@ -93,7 +94,7 @@ func (r largeRun) check(t *testing.T, f *fullCache, c largeCase) {
 	}
 }
 
-func TestLargeOutcomesAreJudged(t *testing.T) {
+func TestLargeOutcomesAreChecked(t *testing.T) {
 	queue, cache, container := largeRun{"noeviction", 128, 1, ""}, largeRun{"volatile-lru", 128, 1, ""}, largeRun{"volatile-lru", 512, 1, "cgroup"}
 	full, noRoom := errors.New("OOM command not allowed"), wire.NoWorkingMemory(1)
 	for _, x := range []struct {

@@ -52,7 +52,7 @@ func TestNotificationsRun(t *testing.T) {
 	job := new(notificationsJob)
 	execute(t, job, "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
 	if len(job.ratios) != 2 || !(job.ratios[0] > 0 && job.ratios[1] > 0) {
-		t.Errorf("the ratios of Lateral and the server are %v", job.ratios)
+		t.Errorf("ratios of Lateral and the server = %v, want two positive numbers", job.ratios)
 	}
 }
 

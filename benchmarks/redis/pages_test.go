@@ -47,7 +47,7 @@ func TestPagesArePublished(t *testing.T) {
 	}
 	text, _ := os.ReadFile(filepath.Join(root, pagePath))
 	if !strings.Contains(string(text), "| 1.00 ms | 2.00 ms |\n|---|---|---|\n| near & far | 5.00 | 10.0 |\n\nConditions.") {
-		t.Errorf("the page:\n%s", text)
+		t.Errorf("published page lacks the table and its conditions:\n%s", text)
 	}
 	var image struct {
 		Line struct {
@@ -57,11 +57,12 @@ func TestPagesArePublished(t *testing.T) {
 	svg, _ := os.ReadFile(filepath.Join(root, "docs", pagesPlotLink))
 	err = xml.Unmarshal(svg, &image)
 	if middleToCorner := "205.0,147.5 360.0,45.0"; err != nil || image.Line.Points != middleToCorner {
-		t.Errorf("the plot: %v\n%s", err, svg)
+		t.Errorf("plot: error %v in\n%s\nwant a line through %s", err, svg, middleToCorner)
 	}
 }
 
-// runPages fails unless each of so many setups has a time on loopback, and one through the relays.
+// runPages runs the pages benchmark and checks the number of setups. Each setup must have two timings:
+// one on loopback and one through the relays.
 func runPages(t *testing.T, setups int, flags ...string) {
 	t.Helper()
 	job := new(pagesJob)
@@ -71,7 +72,7 @@ func runPages(t *testing.T, setups int, flags ...string) {
 	}
 	curves := cmp.Or(job.model, job.frontPage).curves
 	if len(curves) != setups || slices.ContainsFunc(curves, func(c curve) bool { return len(c.times) != 2 || slices.Min(c.times) <= 0 }) {
-		t.Errorf("%+v", curves)
+		t.Errorf("curves = %+v, want %d with two positive timings each", curves, setups)
 	}
 }
 

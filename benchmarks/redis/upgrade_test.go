@@ -17,7 +17,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestUpgradeOfFullHosts replaces the latest release on one host after the other, with the same settings.
+// A rolling upgrade from the latest release, with full hosts and unchanged settings, neither loses
+// keys nor lowers the dataset limit.
 func TestUpgradeOfFullHosts(t *testing.T) {
 	lab.Long(t)
 	execute(t, &upgradeCheck{largeCheck{t: t}})
@@ -60,25 +61,27 @@ func (j *upgradeCheck) upgrade(t *testing.T, run largeRun) {
 		check(f.launch(h))
 		check(f.await("the upgrade", func() bool { return f.operate(h, "ready") == nil && h.info("replication", "connected_slaves") == 1 }))
 	}
-	// The release may go on evicting for its collector while it is the primary, so the keys are counted with its evictions.
+	// While the old release is the primary, it may keep evicting to relieve its garbage collector.
+	// Compare the sum of stored and evicted keys.
 	f.c.close()
 	replace(f.hosts[1])
 	before := countKeys(f.hosts[1])
 	replace(f.hosts[0])
 	after := countKeys(f.hosts[1])
 	if before.held < f.written/2 || after.held+after.evicted != before.held+before.evicted || countKeys(f.hosts[0]).held != after.held {
-		t.Errorf("of %d keys the hosts had %+v, and have %+v and %+v", f.written, before, after, countKeys(f.hosts[0]))
+		t.Errorf("wrote %d keys; counts were %+v before the primary's upgrade, and %+v and %+v after it; want no loss and equal hosts", f.written, before, after, countKeys(f.hosts[0]))
 	}
 	for _, h := range f.hosts {
 		stats, err := f.command(h, []string{"stats", "--json", "--runtime-dir", h.runDir()}).Output()
 		check(err)
 		if !noOwnEvictions.Match(stats) || h.info("memory", "lateral_dataset_limit") < room {
-			t.Errorf("%s has evicted, or has less room than %d bytes: %s", h.name, room, stats)
+			t.Errorf("%s: want no evictions of its own and a dataset limit of at least %d bytes, got stats %s", h.name, room, stats)
 		}
 	}
 }
 
-// noOwnEvictions matches a cache.MemoryStatus, which does not count the evictions that another host has decided on.
+// noOwnEvictions matches the JSON of a cache.MemoryStatus with zero evictions. That counter excludes
+// evictions replicated from another host.
 var noOwnEvictions = regexp.MustCompile(`"evictions": *0,\s*"session_evictions"`)
 
 type keyCount struct{ held, evicted int }

@@ -33,7 +33,7 @@ func TestPercentile(t *testing.T) {
 		t.Errorf("p50 %v, p99 %v; want 50 and 99", p50, p99)
 	}
 	if got := Percentile(nil, 50); !math.IsInf(got, 1) {
-		t.Errorf("p50 of nothing is %v", got)
+		t.Errorf("p50 of no values = %v, want +Inf", got)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestSystemsTakeTurnsAfterTheWarmUp(t *testing.T) {
 		return Figures{"turn": turn}, nil
 	})
 	if got := fmt.Sprint(samples); err != nil || got != "[map[turn:[3 5]] map[turn:[4 6]]]" {
-		t.Errorf("samples %s, error %v", got, err)
+		t.Errorf("Interleave = %s, %v; want turns [3 5] and [4 6]", got, err)
 	}
 }
 
@@ -89,6 +89,6 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(s.dir); err == nil || !s.process.HasEnded() {
-		t.Errorf("the directory: %v; the process has ended: %t", err, s.process.HasEnded())
+		t.Errorf("after the run, Stat of its directory = %v and process exited = %t; want the directory removed and the process stopped", err, s.process.HasEnded())
 	}
 }
