@@ -12,8 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// TestCalls: all calls over HTTP are timed, whatever their result; other operations than get
-// and put are not.
+// Every get and put over HTTP is timed, even if it fails. Other operations are not timed.
 func TestCalls(t *testing.T) {
 	c := NewCalls()
 	do := c.Do("http", func(_ context.Context, c cache.Command) (cache.Reply, error) {
@@ -24,7 +23,7 @@ func TestCalls(t *testing.T) {
 	})
 	for _, op := range []cache.Op{cache.Get, cache.Put, cache.PutIfAbsent, cache.Update, cache.Remove, cache.Take} {
 		if rep, err := do(t.Context(), cache.Command{Op: op, Region: "User"}); (err != nil) != (op == cache.Update) || rep.Found == (op == cache.Update) {
-			t.Errorf("%s: %v, %v", op, rep, err)
+			t.Errorf("%s = %v, %v; want the wrapped function's result", op, rep, err)
 		}
 	}
 	got := gather(t, c)
@@ -34,13 +33,12 @@ func TestCalls(t *testing.T) {
 		}
 	}
 	if len(got) != 2 {
-		t.Errorf("%d histograms, want those of what was called: %v", len(got), got)
+		t.Errorf("got %d histograms, want one for get and one for put: %v", len(got), got)
 	}
 }
 
-// TestCallsBounded: regions of the ccf have their own histograms whatever clients name first,
-// then some that clients named; a region that does not exist has none, and the total is still
-// right.
+// The number of histograms is bounded. Configured regions always get their own, and regions that
+// clients create get theirs up to a limit. Calls for further or nonexistent regions count as "other".
 func TestCallsBounded(t *testing.T) {
 	c := NewCalls("User", "SessionCache")
 	do := c.Do("http", func(_ context.Context, c cache.Command) (cache.Reply, error) {
@@ -68,12 +66,12 @@ func TestCallsBounded(t *testing.T) {
 			t.Errorf("%s: %d timed, want %d", labels, n, want)
 		}
 	}
-	if n, most := len(got), 2*(maxTimed+3); n > most { // User of http, SessionCache and other of resp in addition
+	if n, most := len(got), 2*(maxTimed+3); n > most { // the extra 3 are User for http, and SessionCache and other for resp
 		t.Errorf("%d histograms, want %d at most", n, most)
 	}
 }
 
-// TestSample: one in sampleOne calls is timed, without allocation.
+// One in sampleOne calls is timed, without allocation.
 func TestSample(t *testing.T) {
 	c := NewCalls()
 	f := c.Front("resp", "User")
@@ -83,14 +81,14 @@ func TestSample(t *testing.T) {
 	}
 	count := gather(t, c)[`lateral_get_duration_seconds{front="resp",region="User"}`].GetHistogram().GetSampleCount()
 	if count < n/sampleOne/2 || count > n/sampleOne*2 {
-		t.Errorf("%d of %d are timed", count, n)
+		t.Errorf("%d of %d calls were timed, want about one in %d", count, n, sampleOne)
 	}
 	if a := testing.AllocsPerRun(1000, func() { f.Get.End(f.Get.Sample()); f.Get.End(time.Now()) }); a != 0 {
-		t.Errorf("%v allocations", a)
+		t.Errorf("Sample and End made %v allocations, want 0", a)
 	}
 	do := func(context.Context, cache.Command) (cache.Reply, error) { return cache.Reply{}, nil }
 	if a := testing.AllocsPerRun(1000, func() { f.Sampled(t.Context(), cache.Command{Op: cache.Put}, do) }); a != 0 {
-		t.Errorf("%v allocations", a)
+		t.Errorf("Sampled made %v allocations, want 0", a)
 	}
 }
 

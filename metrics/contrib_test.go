@@ -45,7 +45,7 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-// TestNamesExist: every metric and label that is used outside the program exists.
+// Every metric and label in the alert rules, the Grafana dashboard and the metrics reference exists.
 func TestNamesExist(t *testing.T) {
 	names, labels := map[string]bool{}, map[string]bool{"instance": true, "job": true, "le": true, "alertname": true, "alertstate": true}
 	for _, f := range Families() {
@@ -61,44 +61,45 @@ func TestNamesExist(t *testing.T) {
 		text := read(t, path)
 		for _, name := range regexp.MustCompile(`\blateral_[a-z_]+\b`).FindAllString(text, -1) {
 			if !names[name] {
-				t.Errorf("%s: there is no %s", path, name)
+				t.Errorf("%s uses the unknown metric %s", path, name)
 			}
 		}
 		for _, m := range regexp.MustCompile(`[{,](\w+)=~?\\?"`).FindAllStringSubmatch(text, -1) {
 			if !labels[m[1]] {
-				t.Errorf("%s: there is no label %s", path, m[1])
+				t.Errorf("%s uses the unknown label %s", path, m[1])
 			}
 		}
 	}
 }
 
-// alarmNames are those of the rules with an expression of their own. Package health tests the derived ones.
-func alarmNames(t *testing.T) (names []string) {
+// alertNames returns the alerts that have their own PromQL expression. Package health tests the
+// derived alerts.
+func alertNames(t *testing.T) (names []string) {
 	for _, c := range health.Conditions {
 		if c.Alert.Name != "" {
 			names = append(names, c.Alert.Name)
 		}
 	}
 	if len(names) < 10 {
-		t.Fatalf("only %d alarms", len(names))
+		t.Fatalf("found %d alerts, want at least 10", len(names))
 	}
 	return names
 }
 
-// TestAlarms: Prometheus evaluates the rules on given series; each one fires.
+// The alert rules are valid and pass their promtool tests, which must mention every alert.
 func TestAlarms(t *testing.T) {
 	lab.Long(t)
 	text := read(t, alarmsTest)
-	for _, name := range alarmNames(t) {
+	for _, name := range alertNames(t) {
 		if !strings.Contains(text, name+`"`) && !strings.Contains(text, "alertname: "+name+"\n") {
-			t.Errorf("%s is not tried", name)
+			t.Errorf("alert %s has no case in alerts_test.yml", name)
 		}
 	}
 	promtool(t, "check", "rules", alarms)
 	promtool(t, "test", "rules", alarmsTest)
 }
 
-// TestDashboard: every panel has a query that is valid in Prometheus, for the selected source.
+// The Grafana panels do not overlap, use the selected data source, and have valid PromQL queries.
 func TestDashboard(t *testing.T) {
 	var d struct {
 		Panels []struct {
@@ -120,14 +121,14 @@ func TestDashboard(t *testing.T) {
 	taken, ids := map[[2]int]string{}, []int{}
 	for _, p := range d.Panels {
 		if slices.Contains(ids, p.ID) {
-			t.Errorf("%s: a second panel %d", p.Title, p.ID)
+			t.Errorf("panel %s has the duplicate ID %d", p.Title, p.ID)
 		}
 		ids = append(ids, p.ID)
 		for x := range p.GridPos.W {
 			for y := range p.GridPos.H {
 				at := [2]int{p.GridPos.X + x, p.GridPos.Y + y}
 				if taken[at] != "" || at[0] >= 24 {
-					t.Errorf("%s lies upon %s, or beyond the edge", p.Title, taken[at])
+					t.Errorf("panel %s overlaps %q or extends beyond the grid", p.Title, taken[at])
 				}
 				taken[at] = p.Title
 			}
@@ -136,7 +137,7 @@ func TestDashboard(t *testing.T) {
 			continue
 		}
 		if p.Datasource.UID != "${datasource}" || p.Description == "" || p.FieldConfig.Defaults.Unit == "" || len(p.Targets) == 0 {
-			t.Errorf("%s: no source, description, unit or question", p.Title)
+			t.Errorf("panel %s lacks its data source, description, unit or query", p.Title)
 		}
 		for _, q := range p.Targets {
 			fmt.Fprintf(&rules, "  - record: panel:%d:%s\n    expr: %q\n", p.ID, q.RefID, replace.Replace(q.Expr))

@@ -10,12 +10,12 @@ import (
 
 const manual = "../docs/reference/metrics.md"
 
-// TestManual: docs/reference/metrics.md states the limits on labels.
+// docs/reference/metrics.md states the limits on labels.
 func TestManual(t *testing.T) {
 	text := read(t, manual)
 	for _, most := range []int{maxRegions, maxPeers, maxEndpoints} {
 		if !strings.Contains(text, fmt.Sprint(most)) {
-			t.Errorf("%s does not say the limit %d", manual, most)
+			t.Errorf("%s does not mention the limit %d", manual, most)
 		}
 	}
 }

@@ -27,19 +27,19 @@ import (
 
 const scrapeEvery = 30 * time.Second
 
-// A watch is three nodes that are scraped, in virtual time.
+// A watch runs nodes in virtual time, and records their scraped metrics and the expected alerts.
 type watch struct {
 	t          *testing.T
 	net        *memnet.Net
 	nodes      []*lateral.Node
 	collectors []*Collector
 	disks      map[byte]*memfs.Disk // by host
-	gone       map[int]bool         // by position: its process has ended
-	observes   bool                 // it cannot be written to
+	gone       map[int]bool         // indexes of the nodes that have stopped
+	observes   bool                 // pass sends no background traffic
 	each       func()               // called between two scrapes
 	scrapes    int
 	series     map[string][]string
-	expect     []any // the expected results of Prometheus
+	expect     []any // promtool test cases, one for each call to alarms
 }
 
 func addr(host int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(host)}) }
@@ -65,7 +65,8 @@ func (w *watch) add(n *lateral.Node) {
 	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
 }
 
-// pass lets time pass while sessions are written and everything is scraped.
+// pass advances time by d. In each scrape interval, it sends traffic to the nodes and records their
+// metrics.
 func (w *watch) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		for i, n := range w.nodes {
@@ -73,7 +74,7 @@ func (w *watch) pass(d time.Duration) {
 				continue
 			}
 			for _, c := range []cache.Command{{Op: cache.Put, Region: "SessionCache"}, {Op: cache.Update, Region: "User"}, {Op: cache.Get, Region: "User"}} {
-				if c.Region == "SessionCache" && n.Ready() != nil { // an unready node holds its replicated regions back
+				if c.Region == "SessionCache" && n.Ready() != nil { // a node does not serve replicated regions until it is ready
 					continue
 				}
 				c.Key, c.Value.Bytes = fmt.Sprint("k", i, w.scrapes%10), "v"
@@ -87,7 +88,7 @@ func (w *watch) pass(d time.Duration) {
 		}
 		time.Sleep(scrapeEvery)
 		for i, c := range w.collectors {
-			if w.gone[i] { // the series that Prometheus adds for a scrape that fails or succeeds
+			if w.gone[i] { // imitate the "up" series that Prometheus adds to each scrape
 				w.note(`up{job="lateral"}`, i, "0")
 				continue
 			}
@@ -120,22 +121,22 @@ func (w *watch) note(name string, instance int, value string) {
 	w.series[name] = append(w.series[name], value)
 }
 
-// alarms says which alerts are to fire now, on any node.
+// alarms records exactly which alerts must be firing, across all nodes, at the latest scrape.
 func (w *watch) alarms(names ...string) {
 	samples := []any{}
 	for _, n := range names {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", n), "value": 1})
 	}
 	firing := `ALERTS{alertstate="firing"}`
-	if len(names) > 0 && !slices.Contains(names, "LateralUnhealthy") { // it accompanies most others, after a delay of its own
+	if len(names) > 0 && !slices.Contains(names, "LateralUnhealthy") { // LateralUnhealthy accompanies most other alerts, with its own delay
 		firing = `ALERTS{alertstate="firing",alertname!="LateralUnhealthy"}`
 	}
 	w.expect = append(w.expect, map[string]any{"expr": "group by (alertname) (" + firing + ")",
 		"eval_time": ((time.Duration(w.scrapes) - 1) * scrapeEvery).String(), "exp_samples": samples})
 }
 
-// judge evaluates the alerts on the scraped series in Prometheus.
-func (w *watch) judge(t *testing.T) {
+// checkAlerts runs promtool on the recorded series and expectations.
+func (w *watch) checkAlerts(t *testing.T) {
 	rules, err := filepath.Abs(alarms)
 	if err != nil {
 		t.Fatal(err)
@@ -159,8 +160,8 @@ func (w *watch) judge(t *testing.T) {
 	promtool(t, "test", "rules", path)
 }
 
-// TestAlarmsOnFaults scrapes real nodes while faults are injected, and checks in Prometheus
-// which alerts fire, and that they end.
+// Network faults, stopped nodes and clock skew raise the expected Prometheus alerts on real nodes with
+// the stock configuration.
 func TestAlarmsOnFaults(t *testing.T) {
 	lab.Long(t)
 	for name, story := range map[string]struct {
@@ -227,7 +228,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 					n.Close()
 				}
 			})
-			w.judge(t)
+			w.checkAlerts(t)
 		})
 	}
 }

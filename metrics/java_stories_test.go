@@ -28,7 +28,7 @@ type javaNode struct {
 
 const javaPort = 1110
 
-// java starts one and connects it to the Lateral node on another host.
+// java starts a javaNode on host, and connects it to the Lateral node on the host other.
 func (w *watch) java(host, other byte) *javaNode {
 	w.t.Helper()
 	h := w.net.Host(addr(int(host)))
@@ -89,8 +89,8 @@ func (j *javaNode) put(key, value string) {
 	}
 }
 
-// javaUntold: a tag is removed while a Java node is connected, which JCS cannot express;
-// afterwards nothing more happens.
+// javaUntold removes a tag while a Java node is connected. JCS has no message for that, so an alert
+// must fire and later resolve.
 func javaUntold(w *watch, _ string) {
 	w.start(1)
 	j := w.java(9, 1)
@@ -108,8 +108,8 @@ func javaUntold(w *watch, _ string) {
 	w.alarms()
 }
 
-// javaDisagree: two Java nodes write different values to some keys at the same time, which an
-// observer notices; then one of them writes all of them again, and they agree.
+// javaDisagree has two Java nodes write different values to the same keys at once. The observer's
+// alert must fire, and must resolve when one node rewrites the keys.
 func javaDisagree(w *watch, _ string) {
 	w.observes = true
 	w.start(1, ".ListenOnly=true")

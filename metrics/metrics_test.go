@@ -20,7 +20,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden list of names")
 
-// TestLint: Prometheus' own linter accepts names, units and help texts.
+// Prometheus' own linter accepts names, units and help texts.
 func TestLint(t *testing.T) {
 	for _, c := range []prometheus.Collector{collector(full), called()} {
 		problems, err := testutil.CollectAndLint(c)
@@ -33,7 +33,7 @@ func TestLint(t *testing.T) {
 	}
 }
 
-// TestNames: names, kinds and labels stay the same, as they are an interface.
+// Metric names, kinds and labels are a public interface, and must match the golden file.
 func TestNames(t *testing.T) {
 	var b strings.Builder
 	for _, f := range Families() {
@@ -50,12 +50,12 @@ func TestNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b.String() != string(want) {
-		t.Errorf("names have changed, on which people's alarms may rest; if that is meant: go test ./metrics -update, and a line in the changelog\ngot\n%s", b.String())
+		t.Errorf("metric names changed, which can break users' alerts; if intended, run go test ./metrics -update and add a changelog entry\ngot\n%s", b.String())
 	}
 }
 
-// TestAllThere: a scrape has every listed metric, and no other.
-func TestAllThere(t *testing.T) {
+// A scrape contains exactly the Lateral metrics that Families lists, plus the Go and process metrics.
+func TestScrapeMatchesFamilies(t *testing.T) {
 	text := scrape(collector(full), called(), Resp{fullResp}, Log{func() uint64 { return 1 }})
 	for _, f := range Families() {
 		if !strings.Contains(text, "# TYPE "+f.Name+" "+string(f.Kind)+"\n") || !regexp.MustCompile(`(?m)^`+f.Name).MatchString(text) {
@@ -74,7 +74,7 @@ func TestAllThere(t *testing.T) {
 	}
 }
 
-// TestValues checks some values of a status.
+// Metrics report the values of a Status in the right units, and are omitted where they do not apply.
 func TestValues(t *testing.T) {
 	got := gather(t, collector(full))
 	for name, want := range map[string]float64{
@@ -132,17 +132,17 @@ func TestValues(t *testing.T) {
 	for _, name := range []string{`lateral_region_staleness_seconds{region="SessionCache"}`, `lateral_region_lease_seconds{region="SessionCache"}`,
 		`lateral_region_max_elements{region="SessionCache"}`, `lateral_link_behind_seconds{endpoint="LTCP",peer="192.0.2.9:1110"}`} {
 		if got[name] != nil {
-			t.Errorf("%s has a value, where there is nothing to say", name)
+			t.Errorf("%s is exported, want it omitted because it does not apply", name)
 		}
 	}
 	h := got[`lateral_link_propagation_seconds{endpoint="LTCP",peer="oxgw02/groupware"}`].GetHistogram()
 	if h.GetSampleCount() != 4 || h.GetSampleSum() != 8 || h.Bucket[1].GetUpperBound() != 256e-6 || h.Bucket[1].GetCumulativeCount() != 3 {
-		t.Errorf("propagation: %v", h)
+		t.Errorf("propagation histogram = %v, want count 4, sum 8 and 3 samples up to 256 µs", h)
 	}
 }
 
-// TestBounded: for any number of regions, peers and endpoints the number of series is limited,
-// and totals are still right.
+// For any number of regions, peers and endpoints the number of series is limited, and totals are still
+// right.
 func TestBounded(t *testing.T) {
 	st := full()
 	e, r, l := st.Endpoints[0], st.Regions[0], st.Endpoints[0].Links[0]
@@ -174,7 +174,7 @@ func TestBounded(t *testing.T) {
 		}
 	}
 	if len(got) > 20_000 {
-		t.Errorf("%d series", len(got))
+		t.Errorf("got %d series, want at most 20000", len(got))
 	}
 	for name, want := range map[string]float64{`lateral_region_elements{region="other"}`: 5 * 800, `lateral_region_ready{region="other"}`: 0,
 		`lateral_region_staleness_seconds{region="other"}`: 1, `lateral_links_up{endpoint="endpoint-00",peer="other"}`: 800} {
@@ -188,8 +188,8 @@ func TestBounded(t *testing.T) {
 	}
 }
 
-// TestSeats: the places of names that no longer exist are reused when they are needed.
-func TestSeats(t *testing.T) {
+// A labelLimiter gives the slot of a vanished name to a new name when it runs out of slots.
+func TestLabelLimiterReusesSlots(t *testing.T) {
 	s := labelLimiter{limit: 2}
 	for _, c := range []struct{ present, want string }{{"b a", "b a"}, {"c a b", "other a b"}, {"a", "a"}, {"b a", "b a"}, {"c a", "c a"}, {"b c a d", "other c a other"}} {
 		present := strings.Fields(c.present)
@@ -198,12 +198,12 @@ func TestSeats(t *testing.T) {
 			present[i] = s.name(name)
 		}
 		if got := strings.Join(present, " "); got != c.want {
-			t.Errorf("%s sit as %s, want %s", c.present, got, c.want)
+			t.Errorf("labels for %s = %s, want %s", c.present, got, c.want)
 		}
 	}
 }
 
-// TestStrangeNames: a region may have any name, and a peer any host.
+// Unusual region and host names, including invalid UTF-8, do not break a scrape.
 func TestStrangeNames(t *testing.T) {
 	st := full()
 	for _, name := range []string{"", other, "\xff\xfe", "\xff\xfd", "a\"b\\\n", strings.Repeat("x", cache.MaxRegion)} {
@@ -212,14 +212,14 @@ func TestStrangeNames(t *testing.T) {
 	}
 	got := gather(t, collector(func() cache.Status { return st }))
 	if v := value(got[`lateral_region_elements{region="�"}`]); v != 2 {
-		t.Errorf("two names that are no text: %v elements, want them under one", v)
+		t.Errorf("elements of two regions with invalid UTF-8 names = %v, want 2 in one series", v)
 	}
 }
 
-// TestEmpty: a node of local regions, and one that is closing.
+// A stopping node without regions or endpoints can be scraped, and is reported as not ready.
 func TestEmpty(t *testing.T) {
 	got := gather(t, collector(func() cache.Status { return cache.Status{Stopping: true} }))
 	if value(got["lateral_ready{}"]) != 0 || value(got[`lateral_unready_reasons{reason="stopping"}`]) != 1 {
-		t.Error(got)
+		t.Errorf("metrics = %v, want lateral_ready 0 with reason stopping", got)
 	}
 }

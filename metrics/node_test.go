@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// open opens a node with the standard files, whose clock is ahead.
+// open opens a node with the stock groupware files, and sets its clock ahead by the given duration.
 func open(t *testing.T, net *memnet.Net, host byte, ahead time.Duration) *lateral.Node {
 	cfg, err := ccf.Parse(stock.Files("groupware")...)
 	if err != nil {
@@ -40,8 +40,8 @@ func open(t *testing.T, net *memnet.Net, host byte, ahead time.Duration) *latera
 	return n
 }
 
-// TestNode scrapes a node that is linked with another: every named counter of a node is a
-// metric, and vice versa.
+// On a real node with one peer, every endpoint counter has a metric, and every counter that a metric
+// reads exists.
 func TestNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New()
@@ -79,7 +79,7 @@ func TestNode(t *testing.T) {
 		}
 		for name := range got {
 			if h := got[name].GetHistogram(); h != nil && h.GetSampleCount() != h.Bucket[len(h.Bucket)-1].GetCumulativeCount() {
-				t.Errorf("%s: %v", name, h)
+				t.Errorf("%s = %v, want all samples within the largest finite bucket", name, h)
 			}
 		}
 		n.Close()

@@ -16,7 +16,7 @@ func fullResp() *cache.RespStatus {
 		Commands: map[string]uint64{"get": 20, "set": 0, "unknown": 21}, Errors: map[string]uint64{"ERR": 22, "other": 0}}
 }
 
-// TestResp: each field of the status has its metric.
+// Each field of the status has its metric.
 func TestResp(t *testing.T) {
 	got := gather(t, Resp{fullResp})
 	want := map[string]float64{"resp_clients{}": 3, "resp_max_clients{}": 10, "resp_tracking_clients{}": 1, "resp_tracked_keys{}": 7, "resp_channels{}": 2, "resp_patterns{}": 4,
@@ -34,11 +34,11 @@ func TestResp(t *testing.T) {
 	}
 }
 
-// TestNoResp: without a RESP API there are no series.
+// Without a RESP API there are no series.
 func TestNoResp(t *testing.T) {
 	for _, r := range []Resp{{}, {func() *cache.RespStatus { return nil }}} {
 		if text := scrape(r); strings.Contains(text, "lateral_resp") {
-			t.Error(text)
+			t.Errorf("scrape has lateral_resp metrics, want none:\n%s", text)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"lateral/cache"
 )
 
-// full is a Status with all fields.
+// full returns a Status that produces every metric of a Collector.
 func full() cache.Status {
 	at := time.Unix(1_800_000_000, 500_000_000)
 	link := cache.LinkStatus{To: cache.Party{Host: "oxgw02", Service: "groupware", Endpoint: "LTCP"}, Direction: "out", Protocol: "mesh",
@@ -54,7 +54,7 @@ func collector(status func() cache.Status) *Collector {
 	}})
 }
 
-// called has the histograms of a region with some calls.
+// called returns a Calls that has timed one get.
 func called() *Calls {
 	c := NewCalls()
 	c.Front("http", "User").Get.End(time.Now())

@@ -30,8 +30,7 @@ import (
 	"lateral/secret"
 )
 
-// plainFile is a ccf with one endpoint; lines for the region User and for the endpoint are
-// added to it.
+// plainFile is the base configuration of the fault scenarios. It has two regions on one endpoint.
 const plainFile = `jcs.default=
 jcs.region.User=A
 jcs.region.User.elementattributes=org.apache.jcs.engine.ElementAttributes
@@ -45,8 +44,8 @@ jcs.auxiliary.A.attributes.UdpDiscoveryPort=6780
 jcs.auxiliary.A.attributes.UdpDiscoveryEnabled=true
 `
 
-// start starts a node with that file and more lines: attributes of the endpoint
-// (".LogBytes=64K"), or complete ones.
+// start starts a node with plainFile plus the given lines. A line that begins with a dot, such as
+// ".LogBytes=64K", sets an attribute of the endpoint.
 func (w *watch) start(host byte, lines ...string) {
 	w.t.Helper()
 	text := plainFile
@@ -71,7 +70,7 @@ func (w *watch) start(host byte, lines ...string) {
 	w.add(n)
 }
 
-// A machine is a network with a disk.
+// A machine gives a node a simulated network and a simulated file system.
 type machine struct {
 	*memnet.Edge
 	fs vfs.FS
@@ -79,7 +78,7 @@ type machine struct {
 
 func (m machine) FS() vfs.FS { return m.fs }
 
-// put writes some sessions of 4 KB on one node.
+// put writes count sessions of 4 KB on one node, and updates as many User keys.
 func (w *watch) put(node, count int) {
 	for i := range count {
 		c := cache.Command{Op: cache.Put, Region: "SessionCache", Key: fmt.Sprint("more", i)}
@@ -96,8 +95,8 @@ func (w *watch) put(node, count int) {
 
 const user, sessions = "jcs.region.User.cacheattributes", "jcs.region.SessionCache.cacheattributes"
 
-// stories cause the alerts that do not occur with the standard files.
-var stories = map[string]func(w *watch, dir string){
+// faultScenarios raise the alerts that need a configuration other than the stock files.
+var faultScenarios = map[string]func(w *watch, dir string){
 	"a way that takes long": func(w *watch, _ string) {
 		for host := range byte(2) {
 			w.start(host+1, ".LinkTimeout=2m", ".OpenTimeOut=60000", ".SocketTimeOut=60000")
@@ -113,7 +112,7 @@ var stories = map[string]func(w *watch, dir string){
 			w.start(host + 1)
 		}
 		w.pass(2 * time.Minute)
-		w.net.Partition(addr(1), addr(2)) // for less than it takes to notice
+		w.net.Partition(addr(1), addr(2)) // too brief for the link to time out
 		for _, n := range w.nodes {
 			if _, err := n.Do(w.t.Context(), cache.Command{Op: cache.PutIfAbsent, Region: "SessionCache", Key: "lock:1"}); err != nil {
 				w.t.Fatal(err)
@@ -130,7 +129,7 @@ var stories = map[string]func(w *watch, dir string){
 		}
 		w.pass(2 * time.Minute)
 		w.alarms()
-		w.net.Block(addr(1), addr(2)) // for less than it takes to notice
+		w.net.Block(addr(1), addr(2)) // too brief for the link to time out
 		w.put(0, 200)
 		time.Sleep(2 * time.Second)
 		w.net.HealAll()
@@ -167,9 +166,9 @@ var stories = map[string]func(w *watch, dir string){
 			w.net.SetDelay(addr(1), addr(2), d)
 			w.net.SetDelay(addr(2), addr(1), d)
 		}
-		delay(100 * time.Millisecond) // until it is found
+		delay(100 * time.Millisecond) // a short delay until the nodes have linked
 		w.start(2, slow...)
-		time.Sleep(2 * time.Second) // a fifth has arrived
+		time.Sleep(2 * time.Second) // about a fifth of the data arrives
 		delay(10 * time.Second)
 		w.pass(7 * time.Minute)
 		w.alarms("LateralNotReady", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
@@ -318,7 +317,7 @@ var stories = map[string]func(w *watch, dir string){
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.each = func() { group.Send(b) } // its announcements have no receiver
+		w.each = func() { group.Send(b) } // the Java node announces a port on which nothing listens
 		w.pass(7 * time.Minute)
 		w.alarms("LateralJavaNodeDown")
 	},
@@ -326,10 +325,10 @@ var stories = map[string]func(w *watch, dir string){
 	"Java nodes disagree":                     javaDisagree,
 }
 
-// TestAlarmsOnMoreFaults is TestAlarmsOnFaults with files made for the fault.
+// Each of the faultScenarios raises the expected Prometheus alerts on real nodes.
 func TestAlarmsOnMoreFaults(t *testing.T) {
 	lab.Long(t)
-	for name, tell := range stories {
+	for name, tell := range faultScenarios {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
@@ -344,12 +343,12 @@ func TestAlarmsOnMoreFaults(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second) // a goroutine of valkey-go sleeps for another second
 			})
-			w.judge(t)
+			w.checkAlerts(t)
 		})
 	}
 }
 
-// TestEachAlarmIsRaised: every alert is caused by a fault of real nodes.
+// Every alert is expected by at least one fault scenario, and every expected alert exists.
 func TestEachAlarmIsRaised(t *testing.T) {
 	raised := map[string]bool{}
 	for _, file := range []string{"faults_test.go", "stories_test.go", "java_stories_test.go"} {
@@ -359,13 +358,13 @@ func TestEachAlarmIsRaised(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range alarmNames(t) {
+	for _, name := range alertNames(t) {
 		if !raised[name] {
 			t.Errorf("no fault raises %s", name)
 		}
 		delete(raised, name)
 	}
 	for name := range raised {
-		t.Errorf("there is no alarm %s", name)
+		t.Errorf("a scenario expects the unknown alert %s", name)
 	}
 }

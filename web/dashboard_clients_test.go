@@ -18,13 +18,13 @@ func TestSlowCommandsOfAllHosts(t *testing.T) {
 	all.add("c", RedisClients{})
 	all.finish()
 	if got := fmt.Sprint(all.Hosts, all.Total, all.Causes); got != "2 3 [{KEYS report [a b] 2 50ns 30ns} {SORT ::1 [a b] 2 15ns 10ns}]" {
-		t.Error(got)
+		t.Errorf("hosts, clients and causes = %s, want 2, 3, and KEYS before SORT with two commands each", got)
 	}
 	var order string
 	for _, e := range all.Slow {
 		order += fmt.Sprint(e.Host, e.At.Unix())
 	}
 	if order != "b4a3b2a1" {
-		t.Error(order)
+		t.Errorf("order of slow commands = %s, want b4a3b2a1", order)
 	}
 }

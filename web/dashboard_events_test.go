@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A stage is a Front served on a network in memory, in virtual time.
+// A stage serves a Front on an in-memory network in virtual time.
 type stage struct {
 	t     *testing.T
 	n     *node
@@ -28,7 +28,7 @@ type stage struct {
 	host  *memnet.Host
 	addr  string
 	looks []time.Time
-	size  int // of a View
+	size  int // bytes of padding in each View
 	slow  time.Duration
 	watch map[string]*watched
 	stop  func()
@@ -41,7 +41,7 @@ func onStage(t *testing.T, play func(s *stage)) {
 		s.f = s.n.board(true)
 		s.f.Dashboard.Look = func(context.Context) View {
 			s.looks = append(s.looks, time.Now())
-			time.Sleep(s.slow) // virtual time: the other services answer late
+			time.Sleep(s.slow) // simulate other services that answer slowly
 			return View{Service: "groupware", Stable: []string{strings.Repeat("x", s.size)}}
 		}
 		s.f.Dashboard.Watch = func(region string, room int) (cache.Watcher, error) {
@@ -65,7 +65,7 @@ func onStage(t *testing.T, play func(s *stage)) {
 	})
 }
 
-// watched is a watcher that returns the events of the test.
+// watched is a fake cache.Watcher that returns the events sent to its channel.
 type watched struct {
 	events chan []cache.Event
 	closed bool
@@ -82,13 +82,13 @@ func (w *watched) Next(ctx context.Context) ([]cache.Event, error) {
 
 func (w *watched) Close() { w.closed = true }
 
-// A reader has a stream.
+// A reader is a client of the dashboard's event stream.
 type reader struct {
 	conn net.Conn
 	in   *bufio.Reader
 	code int
 	mu   sync.Mutex
-	got  []string // "event data", with the time since it was opened
+	got  []string // "elapsed event data" for each event received
 }
 
 // open sends a request and reads the header of the response.
@@ -146,8 +146,8 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// TestOneLookForAll: readers that connect at any time share one call of Look a second, also
-// for longer than any other request may take, and without readers there are no calls.
+// All event streams share one call to Look per second, and stay open beyond the normal request
+// timeout. Look is not called while there are no readers.
 func TestOneLookForAll(t *testing.T) {
 	onStage(t, func(s *stage) {
 		var rs []*reader
@@ -160,15 +160,15 @@ func TestOneLookForAll(t *testing.T) {
 		pass(2 * readTimeout)
 		for i, r := range rs {
 			if n, want := r.count("view"), int(2*readTimeout/viewInterval); n < want-1 || n > want+2 {
-				t.Errorf("reader %d got %d views in %v, and looks were %d", i, n, 2*readTimeout, len(s.looks))
+				t.Errorf("reader %d got %d views in %v from %d calls to Look, want about %d", i, n, 2*readTimeout, len(s.looks), want)
 			}
 			if !strings.Contains(r.got[0], `hello {"writes":true`) {
-				t.Errorf("the first event is %s", r.got[0])
+				t.Errorf("first event = %s, want hello with writes enabled", r.got[0])
 			}
 		}
 		for i, at := range s.looks[1:] {
 			if d := at.Sub(s.looks[i]); d < viewInterval {
-				t.Errorf("looks %v apart", d)
+				t.Errorf("calls to Look are %v apart, want at least %v", d, viewInterval)
 			}
 		}
 		for _, r := range rs {
@@ -178,12 +178,12 @@ func TestOneLookForAll(t *testing.T) {
 		n := len(s.looks)
 		pass(time.Minute)
 		if len(s.looks) != n || s.f.Dashboard.streams != 0 {
-			t.Errorf("%d looks without a reader, %d streams", len(s.looks)-n, s.f.Dashboard.streams)
+			t.Errorf("without readers: %d calls to Look and %d streams, want 0 and 0", len(s.looks)-n, s.f.Dashboard.streams)
 		}
 	})
 }
 
-// TestSlowLook: calls that take longer than a second have a second between them.
+// If Look is slow, there is still a pause of a second between calls.
 func TestSlowLook(t *testing.T) {
 	onStage(t, func(s *stage) {
 		s.slow = 3 * time.Second
@@ -192,7 +192,7 @@ func TestSlowLook(t *testing.T) {
 		go b.read()
 		pass(20*time.Second + viewInterval/2)
 		if len(s.looks) != 6 || a.count("view") != 5 || b.count("view") != 5 {
-			t.Errorf("%d looks, %d and %d views", len(s.looks), a.count("view"), b.count("view"))
+			t.Errorf("%d calls to Look, %d and %d views; want 6, 5 and 5", len(s.looks), a.count("view"), b.count("view"))
 		}
 		a.conn.Close()
 		b.conn.Close()
@@ -200,8 +200,7 @@ func TestSlowLook(t *testing.T) {
 	})
 }
 
-// TestStreamsAreBounded: a reader beyond the limit is refused, and admitted when another has
-// left.
+// A reader beyond the limit is refused, and admitted when another has left.
 func TestStreamsAreBounded(t *testing.T) {
 	onStage(t, func(s *stage) {
 		var rs []*reader
@@ -211,14 +210,14 @@ func TestStreamsAreBounded(t *testing.T) {
 			go r.read()
 		}
 		if r := s.open(""); r.code != http.StatusServiceUnavailable {
-			t.Errorf("one more: %d", r.code)
+			t.Errorf("status beyond the stream limit = %d, want 503", r.code)
 		} else {
 			r.conn.Close()
 		}
 		rs[3].conn.Close()
 		pass(2 * viewInterval)
 		if rs[3] = s.open(""); rs[3].code != http.StatusOK {
-			t.Errorf("after one has left: %d", rs[3].code)
+			t.Errorf("status after a reader left = %d, want 200", rs[3].code)
 		}
 		for _, r := range rs {
 			r.conn.Close()
@@ -226,7 +225,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	})
 }
 
-// TestSlowReader: a reader that does not read is disconnected, and does not delay others.
+// A reader that does not read is disconnected, and does not delay others.
 func TestSlowReader(t *testing.T) {
 	onStage(t, func(s *stage) {
 		s.size = memnet.Buffer / 3
@@ -234,17 +233,17 @@ func TestSlowReader(t *testing.T) {
 		go other.read()
 		pass(20 * time.Second)
 		if n := other.count("view"); n < 19 {
-			t.Errorf("the other reader got %d views", n)
+			t.Errorf("the active reader got %d views, want at least 19", n)
 		}
 		if s.f.Dashboard.streams != 1 {
-			t.Errorf("%d streams", s.f.Dashboard.streams)
+			t.Errorf("%d streams are open, want 1", s.f.Dashboard.streams)
 		}
 		slow.conn.Close()
 		other.conn.Close()
 	})
 }
 
-// TestStreamsEndWithServe: streams do not delay the end of Serve.
+// Streams do not delay the end of Serve.
 func TestStreamsEndWithServe(t *testing.T) {
 	onStage(t, func(s *stage) {
 		r := s.open("?feed")
@@ -255,18 +254,18 @@ func TestStreamsEndWithServe(t *testing.T) {
 		s.stop()
 		<-done
 		if err := <-s.ended; err != nil || time.Since(began) > drainTimeout/2 {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Serve returned %v after %v, want nil within %v", err, time.Since(began), drainTimeout/2)
 		}
 		s.ended <- nil
 		if !s.watch["User"].closed {
-			t.Error("its watcher is left open")
+			t.Error("the stream's watcher was not closed")
 		}
 		r.conn.Close()
 	})
 }
 
-// TestFeed: changes are reported in batches, in order, without values; those beyond a batch
-// are counted.
+// The change feed sends events in order, in batches, and without values. Events that do not fit in a
+// batch are counted as missed.
 func TestFeed(t *testing.T) {
 	onStage(t, func(s *stage) {
 		r := s.open("?feed=User")
@@ -295,12 +294,12 @@ func TestFeed(t *testing.T) {
 			}
 		}
 		if len(bs) != 2 || len(bs[0].Events) != 4 || len(bs[1].Events) != maxBatch || bs[1].Missed != 4*maxBatch {
-			t.Fatalf("%d batches: %.500v", len(bs), bs)
+			t.Fatalf("got %d batches, want one of 4 events and a full one with the rest missed: %.500v", len(bs), bs)
 		}
 		e := bs[0].Events
 		if e[0].Kind != "missed" || e[1].Kind != "written" || e[1].Bytes != 6 || !e[1].Name.Cut || len(e[1].Name.Text) > maxFeedKey || !strings.HasPrefix(e[1].Name.Text, "<b>é") || e[1].Peer ||
 			e[2].Op != "remove-tag" || !e[2].Peer || !e[2].Name.Binary || e[3].Name.Group != "g" || e[3].Name.Text != "k" {
-			t.Errorf("%v", e)
+			t.Errorf("events = %v, want missed, a write with a shortened key, a peer's binary tag removal and a group key", e)
 		}
 		if strings.Contains(strings.Join(r.got, ""), "secret") {
 			t.Error("a value was sent")

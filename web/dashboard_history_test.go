@@ -36,17 +36,18 @@ func TestHistoryRequests(t *testing.T) {
 	}
 	for _, path := range []string{"health", "timeline", "usage", "activity", "clients"} {
 		if w := ask(f.routes().tcpHandler(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
-			t.Errorf("%s without a token: %d", path, w.Code)
+			t.Errorf("%s without a token = %d, want 401", path, w.Code)
 		}
 	}
 	for readOnly, want := range map[string]int{"": http.StatusOK, "true": http.StatusForbidden} {
 		if w := ask(h, "POST", "/dashboard/act", `{"do":"diagnose"}`, actionHeader+": x", readOnlyHeader+": "+readOnly); w.Code != want {
-			t.Errorf("diagnose, read-only %q: %d", readOnly, w.Code)
+			t.Errorf("diagnose with read-only header %q = %d, want %d", readOnly, w.Code, want)
 		}
 	}
 }
 
-// TestTilesAgreeWithTheView: the fault may be that of another service of the host.
+// The health tiles include faults that only the View reports, such as those of another service on the
+// host.
 func TestTilesAgreeWithTheView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newNode().board(true)

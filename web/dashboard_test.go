@@ -49,13 +49,13 @@ func ask(h http.Handler, method, target, body string, headers ...string) *httpte
 func decodeInto[T any](t *testing.T, w *httptest.ResponseRecorder) (v T) {
 	t.Helper()
 	if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil {
-		t.Fatalf("%d %s: %v", w.Code, w.Body, err)
+		t.Fatalf("decoding response %d %s: %v", w.Code, w.Body, err)
 	}
 	return v
 }
 
-// TestPage: every file is served with a policy that allows no other sources, and contains no
-// external links.
+// Every dashboard file is served with a same-origin Content-Security-Policy, and contains no external
+// links or unsafe DOM calls.
 func TestPage(t *testing.T) {
 	f := newNode().board(false).Handler()
 	files := []string{"dashboard/"}
@@ -70,31 +70,31 @@ func TestPage(t *testing.T) {
 		w := ask(f, "GET", "/"+name, "")
 		h := w.Header()
 		if w.Code != 200 || h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Content-Type") != pageTypes[path.Ext(name)] && name != "dashboard/" {
-			t.Errorf("%s: %d %v", name, w.Code, h)
+			t.Errorf("GET %s = %d %v, want 200 with the CSP, nosniff and its content type", name, w.Code, h)
 		}
 		text := strings.NewReplacer("http://www.w3.org/2000/svg", "").Replace(w.Body.String())
 		if !strings.Contains(text, "SPDX-License-Identifier: Apache-2.0") {
 			t.Errorf("%s has no licence", name)
 		}
 		if bad := elsewhere.FindString(text); bad != "" {
-			t.Errorf("%s has %q", name, bad)
+			t.Errorf("%s contains the forbidden text %q", name, bad)
 		}
 		if w := ask(f, "GET", "/"+name, "", "If-None-Match: "+h.Get("ETag")); w.Code != http.StatusNotModified || w.Body.Len() > 0 {
-			t.Errorf("%s again: %d", name, w.Code)
+			t.Errorf("GET %s with its ETag = %d, want an empty 304", name, w.Code)
 		}
 	}
 	if len(files) < 10 || !strings.HasPrefix(contentSecurityPolicy, "default-src 'self';") {
-		t.Errorf("%v, %s", files, contentSecurityPolicy)
+		t.Errorf("files %v, policy %s; want at least 10 files and default-src 'self'", files, contentSecurityPolicy)
 	}
 	if w := ask(f, "GET", "/", ""); w.Code != http.StatusSeeOther || w.Header().Get("Location") != "dashboard/" {
-		t.Errorf("%d %v", w.Code, w.Header())
+		t.Errorf("GET / = %d %v, want a 303 to dashboard/", w.Code, w.Header())
 	}
 	if w := ask(newNode().front().Handler(), "GET", "/dashboard/", ""); w.Code != http.StatusBadRequest {
-		t.Errorf("without a dashboard: %d", w.Code)
+		t.Errorf("GET /dashboard/ without a dashboard = %d, want 400", w.Code)
 	}
 }
 
-// TestListing: the first keys in order, with ids that identify them, whatever bytes they have.
+// The key listing is sorted and limited, and its IDs identify keys with arbitrary bytes.
 func TestListing(t *testing.T) {
 	n := newNode()
 	keys := []string{cache.GroupKey("g<img>", "\xff"), cache.JavaKey('I', "5")}
@@ -107,36 +107,36 @@ func TestListing(t *testing.T) {
 	f := n.board(false).Handler()
 	all := decodeInto[Listing](t, ask(f, "GET", "/dashboard/keys?region=User&limit=2000", ""))
 	if all.Total != len(n.held) || len(all.Keys) != len(n.held) {
-		t.Fatalf("%d of %d keys, held are %d", len(all.Keys), all.Total, len(n.held))
+		t.Fatalf("listing has %d keys and Total %d, want %d", len(all.Keys), all.Total, len(n.held))
 	}
 	for _, k := range all.Keys {
 		key, err := keyOfID(k.ID)
 		if _, held := n.held[key]; err != nil || !held {
-			t.Errorf("%+v leads to %q, %v", k, key, err)
+			t.Errorf("ID of %+v decodes to %q, %v; want a stored key", k, key, err)
 		}
 		w := ask(f, "GET", "/dashboard/element?region=User&id="+k.ID, "")
 		if s := decodeInto[Shown](t, w); w.Code != 200 || s.Bytes != len("v "+key) || s.Name != k.Name {
-			t.Errorf("%q: %d %s", key, w.Code, w.Body)
+			t.Errorf("element %q = %d %s, want 200 with its name and size", key, w.Code, w.Body)
 		}
 		if w := ask(f, "GET", "/dashboard/why?region=User&id="+k.ID, ""); w.Code != 200 {
-			t.Errorf("why %q: %d %s", key, w.Code, w.Body)
+			t.Errorf("why %q = %d %s, want 200", key, w.Code, w.Body)
 		}
 	}
 	first := decodeInto[Listing](t, ask(f, "GET", "/dashboard/keys?region=User&limit=3&pattern="+url.QueryEscape("x.*"), ""))
 	if len(first.Keys) != 3 || first.Total <= 3 || first.Keys[0].Name.Text > first.Keys[1].Name.Text {
-		t.Errorf("%+v", first)
+		t.Errorf("limited listing = %+v, want 3 sorted keys and a larger Total", first)
 	}
 	for _, c := range n.asked {
 		if c.Op == cache.Get && len(c.Key) > 0 && !slices.ContainsFunc([]byte(c.Key), func(b byte) bool { return b >= 0x80 }) {
 			t.Errorf("%q was looked at by a get, which counts as an access", c.Key)
 		}
 		if c.Origin != cache.LocalOnly {
-			t.Errorf("%+v may ask peers", c)
+			t.Errorf("command = %+v, want origin LocalOnly", c)
 		}
 	}
 }
 
-// TestShown: values as text, tree or bytes, limited to what a page shows.
+// The dashboard shows a value as text, a Java object tree or a hex dump, and truncates long values.
 func TestShown(t *testing.T) {
 	n := newNode()
 	long := strings.Repeat("é", maxText)
@@ -156,14 +156,14 @@ func TestShown(t *testing.T) {
 		n.held["k"] = cache.Element{Key: "k", Value: c.value}
 		s := decodeInto[Shown](t, ask(n.board(false).Handler(), "GET", "/dashboard/element?region=User&id="+idOf("k"), ""))
 		if s.Kind != c.kind || s.Cut != c.cut || c.text != "" && s.Text != c.text || s.Value != nil || s.Bytes != len(c.value.Bytes) {
-			t.Errorf("%.40q: %.200v", c.value.Bytes, s)
+			t.Errorf("value %.40q is shown as %.200v, want kind %s, truncated %t, text %.40q", c.value.Bytes, s, c.kind, c.cut, c.text)
 		}
 	}
 }
 
-// TestNothingIsMade: a region that does not exist is refused before the node is asked, which
-// would create it; so are invalid keys.
-func TestNothingIsMade(t *testing.T) {
+// The dashboard rejects unknown regions and invalid keys without sending the node a command, which
+// would create the region.
+func TestDashboardCreatesNoRegions(t *testing.T) {
 	n := newNode()
 	f := n.board(true).Handler()
 	for _, c := range []struct {
@@ -177,21 +177,21 @@ func TestNothingIsMade(t *testing.T) {
 		{"/dashboard/why?region=Nope&id=" + idOf("k"), 404}, {"/dashboard/events?feed=Nope", 404},
 	} {
 		if w := ask(f, "GET", c.target, ""); w.Code != c.status {
-			t.Errorf("%.80s: %d %s", c.target, w.Code, w.Body)
+			t.Errorf("GET %.80s = %d %s, want %d", c.target, w.Code, w.Body, c.status)
 		}
 	}
 	if len(n.asked) > 0 {
-		t.Errorf("the node was asked: %+v", n.asked)
+		t.Errorf("the node received %+v, want no commands", n.asked)
 	}
 	if w := ask(f, "GET", "/dashboard/element?region=User&id="+idOf("k"), ""); w.Code != 404 {
-		t.Errorf("a miss: %d %s", w.Code, w.Body)
+		t.Errorf("GET of a missing key = %d %s, want 404", w.Code, w.Body)
 	}
 }
 
-// TestActions: they are accepted only if writes are allowed, with the header of the page, and
-// from no other site.
+// A dashboard action needs write access, the Lateral-Action header, and a request that is not
+// cross-site.
 func TestActions(t *testing.T) {
-	const header, id = "Lateral-Action: dashboard", `"id":"aw"` // k
+	const header, id = "Lateral-Action: dashboard", `"id":"aw"` // the ID of the key "k"
 	remove := `{"do":"remove","region":"User",` + id + `}`
 	for _, c := range []struct {
 		name    string
@@ -224,16 +224,16 @@ func TestActions(t *testing.T) {
 		n.held["k"] = cache.Element{Key: "k"}
 		w := ask(n.board(c.writes).Handler(), "POST", "/dashboard/act", c.body, c.headers...)
 		if w.Code != c.status {
-			t.Errorf("%s: %d %s", c.name, w.Code, w.Body)
+			t.Errorf("%s: response = %d %s, want %d", c.name, w.Code, w.Body, c.status)
 		}
 		if c.op == 0 && len(n.asked) > 0 || c.op != 0 && (len(n.asked) != 1 || n.asked[0].Op != c.op) {
-			t.Errorf("%s: the node was asked %+v", c.name, n.asked)
+			t.Errorf("%s: the node received %+v, want only operation %d (0 for none)", c.name, n.asked, c.op)
 		}
 	}
 }
 
-// TestGuard: other sites cannot send requests that change something, and requests through a
-// forwarded socket must name this machine.
+// Cross-site requests cannot change anything, and requests through a forwarded Unix socket need a
+// local Host header.
 func TestGuard(t *testing.T) {
 	f := newNode().board(true).Handler()
 	for _, c := range []struct {
@@ -251,7 +251,7 @@ func TestGuard(t *testing.T) {
 		{"GET", "/v1/regions/Made/keys", "Sec-Fetch-Site: same-site", 404},
 	} {
 		if w := ask(f, c.method, c.target, "", strings.Split(c.header, "\n")...); w.Code != c.status {
-			t.Errorf("%s %s with %s: %d %s", c.method, c.target, c.header, w.Code, w.Body)
+			t.Errorf("%s %s with %s = %d %s, want %d", c.method, c.target, c.header, w.Code, w.Body, c.status)
 		}
 	}
 	for host, status := range map[string]int{"localhost": 200, "localhost:8080": 200, "127.0.0.1:8080": 200, "[::1]:8080": 200, "lateral": 200,

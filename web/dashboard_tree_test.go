@@ -13,7 +13,8 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// browsing returns the handler of a node with n keys, each of which has its name as its value for a minute.
+// browsing returns the handler of a node with n keys. Each key has its own name as its value, and a
+// TTL of one minute.
 func browsing(n int, key func(i int) string) http.Handler {
 	f := newNode().board(false)
 	f.Dashboard.Browser = &Browser{
@@ -63,7 +64,7 @@ func TestTree(t *testing.T) {
 		for _, k := range level.Keys {
 			got = append(got, k.Name.Text)
 			if f := k.Facts; f.Type != "string" || f.Bytes == 0 || *f.Left != 50_000 {
-				t.Errorf("%s: %+v", k.Name.Text, f)
+				t.Errorf("facts of %s = %+v, want a string with a size and 50000 ms left", k.Name.Text, f)
 			}
 		}
 		if strings.Join(got, " ") != want || level.Omitted != 0 || level.Next != "" {
@@ -72,7 +73,7 @@ func TestTree(t *testing.T) {
 	}
 	for _, query := range []string{"region=None", "region=User&prefix=!", "region=User&cursor=-1"} {
 		if w := ask(h, "GET", "/dashboard/tree?"+query, ""); w.Code == http.StatusOK {
-			t.Errorf("%s is answered", query)
+			t.Errorf("tree?%s = 200, want an error", query)
 		}
 	}
 }
@@ -86,10 +87,10 @@ func TestTreeOfAMillionKeysIsBounded(t *testing.T) {
 	w := ask(h, "GET", "/dashboard/tree?region=User&cursor=100&prefix="+idOf("user:"), "")
 	level := decodeInto[TreeLevel](t, w)
 	if made > maxScanned || level.Scanned != made || level.Next != fmt.Sprint(100+made) {
-		t.Errorf("%d keys were read, %d reported, and the cursor is %s", made, level.Scanned, level.Next)
+		t.Errorf("read %d keys, reported %d, next cursor %s; want at most maxScanned, all reported, and a cursor just after them", made, level.Scanned, level.Next)
 	}
 	if len(level.Folders) != maxFolders || level.Omitted != made-2*maxFolders || w.Body.Len() > 64<<10 {
-		t.Errorf("%d folders, %d keys omitted, %d bytes", len(level.Folders), level.Omitted, w.Body.Len())
+		t.Errorf("%d folders, %d keys omitted, %d bytes; want maxFolders, the other keys omitted and at most 64 KiB", len(level.Folders), level.Omitted, w.Body.Len())
 	}
 }
 
@@ -99,16 +100,16 @@ func TestValuesByType(t *testing.T) {
 		return decodeInto[Shown](t, ask(h, "GET", "/dashboard/element?region=User&id="+idOf(key), ""))
 	}
 	if s := shown("set"); s.Kind != "table" || s.Facts.Rows[0][0] != "0xff" || s.Facts.Rows[1][0] != strings.Repeat("ü", maxCell/2)+" …" {
-		t.Errorf("%+v", s.Facts)
+		t.Errorf("set is shown as %+v, want a table with a hex cell and a truncated cell", s.Facts)
 	}
 	if s := shown(`{"id":12345678901234567890}`); s.Kind != "json" || s.Text != "{\n  \"id\": 12345678901234567890\n}" {
-		t.Errorf("%+v", s)
+		t.Errorf("JSON is shown as %+v, want it indented with the number intact", s)
 	}
 	if s := shown("{no JSON"); s.Kind != "text" || s.Text != "{no JSON" {
-		t.Errorf("%+v", s)
+		t.Errorf("invalid JSON is shown as %+v, want plain text", s)
 	}
 	if w := ask(h, "GET", "/dashboard/element?region=User&id="+idOf("gone"), ""); w.Code != http.StatusNotFound {
-		t.Errorf("a missing key: %d", w.Code)
+		t.Errorf("GET of a missing key = %d, want 404", w.Code)
 	}
 }
 
@@ -122,9 +123,9 @@ func TestLoadsFillHostsAndMatrix(t *testing.T) {
 	}
 	v.addLoads([]history.Load{{Name: "b/s", PID: 2, Primary: true, Delays: map[string]time.Duration{"a/s": 3 * time.Millisecond}}})
 	if s := v.Hosts[0].Services; s[0].Load != nil || !s[1].Load.Primary {
-		t.Errorf("the earlier process has %+v, the present one %+v", s[0].Load, s[1].Load)
+		t.Errorf("loads of the old and current process = %+v, %+v; want nil and a primary", s[0].Load, s[1].Load)
 	}
 	if c := v.Grids[0].Rows[1][0]; *c.Lag != 3 || c.Most {
-		t.Errorf("the lag is %d ms, at most: %v", *c.Lag, c.Most)
+		t.Errorf("lag = %d ms, upper bound %v; want 3, false", *c.Lag, c.Most)
 	}
 }

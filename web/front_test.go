@@ -20,8 +20,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestRoundTrip: keys and values with unusual bytes arrive at the node, and come back,
-// unchanged.
+// Keys and values with unusual bytes arrive at the node, and come back, unchanged.
 func TestRoundTrip(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)
@@ -34,15 +33,15 @@ func TestRoundTrip(t *testing.T) {
 				t.Fatalf("put %q: %v", key, err)
 			}
 			if got := n.last(t); !reflect.DeepEqual(got, cmd) {
-				t.Fatalf("put arrived as %+v, was %+v", got, cmd)
+				t.Fatalf("the node received %+v, want %+v", got, cmd)
 			}
 			rep, err := c.Do(ctx, cache.Command{Op: cache.Get, Region: "R", Key: key})
 			if err != nil || !rep.Found {
-				t.Fatalf("get %q: %+v, %v", key, rep, err)
+				t.Fatalf("get %q = %+v, %v; want a hit", key, rep, err)
 			}
 			e := rep.Element
 			if e.Key != key || e.Value.Bytes != text || e.Stamp != put.Stamp || e.Accessed != 1_800_000_000_001 || !e.Attr.Eternal {
-				t.Fatalf("get %q came back as %+v", key, e)
+				t.Fatalf("get %q = %+v, want the stored value and metadata", key, e)
 			}
 		}
 	}
@@ -56,11 +55,11 @@ func TestRoundTrip(t *testing.T) {
 		}
 	}
 	if len(rep.Keys) != len(n.held) {
-		t.Errorf("%d keys, held are %d", len(rep.Keys), len(n.held))
+		t.Errorf("listed %d keys, want %d", len(rep.Keys), len(n.held))
 	}
 }
 
-// TestCommands: each operation arrives with its options as it was sent.
+// Each operation arrives with its options as it was sent.
 func TestCommands(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)
@@ -87,16 +86,16 @@ func TestCommands(t *testing.T) {
 		if _, err := c.Do(t.Context(), cmd); err != nil {
 			t.Errorf("%s: %v", cmd.Op, err)
 		} else if got := n.last(t); !reflect.DeepEqual(got, cmd) {
-			t.Errorf("arrived as %+v, was %+v", got, cmd)
+			t.Errorf("the node received %+v, want %+v", got, cmd)
 		}
 	}
 	if _, err := c.Do(t.Context(), cache.Command{Op: cache.Merge, Region: "User", Key: "k"}); !errors.Is(err, ErrRequest) {
-		t.Errorf("merge over HTTP: %v", err)
+		t.Errorf("Merge over HTTP = %v, want ErrRequest", err)
 	}
 }
 
-// TestTTLs: a put with its own lifetimes keeps the other attributes of the region, above
-// all whether values are replicated.
+// A put with its own TTLs keeps the region's other attributes, especially whether values are
+// replicated.
 func TestTTLs(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)
@@ -117,8 +116,8 @@ func TestTTLs(t *testing.T) {
 	}
 }
 
-// TestTags: the tags of a put, and nothing else of its attributes, arrive, and come back with
-// the value.
+// A put with tags keeps the region's other attributes. A get returns the tags, and RemoveTag removes
+// the tagged elements.
 func TestTags(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)
@@ -132,30 +131,30 @@ func TestTags(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := n.last(t).Attr; got == nil || *got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("attributes of Put = %+v, want %+v", got, want)
 	}
 	want.MaxLife = time.Minute
 	if _, err := c.Do(t.Context(), cache.Command{Op: cache.PutIfAbsent, Region: "User", Key: "l", Attr: &cache.Attributes{MaxLife: time.Minute, Tags: joined}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := n.last(t).Attr; got == nil || *got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("attributes of PutIfAbsent = %+v, want %+v", got, want)
 	}
 	rep, err := c.Do(t.Context(), cache.Command{Op: cache.Get, Region: "User", Key: "k"})
 	if err != nil || !rep.Found || rep.Element.Attr.Tags != joined {
-		t.Errorf("%+v, %v", rep.Element.Attr, err)
+		t.Errorf("attributes from Get = %+v, %v; want tags %q", rep.Element.Attr, err, joined)
 	}
 	if s := ElementOf(rep.Element); len(s.Tags) != 4 || s.Tags[0] != "a,b" {
-		t.Errorf("%q", s.Tags)
+		t.Errorf("tags in JSON = %q, want 4, starting with 'a,b'", s.Tags)
 	}
 	for _, tags := range []string{strings.Repeat("x", cache.MaxTag+1), "a\x00\xff"} {
 		_, err := c.Do(t.Context(), cache.Command{Op: cache.Put, Region: "User", Key: "k", Attr: &cache.Attributes{Tags: tags}})
 		if !errors.Is(err, cache.ErrTag) {
-			t.Errorf("%.20q: %v", tags, err)
+			t.Errorf("Put with tags %.20q = %v, want ErrTag", tags, err)
 		}
 	}
 	if rep, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveTag, Region: "User", Key: "user:7"}); err != nil || rep.Count != 2 || len(n.held) != 0 {
-		t.Errorf("%+v, %v; left are %d", rep, err, len(n.held))
+		t.Errorf("RemoveTag = %+v, %v, leaving %d elements; want Count 2 and none left", rep, err, len(n.held))
 	}
 }
 
@@ -172,27 +171,27 @@ func TestReplies(t *testing.T) {
 		return rep
 	}
 	if rep := do(cache.Command{Op: cache.Get, Key: "k"}); rep.Found {
-		t.Errorf("a miss: %+v", rep)
+		t.Errorf("Get of a missing key = %+v, want not found", rep)
 	}
 	do(cache.Command{Op: cache.Put, Key: cache.GroupKey("g", "1")})
 	do(cache.Command{Op: cache.Put, Key: "1"})
 	if rep := do(cache.Command{Op: cache.PutIfAbsent, Key: "1"}); !rep.Found {
-		t.Errorf("put-if-absent: %+v", rep)
+		t.Errorf("PutIfAbsent of an existing key = %+v, want Found", rep)
 	}
 	if rep := do(cache.Command{Op: cache.RemoveGroup, Key: "g"}); rep.Count != 1 || rep.Stamp.Node != 0xabc {
-		t.Errorf("remove-group: %+v", rep)
+		t.Errorf("RemoveGroup = %+v, want Count 1 and a stamp of node 0xabc", rep)
 	}
 	if rep := do(cache.Command{Op: cache.RemoveAll}); rep.Count != 1 {
-		t.Errorf("remove-all: %+v", rep)
+		t.Errorf("RemoveAll = %+v, want Count 1", rep)
 	}
 	st, err := c.Status(t.Context())
 	if err != nil || st.Service != "groupware" || len(st.Regions) != 1 {
-		t.Errorf("status: %+v, %v", st, err)
+		t.Errorf("Status = %+v, %v; want service groupware with one region", st, err)
 	}
 }
 
-// TestFailures: errors of the node keep their kind over the wire, and every answer has three
-// texts.
+// A node's error still matches with errors.Is on the client, and says what happened, why, and what to
+// do.
 func TestFailures(t *testing.T) {
 	for status, is := range map[int]error{404: cache.ErrNoRegion, 400: cache.ErrKey, 413: cache.ErrTooLarge, 503: cache.ErrClosed, 504: context.DeadlineExceeded} {
 		n := newNode()
@@ -201,18 +200,18 @@ func TestFailures(t *testing.T) {
 		_, err := c.Do(t.Context(), cache.Command{Op: cache.Remove, Region: "User", Key: "k"})
 		var f *Failure
 		if !errors.Is(err, is) || !errors.As(err, &f) || f.Status != status || !strings.Contains(f.Saw, "number 17") || f.Why == "" || f.Do == "" {
-			t.Errorf("%v came back as %#v", is, err)
+			t.Errorf("%v came back as %#v, want a matching Failure with status %d, Saw, Why and Do", is, err, status)
 		}
 	}
 	if f := failureOf(errors.New("boom")); f.Status != 500 || f.Code != "internal" || f.Unwrap() != nil {
-		t.Errorf("unknown error: %+v", f)
+		t.Errorf("failure for an unknown error = %+v, want status 500 and code internal", f)
 	}
 	if err := decodeFailure(502, strings.NewReader("<html>")); !strings.Contains(err.Error(), "502") {
-		t.Errorf("an answer that is no JSON: %v", err)
+		t.Errorf("error for a non-JSON response = %v, want it to mention 502", err)
 	}
 }
 
-// TestBadRequests: they are refused before the node is asked.
+// Invalid requests are rejected with an explanation before they reach the node.
 func TestBadRequests(t *testing.T) {
 	n := newNode()
 	h := n.front().Handler()
@@ -224,7 +223,7 @@ func TestBadRequests(t *testing.T) {
 		{"GET", "/v2/status", 400, "/v2/status"},
 		{"GET", "/v1/regions/Nope", 404, "Nope"},
 		{"GET", "/v1/regions/User/elements/", 400, "empty"},
-		{"DELETE", "/v1/regions/User/elements/", 400, "empty"}, // it does not clear the region
+		{"DELETE", "/v1/regions/User/elements/", 400, "empty"}, // an empty key must not clear the region
 		{"GET", "/v1/regions/User/elements/k?lokal", 400, "lokal"},
 		{"DELETE", "/v1/regions/User/elements?group=g", 400, "group"},
 		{"PUT", "/v1/regions/User/elements/k?update&if-absent", 400, "exclude"},
@@ -240,15 +239,15 @@ func TestBadRequests(t *testing.T) {
 		h.ServeHTTP(w, httptest.NewRequest(c.method, c.target, nil))
 		var body struct{ Error *Failure }
 		if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != c.status || !strings.Contains(body.Error.Saw, c.says) {
-			t.Errorf("%s %.60s: %d %s", c.method, c.target, w.Code, w.Body)
+			t.Errorf("%s %.60s = %d %s, want %d with %q", c.method, c.target, w.Code, w.Body, c.status, c.says)
 		}
 	}
 	if len(n.asked) > 0 {
-		t.Errorf("the node was asked: %+v", n.asked)
+		t.Errorf("the node received %+v, want no commands", n.asked)
 	}
 }
 
-// untouched fails a test that reads it.
+// untouched is a request body that fails the test if it is read.
 type untouched struct{ t *testing.T }
 
 func (u untouched) Read([]byte) (int, error) {
@@ -261,8 +260,8 @@ type endless struct{ sent int }
 
 func (e *endless) Read(p []byte) (int, error) { e.sent += len(p); return len(p), nil }
 
-// TestValueLimit: a value that is too large is refused: by its declared length before a byte
-// is read, else as soon as it exceeds the limit.
+// An oversized value is rejected without being read if it has a Content-Length, and otherwise as soon
+// as it exceeds the limit.
 func TestValueLimit(t *testing.T) {
 	lab.Slow(t)
 	n := newNode()
@@ -274,21 +273,22 @@ func TestValueLimit(t *testing.T) {
 		return w
 	}
 	if w := put(untouched{t}, cache.MaxValue+1); w.Code != http.StatusRequestEntityTooLarge {
-		t.Errorf("declared: %d %s", w.Code, w.Body)
+		t.Errorf("PUT with an oversized Content-Length = %d %s, want 413", w.Code, w.Body)
 	}
 	e := &endless{}
 	if w := put(e, -1); w.Code != http.StatusRequestEntityTooLarge || e.sent > 4*cache.MaxValue {
-		t.Errorf("endless: %d after %d bytes: %s", w.Code, e.sent, w.Body)
+		t.Errorf("PUT of an endless body = %d after %d bytes: %s; want 413 within 4 times MaxValue", w.Code, e.sent, w.Body)
 	}
 	if len(n.asked) > 0 {
-		t.Errorf("the node was asked")
+		t.Errorf("an oversized value reached the node")
 	}
 	if w := put(io.LimitReader(&endless{}, cache.MaxValue), cache.MaxValue); w.Code != http.StatusOK || len(n.last(t).Value.Bytes) != cache.MaxValue {
-		t.Errorf("the largest: %d %s", w.Code, w.Body)
+		t.Errorf("PUT of MaxValue bytes = %d %s, want 200 and the whole value stored", w.Code, w.Body)
 	}
 }
 
-// TestJSONElement is the format for programs without our client.
+// With Accept: application/json, a get returns the value and its metadata as JSON, even for binary
+// values.
 func TestJSONElement(t *testing.T) {
 	n := newNode()
 	for _, v := range []string{"anna", "\xff\x00"} {
@@ -299,16 +299,16 @@ func TestJSONElement(t *testing.T) {
 		n.front().Handler().ServeHTTP(w, r)
 		var e Element
 		if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || e.Value == nil {
-			t.Fatalf("%v: %s", err, w.Body)
+			t.Fatalf("want a JSON element with a value, got error %v for %s", err, w.Body)
 		}
 		got, err := decode(*e.Value, e.ValueEncoding)
 		if err != nil || got != v || e.Key != "k/\x00" || e.MaxLife != 90 || e.MaxIdle != -1 || e.Bytes != len(v) || e.Stamp != "1970-01-01T00:00:00.005Z+0@0000000000000001" {
-			t.Errorf("%s", w.Body)
+			t.Errorf("JSON element = %s, want value %q with its key, TTLs, size and stamp", w.Body, v)
 		}
 	}
 }
 
-// TestDrain: a request in progress is finished before Serve returns.
+// A request in progress is finished before Serve returns.
 func TestDrain(t *testing.T) {
 	arrived, proceed := make(chan struct{}), make(chan struct{})
 	f := &Front{Do: func(context.Context, cache.Command) (cache.Reply, error) {
@@ -337,7 +337,7 @@ func TestDrain(t *testing.T) {
 	select {
 	case err := <-ended:
 		t.Errorf("Serve returned %v while a request was under way", err)
-	case <-time.After(20 * time.Millisecond): // time for the wrong outcome to happen; the right one does not depend on it
+	case <-time.After(20 * time.Millisecond): // gives Serve time to return too early; passing does not depend on this delay
 	}
 	close(proceed)
 	if err := <-answered; err != nil {
@@ -348,7 +348,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// TestReady: the status code is the answer, as load balancers do not read JSON.
+// The status code of /readyz reports readiness, because load balancers do not read the JSON body.
 func TestReady(t *testing.T) {
 	n := newNode()
 	f := n.front()
@@ -364,7 +364,7 @@ func TestReady(t *testing.T) {
 		w := httptest.NewRecorder()
 		f.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
 		if body := w.Body.String(); w.Code != want || !ready && !strings.Contains(body, "region User: syncing 42 %, from 3 peers") {
-			t.Errorf("%d, want %d: %s", w.Code, want, body)
+			t.Errorf("GET /readyz = %d, want %d, with a reason if not ready; body %s", w.Code, want, body)
 		}
 		ready = false
 	}

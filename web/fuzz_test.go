@@ -16,7 +16,7 @@ import (
 
 func TestStampRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		// The years that time prints with four digits.
+		// Stay within four-digit years.
 		s := cache.StampAt(rapid.Int64Range(1, 253402300799999).Draw(t, "ms"), cache.NodeID(rapid.Uint64().Draw(t, "node")))
 		s.Time |= uint64(rapid.Uint16().Draw(t, "counter"))
 		if got, err := cache.ParseStamp(s.String()); err != nil || got != s {
@@ -24,11 +24,11 @@ func TestStampRoundTrip(t *testing.T) {
 		}
 	})
 	if s, err := cache.ParseStamp("-"); err != nil || !s.IsZero() {
-		t.Errorf("none: %v, %v", s, err)
+		t.Errorf("ParseStamp of a dash = %v, %v; want the zero stamp", s, err)
 	}
 }
 
-// FuzzRequest: any request becomes a command within its limits, or an error.
+// Any request becomes a command within its limits, or an error.
 func FuzzRequest(f *testing.F) {
 	for _, s := range []string{"/v1/regions/User/elements/k?update&max-life=1h", "/v1/regions/User/elements/%00g%ff%ff%ff%ff%0f?local", "/v1/regions/%00/keys?pattern=(",
 		"/v1/regions/a/elements/%2e%2e/%2e?group=%00", "/v1/regions//elements", "/v1/regions/a/groups/%00f%06", "/v1/regions/a/elements/k?tag=&tag=%00&tag=%ff", "/v1/regions/a/tags/%00f%0d", "/v1/regions/a/elements?max-life=9223372036854775807ns",
@@ -52,16 +52,16 @@ func FuzzRequest(f *testing.F) {
 				_, _, floor = cache.SplitFloor(c.Key)
 			}
 			if floor || c.Region == "" || len(c.Region) > cache.MaxRegion || len(c.Key) > cache.MaxKey && c.Op != cache.RemoveGroup && c.Op != cache.RemoveTag {
-				t.Errorf("%s %q became %+v", method, target, c)
+				t.Errorf("%s %q became %+v, which has an invalid region or key", method, target, c)
 			}
 			if c.Key == "" && (c.Op == cache.Remove || c.Op == cache.Put || c.Op == cache.Get) {
-				t.Errorf("%s %q became %+v", method, target, c)
+				t.Errorf("%s %q became %+v, which has an empty key", method, target, c)
 			}
 			if c.Attr != nil && cache.CheckTags(c.Attr.Tags) != nil {
-				t.Errorf("%q: tags %q", target, c.Attr.Tags)
+				t.Errorf("%q produced the invalid tags %q", target, c.Attr.Tags)
 			}
 			if a := c.Attr; a != nil && (a.MaxLife == 0 || a.MaxLife < -1) {
-				t.Errorf("%q: lifetime %d", target, a.MaxLife)
+				t.Errorf("%q produced the invalid TTL %d", target, a.MaxLife)
 			}
 		}
 	})
@@ -84,18 +84,18 @@ func FuzzAnswer(f *testing.F) {
 		for _, op := range []cache.Op{cache.Get, cache.Keys, cache.Put, cache.RemoveAll} {
 			rep, err := c.Do(t.Context(), cache.Command{Op: op, Region: "R", Key: "k"})
 			if err == nil && op == cache.Get && rep.Found && rep.Element.Attr == nil {
-				t.Error("an element without attributes")
+				t.Error("Get returned an element without attributes")
 			}
 		}
 		if s, err := cache.ParseStamp(meta); err == nil && s.String() != meta && meta != "" {
 			if again, err := cache.ParseStamp(s.String()); err != nil || again != s {
-				t.Errorf("%q is %s, which is %v, %v", meta, s, again, err)
+				t.Errorf("stamp %q parsed as %s, but as %v, %v after a round trip", meta, s, again, err)
 			}
 		}
 	})
 }
 
-// direct is a transport without a connection.
+// direct is an http.RoundTripper that calls a handler in the same process.
 type direct struct{ http.Handler }
 
 func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -18,7 +18,7 @@ import (
 	"lateral/cache"
 )
 
-// asked sends a request to a handler.
+// asked sends a request to a handler, and returns the response's status code and body.
 func asked(h http.Handler, method, path, body string) (int, string) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
@@ -26,15 +26,16 @@ func asked(h http.Handler, method, path, body string) (int, string) {
 	return w.Code, string(b)
 }
 
-// TestHealth: every process that answers is alive, whatever the state of its node.
+// A request for /healthz succeeds without reading the node's status.
 func TestHealth(t *testing.T) {
 	f := &Front{Status: func() cache.Status { panic("the node is asked") }}
 	if code, body := asked(f.Handler(), "GET", "/healthz", ""); code != 200 || body != "{\"alive\":true}\n" {
-		t.Errorf("%d %s", code, body)
+		t.Errorf("GET /healthz = %d %s, want 200 and alive", code, body)
 	}
 }
 
-// TestReadyReasons: each reason has a name, and the object that it is about.
+// The response of /readyz lists every reason why the node is not ready, with the affected region if
+// there is one.
 func TestReadyReasons(t *testing.T) {
 	st := cache.Status{Stopping: true, Regions: []cache.RegionStatus{{Region: "User", Ready: true}, {Region: "SessionCache", Unready: "filled by 2 peers"}}}
 	f := &Front{Status: func() cache.Status { return st }}
@@ -47,7 +48,7 @@ func TestReadyReasons(t *testing.T) {
 		code, body := asked(f.Handler(), "GET", "/readyz", "")
 		var got Ready
 		if err := json.Unmarshal([]byte(body), &got); err != nil || code != 503 || got.Ready || !reflect.DeepEqual(got.Reasons, want) || got.Error.Code != "not_ready" {
-			t.Errorf("%d %s %v", code, body, err)
+			t.Errorf("GET /readyz = %d %s, error %v; want 503 not_ready with reasons %v", code, body, err, want)
 		}
 		for _, r := range want {
 			if !strings.Contains(got.Error.Saw, r.String()) {
@@ -57,11 +58,11 @@ func TestReadyReasons(t *testing.T) {
 	}
 	st, f.Reasons = cache.Status{}, nil
 	if code, body := asked(f.Handler(), "GET", "/readyz", ""); code != 200 || body != "{\"ready\":true}\n" {
-		t.Errorf("%d %s", code, body)
+		t.Errorf("GET /readyz = %d %s, want 200 and ready", code, body)
 	}
 }
 
-// TestLogLevel: the level can be changed, and invalid ones are refused.
+// The level can be changed, and invalid ones are refused.
 func TestLogLevel(t *testing.T) {
 	n, level := newNode(), new(slog.LevelVar)
 	h := (&Front{Do: n.do, Level: level}).Admin()
@@ -69,7 +70,7 @@ func TestLogLevel(t *testing.T) {
 	foreign.Header.Set("Sec-Fetch-Site", "cross-site")
 	w := httptest.NewRecorder()
 	if h.ServeHTTP(w, foreign); w.Code != 403 {
-		t.Errorf("a page of another site: %d", w.Code)
+		t.Errorf("cross-site PUT = %d, want 403", w.Code)
 	}
 	for _, c := range []struct {
 		method, body string
@@ -86,21 +87,21 @@ func TestLogLevel(t *testing.T) {
 	} {
 		code, body := asked(h, c.method, "/v1/loglevel", c.body)
 		if code != c.code || !strings.Contains(body, c.answer) || level.Level() != c.is {
-			t.Errorf("%s %.20q: %d %s %v", c.method, c.body, code, body, level)
+			t.Errorf("%s %.20q = %d %s, level %v; want %d %s, level %v", c.method, c.body, code, body, level, c.code, c.answer, c.is)
 		}
 	}
 }
 
-// TestAdminOnly: clients of the network can neither see profiles nor change the log level.
+// Only the admin handler serves profiles, the log level and the list of unreachable members.
 func TestAdminOnly(t *testing.T) {
 	n := newNode()
 	f := &Front{Do: n.do, Level: new(slog.LevelVar), Members: noMembers{}, Metrics: http.NotFoundHandler()}
 	for _, path := range []string{"/debug/pprof/", "/debug/pprof/cmdline", "/debug/pprof/heap", "/v1/loglevel", "/v1/silent"} {
 		if code, body := asked(f.Admin(), "GET", path, ""); code != 200 {
-			t.Errorf("%s for those who run it: %d %.100s", path, code, body)
+			t.Errorf("GET %s on the admin handler = %d %.100s, want 200", path, code, body)
 		}
 		if code, body := asked(f.Handler(), "GET", path, ""); code != 400 {
-			t.Errorf("%s for everyone: %d %.100s", path, code, body)
+			t.Errorf("GET %s on the public handler = %d %.100s, want 400", path, code, body)
 		}
 	}
 }
@@ -114,24 +115,23 @@ func (noMembers) Forget(name string) ([]cache.SilentMember, error) {
 	return nil, fmt.Errorf("%w %q", cache.ErrNoMember, name)
 }
 
-// TestForgetByHTTP: only those who run the service may declare that a member has ended, and
-// invalid names are refused.
+// Only the admin handler can forget a member. It rejects unknown and overlong names.
 func TestForgetByHTTP(t *testing.T) {
 	n := newNode()
 	f := &Front{Do: n.do, Members: noMembers{}}
 	if code, _ := asked(f.Handler(), "POST", "/v1/forget", "h/s"); code != 400 {
-		t.Errorf("for everyone: %d", code)
+		t.Errorf("forget on the public handler = %d, want 400", code)
 	}
 	if code, body := asked(f.Admin(), "POST", "/v1/forget", "h/s"); code != 404 || !strings.Contains(body, "no_member") {
-		t.Errorf("no such member: %d %s", code, body)
+		t.Errorf("forget of an unknown member = %d %s, want 404 no_member", code, body)
 	}
 	if code, body := asked(f.Admin(), "POST", "/v1/forget", strings.Repeat("x", maxMemberName+1)); code != 400 || !strings.Contains(body, "767 bytes") {
-		t.Errorf("too long: %d %s", code, body)
+		t.Errorf("forget with an overlong name = %d %s, want 400 with the limit", code, body)
 	}
 }
 
-// TestServeChooses: over TCP Serve does not serve Admin.
-func TestServeChooses(t *testing.T) {
+// Serve offers the admin routes on a Unix socket, but not over TCP.
+func TestAdminRoutesNeedAUnixSocket(t *testing.T) {
 	n := newNode()
 	f := &Front{Do: n.do, Level: new(slog.LevelVar)}
 	for _, network := range []string{"tcp", "unix"} {

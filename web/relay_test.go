@@ -18,7 +18,7 @@ func serveSockets(t *testing.T) (dir string) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true },
 		Diagnose: func(context.Context) (string, error) { return "all is well", nil }}
-	dir, err := os.MkdirTemp("", "r") // a socket's path is short
+	dir, err := os.MkdirTemp("", "r") // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,8 +38,8 @@ func serveSockets(t *testing.T) (dir string) {
 	return dir
 }
 
-// TestRelay: data needs the token and a name of this machine, actions need Writes too, and
-// nothing but the dashboard is reached.
+// A Relay exposes only the dashboard. Reading data needs the token and a local Host header, and
+// actions also need Writes.
 func TestRelay(t *testing.T) {
 	dir := serveSockets(t)
 	reads, writes, tokenless := Relay{dir, "web", "T", false}, Relay{dir, "web", "T", true}, Relay{dir, "web", "", true}
@@ -78,7 +78,7 @@ func TestRelay(t *testing.T) {
 		w := httptest.NewRecorder()
 		c.relay.Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, r)
 		if w.Code != c.want {
-			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
+			t.Errorf("request %+v = %d %s, want %d", c, w.Code, w.Body, c.want)
 		}
 	}
 }

@@ -22,12 +22,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// node is the part of a node that a Front needs: one region, and a record of the commands.
+// A node is a fake backend for a Front. It stores one region in a map and records every command.
 type node struct {
 	mu    sync.Mutex
 	held  map[string]cache.Element
 	asked []cache.Command
-	err   error // the answer to everything, if set
+	err   error // if set, every command fails with this error
 	count uint64
 }
 
@@ -101,7 +101,7 @@ func (n *node) last(t *testing.T) cache.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.asked) == 0 {
-		t.Fatal("the node was not asked")
+		t.Fatal("the node received no command")
 	}
 	return n.asked[len(n.asked)-1]
 }
@@ -110,7 +110,7 @@ func (n *node) status() cache.Status {
 	return cache.Status{Service: "groupware", Regions: []cache.RegionStatus{{Region: "User", Elements: len(n.held)}}}
 }
 
-// own are the attributes of the node's regions, which do not replicate values.
+// own holds the default attributes of the fake node's regions, which do not replicate values.
 var own = cache.Attributes{Spool: true, MaxLife: 300 * time.Second, MaxIdle: 180 * time.Second}
 
 func (n *node) front() *Front {
@@ -144,7 +144,7 @@ var surveyed = cache.Survey{Cluster: "ox", Group: "224.0.0.1:6780", At: time.Uni
 	Reached:    []cache.SurveyedDial{{ID: "2", Addr: "10.0.0.2:1", Local: "10.0.0.1", Took: time.Second, How: cache.DialSilent, Why: "i/o timeout", Fits: 1400, Lost: 1420}},
 	Linked:     []string{"2"}, Regions: map[string]string{"User": "invalidate"}, Skew: map[string]time.Duration{"2": -time.Second}}}}
 
-// runtimeDir is a directory whose sockets have short enough paths.
+// runtimeDir returns a temporary directory path that is short enough for Unix sockets.
 func runtimeDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "lw")
@@ -180,7 +180,7 @@ func serve(t *testing.T, n *node) *Client {
 	return c
 }
 
-// awkward are texts that a path, a query or JSON could damage.
+// awkward returns strings that need escaping in a URL path, a query or JSON.
 func awkward() []string {
 	all := []string{"k", ".", "..", "../..", "a/b", "/a", "a/", "a//b", "%2F", "%", "a b+c", "?x=1&group=g#f", "ü€𝄞", "\xff\xfe", "\x00", "\x00gfake",
 		"\x00f\x06", `"\`, "\r\nLateral-Element: x", "key:with:colons", ";", "a;b=c", strings.Repeat("k", 1000), "<&>"}

@@ -30,7 +30,7 @@ func completeFront() *Front {
 	}
 }
 
-// TestAccessToEveryRoute sends each request of the table as each kind of caller.
+// Every route admits exactly the intended callers, for each kind of listener and token.
 func TestAccessToEveryRoute(t *testing.T) {
 	var reached string
 	routes := completeFront().routes()
@@ -66,7 +66,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 			reached = ""
 			caller.handler.ServeHTTP(httptest.NewRecorder(), r)
 			if got := reached == row.pattern; got != caller.admitted {
-				t.Errorf("%s as %s: admitted %v", row.pattern, caller.name, got)
+				t.Errorf("%s as %s: admitted = %v, want %v", row.pattern, caller.name, got, caller.admitted)
 			}
 		}
 	}
@@ -75,6 +75,6 @@ func TestAccessToEveryRoute(t *testing.T) {
 func TestRouteWithoutRuleIsNotServed(t *testing.T) {
 	routes := routeTable{{pattern: "GET /new", handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}}
 	if w := ask(routes.grant(accessAdmin, notFound), "GET", "/new", ""); w.Code != http.StatusBadRequest {
-		t.Errorf("status %d", w.Code)
+		t.Errorf("status of a route without an access rule = %d, want 400", w.Code)
 	}
 }

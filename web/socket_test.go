@@ -26,7 +26,7 @@ func listen(t *testing.T, dir, service string) net.Listener {
 	return ln
 }
 
-// dead leaves the socket of a dead process.
+// dead creates a stale socket file, such as a killed process leaves behind.
 func dead(t *testing.T, path string) {
 	t.Helper()
 	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -42,7 +42,7 @@ func TestListenPrivate(t *testing.T) {
 	ln := listen(t, dir, "groupware")
 	path := filepath.Join(dir, "groupware.sock")
 	if ln.Addr().String() != path {
-		t.Errorf("the socket says that it is at %s", ln.Addr())
+		t.Errorf("listener address = %s, want %s", ln.Addr(), path)
 	}
 	for p, want := range map[string]os.FileMode{dir: 0o700, path: 0o600} {
 		st, err := os.Stat(p)
@@ -52,7 +52,7 @@ func TestListenPrivate(t *testing.T) {
 	}
 	left, _ := os.ReadDir(dir)
 	if len(left) != 1 {
-		t.Errorf("beside the socket there are %v", left)
+		t.Errorf("the directory contains %v, want only the socket", left)
 	}
 	ln.Close()
 	if _, err := os.Stat(path); err == nil {
@@ -66,7 +66,7 @@ func TestListenRefusesSecond(t *testing.T) {
 	_, err := Listen(dir, "groupware")
 	var f *Failure
 	if !errors.Is(err, ErrRunning) || !errors.As(err, &f) || !strings.Contains(f.Saw, fmt.Sprint(os.Getpid())) || f.Do == "" {
-		t.Fatalf("a second service of the name: %v", err)
+		t.Fatalf("second Listen with the same name = %v, want ErrRunning with the PID and advice", err)
 	}
 	listen(t, dir, "admindaemon")
 }
@@ -79,11 +79,11 @@ func TestListenReplacesDead(t *testing.T) {
 	dead(t, filepath.Join(dir, "groupware.sock"))
 	listen(t, dir, "groupware")
 	if cs, err := Discover(dir); err != nil || len(cs) != 1 {
-		t.Errorf("%v, %v", cs, err)
+		t.Errorf("Discover = %v, %v; want one service", cs, err)
 	}
 }
 
-// TestListenRace: if one service is started many times at once, one runs.
+// Exactly one of many concurrent Listen calls for the same service succeeds.
 func TestListenRace(t *testing.T) {
 	dir := runtimeDir(t)
 	if err := makeDir(dir); err != nil {
@@ -104,22 +104,22 @@ func TestListenRace(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		wg.Go(func() { Discover(dir) }) // it removes the dead socket, and only that
+		wg.Go(func() { Discover(dir) }) // Discover may remove the stale socket, but never the new one
 	}
 	wg.Wait()
 	if len(won) != 1 {
-		t.Errorf("%d services of one name", len(won))
+		t.Errorf("%d Listen calls succeeded, want 1", len(won))
 	}
 	if cs, err := Discover(dir); err != nil || len(cs) != 1 {
-		t.Errorf("found %v, %v", cs, err)
+		t.Errorf("Discover = %v, %v; want one service", cs, err)
 	}
 	for _, ln := range won {
 		ln.Close()
 	}
 }
 
-// TestLockedDirectory: a process that waited for the lock checks the socket again: it may be
-// in use by then.
+// A process that has waited for the directory lock checks the socket again, because another process
+// may have replaced the stale socket meanwhile.
 func TestLockedDirectory(t *testing.T) {
 	dir := runtimeDir(t)
 	if err := makeDir(dir); err != nil {
@@ -142,7 +142,7 @@ func TestLockedDirectory(t *testing.T) {
 		}()
 		go func() { removeStaleSocket(dir, path); close(buried) }()
 		for range 1000 {
-			runtime.Gosched() // let them run as far as they can
+			runtime.Gosched() // let both goroutines reach the lock
 		}
 		ln, err := bind(dir, path)
 		if err != nil {
@@ -150,7 +150,7 @@ func TestLockedDirectory(t *testing.T) {
 		}
 		unlock()
 		if err := <-second; !errors.Is(err, ErrRunning) {
-			t.Fatalf("a second service: %v", err)
+			t.Fatalf("second Listen = %v, want ErrRunning", err)
 		}
 		<-buried
 		if _, err := sysinfo.ProbeUnixSocket(path); err != nil {
@@ -164,11 +164,11 @@ func TestListenRefusesNames(t *testing.T) {
 	dir := runtimeDir(t)
 	for _, name := range []string{"", ".", "..", ".hidden", "a/b", "a b", "ä", "a\x00", "-x", strings.Repeat("a", 65)} {
 		if _, err := Listen(dir, name); err == nil || !strings.Contains(err.Error(), "service name") {
-			t.Errorf("%q: %v", name, err)
+			t.Errorf("Listen(%q) = %v, want an error about the service name", name, err)
 		}
 	}
 	if _, err := Listen(filepath.Join(dir, strings.Repeat("d", 80)), "groupware"); err == nil || !strings.Contains(err.Error(), "too long") {
-		t.Errorf("a long path: %v", err)
+		t.Errorf("Listen with a long path = %v, want 'too long'", err)
 	}
 }
 
@@ -181,24 +181,24 @@ func TestUntrustedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Listen(dir, "groupware"); err == nil || !strings.Contains(err.Error(), "writable by other users") {
-		t.Errorf("Listen: %v", err)
+		t.Errorf("Listen = %v, want 'writable by other users'", err)
 	}
 	if _, err := Discover(dir); err == nil || !strings.Contains(err.Error(), "writable by other users") {
-		t.Errorf("Discover: %v", err)
+		t.Errorf("Discover = %v, want 'writable by other users'", err)
 	}
 	file := filepath.Join(filepath.Dir(dir), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Listen(file, "groupware"); err == nil {
-		t.Error("a file as directory")
+		t.Error("Listen accepted a regular file as its directory")
 	}
 }
 
 func TestDiscover(t *testing.T) {
 	dir := runtimeDir(t) + "[x]*"
 	if cs, err := Discover(dir); err != nil || len(cs) != 0 {
-		t.Errorf("no directory: %v, %v", cs, err)
+		t.Errorf("Discover in a missing directory = %v, %v; want no services and no error", cs, err)
 	}
 	listen(t, dir, "groupware")
 	listen(t, dir, "admindaemon")
@@ -208,7 +208,7 @@ func TestDiscover(t *testing.T) {
 	}
 	cs, err := Discover(dir)
 	if err != nil || len(cs) != 2 || cs[0].Service != "admindaemon" || cs[1].Service != "groupware" {
-		t.Fatalf("%v, %v", cs, err)
+		t.Fatalf("Discover = %v, %v; want admindaemon and groupware", cs, err)
 	}
 	if _, err := os.Lstat(filepath.Join(dir, "gone.sock")); err == nil {
 		t.Error("the dead socket is still there")
@@ -221,7 +221,7 @@ func TestCronAndLoginFindTheSameServices(t *testing.T) {
 	expect := func(cron, login string) {
 		t.Helper()
 		if a, b := userDir("", usual, temporary), userDir(usual, usual, temporary); a != cron || b != login {
-			t.Errorf("cron has %s, and a login %s", a, b)
+			t.Errorf("directories for cron and login = %s, %s; want %s, %s", a, b, cron, login)
 		}
 	}
 	for _, dir := range []string{ofLogin, temporary} {
@@ -239,7 +239,7 @@ func TestRuntimeDir(t *testing.T) {
 	t.Setenv("LATERAL_RUNTIME_DIR", "/l")
 	t.Setenv("XDG_RUNTIME_DIR", "/x")
 	mine := "/x/lateral"
-	if os.Getuid() == 0 { // a login by ssh sets it for root too, units do not have it
+	if os.Getuid() == 0 { // root ignores XDG_RUNTIME_DIR, which ssh logins have but systemd units lack
 		mine = SystemDir
 	}
 	for _, c := range []struct{ asked, env, xdg, want string }{
@@ -248,11 +248,11 @@ func TestRuntimeDir(t *testing.T) {
 		t.Setenv("LATERAL_RUNTIME_DIR", c.env)
 		t.Setenv("XDG_RUNTIME_DIR", c.xdg)
 		if got := RuntimeDir(c.asked); got != c.want {
-			t.Errorf("%+v: %s", c, got)
+			t.Errorf("RuntimeDir for %+v = %s, want %s", c, got, c.want)
 		}
 	}
 	t.Setenv("XDG_RUNTIME_DIR", "")
 	if got, want := RuntimeDir(""), SystemDir; os.Getuid() == 0 && got != want {
-		t.Errorf("root: %s", got)
+		t.Errorf("RuntimeDir for root = %s, want %s", got, want)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// TestReadyWhileStopping: a load balancer sees at once that a service is stopping.
+// A load balancer sees at once that a service is stopping.
 func TestReadyWhileStopping(t *testing.T) {
 	var st cache.Status
 	h := (&Front{Status: func() cache.Status { return st }}).Handler()
@@ -28,11 +28,11 @@ func TestReadyWhileStopping(t *testing.T) {
 		return w
 	}
 	if w := ask(); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"ready":true`) {
-		t.Errorf("%d %s", w.Code, w.Body)
+		t.Errorf("GET /readyz = %d %s, want 200 and ready", w.Code, w.Body)
 	}
 	st.Stopping = true
 	if w := ask(); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `it is stopping,`) {
-		t.Errorf("%d %s", w.Code, w.Body)
+		t.Errorf("GET /readyz while stopping = %d %s, want 503 with the reason", w.Code, w.Body)
 	}
 }
 
@@ -41,7 +41,7 @@ func TestLoadingIsWorthARetry(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/regions/R/elements/k", nil))
 	if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), `"code":"loading"`) {
-		t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
+		t.Errorf("GET while loading = %d %v %s, want 503 with Retry-After 1 and code loading", w.Code, w.Header(), w.Body)
 	}
 }
 
@@ -52,15 +52,15 @@ func TestHealthNoticesAHang(t *testing.T) {
 		h := (&Front{Probe: func() { probes.Add(1); <-hangs }}).Handler()
 		for range 3 {
 			if code, body := asked(h, "GET", "/healthz", ""); code != http.StatusServiceUnavailable || !strings.Contains(body, `"code":"hangs"`) {
-				t.Errorf("%d %s", code, body)
+				t.Errorf("GET /healthz during a hang = %d %s, want 503 with code hangs", code, body)
 			}
 		}
 		if n := probes.Load(); n != 1 {
-			t.Errorf("%d probes hang", n)
+			t.Errorf("%d probes were started, want 1", n)
 		}
 		close(hangs)
 		if code, body := asked(h, "GET", "/healthz", ""); code != http.StatusOK {
-			t.Errorf("%d %s", code, body)
+			t.Errorf("GET /healthz after the hang = %d %s, want 200", code, body)
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestStopAnswersNewConnections(t *testing.T) {
 		time.Sleep(firstRequestTimeout / 2)
 		io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), "HTTP/1.1 200") {
-			t.Errorf("got %q", got)
+			t.Errorf("response = %q, want 200", got)
 		}
 		if err := <-ended; err != nil {
 			t.Error(err)

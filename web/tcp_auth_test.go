@@ -41,8 +41,9 @@ func doorOf(t *testing.T, all, reads string) *secret.Door {
 	return d
 }
 
-// TestEntered: the effect of each token on each kind of request.
-func TestEntered(t *testing.T) {
+// Over TCP, reading data needs either token and writing needs the full token. Repeated wrong tokens
+// are rate-limited.
+func TestTokenAuthentication(t *testing.T) {
 	n := newNode()
 	f := n.front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}
@@ -67,7 +68,7 @@ func TestEntered(t *testing.T) {
 		{"GET", "/v1/status", "Bearer reads", 200},
 		{"HEAD", "/v1/status", "Bearer reads", 200},
 		{"GET", "/v1/regions/User/keys", "Bearer reads", 200},
-		{"GET", "/v1/regions/New/keys", "Bearer reads", 404}, // a command on it would create it
+		{"GET", "/v1/regions/New/keys", "Bearer reads", 404}, // a reader must not create a region
 		{"GET", "/v1/regions/New/elements/k", "Bearer reads", 404},
 		{"GET", "/v1/regions/New/keys", "Bearer all", 200},
 		{"GET", "/v1/status", "Bearer wrong", 401},
@@ -93,7 +94,7 @@ func TestEntered(t *testing.T) {
 			t.Errorf("%s %s with %q: %d, want %d: %s", x.method, x.path, x.token, w.Code, x.want, w.Body)
 		}
 		if refused := x.want == 401; refused && (w.Header().Get("WWW-Authenticate") != "Bearer" || w.Header().Get("Connection") != "close" || !strings.Contains(w.Body.String(), `"do":`)) {
-			t.Errorf("%s %s is refused with %v %s", x.method, x.path, w.Header(), w.Body)
+			t.Errorf("%s %s is refused with %v %s, want WWW-Authenticate: Bearer, Connection: close and advice", x.method, x.path, w.Header(), w.Body)
 		}
 	}
 	cross := httptest.NewRequest("PUT", "/v1/regions/User/elements/k", nil)
@@ -101,7 +102,7 @@ func TestEntered(t *testing.T) {
 	cross.Header.Set("Sec-Fetch-Site", "cross-site")
 	w := httptest.NewRecorder()
 	if h.ServeHTTP(w, cross); w.Code != 403 {
-		t.Errorf("a page of another site: %d", w.Code)
+		t.Errorf("cross-site PUT = %d, want 403", w.Code)
 	}
 	guess := httptest.NewRequest("GET", "/v1/status", nil)
 	guess.RemoteAddr = "10.0.0.9:1"
@@ -109,7 +110,7 @@ func TestEntered(t *testing.T) {
 	for w = httptest.NewRecorder(); w.Code != 429; w = httptest.NewRecorder() {
 		guess.Header.Set("Authorization", guess.Header.Get("Authorization")+"x")
 		if h.ServeHTTP(w, guess); w.Code != 401 && w.Code != 429 {
-			t.Fatal(w.Code)
+			t.Fatalf("status for a wrong token = %d, want 401 or 429", w.Code)
 		}
 		if w.Code == 429 {
 			break
@@ -118,12 +119,12 @@ func TestEntered(t *testing.T) {
 	guess.Header.Set("Authorization", "Bearer all")
 	w = httptest.NewRecorder()
 	if h.ServeHTTP(w, guess); w.Code != 429 || w.Header().Get("Retry-After") == "" {
-		t.Errorf("the right token after too many wrong ones: %d", w.Code)
+		t.Errorf("status for the right token after too many wrong ones = %d, want 429 with Retry-After", w.Code)
 	}
 }
 
-// TestReaderIsToldSo: with the token for reading the dashboard shows no actions.
-func TestReaderIsToldSo(t *testing.T) {
+// The dashboard offers no actions to a client with the read-only token.
+func TestReadOnlyTokenDisablesActions(t *testing.T) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Writes: func(*http.Request) bool { return true }}
 	b := &dashboardHandler{f.Dashboard, f}
@@ -134,14 +135,13 @@ func TestReaderIsToldSo(t *testing.T) {
 		r.Header.Set("Authorization", "Bearer "+token)
 		requireToken(doorOf(t, "all", "reads"), h, h).ServeHTTP(httptest.NewRecorder(), r)
 		if got != want {
-			t.Errorf("with %q: writes %v", token, got)
+			t.Errorf("mayWrite with token %q = %v, want %v", token, got, want)
 		}
 	}
 }
 
-// TestLoopbackAlone: without a door only names of this machine are answered, since DNS can
-// make a browser use another name for this machine.
-func TestLoopbackAlone(t *testing.T) {
+// A listener without a token accepts only local Host headers, to prevent DNS rebinding.
+func TestTokenlessListenerNeedsLocalHost(t *testing.T) {
 	h := newNode().front().routes().tcpHandler(nil)
 	for host, want := range map[string]int{"127.0.0.1:8080": 200, "localhost:8080": 200, "[::1]:8080": 200, "evil.example.com": 421, "10.0.0.7": 421} {
 		r := httptest.NewRequest("GET", "/v1/status", nil)
@@ -153,7 +153,7 @@ func TestLoopbackAlone(t *testing.T) {
 	}
 }
 
-// TestServeTCP: TLS works, and a client that opens many connections only loses its own.
+// With a certificate, ServeTCP serves HTTPS and rejects plain HTTP and TLS 1.1.
 func TestServeTCP(t *testing.T) {
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -184,16 +184,16 @@ func TestServeTCP(t *testing.T) {
 		return res.StatusCode, nil
 	}
 	if code, err := ask(); code != 200 {
-		t.Error(code, err)
+		t.Errorf("GET over HTTPS = %d, %v; want 200", code, err)
 	}
 	if res, err := http.Get("http://" + url + "/healthz"); err == nil {
 		if res.Body.Close(); res.StatusCode != http.StatusBadRequest {
-			t.Errorf("plain HTTP where TLS is: %d", res.StatusCode)
+			t.Errorf("plain HTTP on the TLS port = %d, want 400", res.StatusCode)
 		}
 	}
 	tr.CloseIdleConnections()
 	if _, err := tls.Dial("tcp", url, &tls.Config{RootCAs: pool, MaxVersion: tls.VersionTLS11}); err == nil {
-		t.Error("TLS 1.1 is spoken")
+		t.Error("a TLS 1.1 handshake succeeded")
 	}
 	http.DefaultClient.CloseIdleConnections()
 	stop()
@@ -202,8 +202,8 @@ func TestServeTCP(t *testing.T) {
 	}
 }
 
-// TestLimit: authenticated connections stay; of the others the oldest is closed, and one
-// address does not affect another.
+// At a connection limit, the listener closes the oldest unauthenticated connection and keeps
+// authenticated ones. The limit per address does not affect other addresses.
 func TestLimit(t *testing.T) {
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -228,10 +228,10 @@ func TestLimit(t *testing.T) {
 	_, a := dial()
 	out, b := dial()
 	markAuthenticated((&http.Request{}).WithContext(withConn(t.Context(), a)))
-	_, c := dial() // the unauthenticated b is closed for it
+	_, c := dial() // displaces the unauthenticated connection b
 	out.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := out.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
-		t.Errorf("a third connection of one address: %v", err)
+		t.Errorf("Read on the displaced connection = %v, want it closed", err)
 	}
 	if ln.conns.Len() != 3 || ln.conns.Oldest() != other {
 		t.Error("the connection of another address was closed")
@@ -248,7 +248,7 @@ func TestLimit(t *testing.T) {
 		x.Close()
 	}
 	if ln.conns.Len() != 0 {
-		t.Errorf("%d places are not given back", ln.conns.Len())
+		t.Errorf("%d connections are counted after closing all, want 0", ln.conns.Len())
 	}
 }
 

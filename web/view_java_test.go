@@ -14,8 +14,8 @@ import (
 	"lateral/cache"
 )
 
-// TestAddJava: the page shows disputes among Java nodes, and what they did not receive, up to
-// its limit.
+// AddJava lists conflicting values among Java nodes, and a limited number of changes that Java nodes
+// did not receive.
 func TestAddJava(t *testing.T) {
 	at := time.Unix(1e9, 0)
 	st := cache.Status{Host: "h", Service: "s", Endpoints: []cache.EndpointStatus{
@@ -25,16 +25,16 @@ func TestAddJava(t *testing.T) {
 	var v View
 	v.AddJava(&st)
 	if want := (LossView{"h/s A", "untold", "lateral → jcs-3", "User", "C", "why", 3, "k", at}); v.Losses[0] != want || len(v.Losses) != 1+maxJavaRows {
-		t.Errorf("%d losses, the first is %+v", len(v.Losses), v.Losses[0])
+		t.Errorf("got %d losses starting with %+v, want %d starting with %+v", len(v.Losses), v.Losses[0], 1+maxJavaRows, want)
 	}
 	if want := []DisputeView{{"h/s B", "User", "k", []string{"n1: abc", "n2: removed"}, 5, at}}; !reflect.DeepEqual(v.Disputes, want) {
-		t.Errorf("%+v", v.Disputes)
+		t.Errorf("disputes = %+v, want %+v", v.Disputes, want)
 	}
 }
 
-// TestReadings: a Java value is sent as its stream, unless JSON or text is asked for; one
-// without a text is refused as text.
-func TestReadings(t *testing.T) {
+// A Java value is returned in serialized form unless the Accept header asks for JSON or text. A
+// request for text gets a 406 if the value has no text form.
+func TestContentNegotiation(t *testing.T) {
 	n := newNode()
 	f := n.front()
 	f.Read = func(v cache.Value) Reading {
@@ -66,10 +66,10 @@ func TestReadings(t *testing.T) {
 		var e Element
 		json.Unmarshal([]byte(w.Header().Get(metaHeader)), &e)
 		if got := w.Header().Get("Content-Type"); got != x.kind || e.Type != x.typ || x.kind != refused && w.Body.String() != x.body {
-			t.Errorf("%s as %q: %s %q, type %q", x.key, x.accept, got, w.Body, e.Type)
+			t.Errorf("%s as %q = %s %q, type %q; want %s %q, type %q", x.key, x.accept, got, w.Body, e.Type, x.kind, x.body, x.typ)
 		}
 		if x.kind == refused && (w.Code != http.StatusNotAcceptable || !strings.Contains(w.Body.String(), x.body) || !strings.Contains(w.Body.String(), "no_text")) {
-			t.Errorf("%s as %q: %d %s", x.key, x.accept, w.Code, w.Body)
+			t.Errorf("%s as %q = %d %s, want 406 no_text with %q", x.key, x.accept, w.Code, w.Body, x.body)
 		}
 	}
 	for key, want := range map[string][2]string{"int": {"int", "42"}, "list": {"list", `["ü"]`}, "person": {"com.acme.Person", ""}, "half": {"string", ""}, "text": {}, "hash": {}} {
@@ -79,15 +79,15 @@ func TestReadings(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v, err := e.Content(); err != nil || v != n.held[key].Value || e.Type != want[0] || e.Text != want[1] {
-			t.Errorf("%s as JSON: %+v", key, e)
+			t.Errorf("%s as JSON = %+v, want the stored value with type and text %q", key, e, want)
 		}
 	}
 	f.Read = nil
 	if w := readAs(t, f, "int", "text/plain"); w.Code != http.StatusNotAcceptable {
-		t.Errorf("by a front that reads none: %d %s", w.Code, w.Body)
+		t.Errorf("text without Front.Read = %d %s, want 406", w.Code, w.Body)
 	}
 	if w := readAs(t, f, "int", "application/json"); strings.Contains(w.Body.String(), `"type"`) {
-		t.Errorf("by a front that reads none: %s", w.Body)
+		t.Errorf("JSON without Front.Read = %s, want no type field", w.Body)
 	}
 }
 

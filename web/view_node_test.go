@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// TestNodeView: of three members two are linked with this node, and one reports that it has no
-// link with the third.
+// NodeView builds the link matrix, hosts and regions from one node's status. Here the node is linked
+// with two peers that have no link with each other.
 func TestNodeView(t *testing.T) {
 	member := func(id, service string, pid int) cache.Member {
 		return cache.Member{ID: id, Host: "h", Service: service, Endpoint: "E", Addr: id + ":1", PID: pid, Receive: true}
@@ -36,18 +36,18 @@ func TestNodeView(t *testing.T) {
 		grid = append(grid, line)
 	}
 	if got, want := strings.Join(grid, "; "), "h/a E: self up(9,7) up(0,0); h/b E: up self missing; h/c E: up missing self"; got != want {
-		t.Errorf("%s\nwant %s", got, want)
+		t.Errorf("link matrix = %s\nwant %s", got, want)
 	}
 	if g := v.Grids[0]; g.Present != 2 || g.Expected != 3 || v.Complete {
-		t.Errorf("%d of %d links", g.Present, g.Expected)
+		t.Errorf("view has %d of %d links, want 2 of 3 and incomplete", g.Present, g.Expected)
 	}
 	if len(v.Hosts) != 1 || len(v.Hosts[0].Services) != 3 || !v.Hosts[0].Services[0].Asked || v.Hosts[0].Services[1].Up != 1 {
-		t.Errorf("%+v", v.Hosts)
+		t.Errorf("hosts = %+v, want one host with three services: the first queried, the second with one link", v.Hosts)
 	}
 	if len(v.Missing) != 1 || v.Missing[0].From != "h/b E" || len(v.Warnings) != 1 || v.Warnings[0].Kind != WarnLoopback {
-		t.Errorf("%+v, %+v", v.Missing, v.Warnings)
+		t.Errorf("missing links %+v, warnings %+v; want one link from h/b E and a loopback warning", v.Missing, v.Warnings)
 	}
 	if r := v.Regions[0]; r.Gets != 7 || r.Hits != 6 || r.Lag != 8 || r.Changes != 4 || !r.Here {
-		t.Errorf("%+v", r)
+		t.Errorf("region = %+v, want a local region with 7 gets, 6 hits, lag 8 and 4 changes", r)
 	}
 }

@@ -14,26 +14,25 @@ import (
 	"testing"
 )
 
-// TestViewSocket: the socket of the dashboard gives read-only access to it and to nothing
-// else, and is not found as a service.
+// The view socket serves only the dashboard, read-only, and Discover does not list it as a service.
 func TestViewSocket(t *testing.T) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}
-	dir, err := os.MkdirTemp("", "v") // a socket's path is short
+	dir, err := os.MkdirTemp("", "v") // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithCancel(t.Context())
 	var lns [2]net.Listener
-	for i := range lns { // the second replaces that of a killed process
+	for i := range lns { // the second call replaces the existing socket, as after a crash
 		if lns[i], err = ListenView(dir, "web"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	path := filepath.Join(dir, "web.view")
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o600 {
-		t.Fatal(st, err)
+		t.Fatalf("Stat of the socket = %v, %v; want mode 0600", st, err)
 	}
 	ended := make(chan error)
 	go func() { ended <- f.ServeView(ctx, lns[1], slog.New(slog.DiscardHandler)) }()
@@ -66,7 +65,7 @@ func TestViewSocket(t *testing.T) {
 			for s := bufio.NewScanner(resp.Body); s.Scan(); {
 				if data, ok := strings.CutPrefix(s.Text(), "data: "); ok {
 					if !strings.Contains(data, `"writes":false`) {
-						t.Errorf("it receives %s", data)
+						t.Errorf("first event = %s, want writes disabled", data)
 					}
 					break
 				}
@@ -75,7 +74,7 @@ func TestViewSocket(t *testing.T) {
 		resp.Body.Close()
 	}
 	if found, err := Discover(dir); err != nil || len(found) > 0 {
-		t.Errorf("%v, %v", found, err)
+		t.Errorf("Discover = %v, %v; want no services", found, err)
 	}
 	transport.CloseIdleConnections()
 	cancel()

@@ -22,7 +22,7 @@ import (
 // axe is the source of axe-core, which checks the accessibility of a page.
 type axe string
 
-// readAxe skips the test where it is not to be had.
+// readAxe reads the source of axe-core. It calls lab.Missing if the package is not installed.
 func readAxe(t *testing.T) axe {
 	t.Helper()
 	b, err := os.ReadFile(lab.Tool(t, "npm/node_modules/axe-core/axe.min.js"))
@@ -35,13 +35,13 @@ func readAxe(t *testing.T) axe {
 	return axe(b)
 }
 
-// bring has it in the page that is open now.
-func (a axe) bring(p *tab) { p.t.Helper(); p.run(string(a) + ";" + contrastOnce) }
+// inject loads axe-core into the current page.
+func (a axe) inject(p *tab) { p.t.Helper(); p.run(string(a) + ";" + contrastOnce) }
 
-// contrastOnce has a run of axe-core measure the contrast, which is most of its work, once for
-// texts in tables and lists that look alike: they and their ancestors have the same tag, class
-// and style, and overflow alike. Signs and single characters, which axe-core treats differently,
-// stand only for themselves. All other rules see every element.
+// contrastOnce speeds up axe-core's contrast rule, which dominates its run time. In tables and lists,
+// it measures only one of the texts that have the same tag, class, style and overflow, including those
+// of their ancestors. Symbols and single characters, which axe-core treats differently, are grouped
+// only with identical text. All other rules see every element.
 const contrastOnce = `{
 	const style = ["color", "background-color", "background-image", "opacity", "filter", "font-size", "font-weight", "text-shadow", "position", "visibility"]
 	const rule = axe.utils.getRule("color-contrast"), matches = rule.matches, run = axe.run
@@ -64,11 +64,11 @@ const contrastOnce = `{
 	true
 }`
 
-// TestContrastOnce: one pale text among many that look alike is found, whether its own colour
-// or the background of its row is the cause.
+// Despite contrastOnce, axe-core finds one low-contrast text among many similar ones, whether its own
+// colour or its row's background is the cause.
 func TestContrastOnce(t *testing.T) {
 	p := chromium(t).tab()
-	readAxe(t).bring(p)
+	readAxe(t).inject(p)
 	rows := strings.Repeat(`<tr><td>plain`, 5)
 	p.run(fmt.Sprintf(`document.body.innerHTML = %q`, `<table>`+rows+`<tr><td style="color: #ccc">pale<tr style="background: #333"><td>dark`+rows+`</table>`))
 	var bad []string
@@ -76,13 +76,12 @@ func TestContrastOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := strings.Join(bad, "\n"); !strings.Contains(got, ">pale<") || !strings.Contains(got, ">dark<") || strings.Contains(got, ">plain<") {
-		t.Errorf("axe-core says %q", bad)
+		t.Errorf("violations = %q, want the pale and dark cells but no plain cell", bad)
 	}
 }
 
-// axeOf is what it says of an element and what is in it. Where it cannot tell a
-// contrast or whether an attribute may be there, that counts, but for signs
-// that are no text.
+// axeOf is a JavaScript function that returns axe-core's violations within an element. Inconclusive
+// contrast and ARIA checks count as violations, except for non-text symbols.
 const axeOf = `async at => {
 	const r = await axe.run(at, {resultTypes: ["violations", "incomplete"], selectors: false})
 	const untold = r.incomplete.filter(v => v.id === "color-contrast" || v.id.startsWith("aria-"))
@@ -90,24 +89,24 @@ const axeOf = `async at => {
 	return [...r.violations, ...untold].map(v => v.id + ": " + v.help + " – " + v.nodes.map(n => n.html + " " + (n.any[0]?.message ?? "")).slice(0, 3).join(" ; "))
 }`
 
-// judge wants it to have nothing to say of what is on the screen.
-func (a axe) judge(t *testing.T, p *tab, what string) {
+// checkPage reports every accessibility violation on the current page.
+func (a axe) checkPage(t *testing.T, p *tab, what string) {
 	t.Helper()
-	a.say(t, p, what, `(`+axeOf+`)(document)`)
+	a.reportViolations(t, p, what, `(`+axeOf+`)(document)`)
 }
 
-// dialog is judge for the dialog that is open. The page behind is put away: what
-// lies below a line of text is otherwise another thing for each.
+// dialog reports every accessibility violation in the open dialog. It hides the page meanwhile,
+// because axe-core cannot determine contrast if the elements behind a text vary.
 func (a axe) dialog(t *testing.T, p *tab, what string) {
 	t.Helper()
-	a.say(t, p, what, `(async () => {
+	a.reportViolations(t, p, what, `(async () => {
 		const page = [...document.body.children].filter(e => e.tagName !== "DIALOG" && !e.hidden)
 		page.forEach(e => { e.hidden = true })
 		try { return await (`+axeOf+`)("dialog[open]") } finally { page.forEach(e => { e.hidden = false }) }
 	})()`)
 }
 
-func (a axe) say(t *testing.T, p *tab, what, expression string) {
+func (a axe) reportViolations(t *testing.T, p *tab, what, expression string) {
 	t.Helper()
 	var bad []string
 	if err := p.eval(expression, &bad); err != nil {
@@ -118,13 +117,14 @@ func (a axe) say(t *testing.T, p *tab, what, expression string) {
 	}
 }
 
-// loaded is true when a view is shown with its content.
+// loaded returns a JavaScript condition that is true once a view is visible and has its content.
 func loaded(view string) string {
 	content := map[string]string{"overview": "#status:not([hidden]) ~ #load .plot", "history": ".plot", "activity": ".ranking li", "memory": ".ranking li", "nodes": "tbody tr"}[view]
 	return `document.querySelector("#` + view + `:not([hidden]) ` + content + `")`
 }
 
-// views has it judge every view, with what they show.
+// views checks the accessibility of the mesh, regions, changes and keys views, and of the views in
+// more.
 func (a axe) views(t *testing.T, p *tab, how string, more ...string) {
 	t.Helper()
 	for _, view := range append([]string{"mesh", "regions", "changes", "keys"}, more...) {
@@ -136,24 +136,24 @@ func (a axe) views(t *testing.T, p *tab, how string, more ...string) {
 			p.wait(`document.querySelector("#element pre")`)
 		}
 		p.wait(loaded(view))
-		a.judge(t, p, view+", "+how)
+		a.checkPage(t, p, view+", "+how)
 	}
 }
 
-// accessible has every view judged, in both colour schemes.
+// accessible checks the accessibility of every view, in both colour schemes and at two widths.
 func (l *live) accessible(t *testing.T, p *tab, d *door) {
 	a := readAxe(t)
 	for _, dark := range []bool{false, true} {
 		for _, width := range []int{1280, 390} {
 			if dark && width < 500 {
-				continue // neither colours nor layout are others than before
+				continue // the other combinations cover these colours and this layout
 			}
 			t.Run(fmt.Sprintf("dark=%v,%d", dark, width), func(t *testing.T) {
 				defer func(outer *testing.T) { p.t = outer }(p.t)
 				p.t = t
 				p.open(d.url(), width, 900, dark, width < 500)
-				p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
-				a.bring(p)
+				p.wait(verdictText + `.includes(" links")`) // accept any mesh state, because the killed member may have timed out
+				a.inject(p)
 				a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "nodes", "history", "activity", "memory")
 			})
 		}
@@ -161,12 +161,12 @@ func (l *live) accessible(t *testing.T, p *tab, d *door) {
 	clean(t, p, d)
 }
 
-// httpToken is what a secured cluster's first service wants by TCP.
+// httpToken is the HTTP token of the first service in a secured cluster.
 const httpToken = "token-that-opens"
 
 var servedAt = regexp.MustCompile(`"serving HTTP" addr=(\S+)`)
 
-// httpDoor is where that is.
+// httpDoor waits until the first service logs its HTTP address, and returns a door with that address.
 func (l *live) httpDoor() *door {
 	l.t.Helper()
 	d := &door{t: l.t}
@@ -177,7 +177,7 @@ func (l *live) httpDoor() *door {
 		}
 		return d.addr != ""
 	}); !ok {
-		l.t.Fatal("it serves no HTTP: " + l.Procs[0].Tail())
+		l.t.Fatal("the service did not log an HTTP address: " + l.Procs[0].Tail())
 	}
 	return d
 }
@@ -194,13 +194,13 @@ func (l *live) accessibleSecured(t *testing.T, p *tab) {
 		how := fmt.Sprintf("dark %v, %d px", x.dark, x.width)
 		p.open(fmt.Sprintf("%sdashboard/?%d", d.url(), x.width), x.width, 900, x.dark, x.width < 500)
 		p.wait(`document.querySelector("#token").open`)
-		a.bring(p)
+		a.inject(p)
 		a.dialog(t, p, "sign-in, "+how)
 		within(t, p, x.width, "sign-in")
 		signIn(t, p, d, httpToken)
-		p.wait(judged + `.includes("Mesh complete")`)
+		p.wait(verdictText + `.includes("Mesh complete")`)
 		a.views(t, p, how)
-		for _, width := range []int{320, x.width} { // 320: as in fits
+		for _, width := range []int{320, x.width} { // 320 px is WCAG's minimum width for reflow
 			p.do("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 500})
 			p.run(`document.querySelector("#clear").click()`)
 			p.wait(`innerWidth === ` + fmt.Sprint(width) + ` && document.querySelector("#confirm").open`)
@@ -222,7 +222,7 @@ func (l *live) accessibleSecured(t *testing.T, p *tab) {
 	}
 }
 
-// press presses and releases a key, by its name and the number that Windows gives it.
+// press presses and releases a key, given its name and its Windows virtual key code.
 func press(p *tab, key string, number int) {
 	p.t.Helper()
 	for _, kind := range []string{"rawKeyDown", "keyUp"} {
@@ -230,25 +230,26 @@ func press(p *tab, key string, number int) {
 	}
 }
 
-// signIn answers the page that wants a token. Until then all that the console
-// has to say is that there was none.
+// signIn submits a token in the sign-in dialog. It first checks that the page has made no external
+// requests and logged only 401 errors.
 func signIn(t *testing.T, p *tab, d *door, token string) {
 	t.Helper()
 	requests, problems := p.noted()
 	for _, r := range requests {
 		if !strings.HasPrefix(r, d.url()) {
-			t.Errorf("it asked for %s", r)
+			t.Errorf("the page made an external request to %s", r)
 		}
 	}
 	for _, m := range problems {
 		if !strings.Contains(m, "401") {
-			t.Errorf("its console says %.400s", m)
+			t.Errorf("unexpected console message: %.400s", m)
 		}
 	}
 	p.run(`document.querySelector("#token input").value = "` + token + `"; document.querySelector("#token button").click()`)
 }
 
-// httpFlags have a secured cluster's first service serve by TCP.
+// httpFlags returns the flags that enable HTTP over TCP with a token. It returns nil unless p is the
+// first service of a secured cluster.
 func (l *live) httpFlags(p *loopback.Proc) []string {
 	if !l.secured || p != l.Procs[0] {
 		return nil

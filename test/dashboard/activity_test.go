@@ -19,7 +19,8 @@ import (
 
 const markup = "<img/src=x/onerror=alert(1)>"
 
-// repeat sends requests twenty times a second until the test ends. An error shows in what the page lacks.
+// repeat sends requests twenty times a second until the test ends. It ignores errors, because missing
+// traffic fails the checks of the page.
 func repeat(t *testing.T, c *respclient.Conn, requests ...[]string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var sending sync.WaitGroup
@@ -30,7 +31,8 @@ func repeat(t *testing.T, c *respclient.Conn, requests ...[]string) {
 	})
 }
 
-// djangoKeys are those of its cache: sessions with a TTL, and cached pages without.
+// djangoKeys returns SET requests that imitate a Django cache: sessions with a TTL, and pages without
+// one.
 func djangoKeys() (requests [][]string) {
 	for i := range 300 {
 		requests = append(requests, []string{"SET", fmt.Sprintf(":1:django.contrib.sessions.cache%032x", i), strings.Repeat("s", 3000), "EX", "3600"},
@@ -39,14 +41,15 @@ func djangoKeys() (requests [][]string) {
 	return requests
 }
 
-// sampleUntil takes new samples until an expression is true: a busy machine may stop the clients for all of one.
+// sampleUntil takes new activity samples until a JavaScript expression is true. On a busy machine, the
+// clients may be stalled for an entire sample.
 func sampleUntil(p *tab, expression string) {
 	p.t.Helper()
 	p.wait(`(` + expression + `) || (` + shows("#activity-said", " a second") + ` && !` + shows("#activity-said", "^Sampling") +
 		` && document.querySelector("#activity-form button").click())`)
 }
 
-// TestOneDashboardShowsAllHosts opens the dashboard of web1, while the clients in question use web2.
+// The dashboard of web1 also shows the clients, hot keys and slow commands of web2.
 func TestOneDashboardShowsAllHosts(t *testing.T) {
 	b := chromium(t)
 	d, p := startRedisDemo(t), b.tab()
@@ -60,8 +63,8 @@ func TestOneDashboardShowsAllHosts(t *testing.T) {
 	p.wait(shows("#activity-said", `^2 hosts at \S+: [1-9]\S* reads and [1-9]\S* writes a second`) + `&& !document.querySelector("#activity .absent li")`)
 	p.wait(shows("#slow-causes", `KEYS <b>reports web2 1 `) + "&&" + shows("#slow", `KEYS <img/src=x/onerror=alert\(1\)> <b>reports web2`))
 	a := readAxe(t)
-	a.bring(p)
-	a.judge(t, p, "activity")
+	a.inject(p)
+	a.checkPage(t, p, "activity")
 	p.run(`document.querySelector("#top-read button").click()`)
 	p.wait(shows("#element", `^<img/src=x/onerror=alert\(1\)>:2 v `))
 	p.run(`location.hash = "#nodes"`)
@@ -75,12 +78,12 @@ func TestOneDashboardShowsAllHosts(t *testing.T) {
 	p.wait(fold + `.ariaExpanded === "false" && !` + shows("#top-prefixes", `alert\(1\)>:1 `))
 	p.run(fold + ".click()")
 	p.wait(shows("#top-prefixes", `alert\(1\)>:1 1 key, no TTL`))
-	a.judge(t, p, "memory")
+	a.checkPage(t, p, "memory")
 	p.run(`document.querySelectorAll("#top-prefixes .link")[1].click()`)
 	p.wait(shows("#keys-said", `^The first 200 of 300 keys`))
 	p.wait(`!document.querySelector("main img, main b:not(.plot b, .ranking li > b)")`)
 	if _, problems := p.noted(); len(problems) > 0 {
-		t.Errorf("the console says %.400q", problems)
+		t.Errorf("unexpected console messages: %.400q", problems)
 	}
 
 	d.enter("k")

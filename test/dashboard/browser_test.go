@@ -23,7 +23,7 @@ import (
 
 var listenerHost = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.\w+\.attributes\.)TcpListenerHost=.*$`)
 
-// hostile are texts that would do something if they were taken for markup.
+// hostile lists strings that would run scripts or distort the page if they were not escaped.
 var hostile = []string{`<img src=x onerror=alert(1)>`, `"><script>alert(2)</script>`, `javascript:alert(3)`, "</pre></textarea><svg onload=alert(4)>", "\u202egnp.exe", `{{7*7}}${7*7}`}
 
 const victim = "oxgw03/groupware"
@@ -52,7 +52,8 @@ func TestDashboardInBrowser(t *testing.T) {
 	b.t, l.t = t, t
 }
 
-// fill puts what is looked for below.
+// fill writes the keys that the browser tests look up: hostile strings, 40 sessions, a Java value and
+// a binary key.
 func (l *live) fill() {
 	for _, h := range hostile {
 		l.put(l.Procs[0], "SessionCache", h, cache.Value{Bytes: "value of " + h})
@@ -69,30 +70,32 @@ func (l *live) fill() {
 	l.put(l.Procs[0], "SessionCache", "\xff\x00\xfe", cache.Value{Bytes: "\xff\x00\xfe"})
 }
 
-// clean wants no complaint, and no request to anywhere else.
+// clean checks that the page has logged no console errors and made no external requests since the last
+// check.
 func clean(t *testing.T, p *tab, d *door) {
 	t.Helper()
 	requests, problems := p.noted()
 	for _, r := range requests {
 		if !strings.HasPrefix(r, d.url()) {
-			t.Errorf("it asked for %s", r)
+			t.Errorf("the page made an external request to %s", r)
 		}
 	}
 	for _, m := range problems {
-		t.Errorf("its console says %.400s", m)
+		t.Errorf("unexpected console message: %.400s", m)
 	}
 }
 
-const judged = `document.querySelector("#verdict").textContent`
+const verdictText = `document.querySelector("#verdict").textContent`
 
-// gridStates is a matrix as "row|column|state", by the names of its heads.
+// gridStates is a JavaScript expression that lists the cells of the link matrices as
+// "row|column|state|text".
 const gridStates = `[...document.querySelectorAll("#grids table")].flatMap(t => {
 	const heads = [...t.querySelectorAll("thead th")].slice(1).map(h => h.title)
 	return [...t.querySelectorAll("tbody tr")].flatMap((r, i) => [...r.querySelectorAll("td")].map((c, j) => heads[i] + "|" + heads[j] + "|" + c.className + "|" + c.textContent))
 })`
 
-// states counts the cells of the matrices, by state, and wants those of the
-// victim, and no others, to be missing.
+// states checks the number of link matrix cells in each state. Exactly the links of the service called
+// missing must be shown as missing.
 func states(t *testing.T, p *tab, want map[string]int, missing string) {
 	t.Helper()
 	p.wait(`[...document.querySelectorAll("#grids td.up .lag")].every(e => /^\d/.test(e.textContent))`) // each sender has reported
@@ -106,7 +109,7 @@ func states(t *testing.T, p *tab, want map[string]int, missing string) {
 		got[f[2]]++
 		concerned := missing != "" && (strings.HasPrefix(f[0], missing+" ") || strings.HasPrefix(f[1], missing+" ")) && f[0] != f[1]
 		if concerned != (f[2] == "missing") {
-			t.Errorf("cell %s", c)
+			t.Errorf("cell %s: want missing = %t", c, concerned)
 		}
 		if f[2] == "up" && (!strings.Contains(f[3], "mesh") || !strings.Contains(f[3], "ms") && !strings.Contains(f[3], " s")) {
 			t.Errorf("cell %s has neither lag nor protocol", c)
@@ -117,9 +120,10 @@ func states(t *testing.T, p *tab, want map[string]int, missing string) {
 	}
 }
 
-// complete: six endpoints of one group, three of the other.
+// complete checks the mesh view of a healthy cluster, which has one matrix of six endpoints and one of
+// three.
 func complete(t *testing.T, l *live, p *tab, d *door) {
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
+	p.wait(verdictText + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#grids td").length === 45 && document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("No cluster secret"))`)
@@ -137,7 +141,7 @@ func regionsView(t *testing.T, l *live, p *tab, d *door) {
 	clean(t, p, d)
 }
 
-// list asks for keys.
+// list submits the key search form.
 func list(p *tab, region, how, text string) {
 	p.t.Helper()
 	// The form is there before the names of the regions have arrived.
@@ -146,12 +150,13 @@ func list(p *tab, region, how, text string) {
 		region, how, text))
 }
 
-// hostileKeys are shown, found and opened as the text they are, and do nothing.
+// hostileKeys checks that keys with markup can be listed, searched and opened, and are always rendered
+// as plain text.
 func hostileKeys(t *testing.T, l *live, p *tab, d *door) {
 	p.run(`window.alert = text => { window.caught = text }`)
 	list(p, "SessionCache", "starts", "")
 	p.wait(`document.querySelectorAll("#keys-list button").length === 48`)
-	p.wait(`document.querySelector("#keys-list").textContent.includes("⟨U+202E⟩gnp.exe")`) // what turns text around is shown
+	p.wait(`document.querySelector("#keys-list").textContent.includes("⟨U+202E⟩gnp.exe")`) // the right-to-left override is made visible
 	for _, h := range hostile[:4] {
 		for _, region := range []string{"SessionCache", "User"} {
 			how, want := "is", "value of "+h
@@ -168,7 +173,7 @@ func hostileKeys(t *testing.T, l *live, p *tab, d *door) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.put(l.Procs[0], "Context", cache.GroupKey("g", object), cache.Value{Bytes: "of an object"}) // in a group, HTTP takes a key's bytes
+	l.put(l.Procs[0], "Context", cache.GroupKey("g", object), cache.Value{Bytes: "of an object"}) // HTTP passes the bytes of a group key unchanged
 	list(p, "Context", "has", "ArrayList{size=1")
 	p.wait(fmt.Sprintf(`document.querySelector("#keys-list").textContent.includes(%q)`, hostile[0]+`%E2%80%AEgnp.exe")}`))
 	p.run(`document.querySelector("#keys-list button").click()`)
@@ -180,7 +185,7 @@ func hostileKeys(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`!document.querySelector("#keys").hidden && document.querySelector("#element pre")`)
 	var found int
 	if err := p.eval(`document.querySelectorAll("img, main script, svg:not(.area > svg), iframe, textarea").length + (window.caught ? 100 : 0)`, &found); err != nil || found != 0 {
-		t.Errorf("%d elements are made of keys and values, %v", found, err)
+		t.Errorf("keys and values created %d DOM elements (plus 100 if a script ran), error %v; want 0", found, err)
 	}
 	clean(t, p, d)
 }
@@ -190,7 +195,7 @@ func javaAndWhy(t *testing.T, l *live, p *tab, d *door) {
 	p.wait(`document.querySelectorAll("#keys-list button").length === 1`)
 	p.run(`document.querySelector("#keys-list button").click()`)
 	p.wait(`document.querySelector("#element pre")?.textContent.includes("4711") && document.querySelector("#element").textContent.includes("as a tree")`)
-	p.wait(`document.activeElement.tagName === "H3"`) // the reader is taken there
+	p.wait(`document.activeElement.tagName === "H3"`) // the focus moves to the element's heading
 	p.run(`[...document.querySelectorAll("#element button")].find(b => b.textContent === "Why?").click()`)
 	p.wait(`document.querySelectorAll("#element table tbody tr").length === 3 && document.querySelector("#element ul li")`)
 	p.wait(`![...document.querySelectorAll("#element button")].some(b => b.textContent.startsWith("Remove")) && document.querySelector("#keys-actions").hidden`)
@@ -200,7 +205,7 @@ func javaAndWhy(t *testing.T, l *live, p *tab, d *door) {
 func followed(t *testing.T, l *live, p *tab, d *door) {
 	p.run(`location.hash = "#changes"; document.querySelector("#feed-go").click()`)
 	p.wait(`document.querySelector("#feed-said").textContent.startsWith("Following")`)
-	other := l.Procs[2] // its changes come by the mesh
+	other := l.Procs[2] // a peer of the dashboard's node
 	l.put(other, "SessionCache", hostile[0], cache.Value{Bytes: "again"})
 	l.put(l.Procs[0], "User", "424242:3", cache.Value{Bytes: "own"})
 	p.wait(`[...document.querySelectorAll("#feed tbody tr")].some(r => r.textContent.includes("<img src=x") && r.textContent.includes("a peer, oxgw02/groupware"))`)
@@ -210,11 +215,12 @@ func followed(t *testing.T, l *live, p *tab, d *door) {
 	clean(t, p, d)
 }
 
-// keyboard: the first Tab leads to the skip link, and what has the focus shows it.
+// keyboard checks the Tab order, starting at the skip link, and that each focused element has an
+// outline.
 func keyboard(t *testing.T, l *live, p *tab, d *door) {
 	p.open(d.url(), 1280, 900, false, false)
 	defer p.run(`location.hash = "#mesh"`)
-	p.wait(judged + `.includes("Mesh complete")`)
+	p.wait(verdictText + `.includes("Mesh complete")`)
 	var seen []string
 	for range 10 {
 		press(p, "Tab", 9)
@@ -231,12 +237,12 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 	clean(t, p, d)
 }
 
-// missed kills the victim: what it had is missing, with causes and what to do,
-// and said aloud.
-func missed(t *testing.T, l *live, p *tab, d *door) {
+// killAndCheckLinks kills the victim service. The page must show its links as missing, give advice,
+// and announce the change to screen readers.
+func killAndCheckLinks(t *testing.T, l *live, p *tab, d *door) {
 	t.Helper()
 	l.kill(victim)
-	p.wait(judged + `.includes("Mesh incomplete 11 of 18 links")`)
+	p.wait(verdictText + `.includes("Mesh incomplete 11 of 18 links")`)
 	p.wait(`document.querySelectorAll("#grids td.missing").length === 14`)
 	states(t, p, map[string]int{"self": 9, "up": 22, "missing": 14}, victim)
 	p.wait(`document.querySelectorAll("#missing li").length === 7 && [...document.querySelectorAll("#missing .card")].every(c => c.textContent.includes("What to do: no peer is linked with ` + victim + `"))`)
@@ -246,17 +252,17 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 }
 
 func killed(t *testing.T, l *live, p *tab, d *door) {
-	missed(t, l, p, d)
+	killAndCheckLinks(t, l, p, d)
 	t.Run("accessible", func(t *testing.T) { l.accessible(t, p, d) })
 	t.Run("phone", func(t *testing.T) { fits(t, p, d) })
 }
 
-// fits wants no view to be wider than a phone, nor than what reflow is judged
-// by (WCAG 2.2, 1.4.10): what is wide is scrolled in a box of its own.
+// fits checks that no view is wider than a phone's screen, or than the 320 px of WCAG 2.2, criterion
+// 1.4.10. Wide content must scroll in its own box.
 func fits(t *testing.T, p *tab, d *door) {
 	for _, width := range []int{390, 320} {
 		p.open(fmt.Sprintf("%sdashboard/?%d", d.url(), width), width, 844, false, true)
-		p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
+		p.wait(verdictText + `.includes(" links")`) // accept any mesh state, because the killed member may have timed out
 		for _, view := range []string{"overview", "nodes", "history", "activity", "memory", "mesh", "regions", "keys", "changes"} {
 			p.run(`location.hash = "#` + view + `"`)
 			switch view {
@@ -278,7 +284,7 @@ func fits(t *testing.T, p *tab, d *door) {
 	clean(t, p, d)
 }
 
-// within wants the page to be no wider than the screen.
+// within checks that the page is no wider than the screen.
 func within(t *testing.T, p *tab, width int, what string) {
 	t.Helper()
 	var wide int
@@ -292,8 +298,8 @@ func within(t *testing.T, p *tab, width int, what string) {
 	}
 }
 
-// lostConnection: what is shown may be wrong, and nothing is called complete,
-// until the service answers again.
+// lostConnection checks that the page is marked as stale, and does not claim a complete mesh, while it
+// cannot reach its service.
 func lostConnection(t *testing.T, l *live, p *tab, d *door) {
 	for _, q := range l.Procs {
 		if q.Name() == victim {
@@ -301,19 +307,19 @@ func lostConnection(t *testing.T, l *live, p *tab, d *door) {
 		}
 	}
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
-	p.wait(judged + `.includes("Mesh complete")`)
+	p.wait(verdictText + `.includes("Mesh complete")`)
 	clean(t, p, d)
 	d.shut()
-	p.wait(judged + `.includes("Connection lost") && !document.body.innerText.includes("complete") && document.body.classList.contains("stale")`)
+	p.wait(verdictText + `.includes("Connection lost") && !document.body.innerText.includes("complete") && document.body.classList.contains("stale")`)
 	p.run(`location.hash = "#regions"`)
-	p.wait(`!document.querySelector("#regions").hidden && ` + judged + `.includes("Connection lost") && document.title.startsWith("✗")`)
+	p.wait(`!document.querySelector("#regions").hidden && ` + verdictText + `.includes("Connection lost") && document.title.startsWith("✗")`)
 	d.open()
-	p.wait(judged + `.includes("Mesh complete") && !document.body.classList.contains("stale")`)
-	p.noted() // the browser complains of attempts that failed
+	p.wait(verdictText + `.includes("Mesh complete") && !document.body.classList.contains("stale")`)
+	p.noted() // discard the console errors of failed reconnection attempts
 }
 
-// actions are there where something may be changed, and happen when they are
-// confirmed.
+// actions checks that a dashboard with write access offers its actions, and that removals need
+// confirmation.
 func actions(t *testing.T, l *live, p *tab, _ *door) {
 	socket := l.Procs[0].Socket()
 	tr := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -336,19 +342,19 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	p.run(`document.querySelector("#confirm-no").click()`)
 	p.wait(`!document.querySelector("#confirm").open`)
 	if !l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "session of user 0") {
-		t.Error("it was removed without a confirmation")
+		t.Error("the key was removed although the dialog was cancelled")
 	}
 	p.run(remove)
 	p.wait(`document.querySelector("#confirm").open`)
 	p.run(`document.querySelector("#confirm-yes").click()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("4c1f00 was removed")`)
 	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
-		t.Error("the other host holds it still")
+		t.Error("the removed key is still on the other host")
 	}
 	p.run(`document.querySelector("#verify").click(); document.querySelector("#confirm-yes").click()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("SessionCache: equal")`)
 	p.run(`document.querySelector("#clear").click()`)
-	p.wait(`document.querySelector("#confirm").open && document.querySelector("#confirm-yes").disabled`) // until its name is typed
+	p.wait(`document.querySelector("#confirm").open && document.querySelector("#confirm-yes").disabled`) // disabled until the region's name is typed
 	p.run(`(() => { const i = document.querySelector("#confirm-type input"); i.value = "SessionCache"; i.dispatchEvent(new Event("input")); document.querySelector("#confirm-yes").click() })()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("47 elements of SessionCache were removed")`)
 	p.run(`location.hash = "#overview"; document.querySelector("#doctor:not([hidden]) button").click()`)
@@ -356,25 +362,24 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	clean(t, p, d)
 }
 
-// TestDashboardSecured: a cluster of three hosts with a secret has no banner,
-// and misses a service that is killed as one without does, until it is back.
-// By TCP it asks for a token; its actions are there then.
+// With a cluster secret, the dashboard shows no security banner, and still reports a killed service
+// until it returns. Over TCP it asks for a token, and then offers its actions.
 func TestDashboardSecured(t *testing.T) {
 	b := chromium(t)
 	l := newLive(t, 180, 3, true)
 	d := l.showcase()
 	p := b.tab()
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
+	p.wait(verdictText + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#grids td.up").length === 36`)
 	states(t, p, map[string]int{"self": 9, "up": 36}, "")
-	missed(t, l, p, d)
+	killAndCheckLinks(t, l, p, d)
 	for _, q := range l.Procs {
 		if q.Name() == victim {
 			l.start(q)
 		}
 	}
-	p.wait(judged + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
+	p.wait(verdictText + `.includes("Mesh complete 18 of 18 links, 6 nodes")`)
 	p.wait(`document.querySelectorAll("#hosts tbody tr").length === 6 && !document.querySelector("#banners").textContent.includes("No cluster secret")`)
 	clean(t, p, d)
 	l.fill()

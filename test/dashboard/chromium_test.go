@@ -22,8 +22,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A browser is a headless Chromium, spoken to over two pipes: no port, no
-// library. See https://chromedevtools.github.io/devtools-protocol/.
+// A browser is a headless Chromium, controlled through the DevTools protocol over two pipes. See
+// https://chromedevtools.github.io/devtools-protocol/.
 type browser struct {
 	t     *testing.T
 	to    io.WriteCloser
@@ -31,18 +31,18 @@ type browser struct {
 
 	mu      sync.Mutex
 	number  int
-	waiting map[int]chan said
+	waiting map[int]chan devtoolsReply
 	heard   func(session, method string, params json.RawMessage)
 }
 
-type said struct {
+type devtoolsReply struct {
 	Result json.RawMessage
 	Error  *struct{ Message string }
 }
 
-// chromium starts one, or skips the test; with LATERAL_REQUIRE
-// it fails. On a busy machine one in some hundreds answers nothing that it
-// is asked as it starts: another is started then.
+// chromium starts a browser. If Chromium is not installed, it skips the test, or fails it with
+// LATERAL_REQUIRE. It tries up to three times, because Chromium occasionally hangs at startup on a
+// busy machine.
 func chromium(t *testing.T) *browser {
 	t.Helper()
 	lab.Long(t)
@@ -78,7 +78,7 @@ func startChromium(t *testing.T, path string) *browser {
 	}
 	ours.r.Close()
 	theirs.w.Close()
-	b := &browser{t: t, to: ours.w, ended: make(chan struct{}), waiting: map[int]chan said{}}
+	b := &browser{t: t, to: ours.w, ended: make(chan struct{}), waiting: map[int]chan devtoolsReply{}}
 	go b.listen(theirs.r)
 	t.Cleanup(func() {
 		late := time.AfterFunc(10*time.Second, func() { cmd.Process.Kill() })
@@ -102,7 +102,8 @@ func pipe(t *testing.T) ends {
 	return ends{r, w}
 }
 
-// listen hands out what the browser says, each ended by a NUL, until it ends.
+// listen reads NUL-terminated DevTools messages until the browser exits. It passes replies to their
+// callers and events to b.heard.
 func (b *browser) listen(r io.ReadCloser) {
 	defer close(b.ended)
 	defer r.Close()
@@ -116,7 +117,7 @@ func (b *browser) listen(r io.ReadCloser) {
 			SessionID string
 			Method    string
 			Params    json.RawMessage
-			said
+			devtoolsReply
 		}
 		if json.Unmarshal(text[:len(text)-1], &m) != nil {
 			continue
@@ -127,16 +128,17 @@ func (b *browser) listen(r io.ReadCloser) {
 		b.mu.Unlock()
 		switch {
 		case to != nil:
-			to <- m.said
+			to <- m.devtoolsReply
 		case m.Method != "" && heard != nil:
 			heard(m.SessionID, m.Method, m.Params)
 		}
 	}
 }
 
-// call asks the browser, or with a session one page of it.
+// call sends a DevTools command and waits for its result. An empty session addresses the browser
+// instead of a page.
 func (b *browser) call(session, method string, params any) (json.RawMessage, error) {
-	to := make(chan said, 1)
+	to := make(chan devtoolsReply, 1)
 	b.mu.Lock()
 	b.number++
 	b.waiting[b.number] = to
@@ -172,12 +174,12 @@ func (b *browser) call(session, method string, params any) (json.RawMessage, err
 	}
 }
 
-// A tab is a page, what it asked for, and what it complained of.
+// A tab is a browser page, with a record of its network requests and console errors.
 type tab struct {
 	*browser
 	session  string
 	requests []string // URLs
-	problems []string // of the console
+	problems []string // console errors, warnings and exceptions
 }
 
 type object = map[string]any
@@ -193,8 +195,8 @@ func (b *browser) tab() *tab {
 	b.mu.Lock()
 	b.heard = p.note
 	b.mu.Unlock()
-	for _, room := range []string{"Page", "Runtime", "Log", "Network"} {
-		p.do(room+".enable", nil)
+	for _, domain := range []string{"Page", "Runtime", "Log", "Network"} {
+		p.do(domain+".enable", nil)
 	}
 	return p
 }
@@ -212,7 +214,7 @@ func (b *browser) must(session, method string, params, out any) {
 
 func (p *tab) do(method string, params any) { p.t.Helper(); p.must(p.session, method, params, nil) }
 
-// note keeps requests and complaints.
+// note handles a DevTools event by recording the tab's requests and console errors.
 func (p *tab) note(session, method string, params json.RawMessage) {
 	if session != p.session {
 		return
@@ -233,7 +235,7 @@ func (p *tab) note(session, method string, params json.RawMessage) {
 	}
 }
 
-// noted returns what was kept since the last time.
+// noted returns the requests and console errors recorded since its last call.
 func (p *tab) noted() (requests, problems []string) {
 	p.browser.mu.Lock()
 	defer p.browser.mu.Unlock()
@@ -263,7 +265,7 @@ func (p *tab) eval(expression string, out any) error {
 	return json.Unmarshal(m.Result.Value, out)
 }
 
-// run evaluates what must not fail.
+// run evaluates a JavaScript expression, and fails the test if it throws.
 func (p *tab) run(expression string) {
 	p.t.Helper()
 	if err := p.eval(expression, nil); err != nil {
@@ -284,14 +286,14 @@ func (p *tab) wait(expression string) {
 	if err == nil && !ok {
 		var text string
 		p.eval("document.body.innerText.slice(0, 3000)", &text)
-		err = fmt.Errorf("after %v this is not so: %s\n%s", maxWait, expression, text)
+		err = fmt.Errorf("condition still false after %v: %s\n%s", maxWait, expression, text)
 	}
 	if err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// open goes to a URL, on a screen of some size.
+// open loads a dashboard URL with the given screen size, colour scheme and device type.
 func (p *tab) open(url string, width, height int, dark, phone bool) {
 	p.t.Helper()
 	scheme := "light"

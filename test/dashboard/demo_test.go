@@ -22,14 +22,14 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A terminal is a command of lateral that a user has started, with its input and the lines of its output.
+// A terminal gives a test the standard input and the output lines of a running lateral command.
 type terminal struct {
 	t     *testing.T
 	in    io.WriteCloser
 	lines chan string
 }
 
-// startCommand starts lateral. At the end of the test SIGTERM must end it with status 0.
+// startCommand starts lateral. At the end of the test, the process must exit with status 0 on SIGTERM.
 func startCommand(t *testing.T, args ...string) *terminal {
 	cmd := exec.Command("lateral", args...)
 	cmd.Stderr = os.Stderr
@@ -74,7 +74,7 @@ func (c *terminal) expect(pattern string) []string {
 	}
 }
 
-// answers repeats a Redis request until it gets a reply.
+// answers repeats a Redis request until the reply equals want.
 func answers(t *testing.T, port, want string, request ...string) {
 	t.Helper()
 	lab.Eventually(t, maxWait, func() error {
@@ -94,8 +94,8 @@ func answers(t *testing.T, port, want string, request ...string) {
 // TestLiveDemo follows the lines that lateral demo prints, and opens lateral dashboard on one of its hosts.
 func TestLiveDemo(t *testing.T) {
 	b := chromium(t)
-	const usual = "26479"                                                // below the ports of outgoing connections, one of which could take that of a killed node
-	if redis, err := net.Listen("tcp", "127.0.0.1:"+usual); err == nil { // otherwise it is taken already
+	const usual = "26479"                                                // below the ephemeral range, so no outgoing connection takes a killed node's port
+	if redis, err := net.Listen("tcp", "127.0.0.1:"+usual); err == nil { // occupy the port, unless another process already does
 		defer redis.Close()
 	}
 	demo := startCommand(t, "demo", "--port", usual)
@@ -103,7 +103,7 @@ func TestLiveDemo(t *testing.T) {
 	dir, url := demo.expect(`lateral mesh --runtime-dir (.*)`)[0], demo.expect(`^Dashboard: (.*)`)[0]
 	demo.expect(`^Press Enter to kill host oxgw02`)
 	if first == usual || second == first {
-		t.Fatalf("ports %s and %s, while %s is taken", first, second, usual)
+		t.Fatalf("the demo chose ports %s and %s, want two different ports that avoid the occupied %s", first, second, usual)
 	}
 	answers(t, first, "OK", "SET", "greeting", "hello")
 	answers(t, second, "hello", "GET", "greeting")
@@ -117,7 +117,7 @@ func TestLiveDemo(t *testing.T) {
 
 	fmt.Fprintln(demo.in)
 	demo.expect(`down: oxgw02/groupware, oxgw02/admindaemon; 2 of 4 nodes run`)
-	p.wait(judged + `.includes("Mesh incomplete")`)
+	p.wait(verdictText + `.includes("Mesh incomplete")`)
 	answers(t, first, "OK", "SET", "meanwhile", "yes")
 	fmt.Fprintln(demo.in)
 	demo.expect(`back after .*: 7 of 7 links, 4 nodes`)
@@ -133,7 +133,7 @@ func TestLiveDemo(t *testing.T) {
 	relayed(t, b, dir)
 }
 
-// TestStandaloneDashboard: a node without peers has no warning, and says how to get one.
+// The dashboard of a standalone node shows no warning, and explains how to add a host.
 func TestStandaloneDashboard(t *testing.T) {
 	p := chromium(t).tab()
 	dir, err := os.MkdirTemp("", "ls")
@@ -148,17 +148,18 @@ func TestStandaloneDashboard(t *testing.T) {
 	}
 	startCommand(t, "run", "--service", "one", "--config", file, "--runtime-dir", dir, "--state-dir", dir, "--log-level", "error")
 	if out, err := exec.Command("lateral", "mesh", "--wait", "60s", "--runtime-dir", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("lateral mesh: %v: %s", err, out)
 	}
 	p.open(startCommand(t, "dashboard", "--port", "0", "--runtime-dir", dir).expect(`(http:\S+)`)[0], 1280, 900, false, false)
-	p.wait(tile("mesh", "✓ Standalone") + "&&" + tile("agreement", "✓") + "&&" + judged + `.includes("lateral invite")`)
+	p.wait(tile("mesh", "✓ Standalone") + "&&" + tile("agreement", "✓") + "&&" + verdictText + `.includes("lateral invite")`)
 	p.wait(`document.querySelector("#notes").hidden`)
 	p.run(`location.hash = "#mesh"`)
 	p.wait(shows("#mesh", `This host is standalone`) + `&& !document.querySelector("#grids table")`)
 	p.do("Page.navigate", object{"url": "about:blank"})
 }
 
-// relayed opens the addresses that lateral dashboard prints: they need no typing, and do not stay in the address bar.
+// relayed checks that the URLs from lateral dashboard sign in automatically, and that their token is
+// removed from the address bar.
 func relayed(t *testing.T, b *browser, dir string) {
 	const address = `(http://127\.0\.0\.1:\d+/)(#token=\w+)`
 	reads := startCommand(t, "ui", "--port", "0", "--service", "groupware", "--runtime-dir", dir).expect(address)
@@ -166,7 +167,7 @@ func relayed(t *testing.T, b *browser, dir string) {
 	p.open(reads[0], 1280, 900, false, false)
 	p.wait(`document.querySelector("#token").open && document.querySelector("#who").textContent === ""`)
 	p.open(reads[0]+reads[1], 1280, 900, false, false)
-	p.wait(judged + `.includes("7 of 7 links, 4 nodes") && !location.href.includes("token") && document.querySelector("#doctor").hidden`)
+	p.wait(verdictText + `.includes("7 of 7 links, 4 nodes") && !location.href.includes("token") && document.querySelector("#doctor").hidden`)
 
 	writes := startCommand(t, "dashboard", "--write", "--port", "0", "--service", "groupware", "--runtime-dir", dir).expect(address)
 	p.open(writes[0]+writes[1], 1280, 900, false, false)

@@ -21,8 +21,9 @@ import (
 	"lateral/web"
 )
 
-// apart is a file for a service on a network of the test's own.
-const apart = `jcs.default=LTCP
+// labConfig is the base configuration of a service in the test's private network. Its format argument
+// is the listener port.
+const labConfig = `jcs.default=LTCP
 jcs.default.elementattributes.IsLateral=true
 jcs.region.alpha=LTCP
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
@@ -36,7 +37,7 @@ const static = "jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false\njcs.aux
 func serveOn(t *testing.T, h *lab.Host, port int, more string, flags ...string) (socket string, p *lab.Proc) {
 	t.Helper()
 	file := filepath.Join(h.Dir, "cache.ccf")
-	if err := os.WriteFile(file, []byte(fmt.Sprintf(apart, port)+more), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(fmt.Sprintf(labConfig, port)+more), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(h.Dir, "run")
@@ -53,7 +54,7 @@ func showSocket(t *testing.T, socket string) *door {
 func oneWay(t *testing.T, p *tab) {
 	p.run(`location.hash = "#mesh"`)
 	defer p.run(`location.hash = "#overview"`)
-	p.wait(judged + `.includes("Mesh incomplete 2 of 3 links")`)
+	p.wait(verdictText + `.includes("Mesh incomplete 2 of 3 links")`)
 	p.wait(`document.querySelectorAll("#missing li").length === 1`)
 	var cells []string
 	if err := p.eval(gridStates, &cells); err != nil {
@@ -62,18 +63,18 @@ func oneWay(t *testing.T, p *tab) {
 	for _, c := range cells {
 		both := strings.Contains(c, "oxgw02") && strings.Contains(c, "oxgw03")
 		if missing := strings.Contains(c, "|missing|"); missing != both {
-			t.Errorf("cell %s", c)
+			t.Errorf("cell %s: want missing = %t", c, both)
 		}
 	}
-	// The cause is that of either end: one times out and closes, and its FIN reaches the other.
+	// Either end may supply the cause: one end times out, and the other end receives its FIN.
 	p.wait(`/nothing was received|closed|does not answer/.test(document.querySelector("#missing").innerText)`)
 	for _, want := range []string{"the network between oxgw02 and oxgw03", "is TCP 10.77.0."} {
 		p.wait(fmt.Sprintf(`document.querySelector("#missing").innerText.includes(%q)`, want))
 	}
 }
 
-// TestDashboardJCS: a real Java node is shown with its generation, its value
-// as a tree; when it is killed, it is missed.
+// The dashboard shows a real Java node with its JCS version and its value, and reports the node when
+// it is killed.
 func TestDashboardJCS(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"java", "javac", "mvn"} {
@@ -83,17 +84,17 @@ func TestDashboardJCS(t *testing.T) {
 	}
 	b := chromium(t)
 	net := lab.New(t, lab.Options{Hosts: 2})
-	// By address: JCS 1.3 announces itself every 30 s only, and redials as seldom.
+	// Use static peers, because JCS 1.3 announces itself and redials only every 30 s.
 	java := net.Hosts[1].Addr.String() + ":57461"
-	ask, kill := startJava(t, net.Hosts[1], fmt.Sprintf(apart, 57461)+static+net.Hosts[0].Addr.String()+":57462\njcs.auxiliary.LTCP.attributes.TransmissionTypeName=TCP\n")
+	ask, kill := startJava(t, net.Hosts[1], fmt.Sprintf(labConfig, 57461)+static+net.Hosts[0].Addr.String()+":57462\njcs.auxiliary.LTCP.attributes.TransmissionTypeName=TCP\n")
 	socket, _ := serveOn(t, net.Hosts[0], 57462, static+java+"\n")
-	ask("open alpha") // which has it listen, and dial
+	ask("open alpha") // opening a region makes JCS listen and dial
 
 	d := showSocket(t, socket)
 	p := b.tab()
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(`["jcs-1.3", "out", "` + net.Hosts[1].Addr.String() + `"].every(w => document.querySelector("#java").innerText.includes(w))`)
-	// JCS sends by a queue, and what it is told to put before it has dialled us goes nowhere.
+	// Repeat the put, because JCS sends asynchronously and drops updates until it has connected.
 	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10*time.Millisecond, func() (found bool) {
 		ask("put alpha s:answer i:42")
 		list(p, "alpha", "is", "answer")
@@ -104,9 +105,9 @@ func TestDashboardJCS(t *testing.T) {
 	}
 	p.run(`document.querySelector("#keys-list button").click()`)
 	p.wait(`document.querySelector("#element pre")?.textContent.includes("42")`)
-	// Java is told of no removal of a tag: counted, and named.
+	// JCS cannot receive the removal of a tag, so the page must list it as not sent.
 	if out, err := net.Hosts[0].Command("lateral", "clear", "alpha", "--tag", "news", "--runtime-dir", filepath.Dir(socket)).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("lateral clear: %v\n%s", err, out)
 	}
 	p.run(`location.hash = "#mesh"`)
 	p.wait(`["not sent", "lateral → jcs-1.3", "alpha", "a tag was removed", "news"].every(w => document.querySelector("#java-losses").innerText.includes(w))`)
@@ -119,8 +120,8 @@ func TestDashboardJCS(t *testing.T) {
 	clean(t, p, d)
 }
 
-// startJava starts a real JCS 1.3 on a host and returns how it is asked
-// (interop's Driver has the language), and killed.
+// startJava starts a real JCS 1.3 node on a host. ask sends it a command of
+// test/interop/java/Driver.java and waits for "ok".
 func startJava(t *testing.T, h *lab.Host, ccf string) (ask func(string), kill func()) {
 	t.Helper()
 	dir := t.TempDir()

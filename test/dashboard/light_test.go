@@ -26,7 +26,8 @@ type fleet struct {
 
 func (f *fleet) Status() cache.Status { return f.status }
 
-// add lists a host, which reports itself and one busy key, unless it runs an earlier release.
+// add adds a simulated host. The host reports its status and, unless it imitates an earlier release,
+// one hot key and its memory usage.
 func (f *fleet) add(listed cache.HostStatus, report health.Host, earlier bool) {
 	host := listed.Name
 	listed.Name, listed.State = host+"/lateral", cache.HostCurrent
@@ -47,7 +48,8 @@ func (f *fleet) add(listed cache.HostStatus, report health.Host, earlier bool) {
 	f.links = append(f.links, history.Link{Peer: listed.Name, Node: cache.NodeID(len(f.links) + 2), Ask: ask})
 }
 
-// newFleet has a primary, a copy, a witness and 97 light hosts, of which app1 has the dashboard.
+// newFleet returns a cluster with a primary, a replica, a witness and 97 light hosts. The light host
+// app1 serves the dashboard.
 func newFleet() *fleet {
 	own := cache.HostStatus{Name: "app1/lateral", State: cache.HostCurrent, Self: true, Light: true}
 	f := &fleet{status: cache.Status{Host: "app1", Service: "lateral", Now: time.Now(), Endpoints: make([]cache.EndpointStatus, 1),
@@ -66,7 +68,8 @@ func newFleet() *fleet {
 	return f
 }
 
-// TestDashboardOfLightHosts: among 100 hosts, those with the data and those in trouble are on the first screen.
+// In a cluster of 100 hosts, the first screen shows the hosts that store the data and the hosts that
+// have problems.
 func TestDashboardOfLightHosts(t *testing.T) {
 	p, f := chromium(t).tab(), newFleet()
 	m, view := history.New("app1/lateral", "test", f), web.NodeView(f.status, cache.MeshStatus{Complete: true})
@@ -97,6 +100,6 @@ func TestDashboardOfLightHosts(t *testing.T) {
 	p.wait(shows("#memory-said", `^On db2 at \S+: 50,000 keys`))
 	p.do("Page.navigate", object{"url": "about:blank"})
 	if _, problems := p.noted(); len(problems) > 0 {
-		t.Errorf("the console says %.400q", problems)
+		t.Errorf("unexpected console messages: %.400q", problems)
 	}
 }

@@ -31,17 +31,17 @@ var repository, _ = filepath.Abs("../..")
 // maxWait limits a wait for something that must happen.
 const maxWait = time.Minute
 
-// live are processes on addresses of loopback, as those of the demo.
+// A live is a cluster of real Lateral processes on loopback addresses.
 type live struct {
 	t       *testing.T
 	secured bool
 	*loopback.Site
 }
 
-// newLive starts both stock services on each of some hosts, of a network of
-// 127.NET.0.0/16 that other runs of this test do not have, and returns when
-// their mesh is complete. The ports are the stock ones, so no other package may use
-// NET: the scripts of internal/app/cli have 78.
+// newLive starts both stock services on each host and waits until their mesh is complete. The hosts'
+// addresses are in 127.<network>.0.0/16 and depend on the process ID, to separate concurrent runs. The
+// ports are fixed, so no other package may use the same network number; the scripts of
+// internal/app/cli use 78.
 func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	t.Helper()
 	if runtime.GOOS != "linux" {
@@ -52,7 +52,7 @@ func newLive(t *testing.T, network, hosts int, secured bool) *live {
 		t.Fatal(err)
 	}
 	l := &live{t, secured, &loopback.Site{Dir: dir, Cluster: fmt.Sprintf("dash-%d-%d", os.Getpid(), network)}}
-	runtime.LockOSThread() // childAttr ends children with their thread
+	runtime.LockOSThread() // child processes are killed when the thread that started them exits
 	t.Cleanup(func() {
 		l.Close()
 		runtime.UnlockOSThread()
@@ -104,7 +104,7 @@ func protect(t *testing.T, dir, key string) {
 	}
 }
 
-// start starts the service with the program that this test also is.
+// start starts a service. The lateral command that it runs is this test binary.
 func (l *live) start(p *loopback.Proc) {
 	l.t.Helper()
 	p.Program, p.Args = "lateral", l.httpFlags(p)
@@ -113,7 +113,7 @@ func (l *live) start(p *loopback.Proc) {
 	}
 }
 
-// put has a service hold something.
+// put writes a value through a service, and fails the test on an error.
 func (l *live) put(p *loopback.Proc, region, key string, v cache.Value) {
 	l.t.Helper()
 	if _, err := p.Do(l.t.Context(), cache.Command{Op: cache.Put, Region: region, Key: key, Value: v}); err != nil {
@@ -121,8 +121,8 @@ func (l *live) put(p *loopback.Proc, region, key string, v cache.Value) {
 	}
 }
 
-// A door is a TCP address of loopback for a service's socket. It can be shut
-// and opened again, at the same address.
+// A door serves a dashboard on a loopback TCP port. It can be shut and reopened at the same address to
+// simulate a lost connection.
 type door struct {
 	t    *testing.T
 	h    http.Handler
@@ -147,7 +147,7 @@ func (d *door) open() {
 		ln, err = net.Listen("tcp", d.addr)
 		return err == nil
 	}); !ok {
-		d.t.Fatalf("%s cannot be had", d.addr)
+		d.t.Fatalf("cannot listen on %s", d.addr)
 	}
 	d.addr = ln.Addr().String()
 	d.s = &http.Server{Handler: d.h, ErrorLog: slog.NewLogLogger(slog.NewTextHandler(io.Discard, nil), slog.LevelDebug)}
@@ -158,7 +158,7 @@ func (d *door) shut() { d.s.Close() }
 
 func (d *door) url() string { return "http://" + d.addr + "/" }
 
-// kill is kill -9 of a service by name.
+// kill sends SIGKILL to the service with the given name.
 func (l *live) kill(name string) {
 	l.t.Helper()
 	for _, p := range l.Procs {
@@ -170,12 +170,12 @@ func (l *live) kill(name string) {
 	l.t.Fatal("there is no " + name)
 }
 
-// showcase is the dashboard of the first service as the demo shows it.
+// showcase serves the first service's dashboard read-only, as the demo does.
 func (l *live) showcase() *door {
 	return newDoor(l.t, web.Showcase(l.Procs[0].Socket(), slog.New(slog.NewTextHandler(io.Discard, nil))))
 }
 
-// The demo prints where its dashboard is, which answers and only shows.
+// The demo's dashboard serves its pages and keys, but refuses actions and the rest of the HTTP API.
 func TestDemoDashboard(t *testing.T) {
 	l := newLive(t, 179, 1, true)
 	d := l.showcase()

@@ -18,7 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Keys with a TTL may be evicted from Pages; those of Jobs have none.
+// limited configures two regions: Pages, whose keys have a TTL and can be evicted, and Jobs, whose
+// keys have no TTL.
 const limited = `jcs.default=
 jcs.default.cacheattributes.MaxObjects=100000
 jcs.region.Pages=
@@ -38,7 +39,7 @@ func newLimited(t *testing.T) *live {
 	host := &loopback.Host{Name: "web1", Dir: dir, Runtime: dir}
 	service := &loopback.Proc{Host: host, Service: "shop", Program: "lateral", Args: []string{"--maxmemory", "32M"}}
 	l := &live{t: t, Site: &loopback.Site{Dir: dir, Procs: []*loopback.Proc{service}}}
-	runtime.LockOSThread() // childAttr ends children with their thread
+	runtime.LockOSThread() // child processes are killed when the thread that started them exits
 	t.Cleanup(func() {
 		l.Close()
 		runtime.UnlockOSThread()
@@ -56,15 +57,17 @@ func newLimited(t *testing.T) *live {
 	return l
 }
 
-// A full memory shows without a click, and its banner says what becomes of writes and what fills it.
+// When memory is full, the first page shows a banner. It says whether keys are evicted or writes are
+// refused, and which region is largest.
 func TestDashboardMemoryIsFull(t *testing.T) {
 	b := chromium(t)
 	l := newLimited(t)
 	d := l.showcase()
 	p := b.tab()
 	p.open(d.url(), 1280, 900, false, false)
-	p.wait(judged + `.includes("Single node") && !document.querySelector(".banner.memory")`)
-	// fill writes to a region until the banner has a text. The room for data varies with the heap's gaps.
+	p.wait(verdictText + `.includes("Single node") && !document.querySelector(".banner.memory")`)
+	// fill writes to a region until the banner contains text. The number of writes needed varies with
+	// heap fragmentation.
 	fill := func(region, text string) {
 		t.Helper()
 		value := cache.Value{Bytes: strings.Repeat("x", 128<<10)}

@@ -33,7 +33,8 @@ jcs.region.Carts=LTCP
 jcs.region.Carts.cacheattributes.MaxObjects=20
 `
 
-// traffic reads and writes at a service until ctx ends. Errors are expected: it may be killed.
+// traffic sends reads and writes to a service until ctx is cancelled. It ignores errors, because the
+// service may be killed.
 func traffic(ctx context.Context, socket string) {
 	c := web.NewClient("groupware", socket)
 	defer c.Close()
@@ -52,15 +53,16 @@ func tile(topic, headline string) string {
 	return fmt.Sprintf(`/%s/.test(document.querySelector("#tile-%s .headline").textContent)`, headline, topic)
 }
 
-// plotted is true if the line of a label rises above the middle of its chart.
+// plotted returns a JavaScript condition that is true if the labelled line reaches the upper half of
+// its chart.
 func plotted(chart, label string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll("#charts [data-chart=%s] .series bdi")].some((b, i) => b.textContent === %q &&
 		b.closest(".plot").querySelectorAll(".stroke")[i].getBBox().y <= 50)`, chart, label)
 }
 
-// TestDashboardFaults causes four faults on three hosts, sees each on the first page, and finds
-// them again in the plots of another member after the first is killed. The times are logged;
-// TestFaults of package history asserts them in virtual time.
+// Each of four faults appears on the overview page, and remains in another host's history after the
+// first host is killed. Detection times are only logged; TestFaults in package history checks them in
+// virtual time.
 func TestDashboardFaults(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)
@@ -86,7 +88,7 @@ func TestDashboardFaults(t *testing.T) {
 		t.Logf("%s: visible after %v", name, time.Since(began).Round(10*time.Millisecond))
 	}
 	fault("slow peer", tile("speed", "Slow peer"), func() { net.Hosts[1].Wire(lab.Wire{Delay: 200 * time.Millisecond}) })
-	p.wait(`[...document.querySelectorAll("#recent [data-topic=speed] small")].some(e => e.textContent)`) // it has lasted for a sample
+	p.wait(`[...document.querySelectorAll("#recent [data-topic=speed] small")].some(e => e.textContent)`) // wait until the fault has lasted for a whole sample
 	net.Heal()
 	fault("one-way partition", tile("mesh", "Link stalled|Links missing"), func() { net.Block(net.Hosts[1], net.Hosts[2]) })
 	oneWay(t, p)

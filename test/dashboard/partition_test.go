@@ -37,11 +37,11 @@ func TestDashboardPartition(t *testing.T) {
 	}
 	d, p := showSocket(t, sockets[0]), b.tab()
 	p.open(d.url()+"dashboard/#mesh", 1280, 900, false, false)
-	p.wait(judged + `.includes("Mesh complete 1 of 1 link")`)
+	p.wait(verdictText + `.includes("Mesh complete 1 of 1 link")`)
 	p.wait(`document.querySelector("#order").innerText.includes("The primary is oxgw0") && document.querySelector("#partitions").hidden`)
 
 	net.Partition(net.Hosts[0], net.Hosts[1])
-	p.wait(judged + `.includes("Mesh incomplete")`)
+	p.wait(verdictText + `.includes("Mesh incomplete")`)
 	const markup = "<img src=x>:1"
 	for _, socket := range sockets {
 		c := web.NewClient("groupware", socket)
@@ -73,7 +73,7 @@ func TestDashboardPartition(t *testing.T) {
 		})
 	}
 	lab.Eventually(t, maxWait, func() error {
-		doctor, _ := net.Hosts[0].Command("lateral", "doctor", "--runtime-dir", filepath.Dir(sockets[0])).Output() // warnings fail it
+		doctor, _ := net.Hosts[0].Command("lateral", "doctor", "--runtime-dir", filepath.Dir(sockets[0])).Output() // doctor exits with an error if it has warnings
 		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "were discarded (keys changed: 2"} {
 			if !strings.Contains(string(doctor), want) {
 				return fmt.Errorf("lateral doctor lacks %q:\n%s", want, doctor)
@@ -82,7 +82,7 @@ func TestDashboardPartition(t *testing.T) {
 		return nil
 	})
 	if said := net.Hosts[1].Run("lateral", "acknowledge", "--runtime-dir", filepath.Dir(sockets[1])); !strings.Contains(said, "acknowledged: ") {
-		t.Errorf("lateral acknowledge says %s", said)
+		t.Errorf("output of lateral acknowledge = %s, want a confirmation", said)
 	}
 	p.wait(`!/discarded|given up|both sides/.test(document.querySelector("#banners").textContent)`)
 }

@@ -29,9 +29,9 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// small returns a picture of text and areas in 256 colours, which takes a third
-// of the bytes: the most frequent ones, and before them one of each kind, so
-// that a few green letters do not become grey.
+// small reduces a PNG screenshot to 256 colours, which shrinks it to about a third. The palette first
+// gets one colour from each coarse RGB bucket, so that a few green letters do not turn grey, and then
+// the most frequent colours.
 func small(t *testing.T, from []byte) []byte {
 	t.Helper()
 	m, err := png.Decode(bytes.NewReader(from))
@@ -137,7 +137,7 @@ func TestPictures(t *testing.T) {
 	sleep.For(t.Context(), 30*time.Second) // fills most of the plots, which show two minutes
 	take := func(name, view string, width, height int, ready string) {
 		p.open(d.url+"dashboard/?"+name+"#"+view, width, height, name == "history.png", width < 500)
-		p.wait(ready + `&& /healthy/i.test(` + judged + `)`)
+		p.wait(ready + `&& /healthy/i.test(` + verdictText + `)`)
 		sleep.For(t.Context(), 4*time.Second) // loading the page takes the CPU from the hosts, which shows as lag
 		p.save(name)
 	}

@@ -72,12 +72,12 @@ func (r *redisHost) do(requests ...string) {
 	}
 }
 
-// shows is true if the text of an element matches a regular expression.
+// shows returns a JavaScript condition that is true if an element's text matches a regular expression.
 func shows(selector, pattern string) string {
 	return fmt.Sprintf(`new RegExp(%q, "s").test(document.querySelector(%q)?.innerText.replace(/\s+/g, " "))`, pattern, selector)
 }
 
-// click clicks the folder or key of the tree that has a name.
+// click clicks the folder or key with the given name in the key tree.
 func click(p *tab, name string) {
 	p.t.Helper()
 	find := fmt.Sprintf(`[...document.querySelectorAll("#keys-list bdi")].find(e => e.textContent === %q)`, name)
@@ -134,14 +134,14 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	}
 	p.wait(`!document.querySelector("main img, main b:not(.plot b, .ranking li > b), main svg")`)
 	a := readAxe(t)
-	a.bring(p)
+	a.inject(p)
 	for _, width := range []int{1280, 390} {
 		p.do("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 500})
 		for _, view := range []string{"keys", "nodes", "activity"} {
 			p.run(`location.hash = "#` + view + `"`)
 			p.wait(loaded(view))
 			within(t, p, width, view)
-			a.judge(t, p, fmt.Sprint(view, ", ", width))
+			a.checkPage(t, p, fmt.Sprint(view, ", ", width))
 		}
 	}
 
@@ -156,7 +156,8 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	clean(t, p, d)
 }
 
-// TestDashboardOfAnExactRegion: green means that it survives a failure, and each write counts once.
+// An exact region is shown in green only while it can survive a failure, and its statistics count each
+// write once.
 func TestDashboardOfAnExactRegion(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)
@@ -180,7 +181,7 @@ func TestDashboardOfAnExactRegion(t *testing.T) {
 			}
 		}
 		if puts != 101 || received != 202 || reads != 0 {
-			return fmt.Errorf("%d puts, %d received, %d reads", puts, received, reads)
+			return fmt.Errorf("%d puts, %d received, %d reads; want 101, 202, 0", puts, received, reads)
 		}
 		return nil
 	})

@@ -18,7 +18,7 @@ import (
 	"lateral/web"
 )
 
-// A crowd is a node whose peers are simulated: each answers with full series.
+// A crowd is a history.Source with simulated peers.
 type crowd struct {
 	history.Source
 	links []history.Link
@@ -54,8 +54,8 @@ func simulatedPeer(n int) history.Link {
 	}}
 }
 
-// TestDashboardLarge shows 100 endpoints and 200 regions. The size of the page, on which the
-// time of a frame depends, stays bounded; the browser's CPU time is logged.
+// With 100 endpoints and 200 regions, the number of DOM elements, which determines rendering time,
+// stays bounded. The browser's CPU time is only logged.
 func TestDashboardLarge(t *testing.T) {
 	p := chromium(t).tab()
 	var c crowd

@@ -15,9 +15,9 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-const healthy = judged + `.startsWith("✓ Healthy")`
+const healthy = verdictText + `.startsWith("✓ Healthy")`
 
-// A redisDemo is lateral demo --redis, with what it has printed.
+// A redisDemo is a running lateral demo --redis, with the ports, directory and URL that it printed.
 type redisDemo struct {
 	*terminal
 	ports    []string
@@ -61,7 +61,8 @@ func (d *redisDemo) connect(port, name string, requests ...[]string) *respclient
 
 var wordOfJCS = regexp.MustCompile(`(?i).*(\b(region|element|endpoint|node|member|lifetime|tombstone)s?\b|LTCP|RespDB|web\d/lateral\b|jcs\.).*`)
 
-// speaksRedis wants no word of JCS in any view, with all details opened.
+// speaksRedis checks that no view uses JCS terms such as "region" or "element", even with its details
+// expanded.
 func speaksRedis(t *testing.T, p *tab) {
 	t.Helper()
 	for _, view := range []string{"nodes", "history", "activity", "memory", "mesh", "regions", "keys", "changes", "overview"} {
@@ -78,12 +79,13 @@ func speaksRedis(t *testing.T, p *tab) {
 			t.Fatal(err)
 		}
 		for _, line := range wordOfJCS.FindAllString(text, -1) {
-			t.Errorf("%s: %s", view, line)
+			t.Errorf("view %s uses a JCS term: %s", view, line)
 		}
 	}
 }
 
-// TestRedisDemo pulls the cable and kills the primary of the README's demo, and reads both off the dashboard.
+// The dashboard of the README's demo shows a network partition and a killed primary, and the recovery
+// from both.
 func TestRedisDemo(t *testing.T) {
 	b := chromium(t)
 	d, p := startRedisDemo(t), b.tab()
@@ -104,7 +106,7 @@ func TestRedisDemo(t *testing.T) {
 
 	d.enter("c")
 	d.expect(`✗ web2 \(replica, loading\)`)
-	p.wait(judged + `.includes("Unhealthy") && ` + shows("#status-hosts", `web2 replica unreachable – – –`))
+	p.wait(verdictText + `.includes("Unhealthy") && ` + shows("#status-hosts", `web2 replica unreachable – – –`))
 	p.run(`location.hash = "#mesh"`)
 	p.wait(shows("#missing", `does not answer: the host is down`)) // a dial has timed out
 	p.run(`location.hash = "#overview"`)
@@ -113,7 +115,7 @@ func TestRedisDemo(t *testing.T) {
 	answers(t, d.ports[1], "cut", "GET", "meanwhile")
 	p.wait(healthy)
 	if _, problems := p.noted(); len(problems) > 0 {
-		t.Errorf("the console says %.400q", problems)
+		t.Errorf("unexpected console messages: %.400q", problems)
 	}
 
 	d.enter("k")

@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// TestDashboardSignIn: by TCP the page asks for a token, again if it is wrong;
-// with the one for reading it shows no actions, with the other it does.
+// Over TCP, the dashboard asks for a token until it gets a valid one. It offers actions with the full
+// token, but not with the read-only token.
 func TestDashboardSignIn(t *testing.T) {
 	b := chromium(t)
 	dir, err := os.MkdirTemp("", "ls")
@@ -28,7 +28,7 @@ func TestDashboardSignIn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	exe, err := exec.LookPath("lateral") // testscript's
+	exe, err := exec.LookPath("lateral") // this test binary, which TestMain puts in PATH
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestDashboardSignIn(t *testing.T) {
 	defer func() {
 		cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("it ended with %v", err)
+			t.Errorf("service exit after SIGTERM = %v, want status 0", err)
 		}
 	}()
 	url := ""
@@ -60,7 +60,7 @@ func TestDashboardSignIn(t *testing.T) {
 		p.wait(`document.querySelector("#token").open`)
 		p.run(`document.querySelector("#token input").value = "` + token + `"; document.querySelector("#token button").click()`)
 	}
-	looked := judged + `.length > 0 && document.querySelectorAll("#hosts tbody tr").length === 1`
+	looked := verdictText + `.length > 0 && document.querySelectorAll("#hosts tbody tr").length === 1`
 	p.open(url+"#mesh", 1280, 900, false, false)
 	sign("wrong")
 	sign("token-that-reads")
