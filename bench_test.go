@@ -37,13 +37,14 @@ func localRegion(tb testing.TB) (*lateral.Region[string], *lateral.Store) {
 	return r, store
 }
 
-// A call is one use of the API on the result of localRegion.
+// A call is a named API call on the region or store that localRegion returns.
 type call struct {
 	name string
 	run  func()
 }
 
-// hitCalls use a key on the stack where the API does not keep it.
+// hitCalls returns read calls for the existing key. Some convert the key from a byte slice, which
+// allocates if the API lets the key escape to the heap.
 func hitCalls(tb testing.TB, r *lateral.Region[string], store *lateral.Store) []call {
 	ctx := tb.Context()
 	key := []byte("key")
@@ -58,16 +59,17 @@ func hitCalls(tb testing.TB, r *lateral.Region[string], store *lateral.Store) []
 	}
 }
 
-// An argument that is passed to a region's engine by reference would escape to the heap.
+// A cache hit must not allocate. This catches arguments that escape to the heap because they are
+// passed to the region's engine by reference.
 func TestHitsDoNotAllocate(t *testing.T) {
 	r, store := localRegion(t)
 	for _, c := range hitCalls(t, r, store) {
 		if n := testing.AllocsPerRun(100, c.run); n != 0 {
-			t.Errorf("%s: %v allocations", c.name, n)
+			t.Errorf("%s made %v allocations, want 0", c.name, n)
 		}
 	}
 	if stats := r.Stats().Stats; stats.Hits == 0 || stats.Misses != 0 {
-		t.Errorf("the calls were no hits: %+v", stats)
+		t.Errorf("stats = %+v, want only hits", stats)
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 	"lateral/lateraltest"
 )
 
-// TestJavaCodec: values of Java's types are the same on both nodes, and texts
-// where a region is one of texts.
+// Values written with the Java codec read back with the same Java type on both nodes, and can also be
+// read with the Text codec.
 func TestJavaCodec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := lateraltest.New(t, 2), t.Context()
@@ -38,19 +38,19 @@ func TestJavaCodec(t *testing.T) {
 			}
 			for _, r := range []*lateral.Region[any]{mine, theirs} {
 				if got, ok, err := r.Get(ctx, "k"); !ok || err != nil || !reflect.DeepEqual(got, v.got) {
-					t.Errorf("%v came back as %#v, %v, %v", v.put, got, ok, err)
+					t.Errorf("Get after Put(%v) = %#v, %v, %v; want %#v", v.put, got, ok, err, v.got)
 				}
 			}
 			if got, ok, err := texts.Get(ctx, "k"); !ok || err != nil || got != v.text {
-				t.Errorf("%v reads as %q, %v, %v", v.put, got, ok, err)
+				t.Errorf("Get of %v as text = %q, %v, %v; want %q", v.put, got, ok, err, v.text)
 			}
 			rep, err := c.Node(1).Do(ctx, cache.Command{Op: cache.Get, Region: "Rep", Key: "k"})
 			if err != nil || jcs.TypeOf(rep.Element.Value) != v.kind {
-				t.Errorf("%v is a %s, %v", v.put, jcs.TypeOf(rep.Element.Value), err)
+				t.Errorf("Java type of %v = %s, %v; want %s", v.put, jcs.TypeOf(rep.Element.Value), err, v.kind)
 			}
 		}
 		if err := mine.Put(ctx, "k", struct{}{}); !errors.Is(err, javaser.ErrValue) {
-			t.Error(err)
+			t.Errorf("Put of a Go struct = %v, want ErrValue", err)
 		}
 		class := &javaser.Class{Name: "com.example.P", UID: 1, Flags: javaser.Serializable}
 		v, err := jcs.ValueOf(&javaser.Object{Class: class, Parts: []javaser.Part{{Class: class}}})
@@ -61,7 +61,7 @@ func TestJavaCodec(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := mine.Get(ctx, "p"); !errors.Is(err, lateral.ErrJava) {
-			t.Error(err)
+			t.Errorf("Get of an object of an unknown Java class = %v, want ErrJava", err)
 		}
 	})
 }

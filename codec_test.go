@@ -21,9 +21,9 @@ type person struct {
 	Mail []string `json:"mail"`
 }
 
-// there puts a value on one node and gets it there and on the other, where it
-// has to be decoded; and a held one costs its reader nothing.
-func there[V any](t *testing.T, c *lateraltest.Cluster, codec lateral.Codec[V], v V, same func(a, b V) bool) {
+// checkRoundTrip puts a value on node 0 and reads it back on both nodes. Node 1 has to decode the
+// value. Node 0 keeps the decoded value, so its reads must not allocate.
+func checkRoundTrip[V any](t *testing.T, c *lateraltest.Cluster, codec lateral.Codec[V], v V, same func(a, b V) bool) {
 	t.Helper()
 	ctx := t.Context()
 	mine, theirs := lateraltest.In(c, 0, "Rep", codec), lateraltest.In(c, 1, "Rep", codec)
@@ -32,45 +32,45 @@ func there[V any](t *testing.T, c *lateraltest.Cluster, codec lateral.Codec[V], 
 	}
 	for _, r := range []*lateral.Region[V]{mine, theirs} {
 		if got, ok, err := r.Get(ctx, "k"); !ok || err != nil || !same(got, v) {
-			t.Errorf("%T: %v, %v, %v", v, got, ok, err)
+			t.Errorf("Get of a %T = %v, %v, %v; want %v", v, got, ok, err, v)
 		}
 	}
 	if n := testing.AllocsPerRun(100, func() { mine.Get(ctx, "k") }); n != 0 {
-		t.Errorf("%T: a held value costs %v allocations", v, n)
+		t.Errorf("Get of a %T on the writing node made %v allocations, want 0", v, n)
 	}
 }
 
-func TestCodecs(t *testing.T) {
+func TestCodecsRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2)
 		equal := func(a, b []byte) bool { return string(a) == string(b) }
-		there(t, c, lateral.Text, "text", func(a, b string) bool { return a == b })
-		there(t, c, lateral.Bytes, []byte{0, 255, 7}, equal)
-		there(t, c, lateral.Bytes, nil, equal)
-		there(t, c, lateral.JSON[person](), person{"anna", []string{"a@example.org"}}, func(a, b person) bool { return a.Name == b.Name && slices.Equal(a.Mail, b.Mail) })
-		there(t, c, lateral.JSON[*person](), &person{Name: "berta"}, func(a, b *person) bool { return a.Name == b.Name })
-		there(t, c, lateral.Binary[time.Time](), time.Unix(1e9, 5).UTC(), time.Time.Equal)
+		checkRoundTrip(t, c, lateral.Text, "text", func(a, b string) bool { return a == b })
+		checkRoundTrip(t, c, lateral.Bytes, []byte{0, 255, 7}, equal)
+		checkRoundTrip(t, c, lateral.Bytes, nil, equal)
+		checkRoundTrip(t, c, lateral.JSON[person](), person{"anna", []string{"a@example.org"}}, func(a, b person) bool { return a.Name == b.Name && slices.Equal(a.Mail, b.Mail) })
+		checkRoundTrip(t, c, lateral.JSON[*person](), &person{Name: "berta"}, func(a, b *person) bool { return a.Name == b.Name })
+		checkRoundTrip(t, c, lateral.Binary[time.Time](), time.Unix(1e9, 5).UTC(), time.Time.Equal)
 	})
 }
 
-// Bytes that do not decode are an error that names region and key.
-func TestNotDecoded(t *testing.T) {
+// Reading a value that the codec cannot decode returns an error with the region and the key.
+func TestUndecodableValueIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 1)
 		if err := lateraltest.In(c, 0, "Rep", lateral.Text).Put(t.Context(), "k", "{no json"); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := lateraltest.In(c, 0, "Rep", lateral.JSON[person]()).Get(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), `region Rep, key "k"`) {
-			t.Error(err)
+			t.Errorf("Get of invalid JSON = %v, want an error with the region and key", err)
 		}
 		if _, _, err := lateraltest.In(c, 0, "Rep", lateral.Binary[time.Time]()).Get(t.Context(), "k"); err == nil {
-			t.Error("a time was read from nonsense")
+			t.Error("Get decoded invalid bytes as a time, want an error")
 		}
 	})
 }
 
-// Keys has each key that is held, more than are gathered at once, and may be
-// left; a loop may write.
+// Keys yields every key, even if there are more than fit in one batch. The loop body may write to the
+// region and may break early.
 func TestKeysAndStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		roomy := ccf.Source{Name: "cache.ccf", Data: []byte(lateraltest.Default + "jcs.region.Rep=MESH\njcs.region.Rep.cacheattributes.MaxObjects=10000\n")}
@@ -88,7 +88,7 @@ func TestKeysAndStats(t *testing.T) {
 			got[k] = true
 		}
 		if len(got) != len(want) || r.Len() != len(want) {
-			t.Errorf("%d and %d of %d keys", len(got), r.Len(), len(want))
+			t.Errorf("Keys yielded %d keys and Len = %d, want %d", len(got), r.Len(), len(want))
 		}
 		for k := range r.Keys() {
 			if err := r.Remove(t.Context(), k); err != nil {
@@ -97,7 +97,7 @@ func TestKeysAndStats(t *testing.T) {
 			break
 		}
 		if st := r.Stats(); st.Region != "Rep" || st.Elements != len(want)-1 || st.Stats.Puts != uint64(len(want)) {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want region Rep with 999 elements and 1000 puts", st)
 		}
 	})
 }

@@ -29,6 +29,8 @@ func openOn(t *testing.T, network *memnet.Net, address string, c lateral.Config)
 	return n
 }
 
+// Nodes that are configured only through Config fields form a cluster, apply their region settings,
+// and do not link with a node that has another secret.
 func TestClusterOfFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
@@ -39,10 +41,10 @@ func TestClusterOfFields(t *testing.T) {
 		stranger := openOn(t, network, "10.0.0.3", c)
 		time.Sleep(5 * time.Second)
 		if !a.Mesh().Complete || a.Mesh().Nodes != 2 || len(stranger.Status().Endpoints[0].Links) > 0 {
-			t.Fatalf("%+v", a.Mesh())
+			t.Fatalf("mesh = %+v, want 2 fully linked nodes and no link to the node with another secret", a.Mesh())
 		}
 		if e := b.Status().Endpoints[0]; e.Cluster != "shop" || e.Listen != "10.0.0.2:7500" || e.Group != "" {
-			t.Errorf("%s at %s in group %q", e.Cluster, e.Listen, e.Group)
+			t.Errorf("endpoint is in cluster %s at %s with group %q, want shop at 10.0.0.2:7500 without a group", e.Cluster, e.Listen, e.Group)
 		}
 		here, _ := lateral.In(a, "Sessions", lateral.Text)
 		there, _ := lateral.In(b, "Sessions", lateral.Text)
@@ -51,13 +53,13 @@ func TestClusterOfFields(t *testing.T) {
 		}
 		for _, want := range []string{"anna", ""} {
 			if got, _, err := there.Get(t.Context(), "1"); got != want || err != nil {
-				t.Errorf("%q, %v; want %q", got, err, want)
+				t.Errorf("Get on the other node = %q, %v; want %q", got, err, want)
 			}
 			time.Sleep(61 * time.Second)
 		}
 		rows, _ := lateral.In(b, "Rows", lateral.Text)
 		if st := rows.Stats(); st.Mode != ccf.ModeInvalidate || st.MaxObjects != 7 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats of Rows = %+v, want mode invalidate and MaxObjects 7", st)
 		}
 	})
 }
@@ -69,25 +71,25 @@ func TestStandaloneNodeFoundsItsExactRegion(t *testing.T) {
 			n := openOn(t, memnet.New(), "10.0.0.1", lateral.Config{Regions: regions, Cluster: cluster})
 			locks, _ := lateral.In(n, "Locks", lateral.Text)
 			if err := locks.Put(t.Context(), "report", "mine"); (err == nil) != founds {
-				t.Errorf("alone in cluster %q: %v", cluster, err)
+				t.Errorf("Put on the only node of cluster %q = %v, want success: %t", cluster, err, founds)
 			}
 		}
 	})
 }
 
-func TestFieldReplacesLine(t *testing.T) {
+func TestConfigFieldOverridesFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "cache.ccf")
 		os.WriteFile(file, []byte("jcs.default.cacheattributes.Mode=replicate\njcs.auxiliary.LTCP.attributes.ClusterName=file\n"), 0o600)
 		n := openOn(t, memnet.New(), "10.0.0.1", lateral.Config{Files: []string{file}, Cluster: "field"})
 		other, _ := lateral.In(n, "Other", lateral.Text)
 		if name, mode := n.Status().Endpoints[0].Cluster, other.Stats().Mode; name != "field" || mode != ccf.ModeReplicate {
-			t.Errorf("cluster %s, mode %s", name, mode)
+			t.Errorf("cluster and mode = %s, %s; want field, replicate", name, mode)
 		}
 	})
 }
 
-func TestWrongFields(t *testing.T) {
+func TestInvalidConfigFieldsAreRejected(t *testing.T) {
 	regions := func(list ...lateral.RegionConfig) lateral.Config { return lateral.Config{Regions: list} }
 	for want, c := range map[string]lateral.Config{
 		"no Name":            regions(lateral.RegionConfig{}),
@@ -107,7 +109,7 @@ func TestWrongFields(t *testing.T) {
 			n.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("Open = %v, want an error that contains %q and not the secret", err, want)
 		}
 	}
 }

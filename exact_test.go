@@ -62,7 +62,7 @@ func TestExactLockOutlastsTheLeader(t *testing.T) {
 		second, err := c.at(l+2).Lock(ctx, "k", time.Minute)
 		c.is(err, nil)
 		if held := time.Since(began); held < 3*time.Second || held > 3200*time.Millisecond || second.Fence() <= first.Fence() {
-			t.Errorf("held for %v; tokens %d, %d", held, first.Fence(), second.Fence())
+			t.Errorf("lock was held for %v with fencing tokens %d, %d; want 3s to 3.2s and increasing tokens", held, first.Fence(), second.Fence())
 		}
 		c.is(first.Extend(ctx, time.Second), lateral.ErrLockLost)
 		c.is(first.Unlock(ctx), lateral.ErrLockLost)
@@ -87,19 +87,19 @@ func TestExactCommands(t *testing.T) {
 		c.is(c.at(0).Put(ctx, "", "v"), cache.ErrKey)
 		for i, want := range []string{"v", ""} {
 			if got, _, err := c.at(i).Take(ctx, "once"); got != want || err != nil {
-				t.Error(i, got, err)
+				t.Errorf("Take on node %d = %q, %v; want %q", i, got, err, want)
 			}
 		}
 		n, err := c.at(0).RemoveTag(ctx, "tag")
 		if keys := slices.Sorted(c.at(0).Keys()); n != 1 || err != nil || fmt.Sprint(keys) != "[idle n]" {
-			t.Error(n, err, keys)
+			t.Errorf("RemoveTag = %d, %v, leaving keys %v; want 1, leaving [idle n]", n, err, keys)
 		}
 		for i := range 3 {
 			time.Sleep(time.Second)
 			c.holds(i, "n", "iiiiiiiiiiii")
 		}
 		if n := c.at(1).Len(); n != 1 {
-			t.Errorf("%d elements after the idle time", n)
+			t.Errorf("Len after the idle time = %d, want 1", n)
 		}
 		_, err = c.at(0).GetOrLoad(ctx, "n", nil)
 		c.is(err, errors.ErrUnsupported)
@@ -142,7 +142,7 @@ func TestExactRestartsAndRecovery(t *testing.T) {
 		c.Restart(2)
 		time.Sleep(5 * time.Second)
 		c.holds(0, "k", value)
-		_, _, err = c.at(1).Get(ctx, "k") // it has no copy, which is not a miss
+		_, _, err = c.at(1).Get(ctx, "k") // the restarted node has no data, and must not report a miss
 		c.is(err, cache.ErrNoMajority)
 		for _, confirm := range []bool{false, true} {
 			c.is(c.at(0).Put(ctx, "new", "v"), cache.ErrNoMajority)

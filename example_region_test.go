@@ -18,7 +18,7 @@ import (
 	"lateral/ccf"
 )
 
-// alone is a node without peers, for examples.
+// alone opens a node without peers for the examples.
 func alone() *lateral.Node {
 	cfg, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("jcs.default=\n")})
 	if err != nil {
@@ -40,8 +40,7 @@ func in[V any](n *lateral.Node, name string, codec lateral.Codec[V]) *lateral.Re
 	return r
 }
 
-// Values of one's own type, as JSON. What this node put is handed back as it
-// was put, without decoding.
+// Store values of your own type as JSON. The node that wrote a value returns it without decoding.
 func ExampleJSON() {
 	n := alone()
 	defer n.Close()
@@ -59,7 +58,7 @@ func ExampleJSON() {
 	// Output: anna 7 true <nil>
 }
 
-// A type that writes and reads itself in binary.
+// Store a type that implements binary marshalling, such as time.Time.
 func ExampleBinary() {
 	n := alone()
 	defer n.Close()
@@ -73,7 +72,7 @@ func ExampleBinary() {
 	// Output: 1970 <nil>
 }
 
-// decimal is a codec of one's own, which is readable in the cache.
+// decimal is a custom codec that stores integers as readable decimal text.
 type decimal struct{}
 
 func (decimal) Append(b []byte, n int) ([]byte, error) {
@@ -81,7 +80,7 @@ func (decimal) Append(b []byte, n int) ([]byte, error) {
 }
 func (decimal) Decode(s string) (int, error) { return strconv.Atoi(s) }
 
-// A codec of one's own.
+// Use a custom codec.
 func ExampleCodec() {
 	n := alone()
 	defer n.Close()
@@ -97,7 +96,7 @@ func ExampleCodec() {
 	// Output: 5 <nil> 5 [53]
 }
 
-// A put, a get, a removal of one key, and of all that begin with a prefix.
+// Put values, then remove a single key and all keys with a prefix.
 func ExampleRegion_Put() {
 	n := alone()
 	defer n.Close()
@@ -121,7 +120,7 @@ func ExampleRegion_Put() {
 	// true
 }
 
-// One of several callers, here or on other nodes, is handed the value.
+// If several callers take the same key, on this node or on others, one of them gets the value.
 func ExampleRegion_Take() {
 	n := alone()
 	defer n.Close()
@@ -139,7 +138,7 @@ func ExampleRegion_Take() {
 	// "" false <nil>
 }
 
-// The source is changed first; then every copy in the cluster is dropped.
+// Update changes the database first, and then invalidates the key on every node.
 func ExampleRegion_Update() {
 	n := alone()
 	defer n.Close()
@@ -159,15 +158,15 @@ func ExampleRegion_Update() {
 		fmt.Println(v, err)
 	}
 	err := users.Update(ctx, "3", func(context.Context) error { return errors.New("the database says no") })
-	fmt.Println(err, users.Len()) // nothing was changed, so what is held stays
+	fmt.Println(err, users.Len()) // the update failed, so the cached value stays
 	// Output:
 	// berta <nil>
 	// carla <nil>
 	// the database says no 1
 }
 
-// What happens in a region, here and by peers. The first event says that what
-// was known before may be wrong.
+// Watch the changes that this node and its peers make to a region. The first event is Missed, which
+// means that anything the caller read earlier may be outdated.
 func ExampleRegion_Watch() {
 	n := alone()
 	defer n.Close()
@@ -184,7 +183,7 @@ func ExampleRegion_Watch() {
 		case e.Kind == cache.Written:
 			err = users.Remove(ctx, "3")
 		default:
-			return // ends the loop, and what it held
+			return // leaving the loop stops the watch
 		}
 		if err != nil {
 			log.Fatal(err)
@@ -196,7 +195,7 @@ func ExampleRegion_Watch() {
 	// removed "3" ""
 }
 
-// The keys in the memory of this node.
+// List the keys in this node's memory.
 func ExampleRegion_Keys() {
 	n := alone()
 	defer n.Close()
@@ -211,7 +210,7 @@ func ExampleRegion_Keys() {
 	// Output: [anna berta carla] 3
 }
 
-// A program of three instances begins its work when all links are up.
+// Wait until all three instances of a program are linked before starting work.
 func ExampleNode_WaitComplete() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -221,11 +220,11 @@ func ExampleNode_WaitComplete() {
 	}
 	defer n.Close()
 	if err := n.WaitComplete(ctx, 3); err != nil {
-		log.Fatal(err) // it says which link is missing, and why
+		log.Fatal(err) // the error says which link is missing, and why
 	}
 }
 
-// What was written here is applied by every linked peer when Barrier returns.
+// When Barrier returns, every linked peer has applied this node's earlier writes.
 func ExampleRegion_Barrier() {
 	n := alone()
 	defer n.Close()
@@ -235,11 +234,11 @@ func ExampleRegion_Barrier() {
 	if err := users.Put(ctx, "3", "anna"); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(users.Barrier(ctx)) // and is so at once without peers
+	fmt.Println(users.Barrier(ctx)) // returns immediately without peers
 	// Output: <nil>
 }
 
-// What has happened in a region on this node.
+// Read this node's counters for a region.
 func ExampleRegion_Stats() {
 	n := alone()
 	defer n.Close()

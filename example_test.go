@@ -14,7 +14,7 @@ import (
 	"lateral/ccf"
 )
 
-// A node of one: the same calls work with peers.
+// Open a single node. The same calls work in a cluster.
 func ExampleOpen() {
 	type User struct{ Name string }
 	ctx := context.Background()
@@ -39,8 +39,8 @@ func ExampleOpen() {
 	// Output: Anna true <nil>
 }
 
-// A read cache in front of a database: what is loaded is kept until a caller, on any node,
-// changes it.
+// Use a region as a read cache in front of a database. A loaded value stays cached until a caller on
+// any node updates the key.
 func ExampleRegion_GetOrLoad() {
 	cfg, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("jcs.default=\n")})
 	if err != nil {
@@ -86,7 +86,7 @@ func ExampleRegion_GetOrLoad() {
 // A session behind any load balancer: the cookie carries the token of the last
 // write, so the next request sees it on whatever node it reaches.
 func ExampleWithToken() {
-	var sessions *lateral.Region[string] // of a region with Acks
+	var sessions *lateral.Region[string] // a region with Acks configured
 
 	remember := func(w http.ResponseWriter, token string) {
 		http.SetCookie(w, &http.Cookie{Name: "stamp", Value: token, HttpOnly: true})
@@ -113,7 +113,7 @@ func ExampleWithToken() {
 			ctx = lateral.WithToken(ctx, c.Value)
 		}
 		switch user, ok, err := sessions.Get(ctx, r.FormValue("session")); {
-		case err != nil: // cache.ErrNotCurrent: no node that can be asked has the write
+		case err != nil: // cache.ErrNotCurrent: no reachable node has the write
 			http.Error(w, "try again", http.StatusServiceUnavailable)
 		case !ok:
 			http.Error(w, "log in first", http.StatusForbidden)

@@ -10,33 +10,34 @@ import (
 	"lateral/cache"
 )
 
+// Settled stays below the stamps of unfinished writes, and never moves backwards.
 func TestSettled(t *testing.T) {
 	c := &cache.Clock{Node: 7}
 	if got := c.Settled(5); got != cache.StampAt(5, 0).Time {
-		t.Errorf("without a writer %x is settled", got)
+		t.Errorf("Settled without writers = %x, want the current time", got)
 	}
 	turn := c.Begin()
 	s := c.Next(5)
 	first := c.Settled(9)
 	if first >= s.Time {
-		t.Errorf("%v is not logged, and %x is settled", s, first)
+		t.Errorf("write %v is unfinished, but Settled = %x, want an earlier time", s, first)
 	}
-	later := c.Begin() // after the time was noted: it need not be waited for
+	later := c.Begin() // begins after the call to Settled, so it must not hold back the next call
 	c.End(turn)
 	if got := c.Settled(9); got < s.Time || got >= c.Next(9).Time {
-		t.Errorf("%v is logged, and %x is settled", s, got)
+		t.Errorf("write %v is finished, but Settled = %x, want a time between it and the next stamp", s, got)
 	}
 	c.End(later)
 	if a, b := c.Settled(2), c.Settled(2); b < a || c.Next(0).Time <= b {
-		t.Error("a clock that is set back hands out what was settled")
+		t.Error("after the clock was set back, Settled decreased or Next returned a settled stamp")
 	}
 }
 
-// After Settled the log has every stamp up to the returned time.
+// With concurrent writers, every stamp up to the time that Settled returns has been logged.
 func TestSettledIsLogged(t *testing.T) {
 	c := &cache.Clock{Node: 7}
-	var logged [4]atomic.Uint64 // by writer: the last stamp that it has logged
-	var taken [4]atomic.Uint64  // … that it has taken
+	var logged [4]atomic.Uint64 // the last stamp that each writer has logged
+	var taken [4]atomic.Uint64  // the last stamp that each writer has taken from the clock
 	stop := make(chan struct{})
 	var writers sync.WaitGroup
 	for w := range logged {

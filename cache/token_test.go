@@ -11,6 +11,8 @@ import (
 	"testing"
 )
 
+// Tokens survive a round trip through text that is safe in URLs and cookies. Malformed tokens are
+// rejected.
 func TestToken(t *testing.T) {
 	for _, x := range []Token{{}, {Stamp: Stamp{1, 0}}, {Stamp: Stamp{0, 1}, Removed: true}, {Stamp: Stamp{math.MaxUint64, math.MaxUint64}},
 		{Stamp: StampAt(1_700_000_000_000, 0xfbff_3e3f_7f00_ff01)}} {
@@ -29,7 +31,7 @@ func TestToken(t *testing.T) {
 	for _, bad := range []string{"p", good[1:], good + "A", " " + good[1:], "q" + good[1:], good[:22] + "=", good[:22] + "B", good[:10] + "\n" + good[11:], good[:10] + "+" + good[11:],
 		"p" + strings.Repeat("A", 22), strings.Repeat("p", 1<<20)} {
 		if got, err := ParseToken(bad); !errors.Is(err, ErrToken) || got != (Token{}) || len(err.Error()) > 300 {
-			t.Errorf("%.40q is read as %+v, %v", bad, got, err)
+			t.Errorf("ParseToken(%.40q) = %+v, %v; want a short ErrToken", bad, got, err)
 		}
 	}
 }
@@ -40,7 +42,7 @@ func FuzzToken(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if x, err := ParseToken(s); err == nil && x.String() != s {
-			t.Errorf("%q is read, and written as %q", s, x)
+			t.Errorf("token %q is formatted as %q after parsing, want it unchanged", s, x)
 		}
 	})
 }

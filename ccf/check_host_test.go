@@ -16,7 +16,7 @@ import (
 	"lateral/ccf/stock"
 )
 
-// host parses the stock files of both services, after edit.
+// host applies edit to the stock Open-Xchange files of both services, and parses the results.
 func host(t *testing.T, edit func(service, text string) string) []ccf.Service {
 	t.Helper()
 	var list []ccf.Service
@@ -43,16 +43,17 @@ func inAdmin(old, new string) func(string, string) string {
 	}
 }
 
+// The stock Open-Xchange files parse as expected. Their only warning is about the typo MailAccountr.
 func TestStockHost(t *testing.T) {
 	services := host(t, same)
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity == ccf.Error || f.Severity == ccf.Warning && !strings.Contains(f.Key, "MailAccountr") {
-			t.Errorf("%s: %s", f.Severity, f)
+			t.Errorf("unexpected %s: %s", f.Severity, f)
 		}
 	}
 	g, a := services[0].Config, services[1].Config
 	if len(g.Regions) != 18 || len(g.Auxiliaries) != 2 || len(a.Regions) != 14 || len(a.Auxiliaries) != 1 {
-		t.Errorf("%d regions, %d auxiliaries; %d, %d", len(g.Regions), len(g.Auxiliaries), len(a.Regions), len(a.Auxiliaries))
+		t.Errorf("groupware has %d regions and %d auxiliaries, admindaemon %d and %d; want 18 and 2, 14 and 1", len(g.Regions), len(g.Auxiliaries), len(a.Regions), len(a.Auxiliaries))
 	}
 	typos := 0
 	for _, f := range a.Findings {
@@ -61,17 +62,17 @@ func TestStockHost(t *testing.T) {
 		}
 	}
 	if typos != 1 {
-		t.Errorf("%d warnings about MailAccountr", typos)
+		t.Errorf("got %d warnings about MailAccountr, want 1", typos)
 	}
 	user, _ := g.Region("User")
 	admin, _ := a.Region("User")
 	attr := cache.Attributes{MaxLife: -1, MaxIdle: 180 * time.Second}
 	if user.MaxObjects != 40000 || user.Attr != attr || user.Policy != "lru" || !user.UseShrinker || user.ShrinkerInterval != time.Minute || user.MaxMemoryIdle != 3*time.Minute ||
 		admin.MaxObjects != 1000 || admin.Attr.MaxLife != 5*time.Minute {
-		t.Errorf("%+v\n%+v", user, admin)
+		t.Errorf("region User does not match the stock files:\ngroupware %+v\nadmindaemon %+v", user, admin)
 	}
 	if other, ok := g.Region("Capabilities"); ok || other.Auxiliaries[0] != "LTCP" || !other.Attr.Lateral || other.MaxObjects != 1000000 {
-		t.Errorf("%+v", other)
+		t.Errorf("undeclared region = %+v, want the settings of jcs.default", other)
 	}
 	for name, want := range map[string]string{"LTCP": "57462 224.0.0.1:6780 true", "SessionLTCP": "58849 224.0.0.1:6789 false"} {
 		x, _ := g.Auxiliary(name)
@@ -80,7 +81,7 @@ func TestStockHost(t *testing.T) {
 		}
 	}
 	if session, _ := g.Region("SessionCache"); !session.Attr.Lateral || session.Auxiliaries[0] != "SessionLTCP" || session.Where.File != "groupware/sessioncache.ccf" {
-		t.Errorf("%+v", session)
+		t.Errorf("SessionCache = %+v, want a lateral region on SessionLTCP from groupware/sessioncache.ccf", session)
 	}
 }
 
@@ -112,11 +113,11 @@ func TestCheckHost(t *testing.T) {
 		}
 	}
 	if got := ccf.CheckHost(ccf.Service{Name: "x"}); len(got) != 0 {
-		t.Error(got)
+		t.Errorf("findings for a service without a Config = %v, want none", got)
 	}
 }
 
-// TestListenHosts: the same port on two addresses is no conflict.
+// Two services may listen on the same port if they use different addresses.
 func TestListenHosts(t *testing.T) {
 	services := host(t, func(service, text string) string {
 		addr := map[string]string{"groupware": "10.0.0.1", "admindaemon": "10.0.0.2"}[service]
@@ -124,7 +125,7 @@ func TestListenHosts(t *testing.T) {
 	})
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity == ccf.Error {
-			t.Error(f)
+			t.Errorf("unexpected error finding: %v", f)
 		}
 	}
 }

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// TestFindings: one line added to a base file, and what must be said of it.
-// "" means that nothing is said.
+// Each case adds lines to a valid file and checks the findings for the first added key. An empty want
+// means no findings.
 func TestFindings(t *testing.T) {
 	const c, e, a = "jcs.region.r.cacheattributes.", "jcs.region.r.elementattributes.", "jcs.auxiliary.LTCP.attributes."
 	for _, x := range []struct {
 		gen  gen
 		line string
-		want string // severity: and a part of the text
+		want string // the finding's prefix, optionally followed by | and a substring
 	}{
 		{g13, c + "maxObjects=5", ""},
 		{g13, c + "MaxObject=5", "warning: f:6: " + c + "MaxObject: unknown attribute; JCS 1.3 ignores the line with a warning; did you mean MaxObjects?"},
@@ -144,13 +144,13 @@ func TestFindings(t *testing.T) {
 			ok = ok || x.want != "" && strings.HasPrefix(s, severity) && strings.Contains(s, part)
 		}
 		if !ok {
-			t.Errorf("JCS %s, %q:\n said %q\n want %q", x.gen, x.line, told, x.want)
+			t.Errorf("JCS %s, findings for %q:\n got %q\nwant %q", x.gen, x.line, told, x.want)
 		}
 	}
 }
 
-// TestReading: lines added to a base file, and what the Config is then.
-func TestReading(t *testing.T) {
+// Each case adds lines to a valid file and checks one value of the parsed Config.
+func TestParsedValues(t *testing.T) {
 	const c, e, a = "jcs.region.r.cacheattributes.", "jcs.region.r.elementattributes.", "jcs.auxiliary.LTCP.attributes."
 	class := func(g gen) string {
 		return "jcs.region.r.cacheattributes=" + g.root() + "engine.CompositeCacheAttributes\n"
@@ -227,7 +227,7 @@ func TestReading(t *testing.T) {
 	}
 }
 
-// TestServers: how each generation takes a list of peers apart.
+// TcpServers is split into peers the way each JCS version does it.
 func TestServers(t *testing.T) {
 	const w, e = "warning", "error"
 	for _, x := range []struct {
@@ -253,7 +253,7 @@ func TestServers(t *testing.T) {
 				severities = append(severities, s.severity.String())
 			}
 			if got := strings.Join(severities, " "); strings.Join(peers, " ") != x.want || got != x.said && (x.said != "*" || got == "") {
-				t.Errorf("JCS %s, %q: %q, %+v", v.text, x.raw, peers, said)
+				t.Errorf("JCS %s: readServers(%q) = %q, %+v; want %q with severities %q", v.text, x.raw, peers, said, x.want, x.said)
 			}
 		}
 	}
@@ -263,7 +263,7 @@ func TestSeveralFiles(t *testing.T) {
 	second := "jcs.default=\njcs.default.cacheattributes.MaxObjects=1\njcs.region.r=\njcs.region.r.cacheattributes.MaxObjects=5\njcs.region.s=LTCP\njcs.auxiliary.LTCP.attributes.TcpListenerPort=1\n"
 	c, err := Parse(Source{Name: "a", Data: []byte(base(g13))}, Source{Name: "b", Data: []byte(second)})
 	if err != nil || len(c.Regions) != 2 || c.Regions[0].MaxObjects != 100 || len(c.Regions[0].Auxiliaries) != 1 || c.Auxiliaries[0].Lateral.TcpListenerPort != 57462 {
-		t.Errorf("%v %+v", err, c.Regions)
+		t.Errorf("Parse: error %v, regions %+v; want two regions, with the first file taking precedence", err, c.Regions)
 	}
 	wantOne(t, c, "warning: b:1: jcs.default: already set at a:1 (also lines 2, 3, 4, 6)")
 	if _, err := Parse(Source{Name: "b", Data: []byte("jcs.region.s=\n")}, Source{Name: "a", Data: []byte(base(g13))}); err != nil {
@@ -274,7 +274,7 @@ func TestSeveralFiles(t *testing.T) {
 func TestDuplicates(t *testing.T) {
 	c := parse(base(g13) + "jcs.region.r.cacheattributes.MaxObjects=5\njcs.region.r.cacheattributes.maxObjects=6\njcs.auxiliary.LTCP.attributes.TcpListenerPort=1\n")
 	if r, _ := c.Region("r"); r.MaxObjects != 6 || c.Auxiliaries[0].Lateral.Where["TcpListenerPort"] != (Pos{"f", 8}) {
-		t.Error("the last one does not count", r.MaxObjects)
+		t.Error("the last duplicate must win for MaxObjects (6) and TcpListenerPort (line 8); MaxObjects =", r.MaxObjects)
 	}
 	for _, want := range []string{"f:8: jcs.auxiliary.LTCP.attributes.TcpListenerPort: already set at f:5", "f:7: jcs.region.r.cacheattributes.maxObjects: the same attribute as jcs.region.r.cacheattributes.MaxObjects at f:6"} {
 		if !strings.Contains(Errors(c.Findings).Error(), want) {
@@ -288,15 +288,14 @@ func TestOverrides(t *testing.T) {
 	c, err := o.Parse(Source{Name: "f", Data: []byte(base(g13) + "n=1\njcs.region.r.cacheattributes.MaxObjects=5\njcs.region.r.cacheattributes.SpoolChunkSize=${n}\n")})
 	r, _ := c.Region("r")
 	if _, ok := c.Region("new"); err != nil || !ok || r.MaxObjects != 9 || r.SpoolChunk != 77 {
-		t.Errorf("%v %t %+v", err, ok, r)
+		t.Errorf("Parse: error %v, new region declared %t, r = %+v; want the new region, MaxObjects 9 and SpoolChunk 77", err, ok, r)
 	}
 	if !written(c, "jcs.region.r.cacheattributes.MaxObjects") {
 		t.Error("an override has no source")
 	}
 }
 
-// TestErrorsTogether: all that is wrong with all files comes back at once, and
-// the Config is there as far as it goes.
+// Parse reports the errors of all files at once, and still returns the usable part of the Config.
 func TestErrorsTogether(t *testing.T) {
 	c, err := Parse(
 		Source{Name: "a", Data: []byte("jcs.region.r=GONE\n" + strings.TrimPrefix(base(g13), "jcs.default=LTCP\n") + "jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=70000\n")},
@@ -305,11 +304,11 @@ func TestErrorsTogether(t *testing.T) {
 	var errs Errors
 	var f Finding
 	if !errors.As(err, &errs) || !errors.As(err, &f) || len(errs) != 3 || len(c.Regions) != 2 {
-		t.Errorf("%d regions, errors:\n%v", len(c.Regions), err)
+		t.Errorf("got %d regions, want 2 regions and 3 errors:\n%v", len(c.Regions), err)
 	}
 	for _, want := range []string{"a:6: ", "b:1: ", "c:1: a NUL byte"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("missing %q", want)
+			t.Errorf("missing %q in error %v", want, err)
 		}
 	}
 }
@@ -323,14 +322,14 @@ func TestLoad(t *testing.T) {
 		}
 	}
 	if c, err := Load(good); err != nil || len(c.Regions) != 1 || c.Files[0] != good {
-		t.Error(c, err)
+		t.Errorf("Load = %v, %v; want one region and the file's path", c, err)
 	}
 	cut := filepath.Join(dir, "cut.ccf")
 	if err := os.WriteFile(cut, []byte(strings.TrimSuffix(base(g13), "\n")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if c, err := Load(cut); err != nil || len(c.Findings) != 1 || c.Findings[0].Severity != Note || !strings.Contains(c.Findings[0].Saw, "has no newline") {
-		t.Error("a file whose last line does not end:", c.Findings, err)
+		t.Error("want one note about the missing final newline, got:", c.Findings, err)
 	}
 	_, err := Load(gone, big, dir)
 	for _, want := range []string{gone + ": ", big + ": more than", dir + ": "} {
@@ -339,7 +338,7 @@ func TestLoad(t *testing.T) {
 		}
 	}
 	if strings.Contains(err.Error(), "jcs.default") {
-		t.Error("blames an unreadable file for what is not in it:", err)
+		t.Error("Load complains about a missing jcs.default although the files are unreadable:", err)
 	}
 }
 
@@ -349,11 +348,11 @@ func TestNotText(t *testing.T) {
 		strings.Repeat("a", 30) + strings.Repeat("\nx=${", 3000): "not a cache.ccf",
 	} {
 		if _, err := Parse(Source{Name: "f", Data: []byte(text)}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.20q: %.300v", text, err)
+			t.Errorf("Parse(%.20q) = %.300v, want an error with %q", text, err, want)
 		}
 	}
 	c, err := Parse(Source{Name: "f", Data: []byte("\xef\xbb\xbfjcs.default=\n")})
 	if err != nil || len(c.Findings) != 1 || !strings.Contains(c.Findings[0].Saw, "byte order mark") {
-		t.Error(err, c.Findings)
+		t.Errorf("Parse: error %v, findings %v; want one finding about the byte order mark", err, c.Findings)
 	}
 }

@@ -4,7 +4,7 @@ package ccf
 
 import "testing"
 
-func TestExact(t *testing.T) {
+func TestExactModeFindings(t *testing.T) {
 	const key = "\njcs.region.x.cacheattributes."
 	for text, finding := range map[string]string{
 		key + "Mode=Exact" + key + "Founders=5":                         "",
@@ -23,7 +23,7 @@ func TestExact(t *testing.T) {
 	for _, bad := range []string{"-1", "three", ""} {
 		c, err := Parse(Source{Name: "x.ccf", Data: []byte(key + "Mode=exact" + key + "Founders=" + bad)})
 		if err == nil && c.Regions[0].Founders != 0 {
-			t.Errorf("Founders=%s counts as %d", bad, c.Regions[0].Founders)
+			t.Errorf("Founders=%s was read as %d, want an error or 0", bad, c.Regions[0].Founders)
 		}
 	}
 }

@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// FuzzParse: whatever two files and an override hold, there is a Config, no
-// panic, a bounded number of findings, and an error exactly if one of them is
-// an Error.
+// FuzzParse parses two arbitrary files and an override. Parse must not panic, must return a Config
+// with a bounded number of findings, and must fail exactly if a finding has severity Error.
 func FuzzParse(f *testing.F) {
 	for _, v := range generations {
 		f.Add([]byte(base(v.gen)), []byte(base(v.gen)), "jcs.default", "${x}")
@@ -38,27 +37,27 @@ func FuzzParse(f *testing.F) {
 		o := Options{Overrides: map[string]string{key: value}}
 		c, err := o.Parse(Source{Name: "one", Data: one}, Source{Name: "two", Data: two})
 		if c == nil || (err != nil) != (len(c.errs) > 0) || len(c.errs)+len(c.Findings) > maxFindings+1 {
-			t.Fatalf("%v %v", c, err)
+			t.Fatalf("Parse = %v, %v; want a Config with bounded findings that agree with the error", c, err)
 		}
 		for _, e := range c.errs {
 			if e.Severity != Error || e.Saw == "" {
-				t.Fatalf("%+v", e)
+				t.Fatalf("error finding = %+v, want severity Error and a description", e)
 			}
 		}
 		for _, n := range c.Findings {
 			if n.Severity == Error || n.Saw == "" || strings.ContainsAny(n.String(), "\x00\x1b\n") {
-				t.Fatalf("%+v", n)
+				t.Fatalf("finding = %+v, want a warning or note with a description and no control characters", n)
 			}
 		}
 		c.Effective()
 		c.Region("x")
 		c.DatabaseRegion("x")
 		if n := len(CheckHost(Service{"a", c}, Service{"b", c})); n > maxFindings+1 {
-			t.Fatal(n, "findings")
+			t.Fatalf("CheckHost returned %d findings, want at most %d", n, maxFindings+1)
 		}
 		for _, a := range c.Auxiliaries {
 			if l := a.Lateral; l != nil && (l.TcpListenerPort < 0 || l.TcpListenerPort > 65535 || !l.UdpDiscoveryAddr.IsValid() || l.LogBytes < 0) {
-				t.Fatalf("%+v", l)
+				t.Fatalf("endpoint has an invalid port, discovery address or LogBytes: %+v", l)
 			}
 		}
 	})

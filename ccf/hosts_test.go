@@ -14,10 +14,10 @@ func TestSettingsOfAHost(t *testing.T) {
 	}
 	exact, _ := c.Region("L")
 	if l := c.Auxiliaries[0].Lateral; !l.Witness || !l.Ephemeral || l.TakeoverAfter >= 0 || !exact.Witness {
-		t.Errorf("%+v\n%+v", l, exact)
+		t.Errorf("want an ephemeral witness that never takes over, got endpoint %+v\nand exact region %+v", l, exact)
 	}
 	if !slices.ContainsFunc(c.Effective(), func(s Setting) bool { return s.Value == "never" }) {
-		t.Error("never is shown as something else")
+		t.Error("effective settings do not show TakeoverAfter as never")
 	}
 	for _, text := range []string{"TakeoverAfter=0", "TakeoverAfter=-1", "TakeoverAfter=30", "LinkTimeout=never", "Witness=true\nStandalone=true",
 		"FoundingHosts=3\nStandalone=true"} {

@@ -33,7 +33,7 @@ func entriesOf(text string) (list []entry, bad bool) {
 
 var lexCases = []struct {
 	name, text string
-	want       string // key=value@line, one to a line, quoted
+	want       string // space-separated "key"="value"@line entries
 }{
 	{"separators", "a=1\nb:2\nc 3\nd\t=\t4\ne = :5\nf==6", `"a"="1"@1 "b"="2"@2 "c"="3"@3 "d"="4"@4 "e"=":5"@5 "f"="=6"@6`},
 	{"no value", "a\nb=\nc", `"a"=""@1 "b"=""@2 "c"=""@3`},
@@ -74,7 +74,7 @@ func TestLexerLongLine(t *testing.T) {
 	long := strings.Repeat("x", maxLine)
 	list, bad := entriesOf("a=" + long + "\nb=" + long[:maxLine-2] + "\n" + strings.Repeat("c\\\n", maxLine+9) + "\nd=1")
 	if !bad || len(list) != 2 || list[0].key != "b" || list[1].key != "d" {
-		t.Errorf("bad %t, %d entries", bad, len(list))
+		t.Errorf("rejected a line: %t, entries: %d; want true and the 2 entries b and d", bad, len(list))
 	}
 }
 
@@ -93,11 +93,12 @@ func TestSubstitute(t *testing.T) {
 	}
 	blow := strings.Repeat("${a}", 100)
 	if _, err := substitute(blow, func(string) string { return strings.Repeat("x", maxLine) }); err != errTooLong {
-		t.Error("a blown-up value passed:", err)
+		t.Error("substitute with an oversized result: want errTooLong, got", err)
 	}
 }
 
-// program prints what java.util.Properties makes of each base64 line.
+// program is Java source that decodes each input line from base64, loads it with java.util.Properties,
+// and prints the entries.
 const program = `
 import java.io.*; import java.util.*; import java.nio.charset.StandardCharsets;
 public class Dump {
@@ -115,8 +116,8 @@ public class Dump {
   }
 }`
 
-// TestLexerAgainstJava feeds thousands of small nasty files to the lexer and
-// to java.util.Properties.
+// The lexer agrees with java.util.Properties on thousands of short random files full of separators and
+// escapes.
 func TestLexerAgainstJava(t *testing.T) {
 	lab.Long(t)
 	java, err := exec.LookPath("java")
@@ -154,7 +155,7 @@ func TestLexerAgainstJava(t *testing.T) {
 func javaTexts() []string {
 	var texts []string
 	for _, c := range lexCases {
-		if !strings.Contains(c.name, "pair") { // Java keeps halves, UTF-8 cannot
+		if !strings.Contains(c.name, "pair") { // Java keeps unpaired surrogates, which UTF-8 cannot represent
 			texts = append(texts, c.text)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestLimits: files as large as may be are read in reasonable time, and what
-// is beyond a limit is an Error that names it.
+// Input beyond a limit produces an error that states the limit. The number of findings stays bounded,
+// and excess warnings do not hide an error.
 func TestLimits(t *testing.T) {
 	lab.Sequential(t)
 	many := func(n int, line string) string {
@@ -32,12 +32,12 @@ func TestLimits(t *testing.T) {
 	} {
 		c, err := Parse(Source{Name: "f", Data: []byte(text)})
 		if err == nil || !strings.Contains(err.Error(), want) || len(c.Findings)+len(c.errs) > maxFindings+1 {
-			t.Errorf("want %q: %.300v", want, err)
+			t.Errorf("want an error with %q and bounded findings, got %.300v", want, err)
 		}
 	}
 }
 
-func TestOddTimes(t *testing.T) {
+func TestNonPositiveValuesAreReported(t *testing.T) {
 	c := parse(base(g13) + "jcs.auxiliary.LTCP.attributes.OpenTimeOut=-1\njcs.auxiliary.LTCP.attributes.ZombieQueueMaxSize=-1\n" +
 		"jcs.region.r.cacheattributes.UseMemoryShrinker=true\njcs.region.r.cacheattributes.ShrinkerIntervalSeconds=0\n")
 	all := c.errs.Error() + Errors(c.Findings).Error()
@@ -47,6 +47,6 @@ func TestOddTimes(t *testing.T) {
 		}
 	}
 	if n := c.Auxiliaries[0].Lateral.ZombieQueueMaxSize; n != 0 {
-		t.Error("ZombieQueueMaxSize is", n)
+		t.Errorf("ZombieQueueMaxSize = %d, want 0", n)
 	}
 }

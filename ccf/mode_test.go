@@ -22,8 +22,8 @@ func report(c *Config) []string {
 	return list
 }
 
-// wantOne checks that a Config has exactly one error or warning, containing
-// each part of want between |, or none if want is empty.
+// wantOne checks that a Config has exactly one error or warning, which contains every |-separated part
+// of want. If want is empty, there must be none.
 func wantOne(t *testing.T, c *Config, want string) {
 	t.Helper()
 	got := report(c)
@@ -35,6 +35,7 @@ func wantOne(t *testing.T, c *Config, want string) {
 	}
 }
 
+// Mode determines a region's default auxiliaries and attributes.
 func TestMode(t *testing.T) {
 	const mode, all, el = "jcs.region.x.cacheattributes.Mode=", "jcs.default.cacheattributes.Mode=replicate\n", "\njcs.region.x.elementattributes."
 	mesh := strings.ReplaceAll(base(g3), "LTCP", "MESH")
@@ -58,7 +59,7 @@ func TestMode(t *testing.T) {
 			c := parse(x.text)
 			g, _ := c.Region("x")
 			if got := fmt.Sprint(g.Auxiliaries, g.MaxObjects, g.Attr.Lateral, g.Attr.Eternal); got != x.want {
-				t.Errorf("%s, want %s", got, x.want)
+				t.Errorf("auxiliaries, MaxObjects, IsLateral, IsEternal = %s, want %s", got, x.want)
 			}
 			wantOne(t, c, x.finding)
 		})
@@ -67,11 +68,11 @@ func TestMode(t *testing.T) {
 		t.Error("a local region opens a port")
 	}
 	if l := parse(all).Auxiliaries[0].Lateral; l.TcpListenerPort != 7462 || !l.UdpDiscoveryEnabled {
-		t.Errorf("built-in endpoint: %+v", l)
+		t.Errorf("built-in endpoint = %+v, want port 7462 with discovery", l)
 	}
 }
 
-// A key draws a warning in exactly those modes that its row excludes.
+// A key produces a warning in exactly the modes to which the key table says it does not apply.
 func TestKeysOfOtherModes(t *testing.T) {
 	const prefix = "jcs.region.r.cacheattributes."
 	for _, mode := range coherence.Names() {
@@ -83,7 +84,7 @@ func TestKeysOfOtherModes(t *testing.T) {
 			text := strings.Join(said(c, prefix+k.name()), "\n")
 			warned := strings.Contains(text, "does not apply to this region's Mode")
 			if warned == k.appliesTo(coherence.Mode(mode)) {
-				t.Errorf("%s with Mode=%s: said %q", k.name(), mode, text)
+				t.Errorf("%s with Mode=%s: findings = %q, want a warning about the mode: %t", k.name(), mode, text, !warned)
 			}
 		}
 	}

@@ -36,7 +36,8 @@ func TestOrderedEndpoints(t *testing.T) {
 	}
 }
 
-// A file keeps its Acks when only the Mode line is changed, and needs them again after a rollback.
+// Mode=ordered ignores Acks without a warning, so that the line can stay in the file for a rollback to
+// Mode=replicate.
 func TestOrderedDoesNotReadAcks(t *testing.T) {
 	const key = "\njcs.region.x.cacheattributes."
 	for mode, want := range map[string]int{ModeOrdered: 0, ModeReplicate: 2} {
@@ -44,7 +45,7 @@ func TestOrderedDoesNotReadAcks(t *testing.T) {
 		wantOne(t, c, "")
 		r, _ := c.Region("x")
 		if r.Mode != mode || r.Acks != want || !r.Attr.Lateral {
-			t.Errorf("Mode=%s is read as %q with Acks=%d and IsLateral=%v", mode, r.Mode, r.Acks, r.Attr.Lateral)
+			t.Errorf("Mode=%s is read as %q with Acks=%d and IsLateral=%v, want the same mode, %d and true", mode, r.Mode, r.Acks, r.Attr.Lateral, want)
 		}
 	}
 }

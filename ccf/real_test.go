@@ -16,8 +16,8 @@ const (
 	withMode = ofRegion + "Mode=replicate\n"
 )
 
-// realFiles are files as people write them, each with the end of a line that
-// config show must print, and its only finding.
+// realFiles are configuration files with typical variations and mistakes. shown is the end of a line
+// that config show must print, and finding is the only expected error or warning.
 var realFiles = []struct{ text, shown, finding string }{
 	{"jcs.default=DC\njcs.region.r=DC\njcs.auxiliary.DC.attributes.DiskPath=/d", "jcs.region.r=", "warning: f:1|DC is not defined|remove DC"},
 	{"jcs.region.r=\n" + ofRegion + "MaxObjects=3000", "MaxObjects=3000", "warning|jcs.default: missing"},
@@ -81,7 +81,7 @@ func TestRealFiles(t *testing.T) {
 			c := parse(x.text)
 			wantOne(t, c, x.finding)
 			if !slices.ContainsFunc(c.Effective(), func(s Setting) bool { return strings.HasSuffix(s.Key+"="+s.Value, x.shown) }) {
-				t.Errorf("%s is not shown", x.shown)
+				t.Errorf("effective settings lack %s", x.shown)
 			}
 			for _, f := range slices.Concat(c.errs, c.Findings) {
 				if strings.Contains(f.Do, "LateralTCPCacheFactory") {
@@ -103,7 +103,7 @@ func TestSystemProperties(t *testing.T) {
 	}
 }
 
-// TestManyWarnings: the limit on findings neither refuses a file nor skips lines.
+// Exceeding the limit on findings neither rejects a file nor skips its remaining lines.
 func TestManyWarnings(t *testing.T) {
 	var text strings.Builder
 	for i := range maxFindings + 1 {
@@ -111,6 +111,6 @@ func TestManyWarnings(t *testing.T) {
 	}
 	c := parse(text.String() + base(g13))
 	if len(c.errs) > 0 || len(c.Findings) != maxFindings+1 || c.Auxiliaries[0].Lateral.TcpListenerPort != 57462 {
-		t.Errorf("%d findings, errors %v", len(c.Findings), c.errs)
+		t.Errorf("got %d findings and errors %v, want %d findings, no errors and the last line applied", len(c.Findings), c.errs, maxFindings+1)
 	}
 }

@@ -31,12 +31,13 @@ func TestWriteReference(t *testing.T) {
 	}
 	for i, line := range strings.Split(b.String(), "\n") {
 		if strings.TrimRight(line, " ") != line || strings.HasPrefix(line, "# ") && len(line) > referenceWidth+10 {
-			t.Errorf("line %d: %q", i+1, line)
+			t.Errorf("line %d is too long or has trailing spaces: %q", i+1, line)
 		}
 	}
 }
 
-// TestReferenceParses: the reference is a file, and says what counts anyway.
+// The generated reference is a valid configuration file that lists every key and sets the default
+// values.
 func TestReferenceParses(t *testing.T) {
 	var b bytes.Buffer
 	if err := WriteReference(&b); err != nil {
@@ -84,7 +85,7 @@ func TestEffective(t *testing.T) {
 		if !slices.ContainsFunc(list, func(s Setting) bool {
 			return s.Key == want.Key && s.Value == want.Value && s.Source == want.Source && s.Doc != ""
 		}) {
-			t.Errorf("missing %+v", want)
+			t.Errorf("effective settings lack %+v", want)
 		}
 	}
 	text, _ := json.Marshal([]any{list, c.Findings})

@@ -11,7 +11,8 @@ import (
 
 const valkeyAttr = "jcs.auxiliary.A.attributes."
 
-// valkeyFile is the file of a generation with a remote tier.
+// valkeyFile returns a configuration with a remote tier for JCS version g. more holds the tier's
+// attributes.
 func valkeyFile(g gen, more ...string) string {
 	text := "jcs.default=A,B\njcs.auxiliary.A=" + valkeyFactory + "\njcs.auxiliary.B=" + g.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\n" +
 		"jcs.auxiliary.B.attributes=" + g.root() + "auxiliary." + findFactory(g, "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory").attrs +
@@ -22,12 +23,12 @@ func valkeyFile(g gen, more ...string) string {
 	return text
 }
 
-// TestRemote: every attribute of a remote tier is honoured.
+// Every attribute of a remote tier changes the parsed Config.
 func TestRemote(t *testing.T) {
 	for _, v := range generations {
 		plain := parse(valkeyFile(v.gen, "FailoverServers=127.0.0.1:6379"))
 		if len(plain.Findings)+len(plain.errs) > 0 || plain.Auxiliaries[0].Remote == nil {
-			t.Fatalf("JCS %s: %v %v", v.text, plain.Findings, plain.errs)
+			t.Fatalf("JCS %s: findings %v, errors %v; want a remote tier without either", v.text, plain.Findings, plain.errs)
 		}
 		for _, k := range byScope[scopeValkey] {
 			sp := k.spelled(v.gen)
@@ -45,11 +46,11 @@ func TestRemote(t *testing.T) {
 	}
 }
 
-func TestRemoteMeans(t *testing.T) {
+func TestRemoteAttributeValues(t *testing.T) {
 	c := parse(valkeyFile(g3, "FailoverServers=10.0.0.1:6379, h:7", "PasswordFile=sub/word", "CAFile=/ca", "LinkTimeout=300ms", "HeartbeatInterval=100ms", "GetTimeoutMillis=5"))
 	r := *c.Auxiliaries[0].Remote
 	if r.PasswordFile != "sub/word" || !r.UseTLS || r.LinkTimeout != 300*time.Millisecond || r.GetTimeout != 5*time.Millisecond || !reflect.DeepEqual(r.Servers, []string{"10.0.0.1:6379", "h:7"}) {
-		t.Errorf("%+v", r)
+		t.Errorf("remote settings = %+v, want the file's values and UseTLS", r)
 	}
 	const at = "FailoverServers=127.0.0.1:6379\n"
 	for lines, want := range map[string]string{
@@ -57,7 +58,7 @@ func TestRemoteMeans(t *testing.T) {
 		"FailoverServers=x":                    "error",
 		"FailoverServers=:6379":                "error",
 		"FailoverServers=h:0":                  "error",
-		"FailoverServers=10.0.0.1:6379":        "warning", // in plain
+		"FailoverServers=10.0.0.1:6379":        "warning", // not encrypted
 		"FailoverServers=[::1]:6379":           "",
 		at + "CertFile=/c":                     "error",
 		at + "KeyPrefix=a:b":                   "error",
@@ -78,11 +79,11 @@ func TestRemoteMeans(t *testing.T) {
 			got = f.Severity.String()
 		}
 		if got != want {
-			t.Errorf("%q: %q, want %q: %v %v", lines, got, want, c.Findings, c.errs)
+			t.Errorf("%q: severity = %q, want %q; findings %v, errors %v", lines, got, want, c.Findings, c.errs)
 		}
 	}
 	c = parse(valkeyFile(g13, "FailoverServers=127.0.0.1:6379") + "jcs.region.S=A,B\njcs.region.S.cacheattributes.Strict=true\njcs.region.S.elementattributes.IsLateral=false\n")
 	if len(c.errs) != 1 || !strings.Contains(c.errs[0].String(), "leases do not cover") {
-		t.Errorf("%v", c.errs)
+		t.Errorf("errors for a strict region with a remote tier = %v, want one about leases", c.errs)
 	}
 }

@@ -16,7 +16,7 @@ const (
 	replicate = ofDefault + "Mode=replicate\n"
 )
 
-// parseIn reads the files f, g and so on in an environment.
+// parseIn parses texts as files named f, g and so on, with the given environment variables.
 func parseIn(environment map[string]string, texts ...string) *Config {
 	var files []Source
 	for i, text := range texts {
@@ -33,7 +33,7 @@ func parseIn(environment map[string]string, texts ...string) *Config {
 func wantShown(t *testing.T, c *Config, want string) {
 	t.Helper()
 	if !slices.ContainsFunc(c.Effective(), func(s Setting) bool { return strings.Contains(s.Key+"="+s.Value+" # "+s.Source, want) }) {
-		t.Errorf("%q is not shown", want)
+		t.Errorf("effective settings lack %q", want)
 	}
 }
 
@@ -77,8 +77,9 @@ func TestShortKeys(t *testing.T) {
 	}
 }
 
-// An invitation reaches the files as overrides of the endpoint.
-func TestOverridesBesideShortKeys(t *testing.T) {
+// Overrides, such as the endpoint settings from an invitation, combine with short keys and take
+// precedence.
+func TestOverridesCombineWithShortKeys(t *testing.T) {
 	o := Options{Overrides: map[string]string{ofPeers + "ClusterName": "shop", ofDefault + "MaxBytes": "2M"}}
 	c, _ := o.Parse(Source{Name: "f", Data: []byte("MaxBytes=1M\nMaxObjects=5")})
 	wantOne(t, c, "")
@@ -117,7 +118,8 @@ func TestEnvironment(t *testing.T) {
 	wantShown(t, parse("ClusterName=${SHOP}"), "ClusterName=real")
 }
 
-// Wherever a guard is written and however it is spelt, it applies or the files are refused.
+// A security setting is never ignored. Even if its key is misplaced or misspelt, it either takes
+// effect or the configuration is rejected.
 func TestGuardsAreNeverIgnored(t *testing.T) {
 	prefixes := []string{"", ofPeers, ofRegion, ofDefault, "jcs.", "jcs.default.", "jcs.region.r.", "jcs.region.", "lateral.", "LTCP.",
 		"jcs.auxiliary.", "jcs.auxiliary.LTCP.", "jcs.auxiliary.ltcp.attributes.", "jcs.auxiliary.DC.attributes.", "jcs.auxiliary.LTCP.attribute.",
@@ -136,7 +138,7 @@ func TestGuardsAreNeverIgnored(t *testing.T) {
 				for _, c := range configs {
 					open := func(a Auxiliary) bool { return !a.Lateral.Secured() && a.Lateral.ClusterName != value }
 					if len(c.errs) == 0 && slices.ContainsFunc(c.Auxiliaries, open) {
-						t.Errorf("%s after %.30q starts open: %v", line, head, c.Findings)
+						t.Errorf("%s after %.30q is accepted but leaves the endpoint unprotected; findings: %v", line, head, c.Findings)
 					}
 				}
 			}
@@ -179,7 +181,7 @@ func TestGuards(t *testing.T) {
 	}
 	for key, value := range map[string]string{"ClusterSecretFile": "/s", ofPeers + "ClusterSecretFile": "${lateral.none}"} {
 		if _, err := (Options{Overrides: map[string]string{key: value}}).Parse(Source{Name: "f", Data: []byte(ordered)}); err == nil {
-			t.Errorf("-D %s=%s starts open", key, value)
+			t.Errorf("-D %s=%s is accepted, want an error because no secret takes effect", key, value)
 		}
 	}
 }
@@ -202,10 +204,10 @@ func TestSharing(t *testing.T) {
 	for text, want := range map[string]bool{local: true, "jcs.default=": true, ordered: false, "Standalone=true": false} {
 		said := fmt.Sprint(CheckHost(Service{"s", parseIn(nil, text)}))
 		if strings.Contains(said, "no region is shared") != want {
-			t.Errorf("%q: %s", text, said)
+			t.Errorf("findings for %q = %s, want 'no region is shared': %t", text, said, want)
 		}
 	}
 	if f, ok := parseIn(nil).Unlinked(); !ok || f.Severity != Warning {
-		t.Errorf("without a file: %v", f)
+		t.Errorf("Unlinked without a file = %v, want a warning", f)
 	}
 }

@@ -21,7 +21,7 @@ func element(h *Hash, s cache.Stamp) cache.Element {
 	return cache.Element{Key: "k", Value: h.Value(), Stamp: s, State: cache.Live}
 }
 
-// show is what people would see of a hash.
+// show formats the live fields of a hash, or returns "-" if the element is not live.
 func show(t rapid.TB, e cache.Element) string {
 	t.Helper()
 	if e.State != cache.Live {
@@ -54,20 +54,20 @@ func TestHash(t *testing.T) {
 		t.Error("field b is new a second time")
 	}
 	if !h.Remove("c", true) || h.Remove("c", true) || h.Remove("x", true) {
-		t.Error("a removal says something else than whether there was a value")
+		t.Error("Remove did not report correctly whether the field existed")
 	}
 	e := element(&h, at(5, 1))
 	if got := show(t, e); got != "map[a:A b:2]" || Count(e.Value.Bytes) != 2 {
-		t.Errorf("%s, %d fields", got, Count(e.Value.Bytes))
+		t.Errorf("hash = %s with Count %d, want map[a:A b:2] and 2", got, Count(e.Value.Bytes))
 	}
 	for name, want := range map[string]string{"a": "A", "b": "2"} {
 		if v, ok := Lookup(e.Value.Bytes, name); !ok || v != want {
-			t.Errorf("%s is %q, %v", name, v, ok)
+			t.Errorf("Lookup(%s) = %q, %v; want %q", name, v, ok, want)
 		}
 	}
 	for _, name := range []string{"c", "", "aa", "z"} {
 		if v, ok := Lookup(e.Value.Bytes, name); ok {
-			t.Errorf("there is a field %q: %q", name, v)
+			t.Errorf("Lookup(%q) = %q, want no such field", name, v)
 		}
 	}
 	if fresh, err := h.Set("c", "3"); !must(t, fresh, err) {
@@ -75,7 +75,7 @@ func TestHash(t *testing.T) {
 	}
 	h.Remove("a", false)
 	if len(h.fields) != 2 || h.Len() != 2 {
-		t.Errorf("without a trace %d fields remain, %d live", len(h.fields), h.Len())
+		t.Errorf("after Remove without a tombstone: %d fields, %d live; want 2 and 2", len(h.fields), h.Len())
 	}
 }
 
@@ -85,30 +85,30 @@ func TestHashIsBounded(t *testing.T) {
 		h.fields[i].name = fmt.Sprintf("%05d", i)
 	}
 	if _, err := h.Set("new", ""); !errors.Is(err, cache.ErrTooLarge) {
-		t.Errorf("one field too many: %v", err)
+		t.Errorf("Set of a new field in a full hash = %v, want ErrTooLarge", err)
 	}
 	if _, err := h.Set("00007", ""); err != nil {
-		t.Errorf("a field that is there: %v", err)
+		t.Errorf("Set of an existing field in a full hash = %v, want nil", err)
 	}
 	for i := range h.fields {
 		h.fields[i].gone, h.fields[i].stamp = true, at(int64(1+i%7), 1)
 	}
 	h.compact(at(10, 1))
 	if len(h.fields) != MaxRemoved {
-		t.Errorf("%d removals are remembered", len(h.fields))
+		t.Errorf("compact kept %d tombstones, want %d", len(h.fields), MaxRemoved)
 	}
 	for _, f := range h.fields {
 		if f.stamp.UnixMilli() != 7 {
-			t.Fatalf("a removal of ms %d is remembered, newer ones are not", f.stamp.UnixMilli())
+			t.Fatalf("compact kept a tombstone from %d ms, want only the newest (7 ms)", f.stamp.UnixMilli())
 		}
 	}
 	h.compact(at(7+keepRemoved.Milliseconds()+1, 1))
 	if len(h.fields) != 0 {
-		t.Errorf("%d removals are remembered for more than a day", len(h.fields))
+		t.Errorf("compact kept %d tombstones past their retention, want 0", len(h.fields))
 	}
 }
 
-// The dump of the package comment.
+// The hex dump in the package comment decodes to the hash that it describes.
 func TestExample(t *testing.T) {
 	raw, err := hex.DecodeString(strings.ReplaceAll("01 01"+strings.Repeat(" 00", 16)+
 		" 02 04 6e 61 6d 65 01 04 61 6e 6e 61 03 6f 6c 64 02 00 dc 6a cf ac 00 00 00 00 00 00 00 00 00 00 07", " ", ""))
@@ -120,7 +120,7 @@ func TestExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprint(h); got != fmt.Sprint(Hash{live: 1, fields: []field{{"name", "anna", at(1, 9), false}, {"old", "", at(946684800000, 7), true}}}) {
-		t.Error(got)
+		t.Errorf("decoded hash = %s, want name=anna and a tombstone for old", got)
 	}
 }
 
@@ -181,16 +181,17 @@ func TestJoin(t *testing.T) {
 			got = "-"
 		}
 		if got != c.want || same != c.same || same == (mark != 0) {
-			t.Errorf("%s: %s, same %v, mark %x", c.what, got, same, mark)
+			t.Errorf("%s: Join = %s, same %v, mark %x; want %s, same %v, and a mark only if changed", c.what, got, same, mark, c.want, c.same)
 		}
 	}
 	bad := cache.Element{Stamp: at(9, 9), Value: cache.Value{Bytes: "\x01\xff", Form: cache.FormHash}}
 	if v, _, same := Join(base, bad); !same || v != bad.Value {
-		t.Error("bytes that are no hash were joined")
+		t.Error("Join changed a newer value that is not a valid hash")
 	}
 }
 
-// FuzzDecode: whatever decodes encodes to the same; nothing else panics.
+// FuzzDecode checks that no input causes a panic, and that a decoded hash agrees with Lookup and
+// survives a round trip.
 func FuzzDecode(f *testing.F) {
 	var h Hash
 	h.Set("name", "anna")

@@ -13,14 +13,14 @@ import (
 	"lateral/cache"
 )
 
-// A life of a key begins with a removal, or a text, of which the writers of its hash
-// know. Later ones of that hash may not know the removal that ended it.
+// A life is one generation of a key: a removal or a string write, followed by a new hash. The hash's
+// writers have seen the start of their generation, but may not have seen the start of the next.
 type life struct {
-	begins cache.Element // no hash; nothing in the first life
-	hash   cache.Element // what was written after it, with a field that is never written again
+	begins cache.Element // the tombstone or string; zero in the first generation
+	hash   cache.Element // the initial hash, with a field that is never rewritten
 }
 
-// lives draws some, ten milliseconds apart.
+// lives generates one to four generations of a key, ten milliseconds apart.
 func lives(t *rapid.T) (all []life) {
 	for i := range int64(rapid.IntRange(1, 4).Draw(t, "lives")) {
 		var l life
@@ -40,7 +40,7 @@ func lives(t *rapid.T) (all []life) {
 	return all
 }
 
-// written returns a version of a life's hash with other fields, by a writer of its own.
+// written returns the generation's hash after writer has set or removed random fields.
 func (l *life) written(t *rapid.T, writer cache.NodeID) cache.Element {
 	h, err := Decode(l.hash.Value.Bytes, l.hash.Stamp)
 	if err != nil {
@@ -56,8 +56,8 @@ func (l *life) written(t *rapid.T, writer cache.NodeID) cache.Element {
 	return element(&h, at(when, writer))
 }
 
-// content is what replicas have to agree on: of a hash its fields, removed ones too, of anything
-// else when it was written.
+// content formats what replicas must agree on. For a hash, that is its fields and their tombstones.
+// For other elements, it is the state, value and write stamp.
 func content(t rapid.TB, e cache.Element) string {
 	t.Helper()
 	if !isHash(&e) {
@@ -84,9 +84,9 @@ func join(a, b cache.Element) cache.Element {
 	return joined
 }
 
-// Merge is idempotent, commutative and associative: whatever versions of a key meet, in
-// whatever order and grouping and however often, what remains is the last life: all fields
-// that were written into its hash, or else what it begins with.
+// Merge is idempotent, commutative and associative. In any order and grouping, and with duplicates,
+// the key's latest generation wins. The result has all fields written in that generation, or else the
+// tombstone or string that started it.
 func TestMergeLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := lives(t)
@@ -121,17 +121,17 @@ func TestMergeLaws(t *testing.T) {
 				continue
 			}
 			got[i] = join(got[i], got[j])
-			if rapid.IntRange(0, 3).Draw(t, "again") > 0 { // else it arrives once more
+			if rapid.IntRange(0, 3).Draw(t, "again") > 0 { // otherwise keep the version, to merge it again
 				got = slices.Delete(got, j, j+1)
 			}
 		}
 		if a, b := content(t, got[0]), content(t, want); a != b {
-			t.Fatalf("what remains is %s, want %s", a, b)
+			t.Fatalf("merged result = %s, want %s", a, b)
 		}
 	})
 }
 
-// union computes without Join what hashes of one life come to.
+// union computes the expected merge of hashes of one generation, independently of Join.
 func union(t *rapid.T, hashes []cache.Element) cache.Value {
 	newest, floor := map[string]field{}, cache.Stamp{}
 	for _, e := range hashes {

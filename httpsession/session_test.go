@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// site is a program on each node of a cluster, and one browser.
+// A site is a web application that runs on every node of a cluster, plus the cookie of one browser.
 type site struct {
 	t      *testing.T
 	c      *lateraltest.Cluster
@@ -117,11 +117,11 @@ func TestAcrossNodes(t *testing.T) {
 		was := s.cookie
 		s.expect(1, "/logout", "user= ")
 		if s.cookie != nil {
-			s.t.Error("the cookie stays")
+			s.t.Error("the cookie is still set after logout")
 		}
 		for node := 1; node <= 2; node++ {
 			if w := s.send(node, "/", was); !strings.Contains(w.Body.String(), "user= ") {
-				s.t.Errorf("after the log-out: %q", w.Body)
+				s.t.Errorf("page for the old cookie after logout = %q, want no user", w.Body)
 			}
 		}
 	})
@@ -140,7 +140,8 @@ func TestReadYourWrites(t *testing.T) {
 	})
 }
 
-// The cookie has all protections of browsers, and ids and keys are safe.
+// The cookie has secure attributes and is set only by requests that write. The session ID is long and
+// is not used as a cache key.
 func TestCookie(t *testing.T) {
 	run(t, 2, func(s *site) {
 		if w := s.ask(0, "/"); len(w.Result().Cookies()) != 0 {
@@ -149,14 +150,14 @@ func TestCookie(t *testing.T) {
 		w := s.ask(0, "/login?user=anna")
 		c := s.cookie
 		if c == nil || c.Name != "__Host-session" || !c.Secure || !c.HttpOnly || c.SameSite != http.SameSiteLaxMode || c.Path != "/" || c.Domain != "" || c.MaxAge != 0 {
-			s.t.Errorf("%+v", c)
+			s.t.Errorf("cookie = %+v, want a non-persistent __Host-session with Secure, HttpOnly, SameSite=Lax and Path=/", c)
 		}
 		if w.Header().Get("Vary") != "Cookie" || !strings.Contains(w.Header().Get("Cache-Control"), "Set-Cookie") {
-			s.t.Error(w.Header())
+			s.t.Errorf("headers = %v, want Vary: Cookie and a Cache-Control that covers Set-Cookie", w.Header())
 		}
 		id, _, _ := strings.Cut(c.Value, ".")
 		if len(id) != 43 {
-			s.t.Errorf("id %q", id)
+			s.t.Errorf("session ID = %q, want 43 characters", id)
 		}
 		st, _ := s.c.Node(0).Store("Sessions")
 		if _, found := st.Get(st.Now(), id); found {
@@ -167,52 +168,52 @@ func TestCookie(t *testing.T) {
 		}
 		s.config.Insecure, s.config.Persistent, s.cookie = true, true, nil
 		if s.ask(0, "/login?user=anna"); s.cookie.Name != "session" || s.cookie.Secure || s.cookie.MaxAge != 12*3600 {
-			s.t.Errorf("%+v", s.cookie)
+			s.t.Errorf("insecure persistent cookie = %+v, want name session, no Secure and a MaxAge of 12 hours", s.cookie)
 		}
 	})
 }
 
-// An id cannot be planted: an invented one is not adopted, and the one from before the log-in
-// is invalid afterwards, on every node.
+// Session fixation is prevented: an ID that the client invents is not adopted, and a login invalidates
+// the previous ID on every node.
 func TestFixation(t *testing.T) {
 	run(t, 2, func(s *site) {
 		planted := &http.Cookie{Name: "__Host-session", Value: strings.Repeat("A", 43) + "."}
 		s.send(0, "/login?user=anna", planted)
 		if s.cookie == nil || strings.HasPrefix(s.cookie.Value, "AAAA") {
-			s.t.Fatalf("%+v", s.cookie)
+			s.t.Fatalf("cookie after login = %+v, want a new ID instead of the client's", s.cookie)
 		}
 		s.cookie = nil
 		s.expect(0, "/set?name=a&value=1", "a=1")
 		before := s.cookie
 		for name, value := range map[string]string{"too long": before.Value + strings.Repeat("f", 1024), "no id": before.Value[:42]} {
 			if w := s.send(0, "/", &http.Cookie{Name: before.Name, Value: value}); !strings.Contains(w.Body.String(), "a= ") {
-				s.t.Errorf("%s: %q", name, w.Body)
+				s.t.Errorf("page for invalid cookie (%s) = %q, want an empty session", name, w.Body)
 			}
 		}
 		id, _, _ := strings.Cut(before.Value, ".")
 		never := cache.Token{Stamp: cache.StampAt(time.Now().Add(time.Hour).UnixMilli(), 0)}
 		if w := s.send(0, "/", &http.Cookie{Name: before.Name, Value: id + "." + never.String()}); w.Code != 200 || !strings.Contains(w.Body.String(), "a=1") {
-			s.t.Errorf("a token of what is not written yet: %d %q", w.Code, w.Body)
+			s.t.Errorf("response for a token from the future = %d %q, want 200 with a=1", w.Code, w.Body)
 		}
 		s.expect(1, "/login?user=anna", "user=anna a=1")
 		if before.Value == s.cookie.Value {
-			s.t.Error("the id is the same")
+			s.t.Error("login did not change the session ID")
 		}
 		for node := range 2 {
 			if w := s.send(node, "/", before); !strings.Contains(w.Body.String(), "user= a= ") {
-				s.t.Errorf("the old id: %q", w.Body)
+				s.t.Errorf("page for the ID from before login = %q, want an empty session", w.Body)
 			}
 		}
 		for _, bad := range []string{"x", strings.Repeat("A", 5000), strings.Repeat("A", 43) + ".zzz", strings.Repeat("A", 43) + "." + strings.Repeat("f", 33)} {
 			if w := s.send(0, "/", &http.Cookie{Name: "__Host-session", Value: bad}); w.Code != 200 {
-				s.t.Errorf("%.60q: %d", bad, w.Code)
+				s.t.Errorf("status for cookie %.60q = %d, want 200", bad, w.Code)
 			}
 		}
 	})
 }
 
-// Sessions end after the idle time unless they are used on any node, and after their maximum
-// lifetime in any case.
+// A session expires after the idle time unless it is used on some node, and always expires after its
+// maximum lifetime.
 func TestTTLs(t *testing.T) {
 	lab.Heavy(t) // thirteen hours of heartbeats
 	run(t, 2, func(s *site) {
@@ -240,7 +241,7 @@ func TestTTLs(t *testing.T) {
 	})
 }
 
-func TestIdleSessionEnds(t *testing.T) {
+func TestIdleSessionExpires(t *testing.T) {
 	run(t, 2, func(s *site) {
 		s.config.Idle = 5 * time.Second
 		s.expect(0, "/login?user=anna", "user=anna")
@@ -250,7 +251,7 @@ func TestIdleSessionEnds(t *testing.T) {
 	})
 }
 
-// Concurrent requests of one session lose no changes of each other, on one node or on two.
+// Concurrent requests in one session do not overwrite each other's changes, even on different nodes.
 func TestConcurrent(t *testing.T) {
 	run(t, 2, func(s *site) {
 		s.expect(0, "/login?user=anna", "")
@@ -266,7 +267,7 @@ func TestConcurrent(t *testing.T) {
 					w := httptest.NewRecorder()
 					sessions.Wrap(http.HandlerFunc(pages)).ServeHTTP(w, r)
 					if w.Code != 200 {
-						s.t.Error(w.Code, w.Body)
+						s.t.Errorf("concurrent request = %d %q, want 200", w.Code, w.Body)
 					}
 				})
 			}
@@ -275,7 +276,7 @@ func TestConcurrent(t *testing.T) {
 		s.c.AssertConverged()
 		w := s.ask(1, "/")
 		if strings.Contains(w.Body.String(), "a= ") || strings.HasSuffix(w.Body.String(), "b=") {
-			s.t.Errorf("%q", w.Body)
+			s.t.Errorf("page = %q, want values for both a and b", w.Body)
 		}
 	})
 }
@@ -289,7 +290,7 @@ func TestNotReplicated(t *testing.T) {
 		for _, path := range []string{"/login?user=anna", "/set?name=a&value=2", "/logout"} {
 			w := s.ask(0, path)
 			if w.Code != 503 || w.Header().Get("Retry-After") == "" || w.Header().Get("Set-Cookie") != "" || w.Header().Get("Page") != "" || strings.Contains(w.Body.String(), "user=") {
-				s.t.Errorf("%s: %d %v %q", path, w.Code, w.Header(), w.Body)
+				s.t.Errorf("%s without a peer = %d %v %q, want 503 with Retry-After, no cookie and no output of the handler", path, w.Code, w.Header(), w.Body)
 			}
 		}
 		if s.cookie == nil || s.cookie.Value != before {
@@ -298,7 +299,7 @@ func TestNotReplicated(t *testing.T) {
 	})
 }
 
-// A session that was ended elsewhere during a request stays ended.
+// A request in progress cannot revive a session that was logged out on another node.
 func TestEndedMeanwhile(t *testing.T) {
 	run(t, 2, func(s *site) {
 		s.expect(0, "/login?user=anna", "")
@@ -312,34 +313,35 @@ func TestEndedMeanwhile(t *testing.T) {
 			httpsession.From(r.Context()).Set("a", "back")
 		})).ServeHTTP(w, r)
 		if c := w.Result().Cookies(); len(c) != 1 || c[0].MaxAge >= 0 {
-			s.t.Errorf("the browser gets no new cookie: %v", c)
+			s.t.Errorf("cookies = %v, want one that deletes the session cookie", c)
 		}
 		s.c.AssertConverged()
 		for node := range 2 {
 			if w := s.send(node, "/", was); !strings.Contains(w.Body.String(), "user= a= ") {
-				s.t.Errorf("it is back: %q", w.Body)
+				s.t.Errorf("page after logout = %q, want an empty session", w.Body)
 			}
 		}
 	})
 }
 
-// Nothing can be changed once the response has begun; interim responses do not begin it.
-func TestLate(t *testing.T) {
+// A session cannot be changed after the response has started. A 1xx response does not count as the
+// start.
+func TestChangesAfterResponseStartFail(t *testing.T) {
 	run(t, 2, func(s *site) {
 		s.expect(0, "/late", "begun")
 		if s.cookie != nil {
-			s.t.Error("a session was made")
+			s.t.Error("a change after the start of the response created a session")
 		}
 		s.expect(0, "/unset?name=a", "")
 		if s.cookie != nil {
-			s.t.Error("a session was made of nothing")
+			s.t.Error("removing a missing value created a session")
 		}
-		if w := s.ask(0, "/early"); !strings.Contains(w.Body.String(), "a=1") { // it panics if that was the response
-			s.t.Errorf("%q", w.Body)
+		if w := s.ask(0, "/early"); !strings.Contains(w.Body.String(), "a=1") { // the handler panics if Set fails after the 103
+			s.t.Errorf("page after early hints = %q, want a=1", w.Body)
 		}
 		for want, c := range map[string]httpsession.Config{"Region is empty": {}, "negative": {Region: "Sessions", Idle: -1}} {
 			if _, err := httpsession.New(s.c.Node(0), c); err == nil || !strings.Contains(err.Error(), want) {
-				s.t.Error(err)
+				s.t.Errorf("New = %v, want an error with %q", err, want)
 			}
 		}
 	})
@@ -348,7 +350,7 @@ func TestLate(t *testing.T) {
 // Shared caches must not show one user's page to another.
 func TestSharedCaches(t *testing.T) {
 	run(t, 1, func(s *site) {
-		s.config.Fail = func(http.ResponseWriter, *http.Request, error) {} // there are no acknowledgements
+		s.config.Fail = func(http.ResponseWriter, *http.Request, error) {} // a single node has no peer to acknowledge writes
 		sessions, err := httpsession.New(s.c.Node(0), s.config)
 		if err != nil {
 			s.t.Fatal(err)
@@ -382,7 +384,7 @@ func TestSharedCaches(t *testing.T) {
 		} {
 			h := ask(test.cookie, test.h)
 			if vary, control := strings.Join(h.Values("Vary"), ","), strings.Join(h.Values("Cache-Control"), ","); vary != test.vary || control != test.control {
-				s.t.Errorf("%s: Vary %q, Cache-Control %q", name, vary, control)
+				s.t.Errorf("%s: Vary = %q, Cache-Control = %q; want %q, %q", name, vary, control, test.vary, test.control)
 			}
 		}
 	})

@@ -24,12 +24,13 @@ func readHex(t testing.TB, path string) []byte {
 	}
 	b, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
 	if err != nil {
-		t.Fatalf("%s: %v", path, err)
+		t.Fatalf("decoding %s: %v", path, err)
 	}
 	return b
 }
 
-// files lists goldens; none is an error, so that a moved directory is noticed.
+// files lists the golden files that match pattern. It fails if there are none, so that a moved
+// directory is noticed.
 func files(t testing.TB, pattern string) []string {
 	list, err := filepath.Glob(pattern)
 	if err != nil || len(list) == 0 {
@@ -63,7 +64,7 @@ func encodeAll(t testing.TB, list []Value) []byte {
 	return e.Take()
 }
 
-// streams takes a capture apart into object streams.
+// streams splits a captured JCS connection or datagram into its Java object streams.
 func streams(name string, b []byte) (out [][]byte) {
 	framed := strings.Contains(name, "jcs-3") || strings.Contains(name, "jcs-4")
 	switch {
@@ -88,8 +89,8 @@ func streams(name string, b []byte) (out [][]byte) {
 	return out
 }
 
-// TestCaptures reads everything that real JCS nodes wrote, however it arrives,
-// and writes it again, byte for byte.
+// Streams captured from real JCS nodes decode, also one byte at a time, and encode back to the same
+// bytes.
 func TestCaptures(t *testing.T) {
 	read := 0
 	for _, path := range append(files(t, "../internal/cluster/jcs/testdata/wire/*/*.hex"), files(t, "../internal/cluster/jcs/testdata/golden/*/*.hex")...) {
@@ -99,39 +100,39 @@ func TestCaptures(t *testing.T) {
 				t.Fatalf("%s, stream %d: %v", path, i, err)
 			}
 			if again := encodeAll(t, list); !bytes.Equal(again, s) {
-				t.Errorf("%s, stream %d: written again it differs", path, i)
+				t.Errorf("%s, stream %d: re-encoded bytes differ from the capture", path, i)
 			}
 			dripped, err := decodeAll(iotest.OneByteReader(bytes.NewReader(s)), Limits{})
 			if err != nil || !bytes.Equal(encodeAll(t, dripped), s) {
-				t.Errorf("%s, stream %d, byte by byte: %v", path, i, err)
+				t.Errorf("%s, stream %d: round trip with one-byte reads failed; error %v", path, i, err)
 			}
 			read += len(list)
 		}
 	}
 	if read < 2400 {
-		t.Errorf("%d values in all captures: some were not read", read)
+		t.Errorf("decoded %d values from all captures, want at least 2400", read)
 	}
 }
 
-// TestJava does the same with the corner cases of testdata/Golden.java.
+// The corner cases that testdata/Golden.java serialized decode and encode back to the same bytes.
 func TestJava(t *testing.T) {
 	for _, path := range files(t, "testdata/java/*.hex") {
 		s := readHex(t, path)
 		list, err := decodeAll(bytes.NewReader(s), Limits{})
 		if err != nil {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("decoding %s: %v", path, err)
 			continue
 		}
 		again := encodeAll(t, list)
-		if filepath.Base(path) == "exception.hex" { // what was cut is dropped
+		if filepath.Base(path) == "exception.hex" { // the object that the exception interrupted is dropped
 			again2 := encodeAll(t, must(decodeAll(bytes.NewReader(again), Limits{})))
 			if _, ok := list[0].(*Exception); !ok || len(list) != 2 || !bytes.Equal(again, again2) {
-				t.Errorf("%s: %v", path, list)
+				t.Errorf("%s decoded to %v, want an Exception and one more value, with a stable encoding", path, list)
 			}
 			continue
 		}
 		if !bytes.Equal(again, s) {
-			t.Errorf("%s: written again it differs:\n% x\n% x", path, s, again)
+			t.Errorf("%s: re-encoded bytes differ:\nwant % x\n got % x", path, s, again)
 		}
 	}
 }
@@ -143,18 +144,18 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// TestTruncated cuts streams at every byte.
+// A stream that is truncated at any byte is rejected.
 func TestTruncated(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
 	for _, path := range files(t, "testdata/java/*.hex") {
 		s := readHex(t, path)
 		if len(s) > 4<<10 || strings.HasSuffix(path, "stream.hex") || strings.HasSuffix(path, "exception.hex") {
-			continue // several values end in several places
+			continue // too long, or holds several values and so has valid prefixes
 		}
 		for n := range s {
 			if list, err := decodeAll(bytes.NewReader(s[:n]), Limits{}); err == nil && len(list) > 0 {
-				t.Errorf("%s cut at %d of %d bytes is taken for whole", path, n, len(s))
+				t.Errorf("%s truncated to %d of %d bytes decoded without an error", path, n, len(s))
 			}
 			if _, err := Decode(s[:n], Limits{}); err == nil {
 				t.Errorf("%s cut at %d of %d bytes: no error", path, n, len(s))

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// TestDocDump decodes the very dump in the package comment, which is what a
-// JVM wrote.
+// The hex dump in the package comment matches the output of a real JVM, and decodes to the documented
+// value.
 func TestDocDump(t *testing.T) {
 	src, err := os.ReadFile("doc.go")
 	if err != nil {
@@ -36,6 +36,6 @@ func TestDocDump(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, _ := Plain(v, 1<<20); !reflect.DeepEqual(got, []any{"cat", int32(7), "cat"}) {
-		t.Errorf("%v", got)
+		t.Errorf("decoded dump = %v, want [cat 7 cat]", got)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"lateral/internal/testutil/hostile"
 )
 
-// FuzzDecode: whatever arrives is refused or read; what was read is written
-// and read again to the same bytes; and walking it ends.
+// FuzzDecode checks that no input causes a panic, that decoded values have a stable encoding, and that
+// Tree, Plain and Hash terminate on them.
 func FuzzDecode(f *testing.F) {
 	for _, c := range malformed {
 		f.Add(c.stream.Bytes())
@@ -31,7 +31,7 @@ func FuzzDecode(f *testing.F) {
 		list, err := decodeAll(bytes.NewReader(s), l)
 		whole, errWhole := Decode(s, l)
 		if errWhole == nil && (err != nil || len(list) != 1) {
-			t.Fatalf("whole it can be read, piece by piece not: %v", err)
+			t.Fatalf("Decode accepted the input, but the streaming decoder did not return one value; error %v", err)
 		}
 		for _, v := range append(list, whole) {
 			Tree(v)
@@ -41,15 +41,16 @@ func FuzzDecode(f *testing.F) {
 		again := encodeAll(t, list)
 		more, err := decodeAll(bytes.NewReader(again), Limits{})
 		if err != nil {
-			t.Fatalf("what was written can't be read: %v", err)
+			t.Fatalf("decoding the re-encoded stream: %v", err)
 		}
 		if third := encodeAll(t, more); !bytes.Equal(third, again) {
-			t.Fatalf("\n% x, then\n% x", again, third)
+			t.Fatalf("encoding changed in a round trip:\n% x, then\n% x", again, third)
 		}
 	})
 }
 
-// FuzzString: a text that Java can hold comes back.
+// FuzzString checks that every representable string survives a round trip through Java's modified
+// UTF-8.
 func FuzzString(f *testing.F) {
 	for _, s := range []string{"", "a", "\x00", "é漢😀", "\xed\xa0\xbd", "\xed\xb8\x80\xed\xa0\xbd", "\xed\xa0\xbd\xed\xb8\x80", "\xff", "\xef\xbf\xbd", "\xc0\x80"} {
 		f.Add(s)
@@ -57,7 +58,7 @@ func FuzzString(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		b, err := appendModified(nil, s)
 		if ok := Representable(s); ok != (err == nil) {
-			t.Fatalf("representable %v: %v", ok, err)
+			t.Fatalf("Representable = %v disagrees with appendModified's error %v", ok, err)
 		}
 		if err != nil {
 			return

@@ -9,9 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHandlesForget gives out handles and asks for them again, in any order,
-// with room for some only: what is found is what was put there, what was found
-// once is found for ever, and what is kept costs what is reckoned.
+// A handle table with limited memory may forget values, but never returns a wrong one. It keeps every
+// handle that a later value has referred to, and tracks its memory use exactly.
 func TestHandlesForget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.SampledFrom([]int{2 << 10, 20 << 10, 200 << 10}).Draw(t, "limit")
@@ -30,18 +29,18 @@ func TestHandlesForget(t *testing.T) {
 				v, known := h.get(i)
 				switch {
 				case known != (i < len(all)):
-					t.Fatalf("handle %d of %d: known %t", i, len(all), known)
+					t.Fatalf("handle %d of %d: known = %t, want %t", i, len(all), known, !known)
 				case v != nil && v != all[i]:
-					t.Fatalf("handle %d is another", i)
+					t.Fatalf("handle %d refers to the wrong value", i)
 				case v == nil && found[i]:
 					t.Fatalf("handle %d was referred to and is forgotten", i)
 				}
 				found[i] = found[i] || v != nil && i < h.start
 			}
 			if h.finishValue(cost, limit) != (h.pinnedCost <= limit) {
-				t.Fatal("it says the wrong thing of room")
+				t.Fatalf("finishValue misreported whether %d pinned bytes fit the limit of %d", h.pinnedCost, limit)
 			}
-			wantReckoned(t, &h)
+			checkKeptCost(t, &h)
 			if len(h.values) > 1 && h.keptCost > limit {
 				t.Fatalf("%d bytes are kept, %d allowed", h.keptCost, limit)
 			}
@@ -49,7 +48,7 @@ func TestHandlesForget(t *testing.T) {
 	})
 }
 
-// anyHandled is something that has a handle, and what it costs.
+// anyHandled generates a value of a type that gets a handle, and returns it with its memory cost.
 func anyHandled(t *rapid.T) (Value, int) {
 	switch rapid.IntRange(0, 3).Draw(t, "kind") {
 	case 0:
@@ -61,8 +60,8 @@ func anyHandled(t *rapid.T) (Value, int) {
 	return &String{strings.Repeat("x", n)}, costNode + n
 }
 
-// wantReckoned adds up what is kept.
-func wantReckoned(t *rapid.T, h *handleTable) {
+// checkKeptCost recomputes the cost of the values that the table keeps, and compares it with keptCost.
+func checkKeptCost(t *rapid.T, h *handleTable) {
 	sum := 0
 	for _, s := range h.values {
 		sum += s.cost
@@ -70,11 +69,11 @@ func wantReckoned(t *rapid.T, h *handleTable) {
 	for i, v := range h.shortStrings {
 		cost, ok := standaloneCost(v)
 		if !ok || h.pins[i] != nil {
-			t.Fatalf("handle %d is no key, or pinned as well", i)
+			t.Fatalf("handle %d in shortStrings is pinned, or is not a standalone value", i)
 		}
 		sum += cost + costPin
 	}
 	if sum != h.keptCost {
-		t.Fatalf("%d bytes are kept, %d reckoned", sum, h.keptCost)
+		t.Fatalf("kept values cost %d bytes, but keptCost = %d", sum, h.keptCost)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// malformed are streams that are damaged, or too large, in one place; whole
-// attacks are in internal/hostile.
+// malformed lists streams that each have one format error or exceed one limit. Package hostile has
+// complete attack streams.
 var malformed = map[string]struct {
 	stream *hostile.Stream
 	want   error
@@ -58,8 +58,8 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestMalformed wants each of these refused for its own reason, and cheaply: a
-// few times what arrived and a little.
+// Each malformed stream is rejected with the expected error, and allocations stay proportional to its
+// size.
 func TestMalformed(t *testing.T) {
 	for name, c := range malformed {
 		s := c.stream.Bytes()
@@ -79,8 +79,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// TestMemoryIsCharged reads streams that are a thousand times larger in memory
-// than on the wire, with a small limit.
+// The memory limit stops streams that are much larger in memory than on the wire.
 func TestMemoryIsCharged(t *testing.T) {
 	handles := hostile.New().B(tcArray).Class("[Lx;", 2).B(tcNull).I32(200_000)
 	for range 200_000 {
@@ -100,7 +99,7 @@ func TestMemoryIsCharged(t *testing.T) {
 		const limit = 200 << 10
 		n := allocated(func() {
 			if _, err := NewBytesDecoder(s, Limits{Memory: limit}).Next(); !errors.Is(err, ErrLimit) && name != "wide" {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Next = %v, want ErrLimit", name, err)
 			}
 		})
 		if n > 6*limit {
@@ -109,8 +108,8 @@ func TestMemoryIsCharged(t *testing.T) {
 	}
 }
 
-// TestChained builds, of shallow values that refer to each other, a graph so
-// deep that walking it would take all the stack there is.
+// Shallow values that refer to each other can form a very deep graph. Encode must reject it, and Tree,
+// Plain and Hash must not overflow the stack.
 func TestChained(t *testing.T) {
 	r := hostile.New().B(tcArray).Class("[Lx;", Serializable).B(tcNull).I32(0)
 	for i := range uint32(10_000) {
@@ -119,16 +118,16 @@ func TestChained(t *testing.T) {
 	list := must(decodeAll(&r.Buffer, Limits{}))
 	last := list[len(list)-1]
 	if _, err := Encode(last); !errors.Is(err, ErrValue) {
-		t.Errorf("%d levels were written: %v", len(list), err)
+		t.Errorf("Encode of %d levels = %v, want ErrValue", len(list), err)
 	}
 	Tree(last)
 	Plain(last, 1<<20)
 	Hash(last, 1<<20)
 }
 
-// TestHostile reads attacks. To us they are trees, if they are whole, and text;
-// looking at them costs what arrived, however much Java would make of it. What
-// is cut is refused.
+// Java deserialization attacks decode to inert data, or are rejected if incomplete. Inspecting them
+// costs work in proportion to their size, however much they would cost a JVM. Limits.Deny rejects
+// listed classes.
 func TestHostile(t *testing.T) {
 	lab.Heavy(t)
 	for _, c := range hostile.Cases() {
@@ -136,9 +135,9 @@ func TestHostile(t *testing.T) {
 		var err error
 		n := allocated(func() { v, err = Decode(c.Stream, Limits{}) })
 		if c.Whole != (err == nil) {
-			t.Errorf("%s: %v", c.Name, err)
+			t.Errorf("%s: Decode = %v, want success: %t", c.Name, err, c.Whole)
 		}
-		if n > uint64(1<<20+96*len(c.Stream)) && n > DefaultMemory || n > 4*DefaultMemory { // lists grow, which is counted here each time
+		if n > uint64(1<<20+96*len(c.Stream)) && n > DefaultMemory || n > 4*DefaultMemory { // n includes every reallocation of a growing list
 			t.Errorf("%s: %d bytes were allocated for a stream of %d", c.Name, n, len(c.Stream))
 		}
 		if err != nil {
@@ -146,22 +145,22 @@ func TestHostile(t *testing.T) {
 		}
 		size := len(c.Stream)
 		if n := allocated(func() { Plain(v, size); Hash(v, size) }); n > uint64(1<<20+200*size) {
-			t.Errorf("%s: %d bytes were allocated to see what %d mean", c.Name, n, size)
+			t.Errorf("%s: Plain and Hash allocated %d bytes for a stream of %d, want at most 1 MiB plus 200 per byte", c.Name, n, size)
 		}
 		budget := workBudget(size)
 		if hash(v, 0, &budget); budget < -size {
-			t.Errorf("%s: %d more visits than %d", c.Name, -budget, workBudget(size))
+			t.Errorf("%s: hash made %d visits beyond its budget of %d", c.Name, -budget, workBudget(size))
 		}
 		if tree := Tree(v); len(tree) > maxTree+100 {
-			t.Errorf("%s: a tree of %d bytes", c.Name, len(tree))
+			t.Errorf("%s: Tree returned %d bytes, want at most %d", c.Name, len(tree), maxTree+100)
 		}
 		if again := must(Decode(must(Encode(v)), Limits{})); Tree(again) != Tree(v) {
-			t.Errorf("%s does not pass through untouched", c.Name)
+			t.Errorf("%s changed in an encoding round trip", c.Name)
 		}
 		if c.Denied {
 			deny := Limits{Deny: []string{"org.apache.commons.collections.functors."}}
 			if _, err := Decode(c.Stream, deny); !errors.Is(err, ErrDenied) {
-				t.Errorf("%s: %v", c.Name, err)
+				t.Errorf("%s: Decode with a deny list = %v, want ErrDenied", c.Name, err)
 			}
 		}
 	}
@@ -169,13 +168,13 @@ func TestHostile(t *testing.T) {
 		l := Limits{Deny: []string{"org.x."}}
 		s := hostile.New().B(tcClassDesc).UTF(name)
 		if _, err := Decode(s.Bytes(), l); errors.Is(err, ErrDenied) != refused && name != "Lorg.x" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("class %s: Decode = %v, want ErrDenied: %t", name, err, refused)
 		}
 	}
 }
 
-// TestNeverReset reads what JCS 2 writes: one stream for ever. What it never
-// refers to again is forgotten; what it does stays.
+// JCS 2 writes one endless stream without resets. The decoder bounds its memory by forgetting old
+// values, but keeps the values that the stream refers to again.
 func TestNeverReset(t *testing.T) {
 	e := NewEncoder()
 	name := &String{"region"}
@@ -196,12 +195,12 @@ func TestNeverReset(t *testing.T) {
 			t.Fatalf("message %d: %v", i, err)
 		}
 		if p, _ := Plain(v, 1<<20); p.([]any)[0] != "region" {
-			t.Fatalf("message %d: %v", i, p)
+			t.Fatalf("message %d = %v, want region as its first element", i, p)
 		}
 	}
 	h := &d.handles
 	if h.keptCost > 64<<10 || len(h.values) > 400 {
-		t.Errorf("%d bytes in %d values are kept", h.keptCost, len(h.values))
+		t.Errorf("the decoder keeps %d bytes in %d values, want at most 64 KiB and 400", h.keptCost, len(h.values))
 	}
 	live := 0
 	for _, b := range h.blocks {
@@ -210,20 +209,19 @@ func TestNeverReset(t *testing.T) {
 		}
 	}
 	if live > 3 || h.n < 20_000 {
-		t.Errorf("%d blocks of %d handles are kept", live, h.n)
+		t.Errorf("the decoder keeps %d blocks for %d handles, want at most 3 for at least 20000", live, h.n)
 	}
 	in.Write(new(hostile.Stream).Ref(uint32(h.n / 2)).Text("behind").Bytes())
 	if _, err := d.Next(); !errors.Is(err, ErrForgotten) {
-		t.Errorf("a reference to what was forgotten: %v", err)
+		t.Errorf("reference to a forgotten handle = %v, want ErrForgotten", err)
 	}
 	if v, err := d.Next(); err != nil || v.(*String).S != "behind" {
-		t.Errorf("behind it: %v, %v", v, err)
+		t.Errorf("value after the forgotten reference = %v, %v; want the string behind", v, err)
 	}
 }
 
-// TestKeysStay reads what JCS 2 writes when the application has its keys as
-// objects and puts under them again: much later the stream refers to them. The
-// values go meanwhile, larger by far or not much longer than keys.
+// If a Java application reuses its key objects, a JCS 2 stream refers to them much later. The decoder
+// must keep the keys while it forgets the values, both large and small.
 func TestKeysStay(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -246,7 +244,7 @@ func TestKeysStay(t *testing.T) {
 				t.Fatalf("values of %d bytes, message %d: %v", size, i, err)
 			}
 			if list, _ := Elements(v); list[0].(*String).S != key.S {
-				t.Fatalf("message %d is of %v, want %s", i, list[0], key.S)
+				t.Fatalf("key of message %d = %v, want %s", i, list[0], key.S)
 			}
 		}
 		h := &d.handles
@@ -262,7 +260,7 @@ func TestKeysStay(t *testing.T) {
 	}
 }
 
-// TestPinned wants an end to a stream that refers to everything again.
+// A stream that refers back to every value fails with ErrLimit instead of pinning unbounded memory.
 func TestPinned(t *testing.T) {
 	in := new(hostile.Stream)
 	in.WriteString(header)
@@ -278,19 +276,19 @@ func TestPinned(t *testing.T) {
 			}
 		}
 	}
-	t.Errorf("%d bytes are pinned", d.handles.pinnedCost)
+	t.Errorf("%d bytes are pinned without an error, want ErrLimit", d.handles.pinnedCost)
 }
 
-// TestReset forgets handles where the stream says so.
+// A reset marker in the stream restarts handle numbering.
 func TestReset(t *testing.T) {
 	r := hostile.New().B(tcString).UTF("a").B(tcReset).B(tcString).UTF("b").Ref(0)
 	list := must(decodeAll(&r.Buffer, Limits{}))
 	if s := list[3].(*String); s.S != "b" {
-		t.Errorf("handle 0 is %q", s.S)
+		t.Errorf("handle 0 after a reset = %q, want b", s.S)
 	}
 }
 
-// TestEncodeRefuses wants an error for trees that are none of Java's.
+// Encode rejects values that Java serialization cannot represent.
 func TestEncodeRefuses(t *testing.T) {
 	for name, v := range map[string]Value{
 		"int":         5,
@@ -301,13 +299,13 @@ func TestEncodeRefuses(t *testing.T) {
 		"inner reset": List([]Value{Reset{}}),
 	} {
 		if _, err := Encode(v); !errors.Is(err, ErrValue) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Encode = %v, want ErrValue", name, err)
 		}
 	}
 }
 
-// TestClassFlagsRoundTrip: with any flags of a class and of its superclass, an object that is
-// accepted is written as it was read.
+// For every combination of class and superclass flags, an object that decodes also encodes back to the
+// same bytes.
 func TestClassFlagsRoundTrip(t *testing.T) {
 	const flags = 32
 	accepted := 0
@@ -329,7 +327,7 @@ func TestClassFlagsRoundTrip(t *testing.T) {
 		}
 		accepted++
 		if again, err := Encode(v); err != nil || !bytes.Equal(again, s.Bytes()) {
-			t.Fatalf("flags %02x below %02x:\n% x became\n% x, %v", own, super, s.Bytes(), again, err)
+			t.Fatalf("class flags %02x, superclass flags %02x:\n% x became\n% x, %v", own, super, s.Bytes(), again, err)
 		}
 	}
 	if accepted == 0 {

@@ -16,13 +16,13 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/trees.txt anew")
 
-// TestTree prints what Java wrote. trees.txt was read by a person.
+// Tree's output for streams written by Java matches testdata/trees.txt.
 func TestTree(t *testing.T) {
 	var out strings.Builder
 	list := append(files(t, "testdata/java/*.hex"), "../internal/cluster/jcs/testdata/wire/jcs-1.3/put_custom_class.c2s.hex")
 	for _, path := range list {
 		if slices.Contains([]string{"strings.hex", "deep.hex", "hashes.hex", "exception.hex"}, filepath.Base(path)) {
-			continue // long
+			continue // too long for the golden file
 		}
 		out.WriteString("== " + filepath.Base(path) + "\n")
 		for _, v := range must(decodeAll(bytes.NewReader(readHex(t, path)), Limits{})) {
@@ -43,12 +43,12 @@ func TestTree(t *testing.T) {
 				t.Fatalf("line %d:\n%s\nwant\n%s", i+1, got[min(i, len(got)-1)], w)
 			}
 		}
-		t.Fatal("more than is expected is printed")
+		t.Fatal("Tree printed more lines than the golden file has")
 	}
 }
 
-// TestTreeIsBounded prints 2^100 strings, a value of many lines, and one that
-// holds itself.
+// Tree's output is bounded for a graph that expands to 2^100 strings, a very long list, and a list
+// that contains itself.
 func TestTreeIsBounded(t *testing.T) {
 	bomb := Value(&String{"x"})
 	for range 100 {
@@ -62,14 +62,14 @@ func TestTreeIsBounded(t *testing.T) {
 	self.Parts[0].Custom = append(self.Parts[0].Custom, self)
 	for name, v := range map[string]Value{"bomb": bomb, "wide": List(wide), "self": self} {
 		if n := len(Tree(v)); n == 0 || n > maxTree+100 {
-			t.Errorf("%s: %d bytes", name, n)
+			t.Errorf("%s: Tree returned %d bytes, want 1 to %d", name, n, maxTree+100)
 		}
 		if name == "self" {
 			Hash(v, 1<<12)
 		}
 	}
 	if _, ok := Plain(bomb, 1<<12); ok {
-		t.Error("2^100 strings were listed")
+		t.Error("Plain accepted a graph that expands to 2^100 strings")
 	}
 }
 
@@ -95,17 +95,17 @@ func TestPlain(t *testing.T) {
 	}
 	for _, name := range []string{"derived", "custom", "external", "enums", "classes", "times"} {
 		if got, ok := Plain(golden(t, name), 1<<20); ok {
-			t.Errorf("%s is taken for %v", name, got)
+			t.Errorf("Plain(%s) = %v, want no Go equivalent", name, got)
 		}
 	}
 }
 
-// TestStrings holds what Java wrote against what Go means by it.
+// Strings written by Java decode to the expected Go strings, and invalid UTF-8 cannot be encoded.
 func TestStrings(t *testing.T) {
 	a := golden(t, "strings").(*Array)
 	want := []string{"", "a\x00b", "é漢", "😀", "\xed\xa0\xbd", "\xed\xb8\x80\xed\xa0\xbd", strings.Repeat("x", 65535), strings.Repeat("漢", 21846)}
 	if len(a.Refs) != len(want) {
-		t.Fatalf("%d strings", len(a.Refs))
+		t.Fatalf("decoded %d strings, want %d", len(a.Refs), len(want))
 	}
 	for i, w := range want {
 		if s := a.Refs[i].(*String).S; s != w {
@@ -114,46 +114,46 @@ func TestStrings(t *testing.T) {
 	}
 	for _, bad := range []string{"\xff", "a\xc3", "\xed\xa0", "\xf0\x9f\x98"} {
 		if _, err := Encode(&String{bad}); err == nil || Representable(bad) {
-			t.Errorf("%q was encoded", bad)
+			t.Errorf("invalid UTF-8 %q was accepted by Encode or Representable", bad)
 		}
 	}
 }
 
-// TestHash compares with hashCode as a JVM computed it.
+// Hash returns the same results as hashCode on a real JVM.
 func TestHash(t *testing.T) {
 	outer := golden(t, "hashes").(*Array)
 	_, list, _ := items(outer.Refs[0].(*Object))
 	if len(list) != 48 {
-		t.Fatalf("%d values", len(list))
+		t.Fatalf("the golden file has %d values, want 48", len(list))
 	}
 	for i := 0; i < len(list); i += 2 {
 		want, _ := Plain(list[i+1], 1<<20)
 		if h, ok := Hash(list[i], 1<<20); !ok || h != want {
-			t.Errorf("%s: %d %v, Java says %v", Tree(list[i]), h, ok, want)
+			t.Errorf("Hash(%s) = %d, %v; want %v", Tree(list[i]), h, ok, want)
 		}
 	}
 	if _, ok := Hash(must(Of([]byte("x"))), 1<<20); ok {
-		t.Error("an array has the hash of its identity")
+		t.Error("Hash accepted an array, whose Java hashCode depends on its identity")
 	}
 }
 
-// TestOf writes what Java writes for the same value.
+// Of converts Go values to objects that encode as in Java and convert back with Plain.
 func TestOf(t *testing.T) {
 	cat := &String{"cat"}
 	v := List([]Value{cat, must(Of(7)), cat})
 	if got, want := must(Encode(v)), readHex(t, "testdata/java/example.hex"); !bytes.Equal(got, want) {
-		t.Errorf("\n% x, want\n% x", got, want)
+		t.Errorf("encoded list:\n% x, want\n% x", got, want)
 	}
 	for _, p := range []any{nil, "text", true, int8(1), int16(2), int32(3), int64(4), float32(1.5), 2.5, Char('x'), []byte{1, 2},
 		time.UnixMilli(5).UTC(), -time.Millisecond, []any{int32(1), nil, []any{}}, Set{"a"}, Map{{"k", int64(1)}, {int32(2), nil}}} {
 		v, err := Of(p)
 		if err != nil {
-			t.Errorf("%v: %v", p, err)
+			t.Errorf("Of(%v): %v", p, err)
 			continue
 		}
 		back, err := Decode(must(Encode(v)), Limits{})
 		if err != nil {
-			t.Errorf("%v: %v", p, err)
+			t.Errorf("decoding %v: %v", p, err)
 			continue
 		}
 		if got, ok := Plain(back, 1<<20); !ok || !reflect.DeepEqual(got, p) {
@@ -161,11 +161,11 @@ func TestOf(t *testing.T) {
 		}
 	}
 	if got, _ := Plain(must(Of(1<<40)), 1<<20); got != int64(1<<40) {
-		t.Errorf("an int of 41 bits became %v", got)
+		t.Errorf("int 1<<40 came back as %#v, want the same int64", got)
 	}
 	for _, bad := range []any{struct{}{}, "\xff", []any{make(chan int)}, uint64(1)} {
 		if _, err := Of(bad); err == nil {
-			t.Errorf("%v has become Java's", bad)
+			t.Errorf("Of(%v) succeeded, want an error", bad)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func TestSetThatIsItsOwnMap(t *testing.T) {
 	set := &Object{Class: class}
 	set.Parts = []Part{{Class: class, Refs: []Value{set}}}
 	if list, ok := Elements(set); ok {
-		t.Errorf("it has the elements %v", list)
+		t.Errorf("Elements of a self-referential set = %v, want failure", list)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestExternalizableWithFields(t *testing.T) {
 		}
 		v, err := Decode(stream, Limits{})
 		if p, ok := Scalar(v); ok || err != nil {
-			t.Errorf("it reads as %v: %v", p, err)
+			t.Errorf("Scalar = %v, decode error %v; want no scalar and no error", p, err)
 		}
 	}
 }

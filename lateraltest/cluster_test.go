@@ -25,7 +25,7 @@ func TestExamples(t *testing.T) {
 	t.Run("partition", bothSidesWrite)
 }
 
-// A partition is seen, and so is one way of it; Heal ends both.
+// Nodes notice both a full and a one-way partition, and Heal repairs both.
 func TestFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 4)
@@ -36,7 +36,7 @@ func TestFaults(t *testing.T) {
 			fault()
 			time.Sleep(10 * time.Second)
 			if c.Node(0).Mesh().Complete || c.Node(3).Mesh().Complete {
-				t.Error("nobody misses a link")
+				t.Error("a node reports a complete mesh during the fault")
 			}
 			c.Heal()
 			c.WaitComplete()
@@ -46,7 +46,7 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// Delay is how long a write takes to the other node.
+// Delay sets how long a write takes to reach the other node.
 func TestDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2)
@@ -57,16 +57,16 @@ func TestDelay(t *testing.T) {
 		}
 		time.Sleep(250 * time.Millisecond)
 		if _, ok, _ := b.Get(t.Context(), "k"); ok {
-			t.Error("it is there before its time")
+			t.Error("the write arrived within 250 ms, despite a delay of 300 ms")
 		}
 		time.Sleep(100 * time.Millisecond)
 		if _, ok, _ := b.Get(t.Context(), "k"); !ok {
-			t.Error("it is not there in time")
+			t.Error("the write has not arrived after 350 ms, with a delay of 300 ms")
 		}
 	})
 }
 
-// What a killed node had not sent is lost; what a stopped one had, is not.
+// Kill loses a node's undelivered writes, while Stop delivers them first.
 func TestKillAndStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 3)
@@ -88,13 +88,13 @@ func TestKillAndStop(t *testing.T) {
 		c.AssertConverged()
 		for key, want := range map[string]bool{"lost": false, "kept": true} {
 			if _, ok, _ := lateraltest.In(c, 1, "R", lateral.Text).Get(t.Context(), key); ok != want {
-				t.Errorf("%s: %v", key, ok)
+				t.Errorf("key %s found = %v, want %v", key, ok, want)
 			}
 		}
 	})
 }
 
-// A program's own files serve as they are.
+// Configuration files passed to New replace the default file.
 func TestFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		text := strings.ReplaceAll(lateraltest.Default, "Sessions", "Mine")
@@ -105,12 +105,13 @@ func TestFiles(t *testing.T) {
 			}
 		}
 		if c.Len() != 2 {
-			t.Error(c.Len())
+			t.Errorf("Len = %d, want 2", c.Len())
 		}
 	})
 }
 
-// a recorder is a test that is expected to fail.
+// A recorder is a testing.TB that records the message of Fatalf and panics, instead of failing the
+// test.
 type recorder struct {
 	testing.TB
 	failed string
@@ -135,13 +136,12 @@ func fails(r *recorder, f func()) (why string) {
 	return ""
 }
 
-// AssertConverged compares what the nodes hold: it waits for a difference that
-// no write is on its way to close, until the nodes have found it by themselves,
-// also of a region that they have only just named.
+// AssertConverged compares the nodes' data. If they differ with no write in flight, it waits until
+// background repair has fixed the difference, also in a newly created region.
 func TestReplicasAreCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2)
-		has := func(i int, region, key string) bool { // in memory: a miss would ask the other
+		has := func(i int, region, key string) bool { // checks only local memory, because a normal miss would ask the peer
 			st, err := c.Node(i).Store(region)
 			if err != nil {
 				t.Fatal(err)
@@ -149,7 +149,7 @@ func TestReplicasAreCompared(t *testing.T) {
 			_, ok := st.Get(st.Now(), key)
 			return ok
 		}
-		// What a third node, which is gone, had told node 0 alone.
+		// Simulate a write from a departed third node that reached only node 0.
 		odd := func(region, key string) {
 			_, err := c.Node(0).Do(t.Context(), cache.Command{Op: cache.Put, Origin: cache.FromSync, Region: region, Key: key,
 				Value: cache.Value{Bytes: "x"}, Stamp: cache.Stamp{Time: uint64(time.Now().UnixMilli()) << 16, Node: 99}})
@@ -160,7 +160,7 @@ func TestReplicasAreCompared(t *testing.T) {
 		for _, region := range []string{"Sessions", "New"} {
 			lateraltest.In(c, 1, region, lateral.Text)
 			key := "once"
-			for odd(region, key); has(1, region, key); odd(region, key) { // a comparison was under way, and has brought it
+			for odd(region, key); has(1, region, key); odd(region, key) { // retry if a running comparison has already copied the key
 				key += "+"
 			}
 			if !has(0, region, key) {
@@ -168,13 +168,14 @@ func TestReplicasAreCompared(t *testing.T) {
 			}
 			c.AssertConverged()
 			if !has(0, region, key) || !has(1, region, key) {
-				t.Errorf("%s: it was content with nodes that differ", region)
+				t.Errorf("region %s: AssertConverged returned while the nodes differ", region)
 			}
 		}
 	})
 }
 
-// What is not converged is said, with the key; so is what cannot be asked for.
+// A cluster that cannot converge, or an invalid argument, fails the test with a message that gives the
+// cause.
 func TestFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
@@ -194,12 +195,12 @@ func TestFailures(t *testing.T) {
 			"0 nodes":                  func() { lateraltest.New(r, 0) },
 		} {
 			if why := fails(r, f); !strings.Contains(why, want) {
-				t.Errorf("%q, want %q", why, want)
+				t.Errorf("failure message = %q, want it to contain %q", why, want)
 			}
 		}
 		c.Kill(1)
 		if why := fails(r, func() { c.Node(1) }); !strings.Contains(why, "Restart(1)") {
-			t.Error(why)
+			t.Errorf("failure message for a killed node = %q, want it to suggest Restart(1)", why)
 		}
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"lateral/lateraltest"
 )
 
-// A program's own test: a session that was written with an acknowledgement
-// outlives the node that took it.
+// sessionOutlivesItsNode is an example of an application's test. It checks that an acknowledged
+// session survives the loss of the node that wrote it.
 func sessionOutlivesItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 3)
@@ -23,19 +23,19 @@ func sessionOutlivesItsNode(t *testing.T) {
 		c.Kill(0)
 		user, ok, err := lateraltest.In(c, 1, "Sessions", lateral.Text).Get(t.Context(), "4711")
 		if user != "anna" || !ok || err != nil {
-			t.Errorf("%q, %v, %v", user, ok, err)
+			t.Errorf("Get on a surviving node = %q, %v, %v; want anna", user, ok, err)
 		}
 		c.Restart(0)
 		c.AssertConverged()
 	})
 }
 
-// The test is an ordinary one: func TestSessionOutlivesItsNode(t *testing.T).
+// In an application, this is an ordinary test: func TestSessionOutlivesItsNode(t *testing.T).
 func Example() {
 	_ = sessionOutlivesItsNode
 }
 
-// What both sides of a partition wrote is everywhere after it.
+// bothSidesWrite checks that writes from both sides of a partition reach every node after it heals.
 func bothSidesWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 3)
@@ -46,11 +46,11 @@ func bothSidesWrite(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(time.Hour) // of the bubble
+		time.Sleep(time.Hour) // virtual time, so this does not really wait
 		c.Heal()
 		c.AssertConverged()
 		if _, ok, err := lateraltest.In(c, 2, "Any", lateral.Text).Get(t.Context(), "left"); !ok || err != nil {
-			t.Error(ok, err)
+			t.Errorf("Get of the other side's key: found %v, error %v; want it found", ok, err)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"lateral/lateraltest"
 )
 
-// TestModes: each Mode has its effect, whatever the shared endpoint says.
+// A region's Mode takes precedence over IssueRemoveOnPut and AllowPut of the shared endpoint.
 func TestModes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2, ccf.Source{Name: "f", Data: []byte(`jcs.default.cacheattributes.Mode=replicate

@@ -28,11 +28,11 @@ func TestPersistOutlastsTheKillOfAll(t *testing.T) {
 		c.Restart(0)
 		c.WaitComplete()
 		if got, _, err := lateraltest.In(c, 1, "Jobs", lateral.Text).Get(t.Context(), "k"); got != "v" {
-			t.Errorf("after the restart: %q, %v", got, err)
+			t.Errorf("Get after the restart = %q, %v; want v", got, err)
 		}
 		another := lateraltest.New(t, 1, persistent)
 		if _, found, err := lateraltest.In(another, 0, "Jobs", lateral.Text).Get(t.Context(), "k"); found || err != nil {
-			t.Errorf("another cluster: found %t, %v", found, err)
+			t.Errorf("Get in a new cluster: found %t, error %v; want a miss", found, err)
 		}
 	})
 }
@@ -43,6 +43,6 @@ func TestPersistNeedsAStateDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lateral.Open(t.Context(), lateral.Config{CCF: c}); err == nil || !strings.Contains(err.Error(), "Config.StateDir") {
-		t.Error(err)
+		t.Errorf("Open = %v, want an error about Config.StateDir", err)
 	}
 }

@@ -34,10 +34,10 @@ var (
 	_ scs.CtxStore = (*scsstore.Store)(nil)
 	_ scs.Store    = (*scsstore.Store)(nil)
 
-	_ map[scsstore.Store]bool // released builds let programs compare stores
+	_ map[scsstore.Store]bool // Store was released as a comparable type and must stay one
 )
 
-// A shop is a program of a page or two, one instance for each node.
+// A shop is a small web application with one instance per node.
 type shop struct {
 	t        *testing.T
 	c        *lateraltest.Cluster
@@ -67,7 +67,7 @@ func (s *shop) store(i int) *scsstore.Store {
 	return st
 }
 
-// handler is the instance of node i.
+// handler returns the application's HTTP handler on node i.
 func (s *shop) handler(i int) http.Handler {
 	m := s.managers[i]
 	m.Store = s.store(i) // the node may have been replaced
@@ -130,8 +130,8 @@ func (b *browser) expect(s *shop, i int, path, want string) {
 	}
 }
 
-// A session begins on one node, is found on the others, survives the node that it began on,
-// and ends everywhere when it is ended, or idle, on any.
+// A session is visible on every node and survives the loss of the node that created it. A logout or an
+// idle timeout takes effect on all nodes.
 func TestSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, 3)
@@ -150,7 +150,7 @@ func TestSessions(t *testing.T) {
 		b.expect(s, 2, "/", "cart=book user=berta")
 
 		time.Sleep(9 * time.Minute)
-		b.expect(s, 0, "/", "cart=book user=berta") // scs stores it again, as it was used
+		b.expect(s, 0, "/", "cart=book user=berta") // scs saves the session again to extend its idle timeout
 		time.Sleep(9 * time.Minute)
 		b.expect(s, 1, "/", "cart=book user=berta")
 		gone := *b
@@ -163,15 +163,15 @@ func TestSessions(t *testing.T) {
 		for i := range 3 {
 			b.expect(s, i, "/", "")
 			if st, _ := s.c.Node(i).Store("Sessions"); st.Len() != 0 {
-				t.Errorf("node %d holds %d sessions", i, st.Len())
+				t.Errorf("node %d holds %d sessions after logout, want 0", i, st.Len())
 			}
 		}
 	})
 }
 
-// Two concurrent requests of one session on two nodes: the session is complete, the same
-// everywhere, and as one of them left it.
-func TestTwoAtOnce(t *testing.T) {
+// After concurrent requests in one session on two nodes, both nodes have the same complete session,
+// with at least one request's change.
+func TestConcurrentRequestsConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, 2)
 		b := new(browser)
@@ -187,13 +187,13 @@ func TestTwoAtOnce(t *testing.T) {
 			s.c.AssertConverged()
 			at0, at1 := b.get(s, 0, "/"), b.get(s, 1, "/")
 			if at0 != at1 || !strings.HasSuffix(at0, "user=anna") || !strings.Contains(at0, fmt.Sprintf("=%d ", n)) {
-				t.Fatalf("round %d: node 0 has %q, node 1 %q", n, at0, at1)
+				t.Fatalf("round %d: node 0 has %q, node 1 has %q; want equal sessions with the user and this round's value", n, at0, at1)
 			}
 		}
 	})
 }
 
-// The methods that scs calls, and their errors if peers are disconnected.
+// Commit, Find and Delete behave as scs expects, and Commit fails if the session cannot be replicated.
 func TestStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, 2)
@@ -207,13 +207,13 @@ func TestStore(t *testing.T) {
 			}
 			got, ok, err := s.store(1).Find("token:")
 			if !ok || err != nil || string(got) != data {
-				t.Errorf("%q: %q, %v, %v", data, got, ok, err)
+				t.Errorf("Find after Commit(%q) = %q, %v, %v; want the same data", data, got, ok, err)
 			}
 			for i := range got {
 				got[i] = '!' // the caller may change its data
 			}
 			if again, _, _ := s.store(1).Find("token:"); string(again) != data {
-				t.Errorf("%q has become %q", data, again)
+				t.Errorf("modifying Find's result changed the stored %q to %q", data, again)
 			}
 		}
 		for key := range lateraltest.In(s.c, 0, "Sessions", lateral.Text).Keys() {
@@ -223,7 +223,7 @@ func TestStore(t *testing.T) {
 		}
 		time.Sleep(1100 * time.Millisecond)
 		if _, ok, err := a.Find("token:"); ok || err != nil {
-			t.Errorf("over its time: %v, %v", ok, err)
+			t.Errorf("Find of an expired session: found %v, error %v; want a miss", ok, err)
 		}
 		if err := a.Commit("k", []byte("v"), time.Now().Add(time.Hour)); err != nil {
 			t.Error(err)
@@ -232,26 +232,25 @@ func TestStore(t *testing.T) {
 			t.Error(err)
 		}
 		if _, ok, _ := a.Find("k"); ok {
-			t.Error("stored with an end that has been")
+			t.Error("Find returned a session that was committed with an expiry in the past")
 		}
 		s.c.Partition(0)
 		time.Sleep(10 * time.Second)
 		if err := a.Commit("k", []byte("v"), time.Now().Add(time.Hour)); !errors.Is(err, cache.ErrNotReplicated) {
-			t.Errorf("alone: %v", err)
+			t.Errorf("Commit during a partition = %v, want ErrNotReplicated", err)
 		}
 		if _, err := scsstore.New(s.c.Node(0), ""); err == nil {
-			t.Error("a region without a name")
+			t.Error("New accepted an empty region name")
 		}
 	})
 }
 
-// A request that only reads may end after a log-out or a change by another, on the same node
-// or elsewhere: it undoes neither, though scs stores the session again. Nor does a session
-// come back that a request changed after its end.
+// scs saves a session again after a read-only request. That must not undo a concurrent change or
+// logout on any node. A request that writes must not revive a logged-out session either.
 func TestReadersUndoNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, 2)
-		other := s.handler(0) // before the request begins
+		other := s.handler(0) // serves the concurrent requests
 		ask := func(b *browser, path string) {
 			ctx, end := context.WithCancel(t.Context())
 			defer end()

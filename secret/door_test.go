@@ -28,7 +28,8 @@ func wordFile(t *testing.T, word string) string {
 	return path
 }
 
-// TestDoor: the rights of each password, and the limit of wrong attempts.
+// A Door grants each password its rights, and blocks a client after too many different wrong
+// passwords.
 func TestDoor(t *testing.T) {
 	now := day
 	d, err := OpenDoor(wordFile(t, "all"), wordFile(t, "reads"), func() time.Time { return now })
@@ -59,30 +60,32 @@ func TestDoor(t *testing.T) {
 	for i := range 2 * netconn.MaxGuessers {
 		d.Enter(fmt.Sprintf("10.1.%d.%d:1", i/256, i%256), "x")
 	}
-	enter("10.1.3.255:1", "all", All, nil) // the last that is remembered
+	enter("10.1.3.255:1", "all", All, nil) // the last address that is tracked individually
 	enter("10.1.4.0:1", "all", Nothing, ErrGuesses)
-	enter("10.1.0.7:1", "all", All, nil)            // it has been counted before
-	enter("10.9.9.9:1", "all", Nothing, ErrGuesses) // wrong passwords from many hosts
+	enter("10.1.0.7:1", "all", All, nil)            // also tracked individually
+	enter("10.9.9.9:1", "all", Nothing, ErrGuesses) // the table is full, so all other addresses must wait
 	now = now.Add(-time.Hour)                       // the clock is set back
 	enter("10.9.9.9:1", "all", All, nil)
 }
 
-// TestOneWord: without a password for readers the empty one is refused.
-func TestOneWord(t *testing.T) {
+// If only the read-only password is set, an empty password grants nothing. The two passwords must
+// differ.
+func TestDoorWithOnePassword(t *testing.T) {
 	d, err := OpenDoor("", wordFile(t, "reads"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := d.Enter("10.0.0.1:1", ""); got != Nothing || err == nil {
-		t.Errorf("no word: %v, %v", got, err)
+		t.Errorf("Enter with an empty password = %v, %v; want no rights and an error", got, err)
 	}
 	f := wordFile(t, "same")
 	if _, err := OpenDoor(f, f, nil); err == nil {
-		t.Error("one word for both")
+		t.Error("OpenDoor accepted the same password for full and read-only access")
 	}
 }
 
-// TestReloadedDoor: passwords change while the service runs; an invalid file changes nothing.
+// A running Door picks up a changed password file, but ignores a file that is empty or readable by
+// others.
 func TestReloadedDoor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := wordFile(t, "first")
@@ -102,9 +105,9 @@ func TestReloadedDoor(t *testing.T) {
 			}
 			os.Chmod(f, step.mode)
 			time.Sleep(2 * pollInterval)
-			synctest.Wait() // for the look of this instant
+			synctest.Wait() // let a poll that is due now finish
 			if got, _ := d.Enter("", step.opens); got != All {
-				t.Errorf("after %q (%o): %q does not open", step.text, step.mode, step.opens)
+				t.Errorf("after writing %q with mode %o, password %q is rejected", step.text, step.mode, step.opens)
 			}
 		}
 		stop()
@@ -114,7 +117,7 @@ func TestReloadedDoor(t *testing.T) {
 	})
 }
 
-// TestCertificate: a listener's certificate is read again, and its key must be private.
+// Reload picks up a new listener certificate, and rejects a key file that others can read.
 func TestCertificate(t *testing.T) {
 	dir := t.TempDir()
 	ca := newCA(t)
@@ -130,11 +133,11 @@ func TestCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if second, _ := cfg.GetCertificate(&tls.ClientHelloInfo{}); second == first {
-		t.Error("not read again")
+		t.Error("Reload did not replace the certificate")
 	}
 	os.Chmod(c.key, 0o640)
 	if err := c.Reload(); !errors.Is(err, ErrLoose) {
-		t.Errorf("a loose key: %v", err)
+		t.Errorf("Reload with a group-readable key = %v, want ErrLoose", err)
 	}
 }
 
@@ -149,6 +152,6 @@ func TestPasswordInMemory(t *testing.T) {
 		}
 	}
 	if _, err := NewDoor(sha256.Sum256([]byte("same")), wordFile(t, "same"), nil); err == nil {
-		t.Error("the reader has the password for full access")
+		t.Error("NewDoor accepted the same password for full and read-only access")
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestRootsFile: a file of root that another user could open, thanks to an access list, is
-// read; when root checks on behalf of that user, it is not known to be readable.
+// A root-owned file is accepted from a user who has already opened it, for example through an ACL.
+// When root checks the same file on that user's behalf, it is reported as unreadable.
 func TestRootsFile(t *testing.T) {
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root, to change the user")
@@ -34,7 +34,7 @@ func TestRootsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := User(nobody).checkPrivate(path, st); !errors.Is(err, os.ErrPermission) {
-		t.Errorf("on behalf of that user: %v", err)
+		t.Errorf("check on behalf of nobody = %v, want ErrPermission", err)
 	}
 	if err := syscall.Seteuid(nobody); err != nil {
 		t.Fatal(err)
@@ -44,13 +44,13 @@ func TestRootsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err != nil {
-		t.Errorf("opened by himself: %v", err)
+		t.Errorf("check as nobody = %v, want nil", err)
 	}
 }
 
-// TestListed: systemd gives a service its credentials by an access list, whose mask appears as
-// the group bits of the mode. A file that others than the service may read is still refused.
-func TestListed(t *testing.T) {
+// systemd grants a service access to its credentials with an ACL, whose mask appears as the group bits
+// of the mode. Such a file is accepted only if no other user can read it.
+func TestFileWithACL(t *testing.T) {
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root, to give a file to others")
 	}
@@ -91,12 +91,13 @@ func TestListed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := User(nobody).checkPrivate(path, st); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s (%v): %v", name, st.Mode(), err)
+			t.Errorf("%s (mode %v): checkPrivate = %v, want error text %q", name, st.Mode(), err, c.says)
 		}
 	}
 }
 
-// TestSecretOfKubernetes: with fsGroup, a Secret's file is root's, with mode 0440 and that group.
+// A root-owned file that only the service's group can read is accepted. Kubernetes mounts Secrets that
+// way with fsGroup.
 func TestSecretOfKubernetes(t *testing.T) {
 	const nobody, nogroup = 65534, 65534
 	if os.Getuid() != 0 || !User(nobody).inGroup(nogroup) {
@@ -123,7 +124,7 @@ func TestSecretOfKubernetes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := User(nobody).checkPrivate(path, st); (err == nil) != c.taken {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: checkPrivate = %v, want accepted: %t", name, err, c.taken)
 		}
 	}
 }
@@ -134,7 +135,7 @@ func TestRootIsAdvisedToStartThePackagedService(t *testing.T) {
 		owner, want string
 	}{{0, packageUser, "run: lateral start"}, {0, "anna", "run: install "}, {1000, packageUser, "run: install "}} {
 		if got := x.user.adviseOnForeignFile("cluster.secret", 999, x.owner); !strings.Contains(got, x.want) {
-			t.Errorf("%+v: %s", x, got)
+			t.Errorf("advice for %+v = %s, want it to contain %q", x, got, x.want)
 		}
 	}
 }

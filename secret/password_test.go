@@ -43,14 +43,14 @@ func TestReadPassword(t *testing.T) {
 		}
 		got, err := secret.ReadPassword(path)
 		if got != c.want || (err == nil) != (c.want != "") || errors.Is(err, secret.ErrLoose) != c.loose {
-			t.Errorf("%s: %q, %v", c.name, got, err)
+			t.Errorf("%s: ReadPassword = %q, %v; want %q, ErrLoose: %t", c.name, got, err, c.want, c.loose)
 		}
 		if err != nil && strings.Contains(err.Error(), "staple") {
-			t.Errorf("%s: the error tells the password: %v", c.name, err)
+			t.Errorf("%s: the error reveals the password: %v", c.name, err)
 		}
 	}
 	if _, err := secret.ReadPassword(t.TempDir()); !errors.Is(err, secret.ErrFile) {
-		t.Errorf("a directory: %v", err)
+		t.Errorf("ReadPassword of a directory = %v, want ErrFile", err)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestSecretEncodings(t *testing.T) {
 	text := "# comment\r" + s.Text() + "\r\n"
 	for _, data := range []string{text, "\ufeff" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"} {
 		if got, err := secret.Parse([]byte(data)); err != nil || got[0] != s {
-			t.Errorf("%.8q: %v, %v", data, got, err)
+			t.Errorf("Parse(%.8q) = %v, %v; want %v", data, got, err, s)
 		}
 	}
 }

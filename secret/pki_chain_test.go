@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// Many CAs issue from an intermediate certificate, which follows the node's own in CertFile, while
-// CAFile has only the root.
+// A certificate from an intermediate CA is accepted if the intermediate follows it in CertFile, even
+// though CAFile has only the root.
 func TestCertificateOfAnIntermediateCA(t *testing.T) {
 	root := newCA(t)
 	public, key, err := ed25519.GenerateKey(rand.Reader)
@@ -47,7 +47,7 @@ func TestCertificateOfAnIntermediateCA(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the complete chain is refused: %v", err)
 	}
-	if _, _, clientErr, serverErr := meet(t, pki, pki); clientErr != nil || serverErr != nil {
+	if _, _, clientErr, serverErr := tryHandshake(t, pki, pki); clientErr != nil || serverErr != nil {
 		t.Errorf("the handshake fails: client: %v; server: %v", clientErr, serverErr)
 	}
 }

@@ -10,13 +10,12 @@ import (
 	"time"
 )
 
-// at is a clock that tests move.
+// at is a manual clock for tests.
 type at struct{ t time.Time }
 
 func (a *at) now() time.Time { return a.t }
 
-// TestSeal: a sealed packet can be opened with the secret, and neither read nor changed
-// without it.
+// A sealed packet can be opened with the secret, and neither read nor changed without it.
 func TestSeal(t *testing.T) {
 	s := New()
 	clock := &at{day}
@@ -24,39 +23,39 @@ func TestSeal(t *testing.T) {
 	text := []byte("groupware on oxgw01")
 	p := a.Seal([]byte("before"), text)[len("before"):]
 	if len(p) != Overhead+len(text) || bytes.Contains(p, []byte("oxgw01")) {
-		t.Errorf("% x", p)
+		t.Errorf("sealed packet = % x, want only Overhead extra bytes and no plaintext", p)
 	}
 	for i := range p {
 		bad := bytes.Clone(p)
 		bad[i] ^= 1
 		if got, err := b.Open(bad, "eth0"); err == nil {
-			t.Errorf("byte %d changed: %q", i, got)
+			t.Errorf("Open with byte %d changed = %q, want an error", i, got)
 		} else if i >= fingerprintSize && !errors.Is(err, ErrForged) {
-			t.Errorf("byte %d changed: %v", i, err)
+			t.Errorf("Open with byte %d changed = %v, want ErrForged", i, err)
 		}
 	}
 	for n := range p {
 		if got, err := b.Open(p[:n], "eth0"); err == nil {
-			t.Errorf("%d bytes: %q", n, got)
+			t.Errorf("Open of a packet truncated to %d bytes = %q, want an error", n, got)
 		}
 	}
 	if got, err := b.Open(p, "eth0"); err != nil || !bytes.Equal(got, text) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("Open = %q, %v; want %q", got, err, text)
 	}
 	if q := a.Seal(nil, text); bytes.Equal(p[textAt:], q[textAt:]) {
-		t.Error("the same text looks the same")
+		t.Error("sealing the same text twice gave the same ciphertext")
 	}
 	if _, err := b.Open(make([]byte, MaxSealed+1), "eth0"); !errors.Is(err, ErrShort) {
-		t.Errorf("too long: %v", err)
+		t.Errorf("Open of an oversized packet = %v, want ErrShort", err)
 	}
 	other := (*Other)(nil)
 	if _, err := NewRing(clock.now, New()).Open(p, "eth0"); !errors.As(err, &other) || other.Fingerprint != s.Fingerprint() {
-		t.Errorf("another's: %v", err)
+		t.Errorf("Open with another secret = %v, want *Other with the sender's fingerprint", err)
 	}
 }
 
-// TestReplay: a packet is accepted once on each interface, and only while it is recent,
-// whatever other packets are remembered.
+// A packet is accepted once per interface, and only within MaxAge of its timestamp. Later packets do
+// not push it out of the replay cache early.
 func TestReplay(t *testing.T) {
 	s := New()
 	clock := &at{day}
@@ -65,13 +64,13 @@ func TestReplay(t *testing.T) {
 	open := func(via string) error { _, err := b.Open(p, via); return err }
 	clock.t = day.Add(-MaxAge)
 	if err := open("eth0"); err != nil {
-		t.Errorf("as early as can be: %v", err)
+		t.Errorf("Open of a packet that is MaxAge ahead = %v, want nil", err)
 	}
 	if err := open("eth0"); !errors.Is(err, ErrReplayed) {
-		t.Errorf("again: %v", err)
+		t.Errorf("second Open = %v, want ErrReplayed", err)
 	}
 	if err := open("eth1"); err != nil {
-		t.Errorf("on another interface: %v", err)
+		t.Errorf("Open on another interface = %v, want nil", err)
 	}
 	for clock.t.Before(day.Add(MaxAge)) {
 		clock.t = clock.t.Add(time.Second)
@@ -79,16 +78,16 @@ func TestReplay(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := open("eth0"); !errors.Is(err, ErrReplayed) {
-			t.Fatalf("at %v: %v", clock.t.Sub(day), err)
+			t.Fatalf("replay at %v = %v, want ErrReplayed", clock.t.Sub(day), err)
 		}
 	}
 	clock.t = clock.t.Add(time.Millisecond)
 	if err := open("eth0"); !errors.Is(err, ErrAge) || !strings.Contains(err.Error(), "30s old") {
-		t.Errorf("too old: %v", err)
+		t.Errorf("Open of an old packet = %v, want ErrAge with '30s old'", err)
 	}
 	clock.t = day.Add(-MaxAge - time.Second)
 	if err := open("eth2"); !errors.Is(err, ErrAge) || !strings.Contains(err.Error(), "31s ahead") {
-		t.Errorf("too early: %v", err)
+		t.Errorf("Open of a future packet = %v, want ErrAge with '31s ahead'", err)
 	}
 	clock.t = day.Add(10 * MaxAge)
 	for range 3 {
@@ -96,7 +95,7 @@ func TestReplay(t *testing.T) {
 		b.Open(a.Seal(nil, nil), "eth0")
 	}
 	if n := len(b.replays.new) + len(b.replays.old); n != 2 {
-		t.Errorf("%d packets are remembered", n)
+		t.Errorf("the replay cache has %d packets, want 2", n)
 	}
 }
 
@@ -112,7 +111,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		text, err := NewRing(clock.now, s).Open(b, "eth0")
 		if err == nil && len(text) != len(b)-Overhead {
-			t.Fatalf("%d bytes of %d", len(text), len(b))
+			t.Fatalf("Open returned %d bytes from a packet of %d, want Overhead fewer", len(text), len(b))
 		}
 	})
 }

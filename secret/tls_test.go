@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// A guard is a Ring or a PKI.
+// A guard performs the handshake for either end of a link. Ring and PKI implement it.
 type guard interface {
 	Client(context.Context, net.Conn) (net.Conn, error)
 	Server(context.Context, net.Conn) (net.Conn, error)
@@ -45,9 +45,9 @@ func pair(t *testing.T) (a, b net.Conn) {
 	return a, b
 }
 
-// meet tries to link two parties, and returns the results of both ends: the dialler's error
-// may only come with its first read.
-func meet(t *testing.T, dialler, listener guard) (c, s net.Conn, cerr, serr error) {
+// tryHandshake connects a dialler to a listener, and returns both connections and errors. It also
+// sends a message, because a TLS 1.3 client may see a rejection only on its first read.
+func tryHandshake(t *testing.T, dialler, listener guard) (c, s net.Conn, cerr, serr error) {
 	t.Helper()
 	a, b := pair(t)
 	done := make(chan struct{})
@@ -69,13 +69,13 @@ func meet(t *testing.T, dialler, listener guard) (c, s net.Conn, cerr, serr erro
 	return c, s, cerr, serr
 }
 
-// TestLink: two nodes with the same secret can link, in both directions.
+// Two nodes with the same secret can link, in both directions.
 func TestLink(t *testing.T) {
 	old, next := New(), New()
 	for _, lists := range [][2][]Secret{{{old}, {old}}, {{old, next}, {old}}, {{old}, {old, next}}, {{next, old}, {old, next}}, {{old, next}, {next, old}}, {{next}, {next, old}}, {{next, old}, {next}}} {
-		_, _, cerr, serr := meet(t, NewRing(nil, lists[0]...), NewRing(nil, lists[1]...))
+		_, _, cerr, serr := tryHandshake(t, NewRing(nil, lists[0]...), NewRing(nil, lists[1]...))
 		if cerr != nil || serr != nil {
-			t.Errorf("%v: %v, %v", lists, cerr, serr)
+			t.Errorf("handshake with secrets %v: client %v, server %v; want success", lists, cerr, serr)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func BenchmarkLink(b *testing.B) {
 	}
 }
 
-// TestRefusals: both sides report what is wrong.
+// When a handshake fails, the errors on both sides explain why.
 func TestRefusals(t *testing.T) {
 	ours, theirs := New(), New()
 	late := func() time.Time { return time.Now().Add(72 * time.Hour) }
@@ -120,7 +120,8 @@ func TestRefusals(t *testing.T) {
 	claimed := *forged.cert
 	claimed.RawSubject, claimed.Subject.CommonName = nil, authorityName+ours.Fingerprint()
 	forged.cert = &claimed
-	// Diallers that do not check the listener's certificate get further than ours would.
+	// This dialler skips verification, so that the handshake reaches the listener's check of the
+	// client certificate.
 	shows := func(c *tls.Certificate) guard {
 		return clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, ServerName: ours.Fingerprint() + serverSuffix, Certificates: []tls.Certificate{*c}})
 	}
@@ -139,15 +140,15 @@ func TestRefusals(t *testing.T) {
 		{"another protocol", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}), NewRing(nil, ours), "application protocol", "application protocol"},
 		{"no TLS", NewRing(nil, ours), plain{}, "it answers without TLS: that host has no cluster secret", ""},
 	} {
-		_, _, cerr, serr := meet(t, c.dialler, c.listener)
+		_, _, cerr, serr := tryHandshake(t, c.dialler, c.listener)
 		if c.cerr == "" && c.serr == "" && (cerr != nil || serr != nil) {
-			t.Errorf("%s: %v, %v", c.name, cerr, serr)
+			t.Errorf("%s: client %v, server %v; want success", c.name, cerr, serr)
 		}
 		if c.cerr != "" && (cerr == nil || !strings.Contains(cerr.Error(), c.cerr)) {
-			t.Errorf("%s: the dialler says %v", c.name, cerr)
+			t.Errorf("%s: client error = %v, want %q", c.name, cerr, c.cerr)
 		}
 		if c.serr != "" && (serr == nil || !strings.Contains(serr.Error(), c.serr)) {
-			t.Errorf("%s: the listener says %v", c.name, serr)
+			t.Errorf("%s: server error = %v, want %q", c.name, serr, c.serr)
 		}
 	}
 }
@@ -161,7 +162,7 @@ func (plain) Server(_ context.Context, c net.Conn) (net.Conn, error) {
 	return c, err
 }
 
-// clientOf dials with a configuration other than ours.
+// clientOf returns a guard that dials with an arbitrary TLS configuration.
 func clientOf(c *tls.Config) guard { return foreign{c} }
 
 type foreign struct{ cfg *tls.Config }
@@ -172,20 +173,20 @@ func (f foreign) Client(ctx context.Context, c net.Conn) (net.Conn, error) {
 }
 func (f foreign) Server(context.Context, net.Conn) (net.Conn, error) { panic("not used") }
 
-// TestNamesNobody: the certificates that an unauthenticated party can see contain no names.
-func TestNamesNobody(t *testing.T) {
+// The certificate that an unauthenticated client sees reveals no host name or address.
+func TestCertificateRevealsNoHost(t *testing.T) {
 	s := New()
 	var shown *x509.Certificate
-	meet(t, clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, VerifyPeerCertificate: func(raw [][]byte, _ [][]*x509.Certificate) (err error) {
+	tryHandshake(t, clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, VerifyPeerCertificate: func(raw [][]byte, _ [][]*x509.Certificate) (err error) {
 		shown, err = x509.ParseCertificate(raw[0])
 		return err
 	}}), NewRing(nil, s))
 	host, _ := os.Hostname()
 	if got := shown.Subject.String() + shown.Issuer.String(); got != "CN=lateral nodeCN=lateral secret "+s.Fingerprint() || len(shown.DNSNames)+len(shown.IPAddresses) > 0 || strings.Contains(got, host) {
-		t.Errorf("%s", got)
+		t.Errorf("subject and issuer = %s, want only generic names and the fingerprint, and no SANs", got)
 	}
 	if shown.NotBefore.Unix() != 0 || shown.NotAfter.Year() != 9999 {
-		t.Errorf("good only from %v to %v", shown.NotBefore, shown.NotAfter)
+		t.Errorf("certificate is valid from %v to %v, want 1970 to 9999", shown.NotBefore, shown.NotAfter)
 	}
 }
 
@@ -206,9 +207,9 @@ func TestRotation(t *testing.T) {
 		}
 		rings[i] = r
 	}
-	c, s, cerr, serr := meet(t, rings[0], rings[1])
+	c, s, cerr, serr := tryHandshake(t, rings[0], rings[1])
 	if cerr != nil || serr != nil {
-		t.Fatal(cerr, serr)
+		t.Fatalf("first handshake: client %v, server %v", cerr, serr)
 	}
 	for _, step := range [][]Secret{{old, next}, {next, old}} {
 		for i, f := range files {
@@ -216,10 +217,10 @@ func TestRotation(t *testing.T) {
 				t.Fatal(err)
 			}
 			if changed, err := rings[i].Reload(); !changed || err != nil {
-				t.Fatal(changed, err)
+				t.Fatalf("Reload = %v, %v; want true, nil", changed, err)
 			}
-			if _, _, cerr, serr := meet(t, rings[0], rings[1]); cerr != nil || serr != nil {
-				t.Fatalf("a new link in between: %v, %v", cerr, serr)
+			if _, _, cerr, serr := tryHandshake(t, rings[0], rings[1]); cerr != nil || serr != nil {
+				t.Fatalf("handshake during rotation: client %v, server %v", cerr, serr)
 			}
 			if _, err := s.Write([]byte("still")); err != nil {
 				t.Fatal(err)
@@ -234,27 +235,28 @@ func TestRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if changed, err := rings[0].Reload(); changed || err == nil || len(rings[0].Fingerprints()) != 2 {
-		t.Errorf("loose: %v, %v", changed, err)
+		t.Errorf("Reload of a world-readable file = %v, %v; want an error and unchanged secrets", changed, err)
 	}
 	if err := Replace(files[0], []Secret{next}, day); err != nil {
 		t.Fatal(err)
 	}
 	if changed, err := rings[0].Reload(); !changed || err != nil {
-		t.Fatal(changed, err)
+		t.Fatalf("Reload = %v, %v; want true, nil", changed, err)
 	}
 	s.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := s.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("a link of a secret that is gone lives on")
+		t.Error("the link is still open after its secret was removed")
 	}
-	if _, _, cerr, serr := meet(t, rings[0], rings[1]); cerr != nil || serr != nil {
-		t.Errorf("the next one: %v, %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, rings[0], rings[1]); cerr != nil || serr != nil {
+		t.Errorf("handshake with the new secret: client %v, server %v", cerr, serr)
 	}
-	if _, _, cerr, _ := meet(t, rings[0], NewRing(nil, old)); cerr == nil {
-		t.Error("the old secret still opens")
+	if _, _, cerr, _ := tryHandshake(t, rings[0], NewRing(nil, old)); cerr == nil {
+		t.Error("a handshake with the removed secret succeeded")
 	}
 }
 
-// TestPKI: the operator's own certificates are read again when they change.
+// A PKI links only peers with suitable certificates from its CA, rejects files with unsafe
+// permissions, and picks up new files on Reload.
 func TestPKI(t *testing.T) {
 	dir := t.TempDir()
 	ca, foreignCA := newCA(t), newCA(t)
@@ -275,39 +277,39 @@ func TestPKI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, cerr, serr := meet(t, a, b); cerr != nil || serr != nil {
-		t.Errorf("%v, %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, a, b); cerr != nil || serr != nil {
+		t.Errorf("handshake with a shared CA: client %v, server %v", cerr, serr)
 	}
 	stranger, err := open(foreignCA, foreignCA, both...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, cerr, serr := meet(t, stranger, b); cerr == nil || serr == nil {
-		t.Errorf("another authority: %v, %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, stranger, b); cerr == nil || serr == nil {
+		t.Errorf("handshake with different CAs: client %v, server %v; want two errors", cerr, serr)
 	}
-	if _, _, cerr, _ := meet(t, NewRing(nil, New()), b); cerr == nil || !strings.Contains(cerr.Error(), "it has CertFile") {
-		t.Errorf("a secret against certificates: %v", cerr)
+	if _, _, cerr, _ := tryHandshake(t, NewRing(nil, New()), b); cerr == nil || !strings.Contains(cerr.Error(), "it has CertFile") {
+		t.Errorf("dialling a PKI with a secret = %v, want an error that mentions CertFile", cerr)
 	}
 	if _, err := open(ca, ca, x509.ExtKeyUsageServerAuth); err == nil || !strings.Contains(err.Error(), "clientAuth and serverAuth") {
-		t.Errorf("a certificate that can only serve: %v", err)
+		t.Errorf("OpenPKI with a server-only certificate = %v, want an error about clientAuth", err)
 	}
-	serving := t.TempDir() // of a web server, say, by the same authority
+	serving := t.TempDir() // for a server-only certificate from the same CA, such as a web server's
 	ca.write(t, serving, ca, x509.ExtKeyUsageServerAuth)
 	web, err := tls.LoadX509KeyPair(filepath.Join(serving, "cert"), filepath.Join(serving, "key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, _, serr := meet(t, clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, Certificates: []tls.Certificate{web}}), b); serr == nil || !strings.Contains(serr.Error(), "cannot be accepted") {
-		t.Errorf("a certificate for servers dials: %v", serr)
+	if _, _, _, serr := tryHandshake(t, clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, Certificates: []tls.Certificate{web}}), b); serr == nil || !strings.Contains(serr.Error(), "cannot be accepted") {
+		t.Errorf("server error for a client with a server-only certificate = %v, want 'cannot be accepted'", serr)
 	}
 	if _, err := open(ca, foreignCA, both...); err == nil {
-		t.Error("a certificate that no peer would accept")
+		t.Error("OpenPKI accepted a certificate that CAFile did not issue")
 	}
 	if err := os.Chmod(b.key, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Reload(); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-		t.Errorf("a loose key: %v", err)
+		t.Errorf("Reload with a world-readable key = %v, want a chmod command", err)
 	}
 	if err := os.Chmod(b.key, 0o600); err != nil {
 		t.Fatal(err)
@@ -317,34 +319,34 @@ func TestPKI(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := b.Reload(); !errors.Is(err, ErrWritable) || !strings.Contains(err.Error(), "chmod go-w "+b.ca) {
-			t.Errorf("an authority that others may replace (%o): %v", mode, err)
+			t.Errorf("Reload with CAFile mode %o = %v, want ErrWritable with a chmod command", mode, err)
 		}
 	}
 	if err := os.Chmod(b.ca, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Reload(); err != nil {
-		t.Errorf("an authority that all may read: %v", err)
+		t.Errorf("Reload with a world-readable CAFile = %v, want nil", err)
 	}
 	if os.Geteuid() == 0 {
 		if err := os.Chown(b.ca, 4711, 4711); err != nil {
 			t.Fatal(err)
 		}
 		if err := b.Reload(); !errors.Is(err, ErrWritable) {
-			t.Errorf("another's authority: %v", err)
+			t.Errorf("Reload with another user's CAFile = %v, want ErrWritable", err)
 		}
 	}
-	// After a change of the authority new links are authenticated by the new one.
+	// After the CA is replaced, new links are verified against the new CA.
 	foreignCA.write(t, filepath.Dir(b.cert), foreignCA, both...)
 	if err := b.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, cerr, serr := meet(t, stranger, b); cerr != nil || serr != nil {
-		t.Errorf("after the change: %v, %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, stranger, b); cerr != nil || serr != nil {
+		t.Errorf("handshake after replacing the CA: client %v, server %v", cerr, serr)
 	}
 }
 
-// TestExpiredPKI: both sides report whose certificate has expired, whichever dials.
+// Both sides report whose certificate has expired, whichever dials.
 func TestExpiredPKI(t *testing.T) {
 	ca, now := newCA(t), time.Now()
 	var nodes [2]*PKI
@@ -358,24 +360,24 @@ func TestExpiredPKI(t *testing.T) {
 		nodes[i] = p
 	}
 	good, late := nodes[0], nodes[1]
-	if _, _, cerr, serr := meet(t, good, late); cerr != nil || serr != nil {
-		t.Fatal(cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, good, late); cerr != nil || serr != nil {
+		t.Fatalf("handshake before expiry: client %v, server %v", cerr, serr)
 	}
 	now = now.Add(2 * time.Hour)
 	own := "this host's certificate has expired, it was good until " + late.Ends().UTC().Format(time.RFC3339)
 	const its = "it has expired, or the clocks differ"
-	if _, _, cerr, serr := meet(t, good, late); cerr == nil || !strings.Contains(cerr.Error(), its) || serr == nil || !strings.Contains(serr.Error(), own) {
-		t.Errorf("it is dialled: %v; %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, good, late); cerr == nil || !strings.Contains(cerr.Error(), its) || serr == nil || !strings.Contains(serr.Error(), own) {
+		t.Errorf("expired server: client %v, server %v; want %q and %q", cerr, serr, its, own)
 	}
-	if _, _, cerr, serr := meet(t, late, good); cerr == nil || !strings.Contains(cerr.Error(), own) || serr == nil || !strings.Contains(serr.Error(), its) {
-		t.Errorf("it dials: %v; %v", cerr, serr)
+	if _, _, cerr, serr := tryHandshake(t, late, good); cerr == nil || !strings.Contains(cerr.Error(), own) || serr == nil || !strings.Contains(serr.Error(), its) {
+		t.Errorf("expired client: client %v, server %v; want %q and %q", cerr, serr, own, its)
 	}
 	if err := late.Reload(); err == nil || !strings.Contains(err.Error(), its) {
-		t.Errorf("it is read: %v", err)
+		t.Errorf("Reload of an expired certificate = %v, want %q", err, its)
 	}
 }
 
-// A testCA signs certificates as an operator's authority does.
+// A testCA is a certificate authority that issues node certificates.
 type testCA struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
@@ -391,7 +393,8 @@ func newCA(t *testing.T) *testCA {
 	return &testCA{sign(tpl, tpl, public, key), key}
 }
 
-// write makes the three files of a node.
+// write issues a certificate that is valid for an hour, and writes the files cert, key and ca to dir.
+// The ca file holds trust's certificate.
 func (a *testCA) write(t *testing.T, dir string, trust *testCA, uses ...x509.ExtKeyUsage) {
 	t.Helper()
 	a.writeUntil(t, time.Now().Add(time.Hour), dir, trust, uses...)

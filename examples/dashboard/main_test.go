@@ -15,7 +15,7 @@ import (
 	"lateral/web"
 )
 
-// TestRun asks for the page, and for what it shows.
+// The example serves the dashboard page, and an event stream that describes its region.
 func TestRun(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -34,7 +34,7 @@ func TestRun(t *testing.T) {
 		}
 		t.Cleanup(func() { res.Body.Close() })
 		if res.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s", path, res.Status)
+			t.Fatalf("GET %s = %s, want 200", path, res.Status)
 		}
 		return res
 	}
@@ -48,10 +48,10 @@ func TestRun(t *testing.T) {
 		}
 		var v web.View
 		if err := json.Unmarshal([]byte(data), &v); err != nil {
-			t.Fatalf("%v: %s", err, data)
+			t.Fatalf("decoding the view: %v: %s", err, data)
 		}
 		if len(v.Regions) != 1 || v.Regions[0].Region != "Visits" || v.Service != "test" || len(v.Grids) != 1 {
-			t.Errorf("the page shows %+v", v)
+			t.Errorf("view = %+v, want service test with region Visits and one grid", v)
 		}
 		break
 	}

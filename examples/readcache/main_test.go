@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestRun: a thousand reads are one query, and what the other instance changed
-// is read as it is.
+// A thousand reads cause one database query, and an update by the other instance is visible.
 func TestRun(t *testing.T) {
 	var out strings.Builder
 	if err := run(&out, filepath.Join(t.TempDir(), "users.db"), free(t), free(t)); err != nil {

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestRun: a login at an instance that was killed is known to the other.
+// A login survives when the instance that handled it is killed.
 func TestRun(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"), goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"))
 	var out strings.Builder
