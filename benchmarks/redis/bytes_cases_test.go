@@ -95,6 +95,7 @@ func (c writeCase) prepare(conn *respconn.Conn, size int) {
 	conn.Run("SELECT 2", "FLUSHDB", "SELECT 0", "FLUSHDB", "SELECT 1")
 	if conn.Do("EXISTS", pattern) == "#0" {
 		must(conn, "SCRIPT", "LOAD", callScript)
+		must(conn, functionLoad("call", callScript)...)
 		const step = 100
 		for from := 1; from <= size; from += step {
 			loop := "local call, k = redis.call, KEYS[1] for i = ARGV[1] + 0, ARGV[2] + 0 do local m = string.format('m%07d', i) "

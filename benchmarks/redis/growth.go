@@ -191,7 +191,7 @@ func (r *growthRun) checkCommands() error {
 // load gives the server the data set, in place of what k holds.
 func (r *growthRun) load() error {
 	const atOnce = 1000
-	err := r.client.discard(slices.Concat([][]string{{"DEL", "k", "few"}, {"SCRIPT", "LOAD", growthScript}}, r.set.additions("few", 0, 3))...)
+	err := r.client.discard(slices.Concat([][]string{{"DEL", "k", "few"}, {"SCRIPT", "LOAD", growthScript}, functionLoad("one", growthScript, "'no-writes'")}, r.set.additions("few", 0, 3))...)
 	for from := 0; from < r.size && err == nil; from += atOnce {
 		err = r.client.discard(r.set.additions("k", from, min(from+atOnce, r.size))...)
 	}

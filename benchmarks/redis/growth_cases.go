@@ -48,6 +48,8 @@ var untimed = map[string]string{
 	"MONITOR":         "its reply has no end",
 	"READONLY":        "Redis has it only in a Cluster",
 	"READWRITE":       "the same",
+	"BGREWRITEAOF":    "it rewrites all data files",
+	"SWAPDB":          "it moves every key, unlike in Redis",
 	"SAVE":            "test/transfer times snapshots",
 	"BGSAVE":          "the same",
 	"SYNC":            "the same",

@@ -66,10 +66,13 @@ func workloads(tools string) []workload {
 	var limiter script
 	load := func(c *client) { limiter = c.load(limiterScript) }
 	limit := request{reply: ":", send: func(c *client, n int) { c.send("EVALSHA", string(limiter), "1", key(n), "60000") }}
+	loadFunction := func(c *client) { c.discard(functionLoad("limit", limiterScript)) } // A failure shows in the calls.
+	limitByFunction := request{reply: ":", send: func(c *client, n int) { c.send("FCALL", "limit", "1", key(n), "60000") }}
 	jobs := &queue{tools: tools}
 	all = append(all,
 		workload{name: "set-nowait", title: "SET, versus no WAIT", step: writes[0].times(1)},
 		workload{name: "limiter-16", title: "limiter script, pipelined", prepare: load, step: limit.times(pipeline)},
+		workload{name: "function-16", title: "limiter function, pipelined", prepare: loadFunction, step: limitByFunction.times(pipeline)},
 		workload{name: "limiter-1", title: "limiter script", prepare: load, step: limit.times(1)},
 		workload{name: "bullmq", title: "BullMQ jobs", prepare: jobs.prepare, step: jobs.step},
 		workload{name: "connect-read", title: "connections of five commands", clients: 8, prepare: seed, step: visit(get)},
@@ -153,4 +156,10 @@ func visit(last func(*client, int)) func(*client) int {
 		last(c, 0)
 		return 1
 	}
+}
+
+// functionLoad returns a request that loads a script as a function.
+func functionLoad(name, source string, quotedFlags ...string) []string {
+	return []string{"FUNCTION", "LOAD", "REPLACE", "#!lua name=" + name + "\nredis.register_function{function_name='" + name +
+		"', flags={" + strings.Join(quotedFlags, ",") + "}, callback=function(KEYS, ARGV) " + source + " end}"}
 }

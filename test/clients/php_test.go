@@ -22,7 +22,6 @@ import (
 // phpLeft are the tests of phpredis' class Redis that do not pass, by what they
 // use.
 var phpLeft = []struct{ why, tests string }{
-	{"SWAPDB", "SwapDB"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 }
 

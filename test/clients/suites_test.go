@@ -43,7 +43,6 @@ func (s *site) suite(module, add string) (bin, dir string) {
 var intended = []struct{ spec, why string }{
 	{"should Wait$", "expects that there are no replicas; peers are some"},
 	{"ConfigRewrite", "expects CONFIG REWRITE to succeed"},
-	{"Conn TxPipeline", "uses SWAPDB"},
 	{"Command Tips", "COMMAND tells less"},
 	{"big message payload", racySpec},
 	{"should fail module loadex", "expects the error of a server that has modules"},

@@ -194,12 +194,10 @@ func TestFlushesBeforeCatchingUp(t *testing.T) {
 
 func TestCommandsThatTheServiceLacks(t *testing.T) {
 	f := follow(t, redis8, "")
-	f.source.script("XADD t 1-1 a b; XADD t 2-1 a b; XDELEX t IDS 1 1-1; XADD t KEEPREF MAXLEN 9 3-1 a b; XADD t 4-1 a b; RENAME t u")
+	f.source.script("XADD t 1-1 a b; XADD t 2-1 a b; XDELEX t IDS 1 1-1; XCFGSET t IDMP-MAXSIZE 5; XADD t KEEPREF MAXLEN 9 3-1 a b; XADD t 4-1 a b; RENAME t u")
 	f.target.until("XLEN u", "3")
-	f.source.do("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end)")
-	f.await("skipped FUNCTION", 1)
 	f.source.script("VADD vectors VALUES 1 1 a")
-	f.expect(2, "XDELEX is not applied as it is", `key "vectors" of database 0: the module type vectorset is not supported`)
+	f.expect(2, "XCFGSET is not applied as it is", `key "vectors" of database 0: the module type vectorset is not supported`)
 }
 
 func TestOverrunBacklogIsCopiedAgain(t *testing.T) {

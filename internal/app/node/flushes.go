@@ -22,8 +22,15 @@ func (n *Node) openFlushes() persist.Keeper {
 		return nil
 	}
 	n.flushes = flushed.Open(flushed.Config{FS: n.local.FS, DataDir: n.local.DataDir(), Now: n.local.Wall, Log: n.local.Log,
-		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: func() { n.persistence.store.Compact() }})
+		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: n.CompactFiles})
 	return n.flushes
+}
+
+// CompactFiles starts a compaction of the data files, if the node has any.
+func (n *Node) CompactFiles() {
+	if store := n.persistence.store; store != nil {
+		store.Compact()
+	}
 }
 
 // keepFlushed returns the keep-flushed setting of the cluster, or else of this host. It does not

@@ -5,6 +5,7 @@ package redisconf
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -33,24 +34,27 @@ var (
 	// processDirectives control how the Redis process runs and logs.
 	processDirectives = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
 
-	// tuningDirectives, and all directives that start with one of ignoredPrefixes, concern parts of
-	// Redis that Lateral does not have.
-	tuningDirectives = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
-		availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
-		client-query-buffer-limit disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
-		gopher-enabled hash-seed hll-sparse-max-bytes hz ignore-warnings import-mode io-threads io-threads-do-reads jemalloc-bg-thread
-		key-load-delay key-memory-histograms latency-tracking locale-collate log-timestamp-format lookahead lua-replicate-commands
-		masterauth masteruser max-new-connections-per-cycle max-new-tls-connections-per-cycle maxmemory-clients
-		maxmemory-eviction-tenacity maxmemory-samples mptcp no-appendfsync-on-rewrite
-		oom-score-adj prefetch-batch-max-size primaryauth primaryuser proc-title-template propagation-error-behavior proto-max-bulk-len
-		rdbchecksum rdbcompression server-cpulist server_cpulist set-proc-title shutdown-timeout slot-migration-max-failover-repl-bytes
-		socket-mark-id stop-writes-on-bgsave-error tcp-backlog tcp-keepalive use-exit-on-panic vset-force-single-threaded-execution
-		watchdog-period`)
+	// otherVersionDirectives, and all directives that start with one of ignoredPrefixes, concern parts
+	// of Redis that Lateral does not have. Those of Redis 7.4 are in setting.RedisOnlySettings.
+	otherVersionDirectives = strings.Fields(`availability-zone dual-channel-replication-enabled extended-redis-compatibility
+		gopher-enabled hash-seed import-mode key-load-delay key-memory-histograms log-timestamp-format lookahead
+		lua-replicate-commands mptcp prefetch-batch-max-size primaryauth primaryuser slot-migration-max-failover-repl-bytes
+		use-exit-on-panic vset-force-single-threaded-execution watchdog-period`)
 	ignoredPrefixes = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- list-
 		oom-score- rdb- rdma- repl- replica- set-max- slave- slowlog-entry- stream- syslog- zset-max-`)
 
-	nonSettings = slices.Concat(singleValued, multiValued, processDirectives, tuningDirectives)
+	nonSettings = withRedisOnly(slices.Concat(singleValued, multiValued, processDirectives, otherVersionDirectives, []string{"oom-score-adj"}))
 )
+
+// withRedisOnly adds the settings of Redis 7.4 that are neither in names, nor known by their prefix.
+func withRedisOnly(names []string) []string {
+	for _, name := range slices.Sorted(maps.Keys(setting.RedisOnlySettings)) {
+		if ignoredPrefixOf(name) == "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
 
 // Names returns the names of the known directives. It omits per-database settings, and directives
 // that are known only by their prefix.

@@ -13,7 +13,7 @@ import (
 
 // compatState holds the fields of a State from which released builds learn what a peer supports.
 // Release 173fc03f does not use a feature with a peer that omits its field. This build sends the
-// fields for the features that it supports, but distinguishes builds only by State.IsTooOld.
+// fields for the features that it supports, and distinguishes builds by State.IsTooOld and Functions.
 type compatState struct {
 	Views      bool `json:"views,omitempty"` // false only from release c582e3b
 	Outcomes   bool `json:"outcomes,omitempty"`
@@ -21,9 +21,22 @@ type compatState struct {
 	Grants     bool `json:"grants,omitempty"`
 	Compares   bool `json:"compares,omitempty"`
 	ParksReads bool `json:"parks_reads,omitempty"`
+	Functions  bool `json:"functions,omitempty"` // false up to release ac8f50ed
 }
 
-var ownCompatState = compatState{Views: true, Outcomes: true, Paces: true, Grants: true, Compares: true, ParksReads: true}
+var ownCompatState = compatState{Views: true, Outcomes: true, Paces: true, Grants: true, Compares: true, ParksReads: true, Functions: true}
+
+// HostWithoutFunctions returns the name of a connected host whose release knows neither function
+// libraries nor ACL rules for databases, or "". Witnesses do not count, because they serve no clients.
+func (r *MemberList) HostWithoutFunctions() string {
+	r.core.mu.Lock()
+	defer r.core.mu.Unlock()
+	m := r.find(func(m *member) bool { return m.link != nil && m.replicates && !m.witness && !m.state.Functions })
+	if m == nil {
+		return ""
+	}
+	return cmp.Or(m.received.Name, m.peer.Name())
+}
 
 // headroom returns the member's Room.Headroom. Release 173fc03f does not announce it, and lets a
 // command use a seventh of the memory limit.

@@ -179,6 +179,10 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 	return bytes
 }
 
+// Confirm waits until this host's entries are on its disk, and the other hosts have confirmed them.
+// It completes a change that was made with Store.Lock.
+func (s *Store) Confirm(ctx context.Context) error { return s.confirm(ctx, new(Lock)) }
+
 // confirm writes the file, and waits until the other hosts have confirmed this host's entries.
 func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	if err := s.Save(); err != nil {

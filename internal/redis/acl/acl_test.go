@@ -68,7 +68,11 @@ func TestCheck(t *testing.T) {
 			"ZUNIONSTORE w 2 r w2": "w2", "XREAD STREAMS r w 0 0": "w", "SORT r STORE w STORE x": "x", "SORT r GET x*": "x*",
 			"SORT r BY nosort GET #": "", "EVAL x 1 r": "r", "EVAL_RO x 1 r": "", "MSET w x w2 x": "",
 		},
-		"(+mget ~a) (+mget ~b ~c)": {"MGET a": "", "MGET b c": "", "MGET b c a": "a", "GET a": "get"},
+		"+@all ~* db=0,2":                  {"GET k": "", "SELECT 2": "", "SELECT 1": "1", "MOVE k 1": "1", "COPY a b DB 2 DB 1": "1", "SWAPDB 0 2": "", "SWAPDB 2 1": "1", "FLUSHALL": "flushall"},
+		"+@all ~* db=1":                    {"PING": "", "GET k": "get", "DBSIZE": "dbsize", "MOVE k 1": "move", "COPY a b": "copy", "EVAL x 0": "eval", "FUNCTION FLUSH": "function|flush"},
+		"+@all ~* resetdbs (+get ~* db=0)": {"GET k": "", "DEL k": "del"},
+		"+@all ~* db=1 alldbs -@write":     {"GET k": "", "FUNCTION LIST": "", "FUNCTION LOAD x": "function|load"},
+		"(+mget ~a) (+mget ~b ~c)":         {"MGET a": "", "MGET b c": "", "MGET b c a": "a", "GET a": "get"},
 	} {
 		u, err := parser.New("u", words(rules)...)
 		if err != nil {
@@ -76,7 +80,7 @@ func TestCheck(t *testing.T) {
 		}
 		for request, want := range requests {
 			args := bytes.Fields([]byte(request))
-			if got := cmp.Or(u.Check(table.LookupValid(args), args), new(Denial)); got.Object != want {
+			if got := cmp.Or(u.Check(0, table.LookupValid(args), args), new(Denial)); got.Object != want {
 				t.Errorf("%s: %s: got %+v, want %q", rules, request, got, want)
 			}
 		}
@@ -102,7 +106,7 @@ func TestAllowedRequestAllocatesNothing(t *testing.T) {
 	u, _ := parser.New("u", "+@all", "~app:*")
 	args := bytes.Fields([]byte("SET app:1 v EX 10"))
 	cmd := table.LookupValid(args)
-	if n := testing.AllocsPerRun(10, func() { u.Check(cmd, args) }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { u.Check(0, cmd, args) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -126,7 +130,7 @@ func FuzzRules(f *testing.F) {
 			t.Fatalf("%q becomes %q, %v", u, again, err)
 		}
 		args := bytes.Fields([]byte(request))
-		if cmd := table.LookupValid(args); cmd != nil && !reflect.DeepEqual(u.Check(cmd, args), again.Check(cmd, args)) {
+		if cmd := table.LookupValid(args); cmd != nil && !reflect.DeepEqual(u.Check(0, cmd, args), again.Check(0, cmd, args)) {
 			t.Errorf("%q decides otherwise when it is read again", u)
 		}
 	})

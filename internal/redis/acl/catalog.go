@@ -16,7 +16,7 @@ var Categories = strings.Fields(`keyspace read write set sortedset list hash str
 
 // unsupportedNames lists the categories and subcommands of Redis and Valkey that rules may mention
 // although Lateral does not have them. Unsupported commands are listed in command.Refusals.
-var unsupportedNames = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|capa client|import-source
+var unsupportedNames = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|import-source
 	config|rewrite module|load module|loadex module|unload script|debug script|show`)
 
 // A Catalog holds the commands and subcommands that rules can refer to. It is immutable.

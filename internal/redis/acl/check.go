@@ -17,7 +17,7 @@ import (
 type Reason uint8
 
 // The reasons for a denial. If a user's selectors deny a request for different reasons, the reason
-// with the highest value is reported.
+// with the highest rank is reported.
 const (
 	allowed Reason = iota
 	Command
@@ -26,13 +26,22 @@ const (
 	Login
 	patternOfBy // a BY or GET pattern of SORT, which could read any key
 	patternOfGet
+	Database
 )
+
+// rank orders the reasons by how much of a request was allowed. Databases are checked first.
+func (r Reason) rank() Reason {
+	if r == Database {
+		return 0
+	}
+	return r
+}
 
 // A Denial is a request or a login that was refused.
 type Denial struct {
 	User   string
 	Reason Reason
-	Object string // the name of the command, the key or the channel
+	Object string // the name of the command, the key or the channel, or the number of the database
 }
 
 // maxObject limits how many bytes of a client-supplied string a Denial keeps.
@@ -47,6 +56,8 @@ func (d *Denial) Kind() string {
 		return "command"
 	case Channel:
 		return "channel"
+	case Database:
+		return "database"
 	case Login:
 		return "auth"
 	}
@@ -55,6 +66,9 @@ func (d *Denial) Kind() string {
 
 // Explain returns the reply of ACL DRYRUN.
 func (d *Denial) Explain() string {
+	if d.Reason == Database {
+		return fmt.Sprintf("User %s has no permissions to access database %s", d.User, d.Object)
+	}
 	verb := "access"
 	if d.Reason == Command {
 		verb = "run"
@@ -67,6 +81,8 @@ func (d *Denial) Reply() wire.Error {
 	switch d.Reason {
 	case Command:
 		return wire.Error("NOPERM " + d.Explain())
+	case Database:
+		return "NOPERM No permissions to access database"
 	case patternOfBy:
 		return "ERR BY option of SORT denied due to insufficient ACL permissions."
 	case patternOfGet:
@@ -90,8 +106,9 @@ type verdict struct {
 }
 
 // Check returns nil if the user may make the request, and a Denial otherwise. The request must have
-// a valid number of arguments.
-func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
+// a valid number of arguments. database is the number of the selected database, or negative if that
+// has already been checked.
+func (u *User) Check(database int, cmd *command.Command, args [][]byte) *Denial {
 	if !u.Restricted || cmd.Has(command.NoAuth|command.NoACL) {
 		return nil
 	}
@@ -100,14 +117,19 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	// selector that got furthest, such as one that allowed the command but not a key.
 	var closest verdict
 	for i := range u.Selectors {
-		v := verdict{reason: Command, object: a.Name}
-		if s := &u.Selectors[i]; s.allows(a, known, args) {
+		s := &u.Selectors[i]
+		v := s.databases.check(database, a, cmd, args)
+		switch {
+		case v.reason != allowed:
+		case s.allows(a, known, args):
 			v = s.checkArguments(a, cmd, args)
+		default:
+			v = verdict{reason: Command, object: a.Name}
 		}
 		if v.reason == allowed {
 			return nil
 		}
-		if cmp.Or(cmp.Compare(v.reason, closest.reason), cmp.Compare(v.passed, closest.passed)) > 0 {
+		if i == 0 || cmp.Or(cmp.Compare(v.reason.rank(), closest.reason.rank()), cmp.Compare(v.passed, closest.passed)) > 0 {
 			closest = v
 		}
 	}

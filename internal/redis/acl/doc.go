@@ -5,7 +5,7 @@
 //
 // A User is immutable: applying rules creates a new User. A user has passwords, stored only as
 // SHA-256 hashes, and one or more selectors. A request is allowed if a single selector allows its
-// command, all its keys and all its channels.
+// command, and all its keys, channels and databases.
 //
 // A Catalog resolves the command and category names in rules. It also knows the commands that Redis
 // has and Lateral does not, so that a rule such as -debug is valid, while a misspelled restriction

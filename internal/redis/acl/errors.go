@@ -18,6 +18,7 @@ const (
 	errHash                 ruleFault = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
 	errAfterAllKeys         ruleFault = "Adding a pattern after the * pattern has no effect; use 'resetkeys' to start with an empty list of patterns"
 	errAfterAllChannels     ruleFault = "Adding a pattern after the * pattern has no effect; use 'resetchannels' to start with an empty list of channels"
+	errDatabaseRange        ruleFault = "The provided database ID is out of range"
 	errUnmatched            ruleFault = "Unmatched parenthesis in acl selector"
 	errName                 ruleFault = "Usernames can't contain spaces or null characters"
 	errTooLarge             ruleFault = "The rules of a user are limited to 64 KiB and 64 selectors"

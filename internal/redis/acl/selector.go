@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// A Selector allows a set of commands on a set of keys and channels.
+// A Selector allows a set of commands on a set of keys and channels, in a set of databases.
 type Selector struct {
-	commands []string // rules in lower case; the first is +@all or -@all
-	keys     []keyPattern
-	channels []string
+	commands  []string // rules in lower case; the first is +@all or -@all
+	keys      []keyPattern
+	channels  []string
+	databases databaseRule
 
 	// compile derives these fields from commands.
 	allowed []bool // whether each command or subcommand is allowed, indexed by action.index
@@ -37,7 +38,7 @@ func newSelector(allChannels bool) Selector {
 }
 
 func (s *Selector) clone() Selector {
-	return Selector{commands: slices.Clone(s.commands), keys: slices.Clone(s.keys), channels: slices.Clone(s.channels)}
+	return Selector{commands: slices.Clone(s.commands), keys: slices.Clone(s.keys), channels: slices.Clone(s.channels), databases: s.databases}
 }
 
 func (s *Selector) hasAllKeys() bool     { return len(s.keys) == 1 && s.keys[0] == allKeys }
@@ -57,14 +58,21 @@ func (s *Selector) apply(c *Catalog, rule string) error {
 		s.commands = []string{"+@all"}
 	case "nocommands", "-@all":
 		s.commands = []string{"-@all"}
-	case "alldbs": // accepted without effect, because Valkey writes it to its ACL files
+	case "alldbs":
+		s.databases = databaseRule{}
+	case "resetdbs":
+		s.databases = databaseRule{limited: true}
 	default:
 		return s.add(c, rule)
 	}
 	return nil
 }
 
-func (s *Selector) add(c *Catalog, rule string) error {
+func (s *Selector) add(c *Catalog, rule string) (err error) {
+	if list, found := strings.CutPrefix(lower(rule), "db="); found {
+		s.databases, err = parseDatabases(list)
+		return err
+	}
 	switch rule[0] {
 	case '~', '%':
 		return s.addKeys(rule)
@@ -169,7 +177,11 @@ func (s *Selector) rules() []string {
 	if !s.hasAllChannels() {
 		rules = append(rules, "resetchannels")
 	}
-	return slices.Concat(rules, s.Channels(), s.commands)
+	rules = append(rules, s.Channels()...)
+	if s.databases.limited { // Redis would refuse the rule alldbs.
+		rules = append(rules, s.Databases())
+	}
+	return append(rules, s.commands...)
 }
 
 // blanks holds the characters that separate words. Names and patterns are arbitrary bytes, so white

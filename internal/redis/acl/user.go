@@ -91,7 +91,7 @@ func (p Parser) Apply(old *User, rules ...string) (*User, error) {
 	// Recompute the derived fields.
 	root := &u.Selectors[0]
 	root.compile(p.Catalog)
-	u.Restricted = !root.hasAllKeys() || !root.hasAllChannels() || slices.Contains(root.allowed, false)
+	u.Restricted = !root.hasAllKeys() || !root.hasAllChannels() || root.databases.limited || slices.Contains(root.allowed, false)
 	u.permissions = Encode(u.permissionRules())
 	return u, nil
 }

@@ -10,8 +10,8 @@ import "slices"
 // conditionalWrites are the write commands that often change nothing. Whether they do depends only
 // on their keys, and not on the time. Commands such as XREADGROUP and XAUTOCLAIM are missing for
 // that reason.
-const conditionalWrites nameList = `del delifeq getdel getex hdel hgetdel hsetnx lmove lmpop lpop lpushx lrem ltrim msetnx persist
-	rpop rpoplpush rpushx sadd setnx smove spop srem unlink xack xdel zmpop zpopmax zpopmin zrem zremrangebylex
+const conditionalWrites nameList = `del delex delifeq getdel getex hdel hgetdel hsetnx lmove lmpop lpop lpushx lrem ltrim msetnx persist
+	rpop rpoplpush rpushx sadd setnx smove spop srem unlink xack xackdel xdel xdelex zmpop zpopmax zpopmin zrem zremrangebylex
 	zremrangebyrank zremrangebyscore`
 
 // conditionOf returns the value for Command.isConditional.
@@ -24,7 +24,7 @@ func conditionOf(lowerName string) func(args [][]byte) bool {
 	// GT and LT compare the TTL with a time that is computed from the host's clock.
 	case "expire", "pexpire", "expireat", "pexpireat":
 		return func(args [][]byte) bool { return !hasAnyWord(args[3:], "gt", "lt") }
-	case "eval", "evalsha":
+	case "eval", "evalsha", "fcall":
 		return Always
 	}
 	if conditionalWrites.has(lowerName) {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/script"
 	"lateral/internal/redis/wire"
 )
 
@@ -22,6 +23,8 @@ var serviceCommands = []Command{
 		Usage: "database", Summary: "selects a database"},
 	{Name: "TIME", Arity: 1, Run: runTime,
 		Summary: "returns the time of this host's clock"},
+	{Name: "LOLWUT", Arity: -1, Run: runLolwut,
+		Usage: "[VERSION version]", Summary: "returns the version of Redis that Lateral reports"},
 	{Name: "WAIT", Arity: 3, Control: runWait,
 		Usage: "numreplicas timeout", Summary: "waits for this client's writes to be replicated, and returns the number of other hosts that have them"},
 	{Name: "WAITAOF", Arity: 4, Control: runWaitAOF,
@@ -83,6 +86,14 @@ func runTime(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 	w.Bulk(strconv.FormatInt(now.Unix(), 10))
 	w.Bulk(strconv.Itoa(now.Nanosecond() / 1000))
 	return nil
+}
+
+func runLolwut(_ *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
+	if len(args) > 2 && isWord(args[1], "version") {
+		_, err = ParseInt(args[2])
+	}
+	w.Verbatim("Redis ver. " + script.RedisVersion + "\n")
+	return err
 }
 
 const maxReplicas = 1 << 20

@@ -58,7 +58,7 @@ type Command struct {
 	ParseWait func(now int64, args [][]byte) (keyspace.Read, error)
 	// Destination returns the number of the other database that a request writes to (nil if it
 	// gives none), and the key in that database. A command with OtherDatabases but no Destination
-	// uses all databases.
+	// uses all databases, unless it has the flag Swaps.
 	Destination func(args [][]byte) (number, key []byte)
 	// ForForwarding prepares a request for forwarding. It returns a form that another host can run
 	// without this host's script cache.
@@ -91,6 +91,7 @@ const (
 	Atomic                        // is atomic over several keys, so it holds the command lock exclusively
 	Script                        // runs a script, which takes the command lock itself
 	ByHash                        // identifies its script by SHA-1 hash
+	ByFunction                    // identifies its script by the name of a function
 	Slow                          // may inspect a whole region, so it does not run in an event loop
 	Blocking                      // may wait for one of its keys to be written; see Command.ParseWait
 	// A Series command touches data only through one Edit of its first argument, so consecutive
@@ -98,6 +99,7 @@ const (
 	Series
 	Stepwise       // applies a long list of members in batches, with Session.EditEach
 	OtherDatabases // may use regions of a database that is not selected
+	Swaps          // exchanges the databases given by its two arguments, in a transaction of its own
 	Indirect       // reads keys whose names it computes, as SORT does
 	Accumulates    // counts or appends, so it is not idempotent
 	Stores         // does nothing but store string values, as SET does
@@ -125,11 +127,12 @@ const (
 	// A Probe command, such as PING, is used by clients as a health check. It touches no data, but
 	// it waits for the selected database, so that its reply shows whether the database is usable.
 	Probe
-	Container  // has subcommands, which the first word of Usage lists
-	Configures // has subcommands that change settings or users
-	Connection // needs the client's connection, so it cannot be forwarded
-	Fast       // takes constant or logarithmic time; set by NewTable
-	NoACL      // every authenticated user may run it, and ACL rules do not know it
+	Container        // has subcommands, which the first word of Usage lists
+	Configures       // has subcommands that change settings or users
+	ManagesLibraries // has subcommands that list or change function libraries
+	Connection       // needs the client's connection, so it cannot be forwarded
+	Fast             // takes constant or logarithmic time; set by NewTable
+	NoACL            // every authenticated user may run it, and ACL rules do not know it
 	// A DescribesCluster command reports figures that a light host has to fetch from the primary.
 	DescribesCluster
 )
@@ -192,7 +195,35 @@ func (cmd *Command) IsSlow(args [][]byte) bool {
 }
 
 // UsesAllDatabases reports whether the command concerns every database.
-func (cmd *Command) UsesAllDatabases() bool { return cmd.Has(OtherDatabases) && cmd.Destination == nil }
+func (cmd *Command) UsesAllDatabases() bool {
+	return cmd.Has(OtherDatabases) && !cmd.Has(Swaps) && cmd.Destination == nil
+}
+
+// NamedDatabases returns the arguments of a valid request that are database numbers.
+func (cmd *Command) NamedDatabases(args [][]byte) [][]byte {
+	if cmd.Has(Selects | Swaps) {
+		return args[1:]
+	}
+	if cmd.Destination == nil {
+		return nil
+	}
+	if number, _ := cmd.Destination(args); number != nil {
+		return [][]byte{number}
+	}
+	return nil
+}
+
+// DatabaseAfter returns the number of the database that the commands after a valid request use, if
+// the request itself runs in the database selected.
+func (cmd *Command) DatabaseAfter(selected int, args [][]byte) int {
+	if !cmd.Has(Selects) {
+		return selected
+	}
+	if n, err := parseDatabase(args[1]); err == nil && n >= 0 {
+		return int(n)
+	}
+	return selected
+}
 
 // Subcommands returns the names of the subcommands, in lower case.
 func (cmd *Command) Subcommands() []string {

@@ -23,6 +23,8 @@ var databaseCommands = []Command{
 		Usage: "[ASYNC|SYNC]", Summary: "removes all keys of the database on all hosts, except keys with a mapped prefix"},
 	{Name: "FLUSHALL", Arity: -1, Flags: Write | Atomic | Slow | OtherDatabases | Flushes, Run: flush((*keyspace.Session).ClearAll),
 		Usage: "[ASYNC|SYNC]", Summary: "removes all keys of all databases and mapped regions on all hosts"},
+	{Name: "SWAPDB", Arity: 3, Flags: Write | Atomic | Slow | OtherDatabases | Swaps, Run: runSwapDB,
+		Usage: "index1 index2", Summary: "exchanges the keys of two databases"},
 }
 
 // maxKeys limits how many keys KEYS returns, because the whole result is collected in memory.
@@ -177,3 +179,28 @@ func flush(clear func(*keyspace.Session) error) Func {
 }
 
 func isFlushMode(arg []byte) bool { return isWord(arg, "async") || isWord(arg, "sync") }
+
+func swappedDatabases(space *keyspace.Keyspace, args [][]byte) (first, second *keyspace.Database, _ error) {
+	i, err := parseDatabase(args[1])
+	if err != nil {
+		return nil, nil, wire.Error("ERR invalid first DB index")
+	}
+	j, err := parseDatabase(args[2])
+	if err != nil {
+		return nil, nil, wire.Error("ERR invalid second DB index")
+	}
+	first, second = space.Database(i), space.Database(j)
+	if first == nil || second == nil {
+		return nil, nil, keyspace.ErrDatabase
+	}
+	return first, second, nil
+}
+
+func runSwapDB(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	first, second, err := swappedDatabases(ks.Keyspace(), args)
+	if err != nil {
+		return err
+	}
+	w.OK()
+	return keyspace.SwapDatabases(ks, first, second)
+}

@@ -23,6 +23,13 @@ func (cmd *Command) subcommand(name string) *Command {
 	} else {
 		sub.Flags &^= ReadOnly | Write
 	}
+	request := [][]byte{nil, []byte(name)}
+	if cmd.ChangesLibraries(request) {
+		sub.Flags |= Write
+	}
+	if cmd.AddsLibraries(request) {
+		sub.Flags |= DenyOOM
+	}
 	return sub
 }
 
@@ -84,7 +91,7 @@ func (cmd *Command) hasMovableKeys() bool {
 func (cmd *Command) reportedFlags() []string {
 	return applicableNames([]trait{
 		{"write", cmd.changesKeys()},
-		{"readonly", cmd.Has(ReadOnly) && !cmd.Has(Container)},
+		{"readonly", (cmd.Has(ReadOnly) && !cmd.Has(Container)) || cmd.lowerName == "lolwut"},
 		{"denyoom", cmd.accesses(DenyOOM)},
 		{"admin", cmd.admin},
 		{"pubsub", cmd.Category == "pubsub" && !cmd.Has(Container)},

@@ -34,7 +34,7 @@ const (
 	OneInstant
 	// Exclusive means that the request needs the exclusive command lock.
 	Exclusive
-	// OwnTransaction is for scripts and EXEC, which take the exclusive lock themselves.
+	// OwnTransaction is for scripts, EXEC and SWAPDB, which take the exclusive lock themselves.
 	OwnTransaction
 )
 
@@ -42,7 +42,7 @@ const (
 // writes only to cache regions, where a command such as DEL treats each of its keys separately.
 func (cmd *Command) Isolation(args [][]byte, inDatabase bool) Isolation {
 	switch {
-	case cmd.Has(Script | Executes):
+	case cmd.Has(Script | Executes | Swaps):
 		return OwnTransaction
 	case cmd.Has(Atomic):
 		return Exclusive

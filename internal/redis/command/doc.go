@@ -35,4 +35,5 @@
 //   - strings.go: typical commands, such as GET and SET
 //   - members.go: the helpers shared by the collection commands
 //   - scripts.go: EVAL, and how a script calls commands
+//   - functions.go: FCALL and FUNCTION
 package command

@@ -22,12 +22,12 @@ func (l nameList) has(name string) bool {
 }
 
 // fastCommands get the flag Fast.
-const fastCommands nameList = `append auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby delifeq discard echo exists expire expireat
+const fastCommands nameList = `append auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby delex delifeq digest discard echo exists expire expireat
 	expiretime get getbit getdel getex getset hdel hello hexists hexpire hexpireat hexpiretime hget hgetdel hgetex hincrby
 	hincrbyfloat hlen hmget hmset hpersist hpexpire hpexpireat hpexpiretime hpttl hset hsetex hsetnx hstrlen httl incr incrby
-	incrbyfloat lastsave llen lpop lpush lpushx mget move multi persist pexpire pexpireat pexpiretime pfadd ping pttl publish quit
+	incrbyfloat lastsave llen lolwut lpop lpush lpushx mget move multi persist pexpire pexpireat pexpiretime pfadd ping pttl publish quit
 	readonly readwrite renamenx reset role rpop rpush rpushx sadd scard select setnx sismember smismember smove spop spublish srem
-	strlen time touch ttl type unlink unwatch watch xack xadd xautoclaim xclaim xdel xlen xsetid zadd zcard zcount zincrby zlexcount
+	strlen swapdb time touch ttl type unlink unwatch watch xack xackdel xadd xautoclaim xclaim xdel xdelex xlen xsetid zadd zcard zcount zincrby zlexcount
 	zmscore zpopmax zpopmin zrank zrem zrevrank zscore`
 
 // adminCommands have Redis's flag admin. MONITOR does not show them.
@@ -37,7 +37,7 @@ const adminCommands nameList = `bgrewriteaof bgsave failover lateral.archive lat
 	latency|histogram latency|history latency|latest latency|reset module|list slowlog|get slowlog|len slowlog|reset`
 
 // dangerousCommands are in the ACL category @dangerous, as are all adminCommands.
-const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate restore role sort sort_ro"
+const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate restore role sort sort_ro swapdb"
 
 // waitingCommands are reported as blocking, although they wait for other hosts rather than for a
 // key.
@@ -50,6 +50,7 @@ var extraCategories = []struct {
 	commands nameList
 }{
 	{"connection", "auth client command echo hello ping quit readonly readwrite reset select wait waitaof"},
+	{"read", "lolwut"},
 	{"admin", "lastsave role"},
 	{"set", "sort sort_ro"},
 	{"sortedset", "sort sort_ro"},
@@ -75,12 +76,13 @@ var keyFlags = []struct {
 	{"RW insert", "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd"},
 	{"RW update", `expire expireat geoadd hexpire hexpireat hmset hpersist hpexpire hpexpireat hset hsetex lset persist pexpire
 		pexpireat setrange xack xadd xclaim xgroup xsetid zadd`},
-	{"RW delete", "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore"},
+	{"RW delete", "delex hdel lrem ltrim srem xautoclaim xdel xdelex xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore"},
 	{"RW access delete", `blmpop blpop brpop bzmpop bzpopmax bzpopmin delifeq getdel hgetdel lmpop lpop migrate rpop spop zmpop
 		zpopmax zpopmin`},
 	{"RW access delete;RW insert", "blmove brpoplpush lmove rpoplpush smove"},
 	{"RW access delete;OW update", "rename"},
 	{"RW access delete;OW insert", "renamenx"},
+	{"RW update delete", "xackdel"},
 	{"RM delete", "del unlink"},
 	{"not_key", "spublish ssubscribe sunsubscribe"},
 }
@@ -111,7 +113,8 @@ const subcommandArities nameList = `acl|cat=-2 acl|deluser=-3 acl|dryrun=-4 acl|
 	latency|history=3 latency|reset=-2 memory|usage=-3 object|encoding=3 object|freq=3 object|idletime=3 object|refcount=3
 	pubsub|channels=-2 pubsub|numsub=-2 pubsub|shardchannels=-2 pubsub|shardnumsub=-2 script|exists=-3 script|flush=-2 script|load=3
 	slowlog|get=-2 xgroup|create=-5 xgroup|createconsumer=5 xgroup|delconsumer=5 xgroup|destroy=4 xgroup|setid=-5 xinfo|consumers=4
-	xinfo|groups=3 xinfo|stream=-3`
+	xinfo|groups=3 xinfo|stream=-3 client|capa=-3 function|delete=3 function|flush=-2 function|list=-2 function|load=-3
+	function|restore=-3`
 
 func arityOfSubcommand(fullName string) int {
 	for entry := range strings.FieldsSeq(string(subcommandArities)) {

@@ -23,6 +23,8 @@ func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args []
 	case cmd.UsesAllDatabases():
 		space.OpenUsed()
 		return used.With(space.Regions()...)
+	case cmd.Has(Swaps):
+		return withSwapped(used, space, args)
 	case cmd.Has(OtherDatabases):
 		return withDestination(used, space, cmd, args)
 	case cmd.Has(Script|Indirect) && !forwarded:
@@ -33,6 +35,15 @@ func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args []
 		return used.With(db.Base)
 	}
 	return used.With(db.Regions...)
+}
+
+// withSwapped adds the regions of the databases that SWAPDB exchanges, if both exist.
+func withSwapped(used keyspace.Regions, space *keyspace.Keyspace, args [][]byte) keyspace.Regions {
+	first, second, err := swappedDatabases(space, args)
+	if err != nil {
+		return used
+	}
+	return used.With(first.Base, second.Base)
 }
 
 // withDestination adds the region of the key that COPY or MOVE writes in another database, if that

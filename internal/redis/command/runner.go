@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/redis/wire"
 )
 
@@ -26,6 +27,11 @@ type Runner struct {
 	ShareScript func(change ScriptChange, source string) // sends a change of the script cache to the other nodes; may be nil
 	ScriptTime  time.Duration                            // the time limit of a script; 0 means no limit
 	Logger      *slog.Logger
+
+	Libraries *library.Registry
+	// LibraryHost is needed for FUNCTION outside a transaction, which is never forwarded.
+	LibraryHost LibraryHost
+	draft       LibraryDraft
 }
 
 // A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/redis/script"
 	"lateral/internal/redis/wire"
 )
@@ -63,8 +64,11 @@ func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
 	}
 }
 
-// An eval implements EVAL, EVALSHA and their read-only variants.
-type eval struct{ readOnly bool }
+// An eval implements EVAL, EVALSHA, FCALL and their read-only variants.
+type eval struct {
+	readOnly     bool
+	functionCall [][]byte // the request, if it is FCALL or FCALL_RO
+}
 
 func (e eval) runText(r *Runner, w *wire.Writer, args [][]byte) error {
 	keys, argv, err := splitScriptArguments(args[2:])
@@ -122,6 +126,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	}
 	host := scriptHosts.Get().(*scriptHost)
 	defer host.release()
+	host.functionCall = e.functionCall
 	prepare := func() {
 		host.runner, host.readOnly, host.declared, host.wrote = r, e.readOnly || sc.ReadOnly, sc.Declared, false
 		ks.AllowOOM = sc.AllowOOM
@@ -144,6 +149,10 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 		}
 		repeats = true
 		killed := host.Run(ks, &host.run, func() { host.run.Do(w, r.ScriptTime) })
+		if host.slowCall != nil {
+			r.Libraries.SlowCall.CompareAndSwap(host.slowCall, nil)
+			host.slowCall = nil
+		}
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
 	})
 	// The primary will get this request again.
@@ -174,27 +183,36 @@ func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 		return nil
 	}
 	// The script has asked to be refused at the memory limit, and the primary's limit may be lower
-	// than this replica's.
-	if attempt := ks.Attempt(); attempt.Active() {
+	// than this replica's. Functions have that check by default, so they are attempted like SET NX.
+	if attempt := ks.Attempt(); attempt.Active() && e.functionCall == nil {
 		return attempt.Abandon()
 	}
 	return ks.CheckMemory()
 }
 
-// EffectiveCommand returns the row that describes what a request can do: EVAL_RO for a script with the
-// no-writes flag, and cmd otherwise.
+// EffectiveCommand returns a row that describes what a request can do: EVAL_RO for a script or
+// function with the no-writes flag, EVAL for a change of the function libraries, and cmd otherwise.
 func (r *Runner) EffectiveCommand(cmd *Command, args [][]byte) *Command {
-	if !cmd.Has(Script) {
-		return cmd
-	}
-	source := args[1]
-	if stored := r.Scripts.find(source); stored != nil {
-		source = stored.source
-	}
-	if script.FlagsOf(text(source)).ReadOnly {
+	switch {
+	case cmd.ChangesLibraries(args):
+		return r.Table.Lookup([]byte("EVAL"))
+	case cmd.Has(Script) && r.declaresNoWrites(cmd, args[1]):
 		return r.Table.Lookup([]byte("EVAL_RO"))
 	}
 	return cmd
+}
+
+// declaresNoWrites reports whether a script has the flag no-writes. The script is given by its
+// source, its hash or the name of its function.
+func (r *Runner) declaresNoWrites(cmd *Command, source []byte) bool {
+	if cmd.Has(ByFunction) {
+		f := r.libraries().Function(text(source))
+		return f != nil && f.ScriptFlags().ReadOnly
+	}
+	if stored := r.Scripts.find(source); stored != nil {
+		source = stored.source
+	}
+	return script.FlagsOf(text(source)).ReadOnly
 }
 
 // A scriptHost runs the commands that a script calls, for one run of the script. It implements
@@ -210,6 +228,9 @@ type scriptHost struct {
 	wrote    bool                 // a command that may write has been admitted
 	reply    wire.Writer          // the reply to the script's most recent command
 	reserve  func(size int) error // the method value of admitReply, allocated only once
+
+	functionCall [][]byte      // the request, if it is FCALL or FCALL_RO
+	slowCall     *library.Call // what FUNCTION STATS shows for this run; nil until the run is slow
 }
 
 // scriptHosts pools scriptHost values, which saves most of the allocations of a short script.
@@ -230,12 +251,9 @@ func (h *scriptHost) release() {
 	scriptHosts.Put(h)
 }
 
-// logNotice is the lowest level of redis.log that Redis logs by default.
-const logNotice = 2
-
 func (h *scriptHost) Log(level int, text string) {
 	switch attempt := h.runner.Session.Attempt(); {
-	case level < logNotice:
+	case level < script.LogNotice:
 	case attempt.Active(): // The line would be logged twice if the script wrote afterwards.
 		attempt.Abandon()
 	default:

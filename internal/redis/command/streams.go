@@ -15,10 +15,10 @@ import (
 // These commands add and remove stream entries. Consumer groups are in stream_groups.go.
 var streamCommands = []Command{
 	{Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runXAdd,
-		Usage:   "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]",
+		Usage:   "key [NOMKSTREAM] " + referenceUsage + " [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]",
 		Summary: "appends an entry"},
 	{Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey, Run: runXTrim,
-		Usage: "key MAXLEN|MINID [=|~] threshold [LIMIT n]", Summary: "removes the oldest entries"},
+		Usage: "key MAXLEN|MINID [=|~] threshold [LIMIT n] " + referenceUsage, Summary: "removes the oldest entries"},
 	{Name: "XDEL", Arity: -3, Flags: Write, Keys: oneKey, Run: runXDel,
 		Usage: "key id [id …]", Summary: "removes entries"},
 }
@@ -47,6 +47,7 @@ type trimOptions struct {
 	approximate bool
 	maxLen      int64         // math.MaxInt64 if not given
 	minID       collection.ID // zero if not given
+	references  referencePolicy
 	limited     bool
 	limit       int64 // the most entries to remove; 0 means no limit
 }
@@ -55,8 +56,12 @@ type trimOptions struct {
 // that word on.
 func (t *trimOptions) parse(args [][]byte) (rest [][]byte, err error) {
 	t.maxLen = math.MaxInt64
-	for known := true; known && len(args) > 1; {
+	for known := true; known && len(args) > 0; {
 		switch word := args[0]; {
+		case t.references == noPolicy && parseReferencePolicy(word) != noPolicy:
+			t.references, args = parseReferencePolicy(word), args[1:]
+		case len(args) == 1:
+			known = false
 		case isWord(word, "nomkstream"):
 			t.noMkStream = true
 			args = args[1:]
@@ -119,12 +124,24 @@ func (t *trimOptions) trim(e *collection.Edit, added int) int {
 	// first is the rank of the oldest entry. The collection's members before it hold the stream's
 	// last ID and its consumer groups.
 	first := stream.Len() - entries
-	overLength := int64(entries+added) - t.maxLen
-	n := max(overLength, 0)
+	end, n := stream.Len(), max(int64(entries+added)-t.maxLen, 0)
 	if t.minID != (collection.ID{}) {
-		n = max(n, int64(stream.Seek(t.minID, false)-first))
+		end = stream.Seek(t.minID, false)
+		n = int64(end - first)
 	}
-	return removeRanks(e, first, first+int(min(n, int64(entries), cmp.Or(t.limit, n))))
+	return t.references.trim(e, first, end, int(min(n, int64(entries), cmp.Or(t.limit, n))))
+}
+
+// trimsNew reports whether the entry that XADD is about to append would be trimmed immediately.
+// removed is the result of trim.
+func (t *trimOptions) trimsNew(e *collection.Edit, id collection.ID, removed int) bool {
+	due := t.maxLen == 0 || id.Compare(t.minID) < 0
+	if t.references != onlyAcknowledged {
+		return due
+	}
+	// Older entries that had to stay can make the stream too long.
+	due = due || (t.limit == 0 && int64(e.Base().Entries()-removed) >= t.maxLen)
+	return due && !t.references.awaitsDelivery(e.Base().Groups(), id)
 }
 
 func runXTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -210,10 +227,10 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if err != nil {
 			return err
 		}
-		t.trim(e, 1)
+		removed := t.trim(e, 1)
 		// If the new entry would be trimmed immediately, record only its ID as the stream's last
 		// ID.
-		if t.maxLen == 0 || id.Compare(t.minID) < 0 {
+		if t.trimsNew(e, id, removed) {
 			e.Append(id, nil)
 		} else {
 			e.Append(id, rest[1:])
@@ -264,14 +281,21 @@ func removeEntries(e *collection.Edit, ids [][]byte) (largest collection.ID, err
 		if err != nil {
 			return largest, err
 		}
-		for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
-			e.Remove(m.Name) // by name, because the request may list an ID twice
-			if id.Compare(largest) > 0 {
-				largest = id
-			}
-		}
+		removeEntry(e, id, &largest)
 	}
 	return largest, nil
+}
+
+// removeEntry removes the entry with the given ID if there is one, and then raises *largest to id.
+func removeEntry(e *collection.Edit, id collection.ID, largest *collection.ID) (removed bool) {
+	stream := e.Base()
+	for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
+		removed = e.Remove(m.Name) // by name, because the request may list an ID twice
+	}
+	if removed && id.Compare(*largest) > 0 {
+		*largest = id
+	}
+	return removed
 }
 
 // noteDeleted records the largest deleted ID, which tells consumer groups that their lag may be

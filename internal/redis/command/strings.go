@@ -168,7 +168,10 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.O
 		if o.get && err == nil {
 			err = w.AllowsValue(len(previous))
 		}
-		stored = o.allows(existed) && (!o.compares || previous == text(o.expected))
+		stored = o.allows(existed)
+		if existed && o.compares && err == nil {
+			stored, err = o.holds(previous)
+		}
 		if err != nil || !stored {
 			return change, err
 		}

@@ -14,22 +14,66 @@ import (
 var conditionalCommands = []Command{
 	{Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey, Run: runDelIfEq,
 		Usage: "key value", Summary: "removes a key if it has the given value"},
+	{Name: "DELEX", Arity: -2, Flags: Write, Keys: oneKey, Run: runDelEX,
+		Usage: "key [" + comparisonUsage + "]", Summary: "removes a key if its value meets a condition"},
+	{Name: "DIGEST", Arity: 2, Flags: ReadOnly | Determined, Keys: oneKey, Run: runDigest,
+		Usage: "key", Summary: "returns the XXH3 hash of a string"},
 	{Name: "MSETEX", Arity: -4, Flags: Write | DenyOOM | Atomic | Stores, Keys: Keys{NumKeys: 1, Pairs: true}, Run: runMSetEX,
 		Overwrites: msetIgnoresOldValues,
 		Usage:      "numkeys key value [key value …] [NX|XX] " + ttlUsage, Summary: "sets several keys with the same TTL"},
 }
 
 func runDelIfEq(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	equal := false
-	err := ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
+	return deleteIf(ks, w, args[1], func(old keyspace.Value) (bool, error) {
 		value, err := old.Text()
-		equal = old.Found() && value == text(args[2])
-		if err != nil || !equal {
+		return value == text(args[2]), err
+	})
+}
+
+func runDelEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if len(args) == 2 {
+		found, err := ks.Delete(args[1])
+		w.IntOf(found)
+		return err
+	}
+	if len(args) != 4 {
+		return ErrArity
+	}
+	return deleteIf(ks, w, args[1], func(old keyspace.Value) (bool, error) {
+		value, err := old.Text()
+		if err != nil {
+			return false, wire.Error("ERR Key should be of string type if conditions are specified")
+		}
+		condition, ok := parseComparison(args[2], args[3])
+		if !ok {
+			return false, wire.Error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")
+		}
+		return condition.holds(value)
+	})
+}
+
+// deleteIf removes a key if it exists and meets a condition, and replies whether it did.
+func deleteIf(ks *keyspace.Session, w *wire.Writer, key []byte, condition func(old keyspace.Value) (bool, error)) error {
+	removed := false
+	err := ks.Update(key, func(old keyspace.Value) (_ keyspace.Change, err error) {
+		removed = old.Found()
+		if removed {
+			removed, err = condition(old)
+		}
+		if err != nil || !removed {
 			return keyspace.Change{}, err
 		}
 		return old.Remove(), nil
 	})
-	w.IntOf(equal)
+	w.IntOf(removed)
+	return err
+}
+
+func runDigest(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	found, err := ks.ReadText(args[1], func(value string) { w.Bulk(digestOf(value)) })
+	if !found {
+		w.Null()
+	}
 	return err
 }
 

@@ -10,16 +10,16 @@ import (
 
 const (
 	ttlUsage = "[EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
-	setUsage = "[NX|XX|IFEQ value] [GET] " + ttlUsage
+	setUsage = "[NX|XX|" + comparisonUsage + "] [GET] " + ttlUsage
 )
 
 // setOptions are the options of SET.
 type setOptions struct {
-	nx, xx, compares bool   // NX, XX and IFEQ; at most one is set
-	expected         []byte // the value that IFEQ compares with
-	get              bool
-	keepTTL          bool // never set together with an expiry
-	expiry           expiry
+	nx, xx, compares bool // NX, XX and a comparison such as IFEQ; at most one is set
+	comparison
+	get     bool
+	keepTTL bool // never set together with an expiry
+	expiry  expiry
 }
 
 func parseSetOptions(args [][]byte) (o setOptions, err error) {
@@ -37,8 +37,11 @@ func parseSetOptions(args [][]byte) (o setOptions, err error) {
 			o.get = true
 		case isWord(args[0], "keepttl"):
 			o.keepTTL = true
-		case isWord(args[0], "ifeq") && len(args) > 1 && !o.compares:
-			o.compares, o.expected = true, args[1]
+		case len(args) > 1 && !o.compares:
+			o.comparison, o.compares = parseComparison(args[0], args[1])
+			if !o.compares {
+				return o, ErrSyntax
+			}
 			args = args[1:]
 		default:
 			return o, ErrSyntax
@@ -78,13 +81,13 @@ func SetReadsValue(args [][]byte) bool {
 	return o.readsValue()
 }
 
-// allows reports whether NX, XX and IFEQ permit the write, given whether the key exists. It does
-// not compare the value for IFEQ.
+// allows reports whether the conditions permit the write, given whether the key exists. It does not
+// compare the value of an existing key.
 func (o *setOptions) allows(exists bool) bool {
 	if exists {
 		return !o.nx
 	}
-	return !o.xx && !o.compares
+	return !o.xx && (!o.compares || o.negated)
 }
 
 // change returns the write that the options ask for. deadline is the result of o.expiry.deadline.
@@ -115,7 +118,7 @@ func (o *setOptions) onlyTTL() (ms int64, ok bool) {
 // onlyComparison reports whether the only options are IFEQ and possibly a valid EX or PX. ms is the
 // TTL in milliseconds, or 0 if there is none.
 func (o *setOptions) onlyComparison() (ms int64, ok bool) {
-	if !o.compares || o.get || o.keepTTL {
+	if !o.compares || o.negated || o.byDigest || o.get || o.keepTTL {
 		return 0, false
 	}
 	if !o.expiry.given() {

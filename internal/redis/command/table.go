@@ -35,11 +35,11 @@ func dataGroups() []Group {
 		{"Bitmaps", "bitmap", slices.Concat(bitmapCommands, bitfieldCommands)},
 		{"HyperLogLog", "hyperloglog", hyperLogLogCommands},
 		{"Geospatial", "geo", slices.Concat(geoCommands, geoSearchCommands)},
-		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
+		{"Streams", "stream", slices.Concat(streamCommands, streamDeleteCommands, streamReadCommands)},
 		{"Consumer groups", "stream", slices.Concat(streamGroupCommands, streamDeliveryCommands, streamClaimCommands, streamInfoCommands)},
 		{GroupBackup, "", dumpCommands},
 		{"Java values", "", javaCommands},
-		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands)},
+		{GroupTransactions, "transaction", slices.Concat(watchCommands, scriptCommands, functionCommands)},
 		{GroupPubSub, "pubsub", publishCommands},
 		{GroupConnection, "", slices.Concat(memoryCommands, serviceCommands)},
 	}

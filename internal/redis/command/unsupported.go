@@ -19,8 +19,6 @@ type Refusal struct {
 
 // Refusals lists the unsupported commands, ordered as in the manual.
 var Refusals = []Refusal{
-	{"function fcall fcall_ro",
-		"functions are not supported; send their Lua as a script, with EVAL or EVALSHA"},
 	{"cluster asking clusterscan restore-asking trimslots",
 		"every host answers for every key: connect without cluster mode, or start the hosts with `--cluster-client-port 7379` and connect there for CLUSTER and ASKING"},
 	{"sentinel",
@@ -33,18 +31,12 @@ var Refusals = []Refusal{
 		"Redis replicas cannot connect to Lateral; `lateral backup` copies the keys out"},
 	{"shutdown",
 		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
-	{"bgrewriteaof",
-		"the files on disk are compacted automatically"},
-	{"swapdb",
-		"databases have their own settings, and cannot be swapped; fill new keys and RENAME them in a transaction"},
-	{"debug pfdebug pfselftest lolwut hotkeys commandlog",
+	{"debug pfdebug pfselftest hotkeys commandlog",
 		"inspect a service with INFO, SLOWLOG, `lateral stats` or `lateral doctor`"},
-	{"delex digest",
-		"compare the value itself, with DELIFEQ or SET IFEQ"},
 	{"increx",
 		"send INCRBY and EXPIRE in a transaction or a script"},
-	{"xackdel xdelex xnack xcfgset xidmprecord",
-		"streams are those of Redis 7.4; use XACK, XDEL and XCLAIM"},
+	{"xnack xcfgset xidmprecord",
+		"streams are those of Redis 8.2; use XACK and XCLAIM"},
 	{"arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring " +
 		"arscan arseek arset",
 		"there are no arrays; use a list, or a hash with the indexes as fields"},

@@ -103,11 +103,11 @@ func (g *aclGuard) Resolve(args [][]byte) *command.Command {
 }
 
 func (g *aclGuard) Allows(cmd *command.Command, args [][]byte) bool {
-	return g.user.Check(cmd, args) == nil
+	return g.user.Check(g.caller.Runner.Session.DatabaseNumber(), cmd, args) == nil
 }
 
 func (g *aclGuard) Admit(cmd *command.Command, args [][]byte) error {
-	d := g.user.Check(cmd, args)
+	d := g.user.Check(g.caller.Runner.Session.DatabaseNumber(), cmd, args)
 	if d == nil {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/redis/wire"
 )
 
@@ -52,7 +53,7 @@ type PipelineScope interface {
 }
 
 // ErrBadUnit is the error for a unit that is malformed, or has an unknown command.
-var ErrBadUnit = errors.New("the leader of the exact region does not know this command; run the same version on all members")
+var ErrBadUnit = errors.New("the host that runs the command does not know it; run the same version on all hosts")
 
 // ExecutorConfig configures an Executor. All fields are required.
 type ExecutorConfig struct {
@@ -60,6 +61,7 @@ type ExecutorConfig struct {
 	Catalog     func() *acl.Catalog
 	AnswerLimit func() int // returns the current size limit of one reply, in bytes
 	Logger      *slog.Logger
+	Libraries   *library.Registry
 }
 
 // An Executor runs the requests that hosts forward for their clients. Only one goroutine may use it
@@ -82,11 +84,12 @@ func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Exec
 	x.answered = x.record
 	x.guard = aclGuard{caller: x.caller, catalog: c.Catalog}
 	x.caller.Runner = command.Runner{
-		Session: session,
-		Table:   c.Table,
-		Host:    scope,
-		Scripts: &command.Scripts{Private: true},
-		Logger:  c.Logger,
+		Session:   session,
+		Table:     c.Table,
+		Host:      scope,
+		Scripts:   &command.Scripts{Private: true},
+		Logger:    c.Logger,
+		Libraries: c.Libraries,
 	}
 	return x
 }

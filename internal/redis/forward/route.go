@@ -140,5 +140,5 @@ func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 
 // canForward reports whether cmd can run on the leader of an exact region.
 func canForward(cmd *command.Command) bool {
-	return !cmd.Has(command.Connection|command.Selects) && !cmd.UsesAllDatabases()
+	return !cmd.Has(command.Connection|command.Selects|command.Swaps) && !cmd.UsesAllDatabases()
 }

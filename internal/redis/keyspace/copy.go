@@ -11,11 +11,15 @@ import (
 // of the keyspace event. If keepSource is false, the copy is part of a move, and the caller calls
 // DeleteMoved next. The session must hold the command lock exclusively.
 func (s *Session) Copy(v *Value, dst Key, event string, keepSource bool) error {
+	return s.copyAs(v, dst, Event{classGeneric, event}, keepSource)
+}
+
+func (s *Session) copyAs(v *Value, dst Key, event Event, keepSource bool) error {
 	if err := v.checkCopy(dst.Region); err != nil {
 		return err
 	}
 	dst = dst.Clone()
-	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(dst.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
+	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(dst.Region), Caller: s.space.events.bits(event)}
 	if s.buffersWrites(dst.Region) && v.copiesByName(dst.Region) {
 		// The copy counts against the memory limit in full, even if it shares memory with the
 		// source.
@@ -57,11 +61,17 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 	if source := s.databaseOf(v.region); source != nil && !s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
 		cmd.Value, byName = source.Source(v.element)
 	}
-	switch {
-	case byName:
-	case v.isString():
-		cmd.Value = v.element.Value
-	default:
+	if !byName {
+		return v.putWhole(s, to, cmd)
+	}
+	_, err := s.doWrite(to, cmd)
+	return err
+}
+
+// putWhole completes the put cmd with the content of v, and executes it.
+func (v *Value) putWhole(s *Session, to Key, cmd cache.Command) error {
+	cmd.Value = v.element.Value
+	if !v.isString() {
 		members, err := v.Members(v.Kind())
 		if err != nil {
 			return err

@@ -136,6 +136,15 @@ type Selection struct {
 // Database returns the selected database.
 func (s *Session) Database() *Database { return s.selected.db }
 
+// DatabaseNumber returns the number of the selected database. It returns -1 on the leader of an
+// exact region, which does not know the number under which a client reaches the region.
+func (s *Session) DatabaseNumber() int {
+	if s.tx != nil {
+		return -1
+	}
+	return s.selected.db.Index
+}
+
 // SelectErr returns an error from a refused Select until another Select succeeds. No command may
 // touch data meanwhile. Some client libraries ignore a refused SELECT, so the application would
 // keep using the previous database, where flushing its cache could delete, say, its login sessions.

@@ -79,7 +79,12 @@ func writeUser(w *wire.Writer, u *acl.User) {
 		w.Null()
 		return
 	}
-	w.Map(6)
+	// Only a user with a rule for databases has that field, which Redis lacks.
+	selectorFields := 3
+	if u.LimitsDatabases() {
+		selectorFields++
+	}
+	w.Map(3 + selectorFields)
 	w.Bulk("flags")
 	flags := u.Flags()
 	w.Set(len(flags))
@@ -88,22 +93,26 @@ func writeUser(w *wire.Writer, u *acl.User) {
 	}
 	w.Bulk("passwords")
 	w.Bulks(u.Hashes(""))
-	writeSelector(w, &u.Selectors[0])
+	writeSelector(w, &u.Selectors[0], u.LimitsDatabases())
 	w.Bulk("selectors")
 	w.Array(len(u.Selectors) - 1)
 	for _, s := range u.Selectors[1:] {
-		w.Map(3)
-		writeSelector(w, &s)
+		w.Map(selectorFields)
+		writeSelector(w, &s, u.LimitsDatabases())
 	}
 }
 
-func writeSelector(w *wire.Writer, s *acl.Selector) {
+func writeSelector(w *wire.Writer, s *acl.Selector, withDatabases bool) {
 	w.Bulk("commands")
 	w.Bulk(strings.Join(s.Commands(), " "))
 	w.Bulk("keys")
 	w.Bulk(strings.Join(s.Keys(), " "))
 	w.Bulk("channels")
 	w.Bulk(strings.Join(s.Channels(), " "))
+	if withDatabases {
+		w.Bulk("databases")
+		w.Bulk(strings.TrimPrefix(s.Databases(), "resetdbs"))
+	}
 }
 
 func runSetUser(c *client, name string, rules []string) error {
@@ -120,6 +129,9 @@ func runSetUser(c *client, name string, rules []string) error {
 		}
 		if err != nil {
 			return nil, wire.Error("ERR " + err.Error())
+		}
+		if err := c.server.checkDatabaseRules(u); err != nil {
+			return nil, err
 		}
 		c.server.log.Info("a client changed a user", "user", name, "client", c.String())
 		return t.entriesChangedBy(rules, u), nil
@@ -179,7 +191,7 @@ func runDryRun(c *client, name string, request [][]byte) error {
 	case !cmd.AcceptsArgCount(len(request)):
 		return cmd.WithCommandName(command.ErrArity)
 	}
-	if d := u.Check(cmd, request); d != nil {
+	if d := u.Check(c.session.DatabaseNumber(), cmd, request); d != nil {
 		c.out.Bulk(d.Explain())
 	} else {
 		c.out.OK()
@@ -291,6 +303,9 @@ func runLoadUsers(c *client) error {
 	loaded, err := ReadUsers(c.server.users.parser(), path)
 	if err != nil {
 		return fmt.Errorf("%w; no user was changed", err)
+	}
+	if err := c.server.checkDatabaseRules(loaded.Sorted()...); err != nil {
+		return err
 	}
 	c.server.log.Info("a client reloaded the users", "file", path, "client", c.String())
 	c.out.OK()

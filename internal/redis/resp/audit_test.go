@@ -269,9 +269,9 @@ func TestEveryCommandIsServedOrExplained(t *testing.T) {
 func TestRefusalsSayWhatToDo(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	for request, want := range map[string]string{
-		"FCALL f 0": "EVAL", "function LOAD x": "EVAL", "CLUSTERSCAN 0": "without cluster mode", "SENTINEL masters": "without sentinel mode",
+		"CLUSTERSCAN 0": "without cluster mode", "SENTINEL masters": "without sentinel mode",
 		"REPLICAOF NO ONE": "run lateral import", "SHUTDOWN": "systemctl", "JSON.SET k $ 1": "cjson", "ft.search i q": "keep a Redis",
-		"MODULE LOAD x": "EVAL", "SWAPDB 0 1": "RENAME",
+		"MODULE LOAD x": "EVAL",
 	} {
 		if got := c.Words(request); !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, want) {
 			t.Errorf("%s: %s", request, got)

@@ -33,6 +33,7 @@ type clientAccess struct {
 	client     *client
 	login      atomic.Pointer[login]           // never nil
 	blockedBy  atomic.Pointer[command.Request] // the blocking command that the client is waiting in, or nil
+	blockedIn  atomic.Int32                    // the database of blockedBy
 	editsUsers atomic.Bool                     // set while the client stores a change of users; see closeRevoked
 	// held during an EXEC that changes settings; used only by the client's goroutine
 	execLock *shared.Lock

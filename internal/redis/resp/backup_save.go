@@ -25,6 +25,8 @@ func backupCommands() []command.Command {
 			Summary: "writes all databases to dump.rdb, without blocking other clients"},
 		{Name: "BGSAVE", Arity: -1, Flags: connectionFlags, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "writes all databases to dump.rdb in the background"},
+		{Name: "BGREWRITEAOF", Arity: 1, Flags: connectionFlags, Control: onClient(runRewrite),
+			Summary: "compacts this host's data files in the background"},
 		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags | command.DescribesCluster, Control: runLastSave,
 			Summary: "returns the time of the last successful save or backup, or else of the host's start"},
 		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
@@ -156,7 +158,11 @@ func (v *saver) save() error {
 
 // Snapshot returns a snapshot of the databases. The server need not be running.
 func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
-	return backup.Take(ctx, s.space, s.config.Snapshot)
+	snapshot, err := backup.Take(ctx, s.space, s.config.Snapshot)
+	if err == nil {
+		snapshot.Libraries = s.libraries.Current().Sources()
+	}
+	return snapshot, err
 }
 
 // take takes the snapshot for a save. If that fails, it ends the save.
@@ -296,5 +302,13 @@ func runLastSave(r *command.Runner, w *wire.Writer, _ [][]byte) error {
 	} else {
 		w.Int(s.saver.describe(0).LastSave)
 	}
+	return nil
+}
+
+func runRewrite(c *client, _ [][]byte) error {
+	if compact := c.server.config.CompactFiles; compact != nil {
+		compact()
+	}
+	c.out.Simple("Background append only file rewriting started")
 	return nil
 }

@@ -24,7 +24,8 @@ import (
 type syncOptions struct {
 	acceptsEOFMark bool // the file may end with a marker instead of starting with its length
 	// the client is a Redis replica, which falls back to SYNC after PSYNC is refused
-	replica bool
+	replica       bool
+	onlyLibraries bool // as with redis-cli --functions-rdb
 }
 
 const errReplica = wire.Error("ERR Redis replicas cannot connect to Lateral, whose hosts replicate among themselves: " +
@@ -39,6 +40,8 @@ func runReplicaConfig(c *client, args [][]byte) error {
 		case wire.IsWord(option, "capa"):
 			c.sync.acceptsEOFMark = c.sync.acceptsEOFMark || wire.IsWord(value, "eof")
 		case wire.IsWord(option, "rdb-only"):
+		case wire.IsWord(option, "rdb-filter-only") && wire.IsWord(value, "functions"):
+			c.sync.onlyLibraries = true
 		case wire.IsWord(option, "ack"): // REPLCONF ACK has no reply.
 			return nil
 		case wire.IsWord(option, "listening-port"), wire.IsWord(option, "ip-address"), wire.IsWord(option, "rdb-filter-only"):
@@ -60,11 +63,11 @@ func runSync(c *client, _ [][]byte) error {
 	if c.sync.replica {
 		return errReplica
 	}
-	return sendSnapshot(c, backup.Options{}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) (failure error) {
+	return sendSnapshot(c, backup.Options{OnlyLibraries: c.sync.onlyLibraries}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) (failure error) {
 		// A complete transfer counts as a save. An interrupted transfer is the client's failure,
 		// and is not reported as a failed save.
 		defer func() {
-			if failure == nil {
+			if failure == nil && !c.sync.onlyLibraries {
 				c.server.saver.endBackup(nil)
 			}
 		}()
@@ -176,6 +179,7 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
+	layout.Functions = layout.LoadsFiles && c.server.sharesLibraries()
 	layout.Renumbers = layout.LoadsFiles
 	if c.server.archive != nil {
 		layout.NotKept = c.server.archive.WhyNotKept()

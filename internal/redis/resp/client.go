@@ -147,6 +147,8 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		Host:        commandHost{c},
 		Guard:       scriptGuard{c},
 		Scripts:     &s.scripts,
+		Libraries:   s.libraries,
+		LibraryHost: libraryHost{c},
 		ShareScript: commandHost{c}.ShareScript,
 		Logger:      s.log,
 	}

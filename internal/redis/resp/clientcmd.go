@@ -60,6 +60,7 @@ var clientSubcommands = map[string]subcommand{
 	"getredir":     {minWords: 2, maxWords: 2, run: runClientGetRedir},
 	"no-evict":     {minWords: 3, maxWords: 3, run: ignoreSwitch},
 	"no-touch":     {minWords: 3, maxWords: 3, run: ignoreSwitch},
+	"capa":         {minWords: 3, run: runClientCapa},
 	"reply":        {minWords: 3, maxWords: 3, run: runClientReply},
 	"pause":        {minWords: 3, maxWords: 4, run: runClientPause, onHost: pauseClients},
 	"unpause":      {minWords: 2, maxWords: 2, run: runClientUnpause, onHost: unpauseClients},
@@ -128,6 +129,13 @@ func ignoreSwitch(c *client, args [][]byte) error {
 	if !wire.IsWord(args[0], "on") && !wire.IsWord(args[0], "off") {
 		return command.ErrSyntax
 	}
+	c.out.OK()
+	return nil
+}
+
+// runClientCapa accepts any capability. Valkey's only capability lets a replica redirect the client,
+// which no host needs to do.
+func runClientCapa(c *client, _ [][]byte) error {
 	c.out.OK()
 	return nil
 }

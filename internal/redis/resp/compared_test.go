@@ -22,6 +22,9 @@ import (
 var notCompared = []struct{ name, why string }{
 	{"SAVE", "test/transfer has it with real servers"},
 	{"BGSAVE", "its reply depends on the time; see TestSave"},
+	{"BGREWRITEAOF", "in Redis, its reply depends on the time"},
+	{"CLIENT CAPA", "it is Valkey's"},
+	{"LATERAL.CHECK", "it is not Redis's"},
 	{"LASTSAVE", "its reply depends on the time; see TestSave"},
 	{"SYNC", "test/transfer has it with real servers"},
 	{"REPLCONF", "test/transfer has it with real servers"},

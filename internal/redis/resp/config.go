@@ -126,6 +126,8 @@ type Config struct {
 
 	// Shared holds the cluster-wide settings. If it is nil, settings apply only to this server.
 	Shared *shared.Store
+	// CompactFiles starts a compaction of the data files. It may be nil.
+	CompactFiles func()
 	// Directives holds the settings from this host's flags and files, and where each was
 	// configured. It may be nil.
 	Directives map[string]cache.Setting

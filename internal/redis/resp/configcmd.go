@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -19,11 +20,9 @@ var errUnchangeable = errors.New("it cannot be changed while the host is running
 
 // equivalents lists Redis options that cannot be set, with a hint on what to do instead.
 var equivalents = []struct{ options, instead string }{
-	{"save", "data is kept on disk by default; backup-every writes RDB files regularly"},
 	{"appendonly", "data is kept on disk by default; to change that, set LATERAL_SAVE='\"\"' or LATERAL_APPENDONLY=yes " + whereVariablesGo},
-	{"dir dbfilename", "lateral backup writes an RDB file anywhere; to move the data, " + howToSetAtStart("dir")},
+	{"dir", "lateral backup writes an RDB file anywhere; to move the data, " + howToSetAtStart("dir")},
 	{"loglevel log-level", "run lateral loglevel"},
-	{"maxmemory-clients", "the limits of clients follow maxmemory"},
 }
 
 const whereVariablesGo = "in /etc/lateral/flags or in the container's environment, and restart this host"
@@ -40,6 +39,9 @@ func (s *Server) equivalentOf(name string) string {
 		if slices.Contains(strings.Fields(e.options), name) {
 			return " (lateral: " + e.instead + ")"
 		}
+	}
+	if row := setting.RedisOnlySettings[name]; row != nil {
+		return " (lateral: " + cmp.Or(row.Refusal, "it tunes a part of Redis that Lateral does not have") + ")"
 	}
 	row := setting.Lookup(name)
 	_, isOwnFlag := s.hostSettings()[name]
@@ -59,7 +61,7 @@ func (s *Server) countDatabases() (databases int) {
 	return databases
 }
 
-// reportedOptions returns all options that CONFIG GET can report, with their current values.
+// reportedOptions returns the options that describe Lateral, with their current values.
 func (s *Server) reportedOptions() map[string]string {
 	all := map[string]string{}
 	// Start with this host's configuration, and override it with the values in force.
@@ -111,13 +113,13 @@ func (s *Server) reportedOptions() map[string]string {
 func runConfig(c *client, args [][]byte) error {
 	switch sub, rest := args[1], args[2:]; {
 	case wire.IsWord(sub, "get") && len(rest) > 0:
-		options := c.server.reportedOptions()
+		options := c.server.allOptions()
 		if c.onClusterPort {
 			options[setting.ClusterEnabled.Name] = "yes"
 		}
 		writeOptions(&c.out, options, rest)
 	case wire.IsWord(sub, "set") && len(rest) > 1:
-		if err := c.setOptions(rest); err != nil {
+		if err := runConfigSet(c, rest); err != nil {
 			return err
 		}
 		c.out.OK()

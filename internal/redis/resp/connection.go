@@ -24,7 +24,7 @@ func connectionCommands() []command.Command {
 			Summary: "resets the connection's state"},
 		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient),
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
-				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
+				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH|CAPA …",
 			Summary: "manages client connections and client-side caching"},
 		{Name: "COMMAND", Arity: -1, Flags: serverFlags | command.Container, Control: command.Describe,
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "describes the commands"},

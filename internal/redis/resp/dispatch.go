@@ -124,6 +124,8 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 		return notForSubscribers(cmd, args)
 	case c.server.space.Busy() && cmd.Has(command.ReadOnly|command.Write|command.Probe|command.Executes):
 		return keyspace.ErrScriptBusy
+	case cmd.NeedsLibraries(args):
+		return checkLibraryRequest(c, cmd, args)
 	case cmd.Has(command.Executes) && c.tx.runnable():
 		return command.CheckMemoryOfAll(c.session, c.tx.queued)
 	}

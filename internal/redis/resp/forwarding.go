@@ -16,7 +16,7 @@ import (
 func (s *Server) forwards() bool { return s.router.Forwards() || s.primary != nil }
 
 func (s *Server) executorConfig() forward.ExecutorConfig {
-	return forward.ExecutorConfig{Table: s.table, Catalog: Catalog, AnswerLimit: s.replyLimit, Logger: s.log}
+	return forward.ExecutorConfig{Table: s.table, Catalog: Catalog, AnswerLimit: s.replyLimit, Logger: s.log, Libraries: s.libraries}
 }
 
 // runOrForward handles a checked request that may need the leader of an exact region, or the

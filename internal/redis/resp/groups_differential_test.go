@@ -19,7 +19,8 @@ var groupWords = map[string]string{
 	"$X": "x1 x1 x1 x1 x1 x2 x2 l1 none", "$G": "g g g g g h h streams", "$C": "ann ann bob cy", "$N": "0 1 1 2 3 -1 100 x",
 	"$ID": "0 1 2 2-1 3 4 5 9 9-1 9-2 9-3 x", "$AT": "0 0 2 4 9-1 $ - + 99", "$NEW": "> > > > > 0 2 9-1 x",
 	"$LOW": "- - 2 (2-0 9 x", "$HIGH": "+ + 4 (4-0 (0-0", "$IDLE": "0 0 -1 300000 x", "$READ": "0 1 3 -1 -2",
-	"$OPT": "FORCE FORCE JUSTID JUSTID IDLE x",
+	"$OPT": "FORCE FORCE JUSTID JUSTID IDLE x", "$REF": "KEEPREF DELREF ACKED ACKED",
+	"$K": "k k k l1", "$V": "1 1 2 65cd25028f98f158 65CD25028F98F158 0000000000000000", "$IF": "IFEQ IFNE IFDEQ IFDNE x",
 }
 
 const groupShapes = `XADD $X 9-* f $C|XADD $X 9-* f $C|XADD $X MAXLEN 3 9-* f v|XDEL $X $ID $ID|XTRIM $X MINID $ID|XTRIM $X MAXLEN 1
@@ -61,18 +62,10 @@ func stable(reply string) string {
 // and both then hold the same.
 func TestGroupsAsRedis(t *testing.T) {
 	theirs, shapes := respconn.Dial(t, redis(t)), splitShapes(groupShapes)
-	ordered := emptySite(t, "jcs.region.Rep.cacheattributes.Mode=ordered\n")
-	ordered.add(1)
-	ordered.add(2)
-	for _, n := range ordered.nodes {
-		if err := n.WaitComplete(t.Context(), 2); err != nil {
-			t.Fatal(err)
-		}
-	}
 	exact := exactSite(t, 2, "0=X,2=X")
 	for name, nodes := range map[string][]*respconn.Conn{
 		"local":   {newSite(t, 1).client(0, "0")},
-		"ordered": {ordered.client(0, "2"), ordered.client(1, "2")},
+		"ordered": orderedPair(t),
 		"exact":   {exact.client(0, "0"), exact.client(1, "0")},
 	} {
 		t.Run(name, func(t *testing.T) {

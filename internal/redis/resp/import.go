@@ -184,7 +184,7 @@ func startImport(c *client, o restore.Options, file io.ReaderAt, done func()) er
 		return err
 	}
 	job := restore.New(restore.Config{Space: s.space, Node: s.config.Bulk, Snapshot: s.config.Snapshot,
-		Forward: s.router.RunBatch, Dir: dir, Archive: s.archive, Logger: s.log}, o)
+		Forward: s.router.RunBatch, Dir: dir, Archive: s.archive, Logger: s.log, Libraries: s.importedLibraries()}, o)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	detach := context.AfterFunc(c.session.Context(), func() { cancel(errors.New("the importer has disconnected")) })
 	ended := make(chan struct{})

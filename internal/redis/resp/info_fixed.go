@@ -5,7 +5,7 @@ package resp
 import "strings"
 
 // The INFO fields in this file describe parts of Redis that Lateral does not have, such as forks,
-// functions, modules and Redis's replication protocol. They have the values of a Redis that does not
+// modules and Redis's replication protocol. They have the values of a Redis that does not
 // use those parts, because many tools fail if a field is missing.
 //
 // If Lateral has the thing that a field describes but does not measure it, the field is omitted
@@ -18,7 +18,6 @@ var (
 
 	// used_memory has no part that is fixed at startup, and no part that eviction ignores.
 	fixedMemoryFields = infoLines(`used_memory_startup:0 mem_not_counted_for_evict:0
-		number_of_functions:0 number_of_libraries:0 used_memory_vm_functions:0 used_memory_functions:0
 		mem_clients_slaves:0 mem_cluster_links:0 mem_allocator:go
 		active_defrag_running:0 lazyfree_pending_objects:0 lazyfreed_objects:0`)
 

@@ -60,7 +60,7 @@ func (s *Server) loadingReason() error {
 // request has been answered or the connection is closing.
 func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, source dataSource) bool {
 	switch {
-	case c.access.loginNeedsPrimary(cmd, args):
+	case c.access.loginNeedsPrimary(cmd, args), cmd.NeedsLibraries(args):
 		source = localOrPrimary
 	case !c.needsData(cmd):
 		return true

@@ -33,6 +33,9 @@ type transaction struct {
 	bytes   int               // the size of queued and packed together
 	work    int               // the bytes of working memory needed to run the commands
 	watched keyspace.Watchlist
+
+	selected         *int // the database of the last queued SELECT, or nil
+	changesLibraries bool // a queued command may change the function libraries
 }
 
 // The limits of a transaction.

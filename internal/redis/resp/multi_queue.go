@@ -45,7 +45,7 @@ func (tx *transaction) sizeOf(args [][]byte) int {
 
 // add queues a copy of a command.
 func (tx *transaction) add(cmd *command.Command, args [][]byte) {
-	tx.addWork(cmd, args)
+	tx.noteQueued(cmd, args)
 	if len(tx.queued) >= maxUnpacked {
 		tx.packed.add(cmd, args)
 		return
@@ -57,7 +57,21 @@ func (tx *transaction) add(cmd *command.Command, args [][]byte) {
 	tx.queued = append(tx.queued, command.Request{Command: cmd, Args: kept})
 }
 
-func (tx *transaction) addWork(cmd *command.Command, args [][]byte) {
+// databaseOfNext returns the database in which the next command would run, given the database that
+// was selected before MULTI.
+func (tx *transaction) databaseOfNext(before int) int {
+	if tx.selected != nil {
+		return *tx.selected
+	}
+	return before
+}
+
+// noteQueued updates what the transaction records about its commands.
+func (tx *transaction) noteQueued(cmd *command.Command, args [][]byte) {
+	if database := cmd.DatabaseAfter(-1, args); database >= 0 {
+		tx.selected = new(database)
+	}
+	tx.changesLibraries = tx.changesLibraries || cmd.ChangesLibraries(args)
 	size := wire.Size(args)
 	tx.work += size + requestBytes + sliceHeader*len(args) // for the message to the primary and the argument slices
 	if cmd.Has(command.Write) {
@@ -88,13 +102,34 @@ func (tx *transaction) unpack() {
 	q := tx.packed
 	tx.packed, tx.queued = packedQueue{}, slices.Grow(tx.queued, q.count)
 	words := make([][]byte, 0, q.words)
+	for r := range q.each {
+		words = append(words, r.Args...)
+		r.Args = slices.Clip(words[len(words)-len(r.Args):])
+		tx.queued = append(tx.queued, r)
+	}
+}
+
+// each yields all queued commands. A request's slice of arguments is valid until the next request.
+func (tx *transaction) each(yield func(command.Request) bool) {
+	for _, q := range tx.queued {
+		if !yield(q) {
+			return
+		}
+	}
+	tx.packed.each(yield)
+}
+
+func (q *packedQueue) each(yield func(command.Request) bool) {
+	var next command.Request
 	for _, chunk := range q.chunks {
 		for r := (valuecodec.Reader{Rest: borrow.String(chunk)}); r.Rest != ""; {
-			cmd, first := q.rows[r.Uvarint()], len(words)
+			next.Command, next.Args = q.rows[r.Uvarint()], next.Args[:0]
 			for range r.Uvarint() {
-				words = append(words, borrow.Bytes(r.Text()))
+				next.Args = append(next.Args, borrow.Bytes(r.Text()))
 			}
-			tx.queued = append(tx.queued, command.Request{Command: cmd, Args: slices.Clip(words[first:])})
+			if !yield(next) {
+				return
+			}
 		}
 	}
 }

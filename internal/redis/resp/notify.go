@@ -33,6 +33,9 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 		if change.Kind == cache.Missed && lights {
 			s.config.Bus.NotifyLoss()
 		}
+		if s.space.IsSwap(change) {
+			continue
+		}
 		key := keyspace.Key{Region: r, Name: change.Element.Key}
 		if change.Kind == cache.Written && !change.Found {
 			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes, lights)

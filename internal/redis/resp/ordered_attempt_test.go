@@ -70,6 +70,11 @@ var conditionalRequests = [][2]string{
 	{"ZREMRANGEBYLEX z [n +", "ZREMRANGEBYLEX z - +"},
 	{"XACK x g 2", "XACK x g 1"},
 	{"XDEL x 2", "XDEL x 1"},
+	{"XDELEX x ACKED IDS 1 1", "XDELEX x IDS 1 1"},
+	{"XACKDEL x g IDS 1 2", "XACKDEL x g IDS 1 1"},
+	{"DELEX s IFNE v", "DELEX s IFEQ v"},
+	{"SET s w IFNE v", "SET none w IFNE v"},
+	{"FCALL pop 1 none", "FCALL pop 1 l"},
 }
 
 // expectAnsweredBy checks a reply, and whether the request has left the client's host.
@@ -106,6 +111,7 @@ func TestReplicaForwardsOnlyWhatChangesKeys(t *testing.T) {
 		source := strings.Split(pollScript, `"`)[1]
 		withHash := strings.NewReplacer("{poll}", replica.Do("SCRIPT", "LOAD", source))
 		replica.Do("SCRIPT", "LOAD", strings.Split(addScript, `"`)[1])
+		replica.Do("FUNCTION", "LOAD", "#!lua name=a\nredis.register_function('pop', function(keys) return redis.call('lpop', keys[1]) end)")
 		tested := map[string]bool{}
 		for _, pair := range conditionalRequests {
 			tested[strings.Fields(pair[0])[0]] = true

@@ -79,12 +79,12 @@ func unpauseClients(s *Server, _ *client, _ [][]byte) (string, error) {
 
 // blocks reports whether the pause makes a command wait. queued holds the commands that EXEC would
 // run.
-func (p *pause) blocks(cmd *command.Command, queued []command.Request) bool {
+func (p *pause) blocks(r *command.Runner, cmd *command.Command, queued []command.Request) bool {
 	switch {
 	case !p.onlyWrites:
 		return !cmd.Has(command.NoPause)
 	case cmd.Has(command.Executes):
-		return slices.ContainsFunc(queued, func(q command.Request) bool { return q.Command.Replicates() })
+		return slices.ContainsFunc(queued, func(q command.Request) bool { return r.EffectiveCommand(q.Command, q.Args).Replicates() })
 	}
 	return cmd.Replicates()
 }
@@ -95,7 +95,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 	s := c.server
 	for !c.closing {
 		p := s.paused.Load()
-		if p == nil || !p.blocks(cmd, c.tx.queued) {
+		if p == nil || !p.blocks(&c.runner, cmd, c.tx.queued) {
 			return
 		}
 		if time.Now().Before(p.until) { // Send the replies to earlier requests before waiting.

@@ -24,8 +24,9 @@ const (
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
 	verbArchive = "archive" // a request about stored backups; see backup_archive.go
 	// a light host's PUBSUB query (a listingQuery), answered with a listing; both are JSON
-	verbListing = "listing"
-	verbInfo    = "info" // a light host's request for a clusterInfo, which is answered as JSON
+	verbListing  = "listing"
+	verbInfo     = "info"      // a light host's request for a clusterInfo, which is answered as JSON
+	verbSlowCall = "slow-call" // a request for the running function, answered with a library.Call as JSON
 	// verbScript is followed by a command.ScriptChange. The request's text is the script's source.
 	verbScript = "script "
 )
@@ -78,6 +79,9 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	case ofScript:
 		s.Server.scripts.Apply(command.ScriptChange(change), text)
 		reply("")
+	case verb == verbSlowCall:
+		call, _ := json.Marshal(s.Server.libraries.SlowCall.Load())
+		reply(string(call))
 	case verb == verbListing:
 		reply(s.Server.answerListing(text))
 	case verb == verbInfo:

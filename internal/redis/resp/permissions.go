@@ -22,10 +22,17 @@ func (c *clientAccess) checkACL(cmd *command.Command, args [][]byte) error {
 	if !u.Restricted {
 		return nil
 	}
-	d := u.Check(cmd, args)
-	executes := cmd.Has(command.Executes) && c.client.tx.open
-	for i := 0; executes && d == nil && i < len(c.client.tx.queued); i++ {
-		d = u.Check(c.client.tx.queued[i].Command, c.client.tx.queued[i].Args)
+	database, tx := c.client.session.DatabaseNumber(), &c.client.tx
+	d := u.Check(tx.databaseOfNext(database), cmd, args)
+	executes := cmd.Has(command.Executes) && tx.open
+	if executes {
+		tx.each(func(q command.Request) bool {
+			if d == nil {
+				d = u.Check(database, q.Command, q.Args)
+			}
+			database = q.Command.DatabaseAfter(database, q.Args)
+			return d == nil
+		})
 	}
 	if d == nil {
 		return nil
@@ -66,7 +73,7 @@ func (c *clientAccess) logDenial(d *acl.Denial, context string) {
 
 func (c *clientAccess) mayMonitor() bool {
 	request := [][]byte{[]byte("MONITOR")}
-	return c.currentUser().Check(c.client.server.table.Lookup(request[0]), request) == nil
+	return c.currentUser().Check(0, c.client.server.table.Lookup(request[0]), request) == nil
 }
 
 // scriptGuard implements command.Guard. It applies a client's ACL rules and command renames to the
@@ -78,11 +85,11 @@ func (g scriptGuard) Resolve(args [][]byte) *command.Command {
 }
 
 func (g scriptGuard) Allows(cmd *command.Command, args [][]byte) bool {
-	return g.c.access.currentUser().Check(cmd, args) == nil
+	return g.c.access.currentUser().Check(g.c.session.DatabaseNumber(), cmd, args) == nil
 }
 
 func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
-	d := g.c.access.currentUser().Check(cmd, args)
+	d := g.c.access.currentUser().Check(g.c.session.DatabaseNumber(), cmd, args)
 	if d == nil {
 		return nil
 	}
@@ -110,6 +117,7 @@ func (f forwardClient) Denied(d *acl.Denial) { f.c.access.logDenial(d, "lua") }
 // noteBlocked records the command in which the client is about to block, so that sweepClients can
 // check it against changed rules.
 func (c *clientAccess) noteBlocked(args [][]byte) {
+	c.blockedIn.Store(int32(c.client.session.DatabaseNumber()))
 	c.blockedBy.Store(&command.Request{Command: c.client.server.table.Lookup(args[0]), Args: forward.CloneArgs(args)})
 }
 
@@ -126,7 +134,7 @@ func (s *Server) sweepClients() {
 		if unblock == nil || q == nil {
 			continue
 		}
-		if d := c.access.currentUser().Check(q.Command, q.Args); d != nil {
+		if d := c.access.currentUser().Check(int(c.access.blockedIn.Load()), q.Command, q.Args); d != nil {
 			(*unblock)(d.Reply())
 		}
 	}

@@ -195,7 +195,7 @@ func (c *client) restoreTransaction(state *handover.Client) {
 		}
 		cmd = cmd.RowFor(args)
 		c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: args})
-		c.tx.addWork(cmd, args)
+		c.tx.noteQueued(cmd, args)
 		c.tx.bytes += requestBytes + wire.Size(args) + sliceHeader*len(args)
 	}
 }

@@ -251,7 +251,7 @@ func TestScriptsWithin(t *testing.T) {
 	c.Expect("nil", "GET", "k")
 	s.client(0, "2").Expect("there", "GET", "k")
 	c.Expect("[#0 #0]", "SCRIPT", "EXISTS", "x", "y")
-	if got := c.Do("EVAL", `return redis.call("FCALL", "f", 0)`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'FCALL' (lateral: functions") {
+	if got := c.Do("EVAL", `return redis.call("JSON.GET", "k")`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'JSON.GET' (lateral: modules") {
 		t.Error(got)
 	}
 	if got := c.Do("EVAL", `return redis.call("get", KEYS[1])`, "1"); !strings.HasPrefix(got, "-ERR Number of keys") {

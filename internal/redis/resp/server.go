@@ -20,6 +20,7 @@ import (
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/redis/resp/eventloop"
 	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/transfer/archive"
@@ -28,12 +29,13 @@ import (
 // A Server serves RESP clients while Run is running. docs/contributing/concurrency.md gives the
 // order of its locks.
 type Server struct {
-	config  Config
-	log     *slog.Logger
-	space   *keyspace.Keyspace
-	table   *command.Table
-	scripts command.Scripts
-	router  *forward.Router
+	config    Config
+	log       *slog.Logger
+	space     *keyspace.Keyspace
+	table     *command.Table
+	scripts   command.Scripts
+	router    *forward.Router
+	libraries *library.Registry
 	// where to forward commands for the primary; nil without Config.Replicator
 	primary forward.Target
 	// Connections accepted before backlogUntil may have waited in the listen backlog during a slow
@@ -154,6 +156,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.libraries = library.NewRegistry(c.Shared, s.checkLibraryHosts)
 	s.router = forward.NewRouter(s.space, s.serveExact)
 	if c.Replicator != nil {
 		s.primary, s.longReply = redis.NewTarget(c.Replicator), make(chan struct{}, 1)

@@ -31,6 +31,7 @@ type settings struct {
 	// applied.
 	own     map[string]string
 	unwatch func()
+	tuned   sync.Map // the text that CONFIG SET has given to a *setting.RedisOnly
 }
 
 // localValues returns the settings from this host's flags, with defaults for the rest.
@@ -139,7 +140,7 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	changeable := a.row != nil && a.row.Scope != setting.Start
 	number, ofDatabase := eviction.DatabaseOf(name)
 	switch {
-	case !changeable && !reported:
+	case a.row == nil && !reported:
 		return a, wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, s.equivalentOf(name)))
 	case !changeable, a.row == setting.MaxMemory && s.config.Limit == nil:
 		err = fmt.Errorf("%w%s", errUnchangeable, s.equivalentOf(name))
@@ -183,7 +184,7 @@ func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 	return entries, ofHost, nil
 }
 
-// setOptions implements CONFIG SET. It first saves the keys that the new values may evict.
+// setOptions changes Lateral's own options. It first saves the keys that the new values may evict.
 func (c *client) setOptions(pairs [][]byte) error {
 	if len(pairs)%2 != 0 {
 		return command.ErrSyntax

@@ -69,22 +69,37 @@ func (c *clientAccess) applyEdit(l *shared.Lock, change settingsEdit) error {
 	return err
 }
 
-// editsSettings reports whether EXEC would run a command that calls editUsers.
+// editsSettings reports whether EXEC would run a command that calls editUsers, or that changes
+// the function libraries.
 func (tx *transaction) editsSettings() bool {
+	if tx.changesLibraries {
+		return tx.runnable()
+	}
 	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool {
 		return q.Command.Has(command.Configures) && isOneOf(q.Args[1], "set setuser deluser")
 	})
 }
 
 // execLocked runs the EXEC of a transaction that changes settings, while holding the settings lock.
-// If the lock is unavailable, the transaction still runs, but those changes fail.
+// If the lock is unavailable, the transaction still runs, but those changes fail. A transaction
+// that changes function libraries is refused instead, because its calls may depend on the change.
 func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if c.sender != nil {
 		c.sender.Flush()
 	}
 	c.access.execSaveErr = c.saveBeforeSet(c.tx.queuedSettings())
 	defer func() { c.access.execSaveErr = nil }()
+	// Wait for a primary, and for the end of a pause, before taking the lock.
+	admitted := !c.tx.changesLibraries || c.admitFor(cmd, args, localOrPrimary)
+	if !admitted {
+		return
+	}
 	lock := c.lockSettings()
+	if lock == nil && c.tx.changesLibraries {
+		c.endTransaction()
+		c.fail(command.Aborted(keyspace.ErrLoading))
+		return
+	}
 	if lock != nil {
 		defer func() { go c.server.unlockSettings(lock) }()
 	}
@@ -93,6 +108,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 		c.access.execLock = lock
 		c.route(cmd, args, nil)
 		c.access.execLock = nil
+		libraryHost{c}.storeDraft(lock)
 	}
 }
 

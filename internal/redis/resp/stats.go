@@ -213,7 +213,7 @@ func (s *Server) resetStats() {
 	st := s.Status()
 	from := &baseline{RespStatus: *st, requests: total(st.Commands), denials: map[string]int64{}}
 	from.removalCounts, _ = s.removals()
-	for _, kind := range []string{"auth", "command", "key", "channel"} {
+	for _, kind := range []string{"auth", "command", "key", "channel", "database"} {
 		from.denials[kind] = s.users.denials.Count(kind)
 	}
 	files := (&infoReport{server: s}).persistence()

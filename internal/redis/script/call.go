@@ -57,8 +57,9 @@ type frame struct {
 // its block runs, and the upvalue is then called open. When the block ends, the value moves into
 // the upvalue's closed field.
 type upvalue struct {
-	slot   int // the variable's stack slot, or -1 once it has moved to closed
-	closed value
+	slot      int // the variable's stack slot, or -1 once it has moved to closed
+	closed    value
+	ofLibrary bool // the variable belongs to a libraryInstance
 }
 
 // upvalueRef returns a pointer to an upvalue of the running function. The pointer is valid only

@@ -164,6 +164,9 @@ func (c *compiler) assignment(target ast.Expr, source expression) statement {
 	return func(l *state) flow {
 		v := source(l)
 		*l.upvalueRef(where.index) = v
+		if l.closure.upvalues[where.index].ofLibrary {
+			l.instance.assigned = true
+		}
 		return proceeds
 	}
 }

@@ -16,6 +16,7 @@
 //   - call.go: function calls, the stack and upvalues
 //   - redis.go: redis.call, and the conversion between replies and Lua values
 //   - meter.go: how a run is stopped when it exceeds a limit
+//   - library.go: the libraries of FUNCTION LOAD, and how their functions are called
 //
 // # The interpreter
 //

@@ -24,11 +24,11 @@ func (s *site) label(operand int) label {
 
 // prefix returns the position that starts an error message, such as "user_script:3: ". It returns
 // "" for a nil site.
-func (s *site) prefix() string {
+func (s *site) prefix(l *state) string {
 	if s == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s:%d: ", chunkName, s.line)
+	return fmt.Sprintf("%s:%d: ", l.run.s.chunkName(), s.line)
 }
 
 // A luaError is a Lua error in flight. It is raised with panic, and recovered by protect.
@@ -55,7 +55,7 @@ func (l *state) throw(v value) { panic(l.newError(nil, v)) }
 func (l *state) fail(format string, args ...any) { l.failAt(l.caller(1), format, args...) }
 
 func (l *state) failAt(at *site, format string, args ...any) {
-	panic(l.newError(at, str(at.prefix()+fmt.Sprintf(format, args...))))
+	panic(l.newError(at, str(at.prefix(l)+fmt.Sprintf(format, args...))))
 }
 
 func (l *state) failOperand(at *site, operand int, action string, v value) {
@@ -89,7 +89,7 @@ func (l *state) protect(callee value, from int) (failed *luaError) {
 			failed = r
 		// A Go panic in a library function or a command must not crash the process.
 		default:
-			failed = l.newError(nil, str(l.caller(1).prefix()+fmt.Sprint(r)))
+			failed = l.newError(nil, str(l.caller(1).prefix(l)+fmt.Sprint(r)))
 		}
 		l.closeUpvalues(from)
 		l.activation, l.frames, l.nesting, l.top = outer, l.frames[:frames], nesting, from
@@ -103,7 +103,7 @@ func raiseValue(l *state) int {
 	v, level := l.arg(1), optInt(l, 2, 1)
 	if text, ok := textOf(v); ok && level > 0 {
 		l.account(len(text))
-		v = str(l.caller(level).prefix() + text)
+		v = str(l.caller(level).prefix(l) + text)
 	}
 	l.throw(v)
 	return 0

@@ -94,10 +94,14 @@ func writeUnknownGlobal(l *state) int {
 
 // setArguments sets KEYS or ARGV before a run.
 func (l *state) setArguments(name string, all [][]byte) {
-	t := l.newTable(len(all), 0)
-	for _, b := range all {
+	l.globals.setField(name, l.listOf(all))
+	l.globals.changed = false
+}
+
+func (l *state) listOf(texts [][]byte) value {
+	t := l.newTable(len(texts), 0)
+	for _, b := range texts {
 		t.array.add(l.newString(b))
 	}
-	l.globals.setField(name, t.value())
-	l.globals.changed = false
+	return t.value()
 }

@@ -65,20 +65,28 @@ var redisFuncs = map[string]nativeFunc{
 	"debug":              func(l *state) int { return 0 },
 }
 
+// LogNotice is the lowest level of redis.log that Redis logs by default.
+const LogNotice = 2
+
 // maxLogged is the length at which redis.log truncates its message. Without it, a script could log
 // the same long string many times in one call.
 const maxLogged = 4 << 10
 
 func (r *Run) log(l *state) int {
-	level := checkInt(l, 1)
+	r.host.Log(logArguments(l))
+	return 0
+}
+
+// logArguments returns the level and the message of a call of redis.log.
+func logArguments(l *state) (level int, text string) {
+	level = checkInt(l, 1)
 	var words []string
 	for i, room := 2, maxLogged; i <= l.argCount() && room > 0; i++ {
 		word := describe(l.arg(i))
 		words = append(words, word[:min(len(word), room)])
 		room -= len(word) + 1
 	}
-	r.host.Log(level, strings.Join(words, " "))
-	return 0
+	return level, strings.Join(words, " ")
 }
 
 func (r *Run) checkCommand(l *state) int {

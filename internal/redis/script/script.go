@@ -19,19 +19,32 @@ const (
 	MaxString = 64 << 20 // bytes of a string that a script builds
 )
 
-// chunkName is the name that Redis gives a script in error messages.
-const chunkName = "user_script"
+// The names that Redis gives the code of a script and of a library in error messages.
+const (
+	chunkName        = "user_script"
+	libraryChunkName = "user_function"
+)
 
 // slotSize is the size in bytes of one slot in a table's array part.
 const slotSize = 32
 
-// A Script is a compiled script.
+// A Script is a compiled script, or one function of a Library.
 type Script struct {
-	Sum   string // the SHA-1 of the source, as used by EVALSHA
+	Sum   string // the SHA-1 of the source, as used by EVALSHA, or the name of the function
 	Bytes int    // the estimated memory of the compiled script
 	Flags
 	proto         *prototype
 	returnedSeeds seedStack
+
+	library *Library // nil unless this is a function
+	index   int      // the function's position in the order of registration
+}
+
+func (s *Script) chunkName() string {
+	if s.library != nil {
+		return libraryChunkName
+	}
+	return chunkName
 }
 
 // Sum returns the SHA-1 of a script's source in hexadecimal, which identifies the script in
@@ -69,6 +82,8 @@ type Run struct {
 	out    *wire.Writer // the writer that was passed to Do
 	resp3  bool         // the script has selected RESP3 with redis.setresp
 	random generator
+	// the arguments of a function; a script has them in KEYS and ARGV instead
+	keys, argv value
 
 	// refusal is the error of the limit that the script exceeded. It is kept even if the script
 	// caught the error.
@@ -79,9 +94,17 @@ type Run struct {
 // Prepare sets up r for one run of a script. A Run may be reused after Do has returned, provided
 // that Cancel can no longer be called for the earlier run.
 func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
-	l := states.Get().(*state)
+	pool := &states
+	if s.library != nil {
+		pool = &s.library.states
+	}
+	l := pool.Get().(*state)
 	*r = Run{s: s, host: host, state: l}
 	l.run = r
+	if s.library != nil {
+		r.keys, r.argv = l.listOf(keys), l.listOf(argv)
+		return r
+	}
 	l.setArguments("KEYS", keys)
 	l.setArguments("ARGV", argv)
 	return r
@@ -95,7 +118,12 @@ func (r *Run) Cancel(why error) { r.cancelled.Store(&why) }
 func (r *Run) Do(w *wire.Writer, timeLimit time.Duration) {
 	l := r.state
 	l.meter.start(timeLimit)
-	thrown := l.protect(l.newClosure(r.s.proto), 0)
+	var thrown *luaError
+	if r.s.library != nil {
+		thrown = r.callFunction()
+	} else {
+		thrown = l.protect(l.newClosure(r.s.proto), 0)
+	}
 	// Writing the result can exceed a limit too. In that case, drop the partial reply.
 	if thrown == nil {
 		from := len(w.B)
@@ -130,16 +158,21 @@ func (r *Run) Refusal() error { return r.refusal }
 
 // errorReply returns the error reply for a script that ended with an uncaught Lua error.
 func (r *Run) errorReply(thrown *luaError) string {
+	text := thrown.text() + " script: " + r.s.Sum
+	if thrown.line > 0 {
+		text += fmt.Sprintf(", on @%s:%d.", r.s.chunkName(), thrown.line)
+	}
+	return text
+}
+
+// text returns the error's message, starting with a Redis error code.
+func (thrown *luaError) text() string {
 	text := "ERR " + describe(thrown.value)
 	if t := thrown.value.table(); t != nil { // raised by redis.call, or by error{err=…}
 		text, _ = textOf(t.field("err"))
 	}
 	if text == "" {
 		text = "ERR unknown error"
-	}
-	text += " script: " + r.s.Sum
-	if thrown.line > 0 {
-		text += fmt.Sprintf(", on @%s:%d.", chunkName, thrown.line)
 	}
 	return text
 }

@@ -15,6 +15,8 @@ type state struct {
 	run *Run
 	environment
 	meter meter
+	// instance is set once the top level of a Library has run in this state.
+	instance *libraryInstance
 
 	// The running function's locals start at stack[base]. Intermediate values follow the locals, up
 	// to top.
@@ -48,10 +50,24 @@ var states = sync.Pool{New: func() any { return newState() }}
 
 func newState() *state { return &state{environment: newEnvironment()} }
 
-// release returns the state to the pool after a run. It drops the state instead if the run used
-// much time or memory, grew the stack too far, or modified the globals or libraries.
+// release returns the state to its pool after a run, unless the run has modified the globals or
+// libraries.
 func (l *state) release() {
-	if l.meter.heavy || len(l.stack) > keptStack || cap(l.frames) > keptStack || l.environment.changed() {
+	if l.environment.changed() {
+		return
+	}
+	pool := &states
+	if library := l.run.s.library; library != nil {
+		pool = &library.states
+	}
+	if l.instance != nil && l.instance.changed() {
+		l.instance = nil
+	}
+	// After a run that used much time or memory, keep only what would be expensive to build again.
+	if l.meter.heavy || len(l.stack) > keptStack || cap(l.frames) > keptStack {
+		if l.instance != nil {
+			pool.Put(&state{environment: l.environment, instance: l.instance})
+		}
 		return
 	}
 	for _, t := range l.tables.reclaim() {
@@ -66,7 +82,7 @@ func (l *state) release() {
 	}
 	l.stack, l.top = emptied(l.stack, 2*keptStack), 0
 	l.run, l.meter = nil, meter{}
-	states.Put(l)
+	pool.Put(l)
 }
 
 // emptied clears s and returns it with length 0 for reuse. It returns nil if the capacity of s
@@ -80,7 +96,7 @@ func emptied[T any](s []T, limit int) []T {
 }
 
 // A recycler lets a run reuse the objects of earlier runs. That is safe because no Lua value
-// outlives its run.
+// outlives its run, except in a libraryInstance, whose objects are not recycled.
 type recycler[T any] struct {
 	objects []*T
 	used    int

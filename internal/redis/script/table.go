@@ -134,6 +134,7 @@ func (t *table) setItem(i int, v value) {
 		t.setEntry(number(i), v)
 	case i <= t.array.len():
 		*t.array.at(i - 1) = v
+		t.changed = true
 	default:
 		for t.array.len() < i-1 {
 			t.array.add(value{})

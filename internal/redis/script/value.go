@@ -16,8 +16,8 @@ type value struct {
 // they fit in the padding.
 type object struct {
 	kind kind
-	// changed is set by every write to a table, except to an existing slot of its array part. It
-	// reveals whether a script has modified the globals or libraries; see environment.
+	// changed is set by every write to a table. It reveals whether a run has modified a table that
+	// outlives it; see environment and libraryInstance.
 	changed bool
 	// cursor is the position that table.next last returned: the negated key for the array part, or
 	// the position in entries plus 1 for the hash part.

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"lateral/internal/base/borrow"
+	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/redis/wire"
 )
 
@@ -26,12 +28,14 @@ type Client struct {
 func NewClient(k *keyspace.Keyspace) *Client {
 	c := &Client{}
 	c.Runner = command.Runner{
-		Session:    k.NewSession(context.Background(), 1, c),
-		Table:      command.NewTable(nil),
-		Host:       c,
-		Scripts:    &command.Scripts{},
-		ScriptTime: time.Minute,
-		Logger:     slog.New(slog.DiscardHandler),
+		Session:     k.NewSession(context.Background(), 1, c),
+		Table:       command.NewTable(nil),
+		Host:        c,
+		Scripts:     &command.Scripts{},
+		Libraries:   library.NewRegistry(shared.New(shared.Config{}), func() error { return nil }),
+		LibraryHost: c,
+		ScriptTime:  time.Minute,
+		Logger:      slog.New(slog.DiscardHandler),
 	}
 	return c
 }
@@ -86,4 +90,11 @@ func (c *Client) Publish(args [][]byte, _ bool) (int, error) {
 func (c *Client) Watch(w *wire.Writer, keys [][]byte) error {
 	w.OK()
 	return c.Watched.Add(c.Session, keys)
+}
+
+func (c *Client) AwaitLibraries() error     { return nil }
+func (c *Client) RemoteCall() *library.Call { return nil }
+
+func (c *Client) ChangeLibraries(edit library.Edit) error {
+	return c.Libraries.Change(context.Background(), edit)
 }

@@ -55,6 +55,7 @@ type Options struct {
 	// PrefixDatabase is the database in which to write keys whose prefix is mapped to a region.
 	// Clients see such keys in every database, but the file needs them only once.
 	PrefixDatabase int
+	OnlyLibraries  bool // leaves out all keys
 }
 
 // A Summary describes a backup file.
@@ -68,6 +69,8 @@ type Summary struct {
 type Snapshot struct {
 	// Aux holds additional RDB auxiliary fields, by name. It may be set before Write.
 	Aux map[string]string
+	// Libraries holds the sources of the function libraries. It may be set before Plan.
+	Libraries []string
 
 	space   *keyspace.Keyspace
 	parts   []*regionSnapshot
@@ -181,6 +184,9 @@ type noteCounts struct {
 
 // each calls f for every key that belongs in the file.
 func (s *Snapshot) each(ctx context.Context, o *Options, t *noteCounts, f func(*rdb.Entry) error) (err error) {
+	if o.OnlyLibraries {
+		return nil
+	}
 	for _, p := range s.parts {
 		failure := p.snapshot.Each(p.clock.Now, func(e *cache.Element) bool {
 			err = ctx.Err()
@@ -267,6 +273,9 @@ func (t *noteCounts) count(e *cache.Element, v *rdb.Value) {
 // requested version cannot hold hash field TTLs and Options.DropFieldLifetimes is not set.
 func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	plan := Summary{Version: rdb.Redis6, Notes: slices.Clone(s.caveats)}
+	if len(s.Libraries) > 0 {
+		plan.Version = rdb.Redis7
+	}
 	var t noteCounts
 	err := s.each(ctx, &o, &t, func(e *rdb.Entry) error {
 		needed := e.LowestVersion()
@@ -290,6 +299,7 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	note(t.java, true, "Java values are written as the strings that GET returns")
 	note(t.timed, o.DropFieldLifetimes, "hashes are written without the TTLs of their fields")
 	note(t.streams, plan.Version < rdb.Redis7, "streams are written without the counters that XINFO shows")
+	note(len(s.Libraries), !plan.Version.HoldsLibraries(), "function libraries are left out, because Redis 6 has none")
 	return plan, err
 }
 
@@ -299,6 +309,9 @@ func (s *Snapshot) Write(ctx context.Context, to io.Writer, o Options, plan Summ
 	w := rdb.NewWriter(to, plan.Version, s.taken)
 	for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
 		w.Aux(name, s.Aux[name])
+	}
+	if plan.Version.HoldsLibraries() {
+		w.WriteLibraries(s.Libraries)
 	}
 	if err := s.each(ctx, &o, new(noteCounts), w.Write); err != nil {
 		return err

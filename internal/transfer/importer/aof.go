@@ -155,6 +155,7 @@ func (r *aofReplay) snapshot(ctx context.Context, f *os.File) (int64, error) {
 	for _, text := range in.Notes() {
 		r.note("%s", text)
 	}
+	out.WriteLibraries(in.Libraries())
 	if err := out.Close(); err != nil {
 		return 0, err
 	}
@@ -221,8 +222,7 @@ func nextCommand(in *respclient.Reader) ([]string, error) {
 func (r *aofReplay) command(ctx context.Context, words []string) error {
 	name := words[0]
 	if name == "FUNCTION" {
-		r.note("skipped FUNCTION: the service has no functions")
-		return nil
+		return r.applyFunction(words)
 	}
 	// The importer's connection has all permissions, so allow only commands in the data command
 	// table.

@@ -75,12 +75,9 @@ var specials = map[string]func(*streamApplier, *streamWrite) error{
 	"FLUSHALL": (*streamApplier).flushAll,
 	"FLUSHDB":  (*streamApplier).flushDatabase,
 	"SWAPDB": func(*streamApplier, *streamWrite) error {
-		return errorWithRemedy(startOverRemedy, "the source has run SWAPDB, which the service cannot")
+		return errorWithRemedy(startOverRemedy, "the source has run SWAPDB, which a live import cannot follow")
 	},
-	"FUNCTION": func(f *streamApplier, _ *streamWrite) error {
-		f.note("skipped FUNCTION: the service has no functions")
-		return nil
-	},
+	"FUNCTION": func(f *streamApplier, w *streamWrite) error { return f.applyFunction(w.words) },
 }
 
 func (u *streamUnit) special() bool {

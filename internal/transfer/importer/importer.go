@@ -110,7 +110,8 @@ type importJob struct {
 	origins   partOrigins // nil except in Follow
 	versions  versions
 	source    sourceState
-	settings  *profile.Plan // the settings changes still to be applied, or nil
+	libraries map[string]bool // the names of the source's function libraries
+	settings  *profile.Plan   // the settings changes still to be applied, or nil
 	// caughtUp is true once the CaughtUp phase has been reported. Applications may be writing to
 	// the target from then on.
 	caughtUp bool

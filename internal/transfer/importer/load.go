@@ -84,6 +84,7 @@ func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb
 			for _, text := range r.Notes() {
 				j.note("%s", text)
 			}
+			j.noteLibraries(r.Libraries()...)
 			return r.CheckEnd()
 		}
 		if err == nil {

@@ -64,6 +64,9 @@ func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) erro
 		}
 	}
 	w := rdb.NewWriter(to, rdb.Redis74, time.Now().UnixMilli())
+	if err := j.dumpLibraries(ctx, c, w); err != nil {
+		return err
+	}
 	for _, database := range slices.Compact(databases) {
 		err := scanDatabase(ctx, c, database, func(e *rdb.Entry) error {
 			done++

@@ -79,6 +79,8 @@ func (b *valueBuilder) read(encoding byte) {
 		in.unsupported("the module type %s", moduleName(in.length()))
 	case typeArray:
 		in.unsupported("the array type of Redis 8.8")
+	case typeHashTemplate, typeHashTemplate + 1, typeHashTemplate + 2, typeHashTemplate + 3:
+		in.unsupported("the hash template type %d of Redis 8.10", encoding)
 	default:
 		in.unsupported("type %d of RDB version %d", encoding, in.version)
 	}

@@ -99,6 +99,7 @@ const (
 	typeStreamProducers    = 26
 	typeStreamReleased     = 27
 	typeArray              = 28
+	typeHashTemplate       = 29 // the first of four encodings
 
 	typeValkeyHashTimes = 22
 )

@@ -117,9 +117,9 @@ func TestFilesOfRealServers(t *testing.T) {
 				"0 shorts 0": "-2 1", "0 longs 0": "1 9223372036854775807", "0 set 0": "a b", "0 sorted 0": "high=3 low=-Inf mid=1.5",
 				"0 hash 0": "a=1@0 b=two@0", "0 stream 0": fmt.Sprintf(stream, "{7 0} 4"), "3 other 0": "db",
 			}
-			notes := []string{`skipped the function library "lib"`}
+			libraries := 1
 			if r.Version() == Redis6 {
-				want["0 stream 0"], notes = fmt.Sprintf(stream, "{0 0} 3"), nil
+				want["0 stream 0"], libraries = fmt.Sprintf(stream, "{0 0} 3"), 0
 			}
 			if r.Version().HoldsFieldTTLs() {
 				want["0 hash 0"] = "a=1@0 b=two@4000000000123"
@@ -130,8 +130,8 @@ func TestFilesOfRealServers(t *testing.T) {
 					t.Errorf("%s: %.300s", key, got)
 				}
 			}
-			if len(entries) != len(want) || !slices.Equal(r.Notes(), notes) {
-				t.Errorf("%d keys, notes %q", len(entries), r.Notes())
+			if len(entries) != len(want) || len(r.Notes()) > 0 || len(r.Libraries()) != libraries {
+				t.Errorf("%d keys, notes %q, libraries %q", len(entries), r.Notes(), r.Libraries())
 			}
 		})
 	}

@@ -21,6 +21,9 @@ type Reader struct {
 
 	in       decoder
 	database int
+
+	libraries    []string
+	libraryBytes int
 }
 
 // NewReader returns a Reader for the RDB file that starts at the current position of from.
@@ -150,7 +153,7 @@ func (r *Reader) opcode(op byte) {
 	case opFrequency:
 		in.byte()
 	case opFunction:
-		in.note(fmt.Sprintf("skipped the function library %.64q", libraryName(in.text())))
+		r.readLibrary()
 	case opFunctionOld:
 		in.unsupported("a function of a release candidate of Redis 7.0")
 	case opModuleData:
@@ -210,15 +213,6 @@ func StreamDatabase(snapshot io.ReaderAt) (database int) {
 		return nil
 	})
 	return max(database, 0)
-}
-
-// libraryName extracts the name of a function library from its first line, such as "#!lua
-// name=sessions".
-func libraryName(code string) string {
-	line, _, _ := strings.Cut(code, "\n")
-	_, name, _ := strings.Cut(line, "name=")
-	name, _, _ = strings.Cut(name, " ")
-	return name
 }
 
 // skipModuleData skips the data that a module stores outside keys, such as the definition of a

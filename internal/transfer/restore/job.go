@@ -19,6 +19,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/library"
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -35,6 +36,8 @@ type Config struct {
 	Dir     string           // the directory for PreviousFile
 	Archive *archive.Archive // keeps PreviousFile as a restore point; may be nil
 	Logger  *slog.Logger
+	// Libraries receives the function libraries of the file. If it is nil, they are skipped.
+	Libraries *library.Registry
 }
 
 // PreviousFile is the name of the backup that an import makes before its first change.
@@ -88,11 +91,12 @@ type Status struct {
 
 // A Job is one import.
 type Job struct {
-	config  Config
-	options Options
-	chosen  []*keyspace.Region // the regions that store the databases listed in Scope.Databases
-	plan    bulk.Plan
-	hold    *bulk.Hold
+	config    Config
+	options   Options
+	chosen    []*keyspace.Region // the regions that store the databases listed in Scope.Databases
+	plan      bulk.Plan
+	hold      *bulk.Hold
+	libraries libraryPlan
 
 	mu     sync.Mutex // guards status
 	status Status
@@ -178,6 +182,9 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 // checks the capacity first, so that clients are not blocked for a file that clearly does not fit.
 func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	if err := j.measure(ctx, file); err != nil {
+		return err
+	}
+	if err := j.planLibraries(); err != nil {
 		return err
 	}
 	holds := j.config.Node.Holds()
@@ -274,6 +281,9 @@ func (j *Job) intactRegions() []string {
 // needsSave reports whether the current keys must be saved before loading. A restore saves even
 // empty regions, so that it can be undone.
 func (j *Job) needsSave() bool {
+	if len(j.libraries.replaced) > 0 {
+		return true
+	}
 	return slices.ContainsFunc(j.intactRegions(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
 }
 
@@ -287,6 +297,7 @@ func (j *Job) save(ctx context.Context) error {
 		return err
 	}
 	defer snapshot.Close()
+	snapshot.Libraries = j.libraries.replaced
 	backup.RemovePartial(j.config.Dir)
 	return backup.WriteFile(j.savedFile(), func(w io.Writer) error {
 		return snapshot.Write(ctx, w, backup.Options{}, backup.Summary{Version: fileVersion})
@@ -351,6 +362,7 @@ func (j *Job) noteEvictions() {
 
 func (j *Job) undo(ctx context.Context) error {
 	j.enter(Undoing)
+	j.libraries.edit = j.libraries.undo
 	j.options.Renumber = nil // the saved file has the cluster's own numbers
 	file := EmptyFile()
 	if j.needsSave() {

@@ -62,6 +62,7 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 	for failure == nil {
 		last, err := in.NextInParts(whole, take)
 		if err == io.EOF {
+			j.libraries.sources = in.Libraries()
 			return context.Cause(ctx)
 		}
 		if err != nil {
@@ -287,6 +288,9 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	j.update(func(s *Status) { s.Versions = versions })
 	j.hold.Renew(ctx)
 	if err := w.check(); err != nil {
+		return err
+	}
+	if err := j.storeLibraries(ctx); err != nil {
 		return err
 	}
 	return node.Unmark(ctx, regions)

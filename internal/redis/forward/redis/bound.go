@@ -129,7 +129,8 @@ func (b *BoundRequest) prepare(export *keyspace.Export) (u forward.Unit, protoco
 		if q.Command.ForForwarding != nil {
 			args = q.Command.ForForwarding(b.Runner, args)
 		}
-		if q.Command.Has(command.Connection) {
+		// A change of the libraries runs on both hosts; see command.LibraryDraft.
+		if q.Command.Has(command.Connection) && !q.Command.ChangesLibraries(args) {
 			args, version = placeholder, protocolAfter(q, version)
 		}
 		u.Commands, versions = append(u.Commands, args), append(versions, version)

@@ -284,7 +284,7 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 		if cmd == nil {
 			cmd = s.lookup(args)
 		}
-		if cmd == nil || cmd.Has(command.Connection) {
+		if cmd == nil || (cmd.Has(command.Connection) && !(u.Multi && cmd.ChangesLibraries(args))) {
 			return forward.ErrBadUnit
 		}
 		requests = append(requests, command.Request{Command: cmd, Args: args})
@@ -471,6 +471,7 @@ func (s *primaryScope) watchedChanged(keys []forward.WatchedKey) (changed bool, 
 }
 
 func (s *primaryScope) runTransaction(requests []command.Request) {
+	defer s.Runner.TakeDraft()
 	err := s.Runner.Exec(&s.Out, requests, func() error {
 		s.bound.restart()
 		return s.Runner.RunQueued(&s.Out, requests, s.beginCommand)

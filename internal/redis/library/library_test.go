@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package library
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/script"
+	"lateral/internal/redis/wire"
+)
+
+var noLog = slog.New(slog.DiscardHandler)
+
+func mustLoad(t *testing.T, name, code string) *Library {
+	t.Helper()
+	lib, err := Load("#!lua name="+name+"\n"+code, nil, noLog)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lib
+}
+
+func returning(function string, n int) string {
+	return fmt.Sprintf("redis.register_function('%s', function() return %d end)", function, n)
+}
+
+type hostWithoutKeys struct{ script.Host }
+
+func (hostWithoutKeys) Poll(time.Duration) int { return 0 }
+
+func call(t *testing.T, f *Function) string {
+	t.Helper()
+	sc, err := f.Script()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var w wire.Writer
+	new(script.Run).Prepare(sc, hostWithoutKeys{}, nil, [][]byte{[]byte("x")}).Do(&w, 0)
+	return strings.TrimSpace(string(w.B))
+}
+
+// A call's result must not depend on which host or pooled state has run earlier calls.
+func TestEachCallStartsFromTheLoadedVariables(t *testing.T) {
+	const variables = "local n, list, nested = 0, {0, 2}, {{}} local function bump() n = n + 1 end local api = {bump = bump} "
+	for _, body := range []string{
+		"n = n + 1 return n",
+		"api.bump() return n",
+		"list[1] = list[1] + 1 return list[1]",
+		"table.insert(nested[1], args) return #nested[1]",
+		"table.remove(list) return #list",
+		"local first = list[1] table.sort(list, function(a, b) return a > b end) return first + 1",
+		"local had = getmetatable(list) setmetatable(list, {}) return had and 0 or 1",
+		"local had = math.x math.x = 1 return had and 0 or 1",
+		"for i = 1, 200 do local t = {i, function() return i end} end return list[2] - 1",
+		"local s = string.rep('x', 1e6) n = n + 1 return n",
+	} {
+		f := mustLoad(t, "lib", variables+"redis.register_function('f', function(keys, args) "+body+" end)").Functions[0]
+		for i := range 4 {
+			if got := call(t, f); got != ":1" {
+				t.Errorf("call %d of %q = %s, want :1", i, body, got)
+			}
+		}
+	}
+}
+
+func TestLimits(t *testing.T) {
+	if _, err := Load("#!lua name=a\n"+strings.Repeat(" ", script.MaxText), nil, noLog); err == nil || !strings.Contains(err.Error(), "1024 KiB") {
+		t.Errorf("loading a long library: %v, want an error with the limit", err)
+	}
+	large := func(name string) *Library {
+		return mustLoad(t, name, returning(name, 1)+strings.Repeat(" ", MaxBytes/3))
+	}
+	two, err := new(Set).With(Append, large("a"), large("b"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := two.With(Append, large("c")); err != errFull {
+		t.Errorf("adding a third large library: %v, want %v", err, errFull)
+	}
+	if _, err := two.With(Replace, large("b")); err != nil {
+		t.Errorf("replacing a large library: %v", err)
+	}
+}
+
+// Two hosts that could not see each other's change must choose the same function, and the host
+// whose library has lost must not acknowledge it.
+func TestNewerLibraryWinsAConflict(t *testing.T) {
+	store := shared.New(shared.Config{})
+	r := NewRegistry(store, nil)
+	older, newer := mustLoad(t, "a", returning("f", 1)), mustLoad(t, "b", returning("F", 2))
+	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/b", Value: newer.encoded, Version: 9}}})
+	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/a", Value: older.encoded, Version: 8}}})
+	if got := call(t, r.Current().Function("f")); got != ":2" {
+		t.Errorf("f returns %s, want :2", got)
+	}
+	for lib, wantInForce := range map[*Library]bool{older: false, newer: true} {
+		after, _ := new(Set).With(Append, lib)
+		if err := r.checkInForce(new(Set), after); (err == nil) != wantInForce {
+			t.Errorf("checkInForce of %s = %v, want success: %t", lib.Name, err, wantInForce)
+		}
+	}
+}
+
+func FuzzHeader(f *testing.F) {
+	for _, seed := range []string{"#!lua name=a\n", "#!LUA NAME='a'\r\nx", "#!\n", "#!lua name=\"a\n", "\xef\xbb\xbf#!lua name=a\n"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, source string) {
+		if name, err := NameOf(source); err == nil && (!script.IsName(name) || len(name) > maxName) {
+			t.Errorf("NameOf accepts the name %q", name)
+		}
+	})
+}
+
+func FuzzEntry(f *testing.F) {
+	f.Add(encode("#!lua name=a\n", []script.Declaration{{Name: "f", HasDescription: true, Flags: []string{"no-writes"}}}))
+	f.Fuzz(func(t *testing.T, value string) {
+		if lib := decode("a", value); lib != nil && len(lib.Source)+3*len(lib.Functions) > len(value) {
+			t.Errorf("%d bytes decode to %d bytes of source and %d functions", len(value), len(lib.Source), len(lib.Functions))
+		}
+	})
+}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"slices"
+
+	"lateral/internal/base/textfmt"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/wire"
+)
+
+// checkUpgraded refuses a feature, named in the plural, while a host runs release ac8f50ed or older.
+func (s *Server) checkUpgraded(feature string) error {
+	if s.config.Replicator == nil {
+		return nil
+	}
+	if host := s.config.Replicator.MemberList.HostWithoutFunctions(); host != "" {
+		return wire.Error("ERR " + textfmt.Host(host) + " runs an earlier release, which has no " + feature + "; upgrade it first")
+	}
+	return nil
+}
+
+// checkDatabaseRules refuses users that an older host would disable, because it cannot parse their
+// rules.
+func (s *Server) checkDatabaseRules(users ...*acl.User) error {
+	if !slices.ContainsFunc(users, (*acl.User).LimitsDatabases) {
+		return nil
+	}
+	return s.checkUpgraded("ACL rules for databases")
+}

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// versionedLibrary returns a library whose functions reply with its version.
+func versionedLibrary(version int) string {
+	return fmt.Sprintf(`#!lua name=app
+redis.register_function{function_name='version', callback=function() return %d end, flags={'no-writes'}}
+redis.register_function('store', function(keys) redis.call('set', keys[1], %[1]d) return %[1]d end)`, version)
+}
+
+func expectLibraryVersion(c *cluster.Cluster, version int) {
+	c.T.Helper()
+	for _, host := range c.Running() {
+		conn, want := c.Client(host), fmt.Sprint("#", version)
+		conn.Expect(want, "FCALL_RO", "version", "0")
+		conn.Expect(want, "FCALL", "store", "1", "k")
+		if got := conn.Words("FUNCTION LIST WITHCODE"); !strings.Contains(got, versionedLibrary(version)) {
+			c.T.Errorf("FUNCTION LIST on host %d = %s, want version %d", host, got, version)
+		}
+	}
+}
+
+func expectReplyStart(conn *respconn.Conn, want string, args ...string) {
+	conn.T.Helper()
+	if got := conn.Do(args...); !strings.HasPrefix(got, want) {
+		conn.T.Errorf("%.200q = %s, want %s…", args, got, want)
+	}
+}
+
+func TestLibrariesSurviveFlushesAndFailures(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		replica := c.Client(2)
+		replica.Run("FUNCTION FLUSH")
+		replica.Expect("app", "FUNCTION", "LOAD", versionedLibrary(1))
+		replica.Run("FLUSHALL", "SCRIPT FLUSH")
+		c.PowerFail(1, 2)
+		c.Boot(1, 2)
+		expectLibraryVersion(c, 1)
+
+		// A host that has missed a load becomes the primary.
+		first := c.AwaitPrimary()
+		c.Kill(first)
+		c.Client(3-first).Expect("app", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(2))
+		c.Boot(first)
+		c.Stop(3 - first)
+		expectLibraryVersion(c, 2)
+		c.Boot(3-first, 3)
+		expectLibraryVersion(c, 2)
+
+		c.Stop(3)
+		c.Client(1).Run("FUNCTION DELETE app")
+		c.Boot(3)
+		c.Client(3).Expect("[]", "FUNCTION", "LIST")
+	})
+}
+
+func TestEveryHostRunsAnAcknowledgedLibrary(t *testing.T) {
+	withLights(t, 2, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 10*time.Millisecond)
+		for _, host := range c.Running() {
+			c.Client(host).Expect("app", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(host))
+			expectLibraryVersion(c, host)
+		}
+		for _, host := range []int{2, 3} {
+			isolated := c.Client(host)
+			c.Isolate(host)
+			c.Client(1).Expect("app", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(10+host))
+			isolated.Send("FCALL_RO", "version", "0")
+			time.Sleep(100 * time.Millisecond)
+			c.Heal()
+			if got, want := isolated.Receive(), fmt.Sprint("#", 10+host); got != want && !strings.HasPrefix(got, "-LOADING") {
+				t.Errorf("FCALL_RO on the partitioned host %d = %s, want %s", host, got, want)
+			}
+			c.AwaitReady(host)
+			expectLibraryVersion(c, 10+host)
+		}
+	})
+}
+
+func TestOnlyOneConcurrentLoadGetsAFunctionName(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		conns, loaded := []*respconn.Conn{c.Client(1), c.Client(2), c.Client(3)}, 0
+		for i, conn := range conns {
+			conn.Send("FUNCTION", "LOAD", strings.Replace(versionedLibrary(i), "app", fmt.Sprint("app", i), 1))
+		}
+		for _, conn := range conns {
+			if conn.Receive() != "-ERR Function version already exists" {
+				loaded++
+			}
+		}
+		if loaded != 1 {
+			t.Errorf("%d loads were not refused, want 1", loaded)
+		}
+	})
+}
+
+func TestLibraryChangesInTransactions(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		for _, host := range c.Running() {
+			conn := c.Client(host)
+			queue := func(version int) {
+				conn.Run("MULTI")
+				conn.Expect("QUEUED", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(version))
+				conn.Run("FCALL store 1 k")
+			}
+			queue(host)
+			conn.Expect(fmt.Sprintf("[app #%d]", host), "EXEC")
+			expectLibraryVersion(c, host)
+
+			conn.Run("WATCH k", "SET k changed")
+			queue(8)
+			conn.Expect("nil", "EXEC")
+			queue(9)
+			conn.Do("SET", strings.Repeat("k", 70_000), "v")
+			expectReplyStart(conn, "-EXECABORT", "EXEC")
+			expectLibraryVersion(c, host)
+		}
+	})
+}
+
+func TestLibraryChangesNeedReplicas(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		replica := c.Client(2)
+		replica.Expect("app", "FUNCTION", "LOAD", versionedLibrary(1))
+		replica.Run("CONFIG SET min-replicas-to-write 2")
+		expectReplyStart(replica, "-NOREPLICAS", "FUNCTION", "FLUSH")
+		expectReplyStart(replica, "-NOREPLICAS", "FCALL", "store", "1", "k")
+		replica.Expect("#1", "FCALL", "version", "0")
+	})
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/internal/redis/setting"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
+)
+
+// orderedPair returns clients of the same database on two hosts.
+func orderedPair(t *testing.T) []*respconn.Conn {
+	s := emptySite(t, "jcs.region.Rep.cacheattributes.Mode=ordered\n")
+	s.add(1)
+	s.add(2)
+	for _, n := range s.nodes {
+		if err := n.WaitComplete(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return []*respconn.Conn{s.client(0, "2"), s.client(1, "2")}
+}
+
+const redis8Shapes = `XDELEX $X $REF IDS 2 $ID $ID|XDELEX $X IDS $N $ID|XACKDEL $X $G $REF IDS 2 $ID $ID|XACKDEL $X $G IDS 1 $ID $REF
+XTRIM $X MAXLEN $N $REF|XTRIM $X $REF MINID $ID|XADD $X $REF MAXLEN $N 9-* f v|XADD $X MINID $ID $REF 9-* f v|XADD $X 9-* f v
+XREADGROUP GROUP $G $C COUNT 2 STREAMS x1 >|XREADGROUP GROUP h $C NOACK STREAMS x1 >|XACK $X $G $ID|XRANGE $X - +|XPENDING $X $G - + 99
+SET $K $V $IF $V|SET $K $V GET $IF $V EX 100|DELEX $K $IF $V|DELEX k|DELEX $K $IF|DIGEST $K|GET $K|SET k 1`
+
+func TestLockAndQueueCommandsAsRedis8(t *testing.T) {
+	theirs, ours := respconn.Dial(t, redistest.Redis8.Start(t).Addr()), orderedPair(t)
+	for seed := range lab.Count(60, 1000) {
+		groupsAsRedis(t, rand.New(rand.NewPCG(uint64(seed), 0)), splitShapes(redis8Shapes), theirs, ours)
+	}
+}
+
+const functionRequests = `FUNCTION LIST WITHCODE|FUNCTION LIST LIBRARYNAME L*|FUNCTION STATS|FCALL f 1 k v|FCALL_RO F 1 k v|FCALL f x|FCALL f 2 k
+FUNCTION LIST x|FUNCTION LIST LIBRARYNAME|FUNCTION DELETE LIB|FUNCTION FLUSH x|FUNCTION FLUSH x y|FUNCTION RESTORE x|FUNCTION RESTORE x y
+FUNCTION LOAD x y|FUNCTION LOAD|FUNCTION KILL|FUNCTION x`
+
+func comparedLibraries() []string {
+	sources := []string{"x", "#!lua", "#!lua\n", "#!js name=a\n", "#!lua name=a name=b\n", "#!lua a=b\n", "#!lua name=a-b\n", "#!lua name='a\n"}
+	for _, code := range []string{"", "x = 1", "redis.x = 1", "local s = string", "redis.call('ping')"} {
+		sources = append(sources, "#!lua name=lib\n"+code)
+	}
+	for _, arguments := range []string{"()", "(1)", "({}, 1)", "('f', 1)", "('f-', f)", "{}", "{x=1}", "{function_name='f'}", "{flags={'x'}}", "{flags=1}",
+		"('f', f) redis.register_function('f', f)", "('f', f)", "('f', function() return KEYS end)", "('f', function(...) return {...} end)",
+		"{function_name='f', callback=f, description='', flags={'allow-oom', 'NO-WRITES'}}",
+		"('f', function() return redis.call('fcall', 'f', 0) end)"} {
+		sources = append(sources, "#!LUA name=\"lib\"\r\nlocal function f(k, a) return redis.call('set', k[1], a[1]) end\nredis.register_function"+arguments)
+	}
+	return append(sources, "#!lua name=other\nredis.register_function('F', function() end)")
+}
+
+func TestFunctionsAsRedis(t *testing.T) {
+	theirs, ours := respconn.Dial(t, redistest.Redis74.Start(t).Addr()), orderedPair(t)[1]
+	compare := func(args ...string) { ours.Expect(theirs.Do(args...), args...) }
+	for _, protocol := range []string{"2", "3"} {
+		theirs.Do("HELLO", protocol)
+		ours.Do("HELLO", protocol)
+		for _, source := range comparedLibraries() {
+			compare("FUNCTION", "LOAD", "REPLACE", source)
+			for _, request := range splitShapes(functionRequests) {
+				compare(strings.Fields(request)...)
+			}
+		}
+		compare("FUNCTION", "LOAD", strings.Replace(versionedLibrary(1), "app", "lib", 1))
+		for _, payload := range []string{theirs.Words("FUNCTION DUMP"), ours.Words("FUNCTION DUMP")} {
+			compare("FUNCTION", "DELETE", "lib")
+			for _, policy := range []string{"APPEND", "APPEND", "REPLACE", "FLUSH"} {
+				compare("FUNCTION", "RESTORE", payload, policy)
+				compare("FUNCTION", "LIST", "WITHCODE")
+			}
+		}
+	}
+}
+
+func TestConfigKnowsEverySettingOfRedis(t *testing.T) {
+	theirs, ours := respconn.Dial(t, redistest.Redis74.Start(t).Addr()), newSite(t, 1).client(0, "0")
+	theirs.Send("CONFIG", "GET", "*")
+	for pair := range slices.Chunk(theirs.Reply().Items, 2) {
+		name, value := pair[0].Plain(), pair[1].Plain()
+		expectReplyStart(ours, "["+name+" ", "CONFIG", "GET", name)
+		reply := ours.Do("CONFIG", "SET", name, value)
+		if row := setting.RedisOnlySettings[name]; row != nil && row.Refusal == "" {
+			ours.Expect("["+name+" "+value+"]", "CONFIG", "GET", name)
+		} else if reply != "OK" && !strings.Contains(reply, "(lateral: ") && name != "maxmemory" {
+			t.Errorf("CONFIG SET %s = %s, want OK or a reason", name, reply)
+		}
+	}
+	ours.Run("CONFIG SET hash-max-ziplist-value 1kb stop-writes-on-bgsave-error no")
+	for _, refused := range []string{"stop-writes-on-bgsave-error yes", "timeout x", "hz x", "hash-max-listpack-value 2"} {
+		expectReplyStart(ours, "-ERR CONFIG SET failed", strings.Fields("CONFIG SET hash-max-ziplist-value 1 "+refused)...)
+	}
+	ours.Expect("[hash-max-listpack-value 1024]", "CONFIG", "GET", "hash-max-listpack-value")
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/library"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+// noteLibraries records the names of function libraries that the source has.
+func (j *importJob) noteLibraries(sources ...string) {
+	if j.libraries == nil {
+		j.libraries = map[string]bool{}
+	}
+	for _, source := range sources {
+		name, _ := library.NameOf(source) // The service reports an invalid header.
+		j.libraries[name] = true
+		if !j.target.layout.Functions {
+			j.note("skipped the function library %.64q: the service runs an earlier build, or has no databases", name)
+		}
+	}
+}
+
+// applyFunction applies a FUNCTION command from the replication stream or an append-only file. It
+// removes only libraries that came from the source, because the target may have others.
+func (j *importJob) applyFunction(words []string) (err error) {
+	if len(words) < 2 {
+		return errStream
+	}
+	var added, removed []string
+	switch last := words[len(words)-1]; strings.ToUpper(words[1]) {
+	case "LOAD":
+		added = []string{last}
+	case "DELETE":
+		removed = []string{last}
+	case "FLUSH":
+		removed = slices.Sorted(maps.Keys(j.libraries))
+	case "RESTORE":
+		added, err = rdb.DecodeLibraryPayload(borrow.Bytes(words[min(2, len(words)-1)]))
+		if strings.EqualFold(last, "FLUSH") {
+			removed = slices.Sorted(maps.Keys(j.libraries))
+		}
+	}
+	for _, name := range removed {
+		delete(j.libraries, name)
+	}
+	j.noteLibraries(added...)
+	if err != nil || !j.target.layout.Functions {
+		return err
+	}
+	return j.target.changeLibraries(removed, added)
+}
+
+func (t *target) changeLibraries(removedNames, addedSources []string) error {
+	t.changed = true
+	for _, name := range removedNames {
+		if _, err := t.do("FUNCTION", "DELETE", name); err != nil && !respclient.Is(err, string(library.ErrNotFound)) {
+			return err
+		}
+	}
+	if len(addedSources) == 0 {
+		return nil
+	}
+	_, err := t.do("FUNCTION", "RESTORE", string(rdb.LibraryPayload(addedSources)), "REPLACE")
+	return err
+}
+
+// dumpLibraries writes the libraries of a source that allows no replica.
+func (j *importJob) dumpLibraries(ctx context.Context, c *controlConn, w *rdb.Writer) error {
+	replies, err := c.pipeline(ctx, []string{"FUNCTION", "DUMP"})
+	if err != nil {
+		return err
+	}
+	if refusal := replies[0].Err(); refusal != nil {
+		if !respclient.Is(refusal, "ERR unknown command") { // Redis 6 has no functions.
+			j.note("function libraries are not copied, because the source refuses FUNCTION DUMP (%.80s)", firstWords(refusal))
+		}
+		return nil
+	}
+	sources, err := rdb.DecodeLibraryPayload(borrow.Bytes(replies[0].Text))
+	w.WriteLibraries(sources)
+	return err
+}
