@@ -17,17 +17,16 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// ledger is what callers were told of their keys: each key has one writer, which writes it
-// again and again.
+// A ledger records the numbered writes to each key. Each key has one writer.
 type ledger struct {
 	mu     sync.Mutex
 	acked  map[string]int // the last write of the key that returned without an error
-	begun  map[string]int // the last that was begun
+	begun  map[string]int // the last write of the key that was started
 	refuse int
 }
 
-// write writes keys of one node until it ends: numbers that rise, each fourth
-// of them a removal.
+// write stores increasing numbers under key until stop or the node is closed. Every fourth write is a
+// removal.
 func (l *ledger) write(c *cache.Do, key string, stop <-chan struct{}) {
 	for i := 1; ; i++ {
 		select {
@@ -57,7 +56,7 @@ func (l *ledger) write(c *cache.Do, key string, stop <-chan struct{}) {
 	}
 }
 
-// state is what a number stands for.
+// state returns the value that write number i leaves, or "" for a removal.
 func state(i int) string {
 	if i%4 == 0 {
 		return ""
@@ -65,9 +64,8 @@ func state(i int) string {
 	return fmt.Sprint(i)
 }
 
-// An acknowledged write survives any K simultaneous kills: with Acks=K every
-// survivor finds, right after, a write at least as new as the last of the key
-// that was acknowledged before.
+// With Acks=K, an acknowledged write survives K simultaneous crashes: every surviving node returns
+// that write or a newer one.
 func TestAckedWritesSurvive(t *testing.T) {
 	seeds := lab.Count(3, 25)
 	for _, k := range []int{1, 2} {
@@ -88,7 +86,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 				}
 				time.Sleep(time.Duration(100+rnd.IntN(300)) * time.Millisecond)
 				victims := rnd.Perm(n)[:k]
-				l.mu.Lock() // nothing is acknowledged between the look and the kill
+				l.mu.Lock() // record no acknowledgement between this snapshot and the kill
 				before := map[string]int{}
 				for key, i := range l.acked {
 					before[key] = i
@@ -102,8 +100,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 				for _, v := range victims {
 					c.kill(fmt.Sprint(v + 1))
 				}
-				// The survivors notice within what the network takes, and compare
-				// what they have.
+				// Give the survivors time to detect the crashes and sync with each other.
 				time.Sleep(500 * time.Millisecond)
 				for name := range c.nodes {
 					for key, last := range before {
@@ -121,7 +118,7 @@ func TestAckedWritesSurvive(t *testing.T) {
 	}
 }
 
-// atLeast reports whether a value is that of a write between two numbers.
+// atLeast reports whether got is the result of a write numbered from..to, inclusive.
 func atLeast(got string, from, to int) bool {
 	for i := from; i <= to; i++ {
 		if state(i) == got {

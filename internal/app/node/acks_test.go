@@ -24,9 +24,8 @@ func (c *services) sessions(name string) *lateral.Region[string] {
 	return r
 }
 
-// TestAcks is the promise of Acks: an acknowledged put is on as many other
-// nodes, so it survives the death of its writer; what cannot be promised is an
-// error, at once or after AckTimeout, and never a pretence.
+// An acknowledged put is stored on the requested number of peers and survives a crash of its writer.
+// With too few peers the put fails, immediately or after AckTimeout.
 //
 //ci:race
 func TestAcks(t *testing.T) {
@@ -41,16 +40,16 @@ func TestAcks(t *testing.T) {
 		c.ready()
 		began := time.Now()
 		if err := s.Put(ctx, "alone", "x"); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) != 0 {
-			t.Fatalf("a put with nobody to hold it: %v after %v", err, time.Since(began))
+			t.Fatalf("Put without peers = %v after %v, want ErrNotReplicated immediately", err, time.Since(began))
 		}
 		if v, ok, _ := s.Get(ctx, "alone"); !ok || v != "x" {
-			t.Fatal("a put that is not replicated is not stored here either")
+			t.Fatal("an unreplicated put is missing from the local node")
 		}
 		if err := s.PutAcks(ctx, "alone", "x", cache.AllAcks); !errors.Is(err, cache.ErrNotReplicated) {
-			t.Fatalf("all of nobody: %v", err)
+			t.Fatalf("AllAcks without peers = %v, want ErrNotReplicated", err)
 		}
 		if err := s.PutAcks(ctx, "alone", "x", cache.LinkedAcks); err != nil {
-			t.Fatalf("those that are linked, and none is: %v", err)
+			t.Fatalf("LinkedAcks without peers = %v, want nil", err)
 		}
 		c.start("2/groupware")
 		c.start("3/groupware")
@@ -75,16 +74,16 @@ func TestAcks(t *testing.T) {
 			}
 		}
 		if err := s.PutAcks(ctx, "three", "v", 3); !errors.Is(err, cache.ErrNotReplicated) {
-			t.Fatalf("3 acknowledgements of 2 peers: %v", err)
+			t.Fatalf("3 acknowledgements of 2 peers: %v, want ErrNotReplicated", err)
 		}
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		began = time.Now()
 		if err := s.PutAcks(ctx, "cut", "v", 2); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) != 250*time.Millisecond {
-			t.Fatalf("a peer that cannot be reached: %v after %v", err, time.Since(began))
+			t.Fatalf("a peer that cannot be reached: %v after %v, want ErrNotReplicated after 250ms", err, time.Since(began))
 		}
 		began = time.Now()
 		if err := s.PutAcks(ctx, "cut", "v", cache.LinkedAcks); err != nil || time.Since(began) != 250*time.Millisecond {
-			t.Fatalf("a peer that is linked and silent: %v after %v", err, time.Since(began))
+			t.Fatalf("LinkedAcks with an unresponsive peer = %v after %v, want nil after 250ms", err, time.Since(began))
 		}
 		if err := s.PutAcks(ctx, "last", "words", 1); err != nil {
 			t.Fatal(err)
@@ -99,8 +98,7 @@ func TestAcks(t *testing.T) {
 	})
 }
 
-// TestAcksOfNewRegion wants acknowledgements in a region that is not declared: peers tell of
-// the regions that they make.
+// Acks work in an undeclared region, because peers announce the regions that they create.
 func TestAcksOfNewRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -117,7 +115,7 @@ func TestAcksOfNewRegion(t *testing.T) {
 		if err := put("1/groupware", cache.NoAcks); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // the peer makes it, and says so
+		time.Sleep(time.Second) // the peer creates and announces the region
 		if err := put("1/groupware", 1); err != nil {
 			t.Fatal(err)
 		}

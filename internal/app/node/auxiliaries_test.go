@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/auxtest"
 )
 
-// TestLateralSuite: peers do what every auxiliary must: what one node tells its
-// mesh the other answers with.
+// The lateral auxiliary passes the conformance suite for auxiliaries, with a second node as its
+// storage.
 func TestLateralSuite(t *testing.T) {
 	t.Parallel()
 	auxtest.Run(t, func(t *testing.T) auxtest.Subject {
@@ -25,7 +25,8 @@ func TestLateralSuite(t *testing.T) {
 		first := c.inside(1, lines...)
 		c.own(2, lines...)
 		c.wait(2)
-		// What is logged before both are ready comes by a comparison of regions, and this one holds nothing.
+		// Changes made before both nodes are ready arrive only by a region sync. The suite bypasses the first
+		// node's region, so a sync would miss them.
 		if err := errors.Join(first.WaitReady(t.Context()), c.nodes["2"].WaitReady(t.Context())); err != nil {
 			t.Fatal(err)
 		}

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestClockAhead: a clock that was ahead for some seconds keeps its host out of the mesh for
-// no longer than that, and what was written and removed there meanwhile counts.
+// A host whose clock jumped ahead rejoins the mesh soon after the correction. Its writes and removals
+// from that period are kept.
 func TestClockAhead(t *testing.T) {
 	for what, ahead := range map[string]time.Duration{"ten seconds": 10 * time.Second, "an hour": time.Hour} {
 		for _, writes := range []bool{false, true} {
@@ -56,7 +56,7 @@ func TestClockAhead(t *testing.T) {
 							c.expect(name, "Rep", "removed", "")
 						}
 					}
-					if writes { // nothing is left of the times that were wrong
+					if writes { // no future timestamp may remain to beat a later write
 						c.expect("2", "Rep", "hidden", "")
 						c.put("2", "Rep", "changed", "newer")
 						time.Sleep(time.Second)
@@ -68,7 +68,7 @@ func TestClockAhead(t *testing.T) {
 	}
 }
 
-// TestClockBehind: a clock that is set back wrongly has nothing dated anew.
+// A lone node whose clock is set back keeps its ID and its data.
 func TestClockBehind(t *testing.T) {
 	inBubble(t, func(c *services) {
 		var off atomic.Int64
@@ -81,7 +81,7 @@ func TestClockBehind(t *testing.T) {
 		off.Store(-int64(time.Hour))
 		time.Sleep(10 * time.Second)
 		if now := c.nodes["1"].Status().Endpoints[0].ID; now != id {
-			t.Error("it joins again")
+			t.Error("the node's ID changed after its clock was set back")
 		}
 		c.expect("1", "Rep", "k", "v")
 	})

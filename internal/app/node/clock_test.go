@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// The wall clock is set back while a node runs: what was given a TTL before and after ends when it should.
+// TTLs set before and after the wall clock is set back expire on time.
 func TestClockSetBack(t *testing.T) {
 	for _, back := range []time.Duration{time.Minute, 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestClockSetBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			if ahead := time.Duration(st.Ahead()) * time.Millisecond; ahead > back || ahead < back-time.Second {
-				t.Errorf("it is ahead by %v", ahead)
+				t.Errorf("Ahead() = %v, want about the size of the clock step", ahead)
 			}
 			set.Store(0)
 			if st.Ahead() != 0 || st.Now() != time.Now().UnixMilli() {
@@ -59,8 +59,9 @@ func TestClockSetBack(t *testing.T) {
 	}
 }
 
-// A clock that was ahead, in a node that was alone, is right by the first peer that tells of its own.
-func TestClockIsRightByPeers(t *testing.T) {
+// After a fast clock is corrected, a lone node's time stays ahead until a peer confirms the
+// correction.
+func TestPeerConfirmsClockCorrection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
 		var ahead atomic.Int64
@@ -81,10 +82,10 @@ func TestClockIsRightByPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if st.Ahead() == 0 {
-			t.Error("it went back")
+			t.Error("the node's time went backwards before a peer confirmed the correction")
 		}
 		c.own(2)
-		c.until(10*time.Second, "it is right", func() bool { return st.Ahead() == 0 })
+		c.until(10*time.Second, "the clock is corrected", func() bool { return st.Ahead() == 0 })
 		c.within(2*time.Minute, 2)
 		c.close()
 	})

@@ -22,10 +22,10 @@ import (
 // cache.ccf of its own, and a host may have several.
 type services struct {
 	*cluster.Cluster
-	nodes       map[string]*lateral.Node // that run
-	procs       map[string]*cluster.Node // that were started last
+	nodes       map[string]*lateral.Node // the running nodes
+	procs       map[string]*cluster.Node // the most recent process of each name
 	edit        func(service, text string) string
-	now         func(name string) func() time.Time // of own; nil: the right time
+	now         func(name string) func() time.Time // the clock for nodes started by own; nil means time.Now
 	earlierLogs map[string]string
 }
 
@@ -58,7 +58,8 @@ func (c *services) close() {
 
 func hostAddr(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
 
-// start opens a service of the stock files on a host: "1/groupware".
+// start opens a service with the stock Open-Xchange files. The name is host/service, such as
+// "1/groupware".
 func (c *services) start(name string) *lateral.Node {
 	c.T.Helper()
 	var host int
@@ -88,7 +89,7 @@ func (c *services) wait(nodes int) {
 	began := time.Now()
 	for name, n := range c.nodes {
 		if err := n.WaitComplete(ctx, nodes); err != nil {
-			c.T.Fatalf("%s: %v", name, err)
+			c.T.Fatalf("WaitComplete on %s: %v", name, err)
 		}
 	}
 	c.T.Logf("complete after %v", time.Since(began))
@@ -101,7 +102,7 @@ func (c *services) ready() {
 	defer cancel()
 	for name, n := range c.nodes {
 		if err := n.WaitReady(ctx); err != nil {
-			c.T.Fatalf("%s: %v", name, err)
+			c.T.Fatalf("WaitReady on %s: %v", name, err)
 		}
 	}
 }
@@ -135,12 +136,12 @@ func TestThePage(t *testing.T) {
 		c.wait(4)
 		st := c.nodes["1/groupware"].Mesh()
 		if st.Expected != 7 || st.Present != 7 || !st.Complete {
-			t.Fatalf("%+v", st)
+			t.Fatalf("mesh = %+v, want complete with 7 links", st)
 		}
 		c.put("1/groupware", "SessionCache", "s1", "anna")
 		time.Sleep(10 * time.Millisecond)
 		if got := c.get("2/groupware", "SessionCache", "s1"); got != "anna" {
-			t.Fatal(got)
+			t.Fatalf("session on the peer = %q, want anna", got)
 		}
 		c.close()
 	})

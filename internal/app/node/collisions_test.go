@@ -61,7 +61,7 @@ func (r *rivals) logged(text string) []string {
 
 func rivalAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}) }
 
-// newRivals needs virtual time. more are further lines of the file.
+// newRivals starts linked nodes and must run in a synctest bubble. more holds extra ccf lines.
 func newRivals(t *testing.T, nodes int, mode, more string, inPlace bool) *rivals {
 	c := cluster.New(t, cluster.Options{})
 	r := &rivals{t: t, net: c.Net}
@@ -149,7 +149,8 @@ func manyFields() string {
 	return b.String()
 }
 
-// In these races KEY stands for a key of its own, and an empty second is the same as the first.
+// Each race runs before and first on one node, then second on the other, and lists the expected kind
+// of collision. KEY is replaced by a unique key. An empty second repeats first.
 var races = []struct{ before, first, second, want string }{
 	{"", "INCR KEY", "", "increment"},
 	{"SET KEY 9", "INCR KEY", "DECRBY KEY 3", "increment"},
@@ -243,7 +244,7 @@ func TestCollisionsAcrossAPartition(t *testing.T) {
 		r.net.HealAll()
 		time.Sleep(time.Minute)
 		if got := []string{r.found("hits:*"), r.found("jobs:*"), r.found("calm:*")}; !slices.Equal(got, []string{"increment", "pop", ""}) {
-			t.Errorf("got %q", got)
+			t.Errorf("collisions = %q, want increment, pop and none", got)
 		}
 	})
 }
@@ -279,7 +280,7 @@ func TestCollisionsAreReported(t *testing.T) {
 		}
 		loss := func() health.Tile { return r.nodes[0].History().Health(t.Context()).Tiles[2] } // of the node that wrote first
 		if tile := loss(); tile.Level != health.Failure || !strings.Contains(tile.Detail, "lock (lock:*)") || !strings.Contains(tile.Detail, line) {
-			t.Errorf("%+v", tile)
+			t.Errorf("health tile = %+v, want a failure with the prefix and the suggested setting", tile)
 		}
 		time.Sleep(time.Hour)
 		if tile := loss(); tile.Level != health.OK {

@@ -27,7 +27,7 @@ func database0(c *cluster.Cluster, host int) *node.Region {
 	return node.OfStore(s)
 }
 
-// halfway writes a part of a transaction on the primary, as a slow script does. undo takes that back.
+// halfway leaves a transaction unfinished on the primary, as a slow script does. undo rolls it back.
 func halfway(c *cluster.Cluster, host int) (undo func()) {
 	n, d := node.OfNode(c.Nodes[host].Node), database0(c, host).Database()
 	gate, by := n.Replicator().CommandLock(), &db.Writer{Now: n.Now(), InTx: true}
@@ -105,7 +105,7 @@ func TestSnapshotHasNoPartOfATransaction(t *testing.T) {
 	})
 }
 
-// A write pays for events, and the log has notes, only while a client depends on them.
+// Key events, and their notes in the replication log, are produced only while a client needs them.
 func TestWatchersEnd(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
@@ -161,7 +161,7 @@ func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 			if hosts := counting(); hosts != 0 {
 				t.Errorf("%d hosts keep a digest that was not asked for", hosts)
 			}
-			for range 2 { // the second finds the digests kept
+			for range 2 { // the second round reuses the maintained digests
 				v, err := c.Nodes[1].Verify(c.T.Context(), "RespDB0", false)
 				if err != nil || v.Verdict != cache.Equal || counting() != 2 {
 					t.Errorf("the verdict is %v (%v), and %d hosts have a digest", v.Verdict, err, counting())

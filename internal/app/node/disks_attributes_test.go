@@ -14,15 +14,14 @@ import (
 	"time"
 )
 
-// What the attributes of JCS say about regions with a disk is what a node does: what goes there
-// and when, and what the next life has of it.
+// The JCS disk attributes control which elements are written to disk and which survive a restart.
 func TestDiskAttributes(t *testing.T) {
 	const dc, r = "jcs.auxiliary.DC.attributes.", "jcs.region."
 	for name, test := range map[string]struct {
 		lines      []string
 		region     string
-		meanwhile  int // elements on disk when 40 were put, of which memory holds ten
-		afterwards int // and when the node was stopped and starts again
+		meanwhile  int // elements on disk after 40 puts; -1 means limited by size
+		afterwards int // elements on disk after a restart
 	}{
 		"SWAP":                    {nil, "Kept", 30, 40},
 		"UPDATE":                  {nil, "All", 40, 40},
@@ -60,23 +59,23 @@ func TestDiskAttributes(t *testing.T) {
 	}
 }
 
-// A node that may not wait writes at most what can be queued at once, and ends.
+// With ShutdownSpoolTimeLimit=0, a stopping node writes only what fits in the disk queue.
 func TestShutdownSpoolTimeLimit(t *testing.T) {
 	c, dir := newServices(t), t.TempDir()
 	lines := onDisk(dir, "jcs.region.Big=DC", "jcs.auxiliary.DC.attributes.ShutdownSpoolTimeLimit=0")
 	c.own(1, lines...)
 	value := strings.Repeat("v", 1<<20)
-	for i := range 96 { // three times what is noted before the first of it must be written
+	for i := range 96 { // three times the capacity of the disk queue
 		c.put("1", "Big", fmt.Sprint("k", i), value)
 	}
 	c.stop("1")
 	c.own(1, lines...)
 	if d := c.disk("1", "Big"); d.Elements == 96 || d.Harmed > 0 {
-		t.Errorf("%+v", d)
+		t.Errorf("disk = %+v, want fewer than 96 elements and no damage", d)
 	}
 }
 
-// What is over its TTL is cleared away on disk, though it is not asked for.
+// Expired elements are deleted from disk even if they are never read.
 func TestDiskExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -87,18 +86,19 @@ func TestDiskExpires(t *testing.T) {
 		}
 		c.written("1", "Kept")
 		if d := c.disk("1", "Kept"); d.Elements != 30 {
-			t.Errorf("%+v", d)
+			t.Errorf("disk = %+v, want 30 elements", d)
 		}
 		time.Sleep(50 * time.Second)
 		c.expect("1", "Kept", "k0", "v")
 		time.Sleep(11 * time.Second)
 		c.expect("1", "Kept", "k1", "")
-		c.until(2*time.Minute, "it is cleared away", func() bool { return c.disk("1", "Kept").Elements == 0 })
+		c.until(2*time.Minute, "expired elements are deleted", func() bool { return c.disk("1", "Kept").Elements == 0 })
 		c.close()
 	})
 }
 
-// A node whose file was harmed while it was away, or while it runs, serves nothing of it; its peers fill it.
+// If the disk file is corrupted while a node is down or running, the node serves no corrupt data and
+// gets the current values from its peer.
 func TestDamagedDiskIsResynced(t *testing.T) {
 	for _, running := range []bool{false, true} {
 		t.Run(fmt.Sprint("running ", running), func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestDamagedDiskIsResynced(t *testing.T) {
 				for i := range 40 {
 					c.put("1", "BothAll", fmt.Sprint("k", i), strings.Repeat("old", 100))
 				}
-				c.until(time.Minute, "it is there", func() bool { return c.get("2", "BothAll", "k39") != "" })
+				c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", "BothAll", "k39") != "" })
 				c.written("1", "BothAll")
 				if !running {
 					c.kill("1")
@@ -125,10 +125,10 @@ func TestDamagedDiskIsResynced(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				for i := 8192; i < len(b); i += 100 { // behind the pages that say where all is
+				for i := 8192; i < len(b); i += 100 { // skip the metadata pages
 					b[i] ^= 0x10
 				}
-				if err := os.WriteFile(file, b, 0o600); err != nil { // the same file, if a node has it open
+				if err := os.WriteFile(file, b, 0o600); err != nil { // overwrite in place, so that a running node sees the damage
 					t.Fatal(err)
 				}
 				if !running {
@@ -141,7 +141,7 @@ func TestDamagedDiskIsResynced(t *testing.T) {
 						c.expect("1", "BothAll", key, c.get("2", "BothAll", key))
 					}
 				}
-				c.until(time.Minute, "it is noticed", func() bool {
+				c.until(time.Minute, "the corruption is detected", func() bool {
 					c.put("1", "BothAll", "later", "v")
 					st := c.region("1", "BothAll").Disks[0]
 					return st.Harmed > 0 && st.Works
@@ -151,7 +151,7 @@ func TestDamagedDiskIsResynced(t *testing.T) {
 				}
 				c.written("1", "BothAll")
 				if why, err := c.nodes["1"].Explain(t.Context(), "BothAll", "later"); err != nil || !strings.Contains(strings.Join(why.Why, "\n"), "disk DC has the value") {
-					t.Errorf("%v, %v", why.Why, err)
+					t.Errorf("Explain = %v, %v, want the value on disk DC", why.Why, err)
 				}
 				c.close()
 			})

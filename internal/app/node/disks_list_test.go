@@ -16,7 +16,8 @@ import (
 	"lateral/cache"
 )
 
-// keys lists a region of a node, in the three ways there are, which must agree.
+// keys returns a region's matching keys, and checks that Keys, GetMatching and (without a pattern)
+// Scan agree.
 func (c *services) keys(name, region, pattern string) string {
 	c.T.Helper()
 	do := func(op cache.Op) cache.Reply {
@@ -42,7 +43,8 @@ func (c *services) keys(name, region, pattern string) string {
 	return strings.Join(rep.Keys, " ")
 }
 
-// scanned goes through a region by pieces of a few keys, doing something between two of them.
+// scanned returns a region's sorted keys. It scans in small batches and calls between after all but
+// the last batch.
 func (c *services) scanned(name, region string, between func()) []string {
 	c.T.Helper()
 	r, err := c.nodes[name].Store(region)
@@ -57,20 +59,19 @@ func (c *services) scanned(name, region string, between func()) []string {
 			return slices.Compact(all)
 		}
 		if next&(1<<19-1) != 0 || calls > 5000 {
-			c.T.Fatalf("place %x after %d calls", next, calls)
+			c.T.Fatalf("scan cursor = %x after %d calls, want its low 19 bits clear and at most 5000 calls", next, calls)
 		}
 		from = next
 		between()
 	}
 }
 
-// What is only on disk is listed: by keys and patterns, with values, piece by piece. Not what
-// is removed, over its TTL, or not this node's.
+// Keys, GetMatching and Scan include elements that are only on disk, and omit removed elements.
 func TestListsWhatIsOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
-		for _, region := range []string{"Kept", "Both", "Told", "All"} { // memory holds ten; of All everything is in both
+		for _, region := range []string{"Kept", "Both", "Told", "All"} { // All keeps every element in memory and on disk; the others keep ten in memory
 			want := []string{}
 			for i := range 40 {
 				key := fmt.Sprintf("k%02d", i)
@@ -81,7 +82,7 @@ func TestListsWhatIsOnDisk(t *testing.T) {
 				}
 			}
 			c.put("1", region, cache.GroupKey("g", "k"), "in a group")
-			for i := range 12 { // and out of memory with it
+			for i := range 12 { // evict the group key from memory
 				c.put("1", region, fmt.Sprint("z", i), "v")
 				want = append(want, fmt.Sprint("z", i))
 			}
@@ -94,26 +95,26 @@ func TestListsWhatIsOnDisk(t *testing.T) {
 				all := append([]string{cache.GroupKey("g", "k")}, want...)
 				slices.Sort(all)
 				if got := c.keys("1", region, ""); got != strings.Join(all, " ") {
-					t.Errorf("%s: %q", region, got)
+					t.Errorf("keys of %s = %q, want all but k05 and k35", region, got)
 				}
 				for pattern, want := range map[string]string{"k0[3-6]": "k03 k04 k06", "k03": "k03", "g/k": cache.GroupKey("g", "k"), "k05": "", "nobody": "",
 					"z1.*": "z1 z10 z11", "g/.*": cache.GroupKey("g", "k"), "k3[0-9]|z0": "k30 k31 k32 k33 k34 k36 k37 k38 k39 z0", "no.*": ""} {
 					if got := c.keys("1", region, pattern); got != want {
-						t.Errorf("%s, %s: %q", region, pattern, got)
+						t.Errorf("wrong keys in %s for pattern %s: %q", region, pattern, got)
 					}
 				}
 			}
 			if st := c.region("1", region); region != "All" && st.Elements > 10 || st.Stats.AuxHits != 0 {
-				t.Errorf("%s: listing is a use of what is listed: %+v", region, st)
+				t.Errorf("%s: listing loaded elements or counted hits: %+v", region, st)
 			}
 		}
 		c.close()
 	})
 }
 
-// A scan in pieces tells of every key that is there all the while, whatever goes from memory to disk
-// and back and is written meanwhile; and it ends.
-func TestScanOfWhatMoves(t *testing.T) {
+// A scan terminates and returns every key, even while keys are overwritten and move between memory and
+// disk.
+func TestScanWhileKeysMoveBetweenTiers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)

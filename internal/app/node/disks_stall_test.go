@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// The writer hangs when it reads the clock, at its first search for expired elements.
+// A stalled disk writer makes the node unready, is logged and cannot block shutdown. The test stalls
+// the writer in its clock call, during its first scan for expired elements.
 //
 //ci:race
 func TestStalledDiskWriter(t *testing.T) {

@@ -18,8 +18,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// onDisk are the lines of regions with a disk: Kept of this node alone, Both
-// with values that travel, Told with removals that do.
+// onDisk returns the ccf lines for regions with a disk. Kept and All are local, Both and BothAll are
+// replicated, and Told is invalidated. All and BothAll write every update to disk; the others hold ten
+// elements in memory and swap out the rest.
 func onDisk(dir string, more ...string) []string {
 	const disk, r = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache", "jcs.region."
 	return append([]string{
@@ -36,12 +37,12 @@ func (c *services) disk(name, region string) cache.DiskStatus {
 	c.T.Helper()
 	st := c.region(name, region)
 	if len(st.Disks) != 1 || !st.Disks[0].Works {
-		c.T.Fatalf("%s, %s: %+v", name, region, st.Disks)
+		c.T.Fatalf("disks of node %s, region %s = %+v, want one working disk", name, region, st.Disks)
 	}
 	return st.Disks[0]
 }
 
-// written waits until nothing waits to be written.
+// written waits until the disk queues of the regions are empty.
 func (c *services) written(name string, regions ...string) {
 	c.T.Helper()
 	for _, r := range regions {
@@ -49,8 +50,8 @@ func (c *services) written(name string, regions ...string) {
 	}
 }
 
-// What memory evicts is found on disk and comes back from there; after a stop
-// everything is there, newest values only, and nothing that was removed.
+// Evicted elements are read back from disk. After a restart, every key has its newest value and
+// removed keys stay removed.
 func TestDiskOfOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
@@ -66,9 +67,9 @@ func TestDiskOfOneNode(t *testing.T) {
 			c.expect("1", "Both", fmt.Sprint("k", i), fmt.Sprint("v", i))
 		}
 		if st := c.region("1", "Kept"); st.Stats.AuxHits < 30 || st.Elements != 10 {
-			t.Errorf("%+v", st)
+			t.Errorf("region = %+v, want at least 30 disk hits and 10 elements in memory", st)
 		}
-		c.put("1", "Kept", "k3", "new") // from disk into memory, changed, and not written again
+		c.put("1", "Kept", "k3", "new") // the new value is only in memory until shutdown
 		c.remove("1", "Kept", "k4")
 		c.remove("1", "Both", "k5")
 		c.expect("1", "Kept", "k4", "")
@@ -82,17 +83,16 @@ func TestDiskOfOneNode(t *testing.T) {
 		c.expect("1", "Both", "k6", "v6")
 		c.expect("1", "All", "k7", "v7")
 		if st := c.disk("1", "Kept"); st.Elements != 39 || st.Restored != 10 {
-			t.Errorf("%+v", st)
+			t.Errorf("disk = %+v, want 39 elements, 10 of them restored", st)
 		}
 		if st := c.region("1", "All"); st.Elements != 40 {
-			t.Errorf("%+v", st)
+			t.Errorf("region = %+v, want 40 elements", st)
 		}
 		c.close()
 	})
 }
 
-// At its end a node waits for the disk as often as it must, by number and by bytes:
-// what it leaves there is more than may wait at once.
+// A stopping node writes all its elements to disk, even if they exceed the disk queue.
 func TestAllIsLeftOnDisk(t *testing.T) {
 	lab.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -112,8 +112,8 @@ func TestAllIsLeftOnDisk(t *testing.T) {
 	})
 }
 
-// A node that is away while others remove, and forget the removals, brings
-// nothing of that back, by whatever way it ended.
+// A node that was stopped or killed does not resurrect keys that were removed in its absence, even
+// after the tombstones are purged.
 func TestDiskComesBack(t *testing.T) {
 	for _, how := range []string{"stopped", "killed", "stopped, and comes back alone"} {
 		t.Run(how, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestDiskComesBack(t *testing.T) {
 						c.put("1", r, fmt.Sprint("k", i), "old")
 					}
 				}
-				c.until(time.Minute, "it is there", func() bool { return c.get("2", "BothAll", "k39") == "old" })
+				c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", "BothAll", "k39") == "old" })
 				c.written("1", regions...)
 				if how == "killed" {
 					c.kill("1")
@@ -141,7 +141,7 @@ func TestDiskComesBack(t *testing.T) {
 						c.remove("2", r, fmt.Sprint("k", i))
 					}
 				}
-				if how != "killed" { // then they are remembered until it is back
+				if how != "killed" { // peers keep tombstones for a killed node until it returns
 					c.until(time.Minute, "the removals are forgotten", func() bool { return c.region("2", "BothAll").Tombstones == 0 })
 				}
 				if strings.Contains(how, "alone") {
@@ -159,7 +159,7 @@ func TestDiskComesBack(t *testing.T) {
 				}
 				check()
 				if st := c.disk("1", "Both"); st.Unproven != 1 {
-					t.Errorf("%+v", st)
+					t.Errorf("disk = %+v, want Unproven=1", st)
 				}
 				if len(c.nodes) == 3 {
 					c.wait(3)
@@ -175,8 +175,8 @@ func TestDiskComesBack(t *testing.T) {
 	}
 }
 
-// The node that leaves last has everything, and the others get it from there.
-func TestLastOnDisk(t *testing.T) {
+// After a full restart, the cluster gets its data from the disk of the node that stopped last.
+func TestLastNodeRestoresTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
@@ -185,7 +185,7 @@ func TestLastOnDisk(t *testing.T) {
 		for i := range 10 {
 			c.put("1", "Both", fmt.Sprint("k", i), fmt.Sprint("v", i))
 		}
-		c.until(time.Minute, "it is there", func() bool { return c.get("2", "Both", "k9") == "v9" })
+		c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", "Both", "k9") == "v9" })
 		c.stop("1")
 		c.put("2", "Both", "k0", "later")
 		c.remove("2", "Both", "k1")
@@ -202,8 +202,8 @@ func TestLastOnDisk(t *testing.T) {
 	})
 }
 
-// … but if others have removed since, and have forgotten that by now, nothing
-// of it is believed.
+// The node that stopped last discards its restored elements if other nodes have since removed keys and
+// purged the tombstones.
 func TestLastIsDoubted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, removes := range []bool{false, true} {
@@ -213,9 +213,9 @@ func TestLastIsDoubted(t *testing.T) {
 			c.wait(2)
 			c.put("1", "BothAll", "k", "v")
 			c.put("1", "BothAll", "other", "v")
-			c.until(time.Minute, "it is there", func() bool { return c.get("2", "BothAll", "other") == "v" })
+			c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", "BothAll", "other") == "v" })
 			c.stop("1")
-			c.stop("2") // the last
+			c.stop("2") // the last node to stop
 			time.Sleep(time.Minute)
 			c.own(1, onDisk(dir)...)
 			c.own(3, onDisk(dir)...)
@@ -223,12 +223,12 @@ func TestLastIsDoubted(t *testing.T) {
 			c.put("3", "BothAll", "later", "v")
 			if removes {
 				c.remove("1", "BothAll", "k")
-				c.until(time.Minute, "it is forgotten", func() bool { return c.region("1", "BothAll").Tombstones+c.region("3", "BothAll").Tombstones == 0 })
+				c.until(time.Minute, "tombstones are purged", func() bool { return c.region("1", "BothAll").Tombstones+c.region("3", "BothAll").Tombstones == 0 })
 			}
-			c.stop("1") // 3 knows of it from 1 at most
+			c.stop("1") // node 3 must report the purge without node 1
 			c.own(2, onDisk(dir)...)
 			if n := c.region("2", "BothAll").Elements; n != 2 {
-				t.Errorf("it has restored %d elements", n)
+				t.Errorf("restored %d elements, want 2", n)
 			}
 			c.wait(2)
 			c.until(time.Minute, "they are equal", func() bool { return c.get("2", "BothAll", "later") == "v" })
@@ -244,7 +244,7 @@ func TestLastIsDoubted(t *testing.T) {
 	})
 }
 
-// With Restore=ALWAYS two that were killed at once have everything again, by stamp.
+// With Restore=ALWAYS, killed nodes restore their disks, and the newest version of each key wins.
 func TestRestoreAlways(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
@@ -254,7 +254,7 @@ func TestRestoreAlways(t *testing.T) {
 		c.wait(2)
 		c.put("1", "BothAll", "k", "1")
 		c.put("1", "BothAll", "gone", "1")
-		c.until(time.Minute, "it is there", func() bool { return c.get("2", "BothAll", "gone") == "1" })
+		c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", "BothAll", "gone") == "1" })
 		c.written("1", "BothAll")
 		c.kill("1")
 		c.put("2", "BothAll", "k", "2")
@@ -265,16 +265,17 @@ func TestRestoreAlways(t *testing.T) {
 		c.expect("1", "BothAll", "k", "1")
 		c.own(2, lines...)
 		c.wait(2)
-		c.until(time.Minute, "the newer counts", func() bool { return c.get("1", "BothAll", "k") == "2" && c.get("1", "BothAll", "gone") == "" })
+		c.until(time.Minute, "the newer versions win", func() bool { return c.get("1", "BothAll", "k") == "2" && c.get("1", "BothAll", "gone") == "" })
 		c.close()
 	})
 }
 
-// A disk that does not work is said, and costs the region nothing else.
+// A failed disk is reported while the region keeps serving from memory, and is used again after it
+// recovers.
 func TestDiskThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, "s1"), nil, 0o600); err != nil { // where a directory is to be
+		if err := os.WriteFile(filepath.Join(dir, "s1"), nil, 0o600); err != nil { // a file in place of the disk directory
 			t.Fatal(err)
 		}
 		c.own(1, onDisk(dir)...)
@@ -282,7 +283,7 @@ func TestDiskThatFails(t *testing.T) {
 		c.expect("1", "All", "k", "v")
 		d := c.region("1", "All").Disks[0]
 		if d.Works || d.Why == "" || d.Lost != 1 || d.Failures == 0 {
-			t.Errorf("%+v", d)
+			t.Errorf("disk = %+v, want a failure with a reason and 1 lost write", d)
 		}
 		if err := os.Remove(filepath.Join(dir, "s1")); err != nil {
 			t.Fatal(err)
@@ -299,14 +300,14 @@ func TestDiskThatFails(t *testing.T) {
 		}
 		c.written("1", "All")
 		if d := c.disk("1", "All"); d.Elements != 0 {
-			t.Errorf("%+v", d)
+			t.Errorf("disk after RemoveAll = %+v, want no elements", d)
 		}
 		c.close()
 	})
 }
 
-// Why tells what the disk has of a key, and no access is counted by asking.
-func TestWhyTellsOfDisk(t *testing.T) {
+// Explain reports a key's state on disk without counting a hit or a miss.
+func TestExplainReportsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()
 		c.own(1, onDisk(dir)...)
@@ -324,14 +325,14 @@ func TestWhyTellsOfDisk(t *testing.T) {
 		}
 		before := c.disk("1", "Both")
 		if got := why("k0"); !strings.HasPrefix(got, "disk DC has the value of 2") || !strings.Contains(got, "(5 bytes)") {
-			t.Error(got)
+			t.Errorf("Explain = %q, want a 5-byte value on disk", got)
 		}
 		if got := why("nobody"); got != "disk DC does not have the key" {
-			t.Error(got)
+			t.Errorf("Explain = %q, want the key absent from disk", got)
 		}
 		c.remove("1", "Both", "k0")
 		if got := why("k0"); !strings.HasPrefix(got, "disk DC has a removal at ") {
-			t.Error(got)
+			t.Errorf("Explain = %q, want a removal on disk", got)
 		}
 		if after := c.disk("1", "Both"); after.Hits != before.Hits || after.Misses != before.Misses {
 			t.Errorf("asking why is counted: %+v, before %+v", after, before)

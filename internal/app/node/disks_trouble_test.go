@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// With DiskUsagePattern=UPDATE what memory holds is on disk again soon after the file was deleted, without any
-// stop in order; with SWAP it is by the end of the node.
+// A deleted disk file is rebuilt from memory: promptly with DiskUsagePattern=UPDATE, and at shutdown
+// with SWAP.
 func TestDiskIsFilledAgain(t *testing.T) {
 	for region, soon := range map[string]bool{"All": true, "BothAll": true, "Both": false, "Kept": false} {
 		t.Run(region, func(t *testing.T) {
@@ -46,8 +46,7 @@ func TestDiskIsFilledAgain(t *testing.T) {
 	}
 }
 
-// The last of a cluster has no peer left for its sessions: its end is in order if its disk has all of
-// them for the next start, and an error if not.
+// The last node to stop warns about losing its sessions, unless its disk can restore all of them.
 func TestSessionsOfTheLastAreOnDisk(t *testing.T) {
 	for name, test := range map[string]struct {
 		lines []string
@@ -84,8 +83,8 @@ func TestSessionsOfTheLastAreOnDisk(t *testing.T) {
 	}
 }
 
-// The clock is behind the last life, or was ahead in it: a removal removes, a write holds, and a peer whose
-// clock is right is linked at once.
+// If a node restarts with a clock behind the timestamps on its disk, new writes and removals still
+// take effect, and a peer links promptly.
 func TestClockBehindTheDisk(t *testing.T) {
 	for _, by := range []time.Duration{2 * time.Minute, 24 * time.Hour, 365 * 24 * time.Hour} {
 		for _, region := range []string{"All", "BothAll", "Both"} {
@@ -126,7 +125,7 @@ func TestClockBehindTheDisk(t *testing.T) {
 						c.own(2, onDisk(dir)...)
 						c.within(2*time.Second, 2)
 						change("newer")
-						c.until(time.Minute, "it is there", func() bool { return c.get("2", region, "written") == "newer" })
+						c.until(time.Minute, "the write has reached the peer", func() bool { return c.get("2", region, "written") == "newer" })
 						c.expect("2", region, "removed", "")
 						c.expect("2", region, "kept", "old")
 					}

@@ -15,22 +15,22 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A walk is a cluster with disks on which anything happens, and what should be there: of
-// each region and key the value that was written last, "" if that was a removal.
+// A walk applies random operations and faults to a cluster with disks. It models the last value
+// written to each key, with "" for a removal.
 type walk struct {
 	*services
 	rnd    *rand.Rand
 	dir    string
-	value  map[string]string    // by "region key"; of Told those that were put since the last removal
-	lost   map[string]string    // what was there when all had stopped, and is not now: its last holder may bring it
-	dies   map[string]time.Time // of what lives for a short time only
-	alone  bool                 // all had stopped
-	met    map[string]bool      // the nodes that have run since
-	apart  string               // the node that is cut off
+	value  map[string]string    // by "region key"; for Told, all values put since the last removal
+	lost   map[string]string    // values missing after a full stop, which a returning node may restore
+	dies   map[string]time.Time // expiry times of keys with a TTL
+	alone  bool                 // all nodes were stopped since the last check
+	met    map[string]bool      // the nodes that have run since the last full stop
+	apart  string               // the partitioned node
 	calm   time.Duration
 	step   int
 	story  []string
-	killed map[string]bool // and not back
+	killed map[string]bool // killed nodes that have not restarted
 }
 
 var walkRegions = []string{"BothAll", "Both", "Told"}
@@ -49,9 +49,9 @@ func (w *walk) alive() (list []string) {
 	return list
 }
 
-// settle waits until the mesh is complete and everything has travelled and is on disk.
+// settle waits until all changes are replicated and on disk.
 func (w *walk) settle() {
-	if len(w.killed) == 0 { // they are missed for long
+	if len(w.killed) == 0 { // a killed node keeps the mesh incomplete
 		w.within(10*time.Second, len(w.nodes))
 	}
 	time.Sleep(2*time.Second + w.calm)
@@ -68,9 +68,9 @@ func (w *walk) write() {
 	key := fmt.Sprintf("k%02d", i)
 	alive := w.alive()
 	n := alive[w.rnd.IntN(len(alive))]
-	// Of two concurrent writes the later may expire before it is replicated, and one of the
-	// writers may have the disk of an earlier life. So short TTLs have one writer, and
-	// all nodes have been linked.
+	// The later of two concurrent writes may expire before it is replicated, and a writer may have
+	// restored an old disk. So keys with short TTLs have one writer during a partition, and are written
+	// only after all nodes have linked.
 	if w.apart != "" && i < 5 {
 		n = w.apart
 	}
@@ -98,17 +98,17 @@ func (w *walk) write() {
 			w.value[at] = value
 		}
 	}
-	time.Sleep(2 * time.Millisecond) // as far as the clocks of others are apart
+	time.Sleep(2 * time.Millisecond) // give the next write a later timestamp
 }
 
 func (w *walk) begin(i int) {
 	w.tell("%d starts", i)
 	delete(w.killed, fmt.Sprint(i))
-	w.calm = 75 * time.Second // what it brings is compared with each peer, at the latest after a minute
+	w.calm = 75 * time.Second // restored data is synced with each peer within a minute
 	w.own(i, onDisk(w.dir, "LogBytes=64K")...)
 }
 
-// end ends one node, of which others know all; the last of all says goodbye to the medium.
+// end lets the cluster settle, then stops or kills a random node. The last node is never killed.
 func (w *walk) end() {
 	alive := w.alive()
 	n := alive[w.rnd.IntN(len(alive))]
@@ -123,7 +123,7 @@ func (w *walk) end() {
 	w.stop(n)
 }
 
-// check compares every node with what should be there.
+// check compares every node with the model.
 func (w *walk) check() {
 	w.settle()
 	for n := range w.nodes {
@@ -153,13 +153,14 @@ func (w *walk) check() {
 	}
 }
 
-// account judges what all should have alike.
+// account checks that all nodes hold the expected value of a replicated key. A value may be missing
+// only after a full stop.
 func (w *walk) account(at, want string, held map[string]bool) {
 	switch {
 	case len(held) > 1:
 		w.T.Errorf("not all have the same %s: %v", at, held)
 	case held[want]:
-	case w.lost[at] != "" && held[w.lost[at]]: // it came back with its holder
+	case w.lost[at] != "" && held[w.lost[at]]: // a returning node restored the value
 		w.value[at] = w.lost[at]
 	case !w.alone:
 		w.T.Errorf("%s is lost, which was %q", at, want)
@@ -169,9 +170,8 @@ func (w *walk) account(at, want string, held map[string]bool) {
 	}
 }
 
-// TestDiskWalk: nodes with disks write, remove, stop, are killed, come back alone or to
-// others, soon or when removals are forgotten. What was removed or replaced is never back, and
-// nothing is lost while a node runs.
+// Under random writes, restarts, crashes and partitions, disks never resurrect a removed or
+// overwritten value, and no replicated value is lost while any node is running.
 func TestDiskWalk(t *testing.T) {
 	for seed := range lab.Count[uint64](1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -193,7 +193,7 @@ func TestDiskWalk(t *testing.T) {
 	}
 }
 
-// part cuts one node off for a while, in which all go on.
+// part partitions a random node for a while and keeps writing on both sides.
 func (w *walk) part() {
 	alive := w.alive()
 	n := alive[w.rnd.IntN(len(alive))]
@@ -223,10 +223,10 @@ func (w *walk) part() {
 	time.Sleep(d)
 	w.Net.HealAll()
 	w.tell("and back")
-	time.Sleep(20 * time.Second) // as long as an announcement of a node that was forgotten meanwhile takes, and a sync
+	time.Sleep(20 * time.Second) // time to rediscover the node and sync
 }
 
-// turn has something happen to the cluster.
+// turn applies one random event: a start, a pause, a partition, a stop or a crash.
 func (w *walk) turn() {
 	var down []int
 	for i := 1; i <= walkNodes; i++ {
@@ -245,7 +245,7 @@ func (w *walk) turn() {
 		w.part()
 	case len(w.nodes) > 1:
 		w.end()
-	case len(w.met) == walkNodes: // else an earlier last life might meet what its removers do not know any more
+	case len(w.met) == walkNodes: // otherwise a disk from an earlier full stop could resurrect removed keys
 		w.settle()
 		w.tell("all stop")
 		w.stop(w.alive()[0])

@@ -14,8 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// A node that stops is unready at once, takes no new sessions, and waits until
-// its peers hold those it has.
+// A stopping node rejects session writes and waits until its peers hold all its sessions.
 //
 //ci:race
 func TestDrain(t *testing.T) {
@@ -31,41 +30,42 @@ func TestDrain(t *testing.T) {
 		go func() { closed <- n.Close() }()
 		time.Sleep(time.Millisecond)
 		if !n.Status().Stopping {
-			c.T.Error("it does not say that it is stopping")
+			c.T.Error("Status().Stopping = false during Close")
 		}
 		if err := r.Put(c.T.Context(), "new", "v"); !errors.Is(err, cache.ErrStopping) {
-			c.T.Errorf("a put: %v", err)
+			c.T.Errorf("a put: %v, want ErrStopping", err)
 		}
 		if err := r.Remove(c.T.Context(), "k1"); !errors.Is(err, cache.ErrStopping) {
-			c.T.Errorf("a removal: %v", err)
+			c.T.Errorf("a removal: %v, want ErrStopping", err)
 		}
 		if _, _, err := r.Take(c.T.Context(), "k1"); !errors.Is(err, cache.ErrStopping) {
-			c.T.Errorf("a take: %v", err)
+			c.T.Errorf("a take: %v, want ErrStopping", err)
 		}
-		c.expect("1", "Rep", "k1", strings.Repeat("v", 100)) // it reads as before
-		c.put("1", "Inv", "k", "v")                          // and other regions are written to
+		c.expect("1", "Rep", "k1", strings.Repeat("v", 100)) // reads still work
+		c.put("1", "Inv", "k", "v")                          // so do writes to other regions
 		if err := <-closed; err != nil {
 			c.T.Error(err)
 		}
 		delete(c.nodes, "1")
 		if took := time.Since(began); took < 400*time.Millisecond || took > 3*time.Second {
-			c.T.Errorf("closed after %v", took)
+			c.T.Errorf("closed after %v, want 400ms to 3s", took)
 		}
 		for _, name := range []string{"2", "3"} {
 			if got := c.region(name, "Rep").Elements; got != 100 {
-				c.T.Errorf("%s has %d", name, got)
+				c.T.Errorf("node %s has %d elements, want 100", name, got)
 			}
 		}
 		began = time.Now()
-		c.stop("2") // its peer has all it has
+		c.stop("2") // the peer is already in sync
 		if took := time.Since(began); took > time.Second {
-			c.T.Errorf("closed after %v", took)
+			c.T.Errorf("closed after %v, want at most 1s", took)
 		}
 	})
 }
 
-// What cannot be handed over is an error after DrainTimeout. The last node only warns, at once.
-func TestDrainInVain(t *testing.T) {
+// Close fails after DrainTimeout if sessions cannot be replicated. The last node of a cluster logs a
+// warning and stops immediately.
+func TestDrainTimeout(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion, "DrainTimeout=3s")
 		c.put("1", "Rep", "there", "v")
@@ -79,7 +79,7 @@ func TestDrainInVain(t *testing.T) {
 			c.T.Errorf("closed after %v", took)
 		}
 		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "region Rep, with 2 keys") || !strings.Contains(err.Error(), "1 changes") {
-			c.T.Errorf("%v", err)
+			c.T.Errorf("Close = %v, want ErrNotReplicated with the region, 2 keys and 1 change", err)
 		}
 	})
 	inBubble(t, func(c *services) {
@@ -89,12 +89,12 @@ func TestDrainInVain(t *testing.T) {
 		c.stop("2")
 		began := time.Now()
 		if err := c.nodes["1"].Close(); err != nil || time.Since(began) > time.Second || !c.logged("1", "the last node with the region") {
-			c.T.Errorf("the last one: %v after %v", err, time.Since(began))
+			c.T.Errorf("Close of the last node = %v after %v, want nil within 1s and a warning", err, time.Since(began))
 		}
 		delete(c.nodes, "1")
 	})
 	linked := attribute("Rep", "Acks=linked")
-	inBubble(t, func(c *services) { // with Acks=linked the last one goes on writing
+	inBubble(t, func(c *services) { // with Acks=linked, the last node still accepts writes
 		c.sessionNodes(2, linked)
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(time.Second)
@@ -102,14 +102,14 @@ func TestDrainInVain(t *testing.T) {
 		c.put("1", "Rep", "k", "w")
 		c.stop("1")
 	})
-	inBubble(t, func(c *services) { // and waits for one that may come back
+	inBubble(t, func(c *services) { // Close waits for a partitioned peer
 		c.sessionNodes(2, linked, "DrainTimeout=3s")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(10 * time.Second)
 		c.put("1", "Rep", "lost", "v")
 		began := time.Now()
 		if err := c.nodes["1"].Close(); !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) < 3*time.Second {
-			c.T.Errorf("one that may come back: %v after %v", err, time.Since(began))
+			c.T.Errorf("Close with a partitioned peer = %v after %v, want ErrNotReplicated after 3s", err, time.Since(began))
 		}
 		delete(c.nodes, "1")
 	})
@@ -120,7 +120,7 @@ func TestDrainInVain(t *testing.T) {
 				c.put("1", "Rep", "k", "v")
 			}
 			began := time.Now()
-			c.stop("1") // no sessions, or none in them: no error
+			c.stop("1") // a node without sessions has nothing to drain
 			if took := time.Since(began); took > time.Second {
 				c.T.Errorf("closed after %v", took)
 			}
@@ -128,9 +128,9 @@ func TestDrainInVain(t *testing.T) {
 	}
 }
 
-// A peer that comes back meanwhile is handed what it lacks, also if the log
-// does not have it any more.
-func TestDrainToWhoComesBack(t *testing.T) {
+// A peer that reconnects during a drain receives the missing sessions, even after the log has
+// overflowed.
+func TestDrainToReconnectedPeer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion, "LogBytes=64K", "DrainTimeout=20s")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
@@ -145,7 +145,7 @@ func TestDrainToWhoComesBack(t *testing.T) {
 	})
 }
 
-// A node that does not receive does not compare: its peers' acknowledgements count.
+// A node with Receive=false cannot compare replicas, so it drains by waiting for acknowledgements.
 func TestDrainOfWriterOnly(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, sessionRegion)

@@ -53,7 +53,7 @@ func TestEnginesReportChangesAndReads(t *testing.T) {
 		brief := &cache.Attributes{MaxLife: time.Second, MaxIdle: -1}
 		mustDo(t, r, cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}, Attr: brief})
 		if got := mustDo(t, r, cache.Command{Op: cache.Get, Key: "k"}).Element.Value.Bytes; got != "v" {
-			t.Errorf("got %q", got)
+			t.Errorf("Get = %q, want v", got)
 		}
 		if sample, _ := stopSample(); !slices.Equal(sample, []string{"k"}) {
 			t.Errorf("sampled reads: %q", sample)

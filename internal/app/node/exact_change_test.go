@@ -36,14 +36,14 @@ func (c *services) startAll(hosts int, file string) (names []string) {
 	return names
 }
 
-// restart is a step of the rolling loop, which waits for nothing but readiness.
+// restart performs one step of a rolling restart, and waits only for readiness.
 func (c *services) restart(name, file string) *lateral.Node {
 	c.T.Helper()
 	n := c.run(name, file)
 	ctx, cancel := context.WithTimeout(c.T.Context(), time.Minute)
 	defer cancel()
 	if err := n.WaitReady(ctx); err != nil {
-		c.T.Fatalf("%s: %v", name, err)
+		c.T.Fatalf("WaitReady on %s: %v", name, err)
 	}
 	return n
 }
@@ -89,7 +89,7 @@ func (c *services) fillR(name string, plain int) (check func(name string)) {
 	if _, err := c.doR(name, cache.Command{Op: cache.Remove, Key: "removed"}); err != nil {
 		c.T.Fatal(err)
 	}
-	time.Sleep(10 * time.Second) // a TTL that began anew would show
+	time.Sleep(10 * time.Second) // long enough to detect a TTL that was reset
 	return func(name string) {
 		c.T.Helper()
 		get := func(key string) cache.Element {
@@ -118,7 +118,7 @@ func (c *services) fillR(name string, plain int) (check func(name string)) {
 	}
 }
 
-// The steps are those of docs/jcs/changes.md.
+// Changing a region's mode host by host, as docs/jcs/changes.md describes, keeps its values and TTLs.
 func TestModeIsChangedHostByHost(t *testing.T) {
 	for name, files := range map[string][2]string{"to exact": {replicatedR, exactR}, "to replicate": {exactR, replicatedR}} {
 		for _, hosts := range []int{2, 3} {
@@ -152,7 +152,7 @@ func TestModeIsChangedHostByHost(t *testing.T) {
 	}
 }
 
-// Clients of all hosts try for the same locks while the mode is changed there and back.
+// No lock is granted twice while a region changes between replicate and exact mode.
 func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -228,7 +228,7 @@ func TestModeChangeIsTakenBack(t *testing.T) {
 		c := newServices(t)
 		check := c.fillR(c.startAll(2, replicatedR)[0], 10)
 		c.restart("1/web", exactR)
-		c.restart("2/web", replicatedR) // the carrier has the only copy meanwhile
+		c.restart("2/web", replicatedR) // node 1 holds the only copy during this restart
 		check("2/web")
 		c.restart("1/web", replicatedR)
 		check("1/web")

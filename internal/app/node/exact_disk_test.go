@@ -119,7 +119,7 @@ func TestExactCloneWithTheSameNameIsAThirdMember(t *testing.T) {
 		st := p.nodes[1].Status()
 		i := slices.IndexFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Exact != nil })
 		if group := st.Regions[i].Exact; len(group.Members) != 3 || group.SurvivesVoters != 1 {
-			t.Errorf("%+v\n%s", group, &p.log.text)
+			t.Errorf("group = %+v, want 3 members that survive 1 failure\n%s", group, &p.log.text)
 		}
 	})
 }
@@ -134,18 +134,18 @@ func TestExactRegionReportsAFullDisk(t *testing.T) {
 		}
 		_, err := p.do(0, cache.Put, "key", "refused")
 		if !errors.Is(err, cache.ErrNoMajority) || !strings.Contains(err.Error(), "no space left") {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrNoMajority mentioning no space left", err)
 		}
 		if p.nodes[1].Ready() == nil || !p.log.has("problem with its disk") {
-			t.Errorf("it is ready, or silent:\n%s", &p.log.text)
+			t.Errorf("the node with the full disk is ready or logged no problem:\n%s", &p.log.text)
 		}
 		if st := p.nodes[1].Status().Persistence; !strings.Contains(fmt.Sprint(st.Problems), "exact region X") {
-			t.Errorf("%+v", st)
+			t.Errorf("persistence = %+v, want a problem with exact region X", st)
 		}
 		p.disks[1].SetFailure(nil)
 		time.Sleep(5 * time.Second)
 		if got := p.must(1, cache.Get, "key", "").Element.Value.Bytes; got != "kept" || !p.log.has("works again") {
-			t.Errorf("%q\n%s", got, &p.log.text)
+			t.Errorf("Get = %q, want kept and a logged recovery\n%s", got, &p.log.text)
 		}
 	})
 }

@@ -40,11 +40,11 @@ func openExact(t *testing.T, n *memnet.Net, i byte, stateDir, more string) (*lat
 	return lateral.In(node, "X", lateral.Text)
 }
 
-// exactPair returns the region of the first of two hosts, after the time for founding.
+// exactPair starts two hosts, lets them found the exact region, and returns the first host's region.
 func exactPair(t *testing.T, n *memnet.Net, stateDir, more string) *lateral.Region[string] {
 	first, err := openExact(t, n, 1, stateDir, more)
 	if _, other := openExact(t, n, 2, stateDir, more); err != nil || other != nil {
-		t.Fatal(err, other)
+		t.Fatalf("opening the two nodes: %v, %v", err, other)
 	}
 	time.Sleep(10 * time.Second)
 	return first
@@ -81,7 +81,7 @@ func TestMemberListInMemory(t *testing.T) {
 		n := memnet.New()
 		_, err := openExact(t, n, 3, dir, "")
 		if st := exactPair(t, n, dir, "").Stats().Exact; err != nil || !strings.Contains(fmt.Sprint(st.Warnings), "s1.members is in memory") {
-			t.Errorf("%v, %+v", err, st)
+			t.Errorf("Open = %v, status %+v, want a warning that the member list is in memory", err, st)
 		}
 	})
 }
@@ -112,13 +112,13 @@ func TestMemberListThatCannotBeWritten(t *testing.T) {
 			return strings.Contains(fmt.Sprint(r.Stats().Exact.Warnings), "cannot be recorded")
 		}
 		if !warns() || r.Put(t.Context(), "k", "v") != nil {
-			t.Fatalf("%+v", r.Stats().Exact)
+			t.Fatalf("status = %+v, want a warning about the member list and working writes", r.Stats().Exact)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil || warns() {
-			t.Fatalf("%v, %+v", err, r.Stats().Exact)
+			t.Fatalf("Mkdir = %v, status %+v, want the warning cleared", err, r.Stats().Exact)
 		}
 		if text, err := os.ReadFile(filepath.Join(dir, "s1.members")); string(text) != `{"X":["h2/s2"]}`+"\n" {
-			t.Errorf("%s, %v", text, err)
+			t.Errorf("member list = %s, %v, want h2/s2 for X", text, err)
 		}
 	})
 }
@@ -160,7 +160,7 @@ func TestLastNodeAndNextFoundingWarnOfTheLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !log.has("region stops with this node") || !log.has("keys=1") || log.has("was formed again") != restarted {
-				t.Errorf("restarted: %t\n%s", restarted, &log.text)
+				t.Errorf("wrong data loss warnings (restarted: %t):\n%s", restarted, &log.text)
 			}
 		}
 	})
@@ -175,7 +175,7 @@ func TestCloseBehindAPartitionFails(t *testing.T) {
 		}
 		c.Partition(0)
 		if err := c.Stop(0); !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "exact region X") {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrNotReplicated mentioning exact region X", err)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// Stopped reports whether a get of a strict region would serve what it read
-// from memory, had the process been stopped right after.
+// Stopped reports whether a strict read may still be served if the process pauses after the memory
+// lookup. stop simulates the pause.
 func (r *Region) Stopped(stop func()) bool {
 	l := r.hits.cached.Strict.Take()
 	stop()
@@ -20,7 +20,7 @@ func (r *Region) Stopped(stop func()) bool {
 // Auxiliary returns an endpoint as its regions see it.
 func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).Auxiliary(false) }
 
-// Compact has a snapshot written soon.
+// Compact requests a snapshot.
 func (n *Node) Compact() { n.persistence.store.Compact() }
 
 // OrderedMesh returns the mesh of the databases, with all its protocols.

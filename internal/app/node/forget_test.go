@@ -14,21 +14,21 @@ import (
 	"lateral/cache"
 )
 
-// joinBehindPartition is a strict node that joins one of two that are cut off
-// from each other, and can itself reach that one only.
+// joinBehindPartition partitions strict nodes 1 and 2, then starts node 3, which can reach only node
+// 1.
 func joinBehindPartition(c *services) {
 	c.T.Helper()
 	strictly(c, 2)
 	c.Net.Partition(hostAddr(1), hostAddr(2))
 	c.Net.Partition(hostAddr(3), hostAddr(2))
-	time.Sleep(10 * time.Minute) // the link is down and discovery has forgotten it
+	time.Sleep(10 * time.Minute) // long enough for discovery to forget node 2
 	c.own(3, attribute("Inv", "Strict=true"))
 	time.Sleep(settle)
 	c.local("3", "Inv", "k", "old")
 }
 
-// A joiner counts the members that its peers count, though none of them is linked with it and
-// discovery has forgotten it: it goes on removing.
+// A joining strict node needs a lease even from a partitioned member that only its peers know, because
+// that member may still be removing keys.
 func TestStrictJoinerOfAPart(t *testing.T) {
 	inBubble(t, func(c *services) {
 		joinBehindPartition(c)
@@ -51,7 +51,7 @@ func TestStrictJoinerOfAPart(t *testing.T) {
 	})
 }
 
-// A member that is forgotten counts no more, and joins as a new one if it lives.
+// After Forget, strict nodes stop waiting for a member. If the member returns, it joins with a new ID.
 func TestForget(t *testing.T) {
 	inBubble(t, func(c *services) {
 		joinBehindPartition(c)
@@ -70,14 +70,14 @@ func TestForget(t *testing.T) {
 		c.local("1", "Inv", "k", "old")
 		gone, err := c.nodes["1"].Forget("h2/s2")
 		if err != nil || len(gone) != 1 || gone[0].ID != id || gone[0].Dropped != 1 {
-			t.Errorf("%+v, %v", gone, err)
+			t.Errorf("Forget = %+v, %v, want node 2 with Dropped=1", gone, err)
 		}
 		time.Sleep(settle)
 		for name := range want {
 			if got := silent(c, name); got != "" {
-				t.Errorf("%s: silent are %q", name, got)
+				t.Errorf("node %s still waits for %q", name, got)
 			}
-			c.expect(name, "Inv", "k", "") // what 2 may have removed
+			c.expect(name, "Inv", "k", "") // dropped, because node 2 may have removed the key
 			c.local(name, "Inv", "k", "new")
 			c.expect(name, "Inv", "k", "new")
 		}
@@ -113,7 +113,7 @@ func silent(c *services, name string) string {
 	return strings.Join(all, ", ")
 }
 
-// What is removed after a silent member was forgotten is not remembered for it.
+// Forget lets nodes purge the tombstones that they kept for an unresponsive member.
 func TestForgetFreesRemovals(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {

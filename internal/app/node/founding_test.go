@@ -17,7 +17,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// expectWaiting lets all timeouts pass, and wants a host to serve nothing for a reason.
+// expectWaiting lets all timeouts expire, then checks that a host refuses commands and reports the
+// given obstacle and problem.
 func expectWaiting(c *cluster.Cluster, host int, obstacle, problem string) {
 	c.T.Helper()
 	time.Sleep(lab.Count(70*time.Second, 2*time.Minute))
@@ -26,11 +27,12 @@ func expectWaiting(c *cluster.Cluster, host int, obstacle, problem string) {
 		c.T.Fatalf("h%d: ready: %v, obstacle %q, problem %q", host, n.Ready(), st.Obstacle, st.Problem)
 	}
 	if got := c.Client(host).Do("SET", "lock", "mine"); !strings.Contains(got, "LOADING") {
-		c.T.Fatalf("h%d answers %q", host, got)
+		c.T.Fatalf("h%d answers %q, want LOADING", host, got)
 	}
 }
 
-// expectOneCounter wants all hosts that run to count on from a number.
+// expectOneCounter checks that all running hosts increment the same counter, whose current value is
+// from.
 func expectOneCounter(c *cluster.Cluster, from int) {
 	c.T.Helper()
 	c.AwaitPrimary()
@@ -123,7 +125,8 @@ func TestTakeoverFoundsAfterAllDisksAreLost(t *testing.T) {
 	})
 }
 
-// A host that is configured by a variable needs no right to found, so only the size protects it.
+// With FoundingHosts, hosts that have no invitation wait for that number of hosts before they found a
+// cluster.
 func TestFoundingHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(invitation.Regions + "jcs.default=LTCP\n" + invitation.Endpoint + "FoundingHosts=3\n")})

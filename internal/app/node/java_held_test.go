@@ -13,8 +13,8 @@ import (
 	"lateral/cache"
 )
 
-// TestAskJava: what is asked where there is no Java node, and where asking is refused. What
-// real ones answer is in interop.
+// Without Java nodes, AskJava returns an empty list. It rejects invalid commands, observers and closed
+// nodes. Real Java nodes are covered by test/interop.
 func TestAskJava(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -23,7 +23,7 @@ func TestAskJava(t *testing.T) {
 		for _, x := range []struct {
 			n    *lateral.Node
 			c    cache.Command
-			want error // nil: some error
+			want error // nil accepts any error unless ok is set
 			ok   bool
 		}{
 			{a, cache.Command{Op: cache.Keys, Region: "alpha"}, nil, true},
@@ -35,12 +35,12 @@ func TestAskJava(t *testing.T) {
 		} {
 			held, err := x.n.AskJava(t.Context(), x.c)
 			if (err == nil) != x.ok || x.want != nil && !errors.Is(err, x.want) || x.ok && (held == nil || len(held) != 0) {
-				t.Errorf("%+v: %+v, %v", x.c, held, err)
+				t.Errorf("unexpected result of AskJava(%+v): %+v, %v", x.c, held, err)
 			}
 		}
 		c.stop("a")
 		if _, err := a.AskJava(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha"}); !errors.Is(err, cache.ErrClosed) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrClosed", err)
 		}
 		c.stop("o")
 	})

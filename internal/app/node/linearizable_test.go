@@ -31,7 +31,7 @@ type call struct {
 	value int
 }
 
-// register is what strict mode promises of one key: as if there were one copy.
+// register models each key as a linearizable register, which is what strict mode guarantees.
 var register = porcupine.Model{
 	Partition: func(history []porcupine.Operation) (parts [][]porcupine.Operation) {
 		by := map[string][]porcupine.Operation{}
@@ -58,9 +58,8 @@ var register = porcupine.Model{
 // its call and its return.
 type Source [2]atomic.Int64
 
-// history has three nodes read and write the registers of a source, through an
-// invalidated region, while links are cut in either way and processes killed
-// and started anew. All chance is the seed's.
+// history records reads and writes by three nodes through an invalidated region, during partitions and
+// crashes. It also returns the number of cache hits. The seed determines all random choices.
 func history(c *services, seed uint64, set string) (ops []porcupine.Operation, hits uint64) {
 	const nodes, clients, calls = 3, 2, 80
 	rnd := func(n uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, n)) }
@@ -99,7 +98,7 @@ func history(c *services, seed uint64, set string) (ops []porcupine.Operation, h
 						committed := false
 						err := region.Update(context.Background(), in.key, func(context.Context) error {
 							time.Sleep(before)
-							if proc.Edge.Dead() { // as its process would be
+							if proc.Edge.Dead() { // a killed process could not commit
 								return cache.ErrClosed
 							}
 							src[k].Store(int64(in.value))
@@ -140,7 +139,7 @@ func history(c *services, seed uint64, set string) (ops []porcupine.Operation, h
 	return ops, hits
 }
 
-// disturb makes faults, each for a while, until done is closed.
+// disturb injects random temporary faults until done is closed.
 func (c *services) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}, done <-chan struct{}) {
 	pause := func(most time.Duration) bool {
 		select {
@@ -158,7 +157,7 @@ func (c *services) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}
 			c.Net.Partition(hostAddr(a), hostAddr(b))
 		case 1:
 			c.Net.Block(hostAddr(a), hostAddr(b))
-		case 2: // stopped: for the others there is no difference
+		case 2: // isolate a node, which looks like a paused process to its peers
 			for i := 1; i <= nodes; i++ {
 				if i != a {
 					c.Net.Partition(hostAddr(a), hostAddr(i))
@@ -201,8 +200,8 @@ func TestLinearizable(t *testing.T) {
 	}
 }
 
-// The checker sees the difference: without leases the same schedules are not
-// linearizable, and these seeds show it.
+// Without leases, the fault schedules produce non-linearizable histories. This shows that the checker
+// can detect violations.
 func TestNotLinearizableWithoutLeases(t *testing.T) {
 	for _, seed := range []uint64{0, 1, 2} {
 		inBubble(t, func(c *services) {

@@ -53,7 +53,8 @@ func (c *services) load(name, region, key string, d *database, want string) {
 	}
 }
 
-// One loader per key, for all callers and modes, and none for what is held.
+// In local, invalidated and replicated regions, concurrent callers share one load per key, and a
+// cached key is not loaded again.
 //
 //ci:race
 func TestOneLoader(t *testing.T) {
@@ -70,10 +71,10 @@ func TestOneLoader(t *testing.T) {
 			wg.Wait()
 			c.load("1", region, "k0", d, "0")
 			if took := time.Since(began); d.loads.Load() != 2 || took != time.Second {
-				t.Errorf("%s: %d loads in %v", region, d.loads.Load(), took)
+				t.Errorf("%s: %d loads in %v, want 2 in 1s", region, d.loads.Load(), took)
 			}
 			if st := c.region("1", region).Stats; st.Fills != 2 || st.RejectedFills != 0 || st.Puts != 0 || st.Hits != 1 || st.Misses != 50 {
-				t.Errorf("%s: %+v", region, st)
+				t.Errorf("stats of %s = %+v, want 2 fills, 1 hit and 50 misses", region, st)
 			}
 		}
 		if next := c.nodes["1"].Status().Endpoints[0].Log.Next; next != 1 {
@@ -82,7 +83,7 @@ func TestOneLoader(t *testing.T) {
 	})
 }
 
-// numbers is a codec of a type that is held as it is.
+// numbers is a codec for ints that rejects negative values.
 type numbers struct{}
 
 func (numbers) Append(b []byte, v int) ([]byte, error) {
@@ -110,24 +111,24 @@ func TestLoadErrors(t *testing.T) {
 		}{{"k", 1, broken, "broken"}, {"k", -1, nil, "encode: negative"}, {"p:", 1, nil, "prefix"}, {"k", 1, nil, ""}, {"k", 2, nil, ""}} {
 			v, err := r.GetOrLoad(ctx, x.key, func(context.Context) (int, error) { return x.v, x.err })
 			if x.want == "" && (v != 1 || err != nil) || x.want != "" && (err == nil || !strings.Contains(err.Error(), x.want)) || x.err != nil && !errors.Is(err, x.err) {
-				t.Errorf("%+v: %d, %v", x, v, err)
+				t.Errorf("case %+v: GetOrLoad = %d, %v", x, v, err)
 			}
 		}
-		// The bytes of another codec's value, asked for by two at once.
+		// A value written with another codec must fail to decode.
 		c.in("1", "Loc").Put(ctx, "text", "seven")
 		if _, err := r.GetOrLoad(ctx, "text", func(context.Context) (int, error) { return 7, nil }); err == nil {
-			t.Error("decoded")
+			t.Error("GetOrLoad decoded text as a number, want an error")
 		}
 		c.stop("1")
 		if _, err := r.GetOrLoad(ctx, "other", func(context.Context) (int, error) { return 7, nil }); !errors.Is(err, cache.ErrClosed) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrClosed", err)
 		}
 	})
 }
 
-// A caller whose time is over leaves; the load goes on for the others, and is cancelled when
-// none waits. It sees the values of the first one's context.
-func TestImpatient(t *testing.T) {
+// A shared load continues after one caller times out, and is cancelled when no caller is left. The
+// loader sees the context values of the first caller.
+func TestLoadOutlivesCancelledCaller(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
 		r := c.in("1", "Inv")
@@ -149,22 +150,22 @@ func TestImpatient(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if _, err := r.GetOrLoad(first, "k", load); !errors.Is(err, context.DeadlineExceeded) {
-				t.Error(err)
+				t.Errorf("error = %v, want DeadlineExceeded", err)
 			}
 		})
 		synctest.Wait()
 		began := time.Now()
 		wg.Go(func() {
 			if v, err := r.GetOrLoad(c.T.Context(), "k", load); v != "for the first" || err != nil || time.Since(began) != 3*time.Second {
-				t.Errorf("%q, %v after %v", v, err, time.Since(began))
+				t.Errorf("GetOrLoad = %q, %v after %v, want the first caller's value after 3s", v, err, time.Since(began))
 			}
 		})
 		wg.Wait()
 		if loads != 1 || ended != 0 {
-			t.Errorf("%d loads, %d cancelled", loads, ended)
+			t.Errorf("%d loads, %d cancelled, want 1 and 0", loads, ended)
 		}
 		if _, err := r.GetOrLoad(first, "other", load); !errors.Is(err, context.DeadlineExceeded) || loads != 1 {
-			t.Errorf("%v, %d loads", err, loads)
+			t.Errorf("GetOrLoad with an expired context = %v, %d loads, want DeadlineExceeded and 1", err, loads)
 		}
 		second, cancel := context.WithTimeout(c.T.Context(), time.Second)
 		defer cancel()
@@ -174,15 +175,15 @@ func TestImpatient(t *testing.T) {
 		wg.Wait()
 		synctest.Wait()
 		if loads != 2 || ended != 1 {
-			t.Errorf("%d loads, %d cancelled", loads, ended)
+			t.Errorf("%d loads, %d cancelled, want 2 and 1", loads, ended)
 		}
 		if v, err := r.GetOrLoad(c.T.Context(), "other", load); v != "for " || err != nil {
-			t.Errorf("%q, %v", v, err)
+			t.Errorf("GetOrLoad after a cancelled load = %q, %v, want a new load", v, err)
 		}
 	})
 }
 
-// Close cancels loads and returns to all that wait for them.
+// Close cancels running loads, and their callers get ErrClosed.
 func TestCloseEndsLoads(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -191,7 +192,7 @@ func TestCloseEndsLoads(t *testing.T) {
 		wg.Go(func() {
 			_, err := r.GetOrLoad(c.T.Context(), "k", func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() })
 			if !errors.Is(err, cache.ErrClosed) {
-				t.Error(err)
+				t.Errorf("error = %v, want ErrClosed", err)
 			}
 		})
 		synctest.Wait()
@@ -214,7 +215,7 @@ func TestPanickingLoader(t *testing.T) {
 						if p := recover(); p != nil {
 							panics.Add(1)
 							if e, ok := p.(*lateral.PanicError); !ok || e.Value != "oops" || !strings.Contains(e.Error(), "load_test.go") {
-								t.Errorf("%v", p)
+								t.Errorf("panic = %v, want a PanicError with the loader's value and stack", p)
 							}
 						}
 					}()
@@ -232,18 +233,17 @@ func TestPanickingLoader(t *testing.T) {
 			}
 			wg.Wait()
 			if p, e := panics.Load(), errs.Load(); p+e != 3 || p > 1 {
-				t.Errorf("%d panic, %d are told", p, e)
+				t.Errorf("%d callers panicked and %d got an error, want 3 in total and at most 1 panic", p, e)
 			}
 		}
 		if v, err := r.GetOrLoad(c.T.Context(), "k", func(context.Context) (string, error) { return "v", nil }); v != "v" || err != nil {
-			t.Errorf("%q, %v", v, err)
+			t.Errorf("GetOrLoad after a panic = %q, %v, want v", v, err)
 		}
 	})
 }
 
-// The stale fill across nodes: one loads while another changes the source. What was read
-// before the change is returned to callers that asked before it, and kept nowhere; callers
-// that ask after its arrival get what was read after it.
+// A load that races with another node's update is not cached. Callers that arrive after the
+// invalidation start a new load and get the new value.
 func TestStaleFillAcrossNodes(t *testing.T) {
 	for _, region := range []string{"Inv", "Rep"} {
 		inBubble(t, func(c *services) {
@@ -261,33 +261,33 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(trip / 2)
-			wg.Go(func() { c.load("1", region, "k", d, "0") }) // it cannot know
+			wg.Go(func() { c.load("1", region, "k", d, "0") }) // the invalidation has not arrived yet
 			time.Sleep(trip)
 			wg.Go(func() { c.load("1", region, "k", d, "1") })
 			synctest.Wait()
 			if n := d.loads.Load(); n != 2 {
-				t.Errorf("%d loads", n)
+				t.Errorf("%d loads, want 2", n)
 			}
 			wg.Wait()
 			c.load("1", region, "k", d, "1")
 			if st := c.region("1", region).Stats; d.loads.Load() != 2 || st.RejectedFills != 1 || st.Fills != 1 {
-				t.Errorf("%d loads, %+v", d.loads.Load(), st)
+				t.Errorf("%d loads, %+v, want 2 loads, 1 fill and 1 rejected fill", d.loads.Load(), st)
 			}
-			// Without a ticket, put after the load as applications do, it stays.
+			// A plain load followed by a put has no such protection, so the stale value stays cached.
 			v, _ := d.load(c.T.Context())
 			c.in("2", region).Update(c.T.Context(), "k", d.commit)
 			time.Sleep(trip + time.Millisecond)
 			c.local("1", region, "k", v)
 			c.load("1", region, "k", d, "1")
 			if d.value.Load() != 2 {
-				t.Error("the race is not there")
+				t.Error("the source was not updated twice, so the race was not tested")
 			}
 		})
 	}
 }
 
-// Update commits first and invalidates after. An error that says that nothing
-// was changed invalidates nothing; one that leaves it open does.
+// Update commits first and then invalidates. A commit that certainly failed invalidates nothing, but a
+// commit with an unknown outcome does.
 //
 //ci:race
 func TestUpdate(t *testing.T) {
@@ -315,8 +315,8 @@ func TestUpdate(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(c.T.Context())
 			err := r.Update(ctx, "k", func(context.Context) error {
-				c.expect("1", "Inv", "k", "old") // not before
-				cancel()                         // which comes too late
+				c.expect("1", "Inv", "k", "old") // not invalidated before the commit
+				cancel()                         // must not prevent the invalidation
 				return x.err
 			})
 			if !errors.Is(err, x.err) {
@@ -327,19 +327,19 @@ func TestUpdate(t *testing.T) {
 			c.expect("1", "Inv", "k", want)
 			c.expect("2", "Inv", "k", want)
 		}
-		// The acknowledgements that a region wants are waited for all the same.
+		// Update waits for the region's acknowledgements even if the context is cancelled during the commit.
 		ctx, cancel := context.WithCancel(c.T.Context())
 		c.Net.SetDelay(hostAddr(1), hostAddr(2), 20*time.Millisecond)
 		if err := c.in("1", "Rep").Update(ctx, "k", func(context.Context) error { cancel(); return nil }); err != nil {
 			t.Error(err)
 		}
 		c.Net.SetDelay(hostAddr(1), hostAddr(2), 0)
-		// A panic passes through, and leaves nothing that may be old.
+		// A panic in the commit propagates, and the key is still invalidated.
 		c.local("2", "Inv", "k", "old")
 		func() {
 			defer func() {
 				if recover() != "oops" {
-					t.Error("no panic")
+					t.Error("the commit's panic did not propagate")
 				}
 			}()
 			r.Update(c.T.Context(), "k", func(context.Context) error { panic("oops") })
@@ -352,9 +352,9 @@ func TestUpdate(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		c.expect("2", "Inv", "k", "")
 		c.expect("2", "Inv", "p:1", "")
-		// What could not be invalidated is not committed.
+		// Update does not commit if the key is invalid.
 		for _, key := range []string{"", strings.Repeat("x", cache.MaxKey+1)} {
-			if err := r.Update(c.T.Context(), key, func(context.Context) error { t.Error("committed"); return nil }); err == nil {
+			if err := r.Update(c.T.Context(), key, func(context.Context) error { t.Error("Update committed with an invalid key"); return nil }); err == nil {
 				t.Errorf("%.10q: no error", key)
 			}
 		}
@@ -362,16 +362,16 @@ func TestUpdate(t *testing.T) {
 		err := r.Update(c.T.Context(), "k", func(context.Context) error { return n.Close() })
 		delete(c.nodes, "1")
 		if !errors.Is(err, cache.ErrClosed) || !strings.Contains(err.Error(), "was changed") {
-			t.Errorf("%v", err)
+			t.Errorf("Update = %v, want ErrClosed saying that the source was changed", err)
 		}
-		if err := r.Update(c.T.Context(), "k", func(context.Context) error { t.Error("committed"); return nil }); !errors.Is(err, cache.ErrClosed) {
-			t.Error(err)
+		if err := r.Update(c.T.Context(), "k", func(context.Context) error { t.Error("Update committed on a closed node"); return nil }); !errors.Is(err, cache.ErrClosed) {
+			t.Errorf("error = %v, want ErrClosed", err)
 		}
 	})
 }
 
-// A lagging replica of the source cannot bring back what a version has
-// invalidated, on any node, though it is asked afterwards.
+// After a versioned invalidation, no node caches an older version, such as one read from a lagging
+// replica of the source.
 func TestVersionsAcrossNodes(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -391,8 +391,8 @@ func TestVersionsAcrossNodes(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 		for _, name := range []string{"1", "2"} {
-			load(name, 6, "6") // old, but all there is
-			load(name, 7, "7") // so it was not kept
+			load(name, 6, "6") // the outdated version is returned
+			load(name, 7, "7") // but it was not cached
 			load(name, 8, "7")
 		}
 		if err := c.in("2", "Inv").RemoveVersion(ctx, "k", 9); err != nil {
@@ -402,16 +402,16 @@ func TestVersionsAcrossNodes(t *testing.T) {
 		load("1", 8, "8")
 		load("1", 9, "9")
 		if err := c.in("2", "Inv").RemoveVersion(ctx, "p:", 9); !errors.Is(err, cache.ErrKey) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrKey", err)
 		}
-		// After an outcome that is unknown there is no version to go by.
+		// The version of a commit with an unknown outcome is ignored.
 		c.in("1", "Inv").UpdateVersion(ctx, "k", func(context.Context) (uint64, error) { return 99, io.EOF })
 		load("1", 9, "9")
 		load("1", 10, "9")
 	})
 }
 
-// What a peer answers is kept only where no removal can have overtaken it.
+// A value fetched from a lagging peer is not cached if it may predate a removal.
 func TestAnswerOfPeerThatIsBehind(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
@@ -421,13 +421,13 @@ func TestAnswerOfPeerThatIsBehind(t *testing.T) {
 		c.Net.SetDelay(hostAddr(3), hostAddr(2), time.Second)
 		c.local("2", "Inv", "k", "old")
 		c.remove("3", "Inv", "k")
-		time.Sleep(10 * time.Millisecond) // it is at 1 and not yet at 2
+		time.Sleep(10 * time.Millisecond) // the removal has reached node 1 but not node 2
 		c.expect("1", "Inv", "k", "old")
 		time.Sleep(time.Second)
 		c.expect("2", "Inv", "k", "")
 		c.expect("1", "Inv", "k", "")
 		if st := c.region("1", "Inv").Stats; st.RejectedFills != 1 || st.AuxHits != 1 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 1 peer hit and 1 rejected fill", st)
 		}
 		// A value from a peer spares the load.
 		c.local("2", "Inv", "there", "v")
@@ -435,7 +435,7 @@ func TestAnswerOfPeerThatIsBehind(t *testing.T) {
 		c.load("1", "Inv", "there", d, "v")
 		c.load("1", "Inv", "nowhere", d, "0")
 		if d.loads.Load() != 1 {
-			t.Errorf("%d loads", d.loads.Load())
+			t.Errorf("%d loads, want 1", d.loads.Load())
 		}
 	})
 }

@@ -20,7 +20,7 @@ const mbit = 1_000_000 / 8
 
 var linkedRegion = attribute("Rep", "Acks=linked")
 
-// rate limits all ways between a host and others.
+// rate limits the bandwidth between host and others, in both directions.
 func (c *services) rate(bytesPerSecond, host int, others ...int) {
 	for _, other := range others {
 		c.Net.SetRate(hostAddr(host), hostAddr(other), bytesPerSecond)
@@ -109,7 +109,7 @@ func TestWaitForALoadIsBounded(t *testing.T) {
 		r, began := c.in("2", "Rep"), time.Now()
 		err := r.Put(c.T.Context(), "early", "v")
 		if !errors.Is(err, cache.ErrLoading) || !strings.Contains(err.Error(), "syncing") || time.Since(began) != node.LoadTimeout {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Put = %v after %v, want ErrLoading after LoadTimeout", err, time.Since(began))
 		}
 		v, err := r.GetOrLoad(c.T.Context(), "source", func(context.Context) (string, error) { return "loaded", nil })
 		if v != "loaded" || err != nil {
@@ -121,7 +121,7 @@ func TestWaitForALoadIsBounded(t *testing.T) {
 	})
 }
 
-// Writes do not wait for a peer that is being filled, and it misses none of them when it serves.
+// Writes do not wait for a peer's full sync, and the peer has all of them once it is ready.
 //
 //ci:race
 func TestJoinerMissesNoWrite(t *testing.T) {
@@ -167,8 +167,8 @@ func TestLostDonorIsNoCompleteFill(t *testing.T) {
 	})
 }
 
-// With or without Acks, the only full copy stays for far longer than DrainTimeout while its
-// successor makes progress.
+// With or without Acks, the only node with all the data delays its shutdown beyond DrainTimeout while
+// a new node's full sync makes progress.
 func TestOnlyCopyWaitsForSuccessor(t *testing.T) {
 	for _, acks := range []string{"0", "1", "linked"} {
 		for _, after := range []time.Duration{10 * time.Millisecond, 2 * time.Second} {
@@ -188,7 +188,8 @@ func TestOnlyCopyWaitsForSuccessor(t *testing.T) {
 	}
 }
 
-// Two full copies that stop together do not count on each other.
+// Two in-sync nodes that stop together wait for a new node's full sync instead of relying on each
+// other.
 func TestBothCopiesWaitForSuccessor(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
@@ -206,7 +207,7 @@ func TestBothCopiesWaitForSuccessor(t *testing.T) {
 			t.Error(err)
 		}
 		if r := c.region("3", "Rep"); r.Elements != 3000 {
-			t.Errorf("%d elements", r.Elements)
+			t.Errorf("the new node has %d elements, want 3000", r.Elements)
 		}
 	})
 }
@@ -249,13 +250,14 @@ func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
 			began := time.Now()
 			err := c.nodes["1"].Close()
 			if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "h2/s2") || time.Since(began) > 10*time.Second {
-				t.Errorf("%s: %v after %v", name, err, time.Since(began))
+				t.Errorf("%s: %v after %v, want ErrNotReplicated for h2/s2 within 10s", name, err, time.Since(began))
 			}
 		})
 	}
 }
 
-// The peer's port refused a dial before the peer started, and it has dialled the link itself.
+// A partitioned peer is not mistaken for a stopped peer just because its port refused a connection
+// before it started.
 func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.Net.Host(hostAddr(2))
@@ -267,12 +269,13 @@ func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
 		c.put("1", "Rep", "k", "v")
 		time.Sleep(3 * time.Second)
 		if err := c.nodes["1"].Close(); !errors.Is(err, cache.ErrNotReplicated) {
-			t.Errorf("Close: %v", err)
+			t.Errorf("Close: %v, want ErrNotReplicated", err)
 		}
 	})
 }
 
-// What a node has taken over from another is handed on, or its stop fails.
+// A stopping node must also replicate writes that it received from a node that has already stopped.
+// Otherwise Close fails.
 func TestHeirHandsOn(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
 		inBubble(t, func(c *services) {
@@ -293,8 +296,8 @@ func TestHeirHandsOn(t *testing.T) {
 	}
 }
 
-// What a third host passes on from a member that is cut off is no progress of that member.
-func TestStopBesideARelayEnds(t *testing.T) {
+// Changes relayed from a partitioned member do not count as drain progress, so Close still times out.
+func TestRelayDoesNotProlongDrain(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, attribute("Rep", "Acks=2"))
 		c.ready()
@@ -312,13 +315,14 @@ func TestStopBesideARelayEnds(t *testing.T) {
 		began := time.Now()
 		err := c.nodes["1"].Close()
 		if !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > 10*time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Close = %v after %v, want ErrNotReplicated within 10s", err, time.Since(began))
 		}
 		<-done
 	})
 }
 
-// A joiner has one copy, and is receiving what only another peer has when that link breaks.
+// If a link breaks during a sync, a joining node waits for the remaining data, even if it has finished
+// syncing with another peer.
 func TestJoinerWaitsForABrokenLink(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
@@ -327,7 +331,7 @@ func TestJoinerWaitsForABrokenLink(t *testing.T) {
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.fill("1", "Rep", 2000)
 		c.rate(400_000, 1, 3)
-		c.slow(20*time.Millisecond, 1, 3) // so that the other copy comes first
+		c.slow(20*time.Millisecond, 1, 3) // so that the sync with node 2 finishes first
 		c.own(3, "TcpServers="+hostAddr(1).String()+":57462")
 		time.Sleep(2500 * time.Millisecond)
 		if c.nodes["3"].Ready() == nil {

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// floating is an address that no host has for itself.
+// floating is a virtual IP address that tests route to different hosts.
 var floating = netip.AddrFrom4([4]byte{10, 0, 0, 100})
 
 // listed has nodes know each other by configured addresses only.
@@ -40,8 +40,7 @@ func (c *services) joined(most time.Duration, nodes int) {
 	c.onePerPair(nodes * (nodes - 1) / 2)
 }
 
-// TestFloatingAddress: a configured address that moves from one living member to another costs
-// neither its membership, whichever dials first.
+// When a configured address moves between running members, both remain members, whichever dials first.
 func TestFloatingAddress(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -56,7 +55,7 @@ func TestFloatingAddress(t *testing.T) {
 				}
 				for range 3 {
 					next := hostAddr(1 + rnd.IntN(3))
-					c.Net.Cut(owner, next) // connections to the address end with its move
+					c.Net.Cut(owner, next) // moving an address breaks its connections
 					lead(next)
 					owner = next
 					time.Sleep(time.Duration(rnd.IntN(4000)) * time.Millisecond)
@@ -67,8 +66,7 @@ func TestFloatingAddress(t *testing.T) {
 	}
 }
 
-// TestSeedInTurn: a configured address that leads each dialler to another member at
-// each dial, itself among them, joins all.
+// All nodes find each other through one round-robin address, which sometimes leads a node to itself.
 func TestSeedInTurn(t *testing.T) {
 	for seed := range lab.Count[uint64](2, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -81,7 +79,7 @@ func TestSeedInTurn(t *testing.T) {
 					turns[hostAddr(i)].Store(2 * rnd.Int64N(4))
 				}
 				c.Net.Lead(floating, func(from netip.Addr) netip.Addr {
-					dial := turns[from].Add(1) / 2 // the network asks twice for each
+					dial := turns[from].Add(1) / 2 // memnet calls this function twice per dial
 					return hostAddr(1 + int(dial%4))
 				})
 				for i := 1; i <= 4; i++ {
@@ -110,8 +108,8 @@ func TestAddressChangesHands(t *testing.T) {
 	})
 }
 
-// TestContainerBehindMember: a container whose connections come from the address of a
-// member, with the same port, is a member beside it.
+// A container behind NAT is a separate member, even if it shares its source address and port number
+// with another member.
 func TestContainerBehindMember(t *testing.T) {
 	inBubble(t, func(c *services) {
 		container := netip.AddrFrom4([4]byte{172, 17, 0, 2})
@@ -124,9 +122,8 @@ func TestContainerBehindMember(t *testing.T) {
 	})
 }
 
-// TestSameAddressBehindTwo: two containers that cannot reach each other, as each is behind
-// its own host, are two members: none is taken for another one, and no node calls the
-// mesh complete.
+// Two containers behind different NAT hosts are distinct members. They cannot reach each other, so no
+// node reports a complete mesh.
 func TestSameAddressBehindTwo(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
@@ -146,9 +143,8 @@ func TestSameAddressBehindTwo(t *testing.T) {
 	})
 }
 
-// TestWronglyForgotten: a member that is cut off, and that is reported as ended for good,
-// comes back by itself when the network does: with what it wrote, and without what was
-// removed.
+// A partitioned member that was forgotten by mistake rejoins when the network recovers. It keeps its
+// writes and does not resurrect removed keys.
 func TestWronglyForgotten(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
@@ -180,8 +176,8 @@ func TestWronglyForgotten(t *testing.T) {
 	})
 }
 
-// TestOnlyPeerIsItself: where the only listed address leads each node to itself, by an
-// address of something in front of it, none says that all is well.
+// If the only listed address is a load balancer that routes each node to itself, no node reports that
+// it is ready or complete.
 func TestOnlyPeerIsItself(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.Net.Lead(floating, func(from netip.Addr) netip.Addr { return from })
@@ -201,27 +197,25 @@ func TestOnlyPeerIsItself(t *testing.T) {
 		c.joined(15*time.Second, 2)
 		for name, n := range c.nodes {
 			if err := n.Ready(); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("Ready on %s = %v, want nil", name, err)
 			}
 		}
 	})
 }
 
-// TestFirstHost: the first host of a list that all share, which has its own address
-// only, is ready and complete.
+// A host whose peer list contains only its own address is ready and has a complete mesh.
 func TestFirstHost(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, listed(hostAddr(1))...)
 		time.Sleep(2 * time.Second)
 		if err := c.nodes["1"].Ready(); err != nil || !c.nodes["1"].Mesh().Complete {
-			t.Errorf("%v, %+v", err, c.nodes["1"].Mesh())
+			t.Errorf("Ready = %v, mesh %+v, want ready and complete", err, c.nodes["1"].Mesh())
 		}
 	})
 }
 
-// TestReadyBesideDead: a member that was killed holds up no start when its port refuses
-// connections.
-func TestReadyBesideDead(t *testing.T) {
+// A killed member whose port refuses connections does not delay the start of another node.
+func TestReadyDespiteCrashedMember(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, listed(hostAddr(1), hostAddr(2), hostAddr(3))...)
@@ -242,7 +236,7 @@ func TestUnreadableList(t *testing.T) {
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers=2001:db8::1:57462")
 		time.Sleep(time.Minute)
 		if err := c.nodes["1"].Ready(); err == nil || !strings.Contains(err.Error(), "TcpServers can't be read") || c.nodes["1"].Mesh().Complete {
-			t.Errorf("%v, %+v", err, c.nodes["1"].Mesh())
+			t.Errorf("Ready = %v, mesh %+v, want a TcpServers error and an incomplete mesh", err, c.nodes["1"].Mesh())
 		}
 	})
 }

@@ -21,12 +21,13 @@ import (
 	"lateral/secret"
 )
 
-// A site is hosts with disks, which are configured by the fields of Config, in a network without multicast.
+// A site is a group of hosts with state directories, configured through lateral.Config, on a network
+// without multicast.
 type site struct {
 	*services
 	dir    string
 	secret secret.Secret
-	name   string // of all hosts; "": each has its own
+	name   string // a host name shared by all hosts, or "" for distinct names
 }
 
 func newSite(t *testing.T) *site {
@@ -89,7 +90,7 @@ func TestJoinKeepsOnlyTheFoundersData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		if st := s.start(1, "").Status().Endpoints[0]; !st.Standalone || st.Listen+st.Group != "" {
-			t.Errorf("without a services: %+v", st)
+			t.Errorf("endpoint without an invitation = %+v, want standalone", st)
 		}
 		s.put("1", "R", "session", "anna")
 		time.Sleep(time.Second)
@@ -105,10 +106,10 @@ func TestJoinKeepsOnlyTheFoundersData(t *testing.T) {
 		s.expectKeys(1, "session")
 		s.expectKeys(2, "session")
 		if aside, _ := filepath.Glob(filepath.Join(s.dir, "*", "lateral.data.before-join-*")); len(aside) != 1 || !strings.Contains(aside[0], "/2/") {
-			t.Errorf("set aside: %q", aside)
+			t.Errorf("backup directories = %q, want one, on host 2", aside)
 		}
 
-		s.stop(1, 2) // only the first start sets data aside
+		s.stop(1, 2) // only the first start after a join moves data to a backup directory
 		s.start(2, s.invitedBy(1))
 		s.expectKeys(2, "session")
 	})
@@ -137,7 +138,7 @@ func TestInvitedNodeMissesItsClusterUntilTheFirstLink(t *testing.T) {
 			n := s.start(2, s.invitedBy(1))
 			time.Sleep(5 * time.Minute)
 			if st := n.Mesh(); st.Complete || !strings.Contains(fmt.Sprint(st.Missing), "10.0.0.1:7462") {
-				t.Errorf("alone: %+v", st)
+				t.Errorf("mesh before the first link = %+v, want the inviter missing", st)
 			}
 		}
 		s.start(1, s.founding())
@@ -148,7 +149,7 @@ func TestInvitedNodeMissesItsClusterUntilTheFirstLink(t *testing.T) {
 func TestInvitedNodeWaitsForRestartOfInviter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		s.start(1, s.invitedBy(1)) // its own invitation does not hold it back
+		s.start(1, s.invitedBy(1)) // a host does not wait for itself as the inviter
 		s.put("1", "R", "session", "anna")
 		s.stop(1)
 		n := s.start(2, s.invitedBy(1))
@@ -175,7 +176,7 @@ func TestClusterOutlivesTheInvitingHost(t *testing.T) {
 		s.start(2, s.invitedBy(1))
 		time.Sleep(10 * time.Minute)
 		s.start(3, s.invitedBy(1))
-		s.wait(2) // complete, so the silent address counts no more
+		s.wait(2) // the mesh is complete without the stopped inviter
 		s.expectKeys(3, "session")
 	})
 }

@@ -23,7 +23,8 @@ var (
 	forEver   = &cache.Attributes{Lateral: true, Eternal: true}
 )
 
-// limited starts a node with the regions Pages, Carts and Logins, the last one of sessions.
+// limited starts a node with a memory limit and the replicated regions Pages, Carts and Logins. Logins
+// is a session region (Acks=linked).
 func (c *services) limited(n int, limit int64) {
 	var lines []string
 	for _, region := range []string{"Pages", "Carts", "Logins"} {
@@ -43,7 +44,7 @@ func (c *services) storeMany(name, region, prefix string, n int, attr *cache.Att
 	c.T.Helper()
 	for i := range n {
 		if err := c.store(name, region, fmt.Sprint(prefix, i), attr); err != nil {
-			c.T.Fatalf("%s%d: %v", prefix, i, err)
+			c.T.Fatalf("Put of %s%d: %v", prefix, i, err)
 		}
 	}
 }
@@ -112,15 +113,15 @@ func TestFloodOfCacheEntries(t *testing.T) {
 		m := c.nodes["1"].Memory()
 		c.until(time.Minute, "equal replicas", c.equalAndWithin)
 		if m.Refusing || m.Evictions+c.nodes["2"].Memory().Evictions < 1000 || m.Data < m.Limit/2 {
-			c.T.Errorf("%+v", m)
+			c.T.Errorf("memory = %+v, want no refusal, 1000 evictions in the cluster and half the limit in use", m)
 		}
 		if m.Regions[0].Region != "Pages" || m.Log > 2*m.LogLimit+(1<<20) {
-			c.T.Errorf("%+v", m)
+			c.T.Errorf("memory = %+v, want Pages listed first and a bounded log", m)
 		}
 	})
 }
 
-// The flood goes from an empty node to a full one between two reads of a key.
+// Keys read on either node before memory fills up survive a flood of new keys.
 func TestReadsBeforeAFloodCount(t *testing.T) {
 	for _, reader := range []string{"1", "2"} {
 		inBubble(t, func(c *services) {
@@ -141,7 +142,8 @@ func TestReadsBeforeAFloodCount(t *testing.T) {
 	}
 }
 
-// Neither a key that awaits its first read nor a stall or a partition may cost a session without Acks.
+// A flood in one region evicts nothing from a small region, even if its keys are unread or the nodes
+// are partitioned.
 func TestFloodSparesASmallRegion(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.limited(1, smallLimit)
@@ -175,12 +177,13 @@ func TestIdleSessionsGoWhenNoCacheIsLeft(t *testing.T) {
 			c.expect("1", "Pages", "hot0", fourKB)
 		}
 		if m := c.nodes["1"].Memory(); m.SessionEvictions < 600 || m.SessionEvictions != m.Evictions {
-			c.T.Errorf("%+v", m)
+			c.T.Errorf("memory = %+v, want at least 600 evictions, all of sessions", m)
 		}
 	})
 }
 
-// The peers follow at once, and so without a sync.
+// The smallest memory limit applies to the whole cluster: peers apply evictions immediately, without a
+// sync.
 func TestSmallestLimitHolds(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.limited(1, 0)
@@ -188,7 +191,7 @@ func TestSmallestLimitHolds(t *testing.T) {
 		c.within(2*time.Second, 2)
 		c.storeMany("1", "Pages", "page", 600, forAnHour)
 		if big, small := c.count("1", "Pages", ""), c.count("2", "Pages", ""); big != small || small > 310 {
-			c.T.Errorf("%d and %d keys", big, small)
+			c.T.Errorf("the nodes have %d and %d keys, want equal counts of at most 310", big, small)
 		}
 		if !c.nodes["1"].Memory().Full {
 			c.T.Error("the node without a limit does not say that the cluster is full")
@@ -249,7 +252,7 @@ func TestRefusalEndsWithARemoval(t *testing.T) {
 		c.within(2*time.Second, 2)
 		jobs, _ := c.storeUntilFull("1")
 		if m := c.nodes["1"].Memory(); !m.Refusing || m.Refusals != 1 || m.Peer != "" {
-			c.T.Errorf("%+v", m)
+			c.T.Errorf("memory = %+v, want 1 refusal caused by the local limit", m)
 		}
 		if err := c.in("2", "Pages").Put(c.T.Context(), "typed", "v"); !errors.Is(err, cache.ErrMemory) {
 			c.T.Errorf("a typed put: %v", err)
@@ -269,11 +272,11 @@ func TestFullPeerStopsWrites(t *testing.T) {
 		c.within(2*time.Second, 2)
 		jobs, err := c.storeUntilFull("1")
 		if m := c.nodes["1"].Memory(); !strings.Contains(err.Error(), "h2/s2") || m.Peer != "h2/s2" || !m.Refusing {
-			c.T.Errorf("%v; %+v", err, m)
+			c.T.Errorf("Put = %v, memory %+v, want a refusal caused by h2/s2", err, m)
 		}
 		c.expectEverywhere("Pages", "job", jobs)
 		c.nodes["2"].SetMaxMemory(2 * smallLimit)
-		c.until(time.Second, "room", func() bool { return c.store("1", "Pages", "again", forEver) == nil })
+		c.until(time.Second, "writes are accepted again", func() bool { return c.store("1", "Pages", "again", forEver) == nil })
 	})
 }
 
@@ -329,7 +332,7 @@ func TestOverheadTakesThePlaceOfData(t *testing.T) {
 		c.nodes["1"].SetMemoryOverhead(10 * smallLimit)
 		c.storeMany("1", "Pages", "more", 1, forAnHour)
 		if m := c.nodes["1"].Memory(); m.Overhead != m.DataLimit/2 || m.Data > m.DataLimit/2+(8<<10) || m.Data < m.DataLimit/3 {
-			c.T.Errorf("%+v", m)
+			c.T.Errorf("memory = %+v, want overhead and data at about half the data limit each", m)
 		}
 	})
 }
@@ -350,9 +353,9 @@ func TestJoinerTooSmallForAnExactRegion(t *testing.T) {
 		c.storeMany("1", "X", "meanwhile", 1, forEver)
 
 		joiner.SetMaxMemory(8 * smallLimit)
-		c.until(2*time.Minute, "the copy", func() bool { return joiner.Ready() == nil })
+		c.until(2*time.Minute, "the new node is ready", func() bool { return joiner.Ready() == nil })
 		if got := c.region("2", "X").Elements; got != 1001 {
-			c.T.Errorf("%d elements", got)
+			c.T.Errorf("the new node has %d elements, want 1001", got)
 		}
 	})
 }

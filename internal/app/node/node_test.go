@@ -24,12 +24,12 @@ import (
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
 	lab.CollectRarely()
-	// valkey-go sleeps for a second at most after a connection that was refused, and ends.
+	// After a refused connection, a valkey-go goroutine sleeps for up to a second before it exits.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }
 
-// plain is a ccf with one lateral auxiliary and a region of each kind; more
-// lines may change any of it.
+// plain is the base ccf: one lateral auxiliary and the regions Inv (invalidated), Rep (replicated) and
+// Loc (local).
 const plain = `jcs.default=LTCP
 jcs.region.Inv=LTCP
 jcs.region.Inv.elementattributes=org.apache.jcs.engine.ElementAttributes
@@ -47,13 +47,13 @@ jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true
 jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
 `
 
-// own opens a node with a ccf of the test on host n.
+// own starts a node named n on host n, with the base ccf and the extra lines in more.
 func (c *services) own(n int, more ...string) *lateral.Node {
 	c.T.Helper()
 	return c.ownAt(n, hostAddr(n), more...)
 }
 
-// ownAt is own at an address.
+// ownAt starts a node named n at addr, with the base ccf and the extra lines in more.
 func (c *services) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
 	c.T.Helper()
 	cfg := c.configuration(more...)
@@ -65,15 +65,15 @@ func (c *services) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
 	return c.open(name, cluster.Machine{Addr: addr}, lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, Now: now})
 }
 
-// inside opens one more node of the cluster, for tests that look at the node itself and
-// not at what programs see of it.
+// inside starts a node and returns its internal representation. The node is not kept in c.nodes.
 func (c *services) inside(n int, more ...string) *node.Node {
 	c.T.Helper()
 	defer delete(c.nodes, fmt.Sprint(n))
 	return node.OfNode(c.own(n, more...))
 }
 
-// configuration is the ccf of the test with other lines.
+// configuration parses the base ccf with lines added or replaced. A key without the "jcs." prefix is
+// an attribute of LTCP.
 func (c *services) configuration(more ...string) *ccf.Config {
 	c.T.Helper()
 	lines := plain
@@ -94,13 +94,13 @@ func (c *services) configuration(more ...string) *ccf.Config {
 	return cfg
 }
 
-// die has nothing of a process reach the network any more.
+// die disconnects a node from the network as if its process had crashed.
 func (c *services) die(name string) { c.procs[name].Edge.Die() }
 
-// kill ends a process the hard way and forgets it.
+// kill simulates a crash of a node and removes it from c.nodes.
 func (c *services) kill(name string) {
 	c.procs[name].Kill()
-	c.nodes[name].Close() // its goroutines end without the network hearing of it
+	c.nodes[name].Close() // stop its goroutines; peers see no shutdown message
 	delete(c.nodes, name)
 }
 
@@ -119,7 +119,7 @@ func (c *services) remove(name, region, key string) {
 	}
 }
 
-// local puts a value that no peer hears of.
+// local puts a value without notifying peers.
 func (c *services) local(name, region, key, value string) {
 	c.T.Helper()
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: region, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
@@ -158,13 +158,14 @@ func (c *services) until(most time.Duration, what string, ok func() bool) time.D
 			return time.Since(began)
 		}
 		if time.Since(began) > most {
-			c.T.Fatalf("after %v: not %s", most, what)
+			c.T.Fatalf("timed out after %v waiting for: %s", most, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// within waits until every node says that the mesh of so many is complete.
+// within waits until every node reports the given number of nodes and no missing link. It returns the
+// time taken.
 func (c *services) within(most time.Duration, nodes int) time.Duration {
 	c.T.Helper()
 	return c.until(most, fmt.Sprintf("complete with %d nodes", nodes), func() bool {
@@ -182,7 +183,7 @@ func (c *services) onePerPair(want int) {
 	c.T.Helper()
 	got := c.Net.Established()
 	for began := time.Now(); len(got) != want && time.Since(began) < time.Second; got = c.Net.Established() {
-		time.Sleep(10 * time.Millisecond) // a configured address is looked at again
+		time.Sleep(10 * time.Millisecond) // a probe of a configured address briefly adds a connection
 	}
 	if len(got) != want {
 		c.T.Errorf("%d connections, want %d: %v", len(got), want, got)

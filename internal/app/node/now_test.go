@@ -37,11 +37,11 @@ jcs.region.R.elementattributes.MaxLifeSeconds=5
 		defer n.Close()
 		rep, err := n.Do(context.Background(), cache.Command{Op: cache.Put, Region: "R", Key: "k", Value: cache.Value{Bytes: "v"}})
 		if want := time.Now().Add(time.Hour).UnixMilli(); err != nil || rep.Stamp.UnixMilli() != want {
-			t.Errorf("%v, %v, want %d", rep.Stamp, err, want)
+			t.Errorf("Put stamp = %v, %v, want %d", rep.Stamp, err, want)
 		}
-		off.Add(int64(6 * time.Second)) // it jumps
+		off.Add(int64(6 * time.Second)) // jump past the TTL
 		if rep, err := n.Do(context.Background(), cache.Command{Op: cache.Get, Region: "R", Key: "k"}); err != nil || rep.Found {
-			t.Errorf("%+v, %v", rep, err)
+			t.Errorf("Get after the TTL = %+v, %v, want a miss", rep, err)
 		}
 	})
 }

@@ -19,7 +19,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// observed is a cluster file of JCS; more lines belong to the auxiliary.
+// observed returns a JCS ccf with the given region lines. more holds extra attributes of the
+// auxiliary.
 func observed(regions string, more ...string) string {
 	const a = "jcs.auxiliary.LTCP.attributes"
 	text := "jcs.default=LTCP\njcs.default.cacheattributes.MaxObjects=1000\n" + regions +
@@ -40,19 +41,19 @@ func (c *services) startText(name string, host int, text string) *lateral.Node {
 	return c.open(name, onHost(host), lateral.Config{Service: name, Host: fmt.Sprintf("host%d", host), CCF: cfg})
 }
 
-// TestObserver: an observer in a cluster hears it, under the names of regions
-// that it learns, and is no member; nothing can be written through it.
+// An observer (ListenOnly) discovers a cluster's regions and receives its changes, but is not a member
+// and rejects writes.
 func TestObserver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
 		const regions = "jcs.region.alpha=LTCP\njcs.region.beta=LTCP"
 		a, b := c.startText("a", 1, observed(regions)), c.startText("b", 2, observed(regions))
 		c.wait(2)
-		time.Sleep(time.Minute) // from now on they announce themselves every 10 s alone
+		time.Sleep(time.Minute) // by now, the nodes announce themselves only every 10 s
 		o := c.startText("o", 3, observed("", "ListenOnly=true"))
 		time.Sleep(500 * time.Millisecond)
 		if st := o.Status(); len(st.Regions) != 2 {
-			t.Errorf("it asked, and has learned of %d regions", len(st.Regions))
+			t.Errorf("the observer discovered %d regions, want 2", len(st.Regions))
 		}
 		other := c.startText("p", 4, observed("", "ListenOnly=true"))
 		time.Sleep(10 * time.Second)
@@ -61,7 +62,7 @@ func TestObserver(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, x := range []*lateral.Node{o, other} {
 			if rep, err := x.Do(context.Background(), cache.Command{Op: cache.Get, Region: "alpha", Key: "k"}); err != nil || rep.Element.Value.Bytes != "v" {
-				t.Errorf("%q, %v", rep.Element.Value.Bytes, err)
+				t.Errorf("Get on an observer = %q, %v, want v", rep.Element.Value.Bytes, err)
 			}
 		}
 		for name, n := range map[string]*lateral.Node{"a": a, "b": b} {
@@ -75,21 +76,22 @@ func TestObserver(t *testing.T) {
 		observerRefuses(t, o)
 		rep, err := a.Do(context.Background(), cache.Command{Op: cache.Get, Region: "alpha", Key: "k"})
 		if err != nil || rep.Element.Value.Bytes != "v" {
-			t.Errorf("%+v, %v", rep, err)
+			t.Errorf("Get after the rejected writes = %+v, %v, want v", rep, err)
 		}
 		if m := health.Mesh(a.Status(), b.Status(), o.Status(), other.Status()); !m.Complete || m.Expected != 1 || m.Nodes != 4 {
-			t.Errorf("asked together: %+v", m)
+			t.Errorf("combined mesh = %+v, want complete with 4 nodes and 1 expected link", m)
 		}
 		if v, err := o.Verify(context.Background(), "", false); err != nil || v.Verdict != cache.Unknown || len(v.Regions) != 2 || !v.Regions[0].Observed {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("Verify on an observer = %+v, %v, want Unknown for 2 observed regions", v, err)
 		}
 	})
 }
 
-// observerIsNoMember looks from a node of a cluster of two, which two observe.
+// observerIsNoMember checks that n has outgoing links to two observers, but counts only two nodes as
+// members.
 func observerIsNoMember(t *testing.T, name string, n *lateral.Node) {
 	if m := n.Mesh(); !m.Complete || m.Nodes != 2 || m.Expected != 1 {
-		t.Errorf("%s: %+v", name, m)
+		t.Errorf("mesh of %s = %+v, want complete with 2 nodes", name, m)
 	}
 	observers := 0
 	for _, l := range n.Status().Endpoints[0].Links {
@@ -98,15 +100,14 @@ func observerIsNoMember(t *testing.T, name string, n *lateral.Node) {
 		}
 	}
 	if observers != 2 {
-		t.Errorf("%s: %+v", name, n.Status().Endpoints[0].Links)
+		t.Errorf("links of %s = %+v, want 2 outgoing links to observers", name, n.Status().Endpoints[0].Links)
 	}
 	if err := n.Barrier(context.Background()); err != nil {
 		t.Error(err)
 	}
 }
 
-// strange has a stranger open the mesh's protocol at the observer of a host, again and again:
-// it sends no hello.
+// strange checks that the observer on host closes mesh protocol connections without sending a hello.
 func (c *services) strange(host int) {
 	c.T.Helper()
 	for range 5 {
@@ -117,13 +118,13 @@ func (c *services) strange(host int) {
 		io.WriteString(conn, mesh.Magic)
 		conn.SetReadDeadline(time.Now().Add(time.Second))
 		if b, err := io.ReadAll(conn); err != nil || len(b) > 0 {
-			c.T.Errorf("%q, %v", b, err)
+			c.T.Errorf("the observer sent %q, %v, want a close without data", b, err)
 		}
 		conn.Close()
 	}
-	synctest.Wait() // the last is counted once it is closed
+	synctest.Wait() // a connection is counted after it is closed
 	if k := c.nodes["o"].Status().Endpoints[0].Counters; k["jcs_refused"] != 5 || k["accepted"] != 0 {
-		c.T.Errorf("%v", k)
+		c.T.Errorf("counters = %v, want jcs_refused=5 and accepted=0", k)
 	}
 }
 
@@ -131,7 +132,7 @@ func observerStatus(t *testing.T, o *lateral.Node) {
 	st := o.Status()
 	e := st.Endpoints[0]
 	if !e.ListenOnly || e.Observed == nil || len(e.Members) != 1 || e.Members[0].Role != "observer" || e.Listen == "" || e.Security.Open != "" || len(e.JavaDown) > 0 {
-		t.Errorf("%+v", e)
+		t.Errorf("endpoint = %+v, want a listening observer without problems", e)
 	}
 	nodes := 0
 	for _, n := range e.JavaNodes {
@@ -140,7 +141,7 @@ func observerStatus(t *testing.T, o *lateral.Node) {
 		}
 	}
 	if nodes != 2 || len(e.JavaNodes) != 3 {
-		t.Errorf("%+v", e.JavaNodes)
+		t.Errorf("discovered nodes = %+v, want 3, of which 2 are members", e.JavaNodes)
 	}
 	var alpha, beta uint64
 	for _, n := range e.Observed.Nodes {
@@ -153,7 +154,7 @@ func observerStatus(t *testing.T, o *lateral.Node) {
 		}
 	}
 	if alpha != 1 || beta != 1 {
-		t.Errorf("%+v", e.Observed.Nodes)
+		t.Errorf("observed nodes = %+v, want 1 put per region", e.Observed.Nodes)
 	}
 	for name, want := range map[string]int64{"jcs_messages_out": 0, "jcs_dialled": 0, "jcs_bytes_out": 0, "dialled": 0, "jcs_accepted": 2, "jcs_messages_in": 2} {
 		if e.Counters[name] != want {
@@ -161,14 +162,14 @@ func observerStatus(t *testing.T, o *lateral.Node) {
 		}
 	}
 	if m := o.Mesh(); !m.Complete || m.Expected != 0 || len(m.Links) != 2 {
-		t.Errorf("%+v", m)
+		t.Errorf("mesh = %+v, want complete with 2 links and none expected", m)
 	}
 	if len(st.Regions) != 2 || st.Regions[0].Elements != 1 || !st.Regions[0].Ready {
-		t.Errorf("%+v", st.Regions)
+		t.Errorf("regions = %+v, want 2, the first ready with 1 element", st.Regions)
 	}
 }
 
-// observerRefuses tries everything that writes.
+// observerRefuses checks that every kind of write on an observer fails with ErrObserved.
 func observerRefuses(t *testing.T, o *lateral.Node) {
 	ctx := context.Background()
 	r, err := lateral.In(o, "alpha", lateral.Text)
@@ -178,7 +179,7 @@ func observerRefuses(t *testing.T, o *lateral.Node) {
 	for _, op := range []cache.Op{cache.Put, cache.PutIfAbsent, cache.Update, cache.Remove, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag, cache.Take, cache.Merge} {
 		for _, from := range []cache.Origin{cache.Application, cache.LocalOnly} {
 			if _, err := o.Do(ctx, cache.Command{Op: op, Origin: from, Region: "alpha", Key: "k"}); !errors.Is(err, cache.ErrObserved) {
-				t.Errorf("%s: %v", op, err)
+				t.Errorf("%s: %v, want ErrObserved", op, err)
 			}
 		}
 	}
@@ -195,7 +196,7 @@ func observerRefuses(t *testing.T, o *lateral.Node) {
 		},
 	} {
 		if err := do(); !errors.Is(err, cache.ErrObserved) || !strings.Contains(err.Error(), "ListenOnly") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want ErrObserved mentioning ListenOnly", name, err)
 		}
 	}
 	if changed {
@@ -205,10 +206,10 @@ func observerRefuses(t *testing.T, o *lateral.Node) {
 		t.Errorf("a load: %q, %v", v, err)
 	}
 	if _, ok, _ := r.Get(ctx, "loaded"); ok {
-		t.Error("what was loaded is kept, as if it had been heard")
+		t.Error("the observer cached a loaded value")
 	}
 	if v, ok, err := r.Get(ctx, "k"); v != "v" || !ok || err != nil {
-		t.Errorf("%q, %v, %v", v, ok, err)
+		t.Errorf("Get = %q, %v, %v, want v", v, ok, err)
 	}
 }
 
@@ -224,19 +225,19 @@ func TestObserverListed(t *testing.T) {
 		c.put("a", "alpha", "k", "v")
 		time.Sleep(time.Second)
 		if got := c.get("o", "alpha", "k"); got != "v" {
-			t.Errorf("it holds %q", got)
+			t.Errorf("the observer holds %q, want v", got)
 		}
 		if m := a.Mesh(); !m.Complete || m.Nodes != 1 {
-			t.Errorf("%+v", m)
+			t.Errorf("mesh = %+v, want complete with 1 node", m)
 		}
 		if k := o.Status().Endpoints[0].Counters; k["jcs_bytes_out"]+k["dialled"]+k["packets_sent"] != 0 {
-			t.Errorf("%v", k)
+			t.Errorf("counters = %v, want no outgoing traffic", k)
 		}
 	})
 }
 
-// TestObserverIsNoSibling: no member expects the other endpoint of a member, which only
-// listens, to be linked.
+// A node can be a member on one endpoint and an observer on another. Peers expect no mesh link to the
+// observing endpoint.
 func TestObserverIsNoSibling(t *testing.T) {
 	two := func(more string) string {
 		text := observed("jcs.region.alpha=LTCP\njcs.region.beta=OBS")
@@ -250,12 +251,12 @@ func TestObserverIsNoSibling(t *testing.T) {
 		c.startText("a", 1, two(""))
 		o := c.startText("o", 2, two("jcs.auxiliary.OBS.attributes.ListenOnly=true\n"))
 		c.wait(2)
-		time.Sleep(10 * time.Second) // an observer is told what comes after it is known
+		time.Sleep(10 * time.Second) // an observer receives changes only after it is discovered
 		c.put("a", "beta", "k", "v")
 		c.put("o", "alpha", "k", "w")
 		time.Sleep(time.Second)
 		if c.get("o", "beta", "k") != "v" || c.get("a", "alpha", "k") != "w" {
-			t.Error("the one is not observed, or the other no member")
+			t.Error("a write did not arrive in the observed region beta or the shared region alpha")
 		}
 		if err := o.Barrier(context.Background()); err != nil {
 			t.Error(err)

@@ -9,14 +9,13 @@ import (
 	"time"
 )
 
-// attribute is a line that sets something of a region in a node's ccf.
+// attribute returns a ccf line that sets a cache attribute of a region.
 func attribute(region, line string) string {
 	return "jcs.region." + region + ".cacheattributes." + line
 }
 
-// pair is two nodes with a value of Inv in each, cut off from each other for
-// long enough for both to have noticed. With a log of a few bytes what happens
-// meanwhile is a gap, else it is replayed.
+// pair starts two nodes, gives node 1 the key k in Inv, Loc and Rep, and partitions the nodes until
+// both detect it.
 func pair(c *services, more ...string) {
 	c.T.Helper()
 	for i := 1; i <= 2; i++ {
@@ -28,7 +27,7 @@ func pair(c *services, more ...string) {
 	c.put("2", "Rep", "k", "old")
 	time.Sleep(10 * time.Millisecond)
 	c.Net.Partition(hostAddr(1), hostAddr(2))
-	c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete && !c.nodes["2"].Mesh().Complete })
+	c.until(6*time.Second, "the link failure is detected", func() bool { return !c.nodes["1"].Mesh().Complete && !c.nodes["2"].Mesh().Complete })
 }
 
 func (c *services) heal() {
@@ -37,12 +36,12 @@ func (c *services) heal() {
 	c.within(5*time.Second, 2)
 }
 
-// settle is how long what was missed may take to arrive, twice: the link may
-// give way to one that both ends prefer.
+// settle is the time allowed for missed changes to arrive. It covers two attempts, because a new link
+// may be replaced by the one that both ends prefer.
 const settle = 2 * time.Second
 
-// Serve: what is held is served for StaleMax, then bypassed; and served again
-// when the link is back and what was missed has arrived.
+// While a link is down, an invalidated region serves from memory for StaleMax and then bypasses it.
+// Memory is used again after the missed changes arrive.
 func TestServe(t *testing.T) {
 	for _, set := range []string{"", "StaleMax=3s"} {
 		inBubble(t, func(c *services) {
@@ -60,15 +59,15 @@ func TestServe(t *testing.T) {
 			before := c.region("1", "Inv").Stats
 			c.expect("1", "Inv", "k", "")
 			if v, ok, err := c.in("1", "Inv").Get(c.T.Context(), "k"); ok || err != nil {
-				t.Errorf("%q, %v", v, err)
+				t.Errorf("Get after StaleMax = %q, %v, want a miss", v, err)
 			}
 			d := &database{}
 			c.load("1", "Inv", "k", d, "0")
 			c.load("1", "Inv", "k", d, "0")
 			if after := c.region("1", "Inv").Stats; d.loads.Load() != 2 || after.Fills != before.Fills || after.Hits != before.Hits || after.Bypassed <= before.Bypassed {
-				t.Errorf("%d loads, %+v", d.loads.Load(), after)
+				t.Errorf("%d loads, %+v, want 2 loads that bypass memory", d.loads.Load(), after)
 			}
-			// Regions whose values travel, or that have no peers, are no worse off.
+			// Replicated and local regions keep serving.
 			c.expect("1", "Rep", "k", "old")
 			c.expect("1", "Loc", "k", "old")
 			c.remove("2", "Inv", "k")
@@ -77,19 +76,19 @@ func TestServe(t *testing.T) {
 			c.expect("1", "Inv", "k", "")
 			c.expect("1", "Inv", "fresh", "v")
 			if st := c.region("1", "Inv").Stats; st.GapDrops != 0 {
-				t.Errorf("%+v", st)
+				t.Errorf("stats = %+v, want no GapDrops", st)
 			}
 		})
 	}
 }
 
-// Bypass: nothing is served from memory from the moment the link is missed.
+// With WhenLinkDown=bypass, memory is bypassed as soon as a link failure is detected.
 func TestBypass(t *testing.T) {
 	inBubble(t, func(c *services) {
 		pair(c, attribute("Inv", "WhenLinkDown=bypass"))
 		c.expect("1", "Inv", "k", "")
 		if st := c.region("1", "Inv").Stats; st.Bypassed != 1 || st.Misses != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("stats = %+v, want 1 bypass and no miss", st)
 		}
 		d := &database{}
 		for range 2 {
@@ -97,24 +96,24 @@ func TestBypass(t *testing.T) {
 			c.load("1", "Inv", "other", d, "0")
 		}
 		if n := d.loads.Load(); n != 4 {
-			t.Errorf("%d loads", n)
+			t.Errorf("%d loads, want 4", n)
 		}
 		c.remove("2", "Inv", "k")
 		c.Net.SetDelay(hostAddr(2), hostAddr(1), 50*time.Millisecond)
 		c.heal()
-		c.expect("1", "Inv", "k", "") // not even now, when the removal is on its way
+		c.expect("1", "Inv", "k", "") // still bypassed while the removal is in flight
 		time.Sleep(settle)
 		c.expect("1", "Inv", "k", "")
 		c.load("1", "Inv", "other", d, "0")
 		c.load("1", "Inv", "other", d, "0")
 		if n := d.loads.Load(); n != 5 {
-			t.Errorf("%d loads", n)
+			t.Errorf("%d loads, want 5", n)
 		}
 	})
 }
 
-// A process that was stopped for longer than what it serves may be old serves nothing
-// from memory until it has noticed which links have gone meanwhile.
+// After a process pause longer than the staleness bound, an invalidated region bypasses memory until
+// the node has rechecked its links.
 func TestStoppedProcess(t *testing.T) {
 	inBubble(t, func(c *services) {
 		var stopped atomic.Int64
@@ -124,7 +123,7 @@ func TestStoppedProcess(t *testing.T) {
 		c.own(1)
 		c.local("1", "Inv", "k", "v")
 		c.local("1", "Loc", "k", "v")
-		time.Sleep(5*time.Second + 100*time.Millisecond) // not at the moment of a pass of housekeeping
+		time.Sleep(5*time.Second + 100*time.Millisecond) // avoid coinciding with housekeeping
 		c.expect("1", "Inv", "k", "v")
 		stopped.Store(int64(14 * time.Second))
 		c.expect("1", "Inv", "k", "v")
@@ -138,8 +137,8 @@ func TestStoppedProcess(t *testing.T) {
 	})
 }
 
-// Drop: the region is emptied when the link goes, and caches what is loaded
-// since, for StaleMax.
+// With WhenLinkDown=drop, a link failure empties the region. Values loaded afterwards are served until
+// StaleMax has passed.
 func TestDrop(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
@@ -152,7 +151,7 @@ func TestDrop(t *testing.T) {
 		go func() { defer close(loaded); c.load("1", "Inv", "from before", d, "0") }()
 		synctest.Wait()
 		c.Net.Partition(hostAddr(1), hostAddr(2))
-		c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete })
+		c.until(6*time.Second, "the link failure is detected", func() bool { return !c.nodes["1"].Mesh().Complete })
 		c.until(time.Second, "emptied though nobody reads", func() bool { return c.region("1", "Inv").Elements == 0 })
 		<-loaded
 		c.expect("1", "Inv", "k", "")
@@ -161,26 +160,25 @@ func TestDrop(t *testing.T) {
 			c.load("1", "Inv", "from before", d, "0")
 		}
 		if st := c.region("1", "Inv").Stats; d.loads.Load() != 2 || st.RejectedFills != 1 || st.Fills != 1 || st.GapDrops != 1 {
-			t.Errorf("%d loads, %+v", d.loads.Load(), st)
+			t.Errorf("%d loads, %+v, want 2 loads, 1 fill, 1 rejected fill and 1 drop", d.loads.Load(), st)
 		}
 		time.Sleep(10 * time.Second)
 		c.expect("1", "Inv", "from before", "")
 		c.heal()
 		time.Sleep(settle)
 		c.expect("1", "Inv", "from before", "0")
-		// Emptied before the first read, however soon that is.
+		// Even a read immediately after the link failure finds the region empty.
 		c.local("1", "Inv", "k", "old")
 		c.die("2")
 		synctest.Wait()
 		if c.nodes["1"].Mesh().Complete {
-			t.Fatal("not noticed")
+			t.Fatal("the mesh is still complete after the peer crashed")
 		}
 		c.expect("1", "Inv", "k", "")
 	})
 }
 
-// A goodbye is no outage, nor is a peer that was never linked; a killed one is
-// until discovery has forgotten it.
+// A peer's clean shutdown is not an outage. A crash is an outage until MemberTimeout expires.
 func TestGoodbyeIsNoOutage(t *testing.T) {
 	for _, when := range []string{"bypass", "drop"} {
 		inBubble(t, func(c *services) {
@@ -197,16 +195,16 @@ func TestGoodbyeIsNoOutage(t *testing.T) {
 			c.expect("1", "Inv", "k", "")
 			time.Sleep(time.Minute)
 			c.local("1", "Inv", "new", "v")
-			c.expect("1", "Inv", "k", "") // what it removed last is unknown
+			c.expect("1", "Inv", "k", "") // the crashed peer may have removed the key
 			c.expect("1", "Inv", "new", "v")
 			if st := c.region("1", "Inv"); st.Stats.Bypassed > 1 {
-				t.Errorf("%+v", st)
+				t.Errorf("region = %+v, want at most 1 bypass", st)
 			}
 		})
 	}
 }
 
-// A node that applies nothing of what peers send misses nothing.
+// A node with Receive=false cannot miss invalidations, so it keeps serving when a peer crashes.
 func TestNoOutageWithoutReceive(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, "Receive=false", attribute("Inv", "WhenLinkDown=bypass"))
@@ -219,7 +217,7 @@ func TestNoOutageWithoutReceive(t *testing.T) {
 	})
 }
 
-// What may be stale here is not told to peers that ask.
+// A node that is bypassing its memory does not return possibly stale values to peers.
 func TestBypassAnswersNoPeer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
@@ -229,10 +227,10 @@ func TestBypassAnswersNoPeer(t *testing.T) {
 		c.local("1", "Inv", "k", "old")
 		c.local("3", "Inv", "k3", "v")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
-		c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete })
+		c.until(6*time.Second, "the link failure is detected", func() bool { return !c.nodes["1"].Mesh().Complete })
 		c.remove("2", "Inv", "k")
 		c.expect("3", "Inv", "k", "")
-		c.expect("1", "Inv", "k3", "") // nor are they asked
+		c.expect("1", "Inv", "k3", "") // the node does not query its peers either
 		c.expect("3", "Inv", "k3", "v")
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// putFor is put with a TTL.
+// putFor puts a value with a TTL.
 func (c *services) putFor(name, region, key, value string, life time.Duration) {
 	c.T.Helper()
 	a := cache.DefaultAttributes
@@ -34,9 +34,9 @@ func (c *services) much(name, region string) {
 	}
 }
 
-// A value that lived for a short time over one that lives longer is gone when it is over,
-// also for a member that was away for so long that no log reaches back.
-func TestOutlived(t *testing.T) {
+// When a short-lived value overwrites a long-lived one and expires, the old value does not return,
+// even from a partitioned member that the log can no longer catch up.
+func TestExpiryResurrectsNoOlderValue(t *testing.T) {
 	for _, over := range []string{"a value", "a removal", "one that was over one"} {
 		for _, read := range []bool{false, true} { // expired by a read, or by housekeeping
 			inBubble(t, func(c *services) {
@@ -78,9 +78,8 @@ func TestOutlived(t *testing.T) {
 	}
 }
 
-// Where all lives are alike, and where all nodes have everything, nothing is left of what is
-// over.
-func TestOutlivedByNothing(t *testing.T) {
+// Expiry leaves no tombstone if all nodes received the overwrite, or if all versions had the same TTL.
+func TestExpiryLeavesNoNeedlessTombstone(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
@@ -99,9 +98,9 @@ func TestOutlivedByNothing(t *testing.T) {
 	})
 }
 
-// What lies on a disk beyond memory, or is pushed out to it, is dropped when a peer had newer
-// versions that its memory has no room for any more; not while all changes arrive everywhere.
-func TestDiskBeyondWhatWasSeen(t *testing.T) {
+// A node drops its disk contents if it missed changes that a peer has since evicted from memory. A
+// partition without missed changes drops nothing.
+func TestDiskIsDroppedAfterMissedChanges(t *testing.T) {
 	lab.Heavy(t)
 	for _, on := range []string{"disk", "memory"} {
 		for want, change := range map[string]func(c *services){
@@ -136,7 +135,7 @@ func TestDiskBeyondWhatWasSeen(t *testing.T) {
 				apart(func() { change(c); c.much("1", "Both") })
 				c.expect("1", "Both", "k", want)
 				c.expect("2", "Both", "k", "")
-				fill() // from now on all is as ever
+				fill() // later writes are kept on disk as usual
 				apart(func() {})
 				c.expect("2", "Both", "f1", "v")
 			})
@@ -144,7 +143,7 @@ func TestDiskBeyondWhatWasSeen(t *testing.T) {
 	}
 }
 
-// A newcomer's disk is not doubted, whatever others had no room for once.
+// Evictions on peers before a node joined do not make the node drop its disk contents.
 func TestDiskOfNewcomer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		dir := t.TempDir()
@@ -166,7 +165,7 @@ func TestDiskOfNewcomer(t *testing.T) {
 		for _, n := range []string{"2", "3"} { // memory has room for ten
 			c.written(n, "Both")
 			if st := c.disk(n, "Both"); st.Elements < 20 {
-				c.T.Errorf("%s has %d elements on disk: what it was given, and what came later, had no room in memory", n, st.Elements)
+				c.T.Errorf("%s has %d elements on disk, want at least 20", n, st.Elements)
 			}
 		}
 	})

@@ -15,8 +15,7 @@ import (
 	"lateral/cache"
 )
 
-// A node that joins says that it is not ready, and why, until it holds what
-// the others held.
+// A joining node reports why it is not ready until it has loaded the cluster's data.
 func TestWaitReady(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 2; i++ {
@@ -34,18 +33,18 @@ func TestWaitReady(t *testing.T) {
 		n := c.nodes["3"]
 		st := n.Status()
 		if err := n.Ready(); !errors.Is(err, cache.ErrNotReady) || !strings.Contains(err.Error(), "region Rep: looking for peers") || len(st.Unready()) == 0 {
-			t.Errorf("%v, %v", err, st.Unready())
+			t.Errorf("Ready = %v, Unready = %v, want region Rep looking for peers", err, st.Unready())
 		}
 		short, cancel := context.WithTimeout(c.T.Context(), time.Millisecond)
 		defer cancel()
 		if err := n.WaitReady(short); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, cache.ErrNotReady) {
-			t.Error(err)
+			t.Errorf("error = %v, want DeadlineExceeded and ErrNotReady", err)
 		}
 		if err := n.WaitReady(c.T.Context()); err != nil {
 			t.Error(err)
 		}
 		if st := n.Status(); len(st.Unready()) != 0 {
-			t.Error(st.Unready())
+			t.Errorf("Unready after WaitReady = %v, want none", st.Unready())
 		}
 		c.expect("3", "Rep", "k2999", strings.Repeat("v", 1000))
 	})

@@ -49,7 +49,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 					for _, wait := range []time.Duration{1100 * time.Millisecond, 25 * time.Second} {
 						time.Sleep(wait)
 						if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "isolated from hosts") || !strings.Contains(err.Error(), "neighbour 10.0.0.1") {
-							t.Errorf("ready: %v", err)
+							t.Errorf("ready: %v, want an error about isolation from 10.0.0.1", err)
 						}
 						if one, two := c.nodes["1/web"].Ready(), c.nodes["2/web"].Ready(); one != nil || two != nil {
 							t.Errorf("the running members: %v, %v", one, two)
@@ -84,12 +84,12 @@ func TestStrangerLeavesRunningNodeReady(t *testing.T) {
 		}
 		sent := n.Status().Endpoints[0].Counters["packets_sent"]
 		if n.Mesh().Complete || sent > 60 {
-			t.Errorf("beside it: complete %v, %d packets sent", n.Mesh().Complete, sent)
+			t.Errorf("with a rejected neighbour: complete %v, %d packets sent, want false and at most 60", n.Mesh().Complete, sent)
 		}
 		c.nodes["2/web"].Close()
 		time.Sleep(time.Second)
 		if st := n.Mesh(); !st.Complete {
-			t.Errorf("after its goodbye: %v", st.Missing)
+			t.Errorf("missing links after the neighbour stopped = %v, want none", st.Missing)
 		}
 	})
 }
@@ -128,7 +128,8 @@ func TestOtherClusterHoldsNoNodeBack(t *testing.T) {
 	})
 }
 
-// The steps are those of docs/jcs/security.md.
+// Adding a cluster secret host by host, as docs/jcs/security.md describes, loses no data and locks out
+// nodes without the secret.
 func TestSecretIsAddedHostByHost(t *testing.T) {
 	for way, discovery := range discoveries {
 		t.Run(way, func(t *testing.T) {

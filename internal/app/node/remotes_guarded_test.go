@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// A node reaches a server that takes TLS with certificates on both sides and an ACL user alone, by what the
-// ccf says; with another authority, without a certificate, or with another password it does not, and says so.
+// The remote tier connects with mutual TLS and an ACL user. It reports a wrong CA, a missing
+// certificate, a wrong password or missing TLS.
 func TestRemoteGuarded(t *testing.T) {
 	t.Parallel()
 	ca, cert, key, _ := redistest.Certificate(t)
@@ -59,20 +59,20 @@ func TestRemoteGuarded(t *testing.T) {
 			c := newServices(t)
 			c.own(1, onRemote(fmt.Sprint("127.0.0.1:", port), lines...)...)
 			if !test.works {
-				c.soon("it is said", func() bool {
+				c.soon("the failure is reported", func() bool {
 					why := c.remote("1", "Near").Why
 					return why != "" && why != "not connected yet" && strings.Contains(why, test.why)
 				})
 				if c.remote("1", "Near").Works {
-					t.Errorf("it works: %+v", c.remote("1", "Near"))
+					t.Errorf("remote tier = %+v, want a failure", c.remote("1", "Near"))
 				}
 				return
 			}
 			c.tracked("Near")
 			c.put("1", "Near", "k", "v")
-			c.soon("it is written", func() bool { return c.remote("1", "Near").Queued == 0 })
+			c.soon("the write queue is empty", func() bool { return c.remote("1", "Near").Queued == 0 })
 			if got := srv.CLI("HVALS", "VC:Near:k"); got != "v" {
-				t.Errorf("%q", got)
+				t.Errorf("value on the server = %q, want v", got)
 			}
 		})
 	}

@@ -27,8 +27,8 @@ const (
 	remoteSilent = 1500 * time.Millisecond
 )
 
-// onRemote are the lines of regions with a remote tier: Near and Load of no mesh, Told with removals
-// that travel in it, Both with values that do, and Thru that is written through.
+// onRemote returns the ccf lines for regions with a remote tier. Near and Load have no peers, Told is
+// invalidated, Both is replicated, and Thru is write-through.
 func onRemote(addr string, more ...string) []string {
 	const r = "jcs.region."
 	lines := []string{r + "Near=VC", r + "Load=VC", r + "Told=VC,LTCP", r + "Told.elementattributes.IsLateral=false", r + "Both=VC,LTCP", r + "Thru=VT",
@@ -41,7 +41,8 @@ func onRemote(addr string, more ...string) []string {
 	return append(lines, more...)
 }
 
-// onPatientRemote is onRemote for a node that must not take a stalled process for a lost server.
+// onPatientRemote returns the ccf lines for remote regions with long timeouts, so that a busy test
+// machine does not look like a server failure.
 func onPatientRemote(addr string, more ...string) []string {
 	lines := onRemote(addr, more...)
 	for _, p := range []string{"jcs.auxiliary.VC", "jcs.auxiliary.VT"} {
@@ -63,7 +64,7 @@ func (c *services) remote(name, region string) cache.RemoteStatus {
 	c.T.Helper()
 	st := c.region(name, region)
 	if len(st.Remotes) != 1 {
-		c.T.Fatalf("%s, %s: %+v", name, region, st.Remotes)
+		c.T.Fatalf("remote tiers of node %s, region %s = %+v, want one", name, region, st.Remotes)
 	}
 	return st.Remotes[0]
 }
@@ -77,7 +78,7 @@ func (c *services) tracked(regions ...string) {
 	}
 }
 
-// ask is get where an error is no answer.
+// ask returns the value of a key, or "" after a miss or an error.
 func (c *services) ask(name, region, key string) string {
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Region: region, Key: key})
 	if err != nil || !rep.Found {
@@ -86,7 +87,7 @@ func (c *services) ask(name, region, key string) string {
 	return rep.Element.Value.Bytes
 }
 
-// in memory alone.
+// held returns the value of a key in memory, without querying other tiers.
 func (c *services) held(name, region, key string) string {
 	c.T.Helper()
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: region, Key: key})
@@ -96,8 +97,9 @@ func (c *services) held(name, region, key string) string {
 	return rep.Element.Value.Bytes
 }
 
-// Why asks the remote tier as well, for as long as a get would, and counts nothing.
-func TestWhyTellsOfRemote(t *testing.T) {
+// Explain reports a key's state in the remote tier without counting a hit or a miss, and times out if
+// the server hangs.
+func TestExplainReportsRemoteTier(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	c := newServices(t)
@@ -107,23 +109,23 @@ func TestWhyTellsOfRemote(t *testing.T) {
 		t.Helper()
 		x, err := c.nodes["1"].Explain(t.Context(), region, key)
 		if err != nil || len(x.Remote) != 1 {
-			t.Fatalf("%+v, %v", x, err)
+			t.Fatalf("Explain = %+v, %v, want one remote tier", x, err)
 		}
 		return x.Remote[0], x.Why[len(x.Why)-1]
 	}
 	c.put("1", "Near", "k", "value")
 	c.put("1", "Short", "k", "value")
-	c.soon("it is written", func() bool { return c.remote("1", "Near").Queued+c.remote("1", "Short").Queued == 0 })
+	c.soon("the write queue is empty", func() bool { return c.remote("1", "Near").Queued+c.remote("1", "Short").Queued == 0 })
 	before := c.remote("1", "Near")
 	if h, line := why("Near", "k"); h.State != cache.KnownLive || h.Bytes != 5 || h.Left != 0 || h.Name != "VC" || h.Servers != srv.Addr() || h.Waiting ||
 		!strings.HasPrefix(line, "remote tier VC ("+srv.Addr()+") has the value of 2") {
-		t.Errorf("%+v, %s", h, line)
+		t.Errorf("Explain = %+v, %s, want a 5-byte value in VC", h, line)
 	}
 	if h, _ := why("Short", "k"); h.State != cache.KnownLive || h.MaxLife != 1000*time.Second || h.Left <= 900*time.Second || h.Left > 1000*time.Second {
-		t.Errorf("%+v", h)
+		t.Errorf("Explain = %+v, want a value with 900s to 1000s left", h)
 	}
 	if h, line := why("Near", "nobody"); h.State != cache.KnownAbsent || !strings.HasSuffix(line, "does not have the key") {
-		t.Errorf("%+v, %s", h, line)
+		t.Errorf("Explain = %+v, %s, want an absent key", h, line)
 	}
 	if after := c.remote("1", "Near"); after.Hits != before.Hits || after.Misses != before.Misses {
 		t.Errorf("asking why is counted: %+v, before %+v", after, before)
@@ -131,25 +133,24 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	c.remove("1", "Near", "k")
 	c.soon("the removal is there", func() bool { return c.remote("1", "Near").Queued == 0 })
 	if h, line := why("Near", "k"); h.State != cache.KnownTombstone || !strings.Contains(line, "has a removal at 2") {
-		t.Errorf("%+v, %s", h, line)
+		t.Errorf("Explain = %+v, %s, want a tombstone", h, line)
 	}
 	c.stop("1")
 	c.own(1, onRemote(srv.Addr())...)
 	c.tracked("Near")
-	srv.Stop() // it takes connections, and does not answer
+	srv.Stop() // the paused server accepts connections but does not reply
 	c.put("1", "Near", "k", "later")
 	if h, line := why("Near", "k"); h.State != cache.KnownLive || !h.Waiting || !strings.Contains(line, "has not received it yet") {
-		t.Errorf("%+v, %s", h, line)
+		t.Errorf("Explain = %+v, %s, want a queued write", h, line)
 	}
 	if h, line := why("Near", "other"); h.Err == "" || !strings.Contains(line, "could not be asked: ") {
-		t.Errorf("%+v, %s", h, line)
+		t.Errorf("Explain = %+v, %s, want an error from the paused server", h, line)
 	}
 	srv.Continue()
 }
 
-// Two meshes in two networks share one server, and stay coherent by it: what one puts the
-// others read, what one removes is on none, in every mode; loads of one spare the others
-// theirs; what redis-cli sets is seen by all.
+// Two separate meshes stay coherent through a shared remote tier. All nodes see each other's puts,
+// removals and loads, as well as writes made with redis-cli.
 func TestTwoMeshesOneRemote(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -198,28 +199,28 @@ func TestTwoMeshesOneRemote(t *testing.T) {
 		everywhere(region, "out", "changed")
 	}
 	if got := a.verify("1", false); got.Verdict != cache.Equal && got.Region == "Both" {
-		t.Errorf("%+v", got)
+		t.Errorf("Verify = %+v, want Equal", got)
 	}
 	loads := 0
 	load := func(context.Context) (string, error) { loads++; return "loaded", nil }
 	if v, err := a.in("1", "Load").GetOrLoad(t.Context(), "l", load); v != "loaded" || err != nil {
-		t.Fatal(v, err)
+		t.Fatalf("GetOrLoad = %q, %v, want loaded", v, err)
 	}
 	everywhere("Load", "l", "loaded")
 	if v, err := b.in("2", "Load").GetOrLoad(t.Context(), "l", load); v != "loaded" || err != nil || loads != 1 {
-		t.Errorf("%q %v after %d loads", v, err, loads)
+		t.Errorf("GetOrLoad = %q, %v after %d loads, want loaded after 1", v, err, loads)
 	}
-	// What was read is held, and what was written: no question to the server for each get.
+	// A node keeps its own write in memory when the server sends the invalidation for that write.
 	a.put("1", "Near", "own", "v")
-	a.soon("it is written", func() bool { return a.remote("1", "Near").Queued == 0 })
+	a.soon("the write queue is empty", func() bool { return a.remote("1", "Near").Queued == 0 })
 	a.soon("its invalidation is verified", func() bool { return a.remote("1", "Near").Kept > 0 })
 	if a.held("1", "Near", "own") != "v" {
 		t.Error("a node's own write was dropped by its invalidation")
 	}
 }
 
-// A value loaded before a removal elsewhere, of which this node hears nothing, is on the
-// server after it under an older version: no other node finds it.
+// A load that started before another node's removal cannot resurrect the key in the remote tier, even
+// if the loading node missed the removal.
 func TestRemoteLateLoad(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -251,17 +252,17 @@ func TestRemoteLateLoad(t *testing.T) {
 		t.Errorf("the load was not kept and noted: the test shows nothing; %+v", c.remote("1", "Near"))
 	}
 	way.hush.Store(false)
-	c.soon("it is written", func() bool { return c.remote("1", "Near").Queued == 0 })
+	c.soon("the write queue is empty", func() bool { return c.remote("1", "Near").Queued == 0 })
 	c.tracked("Near")
 	for _, n := range []string{"1", "2"} {
 		c.soon("nobody has the old value", func() bool { return c.ask(n, "Near", "k") == "" })
 	}
 	if got := c.get("2", "Near", "k"); got != "" {
-		t.Errorf("%q", got)
+		t.Errorf("Get after the removal = %q, want a miss", got)
 	}
 }
 
-// Written through, a put that returned is on the server, and one that is not says so.
+// With WriteThrough, a put either reaches the server before it returns or fails with ErrNotReplicated.
 func TestRemoteWriteThrough(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -284,13 +285,13 @@ func TestRemoteWriteThrough(t *testing.T) {
 	c.tracked("Thru")
 	srv.Stop()
 	if err := put("stopped"); !errors.Is(err, cache.ErrNotReplicated) {
-		t.Errorf("%v", err)
+		t.Errorf("Put with a paused server = %v, want ErrNotReplicated", err)
 	}
 	srv.Continue()
-	c.soon("it gets there", func() bool { return srv.CLI("HVALS", "VT:Thru:k") == "stopped" })
+	c.soon("the write reaches the server", func() bool { return srv.CLI("HVALS", "VT:Thru:k") == "stopped" })
 }
 
-// What waits when a node ends is written.
+// A stopping node flushes its queued writes to the remote tier.
 func TestRemoteDrains(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -310,12 +311,12 @@ func TestRemoteDrains(t *testing.T) {
 	srv.Continue()
 	over.Wait()
 	if got := len(srv.CLI("--raw", "KEYS", "VC:Near:*")); got < 2000*len("VC:Near:k") {
-		t.Errorf("%d bytes of keys", got)
+		t.Errorf("KEYS returned %d bytes, too few for 2000 keys", got)
 	}
 }
 
-// A silence is a way to a server on which nothing passes while it holds: the
-// connections stay, as with a cable that is pulled.
+// A silence is a TCP proxy that drops all data while hush is set but keeps connections open, like an
+// unplugged cable.
 type silence struct {
 	t    *testing.T
 	to   string
@@ -364,7 +365,8 @@ func (s *silence) accept() {
 	}
 }
 
-// pass carries bytes; those that come in silence are gone, and the connection ends after it.
+// pass copies bytes, discarding them while hush is set. A connection that lost bytes is closed when
+// traffic resumes.
 func (s *silence) pass(from, to net.Conn) {
 	defer to.Close()
 	b := make([]byte, 64<<10)
@@ -387,10 +389,8 @@ func (s *silence) pass(from, to net.Conn) {
 	}
 }
 
-// TestRemoteStaleBound: the worst case. The connection falls silent, which is not noticed at
-// once, and the value changes on the server at that moment. What docs/jcs/disk.md says holds:
-// after LinkTimeout plus StaleMax the old value is not served, and until then the region may
-// serve it.
+// A stale value is served for at most LinkTimeout plus StaleMax, as docs/jcs/disk.md promises. The
+// test uses the worst case: the value changes just as the connection stops responding.
 func TestRemoteStaleBound(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -404,7 +404,7 @@ func TestRemoteStaleBound(t *testing.T) {
 			c.own(1, lines...)
 			c.tracked("Near")
 			srv.CLI("SET", when+":Near:k", "old")
-			c.soon("it is held", func() bool { return c.ask("1", "Near", "k") == "old" && c.held("1", "Near", "k") == "old" })
+			c.soon("the old value is cached", func() bool { return c.ask("1", "Near", "k") == "old" && c.held("1", "Near", "k") == "old" })
 			if got := c.region("1", "Near").StaleMost; got < most {
 				t.Errorf("the status says %v at most, the bound is %v", got, most)
 			}
@@ -413,7 +413,7 @@ func TestRemoteStaleBound(t *testing.T) {
 			changed := time.Now()
 			served := false
 			last, stalled := changed, time.Duration(0) // the longest pause of this loop delays the node's timers, too
-			const late = 250 * time.Millisecond        // by which timers of a busy machine are
+			const late = 250 * time.Millisecond        // allowance for timers on a busy machine
 			for time.Since(changed) < most+time.Second {
 				asked := time.Now()
 				last, stalled = asked, max(stalled, asked.Sub(last))
@@ -432,12 +432,12 @@ func TestRemoteStaleBound(t *testing.T) {
 			way.hush.Store(false)
 			c.tracked("Near")
 			c.soon("the new value is served", func() bool { return c.ask("1", "Near", "k") == "new" })
-			c.soon("and held", func() bool { return c.ask("1", "Near", "k") == "new" && c.held("1", "Near", "k") == "new" })
+			c.soon("the new value is cached", func() bool { return c.ask("1", "Near", "k") == "new" && c.held("1", "Near", "k") == "new" })
 		})
 	}
 }
 
-// While a member of the mesh is missed memory is bypassed, and the server answers.
+// While a mesh member is missing and memory is bypassed, reads go to the remote tier.
 func TestRemoteServesBypassed(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -448,18 +448,18 @@ func TestRemoteServesBypassed(t *testing.T) {
 	c.wait(2)
 	c.tracked("Told")
 	c.put("1", "Told", "k", "1")
-	c.soon("it is written", func() bool { return c.remote("1", "Told").Queued == 0 })
+	c.soon("the write queue is empty", func() bool { return c.remote("1", "Told").Queued == 0 })
 	c.die("2")
 	c.soon("it is bypassed", func() bool { c.get("1", "Told", "k"); return c.region("1", "Told").Stats.Bypassed > 0 })
 	srv.CLI("SET", "VC:Told:k", "2")
 	for range 10 {
 		if got := c.get("1", "Told", "k"); got != "2" {
-			t.Fatalf("%q", got)
+			t.Fatalf("Get = %q, want the server's value 2", got)
 		}
 	}
 }
 
-// A server that is gone: regions go on in memory as WhenLinkDown says, and a load goes to the source.
+// While the remote tier is down, regions follow WhenLinkDown and loads go to the source.
 func TestRemoteGone(t *testing.T) {
 	t.Parallel()
 	c := newServices(t)
@@ -470,17 +470,17 @@ func TestRemoteGone(t *testing.T) {
 	for range 3 {
 		v, err := near.GetOrLoad(t.Context(), "k", func(context.Context) (string, error) { loads++; return "v", nil })
 		if v != "v" || err != nil {
-			t.Fatal(v, err)
+			t.Fatalf("GetOrLoad = %q, %v, want v", v, err)
 		}
 	}
 	if loads != 3 || c.region("1", "Near").Stats.Bypassed == 0 {
-		t.Errorf("%d loads, %+v", loads, c.region("1", "Near").Stats)
+		t.Errorf("%d loads, %+v, want 3 loads that bypass memory", loads, c.region("1", "Near").Stats)
 	}
 	c.put("1", "Told", "k", "v")
 	c.expect("1", "Told", "k", "v")
 	c.put("1", "Both", "k", "v")
 	c.expect("1", "Both", "k", "v")
 	if st := c.remote("1", "Near"); st.Works || st.Why == "" {
-		t.Errorf("%+v", st)
+		t.Errorf("remote tier = %+v, want a failure with a reason", st)
 	}
 }

@@ -21,8 +21,9 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// framesByRole has each frame under the least role that it is exchanged with. One for any role must give no key
-// of a database: it belongs to the link or to cache regions, or, as order does, it checks each message.
+// framesByRole lists each frame under the lowest role that may exchange it. A frame under role.Any
+// must not expose database keys: it serves the link or cache regions, or checks the role for each
+// message, as "order" does.
 var framesByRole = map[role.Role]string{
 	role.Any: `hello resume names changes ack beat row gap goaway shares reckon front replay exact fragment priority priority-ack
 		loaded health lifeline order stable relay stored bus-ack ask lease hold held release take vote get reply touches

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Services that start at the same instant form one mesh, a hundred times.
+// Services that start simultaneously form one mesh, whatever the order and network delays.
 func TestSameInstant(t *testing.T) {
 	names := []string{"1/groupware", "2/groupware", "1/admindaemon", "2/admindaemon"}
 	for seed := range lab.Count[uint64](6, 100) {
@@ -68,8 +68,8 @@ func TestLateStarter(t *testing.T) {
 	}
 }
 
-// One service restarts, with a goodbye or killed: the others have the new one
-// within a second, and no row of the old.
+// After a clean restart or a crash, peers link with the new process within a second and forget the old
+// one.
 //
 //ci:race
 func TestRestart(t *testing.T) {
@@ -86,7 +86,7 @@ func TestRestart(t *testing.T) {
 			} else {
 				c.stop("2")
 				if took := c.within(time.Second, 2); took != 0 {
-					c.T.Errorf("who left is missed for %v", took)
+					c.T.Errorf("the mesh was incomplete for %v after a clean shutdown, want 0", took)
 				}
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -99,8 +99,8 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A killed process is missed at once, a silent drop in either direction within
-// LinkTimeout; after it heals what was missed arrives.
+// A crash is detected immediately, and packet loss in either direction within LinkTimeout. Missed
+// changes arrive after the network recovers.
 func TestLossAndReturn(t *testing.T) {
 	lab.Slow(t)
 	inBubble(t, func(c *services) {
@@ -120,7 +120,7 @@ func TestLossAndReturn(t *testing.T) {
 			c.put("2", "Rep", key+"b", "back")
 			c.remove("1", "Inv", "stale")
 			began := time.Now()
-			c.until(6*time.Second, "noticed", func() bool { return !c.nodes["1"].Mesh().Complete || !c.nodes["2"].Mesh().Complete })
+			c.until(6*time.Second, "the link failure is detected", func() bool { return !c.nodes["1"].Mesh().Complete || !c.nodes["2"].Mesh().Complete })
 			c.T.Logf("noticed after %v", time.Since(began))
 			time.Sleep(10 * time.Second)
 			for name, n := range c.nodes {
@@ -128,7 +128,7 @@ func TestLossAndReturn(t *testing.T) {
 				if st.Complete || len(st.Missing) != 1 || st.Missing[0].Reason == "" {
 					c.T.Errorf("%s does not see what is missing: %+v", name, st)
 				} else if m := st.Missing[0]; m.From.Host+m.To.Host != "h1h2" {
-					c.T.Errorf("%s names %+v", name, m)
+					c.T.Errorf("%s reports the missing link %+v, want h1 to h2", name, m)
 				}
 			}
 			c.Net.HealAll()
@@ -140,13 +140,13 @@ func TestLossAndReturn(t *testing.T) {
 		}
 		for name := range c.nodes {
 			if n := c.counters(name); n["gaps"] != 0 || c.region(name, "Inv").Stats.GapDrops != 0 {
-				c.T.Errorf("%s: the log closes this without a gap: %v", name, n)
+				c.T.Errorf("counters of %s = %v, want a log replay without gaps or drops", name, n)
 			}
 		}
 		c.die("3")
 		synctest.Wait()
 		if c.nodes["1"].Mesh().Complete {
-			c.T.Error("a killed process is not missed")
+			c.T.Error("the mesh is still complete after a crash")
 		}
 		c.local("2", "Inv", "k", "v")
 		c.remove("1", "Inv", "k")
@@ -155,8 +155,8 @@ func TestLossAndReturn(t *testing.T) {
 	})
 }
 
-// What the log cannot close: replicated regions are equal again by a sync,
-// invalidated ones start empty where a removal may have been missed.
+// If the log overflows during a partition, replicated regions converge through a sync, and invalidated
+// regions that may have missed a removal are emptied.
 func TestGapIsHealed(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, "LogBytes=64K")
@@ -171,7 +171,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.local("1", "Inv", "kept", "x")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "gone")
-		c.remove("1", "Rep", "g:") // a floor
+		c.remove("1", "Rep", "g:") // a prefix removal
 		for i := range 500 {
 			c.put("1", "Rep", fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
@@ -184,7 +184,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.expect("2", "Rep", "g:1", "")
 		c.expect("2", "Rep", "k499", strings.Repeat("v", 1000))
 		c.expect("1", "Rep", "other", "side")
-		time.Sleep(2 * time.Second) // after StaleMax memory is bypassed until what was missed is there
+		time.Sleep(2 * time.Second) // after StaleMax, memory is bypassed until the node has caught up
 		c.expect("2", "Inv", "kept?", "")
 		// A digest also counts tombstones, which each node purges at a moment of its own.
 		c.until(10*time.Second, "purged", func() bool { return c.region("1", "Rep").Tombstones+c.region("2", "Rep").Tombstones == 0 })
@@ -193,13 +193,12 @@ func TestGapIsHealed(t *testing.T) {
 		}
 		c.expect("1", "Inv", "kept", "x")
 		if a, b := c.region("1", "Rep"), c.region("2", "Rep"); a.Elements != b.Elements || a.Elements != 501 {
-			c.T.Errorf("%+v and %+v", a, b)
+			c.T.Errorf("replicas = %+v and %+v, want 501 elements each", a, b)
 		}
 	})
 }
 
-// A node with empty memory is filled by a sync from the nodes that are there, though the
-// writer of what it gets is gone.
+// A new node gets a full sync from a running peer, even after the original writer has stopped.
 func TestJoinerIsFilled(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -218,15 +217,15 @@ func TestJoinerIsFilled(t *testing.T) {
 		took := c.until(time.Second, "equal", func() bool { return c.region("2", "Rep").Digest == c.region("3", "Rep").Digest })
 		c.T.Logf("filled after %v", took)
 		if r := c.region("3", "Rep"); r.Elements != 2999 || r.Stats.SyncIn < 2999 {
-			c.T.Errorf("%+v", r)
+			c.T.Errorf("region = %+v, want 2999 synced elements", r)
 		}
 		c.expect("3", "Rep", "k7", "")
-		// A write that is older than the floor, from before it, stays dead.
+		// A key written before a prefix removal stays removed.
 		c.expect("3", "Rep", "p:1", "")
 	})
 }
 
-// One removal is one change to each peer, and no peer sends it on.
+// Each peer receives a change exactly once and does not forward it.
 func TestNoEcho(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 4; i++ {
@@ -257,8 +256,8 @@ func TestNoEcho(t *testing.T) {
 	})
 }
 
-// Where IsLateral=false, no byte of a value crosses the wire; a region without
-// auxiliary hears of nothing, though a peer shares one of its name.
+// With IsLateral=false, values are never sent. A region without an auxiliary is unaffected by a peer's
+// region of the same name.
 func TestNoValueOnTheWire(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -275,12 +274,12 @@ func TestNoValueOnTheWire(t *testing.T) {
 		if sent := c.Net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent > 1000 {
 			c.T.Errorf("%d bytes were sent", sent)
 		}
-		c.expect("2", "Inv", "k", "") // update: the source changed
+		c.expect("2", "Inv", "k", "") // Update invalidated the key
 		c.expect("2", "Loc", "k", "mine")
 		c.put("1", "Rep", "k", value)
 		time.Sleep(10 * time.Millisecond)
 		if sent := c.Net.Traffic(hostAddr(1), hostAddr(2)).Bytes - before; sent < uint64(len(value)) {
-			c.T.Errorf("the test sees nothing: %d bytes", sent)
+			c.T.Errorf("only %d bytes were counted for a replicated value", sent)
 		}
 	})
 }
@@ -310,25 +309,24 @@ func TestGetFromPeers(t *testing.T) {
 		began := time.Now()
 		c.expect("1", "Inv", "k", "v")
 		if took := time.Since(began); took != trip {
-			c.T.Errorf("found after %v", took)
+			c.T.Errorf("found after %v, want one round trip", took)
 		}
 		began = time.Now()
 		c.expect("1", "Inv", "k", "v") // in memory by now
 		if took := time.Since(began); took != 0 {
-			c.T.Errorf("found again after %v", took)
+			c.T.Errorf("found again after %v, want 0", took)
 		}
 		c.expect("1", "Inv", "none", "")
 		if took := time.Since(began); took != trip {
-			c.T.Errorf("missed after %v", took)
+			c.T.Errorf("missed after %v, want one round trip", took)
 		}
 		if c.nodes["1"].Status().Endpoints[0].Log.Next != 1 {
-			c.T.Error("what was fetched was sent on")
+			c.T.Error("a fetched value was added to the replication log")
 		}
 	})
 }
 
-// A node with Receive=false opens no listener and announces nothing; its
-// changes arrive, it applies none.
+// A node with Receive=false opens no listener. It sends its changes but applies none from peers.
 func TestReceiveFalse(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -336,7 +334,7 @@ func TestReceiveFalse(t *testing.T) {
 		c.own(3, "Receive=false")
 		c.within(2*time.Second, 3)
 		if st := c.nodes["3"].Status().Endpoints[0]; st.Listen != "" {
-			c.T.Error(st.Listen)
+			c.T.Errorf("listen address = %q, want none", st.Listen)
 		}
 		c.local("3", "Inv", "k", "mine")
 		c.local("1", "Inv", "x", "1")
@@ -352,14 +350,14 @@ func TestReceiveFalse(t *testing.T) {
 		c.expect("2", "Rep", "b", "3")
 		for _, l := range c.nodes["3"].Status().Endpoints[0].Links {
 			if l.Direction != "out" {
-				c.T.Errorf("%+v", l)
+				c.T.Errorf("link = %+v, want direction out", l)
 			}
 		}
 		c.onePerPair(3)
 	})
 }
 
-// What is written right before Close is there.
+// Writes made just before Close reach all peers.
 func TestCloseFlushes(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
@@ -379,8 +377,8 @@ func TestCloseFlushes(t *testing.T) {
 	})
 }
 
-// A peer's region that is not declared here is made from jcs.default, if that has this
-// auxiliary, and only then.
+// A peer's change creates an undeclared region only if jcs.default uses the auxiliary on which the
+// change arrived.
 func TestUndeclaredRegion(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.start("1/groupware")
@@ -390,7 +388,7 @@ func TestUndeclaredRegion(t *testing.T) {
 		c.put("1/groupware", "SessionCache", "k", "v") // SessionLTCP
 		time.Sleep(100 * time.Millisecond)
 		if r := c.region("2/groupware", "New"); r.Mode == "local" || len(r.Auxiliaries) != 1 || r.Auxiliaries[0] != "LTCP" {
-			c.T.Errorf("%+v", r)
+			c.T.Errorf("region = %+v, want it shared through LTCP", r)
 		}
 		c.expect("2/groupware", "SessionCache", "k", "v")
 	})
@@ -406,17 +404,17 @@ func TestUndeclaredRegion(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		for _, r := range c.nodes["2/admindaemon"].Status().Regions {
 			if r.Region == "New" {
-				c.T.Errorf("made %+v", r)
+				c.T.Errorf("an undeclared region was created: %+v", r)
 			}
 		}
 		if got := c.region("2/admindaemon", "User").Stats.Received; got != 1 {
-			c.T.Errorf("the declared one received %d", got)
+			c.T.Errorf("the declared region received %d changes, want 1", got)
 		}
 	})
 }
 
-// Two clusters in one network, and two groups, never meet.
-func TestStrangersApart(t *testing.T) {
+// Nodes with different cluster names or discovery ports never link.
+func TestSeparateClustersDoNotLink(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
@@ -430,11 +428,11 @@ func TestStrangersApart(t *testing.T) {
 				want = 1
 			}
 			if st := n.Mesh(); st.Nodes != want || !st.Complete {
-				c.T.Errorf("%s: %+v", name, st)
+				c.T.Errorf("mesh of %s = %+v, want complete with only its own cluster", name, st)
 			}
 		}
 		if got := len(c.Net.Established()); got != 2 {
-			c.T.Errorf("%v", c.Net.Established())
+			c.T.Errorf("connections = %v, want 2", c.Net.Established())
 		}
 	})
 }
@@ -455,7 +453,7 @@ func TestServersByName(t *testing.T) {
 				c.own(i, strings.TrimSuffix(list, ","))
 				time.Sleep(time.Duration(seed%3) * 400 * time.Millisecond)
 			}
-			c.within(4*time.Second, 3) // a name at which nothing listened yet is tried after up to 3 s
+			c.within(4*time.Second, 3) // a refused address is retried within 3 s
 			time.Sleep(time.Second)
 			c.onePerPair(3)
 		})
@@ -476,14 +474,14 @@ func TestStaticOnly(t *testing.T) {
 		c.onePerPair(6)
 		for i := 1; i <= 4; i++ {
 			if n := c.Net.Traffic(hostAddr(1), hostAddr(i)).Datagrams; n != 0 {
-				c.T.Errorf("%d datagrams", n)
+				c.T.Errorf("%d datagrams, want 0", n)
 			}
 		}
-		// A long cut between two that know each other from the third only.
+		// Partition two nodes that know each other only through node 1.
 		c.Net.Partition(hostAddr(2), hostAddr(3))
 		time.Sleep(10 * time.Minute)
 		if c.nodes["2"].Mesh().Complete || c.nodes["4"].Mesh().Complete {
-			c.T.Error("after a long cut it is forgotten")
+			c.T.Error("the mesh is reported complete during a long partition")
 		}
 		c.Net.HealAll()
 		c.within(15*time.Second, 4)

@@ -27,7 +27,7 @@ func secretFile(t testing.TB, list ...secret.Secret) string {
 	return file
 }
 
-// secured has every auxiliary of the next services use a file.
+// secured adds attribute lines to every auxiliary of the services started afterwards.
 func secured(c *services, lines ...string) {
 	c.edit = func(_, text string) string {
 		var b strings.Builder
@@ -53,7 +53,8 @@ func strangers(n *lateral.Node) string {
 	return b.String()
 }
 
-// TestSecured: the page's cluster under a secret, and a node with another one.
+// The stock Open-Xchange cluster works with a secret. It rejects and reports nodes with a different
+// secret or none.
 func TestSecured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -66,10 +67,10 @@ func TestSecured(t *testing.T) {
 		c.put("1/groupware", "SessionCache", "s1", "anna")
 		time.Sleep(10 * time.Millisecond)
 		if got := c.get("2/groupware", "SessionCache", "s1"); got != "anna" {
-			t.Fatal(got)
+			t.Fatalf("session on the peer = %q, want anna", got)
 		}
 		if st := c.nodes["1/groupware"].Status().Endpoints[0].Security; len(st.Secrets) != 1 || st.Secrets[0] != ours.Fingerprint() || st.Open != "" {
-			t.Errorf("%+v", st)
+			t.Errorf("security = %+v, want only the cluster's secret and no warning", st)
 		}
 		secured(c, "ClusterSecretFile="+secretFile(t, theirs))
 		c.start("3/groupware")
@@ -82,23 +83,22 @@ func TestSecured(t *testing.T) {
 			}
 		}
 		if got, want := strangers(c.nodes["1/groupware"]), "neighbour 10.0.0.3 uses another secret, fingerprint "+theirs.Fingerprint(); !strings.Contains(got, want) || !strings.Contains(got, "neighbour 10.0.0.4 announces itself without") {
-			t.Errorf("told on one side: %q", got)
+			t.Errorf("rejected neighbours of a member = %q, want hosts 3 and 4 with reasons", got)
 		}
 		if got, want := strangers(c.nodes["3/groupware"]), "uses another secret, fingerprint "+ours.Fingerprint(); !strings.Contains(got, want) {
-			t.Errorf("told on the other: %q", got)
+			t.Errorf("rejected neighbours of host 3 = %q, want the cluster's fingerprint", got)
 		}
 		if notes := strings.Join(c.nodes["1/groupware"].Mesh().Notes, "\n"); !strings.Contains(notes, "refused: neighbour 10.0.0.3 uses another secret") {
 			t.Errorf("notes: %s", notes)
 		}
 		if open := c.nodes["4/groupware"].Mesh().Notes; !strings.Contains(strings.Join(open, "\n"), "no cluster secret: anyone who reaches TCP") {
-			t.Errorf("a node without: %q", open)
+			t.Errorf("notes of the node without a secret = %q, want a warning", open)
 		}
 		c.close()
 	})
 }
 
-// TestSecuredStatic: nodes that dial each other by a list, without datagrams,
-// tell why they refuse on both sides.
+// With a static peer list, both sides of a rejected connection report the mismatch of secrets.
 func TestSecuredStatic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -118,7 +118,7 @@ func TestSecuredStatic(t *testing.T) {
 		for name, lines := range want {
 			for _, l := range lines {
 				if got := strangers(c.nodes[name]); !strings.Contains(got, l) {
-					t.Errorf("%s tells %q, not %q", name, got, l)
+					t.Errorf("%s reports %q, want %q", name, got, l)
 				}
 			}
 		}
@@ -144,17 +144,17 @@ func down(st cache.Status) string {
 	return b.String()
 }
 
-// TestSecretFile: a node does not start on a file that is no secret.
+// A node refuses to start with a world-readable secret file.
 func TestSecretFile(t *testing.T) {
 	file := secretFile(t, secret.New())
 	os.Chmod(file, 0o644)
 	_, err := lateral.Open(t.Context(), lateral.Config{Files: []string{oneFile(t, "ClusterSecretFile="+filepath.Base(file), filepath.Dir(file))}})
 	if err == nil || !strings.Contains(err.Error(), "chmod 600") || !strings.Contains(err.Error(), "cache.ccf:") {
-		t.Errorf("%v", err)
+		t.Errorf("Open = %v, want the ccf line and a hint to chmod 600", err)
 	}
 }
 
-// oneFile writes a ccf beside a secret, with a line of its own.
+// oneFile writes a cache.ccf with one extra auxiliary attribute into dir and returns its path.
 func oneFile(t *testing.T, line, dir string) string {
 	file := filepath.Join(dir, "cache.ccf")
 	p := "jcs.auxiliary.L.attributes."
@@ -167,14 +167,14 @@ func oneFile(t *testing.T, line, dir string) string {
 	return file
 }
 
-// TestSecuredJava: Java nodes, which prove nothing, under a secret: which of them may speak,
-// and what is sent to the whole segment.
+// Java nodes cannot authenticate. With a cluster secret, AllowUnauthenticatedJCS and AllowJCSFrom
+// control which may connect, and whether region names are multicast in clear text.
 func TestSecuredJava(t *testing.T) {
 	for _, v := range []struct {
 		name      string
 		lines     []string
 		announced bool            // region names go out in the clear
-		served    map[string]bool // from where a Java node is
+		served    map[string]bool // whether a Java node is accepted, by source address
 	}{
 		{"not allowed", nil, false, map[string]bool{"10.0.0.8": false, "10.0.0.9": false}},
 		{"allowed", []string{"AllowUnauthenticatedJCS=true"}, true, map[string]bool{"10.0.0.8": true, "10.0.0.9": true}},
@@ -213,7 +213,7 @@ func TestSecuredJava(t *testing.T) {
 				}
 				conn.Close()
 				if told := strings.Contains(strangers(n), "neighbour "+from); told && want {
-					t.Errorf("%s: %s is told of as refused", v.name, from)
+					t.Errorf("%s: the allowed address %s is reported as rejected", v.name, from)
 				}
 			}
 			time.Sleep(time.Second) // without a dial no time has passed, and nothing was announced
@@ -224,7 +224,7 @@ func TestSecuredJava(t *testing.T) {
 				t.Errorf("%s: region names in the clear: %v", v.name, !v.announced)
 			}
 			if len(heard) == 0 {
-				t.Error("nothing was heard")
+				t.Error("no multicast announcement was received")
 			}
 		})
 	}

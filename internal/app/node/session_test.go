@@ -12,19 +12,19 @@ import (
 	"lateral/cache"
 )
 
-// sessionRegion makes Rep one of sessions.
+// sessionRegion makes Rep a session region, whose writes need an acknowledgement.
 var sessionRegion = attribute("Rep", "Acks=1")
 
-// slow delays what travels from one host to others.
+// slow sets the one-way network delay from one host to others.
 func (c *services) slow(d time.Duration, from int, to ...int) {
 	for _, n := range to {
 		c.Net.SetDelay(hostAddr(from), hostAddr(n), d)
 	}
 }
 
-// unseen has node 1 write k of Rep so that 3 holds "old", 4 what came second
-// and 2 nothing, and die. It returns when that is noticed; the survivors are
-// far from each other, so it takes them a while to compare what they have.
+// unseen kills node 1 partway through replicating two writes of k in Rep: node 2 has neither, node 3
+// has "old", and node 4 has applied second. It returns when the crash is detected. Network delays keep
+// the survivors from syncing immediately.
 func unseen(c *services, second cache.Command, lines ...string) {
 	c.T.Helper()
 	for i := 1; i <= 4; i++ {
@@ -43,17 +43,17 @@ func unseen(c *services, second cache.Command, lines ...string) {
 	c.slow(far, 3, 2, 4)
 	c.slow(far, 4, 2, 3)
 	c.kill("1")
-	c.until(time.Second, "missed", func() bool { return len(c.nodes["2"].Status().Endpoints[0].Links) == 2 })
+	c.until(time.Second, "the crash is detected", func() bool { return len(c.nodes["2"].Status().Endpoints[0].Links) == 2 })
 }
 
-// far is how long anything takes between survivors.
+// far is the one-way delay between the nodes that survive in unseen.
 const far = 50 * time.Millisecond
 
-// newer is a second write to be unseen.
+// newer overwrites k. Tests pass it to unseen as the second write.
 var newer = cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "new"}}
 
-// A miss in a region of sessions asks all peers, whatever AllowGet says, and takes the newest
-// answer; elsewhere it asks no peer.
+// Even with AllowGet=false, a miss in a session region queries all peers and returns the newest value.
+// Other regions query no peer.
 func TestMissAsksPeers(t *testing.T) {
 	const trip = far + 60*time.Millisecond
 	inBubble(t, func(c *services) {
@@ -88,8 +88,7 @@ func TestMissAsksPeers(t *testing.T) {
 	})
 }
 
-// What is over its TTL when all peers have answered is not found, although the
-// one that has it answered in time.
+// A value from one peer is not returned if it expires while the node waits for the other peers.
 func TestMissWaitsPastTTL(t *testing.T) {
 	for _, life := range []time.Duration{4 * far, 2*far - 5*time.Millisecond} {
 		inBubble(t, func(c *services) {
@@ -103,13 +102,13 @@ func TestMissWaitsPastTTL(t *testing.T) {
 	}
 }
 
-// A removal that any peer knows of counts among the answers, one that is known
-// here is final.
+// After a miss, one peer's tombstone beats another peer's older value. With a local tombstone, no peer
+// is queried.
 func TestMissHearsOfRemovals(t *testing.T) {
 	for _, what := range []cache.Command{{Op: cache.Remove, Key: "k"}, {Op: cache.RemoveAll}} {
 		inBubble(t, func(c *services) {
 			unseen(c, what, sessionRegion)
-			c.expect("3", "Rep", "k", "old") // which has not heard of it
+			c.expect("3", "Rep", "k", "old") // node 3 has not received the removal
 			c.expect("2", "Rep", "k", "")
 			c.expect("3", "Rep", "k", "old")
 		})
@@ -120,18 +119,18 @@ func TestMissHearsOfRemovals(t *testing.T) {
 		c.within(time.Second, 2)
 		c.put("1", "Rep", "k", "v")
 		c.remove("1", "Rep", "k")
-		time.Sleep(100 * time.Millisecond) // less than a removal is remembered for
+		time.Sleep(100 * time.Millisecond) // too short for the tombstone to be purged
 		c.slow(10*time.Millisecond, 1, 2)
 		began := time.Now()
 		c.expect("2", "Rep", "k", "")
 		if took := time.Since(began); took != 0 {
-			c.T.Errorf("a known removal is asked about for %v", took)
+			c.T.Errorf("Get with a local tombstone took %v, want 0", took)
 		}
 	})
 }
 
-// What a node put for itself alone is not told to peers that ask.
-func TestMissLeavesAsides(t *testing.T) {
+// Local-only values are not returned to peers.
+func TestMissIgnoresLocalOnlyValues(t *testing.T) {
 	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion)
 		c.local("4", "Rep", "k", "aside")

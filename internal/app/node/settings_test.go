@@ -101,7 +101,7 @@ func TestSettingsAreCompared(t *testing.T) {
 				for name, n := range c.nodes {
 					got, st := faultsOf(n, cache.FaultSettings), n.Mesh()
 					if !strings.Contains(got, tc.fault) || (got == "") != (tc.fault == "") || st.Complete != (tc.fault == "") {
-						t.Errorf("%s: complete %v with %+v; want %q", name, st.Complete, st.Faults, tc.fault)
+						t.Errorf("%s: mesh complete = %v with faults %+v; want the fault %q", name, st.Complete, st.Faults, tc.fault)
 					}
 					if !strings.Contains(fmt.Sprint(st.Notes), tc.remark) {
 						t.Errorf("%s: notes %q; want %q", name, st.Notes, tc.remark)
@@ -123,7 +123,7 @@ func TestSettingsOfUndeclaredRegion(t *testing.T) {
 		time.Sleep(time.Second)
 		for name, n := range c.nodes {
 			if got := faultsOf(n, cache.FaultSettings); !strings.Contains(got, "region R: MaxObjects is 5 on h2/web (2.ccf:2), but 500 on h1/web (1.ccf:2)") {
-				t.Errorf("%s: %q", name, got)
+				t.Errorf("faults on %s = %q, want the mismatch of MaxObjects", name, got)
 			}
 		}
 	})
@@ -155,12 +155,12 @@ func TestExactRegionWithoutMajorityIsAFault(t *testing.T) {
 		n := c.run("1/web", regionLines("Mode=exact"))
 		time.Sleep(5 * time.Second)
 		if got := faultsOf(n, cache.FaultUnwritable); n.Mesh().Complete || !strings.Contains(got, "exact region R refuses commands") {
-			t.Errorf("alone: %q", got)
+			t.Errorf("faults without a peer = %q, want region R refusing commands", got)
 		}
 		c.run("2/web", regionLines("Mode=exact"))
 		time.Sleep(10 * time.Second)
 		if st := n.Mesh(); !st.Complete {
-			t.Errorf("with a peer: %+v", st.Faults)
+			t.Errorf("faults with a peer = %+v, want none", st.Faults)
 		}
 	})
 }

@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// A node whose clock is ahead by more than MaxClockSkew gets no link, by
-// whichever way it got ahead, until it is right again; its peers say why.
+// Peers refuse a node whose clock is ahead by more than MaxClockSkew, and report why, until the clock
+// is corrected.
 func TestClockGuard(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
 		c.own(2)
 		c.within(time.Second, 2)
-		var off atomic.Int64 // of node 3
+		var off atomic.Int64 // the clock offset of node 3
 		off.Store(int64(400 * time.Millisecond))
 		c.now = func(string) func() time.Time {
 			return func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
 		}
 		c.own(3)
-		c.within(time.Second, 3) // that much may be
+		c.within(time.Second, 3) // 400 ms is within MaxClockSkew
 		c.ready()
 
 		off.Store(int64(20 * time.Second))
@@ -37,9 +37,9 @@ func TestClockGuard(t *testing.T) {
 			said = said || strings.Contains(m.Reason, "MaxClockSkew") && strings.Contains(m.Reason, "ahead")
 		}
 		if !said || c.nodes["1"].Status().Endpoints[0].Counters["refused_clock"] == 0 {
-			t.Errorf("%+v, %v", c.nodes["1"].Mesh().Missing, c.nodes["1"].Status().Endpoints[0].Counters)
+			t.Errorf("missing links = %+v, counters %v, want a refusal for MaxClockSkew", c.nodes["1"].Mesh().Missing, c.nodes["1"].Status().Endpoints[0].Counters)
 		}
-		// What it wrote waits until its time has come, and is not lost.
+		// The write with the future timestamp is replicated after the correction.
 		off.Store(0)
 		c.put("1", "Rep", "other", "v")
 		time.Sleep(20 * time.Second)

@@ -63,7 +63,7 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 		}
 		for name, sick := range map[string]bool{"1": false, "2": false, "3": true} {
 			if err := c.nodes[name].Ready(); (err != nil) != sick {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("Ready on node %s = %v, want an error only on node 3", name, err)
 			}
 		}
 		for _, name := range []string{"1", "3"} {
@@ -78,7 +78,8 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 	})
 }
 
-// A host that runs for a moment each second does not delay a write each second.
+// A peer that responds only briefly each second stays excluded, instead of delaying a write every
+// second.
 func TestStutteringPeerStaysOut(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(2)
@@ -97,8 +98,9 @@ func TestStutteringPeerStaysOut(t *testing.T) {
 	})
 }
 
-// A host whose network is bad sees the healthy ones as late. It must not make them hold back.
-func TestSickWriterStopsNoOther(t *testing.T) {
+// To a host with a faulty network, healthy peers look slow. That host must block its own clients, not
+// theirs.
+func TestFaultyWriterBlocksNoPeer(t *testing.T) {
 	lasting := lab.Count(17*time.Second, time.Minute) // three links in a row break
 	faults := map[string]func(c *services, healthy int){
 		"slow out": func(c *services, healthy int) { c.slow(2*time.Second, 1, healthy) },
@@ -110,7 +112,7 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 	for name, fault := range faults {
 		for _, region := range []string{"Rep", "Pages"} {
 			if name == "cut off" && region == "Pages" {
-				continue // without a session write it has no reason to hold back
+				continue // without session writes, the host has no reason to block clients
 			}
 			t.Run(name+" "+region, func(t *testing.T) {
 				inBubble(t, func(c *services) {
@@ -131,12 +133,13 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 						t.Errorf("logins waited for %v", waited)
 					}
 					<-done
-					// Node 2 may obey until its own write is late, which its logins have measured.
+					// Node 2 may block briefly, until one of its own writes is late. The login check above bounds that
+					// time.
 					if c.logged("3", "blocking clients") {
 						t.Error("an idle node has held its clients back")
 					}
 					if !c.logged("1", "blocking clients") {
-						t.Error("the sick node does not know it")
+						t.Error("the faulty node did not block its clients")
 					}
 				})
 			})
@@ -144,8 +147,8 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 	}
 }
 
-// Of two hosts that cannot keep up with each other, exactly one goes on.
-func TestOneOfTwoGoesOn(t *testing.T) {
+// If the link between two hosts is too slow, exactly one keeps serving.
+func TestOneOfTwoKeepsServing(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(2)
 		c.slow(400*time.Millisecond, 1, 2)
@@ -177,7 +180,8 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 				c.Net.DropLarge(hostAddr(from), hostAddr(3), 4000)
 			}
 			c.own(3, line)
-			// Sessions too large for the hole keep the link of node 1 breaking, also while node 2 is the donor.
+			// The network drops these large sessions, so node 1's link keeps breaking even while node 2 provides
+			// the full sync.
 			if waited := c.logins("1", 5000, 40*time.Second); waited != 0 {
 				t.Errorf("logins waited for %v", waited)
 			}
@@ -187,7 +191,7 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 					t.Fatalf("ready: %v; mesh: %q", c.nodes["3"].Ready(), c.blamed("1"))
 				}
 			}
-			c.stop("2") // neither a stop nor a start waits for the sick host
+			c.stop("2") // neither a stop nor a start waits for the faulty host
 			began := time.Now()
 			c.own(2, line)
 			c.expect("2", "Rep", "login0", strings.Repeat("v", 5000))
@@ -203,7 +207,7 @@ func TestNewHostBehindBlackHole(t *testing.T) {
 	}
 }
 
-// A process that has stood still finds a request before it finds the changes of that time.
+// After a process pause, a node applies the changes that it missed before it answers a read.
 func TestPausedNodeCatchesUpFirst(t *testing.T) {
 	inBubble(t, func(c *services) {
 		var jump atomic.Int64
@@ -216,7 +220,7 @@ func TestPausedNodeCatchesUpFirst(t *testing.T) {
 		c.put("1", "Rep", "s", "old")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.put("1", "Rep", "s", "new")
-		jump.Store(int64(400 * time.Millisecond)) // all that a process can see of a pause
+		jump.Store(int64(400 * time.Millisecond)) // to the process, a pause looks like a clock jump
 		time.AfterFunc(150*time.Millisecond, c.Net.HealAll)
 		c.expect("2", "Rep", "s", "new")
 	})
@@ -287,7 +291,7 @@ func TestErrorNamesTheLatePeer(t *testing.T) {
 		c.slow(time.Second, 1, 3)
 		err := c.in("1", "Rep").Put(c.T.Context(), "k", "v")
 		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "h3/s3") || strings.Contains(err.Error(), "h2") {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrNotReplicated mentioning h3/s3 but not h2", err)
 		}
 	})
 }
@@ -308,7 +312,8 @@ func TestTakeBesideASlowPeer(t *testing.T) {
 	}
 }
 
-// A link that takes too long to tell a host that it is left out makes room for another.
+// If a link is too congested to tell a peer that it is out of sync, the link is replaced. This bounds
+// how long the peer serves stale data.
 func TestOldCopyIsServedForABoundedTime(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(2, "jcs.region.Pages=LTCP")
@@ -318,11 +323,12 @@ func TestOldCopyIsServedForABoundedTime(t *testing.T) {
 		c.put("1", "Rep", "s", "new")
 		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not responded for 5s") })
 		c.Net.SetRate(hostAddr(1), hostAddr(2), 0)
-		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "blocking clients") })
+		c.until(time.Minute, "the peer blocks its clients", func() bool { return c.logged("2", "blocking clients") })
 	})
 }
 
-// A host with a bad network leaves only one peer out, because the other has just made it in time.
+// A host with a faulty network blocks its own clients, even if one peer acknowledged its last write in
+// time.
 func TestIdlePeerDoesNotVouchForASickHost(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
@@ -332,14 +338,14 @@ func TestIdlePeerDoesNotVouchForASickHost(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for name, sick := range map[string]bool{"1": true, "2": false, "3": false} {
 			if err := c.nodes[name].Ready(); (err != nil) != sick {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("Ready on node %s = %v, want an error only on node 1", name, err)
 			}
 		}
 	})
 }
 
-// A host whose links flap finds that a peer has missed its changes, and the probation of that
-// peer would start anew with each link.
+// A host with flapping links must not make a healthy peer unready, although the peer misses its
+// changes at every reconnect.
 func TestFlappingHostStopsNoOther(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
@@ -360,7 +366,8 @@ func TestFlappingHostStopsNoOther(t *testing.T) {
 	})
 }
 
-// The answers of a healthy host wait behind its large value, on the narrow link to a sick one.
+// A healthy host stays ready when its acknowledgements queue behind a large value on a peer's slow
+// link.
 func TestNarrowPeerDoesNotStopTheSender(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(3, "jcs.region.Pages=LTCP")
@@ -375,8 +382,8 @@ func TestNarrowPeerDoesNotStopTheSender(t *testing.T) {
 	})
 }
 
-// A host that knows that its copy is old does not answer from it while it reconnects.
-func TestSickHostHoldsBackBetweenLinks(t *testing.T) {
+// A host that knows it is out of sync stays unready while it tries to reconnect.
+func TestStaleHostIsUnreadyWhileReconnecting(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(3)
 		c.slow(600*time.Millisecond, 1, 3)
@@ -389,7 +396,7 @@ func TestSickHostHoldsBackBetweenLinks(t *testing.T) {
 		}
 		time.Sleep(4 * time.Second)
 		if c.nodes["3"].Ready() == nil {
-			t.Error("it is ready")
+			t.Error("the out-of-sync node is ready while reconnecting")
 		}
 		c.until(2*time.Second, "ready, as in any partition", func() bool { return c.nodes["3"].Ready() == nil })
 	})

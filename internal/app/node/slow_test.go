@@ -11,9 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// A node that takes longer to answer than a probe waits is taken for a Java
-// node at first. What it is told in Java's words meanwhile it does not apply:
-// it would be given new stamps, by which old removals beat newer writes.
+// A slow Lateral node can be mistaken for a Java node at first. It must ignore changes sent in the JCS
+// protocol meanwhile: they would get new timestamps, so old removals could beat newer writes.
 func TestSlowNodeIsNoJavaNode(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for _, way := range [][2]int{{1, 2}, {2, 1}} {
@@ -36,11 +35,11 @@ func TestSlowNodeIsNoJavaNode(t *testing.T) {
 		}
 		c.within(20*time.Second, 2)
 		time.Sleep(5 * time.Second)
-		if a, b := c.region("1", "Rep"), c.region("2", "Rep"); a.Digest != b.Digest || a.Stats.Received != 0 || b.Stats.Received == 0 { // nothing was changed elsewhere
-			t.Errorf("%+v and %+v", a, b)
+		if a, b := c.region("1", "Rep"), c.region("2", "Rep"); a.Digest != b.Digest || a.Stats.Received != 0 || b.Stats.Received == 0 { // only node 1 made changes
+			t.Errorf("replicas = %+v and %+v, want equal digests and changes received only by node 2", a, b)
 		}
 		if n := c.counters("1")["dialled"] + c.counters("2")["dialled"]; n > 2 {
-			t.Errorf("%d dials for one link: some were given up while the peer answered", n)
+			t.Errorf("%d dials for one link, want at most 2", n)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestWhoNeedsMulticast(t *testing.T) {
 	} {
 		e := &endpoint{c: &c.lateral, replicator: c.regions[0].replicator}
 		if got := e.needsMulticast(c.regions); got != c.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: needsMulticast = %v, want the opposite", name, got)
 		}
 	}
 }

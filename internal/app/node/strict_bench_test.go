@@ -62,7 +62,7 @@ func overLoopback(b *testing.B, strict bool) *lateral.Region[string] {
 	}
 	for ok := false; !ok; { // until there are leases
 		if _, ok, err = r.Get(ctx, "k"); err != nil || ctx.Err() != nil {
-			b.Fatal(err, ctx.Err())
+			b.Fatalf("waiting for leases: %v, %v", err, ctx.Err())
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -83,7 +83,7 @@ func BenchmarkStrictGet(b *testing.B) {
 	eachMode(b, func(b *testing.B, r *lateral.Region[string]) {
 		for b.Loop() {
 			if _, ok, _ := r.Get(b.Context(), "k"); !ok {
-				b.Fatal("not served")
+				b.Fatal("Get missed a cached key")
 			}
 		}
 	})

@@ -15,8 +15,8 @@ import (
 	"lateral/cache"
 )
 
-// A process that is stopped between its look into memory and its answer does
-// not serve what it saw, even though it holds leases again by then.
+// A strict read is discarded if the process pauses for a whole lease after the memory lookup, even if
+// the node has new leases by then.
 func TestStrictWakesUp(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
@@ -27,13 +27,13 @@ func TestStrictWakesUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !r.Stopped(func() {}) || r.Stopped(func() { time.Sleep(lease) }) || !r.Stopped(func() {}) {
-			t.Error("a lease of later counts for what was read before, or none does")
+			t.Error("want a read to be valid without a pause, and invalid after a pause of one lease")
 		}
 	})
 }
 
-// A member that is stopped answers nothing and asks nothing; when it goes on,
-// what arrives meanwhile is dealt with first. Its removal waits, too.
+// While two strict nodes cannot communicate, a removal on either waits at most for the lease to
+// expire, and the old value is not served afterwards.
 func TestStrictStopped(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
@@ -42,36 +42,36 @@ func TestStrictStopped(t *testing.T) {
 			t.Errorf("the removal took %v", took)
 		}
 		c.expect("2", "Inv", "k", "")
-		if took := c.removal("2"); took > lease { // its own leases ran from before
-			t.Errorf("the removal of who was stopped took %v", took)
+		if took := c.removal("2"); took > lease { // the leases that node 2 granted predate the partition
+			t.Errorf("the removal on node 2 took %v, want at most one lease", took)
 		}
 		c.heal()
 		c.expect("2", "Inv", "k", "")
 	})
 }
 
-// A killed member is waited for at most a lease, and no node serves until its successor is
-// there; then from an empty memory, since what the dead one removed last is unknown. One that
-// shuts down in order is not waited for.
+// A removal waits at most one lease for a crashed member, and not at all after a clean shutdown.
+// Strict nodes serve nothing until the crashed member restarts, and then start empty because they may
+// have missed its last removals.
 func TestStrictRestart(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 3)
 		c.stop("3")
 		synctest.Wait()
-		time.Sleep(50 * time.Millisecond) // rows that still speak of it
+		time.Sleep(50 * time.Millisecond) // let the peers' link tables drop node 3
 		c.expect("1", "Inv", "k", "old")
 		if took := c.removal("1"); took != 0 {
-			t.Errorf("waited %v for who had left", took)
+			t.Errorf("the removal waited %v for a stopped node, want 0", took)
 		}
 		c.local("1", "Inv", "k", "older")
 		c.kill("2")
 		synctest.Wait()
 		c.expect("1", "Inv", "k", "")
 		if took := c.removal("1"); took > waits {
-			t.Errorf("waited %v for who was killed", took)
+			t.Errorf("the removal waited %v for a killed node, want at most one lease", took)
 		}
 		c.local("1", "Inv", "k", "older")
-		time.Sleep(10 * time.Minute) // forgotten by discovery, and yet it may be alive and removing
+		time.Sleep(10 * time.Minute) // discovery forgets node 2, but it could still be removing keys
 		c.local("1", "Inv", "k", "older")
 		c.expect("1", "Inv", "k", "")
 		c.local("1", "Inv", "k2", "old")
@@ -88,8 +88,8 @@ func TestStrictRestart(t *testing.T) {
 	})
 }
 
-// A node that joins while a removal waits holds nothing old when that returns, and a removal
-// of its own waits until it knows the others.
+// A node that joins during a strict update serves no stale value after the update returns. A new
+// node's own removal waits until it has found its peers.
 func TestStrictJoin(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
@@ -108,13 +108,13 @@ func TestStrictJoin(t *testing.T) {
 		for over := false; !over; {
 			got, err := c.in("3", "Inv").GetOrLoad(c.T.Context(), "k", d.load)
 			if err != nil || got != "0" && d.value.Load() == 0 {
-				t.Errorf("%q, %v", got, err)
+				t.Errorf("GetOrLoad during the update = %q, %v, want the source's value", got, err)
 			}
 			select {
 			case took := <-removed:
 				over = true
 				if took > waits {
-					t.Errorf("took %v", took)
+					t.Errorf("Update took %v, want at most one lease", took)
 				}
 			case <-time.After(time.Millisecond):
 			}
@@ -137,8 +137,8 @@ func TestStrictJoin(t *testing.T) {
 	})
 }
 
-// A member that is known and cannot be linked: neither serves, and a removal
-// does not pretend.
+// Two strict members that know of each other but have never linked serve nothing from memory, and
+// their removals fail with ErrUnsettled.
 func TestStrictStrangers(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.Net.Partition(hostAddr(2), hostAddr(3))
@@ -153,34 +153,34 @@ func TestStrictStrangers(t *testing.T) {
 		began := time.Now()
 		err := c.in("2", "Inv").Remove(c.T.Context(), "k")
 		if !errors.Is(err, cache.ErrUnsettled) || !strings.Contains(err.Error(), "h3/s3.LTCP") || time.Since(began) != lease+5*time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Remove = %v after %v, want ErrUnsettled for h3 after one lease plus 5s", err, time.Since(began))
 		}
-		err = c.in("2", "Inv").Update(c.T.Context(), "k", func(context.Context) error { t.Error("committed"); return nil })
+		err = c.in("2", "Inv").Update(c.T.Context(), "k", func(context.Context) error { t.Error("Update committed although a member is unreachable"); return nil })
 		if !errors.Is(err, cache.ErrUnsettled) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrUnsettled", err)
 		}
 		ctx, cancel := context.WithTimeout(c.T.Context(), time.Second)
 		defer cancel()
 		if err := c.in("2", "Inv").Remove(ctx, "k"); !errors.Is(err, cache.ErrUnsettled) || !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrUnsettled and DeadlineExceeded", err)
 		}
 		if took := c.removal("1"); took != 0 {
-			t.Errorf("took %v", took)
+			t.Errorf("the removal on the fully linked node took %v, want 0", took)
 		}
 	})
-	inBubble(t, func(c *services) { // a configured address counts before it has led anywhere
+	inBubble(t, func(c *services) { // a configured address counts as a member even if it was never reached
 		c.own(1, attribute("Inv", "Strict=true"), "TcpServers="+hostAddr(7).String()+":57462", "UdpDiscoveryEnabled=false")
 		time.Sleep(time.Minute)
 		c.local("1", "Inv", "k", "v")
 		c.expect("1", "Inv", "k", "")
 		if err := c.in("1", "Inv").Remove(c.T.Context(), "k"); !errors.Is(err, cache.ErrUnsettled) || !strings.Contains(err.Error(), "10.0.0.7") {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrUnsettled mentioning 10.0.0.7", err)
 		}
 	})
 }
 
-// One that applies nothing of what peers send serves nothing, and no node waits for it; its
-// own removals wait for the others.
+// A strict node with Receive=false serves nothing from memory, so peers do not wait for it. Its own
+// removals still wait for the peers.
 func TestStrictWithoutReceive(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, attribute("Inv", "Strict=true"))
@@ -192,12 +192,12 @@ func TestStrictWithoutReceive(t *testing.T) {
 		c.expect("1", "Inv", "k", "old")
 		c.expect("2", "Inv", "k", "")
 		if took := c.removal("1"); took != 0 {
-			t.Errorf("took %v", took)
+			t.Errorf("the removal took %v, want 0", took)
 		}
 		c.local("1", "Inv", "k", "old")
 		c.Net.SetDelay(hostAddr(1), hostAddr(2), 10*time.Millisecond)
 		if took := c.removal("2"); took != 10*time.Millisecond {
-			t.Errorf("took %v", took)
+			t.Errorf("the removal took %v, want 10ms", took)
 		}
 		c.expect("1", "Inv", "k", "")
 	})

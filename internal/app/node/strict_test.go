@@ -18,14 +18,14 @@ import (
 	"lateral/ccf"
 )
 
-// Of a strict region whose lease is lease, a removal waits at most waits: the
-// granter allows for clocks that run at different rates.
+// lease is the lease duration of a strict region. waits is the longest that a removal can wait,
+// including a margin for clock drift.
 const (
 	lease = 2 * time.Second
 	waits = lease + lease/50
 )
 
-// strictly is some nodes whose Inv is strict, with k in each, settled.
+// strictly starts nodes with a strict region Inv, caches k on each, and waits until they hold leases.
 func strictly(c *services, nodes int, more ...string) {
 	c.T.Helper()
 	for i := 1; i <= nodes; i++ {
@@ -35,8 +35,8 @@ func strictly(c *services, nodes int, more ...string) {
 	for name := range c.nodes {
 		c.local(name, "Inv", "k", "old")
 	}
-	c.expect("1", "Inv", "k", "") // not in the first lease of its life
-	time.Sleep(lease + lease/4)   // and then asked for every quarter
+	c.expect("1", "Inv", "k", "") // nothing is served during the first lease period
+	time.Sleep(lease + lease/4)   // leases are requested every quarter period
 	for name := range c.nodes {
 		c.expect(name, "Inv", "k", "old")
 	}
@@ -50,8 +50,8 @@ func (c *services) removal(name string) time.Duration {
 	return time.Since(began)
 }
 
-// Without a fault a removal returns after one round trip, whatever it is, and
-// the value is gone everywhere when it does.
+// Without faults, every kind of strict removal takes one round trip, and the value is gone from the
+// peers when it returns.
 func TestStrictRemoval(t *testing.T) {
 	ctx := context.Background()
 	for what, remove := range map[string]func(c *services) error{
@@ -84,7 +84,7 @@ func TestStrictRemoval(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 			if took := time.Since(began); took != trip {
-				t.Errorf("%s took %v", what, took)
+				t.Errorf("%s took %v, want one round trip", what, took)
 			}
 			c.expect("2", "Inv", key, "")
 			c.expect("3", "Inv", key, "")
@@ -93,9 +93,8 @@ func TestStrictRemoval(t *testing.T) {
 	}
 }
 
-// Cut off in either direction or both, a removal returns when the lease is over; from then on
-// the node that is cut off serves nothing, not even once. It serves again, what is new, when
-// it is back.
+// During a one-way or two-way partition, a strict removal returns by the time the lease expires. The
+// partitioned node then serves nothing from memory until it reconnects.
 func TestStrictCut(t *testing.T) {
 	for how, cut := range map[string]func(c *services){
 		"both":  func(c *services) { c.Net.Partition(hostAddr(1), hostAddr(2)) },
@@ -109,7 +108,7 @@ func TestStrictCut(t *testing.T) {
 			removed := make(chan time.Duration)
 			go func() { removed <- c.removal("1") }()
 			var took time.Duration
-			for took == 0 { // asked at every moment, it says old or nothing, and nothing once the removal has returned
+			for took == 0 { // keep reading on node 2 until the removal returns
 				select {
 				case took = <-removed:
 				default:
@@ -120,7 +119,7 @@ func TestStrictCut(t *testing.T) {
 			if took > waits || how != "back" && took < lease/2 {
 				t.Errorf("%s: the removal took %v", how, took)
 			}
-			for range 20_000 { // 20 s: it is missed, dialled, given up
+			for range 20_000 { // 20 s covers the link timeout and failed redials
 				if got := c.get("2", "Inv", "k"); got != "" {
 					t.Fatalf("%s: 2 serves %q after the removal has returned", how, got)
 				}
@@ -130,17 +129,17 @@ func TestStrictCut(t *testing.T) {
 			d := &database{}
 			for range 2 {
 				c.load("2", "Inv", "k", d, "0")
-				c.load("3", "Inv", "x", d, "0") // no lease from 2? it has one: all its links are up
+				c.load("3", "Inv", "x", d, "0") // node 3 has all its links and leases, so it loads only once
 			}
 			if n := d.loads.Load(); n != 2+1 {
-				t.Errorf("%s: %d loads", how, n)
+				t.Errorf("%s: %d loads, want 3", how, n)
 			}
 			if st := c.region("2", "Inv"); st.Stats.Unleased == 0 || !st.Strict || st.Lease != 0 {
-				t.Errorf("%+v", st)
+				t.Errorf("region = %+v, want strict with unleased reads and no lease", st)
 			}
 			for _, l := range c.nodes["2"].Status().Endpoints[0].Leases {
 				if l.Host == "h1" && (l.Held != 0 || l.Granted != 0 || l.Why == "") || l.Host == "h3" && (l.Held == 0 || l.Granted == 0 || l.Why != "") {
-					t.Errorf("%+v", l)
+					t.Errorf("lease = %+v, want leases with h3 and none with h1", l)
 				}
 			}
 			c.Net.HealAll()
@@ -180,8 +179,8 @@ func TestStrictSlowAnswer(t *testing.T) {
 	})
 }
 
-// A lease that is granted while a link works off what has piled up on it says
-// nothing of the removal at the end of that.
+// A lease granted while a link has a backlog must not let the peer serve a key whose removal is still
+// in that backlog.
 func TestStrictBacklog(t *testing.T) {
 	for _, update := range []bool{false, true} {
 		inBubble(t, func(c *services) {
@@ -208,8 +207,8 @@ func TestStrictBacklog(t *testing.T) {
 	}
 }
 
-// While a source changes no node keeps, shares or serves the key; so once a reader has seen
-// the new value none sees the old.
+// During a strict Update, no node caches the key or shares a load of it. So after one reader has seen
+// the new value, no reader sees the old value.
 func TestStrictUpdateHolds(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
@@ -223,7 +222,7 @@ func TestStrictUpdateHolds(t *testing.T) {
 			err := c.in("1", "Inv").Update(c.T.Context(), key, func(context.Context) error {
 				d.slow = time.Second
 				for _, name := range []string{"1", "2"} {
-					go c.load(name, "Inv", one, d, "0") // reads before
+					go c.load(name, "Inv", one, d, "0") // reads the source before the commit
 				}
 				synctest.Wait()
 				d.commit(c.T.Context())
@@ -249,22 +248,22 @@ func TestStrictUpdateHolds(t *testing.T) {
 			c.expect("2", "Inv", one, "1")
 			d.value.Store(0)
 		}
-		// Nothing was changed: what is there may be kept again at once.
+		// After a failed commit, the key can be cached again immediately.
 		before := c.nodes["1"].Status().Endpoints[0].Log.Next
 		if err := c.in("1", "Inv").Update(c.T.Context(), "z", func(context.Context) error { return cache.ErrKey }); !errors.Is(err, cache.ErrKey) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrKey", err)
 		}
 		synctest.Wait()
 		c.load("2", "Inv", "z", p, "0")
 		c.expect("2", "Inv", "z", "0")
 		if after := c.nodes["1"].Status().Endpoints[0].Log.Next; after != before {
-			t.Error("it was removed all the same")
+			t.Error("a failed commit logged a removal")
 		}
 	})
 }
 
-// A node that stops while a source changes waits for that, for a second; if it takes longer it
-// counts as killed, and no node serves what may have changed until its successor is there.
+// Close waits one second for a running Update. If the update takes longer, peers treat the node as
+// crashed and stop serving from memory.
 func TestStrictCloseDuringUpdate(t *testing.T) {
 	for _, slow := range []time.Duration{500 * time.Millisecond, 5 * time.Second} {
 		inBubble(t, func(c *services) {
@@ -282,7 +281,7 @@ func TestStrictCloseDuringUpdate(t *testing.T) {
 			go func() { c.nodes["1"].Close(); close(stopped) }()
 			time.Sleep(100 * time.Millisecond)
 			if err := c.in("1", "Inv").Update(c.T.Context(), "other", d.commit); err == nil || d.value.Load() != 0 {
-				t.Errorf("changed while it stops: %v", err)
+				t.Errorf("Update during Close = %v, want an error and no commit", err)
 			}
 			for wait := true; wait; {
 				before := fmt.Sprint(d.value.Load())
@@ -294,7 +293,7 @@ func TestStrictCloseDuringUpdate(t *testing.T) {
 				case err := <-updated:
 					wait = false
 					if slow < time.Second && err != nil || slow > time.Second && !errors.Is(err, cache.ErrClosed) {
-						t.Errorf("%v: %v", slow, err)
+						t.Errorf("Update lasting %v = %v, want nil below 1s and ErrClosed above", slow, err)
 					}
 				case <-time.After(time.Millisecond):
 				}
@@ -309,7 +308,7 @@ func TestStrictCloseDuringUpdate(t *testing.T) {
 	}
 }
 
-// Peers are answered under a lease only; nor is one asked without.
+// A strict node without leases neither returns values to peers nor fetches values from them.
 func TestStrictAnswersNoPeer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 3, "AllowGet=true", "PutOnlyMode=false")
@@ -323,22 +322,22 @@ func TestStrictAnswersNoPeer(t *testing.T) {
 		c.expect("2", "Inv", "at 3", "")
 		rep := do(c, "2", cache.Command{Op: cache.GetMatching, Region: "Inv"})
 		if len(rep.Elements) != 0 {
-			t.Errorf("%+v", rep)
+			t.Errorf("GetMatching without a lease = %+v, want no elements", rep)
 		}
 		rep = do(c, "2", cache.Command{Op: cache.PutIfAbsent, Region: "Inv", Key: "k", Value: cache.Value{Bytes: "new"}})
 		if rep.Found {
-			t.Errorf("%+v", rep)
+			t.Errorf("PutIfAbsent without a lease = %+v, want not found", rep)
 		}
 		c.local("2", "Inv", "k", "old")
 		rep = do(c, "2", cache.Command{Op: cache.Put, Region: "Inv", Key: "k", Value: cache.Value{Bytes: "new"}, Seen: &cache.Stamp{}})
 		if rep.Conflict {
-			t.Errorf("%+v", rep)
+			t.Errorf("conditional Put without a lease = %+v, want no conflict", rep)
 		}
 	})
 }
 
-// A front that waits by itself: its removals return at once, and Await when no node serves
-// what was removed.
+// A strict removal through a Store returns immediately. Await then blocks until no node serves the
+// key.
 func TestStrictStore(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
@@ -350,16 +349,16 @@ func TestStrictStore(t *testing.T) {
 		c.Net.SetDelay(hostAddr(1), hostAddr(2), trip)
 		began := time.Now()
 		if _, err := s.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "k"}); err != nil || time.Since(began) != 0 {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Remove = %v after %v, want nil immediately", err, time.Since(began))
 		}
 		if err := s.Await(c.T.Context()); err != nil || time.Since(began) != trip {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Await = %v after %v, want nil after one round trip", err, time.Since(began))
 		}
 		c.expect("2", "Inv", "k", "")
 	})
 }
 
-// Strict is refused where values travel: peers would hold copies without lease.
+// Strict is rejected for replicated regions, because peers would hold values without a lease.
 func TestStrictOfReplicated(t *testing.T) {
 	text := plain + attribute("Rep", "Strict=true") + "\n"
 	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(text)})
@@ -371,7 +370,7 @@ func TestStrictOfReplicated(t *testing.T) {
 		n, err := lateral.Open(t.Context(), lateral.Config{CCF: cfg, Network: c.Net.Host(hostAddr(1)).Edge()})
 		if err == nil {
 			n.Close()
-			t.Fatal("opened")
+			t.Fatal("Open accepted a strict replicated region")
 		}
 		if !strings.Contains(err.Error(), "test.ccf:5") || !strings.Contains(err.Error(), "IsLateral=false") {
 			t.Error(err)

@@ -15,7 +15,7 @@ import (
 	"lateral/secret"
 )
 
-// of returns a member's own word in a survey.
+// of returns a host's entry in a survey.
 func of(t *testing.T, s cache.Survey, host string) *cache.Surveyed {
 	t.Helper()
 	i := slices.IndexFunc(s.Members, func(m cache.Surveyed) bool { return m.Host == host })
@@ -38,8 +38,8 @@ func dialled(m *cache.Surveyed, id string) cache.DialFailure {
 	return "never"
 }
 
-// TestSurvey: what one direction loses is seen by its receiver, which is asked over others
-// where there is no link; a member that is gone is said to be so.
+// A survey detects one-way packet loss, queries an unlinked member through another peer, and reports a
+// crashed member.
 func TestSurvey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -65,7 +65,7 @@ func TestSurvey(t *testing.T) {
 				}
 			}
 			if m.Asked == "" || m.Regions["Inv"] != "invalidate" || len(m.Linked) != 2 {
-				t.Errorf("its own word: %+v", m)
+				t.Errorf("survey entry = %+v, want an answer with region Inv and 2 links", m)
 			}
 		}
 		one, three := of(t, s, "h1").ID, of(t, s, "h3").ID
@@ -74,10 +74,10 @@ func TestSurvey(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s = survey()
 		if h3 := of(t, s, "h3"); h3.Asked != "h2/s2.LTCP" || heard(h3, one) || !heard(h3, of(t, s, "h2").ID) {
-			t.Errorf("h3: %+v", h3)
+			t.Errorf("h3: %+v, want it queried through h2 and hearing h2 but not h1", h3)
 		}
 		if h1 := of(t, s, "h1"); !heard(h1, three) || dialled(h1, three) != cache.DialSilent {
-			t.Errorf("h1: %+v", h1)
+			t.Errorf("h1: %+v, want it hearing h3 but timing out when it dials", h1)
 		}
 
 		c.Net.HealAll()
@@ -90,7 +90,7 @@ func TestSurvey(t *testing.T) {
 	})
 }
 
-// However many ask at once, members send and dial as for one.
+// Concurrent surveys share their probes: 20 cause at most twice the traffic of one.
 func TestSurveysAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -100,7 +100,7 @@ func TestSurveysAtOnce(t *testing.T) {
 		}
 		c.wait(3)
 		time.Sleep(time.Minute)
-		sent := func() int64 { // packets, and connections of others
+		sent := func() int64 { // a weighted sum of packets sent and connections accepted
 			st := c.nodes["2"].Status().Endpoints[0].Counters
 			return st["packets_sent"] + 10*st["accepted"]
 		}
@@ -127,7 +127,7 @@ func TestSurveysAtOnce(t *testing.T) {
 	})
 }
 
-// Another cluster in the group is told of, by name.
+// The status lists the name of another cluster in the same multicast group.
 func TestOtherClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -136,7 +136,7 @@ func TestOtherClusters(t *testing.T) {
 		c.own(2, "ClusterName=test")
 		time.Sleep(time.Minute)
 		if got := c.nodes["1"].Status().Endpoints[0].Others; len(got) != 1 || got["10.0.0.2"] != "test" {
-			t.Errorf("others: %v", got)
+			t.Errorf("other clusters = %v, want test at 10.0.0.2", got)
 		}
 	})
 }

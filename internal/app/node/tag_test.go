@@ -28,8 +28,7 @@ func (c *services) removeTag(name, region, tag string, want int) {
 	}
 }
 
-// The removal of a tag reaches every element that has it, on all nodes, and
-// those, too, that arrive later and are older.
+// RemoveTag removes the tagged elements on all nodes, including older writes that arrive afterwards.
 func TestTags(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -56,9 +55,9 @@ func TestTags(t *testing.T) {
 		c.expect("1", "Inv", "here", "")
 		c.expect("2", "Inv", "there", "")
 		c.expect("2", "Inv", "kept", "v")
-		c.removeTag("2", "Rep", "x", 0) // once more
+		c.removeTag("2", "Rep", "x", 0) // a repeated removal finds nothing
 
-		// While they are cut off: what is older than the removal dies, what is newer lives.
+		// Across a partition, writes older than the removal are removed and newer writes survive.
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		time.Sleep(20 * time.Second)
 		c.tagged("2", "Rep", "older", "v", "x")
@@ -75,7 +74,7 @@ func TestTags(t *testing.T) {
 			c.expect(name, "Rep", "again", "new")
 		}
 
-		// A node that comes later is filled with the tags, too.
+		// A full sync includes the tags.
 		c.own(3)
 		c.within(5*time.Second, 3)
 		pause()
@@ -87,10 +86,10 @@ func TestTags(t *testing.T) {
 			c.T.Errorf("replicas differ: %s, %s, %s", a, b, c.region("3", "Rep").Digest)
 		}
 		if err := c.in("1", "Rep").PutTagged(c.T.Context(), "k", "v", strings.Repeat("x", cache.MaxTag+1)); !errors.Is(err, cache.ErrTag) {
-			c.T.Errorf("a long tag: %v", err)
+			c.T.Errorf("a long tag: %v, want ErrTag", err)
 		}
 		if _, err := c.in("1", "Rep").RemoveTag(c.T.Context(), ""); !errors.Is(err, cache.ErrTag) {
-			c.T.Errorf("no tag: %v", err)
+			c.T.Errorf("no tag: %v, want ErrTag", err)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// ways lets every way between n hosts take a time of its own, at most that.
+// ways gives each direction between n hosts a random delay below most.
 func (c *services) ways(rnd *rand.Rand, n int, most time.Duration) {
 	for i := 1; i <= n; i++ {
 		for j := 1; j <= n; j++ {
@@ -31,8 +31,8 @@ func (c *services) ways(rnd *rand.Rand, n int, most time.Duration) {
 	}
 }
 
-// takers has several callers of each of n nodes take a key within a moment,
-// and returns how many were handed the value. An error is one that is allowed.
+// takers runs two concurrent Takes of key on each of n nodes. It returns how many got the value, and
+// how many failed with ErrNotReplicated or ErrClosed.
 func (c *services) takers(rnd *rand.Rand, n int, key string) (winners int64, refused int64) {
 	var won, no atomic.Int64
 	var all sync.WaitGroup
@@ -51,7 +51,7 @@ func (c *services) takers(rnd *rand.Rand, n int, key string) (winners int64, ref
 			case rep.Found:
 				won.Add(1)
 				if rep.Element.Value.Bytes != "v" {
-					c.T.Errorf("took %q", rep.Element.Value.Bytes)
+					c.T.Errorf("took %q, want v", rep.Element.Value.Bytes)
 				}
 			}
 		})
@@ -74,12 +74,12 @@ func TestTakeOnce(t *testing.T) {
 				c.put("1", "Rep", key, "v")
 				c.ways(rnd, n, 30*time.Millisecond)
 				if rnd.IntN(2) == 0 {
-					time.Sleep(30 * time.Millisecond) // else some have not heard of it, and ask
+					time.Sleep(30 * time.Millisecond) // without this pause, some nodes must fetch the value from peers
 				}
 				if won, refused := c.takers(rnd, n, key); won != 1 || refused != 0 {
 					c.T.Errorf("seed %d, %s: %d winners, %d refused", seed, key, won, refused)
 				}
-				time.Sleep(30 * time.Millisecond) // more than half have heard of it, and now all
+				time.Sleep(30 * time.Millisecond) // let the removal spread from a majority to all nodes
 				for j := 1; j <= n; j++ {
 					if won, err := c.in(fmt.Sprint(j), "Rep").Touch(c.T.Context(), key); won || err != nil {
 						c.T.Errorf("seed %d: it is there after it was taken: %v", seed, err)
@@ -90,7 +90,7 @@ func TestTakeOnce(t *testing.T) {
 	}
 }
 
-// While nodes are killed and links are cut there may be none, never two.
+// During crashes and partitions, at most one Take gets an element.
 func TestTakeAmongFaults(t *testing.T) {
 	seeds := lab.Count[uint64](10, 60)
 	wins := int64(0)
@@ -114,7 +114,7 @@ func TestTakeAmongFaults(t *testing.T) {
 				}
 			})
 			won, _ := c.takers(rnd, n, "k")
-			time.Sleep(time.Second) // votes bind no longer
+			time.Sleep(time.Second) // let the votes expire
 			again, _ := c.takers(rnd, n, "k")
 			time.Sleep(10 * time.Second)
 			last, _ := c.takers(rnd, n, "k")
@@ -134,8 +134,8 @@ func TestTakeAmongFaults(t *testing.T) {
 	}
 }
 
-// A part that cannot reach more than half of the nodes that hold the region is refused; the
-// other part takes. Neither of two halves does.
+// During a partition, Take succeeds only on the side with a majority. In an even split, both sides
+// fail.
 func TestTakePartitioned(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, sessionRegion)
@@ -145,22 +145,22 @@ func TestTakePartitioned(t *testing.T) {
 		for _, i := range []int{2, 3} {
 			c.Net.Partition(hostAddr(1), hostAddr(i))
 		}
-		for range 2 { // before and after the silence is noticed
+		for range 2 { // before and after the partition is detected
 			began := time.Now()
 			if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) || time.Since(began) > 250*time.Millisecond {
-				c.T.Fatalf("the lesser part: %v, %v after %v", ok, err, time.Since(began))
+				c.T.Fatalf("Take in the minority = %v, %v after %v, want ErrNotReplicated within 250ms", ok, err, time.Since(began))
 			}
-			c.expect("1", "Rep", "k", "v") // it has removed nothing
+			c.expect("1", "Rep", "k", "v") // the failed Take removed nothing
 			time.Sleep(7 * time.Second)
 		}
 		if v, ok, err := c.in("2", "Rep").Take(c.T.Context(), "k"); !ok || err != nil || v != "v" {
-			c.T.Fatalf("the greater part: %q, %v, %v", v, ok, err)
+			c.T.Fatalf("Take in the majority = %q, %v, %v, want v", v, ok, err)
 		}
 		c.Net.HealAll()
 		c.within(5*time.Second, 3)
 		time.Sleep(time.Second)
 		if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); ok || err != nil {
-			c.T.Errorf("after the heal: %v, %v", ok, err)
+			c.T.Errorf("Take after recovery = %v, %v, want a miss", ok, err)
 		}
 	})
 	inBubble(t, func(c *services) {
@@ -171,21 +171,20 @@ func TestTakePartitioned(t *testing.T) {
 		time.Sleep(7 * time.Second)
 		for _, name := range []string{"1", "2"} {
 			if _, ok, err := c.in(name, "Rep").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
-				c.T.Errorf("half of two: %v, %v", ok, err)
+				c.T.Errorf("Take in an even split = %v, %v, want ErrNotReplicated", ok, err)
 			}
 		}
-		c.nodes["2"].Close() // its goodbye arrives nowhere, nor does another node take its session
+		c.nodes["2"].Close() // the partition blocks the drain and the shutdown message
 		delete(c.nodes, "2")
 		c.Net.HealAll()
-		time.Sleep(4 * time.Minute) // MemberTimeout: it is forgotten
+		time.Sleep(4 * time.Minute) // node 2 is forgotten after MemberTimeout
 		if _, ok, err := c.in("1", "Rep").Take(c.T.Context(), "k"); !ok || err != nil {
-			c.T.Errorf("alone: %v, %v", ok, err)
+			c.T.Errorf("Take on the only member = %v, %v, want success", ok, err)
 		}
 	})
 }
 
-// A version that no other node holds is taken without asking; where values are not replicated
-// nothing is promised.
+// Take of a local value needs no votes. Take fails in an invalidated region and for a prefix.
 func TestTakeAlone(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)
@@ -194,22 +193,22 @@ func TestTakeAlone(t *testing.T) {
 		c.local("1", "Inv", "k", "v")
 		for region, want := range map[string]string{"Loc": "v", "Rep": "aside"} {
 			if v, ok, err := c.in("1", region).Take(c.T.Context(), "k"); v != want || !ok || err != nil {
-				c.T.Errorf("%s: %q, %v, %v", region, v, ok, err)
+				c.T.Errorf("Take in %s = %q, %v, %v, want the local value", region, v, ok, err)
 			}
 			if _, ok, err := c.in("1", region).Take(c.T.Context(), "k"); ok || err != nil {
-				c.T.Errorf("%s again: %v, %v", region, ok, err)
+				c.T.Errorf("second Take in %s = %v, %v, want a miss", region, ok, err)
 			}
 		}
 		if _, ok, err := c.in("1", "Inv").Take(c.T.Context(), "k"); ok || !errors.Is(err, cache.ErrNotReplicated) {
-			c.T.Errorf("Inv: %v, %v", ok, err)
+			c.T.Errorf("Inv: %v, %v, want ErrNotReplicated", ok, err)
 		}
 		if _, _, err := c.in("1", "Rep").Take(c.T.Context(), "p:"); !errors.Is(err, cache.ErrKey) {
-			c.T.Errorf("a prefix: %v", err)
+			c.T.Errorf("a prefix: %v, want ErrKey", err)
 		}
 	})
 }
 
-// What was taken and is put again can be taken again, at once.
+// A key that is put again after a Take can be taken again immediately.
 func TestTakeAgain(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, sessionRegion)
@@ -226,8 +225,8 @@ func TestTakeAgain(t *testing.T) {
 	})
 }
 
-// A take without votes has one winner too. The second taker runs at each moment in turn at which the
-// first reads the clock.
+// A Take that needs no votes also has exactly one winner. The test starts a second Take at each point
+// where the first reads the clock.
 func TestTakeOnceWithoutVotes(t *testing.T) {
 	for name, region := range map[string]string{"local region": "Loc", "local value": "Rep", "only on disk": "Kept"} {
 		t.Run(name, func(t *testing.T) {
@@ -255,7 +254,7 @@ func (c *services) interleaveTakes(region string, lines []string) {
 		return func() time.Time {
 			if countdown.Add(-1) == 0 {
 				second.Go(take)
-				for i := 0; i < 100_000 && winners.Load() == 0; i++ { // it may wait for a lock that the first holds
+				for i := 0; i < 100_000 && winners.Load() == 0; i++ { // bounded, because the second Take may be blocked by the first
 					runtime.Gosched()
 				}
 			}

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// allTiers are the lines of regions that have everything: a disk, peers (of Told), a server. Memory holds ten.
+// allTiers returns the ccf lines for regions with a disk, a remote tier and ten elements in memory.
+// Told and Both also have peers.
 func allTiers(dir, addr string, more ...string) []string {
 	const r, lru = "jcs.region.", "org.apache.jcs.engine.memory.lru.LRUMemoryCache"
 	lines := append(onDisk(dir), r+"Kept=DC,VC", r+"Told=DC,LTCP,VC", r+"Both=DC,LTCP,VC", r+"Told.cacheattributes.MemoryCacheName="+lru, "AllowGet=true", "PutOnlyMode=false")
@@ -27,16 +28,16 @@ func allTiers(dir, addr string, more ...string) []string {
 	return append(lines, more...)
 }
 
-// toDisk puts more keys than memory holds, so that what was there before is on disk alone.
+// toDisk puts more keys than memory holds, which evicts the earlier keys to disk.
 func (c *services) toDisk(name, region string) {
 	c.T.Helper()
 	for i := range 12 {
 		c.put(name, region, fmt.Sprint("other", i), "v")
 	}
-	c.soon("it is written", func() bool { return c.disk(name, region).Queued == 0 && c.remote(name, region).Queued == 0 })
+	c.soon("the write queue is empty", func() bool { return c.disk(name, region).Queued == 0 && c.remote(name, region).Queued == 0 })
 }
 
-// A miss asks disk, peers and server in the order of the ccf, and none behind the one that has it.
+// A miss queries disk, peers and the remote tier in ccf order, and stops at the first hit.
 //
 //ci:race
 func TestTiersInOrder(t *testing.T) {
@@ -61,28 +62,28 @@ func TestTiersInOrder(t *testing.T) {
 	}
 	c.put("1", "Told", "k", "v")
 	if got := ask("k", "v"); got != "0 0 0" {
-		t.Errorf("what is in memory is had from disk, peers, server %s times", got)
+		t.Errorf("disk, peer and remote hits for a key in memory = %s, want 0 0 0", got)
 	}
 	c.toDisk("1", "Told")
 	if got := ask("k", "v"); got != "1 0 0" {
-		t.Errorf("what is on disk is had from disk, peers, server %s times", got)
+		t.Errorf("disk, peer and remote hits = %s, want 1 0 0", got)
 	}
 	c.put("2", "Told", "peer", "v")
-	c.soon("it is written", func() bool { return c.remote("2", "Told").Queued == 0 })
+	c.soon("the write queue is empty", func() bool { return c.remote("2", "Told").Queued == 0 })
 	if got := ask("peer", "v"); got != "0 1 0" {
-		t.Errorf("what a peer has is had from disk, peers, server %s times", got)
+		t.Errorf("disk, peer and remote hits = %s, want 0 1 0", got)
 	}
 	srv.CLI("SET", "VC:Told:out", "v")
 	if got := ask("out", "v"); got != "0 0 1" {
-		t.Errorf("what the server has is had from disk, peers, server %s times", got)
+		t.Errorf("disk, peer and remote hits = %s, want 0 0 1", got)
 	}
 	if got := ask("nobody", ""); got != "0 0 0" {
-		t.Errorf("what nobody has is had from disk, peers, server %s times", got)
+		t.Errorf("disk, peer and remote hits for an absent key = %s, want 0 0 0", got)
 	}
 }
 
-// What is on disk alone is dropped as memory is when the server's value changes: when it tells so, when the
-// connection was lost meanwhile, and when the node was away.
+// A change in the remote tier invalidates the value on disk, whether the node is connected,
+// disconnected or stopped at the time.
 func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -92,7 +93,7 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 			"lost": func(c *services, key string, _ func()) {
 				gaps := c.remote("1", region).Gaps
 				var all []string
-				for line := range strings.Lines(srv.CLI("CLIENT", "LIST")) { // all at once: no peer can be told
+				for line := range strings.Lines(srv.CLI("CLIENT", "LIST")) { // close all tracking connections, so that no invalidation is delivered
 					if m := regexp.MustCompile(`^id=(\d+) .* flags=\S*B`).FindStringSubmatch(line); m != nil {
 						all = append(all, "CLIENT KILL ID "+m[1])
 					}
@@ -133,7 +134,7 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// What a node writes and memory has no room for stays on disk when the server tells of the write.
+// The remote tier's invalidations for a node's own writes do not remove those writes from its disk.
 func TestOwnWritesStayOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -146,6 +147,6 @@ func TestOwnWritesStayOnDisk(t *testing.T) {
 	c.soon("all invalidations are verified", func() bool { return c.remote("1", "Kept").Kept >= 40 })
 	c.soon("it is on disk", func() bool { return c.disk("1", "Kept").Queued == 0 })
 	if d := c.disk("1", "Kept"); d.Elements != 30 || d.Removed > 0 {
-		t.Errorf("%+v", d)
+		t.Errorf("disk = %+v, want 30 elements and no removals", d)
 	}
 }

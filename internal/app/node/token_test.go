@@ -14,8 +14,8 @@ import (
 	"lateral/cache"
 )
 
-// behind has node 1 be far from 2, and near to 3: what it writes is on 1 and 3,
-// and 2 hears of it half a second later.
+// behind starts three nodes with k and p:k set to "old", then delays traffic from node 1 to node 2 by
+// 500 ms.
 func behind(c *services, lines ...string) {
 	c.T.Helper()
 	c.sessionNodes(3, lines...)
@@ -27,41 +27,40 @@ func behind(c *services, lines ...string) {
 	c.slow(500*time.Millisecond, 1, 2)
 }
 
-// A get with the token of a put sees it on a node that has not heard of it yet;
-// without one it does not.
+// On a lagging node, a get sees a recent put only if it carries the put's token.
 func TestTokenOfPut(t *testing.T) {
 	inBubble(t, func(c *services) {
 		behind(c, sessionRegion)
 		far := c.in("2", "Rep")
 		token, err := c.in("1", "Rep").PutToken(c.T.Context(), "k", "new")
 		if err != nil || len(token) != 23 {
-			c.T.Fatalf("%q, %v", token, err)
+			c.T.Fatalf("PutToken = %q, %v, want 23 characters", token, err)
 		}
 		if v, _, _ := far.Get(c.T.Context(), "k"); v != "old" {
-			c.T.Fatalf("the test sees nothing: %q", v)
+			c.T.Fatalf("Get without a token = %q, want old", v)
 		}
 		ctx := lateral.WithToken(c.T.Context(), token)
 		if v, ok, err := far.Get(ctx, "k"); v != "new" || !ok || err != nil {
-			c.T.Errorf("%q, %v, %v", v, ok, err)
+			c.T.Errorf("Get with the token = %q, %v, %v, want new", v, ok, err)
 		}
 		if v, _, _ := far.Get(c.T.Context(), "k"); v != "new" {
-			c.T.Errorf("it was not kept: %q", v)
+			c.T.Errorf("Get after the fetch = %q, want new", v)
 		}
 		began := time.Now()
 		if v, _, err := far.Get(ctx, "k"); v != "new" || err != nil || time.Since(began) != 0 {
-			c.T.Errorf("%q, %v after %v: what is here is new enough", v, err, time.Since(began))
+			c.T.Errorf("second Get with the token = %q, %v after %v, want new immediately", v, err, time.Since(began))
 		}
 		if _, err := c.in("3", "Rep").PutToken(c.T.Context(), "k", "newer"); err != nil {
 			c.T.Fatal(err)
 		}
 		time.Sleep(time.Millisecond)
 		if v, _, err := far.Get(ctx, "k"); v != "newer" || err != nil {
-			c.T.Errorf("%q, %v: newer than the token is as good", v, err)
+			c.T.Errorf("Get with an older token = %q, %v, want newer", v, err)
 		}
 	})
 }
 
-// What a token brings stays, on a node that had an older value.
+// A value fetched for a token replaces the node's older value.
 func TestTokenIsKept(t *testing.T) {
 	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion)
@@ -69,13 +68,13 @@ func TestTokenIsKept(t *testing.T) {
 		c.expect("3", "Rep", "k", "old")
 		rep := do(c, "3", cache.Command{Op: cache.Get, Region: "Rep", Key: "k", Token: cache.Token{Stamp: new.Stamp}})
 		if rep.Element.Value.Bytes != "new" {
-			c.T.Errorf("%+v", rep)
+			c.T.Errorf("Get with the token = %+v, want new", rep)
 		}
 		c.expect("3", "Rep", "k", "new")
 	})
 }
 
-// A logout is seen at once, too, of one key and of many.
+// The token of a key or prefix removal makes a lagging node report a miss.
 func TestTokenOfRemoval(t *testing.T) {
 	for _, key := range []string{"k", "p:k"} {
 		inBubble(t, func(c *services) {
@@ -92,9 +91,9 @@ func TestTokenOfRemoval(t *testing.T) {
 			began := time.Now()
 			rep, err := c.nodes["2"].Do(lateral.WithToken(c.T.Context(), token), cache.Command{Op: cache.Get, Region: "Rep", Key: key})
 			if rep.Found || err != nil || time.Since(began) > time.Second {
-				c.T.Errorf("%s: %+v, %v after %v", key, rep, err, time.Since(began))
+				c.T.Errorf("Get of %s = %+v, %v after %v, want a miss within 1s", key, rep, err, time.Since(began))
 			}
-			// A removal whose tombstone is purged everywhere is still one.
+			// A removal's token also gives a miss if no node has a tombstone.
 			rep, err = c.nodes["2"].Do(lateral.WithToken(c.T.Context(), token), cache.Command{Op: cache.Get, Region: "Rep", Key: "forgotten"})
 			if rep.Found || err != nil {
 				c.T.Errorf("forgotten: %+v, %v", rep, err)
@@ -103,8 +102,8 @@ func TestTokenOfRemoval(t *testing.T) {
 	}
 }
 
-// What no node has is an error, unless its TTL is over; and a text that is no token is no
-// get without one.
+// The token of a lost write gives ErrNotCurrent until the write would have expired. A malformed token
+// gives ErrToken.
 func TestTokenOfLostWrite(t *testing.T) {
 	inBubble(t, func(c *services) {
 		behind(c, idle(600, 3600)...)
@@ -118,16 +117,16 @@ func TestTokenOfLostWrite(t *testing.T) {
 		}
 		c.slow(0, 1, 2, 3)
 		c.kill("1")
-		c.until(time.Second, "missed", func() bool {
+		c.until(time.Second, "the crash is detected", func() bool {
 			return len(c.nodes["2"].Status().Endpoints[0].Links) == 1 && len(c.nodes["3"].Status().Endpoints[0].Links) == 1
 		})
 		if v, ok, err := get(token); ok || v != "" || !errors.Is(err, cache.ErrNotCurrent) {
-			c.T.Errorf("something older: %q, %v, %v", v, ok, err)
+			c.T.Errorf("Get of a lost write = %q, %v, %v, want ErrNotCurrent", v, ok, err)
 		}
 		c.expect("2", "Rep", "k", "old")
 		for _, bad := range []string{"x", token + "A", token[1:]} {
 			if v, ok, err := get(bad); ok || v != "" || !errors.Is(err, cache.ErrToken) {
-				c.T.Errorf("token %q: %q, %v, %v", bad, v, ok, err)
+				c.T.Errorf("token %q: %q, %v, %v, want ErrToken", bad, v, ok, err)
 			}
 		}
 		if v, ok, err := get(""); v != "old" || !ok || err != nil {
@@ -135,13 +134,13 @@ func TestTokenOfLostWrite(t *testing.T) {
 		}
 		time.Sleep(11 * time.Minute)
 		if _, ok, err := get(token); ok || err != nil {
-			c.T.Errorf("after its lifetime: %v, %v", ok, err)
+			c.T.Errorf("Get after the TTL = %v, %v, want a miss", ok, err)
 		}
 	})
 }
 
-// The token of a put whose removal is so old that its tombstone is purged: the answer is no,
-// not that it is unknown.
+// If a key was removed and its tombstone purged, the token of the earlier put gives a miss and no
+// error.
 func TestTokenOfForgottenRemoval(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
@@ -152,13 +151,13 @@ func TestTokenOfForgottenRemoval(t *testing.T) {
 		if err != nil {
 			c.T.Fatal(err)
 		}
-		time.Sleep(settle) // else the two are concurrent
+		time.Sleep(settle) // order the removal after the put
 		c.remove("2", "Rep", "k")
-		c.until(10*time.Second, "forgotten", func() bool {
+		c.until(10*time.Second, "tombstones are purged", func() bool {
 			return c.region("1", "Rep").Tombstones+c.region("2", "Rep").Tombstones+c.region("3", "Rep").Tombstones == 0
 		})
 		if _, found, err := c.in("3", "Rep").Get(lateral.WithToken(c.T.Context(), token), "k"); found || err != nil {
-			c.T.Errorf("%v, %v", found, err)
+			c.T.Errorf("Get with the token = %v, %v, want a miss", found, err)
 		}
 	})
 }

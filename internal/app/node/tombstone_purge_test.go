@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// Removals are forgotten within seconds while all is well, on all nodes; while
-// a member is cut off they are kept, and what it holds does not come back; a
-// service that is restarted at its address does not hold them up for ever.
-func TestRemovalsAreForgotten(t *testing.T) {
+// A healthy cluster purges tombstones within seconds. They are kept for a partitioned or crashed
+// member until it reconnects or restarts, so that it cannot resurrect keys.
+func TestTombstonesArePurged(t *testing.T) {
 	inBubble(t, func(c *services) {
 		for i := 1; i <= 3; i++ {
 			c.own(i, fmt.Sprint("TcpListenerPort=", 57460+i))
@@ -25,12 +24,12 @@ func TestRemovalsAreForgotten(t *testing.T) {
 			c.put("1", "Rep", fmt.Sprint("k", i), "v")
 			c.put("2", "Rep", fmt.Sprint("p:", i), "v")
 		}
-		time.Sleep(settle) // else they are concurrent
+		time.Sleep(settle) // order the removals after the puts
 		for i := range 100 {
 			c.remove("3", "Rep", fmt.Sprint("k", i))
 		}
 		c.remove("3", "Rep", "p:")
-		took := c.until(10*time.Second, "forgotten", all)
+		took := c.until(10*time.Second, "tombstones are purged", all)
 		t.Logf("forgotten after %v", took)
 
 		c.Net.Partition(hostAddr(3), hostAddr(1))
@@ -38,9 +37,9 @@ func TestRemovalsAreForgotten(t *testing.T) {
 		for i := 100; i < 200; i++ {
 			c.remove("1", "Rep", fmt.Sprint("k", i))
 		}
-		time.Sleep(10 * time.Minute) // discovery has forgotten it long since
+		time.Sleep(10 * time.Minute) // long enough for discovery to forget node 3
 		if dead("1") != 100 || dead("2") != 100 {
-			t.Errorf("%d and %d are remembered", dead("1"), dead("2"))
+			t.Errorf("tombstones = %d and %d, want 100 each", dead("1"), dead("2"))
 		}
 		c.Net.HealAll()
 		c.within(10*time.Second, 3)
@@ -55,9 +54,9 @@ func TestRemovalsAreForgotten(t *testing.T) {
 		c.remove("1", "Rep", "k300")
 		time.Sleep(5 * time.Minute)
 		if dead("1") != 1 {
-			t.Error("forgotten though the third may be alive")
+			t.Error("want 1 tombstone while node 3 may still be alive")
 		}
-		c.nodes["3"].Close() // it is dead: this is sent nowhere
+		c.nodes["3"].Close() // the node is disconnected, so peers see no shutdown message
 		c.own(3, "TcpListenerPort=57463")
 		c.within(10*time.Second, 3)
 		c.until(10*time.Second, "forgotten after the restart", all)

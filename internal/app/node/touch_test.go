@@ -13,8 +13,7 @@ import (
 	"lateral/cache"
 )
 
-// idle makes the elements of Rep last for so many seconds, without an access
-// and altogether.
+// idle returns ccf lines that make Rep a session region with an idle timeout and a TTL, in seconds.
 func idle(maxIdle, maxLife int) []string {
 	const attr = "jcs.region.Rep.elementattributes"
 	return []string{sessionRegion, attr + "=org.apache.jcs.engine.ElementAttributes", attr + ".IsEternal=false",
@@ -27,22 +26,20 @@ func (c *services) sessionNodes(n int, lines ...string) {
 		c.own(i, lines...)
 	}
 	c.within(2*time.Second, n)
-	for _, node := range c.nodes { // a complete mesh comes earlier, and a fault would meet a node that still loads
+	for _, node := range c.nodes { // the mesh is complete before the nodes have finished loading
 		if err := node.WaitReady(c.T.Context()); err != nil {
 			c.T.Fatal(err)
 		}
 	}
 }
 
-// here reports whether a node holds a live element, without asking a peer and without an
-// access: a listing is none.
+// here reports whether a node holds key in Rep, without querying peers or resetting the idle time.
 func (c *services) here(name, key string) bool {
 	return len(do(c, name, cache.Command{Op: cache.Keys, Region: "Rep", Pattern: key}).Keys) == 1
 }
 
-// A session that is used on one node does not idle out on another; one that
-// is not used does; and an absolute TTL is over whatever is touched.
-func TestTouchTravels(t *testing.T) {
+// Using a session on one node resets its idle time on all nodes, but does not extend its absolute TTL.
+func TestTouchIsReplicated(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, idle(80, 500)...)
 		r := c.in("2", "Rep")
@@ -55,7 +52,7 @@ func TestTouchTravels(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			c.expect("2", "Rep", "used", "v")
 			if ok, err := r.Touch(c.T.Context(), "touched"); !ok || err != nil {
-				c.T.Fatalf("%v, %v", ok, err)
+				c.T.Fatalf("Touch = %v, %v, want true", ok, err)
 			}
 		}
 		for _, name := range []string{"1", "2", "3"} {
@@ -68,13 +65,12 @@ func TestTouchTravels(t *testing.T) {
 			c.expect(name, "Rep", "used", "")
 		}
 		if ok, err := r.Touch(c.T.Context(), "touched"); ok || err != nil {
-			c.T.Errorf("%v, %v: a touch of what is over", ok, err)
+			c.T.Errorf("Touch of an expired key = %v, %v, want false", ok, err)
 		}
 	})
 }
 
-// Reads do not flood the mesh: ten thousand of a hundred sessions are a few
-// small frames, and not one change.
+// Reads do not flood the mesh: 10,000 reads of 100 sessions send a few small frames and log no change.
 func TestTouchTraffic(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, idle(80, 1000)...)
@@ -100,16 +96,15 @@ func TestTouchTraffic(t *testing.T) {
 			c.T.Errorf("%d touches of 100 sessions in one idle time, want about 8 each", told)
 		}
 		if frames-quiet > 30 || bytes-silence > 10_000 {
-			c.T.Errorf("%d frames, %d bytes", frames-quiet, bytes-silence)
+			c.T.Errorf("%d frames, %d bytes, want at most 30 and 10000", frames-quiet, bytes-silence)
 		}
 		if next := c.nodes["1"].Status().Endpoints[0].Log.Next; next != log {
-			c.T.Errorf("%d reads are changes", next-log)
+			c.T.Errorf("reads logged %d changes, want 0", next-log)
 		}
 	})
 }
 
-// A removal beats any touch, in whatever order they arrive; a touch creates
-// nothing where the element is not.
+// A touch that arrives after a removal does not recreate the element.
 func TestTouchBringsNothingBack(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, idle(8, 1000)...)
@@ -125,7 +120,7 @@ func TestTouchBringsNothingBack(t *testing.T) {
 		c.slow(100*time.Millisecond, 1, 2)
 		before := c.counters("1")["touches_in"]
 		for _, key := range []string{"out", "gone", "kept"} {
-			c.expect("2", "Rep", key, "v") // a touch, 600 ms from here at the others
+			c.expect("2", "Rep", key, "v") // the touch reaches the peers about 600 ms later
 		}
 		c.remove("1", "Rep", "out")
 		c.until(2*time.Second, "touched", func() bool { return c.counters("1")["touches_in"] == before+3 })
@@ -135,7 +130,7 @@ func TestTouchBringsNothingBack(t *testing.T) {
 			}
 		}
 		if c.here("3", "gone") {
-			c.T.Error("a touch has created something")
+			c.T.Error("a touch recreated a removed element")
 		}
 		if d1, d2 := c.region("1", "Rep").Digest, c.region("2", "Rep").Digest; d1 != d2 {
 			c.T.Error("touches count in the digest")

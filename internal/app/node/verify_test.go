@@ -20,15 +20,15 @@ func (c *services) verify(name string, repair bool) cache.RegionVerdict {
 	c.T.Helper()
 	v, err := c.nodes[name].Verify(c.T.Context(), "Rep", repair)
 	if err != nil || len(v.Regions) != 1 {
-		c.T.Fatal(v, err)
+		c.T.Fatalf("Verify = %+v, %v, want one region", v, err)
 	}
 	if v.Verdict != v.Regions[0].Verdict {
-		c.T.Errorf("%s over all, %s of the one", v.Verdict, v.Regions[0].Verdict)
+		c.T.Errorf("overall verdict = %s, want the only region's verdict %s", v.Verdict, v.Regions[0].Verdict)
 	}
 	return v.Regions[0]
 }
 
-// plant changes a replica behind the back of the log.
+// plant changes one replica without writing to the replication log.
 func (c *services) plant(name string, op cache.Op, key, value string, s cache.Stamp) {
 	c.T.Helper()
 	_, err := c.nodes[name].Do(c.T.Context(), cache.Command{Op: op, Origin: cache.FromSync, Region: "Rep", Key: key, Value: cache.Value{Bytes: value}, Stamp: s})
@@ -41,7 +41,7 @@ func three(c *services, more ...string) {
 	c.T.Helper()
 	for i := 1; i <= 3; i++ {
 		c.own(i, more...)
-		time.Sleep(310 * time.Millisecond) // so that they do not all forget removals at the same instants
+		time.Sleep(310 * time.Millisecond) // stagger the nodes' tombstone purges
 	}
 	c.within(time.Second, 3)
 	for i := range 100 {
@@ -50,27 +50,27 @@ func three(c *services, more ...string) {
 	time.Sleep(time.Second)
 }
 
-// What is equal is found equal, and what cannot be compared is not called so.
+// Verify reports Equal for equal replicas, and Unknown for regions that are not replicated.
 func TestVerifyEqual(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c)
 		for name := range c.nodes {
 			v := c.verify(name, false)
 			if v.Verdict != cache.Equal || len(v.Members) != 3 || v.Members[0].Digest != v.Members[2].Digest || v.Members[1].Elements != 100 || len(v.Why) != 0 {
-				t.Errorf("%+v", v)
+				t.Errorf("Verify = %+v, want 3 equal replicas with 100 elements", v)
 			}
 		}
 		v, err := c.nodes["1"].Verify(c.T.Context(), "", false)
 		if err != nil || v.Verdict != cache.Equal || len(v.Regions) != 1 {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("Verify of all regions = %+v, %v, want Equal for one region", v, err)
 		}
 		for _, name := range []string{"Inv", "Loc"} {
 			if v, err := c.nodes["1"].Verify(c.T.Context(), name, false); err != nil || v.Verdict != cache.Unknown || len(v.Regions[0].Why) == 0 {
-				t.Errorf("%+v, %v", v, err)
+				t.Errorf("Verify = %+v, %v, want Unknown with a reason", v, err)
 			}
 		}
 		if _, err := c.nodes["1"].Verify(c.T.Context(), "Nothing", false); !errors.Is(err, cache.ErrNoRegion) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrNoRegion", err)
 		}
 	})
 }
@@ -107,8 +107,7 @@ func storm(c *services, pause time.Duration) (stop func()) {
 	return stop
 }
 
-// While all nodes write and remove, and forget removals that all have, nothing
-// is ever taken for a difference.
+// Concurrent writes, removals and tombstone purges never make Verify report a difference.
 //
 //ci:race
 func TestVerifyWhileWriting(t *testing.T) {
@@ -121,7 +120,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 			v := c.verify(fmt.Sprint(1+i%3), false)
 			if v.Verdict != cache.Equal {
 				stop()
-				t.Fatalf("look %d: %+v", i, v)
+				t.Fatalf("Verify %d = %+v, want Equal", i, v)
 			}
 			if v.Members[0].Digest != v.Members[1].Digest {
 				unlike++
@@ -135,8 +134,8 @@ func TestVerifyWhileWriting(t *testing.T) {
 	})
 }
 
-// What is planted behind the back of the log is found from every node, quiet or under load,
-// reported with the member that lacks it, and repaired.
+// Verify finds diverged keys from every node, idle or under load, lists the members that lack them,
+// and repairs them.
 func TestVerifyDifferent(t *testing.T) {
 	for _, load := range []bool{false, true} {
 		inBubble(t, func(c *services) {
@@ -152,28 +151,28 @@ func TestVerifyDifferent(t *testing.T) {
 				v := c.verify(name, false)
 				if v.Verdict != cache.Different || v.Total != 2 || v.More {
 					stop()
-					t.Fatalf("%s: %+v", name, v)
+					t.Fatalf("Verify on %s = %+v, want 2 differences", name, v)
 				}
 				d := v.Differences[0]
 				if d.Key != "extra" || len(d.Held) != 3 || len(d.Lacked) != 2 || strings.Contains(strings.Join(d.Lacked, " "), "h2/") {
-					t.Errorf("%s: %+v", name, d)
+					t.Errorf("difference on %s = %+v, want the key extra, held only by h2", name, d)
 				}
 				for _, h := range d.Held {
 					if want := cache.KnownAbsent; h.Member != "h2/s2.LTCP" && h.State != want || h.Member == "h2/s2.LTCP" && h.Stamp.Node != 77 {
-						t.Errorf("%s: %+v", name, h)
+						t.Errorf("key state reported by %s = %+v, want the injected version only on h2", name, h)
 					}
 				}
 				if d := v.Differences[1]; d.Key != "gone" || len(d.Lacked) != 2 {
-					t.Errorf("%s: %+v", name, d)
+					t.Errorf("difference on %s = %+v, want the key gone, lacked by 2 members", name, d)
 				}
 			}
 			if v := c.verify("1", true); v.Verdict != cache.Equal || !v.Repaired {
-				t.Errorf("%+v", v)
+				t.Errorf("repair = %+v, want Equal and Repaired", v)
 			}
 			stop()
 			time.Sleep(time.Second)
 			for name := range c.nodes {
-				if !load { // else everything may have been removed meanwhile
+				if !load { // the load may have cleared the region
 					c.expect(name, "Rep", "extra", "v")
 				}
 			}
@@ -181,8 +180,8 @@ func TestVerifyDifferent(t *testing.T) {
 	}
 }
 
-// A member that cannot be asked is named, and the verdict is not "equal" as long
-// as it may come back; a difference between the others is found all the same.
+// Verify reports an unreachable member and does not return Equal without it. Differences between the
+// other members are still found.
 func TestVerifyCutOff(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c)
@@ -192,7 +191,7 @@ func TestVerifyCutOff(t *testing.T) {
 			t.Helper()
 			v := c.verify("1", false)
 			if v.Verdict != cache.Unknown || len(v.Why) != 1 || len(v.Members) != 3 || !strings.Contains(v.Why[0], "h3/s3") {
-				t.Errorf("%s: %+v", when, v)
+				t.Errorf("%s: %+v, want Unknown because of h3", when, v)
 			}
 		}
 		unsure("the link still seems to be up")
@@ -202,16 +201,16 @@ func TestVerifyCutOff(t *testing.T) {
 		unsure("discovery has forgotten it")
 		c.plant("2", cache.Put, "extra", "v", cache.StampAt(time.Now().UnixMilli(), 77))
 		if v := c.verify("1", false); v.Verdict != cache.Different || len(v.Why) != 1 || len(v.Differences[0].Held) != 2 {
-			t.Errorf("%+v", v)
+			t.Errorf("Verify = %+v, want a difference between the 2 reachable members", v)
 		}
 		c.heal3()
 		if v := c.verify("1", true); v.Verdict != cache.Equal || len(v.Members) != 3 {
-			t.Errorf("%+v", v)
+			t.Errorf("repair = %+v, want 3 equal members", v)
 		}
 		c.stop("3")
 		time.Sleep(5 * time.Second)
 		if v := c.verify("1", false); v.Verdict != cache.Equal || len(v.Members) != 2 {
-			t.Errorf("after a goodbye: %+v", v)
+			t.Errorf("Verify after a clean shutdown = %+v, want 2 equal members", v)
 		}
 	})
 }
@@ -234,10 +233,10 @@ func TestVerifyMany(t *testing.T) {
 		}
 		v := c.verify("1", false)
 		if v.Verdict != cache.Different || len(v.Differences) != cache.MaxDifferences || v.Total < 4000 || !v.More {
-			t.Errorf("%s, %d, %d, %v", v.Verdict, len(v.Differences), v.Total, v.Why)
+			t.Errorf("Verify = %s, %d listed of %d, %v, want a truncated list of at least 4000 differences", v.Verdict, len(v.Differences), v.Total, v.Why)
 		}
 		if v := c.verify("3", true); v.Verdict != cache.Equal || !v.Repaired {
-			t.Errorf("%s, %d, %v", v.Verdict, v.Total, v.Why)
+			t.Errorf("repair = %s, %d differences, %v, want Equal and Repaired", v.Verdict, v.Total, v.Why)
 		}
 	})
 }
@@ -256,7 +255,7 @@ func TestExplainEviction(t *testing.T) {
 	})
 }
 
-// What each member knows of a key, and why, is told by each of them.
+// Explain reports the state of a key on every member, and the reason for that state.
 func TestExplain(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c, "jcs.region.Rep.elementattributes=org.apache.jcs.engine.ElementAttributes", "jcs.region.Rep.elementattributes.MaxLifeSeconds=600", "jcs.region.Rep.elementattributes.IsEternal=false")
@@ -271,12 +270,12 @@ func TestExplain(t *testing.T) {
 		x := explain("2", "Rep", "k1", "3 of 3 hosts have it")
 		for _, h := range x.Held {
 			if h.State != cache.KnownLive || h.Writer != "h1/s1" || h.Bytes != 1 || h.Left <= 0 || h.Left > 10*time.Minute || h.MaxLife != 10*time.Minute {
-				t.Errorf("%+v", h)
+				t.Errorf("key state = %+v, want 1 byte written by h1/s1 with a TTL of 10m", h)
 			}
 		}
 		c.local("2", "Rep", "k1", "mine")
 		if x := explain("2", "Rep", "k1", "a local-only value"); x.Held[0].Hidden.IsZero() || x.Held[0].Stamp != x.Held[1].Stamp {
-			t.Errorf("%+v", x.Held)
+			t.Errorf("key states = %+v, want a local value that hides the shared version", x.Held)
 		}
 		c.remove("2", "Rep", "k2")
 		time.Sleep(10 * time.Millisecond)
@@ -298,15 +297,15 @@ func TestExplain(t *testing.T) {
 		explain("1", "Rep", "k1", "h2/s2.LTCP could not be asked")
 		c.Net.HealAll()
 		if _, err := c.nodes["1"].Explain(c.T.Context(), "Nothing", "k"); !errors.Is(err, cache.ErrNoRegion) {
-			t.Error(err)
+			t.Errorf("error = %v, want ErrNoRegion", err)
 		}
 		if x, err := c.nodes["1"].Explain(c.T.Context(), "Loc", "k"); err != nil || len(x.Held) != 1 {
-			t.Errorf("%+v, %v", x, err)
+			t.Errorf("Explain in a local region = %+v, %v, want 1 member", x, err)
 		}
 	})
 }
 
-// A read on one node leaves a tombstone, while the others still hold the expired element.
+// Verify reports Equal when a read has turned an expired element into a tombstone on only one node.
 func TestVerifyAfterExpiry(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c)
@@ -319,7 +318,7 @@ func TestVerifyAfterExpiry(t *testing.T) {
 		time.Sleep(150 * time.Millisecond)
 		c.expect("2", "Rep", "limit", "")
 		if v := c.verify("1", false); v.Verdict != cache.Equal {
-			t.Errorf("%+v", v)
+			t.Errorf("Verify = %+v, want Equal", v)
 		}
 	})
 }

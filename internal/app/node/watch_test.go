@@ -15,7 +15,7 @@ import (
 	"lateral/fields"
 )
 
-// watch collects what a loop over Watch on one node is told.
+// watch collects the events of Watch on one node. ended is closed when the iterator returns.
 func (c *services) watch(ctx context.Context, name, region string) (told *[]string, ended chan struct{}) {
 	c.T.Helper()
 	r, err := lateral.In(c.nodes[name], region, lateral.Text)
@@ -53,15 +53,15 @@ func TestWatch(t *testing.T) {
 		want := []string{"missed = peer:false many:false <nil>", "written k=theirs peer:true many:false <nil>",
 			"written k=ours peer:false many:false <nil>", "removed p:= peer:true many:true <nil>"}
 		if fmt.Sprint(*told) != fmt.Sprint(want) {
-			t.Errorf("a loop was told %q, want %q", *told, want)
+			t.Errorf("events = %q, want %q", *told, want)
 		}
 		c.close()
-		<-closed // the end of the node ends its loops
+		<-closed // closing the node stops its watchers
 	})
 }
 
-// A watcher that keeps what it has read of an invalidated region is told when that is no
-// longer sure, as the region's own memory is bypassed then.
+// Watchers get a "missed" event when an invalidated region starts to bypass memory, so that they can
+// drop values that they cached.
 func TestWatchersAreWarnedOfAnOutage(t *testing.T) {
 	inBubble(t, func(c *services) {
 		pair(c, attribute("Inv", "StaleMax=3s"))
@@ -81,7 +81,7 @@ func TestWatchersAreWarnedOfAnOutage(t *testing.T) {
 	})
 }
 
-// Two nodes that cannot reach each other write different fields of one hash.
+// Writes to different fields of a hash on both sides of a partition are merged.
 func TestHashFieldsOfBothSides(t *testing.T) {
 	inBubble(t, func(c *services) {
 		t := c.T
@@ -104,7 +104,7 @@ func TestHashFieldsOfBothSides(t *testing.T) {
 			c.until(2*time.Minute, "node "+name+" has both fields", func() bool {
 				rep, err := c.nodes[name].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "h"})
 				if err != nil || !rep.Found {
-					t.Fatal(rep.Found, err)
+					t.Fatalf("Get of the hash: found %v, %v, want found", rep.Found, err)
 				}
 				h, err := fields.Decode(rep.Element.Value.Bytes, rep.Element.Stamp)
 				if err != nil {

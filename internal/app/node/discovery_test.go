@@ -17,20 +17,20 @@ import (
 	"lateral/secret"
 )
 
-// A way is how the nodes of a cluster are told of each other.
+// A way is a cluster with a random discovery configuration.
 type way struct {
 	*services
 	rnd     *rand.Rand
-	lines   []string // of each node's file
+	lines   []string // ccf lines for every node
 	slow    bool     // packets take up to 80 ms
 	named   bool     // TcpServers gives names
-	listed  bool     // TcpServers gives anything
+	listed  bool     // TcpServers is set
 	adverts string   // AdvertiseHost: "", "name" or "address"
-	sender  int      // has Receive=false, and is listed nowhere; 0: none
+	sender  int      // the unlisted node with Receive=false, or 0
 	at      map[int]netip.Addr
 }
 
-// newWay draws one by which all nodes can be found.
+// newWay picks a random configuration in which all nodes can find each other.
 func newWay(c *services, seed uint64, nodes int) *way {
 	w := &way{services: c, rnd: rand.New(rand.NewPCG(seed, 7)), at: map[int]netip.Addr{}}
 	c.Net.Seed(seed)
@@ -51,7 +51,7 @@ func newWay(c *services, seed uint64, nodes int) *way {
 	}
 	switch w.rnd.IntN(4) {
 	case 0: // discovery only
-	case 1: // and a list
+	case 1: // discovery and a full list
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list, ","))
 	case 2: // some are listed
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list[:1+w.rnd.IntN(len(list))], ","))
@@ -65,7 +65,7 @@ func newWay(c *services, seed uint64, nodes int) *way {
 	return w
 }
 
-// move gives a node's name to an address.
+// move points the DNS name of node i at an address.
 func (w *way) move(i int, to netip.Addr) {
 	w.at[i] = w.Net.Host(to).Addr()
 	w.Net.Name(fmt.Sprint("ox", i), to)
@@ -93,9 +93,9 @@ func (w *way) open(i int) {
 	w.ownAt(i, w.at[i], lines...)
 }
 
-// restart ends a node, with a goodbye or without, and opens it again; where its address is in
-// no file, and it shut down in order, maybe at another one. A node without an address is not
-// killed: nothing would tell that it is the one that was.
+// restart stops or kills a node, starts it again and describes what it did. A stopped node may change
+// its address unless the ccf lists that address. The node with Receive=false is never killed: it has
+// no listener by which peers could recognize its replacement.
 func (w *way) restart(i int) string {
 	said := "killed"
 	if w.rnd.IntN(2) == 0 && i != w.sender {
@@ -113,9 +113,9 @@ func (w *way) restart(i int) string {
 	return said
 }
 
-// TestEveryWay: however nodes are told of each other, in whatever order they start and
-// come back, the mesh becomes complete and has no member too many.
-func TestEveryWay(t *testing.T) {
+// With any discovery configuration and any order of starts and restarts, the mesh becomes complete and
+// has no duplicate member.
+func TestEveryDiscoveryConfiguration(t *testing.T) {
 	t.Parallel()
 	for seed := range lab.Count[uint64](4, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
