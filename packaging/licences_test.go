@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestLicences: whatever the program says it was built from is there with its licence.
+// The licence file covers every module in the program's build info.
 func TestLicences(t *testing.T) {
 	t.Parallel()
 	dist, _ := versions(t)
@@ -39,7 +39,8 @@ func TestLicences(t *testing.T) {
 	}
 }
 
-// TestDebianCopyright: the Apache License is referred to, with whose work it covers; all else is whole.
+// The Debian copyright file refers to the system's Apache License and keeps its copyright holders.
+// Other licences are included in full.
 func TestDebianCopyright(t *testing.T) {
 	l := licences{of: map[string][]string{}}
 	own, err := os.ReadFile("../LICENSE")
@@ -55,7 +56,7 @@ func TestDebianCopyright(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := l.add(name, dir); n != 1 || err != nil {
-			t.Fatal(n, err)
+			t.Fatalf("add = %d, %v, want 1 licence", n, err)
 		}
 	}
 	got := l.debian()
@@ -65,6 +66,6 @@ func TestDebianCopyright(t *testing.T) {
 		}
 	}
 	if strings.Contains(got, "END OF TERMS") || !strings.Contains(l.String(), "END OF TERMS") {
-		t.Error("the text of the Apache License belongs into packages of other systems alone")
+		t.Error("want the full Apache License in the general licence file, but not in Debian's copyright file")
 	}
 }

@@ -35,8 +35,8 @@ func packedIn(t *testing.T, dir, version, formats string, when time.Time) string
 	return j.out
 }
 
-// TestSameBytes: what is built again, from files with other times, is the same.
-func TestSameBytes(t *testing.T) {
+// Builds are reproducible, even if file modification times change.
+func TestReproducibleBuild(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short: builds the program twice")
@@ -61,7 +61,7 @@ func TestSameBytes(t *testing.T) {
 			t.Errorf("%s differs: %d and %d bytes", name, len(a), len(b))
 		}
 		if wd, err := os.Getwd(); err == nil && bytes.Contains(a, []byte(filepath.Dir(wd))) {
-			t.Errorf("%s names the directory it was built in", name)
+			t.Errorf("%s contains the path of the build directory", name)
 		}
 	}
 	out, err := exec.Command(filepath.Join(one, "lateral-linux-amd64"), "version").Output()
@@ -73,13 +73,13 @@ func TestSameBytes(t *testing.T) {
 func TestVersions(t *testing.T) {
 	for version, good := range map[string]bool{"1.2.3": true, "0.1.0~dev20261127": true, "": false, "v1": false, "1 2": false, "1'; x": false} {
 		if versionForm.MatchString(version) != good {
-			t.Errorf("%q: %v", version, !good)
+			t.Errorf("version %q accepted = %v, want the opposite", version, !good)
 		}
 	}
 }
 
-// TestInstall installs, starts, upgrades and removes the .deb with the real
-// dpkg, above the machine's own files, which stay as they are.
+// TestInstall installs, starts, upgrades and removes the .deb with the real dpkg. An overlay keeps the
+// machine's own files unchanged.
 func TestInstall(t *testing.T) {
 	t.Parallel()
 	old, new := versions(t)
@@ -91,7 +91,7 @@ func TestInstall(t *testing.T) {
 	})
 }
 
-// TestInstallRPM does the same with the .rpm, as far as there is a machine for it.
+// TestInstallRPM installs, verifies, upgrades and removes the .rpm with the real rpm, in an overlay.
 func TestInstallRPM(t *testing.T) {
 	t.Parallel()
 	old, new := versions(t)
@@ -102,7 +102,8 @@ func TestInstallRPM(t *testing.T) {
 	})
 }
 
-// versions are the packages of two versions, which are made once.
+// versions returns the directories with the packages of 1.0.0 and 1.1.0. They are built once per test
+// run.
 func versions(t *testing.T) (old, new string) {
 	t.Helper()
 	lab.Long(t)
@@ -132,7 +133,8 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// inOverlay runs a script of testdata on packages, and wants it to say things.
+// inOverlay runs a testdata script on the packages in an overlay file system, and checks that its
+// output contains each of wants.
 func inOverlay(t *testing.T, script string, tools, packages, wants []string) {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -150,11 +152,11 @@ func inOverlay(t *testing.T, script string, tools, packages, wants []string) {
 		lab.Missing(t, "needs an overlay of files, which cannot be mounted here: "+string(out))
 	}
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the script failed: %v\n%s", err, out)
 	}
 	for _, want := range wants {
 		if !strings.Contains(string(out), want) {
-			t.Errorf("not seen: %s", want)
+			t.Errorf("the output lacks %q", want)
 		}
 	}
 	if t.Failed() {
@@ -162,11 +164,11 @@ func inOverlay(t *testing.T, script string, tools, packages, wants []string) {
 	}
 }
 
-// worst is what `systemd-analyze security` may say of the unit: 0 is closed,
-// 10 open. What is left is that it uses the network.
+// worst is the highest acceptable exposure score from `systemd-analyze security`, on a scale from 0
+// (locked down) to 10. The remaining exposure comes from network access.
 const worst = 1.6
 
-// TestUnit has systemd judge the unit.
+// The units pass systemd-analyze's verification and security checks.
 func TestUnit(t *testing.T) {
 	lab.Long(t)
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
@@ -176,7 +178,7 @@ func TestUnit(t *testing.T) {
 	analyze(t, "lateral@", "lateral@groupware")
 }
 
-// TestUnitsAlike: the default service differs from the instances in nothing but its names.
+// The default units and the instance templates differ only in their names and configuration paths.
 func TestUnitsAlike(t *testing.T) {
 	read := func(name string) string {
 		text, err := os.ReadFile(name)
@@ -194,7 +196,7 @@ func TestUnitsAlike(t *testing.T) {
 	}
 }
 
-// analyze checks the service and socket files with a prefix, as the units of a name.
+// analyze checks prefix.service and prefix.socket, installed under the given unit name.
 func analyze(t *testing.T, prefix, name string) {
 	t.Helper()
 	text, err := os.ReadFile(prefix + ".service")
@@ -203,7 +205,7 @@ func analyze(t *testing.T, prefix, name string) {
 	}
 	dir := t.TempDir()
 	unit := filepath.Join(dir, name+".service")
-	// verify wants the program to be there.
+	// systemd-analyze verify requires an existing executable.
 	text = bytes.ReplaceAll(text, []byte("/usr/bin/lateral"), []byte("/bin/true"))
 	if err := os.WriteFile(unit, text, 0o644); err != nil {
 		t.Fatal(err)
@@ -245,7 +247,7 @@ func runHelp(t *testing.T) string {
 	return help
 }
 
-// settings are the lines of a unit that say something.
+// settings returns the lines of a unit file without comments and blank lines.
 func settings(text string) (out []string) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {

@@ -23,10 +23,10 @@ const password = "0123456789abcdef"
 
 var setupSeed = flag.Uint64("setup-seed", 1, "the first seed of TestSetUpInAnyOrder")
 
-// A setupHost is a machine, and what its operator may expect of it by now.
+// A setupHost is a machine with the state expected after the set-up commands so far.
 type setupHost struct {
 	*process.Machine
-	port        int  // of Lateral
+	port        int  // Lateral's Redis port
 	hasRedis    bool // at port 6379
 	hasPassword bool
 }
@@ -72,7 +72,7 @@ func setUpInOrder(t *testing.T, rnd *rand.Rand) {
 	}
 	rnd.Shuffle(len(steps), reflect.Swapper(steps))
 	steps = slices.Insert(steps, len(steps)/4+rnd.IntN(len(steps)/4), beside.takeOtherPort)
-	for _, h := range slices.Concat(hosts, hosts) { // late, because little can go wrong once both hosts have it
+	for _, h := range slices.Concat(hosts, hosts) { // late in the sequence, because little can go wrong after both hosts have joined
 		steps = slices.Insert(steps, len(steps)-rnd.IntN(len(steps)/3), func() { h.step("join " + right) })
 	}
 	for _, step := range steps {
@@ -126,12 +126,12 @@ func (h *setupHost) check() {
 	if h.hasRedis {
 		expectOutput(h.Machine, "redis-cli get login", "anna")
 	}
-	if h.isBlocked() { // nothing may be left that takes the port when Redis pauses
+	if h.isBlocked() { // Lateral must stay disabled, or it could take the port while Redis restarts
 		expectOutput(h.Machine, "systemctl show lateral --value -p ActiveState,UnitFileState", "inactive\ndisabled")
 	}
 }
 
-// TestFailedStartIsUndone has a start fail for a reason that no check foresees.
+// If the service fails to start after lateral invite, its previous files and unit state are restored.
 func TestFailedStartIsUndone(t *testing.T) {
 	t.Parallel()
 	list, deb := machines(t, 1)
@@ -147,7 +147,8 @@ func TestFailedStartIsUndone(t *testing.T) {
 	expectOutput(h.Machine, "systemctl show lateral --value -p ActiveState,UnitFileState", "inactive\ndisabled")
 }
 
-// TestLaterHostChangesNoSetting joins a running cluster with settings of its own, first as a light host.
+// A host that joins a running cluster, as a light or a full host, does not override the cluster's
+// settings with its own.
 func TestLaterHostChangesNoSetting(t *testing.T) {
 	t.Parallel()
 	list, deb := machines(t, 2)

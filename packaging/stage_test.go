@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestUnlinked(t *testing.T) {
+func TestWithoutDeadLinks(t *testing.T) {
 	there := func(target string) bool { return target == "a.md" || target == "x/p.png" }
 	for text, want := range map[string]string{
 		"see [a](a.md), [b](b.md) and [`c`](c/d.go)":  "see [a](a.md), b and `c`",
@@ -21,13 +21,13 @@ func TestUnlinked(t *testing.T) {
 		"f(x)[1](y)": "f(x)1",
 	} {
 		if got := withoutDeadLinks(text, there); got != want {
-			t.Errorf("%q: %q", text, got)
+			t.Errorf("wrong result of withoutDeadLinks(%q): %q", text, got)
 		}
 	}
 }
 
-// TestDocsWhole: what a package's pages link to and show is in the package.
-func TestDocsWhole(t *testing.T) {
+// All relative links and images in the packaged manual point to files in the package.
+func TestPackagedDocsHaveNoBrokenLinks(t *testing.T) {
 	t.Parallel()
 	stage := t.TempDir()
 	if err := os.WriteFile(filepath.Join(stage, "lateral"), nil, 0o755); err != nil {
@@ -47,7 +47,7 @@ func TestDocsWhole(t *testing.T) {
 			return err
 		}
 		if strings.Contains(string(text), "](/") {
-			t.Errorf("%s links to a path of some machine", file)
+			t.Errorf("%s links to an absolute path", file)
 		}
 		for _, m := range markdownLink.FindAllStringSubmatch(string(text), -1) {
 			links++
@@ -55,7 +55,7 @@ func TestDocsWhole(t *testing.T) {
 				pictures++
 			}
 			if _, err := os.Stat(filepath.Join(filepath.Dir(file), m[2])); err != nil {
-				t.Errorf("%s: %s", file, m[0])
+				t.Errorf("%s has the broken link %s", file, m[0])
 			}
 		}
 		return nil
@@ -63,7 +63,7 @@ func TestDocsWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In the source each link leads somewhere; of these the pages' own are left, and all pictures.
+	// Removing dead links must keep the images and the links between pages.
 	if links < 60 || pictures < 20 {
 		t.Errorf("only %d links and %d pictures are left", links, pictures)
 	}

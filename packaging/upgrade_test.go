@@ -73,7 +73,7 @@ func (s *station) write(ctx context.Context) {
 		key := fmt.Sprintf("%s.%d", s.host.Name, i)
 		_, err := s.client.Do(ctx, cache.Command{Op: cache.Put, Region: "SessionCache", Key: cache.PlainKey(key), Value: cache.Value{Bytes: key}, Acks: 1})
 		if err != nil {
-			continue // stopped, or alone for the moment: nothing was promised
+			continue // the service or its peer is down, so the write is unacknowledged
 		}
 		s.mu.Lock()
 		s.acked = append(s.acked, key)
@@ -107,8 +107,8 @@ func releasedPackage(t *testing.T, r release.Release) string {
 	return filepath.Join(j.out, "lateral_0.0.1_amd64.deb")
 }
 
-// TestRollingUpgrade: two hosts run the latest release and are written to. One after the other
-// gets the package of the working tree. What was acknowledged is on both in the end.
+// A rolling upgrade of two hosts from the latest release to the working tree's package loses no
+// acknowledged write.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
@@ -165,10 +165,10 @@ func TestRollingUpgrade(t *testing.T) {
 	more(50)
 	for _, s := range all {
 		s.install(next)
-		complete() // the new program asks the old service
+		complete() // the new command-line tool queries the old service
 		s.proc.Signal(syscall.SIGTERM)
 		if err := s.proc.Wait(time.Minute); err != nil {
-			t.Errorf("%s: the old one ended: %v", s.host.Name, err)
+			t.Errorf("%s: the old service exited with %v", s.host.Name, err)
 		}
 		s.run()
 		complete()

@@ -45,7 +45,7 @@ func TestOnlyImportsAreRenamed(t *testing.T) {
 	const file = "package p\n\nimport (\n\t\"%[1]s\"\n\tc \"%[1]s/cache\"\n\t\"laterally\"\n)\n\nconst protocol = \"lateral\"\n"
 	got, err := renameImports(fmt.Appendf(nil, file, "lateral"), "example.com/x")
 	if want := fmt.Sprintf(file, "example.com/x"); err != nil || string(got) != want {
-		t.Errorf("%v\n%s\nwant\n%s", err, got, want)
+		t.Errorf("renameImports: %v, got\n%s\nwant\n%s", err, got, want)
 	}
 }
 
@@ -77,8 +77,8 @@ func TestPublishAgain(t *testing.T) {
 	}
 }
 
-// TestOutsideTheCheckout types the printed commands for a program in another
-// directory: first with the proxy, then with git, against the same go.sum.
+// A program outside the checkout can get the published module with the printed commands: through the
+// proxy and through git, with the same go.sum.
 func TestOutsideTheCheckout(t *testing.T) {
 	lab.Long(t)
 	const path = "git.invalid/Team/cache.git" // the suffix names the version control system, so go asks no web server

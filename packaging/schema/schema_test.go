@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package schema has the files for containers read by the tools that they are for: Kubernetes'
-// own types, without a field that they do not know, and the loader of compose with its schema.
-// It is a module of its own, so that no other package needs theirs.
+// Package schema validates the container examples against the Kubernetes API types and the Compose
+// schema. It is a separate module to keep those dependencies out of the main module.
 package schema
 
 import (
@@ -24,8 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestKubernetes wants each document to be of the kind it says, with no field
-// twice and none that this kind has not.
+// The Kubernetes examples decode into their API types without unknown or duplicate fields.
 func TestKubernetes(t *testing.T) {
 	for file, kinds := range map[string]int{"kubernetes.yaml": 4, "light-sidecar.yaml": 2} {
 		text, err := os.ReadFile("../../contrib/container/" + file)
@@ -41,13 +39,13 @@ func render(values string, flags ...string) ([]byte, error) {
 	return exec.Command("helm", append(args, flags...)...).CombinedOutput()
 }
 
-// TestChart does the same with what Helm renders.
+// The rendered Helm chart decodes into the Kubernetes API types without unknown or duplicate fields.
 func TestChart(t *testing.T) {
 	for values, kinds := range map[string]int{"three": 5, "witness": 6, "placed": 4} {
 		t.Run(values, func(t *testing.T) {
 			text, err := render(values, "--set", fmt.Sprint("metrics.dashboard=", values == "witness"))
 			if err != nil {
-				t.Fatalf("%v\n%s", err, text)
+				t.Fatalf("helm template: %v\n%s", err, text)
 			}
 			checkKinds(t, text, kinds)
 		})
@@ -89,11 +87,11 @@ func checkKinds(t *testing.T, text []byte, kinds int) {
 		}
 		text, err := yaml.YAMLToJSONStrict([]byte(doc))
 		if err != nil {
-			t.Fatalf("%s: %v", head.Kind, err)
+			t.Fatalf("converting %s to JSON: %v", head.Kind, err)
 		}
 		strict, err := json.UnmarshalStrict(text, into)
 		if err := errors.Join(append(strict, err)...); err != nil {
-			t.Errorf("%s: %v", head.Kind, err)
+			t.Errorf("strict decoding of %s: %v", head.Kind, err)
 		}
 		seen[head.Kind] = true
 		if d, ok := into.(*appsv1.Deployment); ok {
@@ -104,11 +102,11 @@ func checkKinds(t *testing.T, text []byte, kinds int) {
 		}
 	}
 	if len(seen) != kinds {
-		t.Errorf("seen: %v", seen)
+		t.Errorf("unexpected number of object kinds: %v", seen)
 	}
 }
 
-// orderly wants a pod whose Lateral starts before the application and ends after it.
+// orderly checks that a pod starts Lateral before the application and stops Lateral after it.
 func orderly(t *testing.T, pod corev1.PodSpec) {
 	t.Helper()
 	if len(pod.InitContainers) != 1 || len(pod.Containers) != 1 {
@@ -126,7 +124,7 @@ func orderly(t *testing.T, pod corev1.PodSpec) {
 	}
 }
 
-// persistent wants pods that start together, each with a volume that it can write to.
+// persistent checks that the pods start in parallel, each with a writable volume.
 func persistent(t *testing.T, set appsv1.StatefulSetSpec) {
 	t.Helper()
 	pod := set.Template.Spec
@@ -139,7 +137,7 @@ func persistent(t *testing.T, set appsv1.StatefulSetSpec) {
 	}
 }
 
-// TestCompose has the loader of compose judge the file by its schema.
+// The Compose example is valid according to the Compose loader.
 func TestCompose(t *testing.T) {
 	options, err := cli.NewProjectOptions([]string{"../../contrib/container/compose.yaml"}, cli.WithName("lateral"),
 		cli.WithEnv([]string{"LATERAL_JOIN=invitation", "REDIS_PASSWORD=password"}))
@@ -151,6 +149,6 @@ func TestCompose(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names := project.ServiceNames(); len(names) != 3 {
-		t.Errorf("services %v", names)
+		t.Errorf("services = %v, want 3", names)
 	}
 }
