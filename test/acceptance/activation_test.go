@@ -50,7 +50,7 @@ func TestSocketActivation(t *testing.T) {
 		clients.Go(func() {
 			for pace := time.Tick(time.Millisecond); ctx.Err() == nil; <-pace {
 				if err := askOnce(ln.Addr(), s.request, s.answer); err != nil {
-					t.Errorf("%s: %v", s.name, err)
+					t.Errorf("request on the %s socket: %v", s.name, err)
 					return
 				}
 			}

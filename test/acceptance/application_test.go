@@ -17,14 +17,15 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// An application works on one host of TestRestartsInTurn, and records what it was answered. A
-// command without an answer counts as not carried out, since a stop answers all others.
+// An application runs commands on one host in TestRestartsInTurn and records the replies. A command
+// without a reply counts as not executed, because a clean stop replies to every command that it
+// executed.
 type application struct {
 	t    *testing.T
 	unit *unit
 	rnd  *rand.Rand
 
-	sessions       [exactDB][]string // that it has written, by database
+	sessions       [exactDB][]string // the keys written, by database
 	counted        [exactDB]int64    // its own counter in each replicated region
 	numbers        []int64           // from the counter that all hosts share
 	pushed, popped []string
@@ -137,7 +138,7 @@ func (a *application) useExact(ctx context.Context, c *redis.Client) error {
 	return lockIsHeld(ctx, c)
 }
 
-// holdsAll compares the data of a host with what the applications were answered.
+// holdsAll checks a host's data against the replies that the applications received.
 func holdsAll(ctx context.Context, u *unit, apps []*application) error {
 	dbs := u.connect()
 	defer dbs.close()

@@ -26,7 +26,7 @@ import (
 	"lateral/secret"
 )
 
-// An authority is an operator's own, which signs for nodes.
+// An authority is a private CA that signs node certificates.
 type authority struct {
 	t    *testing.T
 	cert *x509.Certificate
@@ -62,8 +62,7 @@ func (a *authority) sign(c *x509.Certificate, public any) *x509.Certificate {
 	return c
 }
 
-// give writes the three files of a host, with a certificate that is valid only until
-// then.
+// give writes a host's private key, the CA certificate, and a node certificate that expires at until.
 func (a *authority) give(h *lab.Host, until time.Time) {
 	a.t.Helper()
 	public, key := a.pair()
@@ -91,9 +90,8 @@ func (a *authority) give(h *lab.Host, until time.Time) {
 	}
 }
 
-// TestExpiredCertificate: a node whose certificate, of the operator's own
-// authority, has expired keeps its links, gets no new ones, and is told of on
-// both sides, by doctor too. With a new one it is back.
+// A node with an expired certificate keeps its links but cannot open new ones. Both sides report the
+// cause, also in lateral doctor, and a new certificate restores the mesh.
 func TestExpiredCertificate(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.Options{Hosts: 3})
@@ -125,17 +123,17 @@ func TestExpiredCertificate(t *testing.T) {
 	})
 	st, _ := s.mesh(one)
 	if st.Complete {
-		t.Error("the mesh is called complete")
+		t.Error("the mesh is reported complete despite the expired certificate")
 	}
 	if joined(st, one, late) {
-		t.Errorf("there is a link: %+v", st.Links)
+		t.Errorf("links = %+v, want none to the host with the expired certificate", st.Links)
 	}
 	ca.give(late, time.Now().Add(time.Hour))
 	s.whole(3, s.Hosts...)
 }
 
-// runExpiring starts a service with a certificate that expires soon, and waits until it
-// is linked and warns of that. If the machine is too slow, it tries a longer TTL.
+// runExpiring starts a service with a short-lived certificate, and waits until the service is linked
+// and warns about the expiry. On a slow machine it retries with a longer validity.
 func (s *site) runExpiring(ca *authority, h *lab.Host) *lab.Proc {
 	s.t.Helper()
 	for life := 10 * time.Second; ; life *= 2 {
@@ -162,8 +160,8 @@ func joined(st cache.MeshStatus, a, b *lab.Host) bool {
 	})
 }
 
-// TestClockOffByDays: the cluster's secret needs no clock, so nodes of regions that merge are kept apart by
-// MaxClockSkew, and both say so.
+// Authentication by cluster secret does not depend on the clock. Cache nodes whose clocks differ by
+// days are rejected by MaxClockSkew instead, and both report that reason.
 func TestClockOffByDays(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{-72 * time.Hour, 72 * time.Hour} {

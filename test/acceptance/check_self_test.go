@@ -12,8 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// The judge finds each promise broken, and nothing else.
-func TestJudge(t *testing.T) {
+// The checker detects lost, resurrected and invented values, and accepts legal outcomes.
+func TestChecker(t *testing.T) {
 	at := func(n uint64) cache.Stamp { return cache.Stamp{Time: n, Node: 1} }
 	alive, dead := &life{host: "a"}, &life{host: "b", ended: true}
 	unanswered := errors.New("unanswered")
@@ -25,7 +25,7 @@ func TestJudge(t *testing.T) {
 		kills  int
 		writes []write
 		held   string // "stamp value" of k1
-		want   string // of what is broken; "" nothing
+		want   string // the expected kind of violation, or ""
 	}{
 		{"the newest is held", "Plain", 0, []write{put(1, "x", alive), put(2, "y", alive)}, "2 y", ""},
 		{"it is missing", "Plain", 0, []write{put(1, "x", alive)}, "", "lost"},
@@ -49,7 +49,7 @@ func TestJudge(t *testing.T) {
 		if n, v, ok := strings.Cut(c.held, " "); ok {
 			now["k1"] = cache.Element{Key: "k1", Value: cache.Value{Bytes: v + padding}, Stamp: at(uint64(n[0] - '0'))}
 		}
-		l.judgeRegion(c.region, now)
+		l.checkRegion(c.region, now)
 		if len(l.broken) > 1 || strings.Join(l.broken, "") == "" != (c.want == "") || !strings.HasPrefix(strings.Join(l.broken, ""), c.want) {
 			t.Errorf("%s: %q, want %q", c.what, l.broken, c.want)
 		}

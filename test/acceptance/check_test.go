@@ -18,7 +18,7 @@ import (
 // held is what a host holds of a region: key → element.
 type held map[string]cache.Element
 
-// contents asks a host's own memory for all that it holds of a region.
+// contents returns all elements of a region in one host's memory.
 func (l *load) contents(ctx context.Context, host int, region string) (held, error) {
 	c := l.clients[host]
 	rep, err := c.Do(ctx, cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: region})
@@ -38,10 +38,9 @@ func (l *load) contents(ctx context.Context, host int, region string) (held, err
 	return out, nil
 }
 
-// judge compares what the hosts hold, with each other and with what was
-// written, and begins a new account: what is held by all now must be there
-// next time, or something newer. Nothing may be under way.
-func (l *load) judge(ctx context.Context) error {
+// check compares the hosts' contents with each other and with the recorded writes. The contents then
+// become the baseline for the next check. The load must be paused.
+func (l *load) check(ctx context.Context) error {
 	for _, region := range loaded {
 		var first held
 		for host := range l.clients {
@@ -54,7 +53,7 @@ func (l *load) judge(ctx context.Context) error {
 			}
 			l.compare(region, host, first, h)
 		}
-		l.judgeRegion(region, first)
+		l.checkRegion(region, first)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,8 +74,9 @@ func (l *load) compare(region string, host int, first, h held) {
 	}
 }
 
-// judgeRegion judges what all hosts hold.
-func (l *load) judgeRegion(region string, now held) {
+// checkRegion checks a region's contents against the recorded writes, and resets the record to those
+// contents.
+func (l *load) checkRegion(region string, now held) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if region == "Top" && len(now) > topBound {
@@ -95,7 +95,7 @@ func (l *load) judgeRegion(region string, now held) {
 	account := map[string]write{}
 	for k := range keys {
 		e, ok := now[k]
-		account[k] = l.judgeKey(region, k, e, ok)
+		account[k] = l.checkKey(region, k, e, ok)
 	}
 	for k, w := range account {
 		delete(l.writes, region+" "+k)
@@ -105,10 +105,11 @@ func (l *load) judgeRegion(region string, now held) {
 	}
 }
 
-// judgeKey returns what the next judgement begins from.
-func (l *load) judgeKey(region, key string, e cache.Element, ok bool) write {
+// checkKey records a violation if a key was lost, resurrected or invented. It returns the key's
+// baseline for the next check.
+func (l *load) checkKey(region, key string, e cache.Element, ok bool) write {
 	all := l.writes[region+" "+key]
-	var must write // the newest of those that had to survive
+	var must write // the newest write that had to survive
 	for _, w := range all {
 		if l.sure(region, w) && must.stamp.Before(w.stamp) {
 			must = w
@@ -133,8 +134,8 @@ func (l *load) judgeKey(region, key string, e cache.Element, ok bool) write {
 	return next
 }
 
-// everywhere is the life of what all hosts had at a judgement: it does not end
-// with any one of them.
+// everywhere stands in as the writer of values that all hosts held at the last check. It is never
+// killed, so those values must survive.
 var everywhere = &life{host: "all hosts"}
 
 func written(all []write, e cache.Element) bool {
@@ -146,9 +147,8 @@ func written(all []write, e cache.Element) bool {
 	return false
 }
 
-// sure reports whether a write had to survive: that of a life that goes on, or
-// one that a peer acknowledged if only one was killed since, or what all had
-// at the last judgement.
+// sure reports whether a write had to survive. That holds for a successful write whose process is
+// still running, and for a successful session write if at most one process was killed.
 func (l *load) sure(region string, w write) bool {
 	if w.err != nil {
 		return false
@@ -156,9 +156,8 @@ func (l *load) sure(region string, w write) bool {
 	return !w.life.ended || region == "Ses" && l.kills <= 1
 }
 
-// excused reports whether what had to survive may be missing: a removal that
-// was not answered, or was killed with its host, may have been later; or there
-// were enough newer ones to push it out.
+// excused reports whether the write must may legally be missing: a newer or unacknowledged removal may
+// have deleted it, or newer keys may have evicted it.
 func (l *load) excused(region string, all []write, must write) bool {
 	for _, w := range all {
 		if w.value == "" && (w.err != nil || must.stamp.Before(w.stamp)) {
@@ -172,8 +171,8 @@ func (l *load) excused(region string, all []write, must write) bool {
 	return newer >= topBound
 }
 
-// latestLocked sorts the newest stamps of all keys of a region; a write that
-// was not answered may be newer than all others.
+// latestLocked fills l.latest with the newest timestamp of each key, sorted. An unacknowledged write
+// counts as newer than all others.
 func (l *load) latestLocked(region string) {
 	l.latest = l.latest[:0]
 	for k := range loadKeys[region] {
@@ -191,7 +190,7 @@ func (l *load) latestLocked(region string) {
 	slices.SortFunc(l.latest, cache.Stamp.Compare)
 }
 
-// account is what was done so far, in words.
+// account summarizes the writes so far for the log.
 func (l *load) account() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,19 +20,18 @@ import (
 	"lateral/web"
 )
 
-// clockOff makes the test binary a service whose wall clock is off by that
-// much: the kernel gives no process a wall clock of its own, and lateral run
-// has no setting for it. SIGUSR1 turns the sign.
+// clockOff is the environment variable that makes the test binary run as a service with the given wall
+// clock offset. Linux has no per-process wall clock. SIGUSR1 negates the offset.
 const clockOff = lab.Child
 
-// startShifted starts such a service on a host.
+// startShifted starts a service whose wall clock is offset by off.
 func (f *faults) startShifted(h *lab.Host, off time.Duration) (*lab.Proc, error) {
 	cmd := exec.Command(os.Args[0], faultService, f.runtimeDir(h), f.config(h))
 	cmd.Env = append(os.Environ(), clockOff+"="+off.String())
 	return h.StartCmd(cmd)
 }
 
-// shifted is main of that service; it ends when it is killed.
+// shifted is the main function of a service with a clock offset. It runs until it is killed.
 func shifted() int {
 	if err := serveShifted(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, err)

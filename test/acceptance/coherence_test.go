@@ -52,10 +52,8 @@ func (s *site) status(p place) cache.Status {
 	return all[0]
 }
 
-// TestInvalidate updates and removes on one service; all others drop what they
-// hold, for every region with an auxiliary (row 24); regions
-// without one are untouched; no value crosses the wire (row 25); what is
-// received is never sent on (row 26).
+// An update or removal on one service invalidates the key on all others. Regions without an auxiliary
+// are unaffected, no value is sent over the network, and received changes are not forwarded.
 //
 //ci:smoke
 func TestInvalidate(t *testing.T) {
@@ -112,7 +110,7 @@ func TestInvalidate(t *testing.T) {
 	}
 	for _, p := range all {
 		next := s.status(p).Endpoints[0].Log.Next
-		want := uint64(1) // nothing of its own, and nothing passed on
+		want := uint64(1) // an empty log: no local or forwarded changes
 		if p == writer {
 			want += uint64(2 * len(shared))
 		}
@@ -122,8 +120,7 @@ func TestInvalidate(t *testing.T) {
 	}
 }
 
-// TestReplicate puts a session on one host and reads it on the other, removes
-// it there and misses it here (rows 25, 27).
+// A session put on one host can be read on the other, and its removal is replicated back.
 //
 //ci:smoke
 func TestReplicate(t *testing.T) {
@@ -134,7 +131,7 @@ func TestReplicate(t *testing.T) {
 	s.put(gw1, "SessionCache", "session-4711", "anna")
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if v, _ := s.get(gw2, "SessionCache", "session-4711"); v != "anna" {
-			return fmt.Errorf("oxgw02 says %q", v)
+			return fmt.Errorf("session on oxgw02 = %q, want anna", v)
 		}
 		return nil
 	})
@@ -163,7 +160,7 @@ func TestReplicate(t *testing.T) {
 	}
 }
 
-// TestSizesDoNotMatter changes region sizes, then the auxiliary (row 6).
+// Services with different region sizes link, but a service with a different discovery port does not.
 func TestSizesDoNotMatter(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.edit = func(_, text string) string {

@@ -45,8 +45,7 @@ func (s *site) awaitStatus(h *lab.Host, status int, pattern string) {
 	})
 }
 
-// TestSameInstant starts everything at once, many times: never
-// zero links, never two.
+// Services that start simultaneously end up with exactly one link per pair of endpoints.
 func TestSameInstant(t *testing.T) {
 	rounds := lab.Count(20, 100)
 	s := newSite(t, lab.Options{Hosts: 2})
@@ -102,9 +101,8 @@ func TestLateStarters(t *testing.T) {
 	s.agree(h, procs)
 }
 
-// TestNoRoute leaves one host without the multicast route (rows 3, 4): it says
-// so, doctor fails, the others report what they miss; with the route added,
-// or with Interface set, the mesh forms.
+// A host without a multicast route logs the fix and fails lateral doctor. The mesh forms once the
+// route is added.
 func TestNoRoute(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	h := s.Hosts[1]
@@ -116,14 +114,14 @@ func TestNoRoute(t *testing.T) {
 	procs["oxgw02/groupware"].WaitLine("ip route add 224.0.0.0/8", lab.MaxWait)
 	s.doctor(h, s.files(h, "groupware"), func(out string, code int) bool { return code == 2 && strings.Contains(out, "224.0.0.0/8") })
 	if st, code := s.mesh(s.Hosts[0], "--nodes", "4"); code == 0 || st.Nodes >= 4 {
-		t.Errorf("%s calls the mesh complete with %d nodes while oxgw02 is deaf", s.Hosts[0].Name, st.Nodes)
+		t.Errorf("%s reports a mesh of %d nodes although oxgw02 has no multicast route", s.Hosts[0].Name, st.Nodes)
 	}
 	h.AddRoute(lab.PageRoute)
 	s.complete(4, 7)
 	s.doctor(h, s.files(h, "groupware"), func(_ string, code int) bool { return code != 2 })
 }
 
-// TestInterfaceSetting forms the mesh without any route (row 3).
+// With Interface set, the mesh forms without a multicast route.
 func TestInterfaceSetting(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2, NoRoute: true})
 	s.edit = func(_, text string) string {
@@ -133,8 +131,7 @@ func TestInterfaceSetting(t *testing.T) {
 	s.complete(4, 7)
 }
 
-// TestIPv6 discovers by an IPv6 group, named by its interface alone: packets
-// come from link-local addresses, and links are dialled there.
+// Discovery works with a link-local IPv6 multicast group, and the hosts then link over IPv6.
 func TestIPv6(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.edit = func(_, text string) string {
@@ -154,8 +151,7 @@ func TestIPv6(t *testing.T) {
 	}
 }
 
-// TestInterfaceFlap takes eth0 down and up (row 13): the operator restarts
-// networking, the services go on.
+// The mesh recovers without a service restart after eth0 goes down and up.
 func TestInterfaceFlap(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	procs := s.runAll()
@@ -175,8 +171,7 @@ func TestInterfaceFlap(t *testing.T) {
 	}
 }
 
-// TestHostnameLoopback has the hostname resolve to 127.0.1.1 (row 32): links
-// between hosts still use eth0's address.
+// Hosts link through eth0 even if their host names resolve to 127.0.1.1.
 func TestHostnameLoopback(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	// The hosts of a lab share the file.
@@ -192,8 +187,8 @@ func TestHostnameLoopback(t *testing.T) {
 	s.doctor(s.Hosts[0], s.files(s.Hosts[0], "groupware"), func(out string, code int) bool { return code != 0 && strings.Contains(out, "127.0.1.1") })
 }
 
-// TestStaticOnly lists peers and no discovery (row 7): complete without a
-// single UDP packet, though each endpoint names only one other.
+// With discovery disabled, one listed peer per endpoint is enough for a complete mesh, and no UDP
+// packet is sent.
 func TestStaticOnly(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	first := s.Hosts[0].Addr.String()
@@ -204,7 +199,7 @@ func TestStaticOnly(t *testing.T) {
 	}
 	udp := s.Hosts[1].Capture(func(p lab.Packet) bool { return p.Proto == lab.UDP })
 	procs := s.runAll()
-	// The first host expects an endpoint only once that has dialled it.
+	// The first host learns of an endpoint only when the endpoint dials it.
 	s.mesh(s.Hosts[1], "--wait", "1m", "--nodes", "4")
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
@@ -219,8 +214,7 @@ func TestStaticOnly(t *testing.T) {
 	}
 }
 
-// TestTwoClusters puts two clusters on one LAN with the same group and port
-// (row 33).
+// Clusters with different names stay separate on the same multicast group and port.
 func TestTwoClusters(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 4})
 	host := 0
@@ -245,7 +239,8 @@ func TestTwoClusters(t *testing.T) {
 	}
 }
 
-// TestPortConflict gives both services the same port (row 11).
+// A service whose port is taken exits, and reports the port, the ccf line and the process that holds
+// the port.
 func TestPortConflict(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 1})
 	h := s.Hosts[0]
@@ -264,8 +259,8 @@ func TestPortConflict(t *testing.T) {
 	}
 }
 
-// TestKill kills a service with kill -9 (rows 28, 29): peers notice at once,
-// go on serving and writing, and link again when it returns.
+// After a service is killed, peers detect the crash immediately, keep accepting writes, and link again
+// when it restarts.
 func TestKill(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	// Longer than the test waits: peers must notice the closed connections, not the silence.
@@ -288,11 +283,11 @@ func TestKill(t *testing.T) {
 	}
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(gw1, "get", "SessionCache", "s1"); strings.TrimSpace(out) != "while away" {
-			return fmt.Errorf("the returned service says %q of a session put while it was away", out)
+			return fmt.Errorf("session written during the outage = %q on the restarted service, want \"while away\"", out)
 		}
 		return nil
 	})
-	// What the killed service may have removed last is unknown: not served.
+	// Peers drop invalidated regions, because they may have missed the killed service's last removals.
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, code := s.lateral(gw2, "get", "User", "stale", "--service", "groupware"); code == 0 {
 			return fmt.Errorf("an element of an invalidated region outlived the gap: %q", out)
@@ -301,8 +296,8 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// TestSilentDrop drops packets in one direction only (row 30): noticed after
-// 5 s of silence, healed without help, and nothing is lost.
+// One-way packet loss is detected after 5 s. When it stops, the mesh recovers automatically and loses
+// no write.
 func TestSilentDrop(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	procs := s.runAll()
@@ -321,13 +316,13 @@ func TestSilentDrop(t *testing.T) {
 	}
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(gw2, "get", "SessionCache", "during"); strings.TrimSpace(out) != "the drop" {
-			return fmt.Errorf("oxgw02 says %q", out)
+			return fmt.Errorf("session on oxgw02 = %q, want \"the drop\"", out)
 		}
 		return nil
 	})
 }
 
-// TestRestart restarts one service with SIGTERM (row 14).
+// A service stopped with SIGTERM leaves the mesh cleanly, and rejoins after a restart.
 func TestRestart(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	procs := s.runAll()
@@ -337,7 +332,7 @@ func TestRestart(t *testing.T) {
 	if err := p.Wait(lab.MaxWait); err != nil {
 		t.Fatal(err)
 	}
-	// It said goodbye: the others do not wait for it.
+	// After a clean shutdown, peers no longer expect the service.
 	s.eventually(s.Hosts[0], "is complete without the service that left", func(st cache.MeshStatus) bool {
 		return st.Complete && st.Expected == 4
 	})
@@ -348,7 +343,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestLinksOutliveDiscovery drops all UDP once the mesh stands (row 2, 31).
+// Established links stay up when all discovery packets are dropped.
 func TestLinksOutliveDiscovery(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.edit = func(_, text string) string {
@@ -359,7 +354,7 @@ func TestLinksOutliveDiscovery(t *testing.T) {
 	for _, h := range s.Hosts {
 		h.Run("iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP")
 	}
-	// Members are stale, not forgotten: wait until that shows, well past the timeout.
+	// After MemberTimeout, members are marked stale but stay linked.
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if out := s.must(s.Hosts[0], "mesh", "--json"); strings.Contains(out, `"complete": true`) || strings.Contains(out, `"complete":true`) {
 			return s.stale(s.Hosts[0])
@@ -370,7 +365,7 @@ func TestLinksOutliveDiscovery(t *testing.T) {
 	s.complete(4, 7)
 }
 
-// stale wants some member to be marked stale in the status of a service.
+// stale returns an error unless the host's status marks a member as stale.
 func (s *site) stale(h *lab.Host) error {
 	if out := s.must(h, "stats", "--json"); !strings.Contains(out, `"stale": true`) && !strings.Contains(out, `"stale":true`) {
 		return fmt.Errorf("no member is marked stale")
@@ -378,8 +373,8 @@ func (s *site) stale(h *lab.Host) error {
 	return nil
 }
 
-// TestBadInput throws garbage at every port: the services stay up, the mesh
-// stays complete, and each kind is counted and logged.
+// Malformed input on the TCP and discovery ports does not crash a service, break the mesh or flood the
+// log.
 func TestBadInput(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	procs := s.runAll()
@@ -398,7 +393,7 @@ func TestBadInput(t *testing.T) {
 				c.Write([]byte(text))
 				c.Close()
 			}
-			for range 50 { // half open: said nothing, kept open until the test ends
+			for range 50 { // idle connections that stay open until the test ends
 				if c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.MaxWait); err == nil {
 					t.Cleanup(func() { c.Close() })
 				}

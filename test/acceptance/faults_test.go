@@ -25,16 +25,16 @@ import (
 
 const (
 	faultService = "groupware"
-	// equalWithin is generous: the aim, 2 s, is measured and said, and a machine
-	// that is busy with something else must not fail the test.
+	// equalWithin limits the wait for replicas to converge. It is far above the target of 2 s so that a
+	// busy machine does not fail the test. The actual time is logged.
 	equalWithin = lab.MaxWait
-	// clockSkew is how far the clock of the last host is off: within the minute
-	// that nodes bear.
+	// clockSkew is the clock offset of the last host. It is within the configured MaxClockSkew of one
+	// minute.
 	clockSkew = 15 * time.Second
 )
 
-// faultCCF has a region without a bound that matters, one that is full all the
-// time, and one of sessions.
+// faultCCF declares three replicated regions: Plain never fills up, Top evicts constantly, and Ses
+// requires an acknowledgement.
 const faultCCF = `jcs.default=
 jcs.region.Plain=L
 jcs.region.Plain.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
@@ -57,8 +57,8 @@ jcs.auxiliary.L.attributes.Receive=true
 jcs.auxiliary.L.attributes.IssueRemoveOnPut=false
 `
 
-// hasty has links and members die, and the log run over, in seconds, and bears
-// the clock of the last host.
+// hasty makes links and members time out, and the log overflow, within seconds. It also tolerates the
+// last host's clock offset.
 const hasty = `jcs.auxiliary.L.attributes.HeartbeatInterval=300ms
 jcs.auxiliary.L.attributes.LinkTimeout=2s
 jcs.auxiliary.L.attributes.AnnounceInterval=1s
@@ -67,15 +67,15 @@ jcs.auxiliary.L.attributes.LogBytes=64K
 jcs.auxiliary.L.attributes.MaxClockSkew=1m
 `
 
-// faults is a cluster of three hosts under load, to which things happen. The
-// clock of the last host may be off.
+// faults is a three-host cluster under load, into which tests inject faults. The last host's clock may
+// be offset.
 type faults struct {
 	*site
 	text  string // of the ccf
 	off   time.Duration
 	procs []*lab.Proc
 	load  *load
-	heals map[string][]time.Duration // kind of fault → how long until all was equal
+	heals map[string][]time.Duration // convergence times by kind of fault
 }
 
 func newFaults(t *testing.T, text string, off time.Duration) *faults {
@@ -107,7 +107,7 @@ func (f *faults) start(i int) {
 	}
 }
 
-// states asks every host how it is.
+// states returns the status of every host.
 func (f *faults) states() ([]cache.Status, error) {
 	out := make([]cache.Status, len(f.Hosts))
 	for i, c := range f.load.clients {
@@ -120,7 +120,7 @@ func (f *faults) states() ([]cache.Status, error) {
 	return out, nil
 }
 
-// linked says what is missing of a complete mesh.
+// linked returns an error unless every host is linked with all others.
 func linked(all []cache.Status) error {
 	for _, st := range all {
 		if len(st.Endpoints) == 0 || len(st.Endpoints[0].Links) != len(all)-1 {
@@ -130,7 +130,7 @@ func linked(all []cache.Status) error {
 	return nil
 }
 
-// equal says what differs.
+// equal returns an error unless all hosts are ready and linked and have equal digests.
 func equal(all []cache.Status) error {
 	for _, st := range all {
 		if why := st.Unready(); len(why) > 0 {
@@ -145,7 +145,8 @@ func equal(all []cache.Status) error {
 	return linked(all)
 }
 
-// settle measures how long after a moment the hosts are linked, and equal.
+// settle waits for the replicas to converge. It returns the time from since until the hosts were
+// linked, and until they were equal.
 func (f *faults) settle(since time.Time) (links, same time.Duration) {
 	f.t.Helper()
 	lab.Eventually(f.t, equalWithin, func() error {
@@ -161,7 +162,7 @@ func (f *faults) settle(since time.Time) (links, same time.Duration) {
 	return links, time.Since(since)
 }
 
-// verified has every host's lateral verify say the same, and measures that.
+// verified waits until lateral verify succeeds on every host, and returns the time elapsed from since.
 func (f *faults) verified(since time.Time) time.Duration {
 	f.t.Helper()
 	for _, h := range f.Hosts {
@@ -175,19 +176,18 @@ func (f *faults) verified(since time.Time) time.Duration {
 	return time.Since(since)
 }
 
-// round lets things happen for a while under load, ends them, and judges what
-// is left.
-func (f *faults) round(n int, lasts time.Duration, things ...thing) {
+// round injects faults under load for the given time, repairs them, and checks the data.
+func (f *faults) round(n int, lasts time.Duration, injected ...fault) {
 	f.t.Helper()
 	var names []string
-	for _, x := range things {
+	for _, x := range injected {
 		names = append(names, x.name)
 		x.begin()
 	}
-	time.Sleep(lasts) // of load, while it is so
-	for _, x := range things {
+	time.Sleep(lasts) // the load runs during the faults
+	for _, x := range injected {
 		if x.end != nil {
-			x.end() // what stands still would keep the load from ending
+			x.end() // a paused service would block load.pause
 		}
 	}
 	f.load.pause()
@@ -196,19 +196,19 @@ func (f *faults) round(n int, lasts time.Duration, things ...thing) {
 	f.Heal()
 	links, same := f.settle(healed)
 	verified := f.verified(healed)
-	if err := f.load.judge(f.t.Context()); err != nil {
+	if err := f.load.check(f.t.Context()); err != nil {
 		f.t.Fatal(err)
 	}
-	for _, x := range things {
+	for _, x := range injected {
 		f.heals[x.kind] = append(f.heals[x.kind], same)
 	}
-	f.t.Logf("round %d: %s, for %v: linked %v, equal %v and lateral verify done %v after it was healed; %s; judged in %v", n, strings.Join(names, "; "), lasts,
+	f.t.Logf("round %d: %s, for %v: linked %v, equal %v and lateral verify done %v after it was healed; %s; checked in %v", n, strings.Join(names, "; "), lasts,
 		links.Round(10*time.Millisecond), same.Round(10*time.Millisecond), verified.Round(10*time.Millisecond), f.load.account(), (time.Since(healed) - verified).Round(10*time.Millisecond))
 	f.load.mu.Lock()
 	broken := f.load.broken
 	f.load.mu.Unlock()
 	if len(broken) > 0 {
-		f.t.Fatalf("round %d (%s): %d promises broken:\n%s", n, strings.Join(names, "; "), len(broken), strings.Join(broken, "\n"))
+		f.t.Fatalf("round %d (%s): %d violations:\n%s", n, strings.Join(names, "; "), len(broken), strings.Join(broken, "\n"))
 	}
 }
 
@@ -223,15 +223,15 @@ func (f *faults) under(seed uint64, do func()) {
 	do()
 }
 
-// TestPartitionUnderLoad cuts one host of three off for a minute, under load
-// and with the settings that services have by default.
+// With default timeouts, replicas converge without data loss after one of three hosts is partitioned
+// for a minute under load.
 func TestPartitionUnderLoad(t *testing.T) {
 	t.Parallel()
 	more := faultTime(t, 0)
 	f := newFaults(t, faultCCF, 0)
 	f.under(1, func() {
 		f.round(1, time.Minute, f.partition(f.Hosts[2], f.Hosts[0], f.Hosts[1]))
-		f.goOn(2, more, 15*time.Second, time.Minute, 4*time.Minute)
+		f.runRounds(2, more, 15*time.Second, time.Minute, 4*time.Minute)
 	})
 }
 
@@ -240,29 +240,31 @@ var (
 	faultSeed     = flag.Uint64("seed", 1, "the seed from which faults are drawn")
 )
 
-// TestFaults has things happen by a seed, for a minute, or as long as -duration says.
+// Replicas converge without data loss after seeded random faults. The test runs for about a minute
+// unless -duration is set.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	most := faultTime(t, 50*time.Second)
 	f := newFaults(t, faultCCF+hasty, clockSkew)
 	f.under(1, func() {
-		f.goOn(1, most, time.Second, 3*time.Second, 9*time.Second)
+		f.runRounds(1, most, time.Second, 3*time.Second, 9*time.Second)
 	})
 }
 
-// faultTime is how long faults are to go on.
+// faultTime returns -duration, or d if the flag is not set. It fails early if the test's timeout is
+// too short.
 func faultTime(t *testing.T, d time.Duration) time.Duration {
 	t.Helper()
 	d = cmp.Or(*faultDuration, d)
-	// A last round may have begun just before, of 4 minutes at most.
+	// The last round may start just before the end and last four minutes.
 	if end, ok := t.Deadline(); ok && d > time.Minute && time.Until(end) < d+10*time.Minute {
 		t.Fatalf("-duration is %v, and go test ends in %v: give it a -timeout that is 15 minutes longer", d, time.Until(end).Round(time.Second))
 	}
 	return d
 }
 
-// goOn draws and does rounds until the time is over.
-func (f *faults) goOn(first int, d time.Duration, lasts ...time.Duration) {
+// runRounds runs rounds of random faults for d, then logs the convergence times.
+func (f *faults) runRounds(first int, d time.Duration, lasts ...time.Duration) {
 	f.t.Helper()
 	rnd := rand.New(rand.NewPCG(*faultSeed, 0))
 	f.t.Logf("seed %d", *faultSeed)

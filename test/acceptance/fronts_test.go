@@ -24,8 +24,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A door is what a service serves beyond loopback, and the files for that.
-type door struct {
+// A frontends is a running service whose HTTP and RESP ports are reachable from other hosts.
+type frontends struct {
 	s          *site
 	http, resp string // addresses
 	proc       *lab.Proc
@@ -33,8 +33,8 @@ type door struct {
 
 const httpWord, respWord, readsWord = "token-of-the-test", "password-of-the-test", "who-may-look"
 
-// openDoor starts a service with both fronts, under TLS.
-func (s *site) openDoor(h *lab.Host) *door {
+// startFrontends starts a service that serves HTTP and RESP with TLS and authentication.
+func (s *site) startFrontends(h *lab.Host) *frontends {
 	s.t.Helper()
 	dir := filepath.Join(h.Dir, "words")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -54,7 +54,7 @@ func (s *site) openDoor(h *lab.Host) *door {
 	}
 	cert := file("cert.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw})))
 	key := file("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
-	d := &door{s: s, http: h.Addr.String() + ":8443", resp: h.Addr.String() + ":6379"}
+	d := &frontends{s: s, http: h.Addr.String() + ":8443", resp: h.Addr.String() + ":6379"}
 	d.proc = s.run(h, "groupware", "--http", d.http, "--http-token-file", file("http", httpWord), "--http-cert", cert, "--http-key", key,
 		"--http-read-token-file", file("http-read", readsWord), "--resp-read-password-file", file("resp-read", readsWord),
 		"--resp", d.resp, "--resp-map", "0=SessionCache", "--resp-password-file", file("resp", respWord), "--resp-cert", cert, "--resp-key", key)
@@ -62,8 +62,8 @@ func (s *site) openDoor(h *lab.Host) *door {
 	return d
 }
 
-// dial connects from a host; secured is with TLS.
-func (d *door) dial(from *lab.Host, to string, secured bool) (c net.Conn) {
+// dial connects from a host, with TLS if secured is set.
+func (d *frontends) dial(from *lab.Host, to string, secured bool) (c net.Conn) {
 	d.s.t.Helper()
 	var err error
 	if from.Do(func() { c, err = net.Dial("tcp", to) }); err != nil {
@@ -78,11 +78,11 @@ func (d *door) dial(from *lab.Host, to string, secured bool) (c net.Conn) {
 }
 
 // says writes to a new connection and returns the first line of the answer.
-func (d *door) says(from *lab.Host, to, text string) string {
+func (d *frontends) says(from *lab.Host, to, text string) string {
 	d.s.t.Helper()
 	c := d.dial(from, to, true)
 	defer c.Close()
-	go io.WriteString(c, text) // it need not be read to its end
+	go io.WriteString(c, text) // the server may reply before it has read everything
 	line, err := bufio.NewReader(c).ReadString('\n')
 	if err != nil {
 		return err.Error()
@@ -98,8 +98,8 @@ func request(method, path, token string, more ...string) string {
 	return head + strings.Join(more, "") + "\r\n"
 }
 
-// holds returns the open files and the memory of the service.
-func (d *door) holds() (files, megabytes int) {
+// holds returns the service's number of open files and its resident memory.
+func (d *frontends) holds() (files, megabytes int) {
 	d.s.t.Helper()
 	list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", d.proc.PID))
 	if err != nil {
@@ -114,7 +114,8 @@ func (d *door) holds() (files, megabytes int) {
 	return len(list), kb / 1024
 }
 
-// drip sends a byte at a time, and reports that the other side has had enough.
+// drip sends head and then one byte every 100 ms. The channel receives nil if the server closes the
+// connection within 30 s, and an error otherwise.
 func drip(c net.Conn, head string) <-chan error {
 	done := make(chan error, 1)
 	go func() {
@@ -132,12 +133,12 @@ func drip(c net.Conn, head string) <-chan error {
 	return done
 }
 
-// TestFloodedFronts: silent connections, drips, what is too large and guesses,
-// on both fronts, take bounded files and memory, and clients go on.
+// Idle connections, slow senders, oversized requests and wrong passwords on the HTTP and RESP ports
+// use bounded files and memory, and do not block other clients.
 func TestFloodedFronts(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.Options{Hosts: 3})
-	d := s.openDoor(s.Hosts[0])
+	d := s.startFrontends(s.Hosts[0])
 	friend, evil := s.Hosts[1], s.Hosts[2]
 	in := d.dial(friend, d.resp, true)
 	lines := bufio.NewReader(in)
@@ -150,7 +151,7 @@ func TestFloodedFronts(t *testing.T) {
 		}
 	}
 	ask("AUTH "+respWord, "+OK")
-	goOn := func(what string) {
+	checkClients := func(what string) {
 		t.Helper()
 		ask("SET k "+what, "+OK")
 		if got := d.says(friend, d.resp, "AUTH "+respWord+"\r\n"); got != "+OK" {
@@ -160,8 +161,8 @@ func TestFloodedFronts(t *testing.T) {
 			t.Errorf("%s: a new HTTP client: %s", what, got)
 		}
 	}
-	goOn("before")
-	for _, x := range []struct{ to, text, want string }{ // a reader of the dashboard changes nothing
+	checkClients("before")
+	for _, x := range []struct{ to, text, want string }{ // read-only credentials cannot change data
 		{d.http, request("GET", "/v1/status", readsWord), "HTTP/1.1 200 OK"},
 		{d.http, request("DELETE", "/v1/regions/SessionCache/elements", readsWord), "HTTP/1.1 403 Forbidden"},
 		{d.http, request("GET", "/v1/regions/MadeByNaming/elements/k", readsWord), "HTTP/1.1 404 Not Found"},
@@ -173,7 +174,7 @@ func TestFloodedFronts(t *testing.T) {
 	}
 	ask("EXISTS k", ":1")
 	files, megabytes := d.holds()
-	part := "*3\r\n$4\r\nAUTH\r\n$15000\r\n" + strings.Repeat("x", 14_000) // and no more
+	part := "*3\r\n$4\r\nAUTH\r\n$15000\r\n" + strings.Repeat("x", 14_000) // an incomplete request
 	for i := range 1500 {
 		d.dial(evil, d.http, false)
 		c := d.dial(evil, d.resp, i%50 == 0)
@@ -183,7 +184,7 @@ func TestFloodedFronts(t *testing.T) {
 	}
 	drips := []<-chan error{drip(d.dial(evil, d.http, true), "GET / HTTP/1.1\r\nX: "), drip(d.dial(evil, d.resp, true), "*2\r\n$4\r\nAUTH\r\n$9000\r\n"),
 		drip(d.dial(evil, d.http, false), "\x16\x03\x01\x01\x00"), drip(d.dial(evil, d.resp, false), "\x16\x03\x01\x01\x00")}
-	goOn("during")
+	checkClients("during")
 	f, m := d.holds()
 	if f > files+64+512+100 || m > megabytes+150 {
 		t.Errorf("%d files and %d MB, before %d and %d", f, m, files, megabytes)
@@ -196,11 +197,11 @@ func TestFloodedFronts(t *testing.T) {
 		}
 	}
 	d.guesses(evil)
-	goOn("after")
+	checkClients("after")
 }
 
-// tooLarge sends what declares or is more than it may.
-func (d *door) tooLarge(evil *lab.Host) {
+// tooLarge checks that oversized requests and declared lengths are rejected.
+func (d *frontends) tooLarge(evil *lab.Host) {
 	t := d.s.t
 	t.Helper()
 	const huge = "Content-Length: 1099511627776\r\n"
@@ -220,12 +221,13 @@ func (d *door) tooLarge(evil *lab.Host) {
 	c := d.dial(evil, d.resp, true)
 	io.WriteString(c, "AUTH "+respWord+"\r\n*1\r\n$536870913\r\n")
 	if got, err := io.ReadAll(c); string(got) != "+OK\r\n-ERR Protocol error: invalid bulk length\r\n" {
-		t.Errorf("a length of who may: %q, %v", got, err)
+		t.Errorf("oversized bulk length after AUTH = %q, %v, want a protocol error", got, err)
 	}
 }
 
-// guesses tries words until not even the right one is looked at.
-func (d *door) guesses(evil *lab.Host) {
+// guesses checks that after ten wrong passwords, even the correct password is refused from the same
+// address.
+func (d *frontends) guesses(evil *lab.Host) {
 	t := d.s.t
 	t.Helper()
 	for _, f := range []struct {
@@ -236,11 +238,11 @@ func (d *door) guesses(evil *lab.Host) {
 	} {
 		for i := range 10 {
 			if got := d.says(evil, f.to, strings.Replace(f.wrong, "wrong", fmt.Sprint("wrong", i), 1)); got != f.no {
-				t.Errorf("a wrong word: %s", got)
+				t.Errorf("reply to a wrong password = %s, want an authentication error", got)
 			}
 		}
 		if got := d.says(evil, f.to, f.right); got != f.told {
-			t.Errorf("the right word after ten wrong ones: %s", got)
+			t.Errorf("reply to the correct password after ten wrong ones = %s, want a lockout", got)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestFrozenDisk has every write to the files of one host hang in the kernel. A simulated disk cannot show whether such a
-// thread stops an event loop or the garbage collector.
+// The cluster keeps serving while one host's disk writes hang in the kernel. A simulated disk cannot
+// show whether the blocked thread stalls an event loop or the garbage collector.
 func TestFrozenDisk(t *testing.T) {
 	lab.Long(t)
 	for _, x := range []struct {
@@ -38,7 +38,7 @@ func TestFrozenDisk(t *testing.T) {
 			runTool(t, "fsfreeze", "--freeze", state)
 			defer runTool(t, "fsfreeze", "--unfreeze", state)
 
-			const writes = 300 // their garbage takes several collections
+			const writes = 300 // enough to trigger several garbage collections
 			for n := 1; n <= writes; n++ {
 				client.Expect(fmt.Sprint("#", n), "INCR", "n")
 				client.Expect("OK", "SET", "page", strings.Repeat("x", 1000*n))

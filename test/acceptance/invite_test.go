@@ -13,13 +13,14 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// run is start for a host on which lateral is called without a file or a flag.
+// run starts a host without files or flags, and waits for its hint on adding hosts.
 func (n *keeper) run() {
 	n.start()
 	n.Proc.WaitLine("Add a host", lab.MaxWait)
 }
 
-// TestInvitation follows the README, beside another installation in the same network.
+// The README's invite and join steps give an encrypted cluster that survives crashes and ignores
+// another installation on the same network.
 func TestInvitation(t *testing.T) {
 	for name, options := range map[string]process.Options{
 		"multicast":  {Program: binary, Hosts: 3},
@@ -86,7 +87,8 @@ func TestInvitation(t *testing.T) {
 	}
 }
 
-// TestDefaultCluster takes the cluster of invite and join through the events of its life.
+// A cluster set up with invite and join keeps its data through a failover, an added host and a
+// restart.
 func TestDefaultCluster(t *testing.T) {
 	c := process.Start(t, process.Options{Program: binary})
 	first := c.AwaitPrimary()

@@ -22,7 +22,8 @@ const (
 	keptDatabases
 )
 
-// keepersCCF follows the file of lateral init. It has timeouts that no stall of a busy machine reaches.
+// keepersCCF is appended to the output of lateral init. Its timeouts are long enough for a busy test
+// machine.
 const keepersCCF = `
 jcs.default.cacheattributes.PersistWait=10m
 jcs.region.Plain.cacheattributes.Mode=replicate

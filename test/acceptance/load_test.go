@@ -18,27 +18,26 @@ import (
 	"lateral/web"
 )
 
-// Every host has a writer for each of these regions, and one more for what is
-// read back.
+// loaded lists the regions for which every host runs a writer.
 var loaded = []string{"Plain", "Top", "Ses"}
 
-// loadKeys is how many keys each region has: of Top more than it holds.
+// loadKeys is the number of distinct keys per region. Top gets more keys than it can hold.
 var loadKeys = map[string]int{"Plain": 3000, "Top": 3 * topBound, "Ses": 300}
 
 const (
 	topBound = 2000
-	pace     = 12 * time.Millisecond // of one writer: some hundred writes a second in all
+	pace     = 12 * time.Millisecond // interval per writer, for several hundred writes a second in total
 )
 
 // padding makes values as large as small sessions, so that seconds of writes
 // fill the smallest log.
 var padding = strings.Repeat(".", 500)
 
-// A write is a put or a removal, and what came of it.
+// A write is a put or a removal, with its result.
 type write struct {
 	key, value string // without its padding; "": a removal
 	stamp      cache.Stamp
-	err        error // it may have happened all the same
+	err        error // a failed write may still have taken effect
 	life       *life
 }
 
@@ -55,13 +54,13 @@ type load struct {
 	pacer   sync.RWMutex  // held for reading while an operation is under way; pause holds it
 
 	mu     sync.Mutex // guards what follows
-	lives  []*life    // by host: the one that runs
+	lives  []*life    // the running process of each host
 	writes map[string][]write
-	kills  int // since the last judgement
+	kills  int // since the last check
 	total  int
 	failed int
 	broken []string
-	latest []cache.Stamp // of the region that is being judged
+	latest []cache.Stamp // the newest timestamp of each key in the region being checked
 }
 
 func newLoad(clients []*web.Client, hosts []string) *load {
@@ -99,16 +98,15 @@ func (l *load) writer(ctx context.Context, host int, region string, rnd *rand.Ra
 	}
 }
 
-// pause waits until nothing is under way and nothing more is begun; the caller
-// goes on with resume.
+// pause waits for running operations, and blocks new ones until resume.
 func (l *load) pause()  { l.pacer.Lock() }
 func (l *load) resume() { l.pacer.Unlock() }
 
-// removable reports whether a key is ever removed: the others must never be
-// missing, whatever became of removals that were not answered.
+// removable reports whether the load ever removes key k. For the other keys, an unacknowledged removal
+// cannot hide a lost write.
 func removable(k int) bool { return k%4 == 0 }
 
-// one writes, or removes, and now and then reads what it just wrote.
+// one performs a random put or removal, and sometimes checks it by reading the key back.
 func (l *load) one(ctx context.Context, host int, region string, n int, rnd *rand.Rand) {
 	k := rnd.IntN(loadKeys[region])
 	me := l.life(host)
@@ -119,7 +117,7 @@ func (l *load) one(ctx context.Context, host int, region string, n int, rnd *ran
 	}
 	rep, err := l.clients[host].Do(ctx, c)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT) {
-		return // no node was there
+		return // the service is down, so nothing was written
 	}
 	w.stamp, w.err = rep.Stamp, err
 	l.note(region, w)
@@ -144,7 +142,7 @@ func (l *load) life(host int) *life {
 	return l.lives[host]
 }
 
-// killed begins another life on a host.
+// killed records that a host's process was killed. Later writes belong to a new process.
 func (l *load) killed(host int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,7 +161,7 @@ func (l *load) note(region string, w write) {
 	}
 }
 
-// maxBroken bounds what a run tells of: one broken promise leads to more.
+// maxBroken limits the reported violations, because one usually causes many more.
 const maxBroken = 20
 
 func (l *load) breaks(format string, args ...any) {

@@ -84,7 +84,7 @@ func TestMemoryCap(t *testing.T) {
 	}
 }
 
-// TestLargeValuesAfterSmallOnes: the small values leave slots and scattered pages, which large ones cannot use.
+// Memory freed by evicting small values can be reused for large values, despite fragmentation.
 func TestLargeValuesAfterSmallOnes(t *testing.T) {
 	const most = 256 << 20
 	l := lab.New(t, lab.Options{Hosts: 1, Route: netip.MustParsePrefix("224.0.0.0/4")})
@@ -196,7 +196,7 @@ func (s *capped) publishToSlowSubscribers(ctx context.Context) {
 		for i := range 40 {
 			conn, err := net.Dial("unix", s.path("resp"))
 			if err != nil {
-				s.t.Errorf("%s: %v", s.Name, err)
+				s.t.Errorf("connecting a subscriber on %s: %v", s.Name, err)
 				return
 			}
 			fmt.Fprintf(conn, "SUBSCRIBE news%d\r\n", i)

@@ -21,9 +21,8 @@ import (
 	"lateral/secret"
 )
 
-// TestWithoutSecret: what it means is said at start, in the mesh, by doctor and
-// on the dashboard. The socket is for this user alone, and a hello that is too
-// large is no reason to make room for it.
+// A node without a cluster secret warns in its log, mesh status, lateral doctor and the dashboard. Its
+// control socket is still private, and oversized hello frames are rejected.
 func TestWithoutSecret(t *testing.T) {
 	t.Parallel()
 	const open = "no cluster secret: anyone who reaches TCP"
@@ -41,7 +40,7 @@ func TestWithoutSecret(t *testing.T) {
 		t.Errorf("dashboard: %v", err)
 	}
 	if st, err := os.Stat(socket); err != nil || st.Mode().Perm() != 0o600 {
-		t.Errorf("the socket: %v, %v", st.Mode(), err)
+		t.Errorf("socket mode = %v, %v, want 0600", st.Mode(), err)
 	}
 	for name, said := range map[string][]byte{
 		"a hello of 4 GB":          append([]byte("LTR1\x01"), 0xff, 0xff, 0xff, 0xff),
@@ -54,7 +53,7 @@ func TestWithoutSecret(t *testing.T) {
 		}
 		c.Write(said)
 		if _, err := ends(c); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("the connection was not closed after %s: %v", name, err)
 		}
 	}
 	p.WaitLine("a hello frame declares", lab.MaxWait)
@@ -82,8 +81,8 @@ func shows(t *testing.T, socket, text string) error {
 	}
 }
 
-// TestJavaUnderSecret: Java nodes, which prove nothing, are not spoken to once
-// there is a secret, but where that is allowed, which is said at start.
+// With a cluster secret, Java nodes are rejected unless explicitly allowed, because they cannot
+// authenticate. Allowing them is logged at start.
 func TestJavaUnderSecret(t *testing.T) {
 	t.Parallel()
 	for _, allowed := range []bool{false, true} {
@@ -113,7 +112,7 @@ func TestJavaUnderSecret(t *testing.T) {
 			c.Write([]byte{0xac, 0xed, 0, 5})
 			wait := lab.MaxWait
 			if may {
-				wait = 3 * time.Second // it stays open beyond OpenTimeOut
+				wait = 3 * time.Second // an accepted connection stays open beyond OpenTimeOut
 			}
 			c.SetReadDeadline(time.Now().Add(wait))
 			_, err = io.Copy(io.Discard, c)

@@ -114,7 +114,7 @@ func (s *site) lateral(h *lab.Host, args ...string) (string, int) {
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// must is lateral where it has to succeed.
+// must runs a lateral command on a host and returns its output. A non-zero exit status fails the test.
 func (s *site) must(h *lab.Host, args ...string) string {
 	s.t.Helper()
 	out, code := s.lateral(h, args...)
@@ -159,13 +159,12 @@ func (s *site) complete(nodes, links int) {
 	}
 }
 
-// links is how many a complete mesh of n hosts has.
+// links returns the number of links in a complete mesh of n hosts with the stock files.
 func links(n int) int { return n*(2*n-1) + n*(n-1)/2 }
 
-// agree compares what `lateral mesh` says of a host's links with the sockets
-// that the kernel has (rows 16, 17, 19, 20): one socket per pair, both owned by
-// the processes named, none between the session cache and anything else. Of
-// two links dialled at once one goes; the two looks may fall on either side.
+// agree checks that `lateral mesh` lists exactly the sockets that the kernel has for a host's
+// services, and that the session cache links only groupware services. It retries, because a duplicate
+// link may close between the two readings.
 func (s *site) agree(h *lab.Host, procs map[string]*lab.Proc) {
 	s.t.Helper()
 	lab.Eventually(s.t, lab.MaxWait, func() error { return s.differ(h, procs) })
@@ -210,15 +209,15 @@ func (s *site) differ(h *lab.Host, procs map[string]*lab.Proc) error {
 			errs = append(errs, fmt.Errorf("%s: lateral mesh has %s, the kernel does not", h.Name, k))
 		}
 	}
-	// 2 × links / hosts rows per host, as local links show twice.
+	// Each link has two sockets, and the sockets are spread evenly over the hosts.
 	if want := 2 * links(len(s.Hosts)) / len(s.Hosts); len(kernel) != want {
 		errs = append(errs, fmt.Errorf("%s: %d established sockets, want %d", h.Name, len(kernel), want))
 	}
 	return errors.Join(errs...)
 }
 
-// TestPage starts the page's cluster with 1 to 4 hosts (rows 1, 2, 8–11,
-// 15–19, 22, 23): no peer list, only the route that the page adds.
+// The stock Open-Xchange files form a complete mesh on one to four hosts, with a multicast route and
+// no peer list.
 //
 //ci:smoke
 func TestPage(t *testing.T) {
@@ -250,8 +249,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// listeners checks ports and their owners as netstat -tlnp shows them, and
-// the membership of the group.
+// listeners checks a host's TCP listeners and their owners, and its UDP discovery sockets.
 func (s *site) listeners(h *lab.Host, procs map[string]*lab.Proc) {
 	s.t.Helper()
 	want := map[uint16]int{57461: procs[h.Name+"/admindaemon"].PID, 57462: procs[h.Name+"/groupware"].PID, 58849: procs[h.Name+"/groupware"].PID}

@@ -65,7 +65,7 @@ func (p *diskPair) client(h *process.Host) *respconn.Conn {
 	return client
 }
 
-// cutPower ends a host so that neither its disk nor its peer gets anything more from it.
+// cutPower simulates a power failure: no further data reaches the host's disk or its peer.
 func (p *diskPair) cutPower(h *process.Host) {
 	p.T.Helper()
 	h.Pause()
@@ -189,8 +189,8 @@ func TestPowerLossWhileTheReplicaIsDown(t *testing.T) {
 	}
 }
 
-// The volumes of both hosts run out of space, so their syncs fail. The operator ends the services, makes room, and
-// starts them. What they acknowledge afterwards has to survive a clean reboot.
+// Writes acknowledged after a failed fsync survive a reboot. The test fills both volumes, stops or
+// kills the services, frees the space and restarts them.
 func TestRebootAfterAFailedSync(t *testing.T) {
 	for name, signal := range map[string]syscall.Signal{"stop": syscall.SIGTERM, "kill": syscall.SIGKILL} {
 		t.Run(name, func(t *testing.T) {

@@ -25,10 +25,10 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestKillOfAll ends all hosts with kill -9 while each writes to an ordered and a replicated database, and starts
-// them in a random order. As soon as a host is ready, it must have all answered writes of the first, and all
-// of the second that the nodes had reported as on disk.
-// The page cache outlasts a process, so writes that were not synced are left to the simulated disk.
+// TestKillOfAll kills all hosts under load and restarts them in random order. A ready host must have
+// every acknowledged write of the ordered database, and every write of the replicated database that
+// was reported as on disk. The page cache survives kill -9, so this test does not cover the loss of
+// unsynced writes.
 func TestKillOfAll(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
@@ -54,7 +54,7 @@ type powerCuts struct {
 	random  *rand.Rand
 	nodes   []*keeper
 	settled [keptDatabases]keySet // the keys that all hosts had after the last start
-	writers []*rotator            // since then
+	writers []*rotator            // the writers since the last start
 
 	acked, durable, restored int
 }
@@ -68,9 +68,9 @@ type rotator struct {
 	db      int
 	acked   atomic.Int64 // transactions
 	failed  atomic.Bool
-	durable int // of these, how many all hosts have reported as on disk
+	durable int // acknowledged transactions that all hosts have reported as on disk
 
-	// Of run, until it returns.
+	// These fields belong to run until it returns.
 	queue []string // keys to delete, the oldest first
 	sent  []rotation
 	err   error
@@ -108,7 +108,7 @@ func (c *powerCuts) writeAndKill(round int) {
 	defer stop()
 	c.writers = nil
 	for db, settled := range c.settled {
-		old := slices.Sorted(maps.Keys(settled)) // most are deleted on another host than that of their creation
+		old := slices.Sorted(maps.Keys(settled)) // shuffled, so that keys are also deleted by hosts that did not create them
 		c.random.Shuffle(len(old), func(i, j int) { old[i], old[j] = old[j], old[i] })
 		for i, n := range c.nodes {
 			share := old[i*len(old)/len(c.nodes) : (i+1)*len(old)/len(c.nodes)]
@@ -122,7 +122,7 @@ func (c *powerCuts) writeAndKill(round int) {
 		w.durable = int(w.acked.Load())
 	}
 	awaitDisks(c.t, c.nodes...)
-	c.awaitWrites(c.random.IntN(100)) // the kill meets the log in any phase
+	c.awaitWrites(c.random.IntN(100)) // vary the moment of the kill
 	for _, i := range c.random.Perm(len(c.nodes)) {
 		c.nodes[i].Proc.Signal(syscall.SIGKILL)
 	}
@@ -150,7 +150,7 @@ func (c *powerCuts) awaitWrites(more int) {
 	}
 }
 
-// startAll starts the hosts, and judges what they have.
+// startAll starts the hosts in random order and checks their data.
 func (c *powerCuts) startAll() {
 	order := c.random.Perm(len(c.nodes))
 	for position, i := range order {
@@ -163,7 +163,7 @@ func (c *powerCuts) startAll() {
 	for _, i := range order {
 		c.nodes[i].AwaitReady()
 		for db := range c.settled {
-			if err := c.judge(db, c.read(c.nodes[i], db)); err != nil {
+			if err := c.check(db, c.read(c.nodes[i], db)); err != nil {
 				c.t.Fatalf("%s, database %d, started in the order %v: %v", c.nodes[i].Name, db, order, err)
 			}
 		}
@@ -203,9 +203,9 @@ func (c *powerCuts) read(n *keeper, db int) contents {
 	return got
 }
 
-// judge compares contents with the transactions that they must have, and those that they may have. An ordered
-// database must have exactly as many of each writer as its counter says.
-func (c *powerCuts) judge(db int, got contents) error {
+// check verifies that a database has all durable transactions and none that was never sent. In an
+// ordered database, the keys must match each writer's transaction counter exactly.
+func (c *powerCuts) check(db int, got contents) error {
 	required, allowed := maps.Clone(c.settled[db]), maps.Clone(c.settled[db])
 	for _, w := range c.writers {
 		if w.db != db {
@@ -245,7 +245,7 @@ func beyond(what string, a, b keySet) error {
 	return fmt.Errorf("%d keys %s: %s", len(keys), what, strings.Join(keys[:min(len(keys), 10)], " "))
 }
 
-// settle waits until all hosts are equal, and takes their keys as the beginning of the next round.
+// settle waits until all hosts are equal, and records their keys as the baseline for the next round.
 func (c *powerCuts) settle(db int) {
 	var first contents
 	lab.Eventually(c.t, lab.MaxWait, func() error {
@@ -258,7 +258,7 @@ func (c *powerCuts) settle(db int) {
 		}
 		return nil
 	})
-	must(c.t, c.judge(db, first))
+	must(c.t, c.check(db, first))
 	c.settled[db] = first.keys
 	for _, w := range c.writers {
 		if w.db == db {

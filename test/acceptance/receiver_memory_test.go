@@ -19,8 +19,8 @@ import (
 // sidecarMiB is the limit of contrib/container/light-sidecar.yaml.
 const sidecarMiB = 128
 
-// imitateCgroup has the next process of a host find a cgroup with a limit. Nothing enforces the limit, so a test
-// compares it with the peak afterwards. The files exist only in the mount namespace of the host.
+// imitateCgroup creates fake cgroup files with a memory limit in a host's mount namespace. Nothing
+// enforces the limit, so tests compare it with the peak afterwards.
 func imitateCgroup(h *process.Host, limitMiB int) {
 	h.Run("mount", "-t", "tmpfs", "none", "/sys/fs/cgroup")
 	h.Run("mkdir", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/memory")
@@ -41,7 +41,8 @@ func expectPeakWithin(h *process.Host, mostMiB int) {
 	}
 }
 
-// startWithSidecar starts some hosts with 2 GiB. It sets up one more in a small container, but does not start that.
+// startWithSidecar starts hosts with 2 GiB each. It also configures, but does not start, a host with a
+// sidecar's memory limit.
 func startWithSidecar(t *testing.T, largeHosts int, joinFlags string) (primary, small *process.Host) {
 	c := process.New(t, process.Options{Hosts: largeHosts + 1})
 	primary, small = c.Hosts[0], c.Hosts[largeHosts]
@@ -67,7 +68,7 @@ func TestLargeRepliesStayWithinASidecar(t *testing.T) {
 	}
 	expectRefusal := func(request string) {
 		if got := reader.Words(request); !strings.HasPrefix(got, "-OOM") {
-			t.Errorf("%s: %.100q", request, got)
+			t.Errorf("%s: %.100q, want OOM", request, got)
 		}
 	}
 	expectRefusal("LRANGE queue 0 -1")
@@ -96,7 +97,7 @@ func TestLargeRepliesStayWithinASidecar(t *testing.T) {
 func readOrBeRefused(client *respconn.Conn, request string, size int) {
 	for range 5 {
 		if got := client.Try(request); len(got) < size && !strings.HasPrefix(got, "-OOM") {
-			client.T.Errorf("%s: %.100q", request, got)
+			client.T.Errorf("%s: %.100q, want the full reply or OOM", request, got)
 			return
 		}
 	}

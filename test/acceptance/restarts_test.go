@@ -156,7 +156,7 @@ func (u *unit) restart() {
 	u.T.Logf("%s: stopped in %v, ready after %v more", u.Name, stopped.Sub(began).Round(time.Millisecond), time.Since(stopped).Round(time.Millisecond))
 }
 
-// databases has a client for each database of a service. They repeat nothing.
+// databases holds one client per database. The clients do not retry.
 type databases [3]*redis.Client
 
 func (u *unit) connect() (dbs databases) {
@@ -174,7 +174,7 @@ func (dbs databases) close() {
 
 func sessionKey(i int) string { return fmt.Sprint("session:", i) }
 
-// sessionValue has 200 bytes.
+// sessionValue returns the key padded to 200 bytes.
 func sessionValue(key string) string { return fmt.Sprintf("%-200s", key) }
 
 // fillSessions writes the first sessions and takes a lock in each database.

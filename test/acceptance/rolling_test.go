@@ -19,9 +19,8 @@ import (
 	"lateral/secret"
 )
 
-// TestRollingSecret replaces the secret of a cluster that is being written to,
-// host by host: no link is touched before the last step, there each is dialled
-// once, nothing is lost, and at the end the old secret opens nothing.
+// Rotating the cluster secret host by host loses no write. Links reconnect only when the old secret is
+// removed, and the old secret is rejected afterwards.
 func TestRollingSecret(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.Options{Hosts: 3})
@@ -55,11 +54,11 @@ func TestRollingSecret(t *testing.T) {
 	newest := stop()
 	for k, p := range procs {
 		var gaps []time.Duration
-		lab.Eventually(t, lab.MaxWait, func() (err error) { // a link that is up may have been said on one side only
+		lab.Eventually(t, lab.MaxWait, func() (err error) { // one side may not have logged the new link yet
 			gaps, err = outages(p)
 			return err
 		})
-		if len(gaps) > 2*2*2 { // two endpoints, two peers, and each of the two may be the first to close
+		if len(gaps) > 2*2*2 { // 2 endpoints × 2 peers × one close by each side
 			t.Errorf("host %d lost %d links in the last step", k+1, len(gaps))
 		}
 		t.Logf("host %d was without a link for %v", k+1, gaps)
@@ -82,8 +81,8 @@ func TestRollingSecret(t *testing.T) {
 	s.told(s.Hosts[1], "uses another secret, fingerprint "+old.Fingerprint())
 }
 
-// write writes sessions on a host, one after the other, until it is stopped,
-// which returns what was written last. No write fails.
+// write puts sessions on a host until stop is called, and fails the test if a put fails. stop returns
+// the last value of each key.
 func (s *site) write(h *lab.Host) (stop func() map[string]string) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	c := s.client(h)
@@ -112,8 +111,8 @@ func (s *site) write(h *lab.Host) (stop func() map[string]string) {
 
 var linkLine = regexp.MustCompile(`^time=(\S+) .*msg="link (up|down)".* peer=([^@]+)@`)
 
-// outages are for how long a process was without each link that it had; an
-// error says which one it has not again.
+// outages returns the duration of each link outage in a process's log, and an error if a link is still
+// down.
 func outages(p *lab.Proc) (out []time.Duration, err error) {
 	down := map[string]time.Time{}
 	for _, line := range p.Lines() {

@@ -31,7 +31,7 @@ import (
 
 const secretLine = "ClusterSecretFile=../cluster.secret\n"
 
-// withSecret has the stock files name a file of their host's.
+// withSecret adds ClusterSecretFile to the stock files.
 func (s *site) withSecret() {
 	s.edit = func(_, text string) string { return text + perAuxiliary(text, strings.TrimSpace(secretLine)) }
 }
@@ -49,7 +49,7 @@ func perAuxiliary(text string, lines ...string) string {
 	return b.String() + "\n"
 }
 
-// give writes a host's file of secrets, as an operator's copy would.
+// give atomically replaces a host's secret file and returns its path.
 func (s *site) give(h *lab.Host, list ...secret.Secret) string {
 	s.t.Helper()
 	path := filepath.Join(h.Dir, "etc", "cluster.secret")
@@ -77,20 +77,20 @@ func (s *site) whole(nodes int, hosts ...*lab.Host) (st cache.MeshStatus) {
 	return st
 }
 
-// told waits for a note of a host's mesh.
+// told waits until a host's mesh notes contain text.
 func (s *site) told(h *lab.Host, text string) {
 	s.t.Helper()
 	lab.Eventually(s.t, lab.MaxWait, func() error {
 		st, _ := s.mesh(h)
 		if all := strings.Join(st.Notes, "\n"); !strings.Contains(all, text) {
-			return fmt.Errorf("%s does not tell %q but %q", h.Name, text, all)
+			return fmt.Errorf("the mesh notes of %s lack %q: %q", h.Name, text, all)
 		}
 		return nil
 	})
 }
 
-// TestNothingInClear captures what a cluster says, with a secret and without:
-// the latter shows that the capture would see.
+// With a cluster secret, no key, value or name appears in captured traffic. A run without a secret
+// shows that the capture would find them.
 func TestNothingInClear(t *testing.T) {
 	for _, secured := range []bool{false, true} {
 		s := newSite(t, lab.Options{Hosts: 2})
@@ -119,8 +119,8 @@ func TestNothingInClear(t *testing.T) {
 	}
 }
 
-// TestStrangers: a node without the secret, with another one, or with an old packet gets
-// nowhere, and is named on both sides.
+// A node with a different secret cannot join or read, and both sides report it. Replayed and forged
+// discovery packets break no link.
 func TestStrangers(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 3})
 	s.withSecret()
@@ -145,7 +145,7 @@ func TestStrangers(t *testing.T) {
 	p := s.run(evil, "groupware")
 	p.WaitLine("chmod 600 "+filepath.Join(evil.Dir, "etc", "cluster.secret"), lab.MaxWait)
 	if err := p.Wait(lab.MaxWait); err == nil {
-		t.Error("it runs with a loose file")
+		t.Error("the service exited with status 0 despite a world-readable secret file")
 	}
 	if err := os.Chmod(loose, 0o600); err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func TestStrangers(t *testing.T) {
 		t.Errorf("with another secret: %+v", st)
 	}
 	s.must(members[0], "put", "--service", "groupware", "SessionCache", "k", "v")
-	// It refuses its clients at first, and then finds nothing.
+	// The isolated node refuses clients at first, and reports a miss later.
 	if out, code := s.lateral(evil, "get", "--service", "groupware", "SessionCache", "k"); code != 1 && !strings.Contains(out, "isolated from hosts") {
 		t.Errorf("a stranger reads: %d, %s", code, out)
 	}
@@ -178,8 +178,8 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// attack sends what was recorded once more, and a goodbye in the name of each
-// member, to the group.
+// attack multicasts recorded discovery packets, corrupted copies of them, and unsigned withdrawals of
+// each member.
 func (s *site) attack(evil, victim *lab.Host, record *lab.Capture) {
 	s.t.Helper()
 	record.Stop()
@@ -210,16 +210,16 @@ func (s *site) attack(evil, victim *lab.Host, record *lab.Capture) {
 			}
 			conn.Write(p.Payload)
 			forged := bytes.Clone(p.Payload)
-			forged[len(forged)-9] ^= 1 // of the seal
+			forged[len(forged)-9] ^= 1 // corrupt the authentication tag
 			conn.Write(forged)
 			conn.Close()
 		}
 	})
-	s.told(victim, "neighbour "+evil.Addr.String()+" forges packets") // the last that it did
+	s.told(victim, "neighbour "+evil.Addr.String()+" forges packets") // the corrupted packet was sent last
 }
 
-// TestFlood: a thousand connections that say nothing, drips, and what is too large or too old
-// hold up no other.
+// Idle connections, slow senders, oversized frames and old TLS versions on the mesh port do not keep
+// members from linking.
 func TestFlood(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 3})
 	s.withSecret()
@@ -248,7 +248,7 @@ func TestFlood(t *testing.T) {
 	if err != nil || len(files) > 400 {
 		t.Errorf("%d files are open: %v", len(files), err)
 	}
-	// While they stand a member comes back, which takes new links.
+	// A restarted member must link while the idle connections are open.
 	procs[1].Kill()
 	back := s.run(members[1], "groupware")
 	s.whole(2, members...)
@@ -266,7 +266,7 @@ func TestFlood(t *testing.T) {
 		c.Write(said)
 		answer, err := ends(c)
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("the connection was not closed after %s: %v", name, err)
 		}
 		for _, text := range []string{members[0].Name, "groupware", "SessionCache", "OXFolderCache", "default"} {
 			if bytes.Contains(answer, []byte(text)) {
@@ -284,15 +284,15 @@ func TestFlood(t *testing.T) {
 	})
 	old := tls.Client(dial(), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, NextProtos: []string{"lateral"}})
 	if err := old.Handshake(); err == nil {
-		t.Error("TLS 1.2 is spoken")
+		t.Error("a TLS 1.2 handshake succeeded")
 	}
 	s.told(members[0], "neighbour "+evil.Addr.String())
 	back.Kill()
 	s.computes(members, evil, procs[0])
 }
 
-// computes has a host begin handshakes, one after the other on many lines, for
-// as long as it takes a member to come back: few of them are computed.
+// computes checks that handshakes are rate-limited per address, and that a member can rejoin during a
+// flood of them.
 func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 	s.t.Helper()
 	to := netip.AddrPortFrom(members[0].Addr, 57462).String()
@@ -361,7 +361,7 @@ func cpuOf(t *testing.T, p *lab.Proc) time.Duration {
 	return time.Duration(user+system) * 10 * time.Millisecond // USER_HZ
 }
 
-// ends waits for the other side to close, and returns what it said before.
+// ends reads from c until the peer closes it, and returns the data.
 func ends(c net.Conn) (said []byte, err error) {
 	defer c.Close()
 	c.SetReadDeadline(time.Now().Add(lab.MaxWait))

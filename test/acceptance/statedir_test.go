@@ -13,7 +13,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestFullStateDirectory has the state directory on a small file system that only its host sees.
+// A service refuses to start with a read-only state directory. With a full one, it reports the
+// problem, keeps serving from memory, and recovers when space is freed.
 func TestFullStateDirectory(t *testing.T) {
 	n := newKeepers(t, 1, "")[0]
 	must(t, os.Mkdir(n.Path("state"), 0o700))
@@ -59,7 +60,8 @@ func TestFullStateDirectory(t *testing.T) {
 	n.expectSessions(orderedDB, 0, 200)
 }
 
-// TestMissingHost: of two hosts, the one that stopped last stays off. The other is outdated, and waits for an operator.
+// If the host that stopped last stays down, its outdated peer waits until an operator forces a
+// takeover.
 func TestMissingHost(t *testing.T) {
 	nodes := newKeepers(t, 2, "")
 	a, b := nodes[0], nodes[1]
@@ -90,12 +92,13 @@ func TestMissingHost(t *testing.T) {
 	a.AwaitOutput("forget", 1, name)
 	a.Lateral("forget", name)
 	if out := a.Lateral("mesh"); strings.Contains(out, name) {
-		t.Error(out)
+		t.Errorf("lateral mesh still lists the forgotten host:\n%s", out)
 	}
 }
 
-// TestPersistBesideDiskTier: what memory has no room for is on the tier, and a restart restores both parts.
-func TestPersistBesideDiskTier(t *testing.T) {
+// With both Persist and a disk tier, a restart restores the keys in memory and the keys evicted to the
+// tier.
+func TestPersistWithDiskTier(t *testing.T) {
 	n := newKeepers(t, 1, `jcs.region.Plain=DC,LTCP
 jcs.region.Plain.cacheattributes.MaxObjects=50
 jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory

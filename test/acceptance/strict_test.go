@@ -13,10 +13,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestStrictStopped stops a service that holds a value of a strict region, as
-// SIGSTOP does: a removal elsewhere returns nevertheless, and the service does
-// not serve the value when it goes on, though it is asked before it hears of
-// anything. Nor does one whose packets are dropped.
+// A strict removal completes even if a peer is paused with SIGSTOP or partitioned. That peer does not
+// serve the removed value, even to a request that was waiting when it resumed.
 func TestStrictStopped(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	s.edit = func(_, text string) string {
@@ -34,7 +32,7 @@ func TestStrictStopped(t *testing.T) {
 		lab.Eventually(t, lab.MaxWait, func() error {
 			s.put(to, "Once", "k", "old", "--local") // a removal from before may still be on its way
 			if v, ok := s.get(to, "Once", "k"); !ok || v != "old" {
-				return fmt.Errorf("it is not served: %q; %+v", v, s.status(to).Endpoints[0].Leases)
+				return fmt.Errorf("Get = %q, want old; leases: %+v", v, s.status(to).Endpoints[0].Leases)
 			}
 			return nil
 		})
@@ -66,7 +64,7 @@ func TestStrictStopped(t *testing.T) {
 	s.Block(from.Host, to.Host)
 	s.must(from.Host, "rm", "Once", "k", "--service", from.service)
 	if v, ok := s.get(to, "Once", "k"); ok {
-		t.Errorf("it serves %q, of whose removal it has not heard", v)
+		t.Errorf("the partitioned service serves the removed value %q", v)
 	}
 	if st := s.status(to); st.Endpoints[0].Leases == nil {
 		t.Error("its status says nothing of leases")

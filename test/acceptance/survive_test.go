@@ -20,16 +20,15 @@ import (
 	"lateral/web"
 )
 
-// client asks the groupware of a host over its socket.
+// client returns a client for the control socket of a host's groupware service.
 func (s *site) client(h *lab.Host) *web.Client {
 	c := web.NewClient("groupware", filepath.Join(s.runtimeDir(h), "groupware.sock"))
 	s.t.Cleanup(c.Close)
 	return c
 }
 
-// TestAckedSessionsSurvive kills two of four services at once, with signal 9
-// and under load: with Acks=2 the two that are left have every session that
-// was acknowledged before, as new as that or newer.
+// With Acks=2, every acknowledged session write survives when two of four services are killed at once
+// under load.
 func TestAckedSessionsSurvive(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 4})
 	s.edit = func(_, text string) string {

@@ -21,7 +21,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// defaultTierMemory leaves room for the program itself, so that the peaks can be judged.
+// defaultTierMemory, in MiB, is large enough for the program's own overhead, so that peak memory can
+// be checked against it.
 const defaultTierMemory = 128
 
 var tierMemory = flag.Int("tier-memory", defaultTierMemory, "MiB of each host in TestBeyondMemory; less makes it shorter")
@@ -42,7 +43,7 @@ var tierTypes = []tierType{
 	{"XADD K N-0 f V", "XRANGE K - +"},
 }
 
-// tierData has how many texts were added to each key.
+// tierData counts the texts added to each key.
 type tierData []int
 
 func tierText(key, n int) string {
@@ -65,7 +66,7 @@ func (d tierData) request(template string, key int) []string {
 func (d tierData) add(conn *respconn.Conn, key int) {
 	d[key]++
 	if reply := conn.Do(d.request(tierTypes[key%len(tierTypes)].add, key)...); strings.HasPrefix(reply, "-") {
-		conn.T.Errorf("k%d: %s", key, reply)
+		conn.T.Errorf("write to k%d failed: %s", key, reply)
 	}
 }
 
@@ -109,7 +110,7 @@ func (d tierData) checkScan(conns ...*respconn.Conn) {
 	for i, cursor := 0, "0"; i == 0 || cursor != "0"; i++ {
 		reply := conns[i%len(conns)].Do("SCAN", cursor, "COUNT", "500")
 		if strings.HasPrefix(reply, "-") {
-			conns[0].T.Fatal(reply)
+			conns[0].T.Fatalf("SCAN failed: %s", reply)
 		}
 		words := strings.FieldsFunc(reply, func(r rune) bool { return strings.ContainsRune("[] ", r) })
 		cursor = words[0]
@@ -135,8 +136,8 @@ func (d tierData) checkCount(hosts ...*process.Host) {
 	}
 }
 
-// TestBeyondMemory gives a default cluster the line of the manual, and then ten times its memory. No failure
-// and no task of the guide loses a key.
+// A default cluster with a Valkey tier holds ten times its memory, and loses no key through failures
+// and the operator tasks of the guide.
 func TestBeyondMemory(t *testing.T) {
 	lab.SkipUnderRace(t)
 	redistest.Valkey9.Program(t)
@@ -148,14 +149,14 @@ func TestBeyondMemory(t *testing.T) {
 			"--cluster-announce-ip", machine.Addr.String(), "--cluster-node-timeout", "8000")
 	})
 	d := make(tierData, tierKeys())
-	eachKey(a, b, 499, d.change) // from before the tier
+	eachKey(a, b, 499, d.change) // keys that predate the tier
 	for _, h := range c.Hosts {
 		h.Stop()
 		h.Flags = []string{"--maxmemory", fmt.Sprint(*tierMemory << 20)}
 		h.Write(".config/lateral/tier.ccf", fmt.Sprintf("jcs.auxiliary.VC.attributes.FailoverServers=%s:%d\n", machine.Addr, servers[0].Port))
 	}
 	launchAll(c)
-	a.Client().Run("CONFIG SET maxmemory-policy noeviction") // leaving memory is no eviction here
+	a.Client().Run("CONFIG SET maxmemory-policy noeviction") // moving a key to the tier must not count as an eviction
 	eachKey(a, b, 1, func(one, _ *respconn.Conn, key int) { d.add(one, key) })
 	eachKey(a, b, 7, d.change)
 	eachKey(a, b, 31, func(one, other *respconn.Conn, key int) {
@@ -198,7 +199,7 @@ func TestBeyondMemory(t *testing.T) {
 	eachKey(a, b, 1, func(one, _ *respconn.Conn, key int) { d.check(one, key) })
 	d.checkScan(a.Client(), b.Client())
 
-	machine.Do(func() { // of a database that no host has used
+	machine.Do(func() { // a key in a database that no host has used
 		servers[2].CLI("-c", "HSET", "lateral:RespDB5:k", cache.StampAt(1, 1).String(), "v")
 	})
 	defer c.CheckPeaks(t, max(*tierMemory, defaultTierMemory))

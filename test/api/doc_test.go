@@ -2,7 +2,7 @@
 
 //go:build ci
 
-// Package api keeps what programs, scripts and dashboards rely on.
+// Package api protects the interfaces that programs, scripts and dashboards rely on.
 package api
 
 import (
@@ -24,9 +24,8 @@ var update = flag.Bool("update", false, "write what the packages export now")
 var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest",
 	"lateral/metrics", "lateral/scsstore", "lateral/secret", "lateral/web"}
 
-// TestExported: testdata has the declarations that `go doc -all` showed of each public
-// package at the last release, and all of them are still there. What was added since
-// is frozen when the files are written anew (-update).
+// The public packages keep every declaration recorded in testdata. Run with -update to record new
+// declarations from `go doc -all`.
 func TestExported(t *testing.T) {
 	lab.DependOnSource(t)
 	for _, pkg := range public {
@@ -53,17 +52,17 @@ func TestExported(t *testing.T) {
 	}
 }
 
-// declared has the declarations of a package, one line each, without comments;
-// fields and methods follow the line of their type.
+// declared extracts the declarations from go doc output, without comments. Fields and interface
+// methods are prefixed with their type's declaration.
 func declared(doc string) map[string]bool {
 	all := map[string]bool{}
-	started := false // before the first heading is the text of the package
+	started := false // the package comment precedes the first heading
 	block := ""      // the type, var ( or const ( that a line is in
 	for line := range strings.Lines(doc) {
 		line, _, _ = strings.Cut(strings.TrimRight(line, "\n"), " //")
 		text := strings.Join(strings.Fields(line), " ")
 		if block == "var (" || strings.HasPrefix(text, "var ") {
-			text, _, _ = strings.Cut(text, " = ") // what a variable holds is no promise
+			text, _, _ = strings.Cut(text, " = ") // a variable's value is not part of the API
 		}
 		switch {
 		case slices.Contains([]string{"CONSTANTS", "VARIABLES", "FUNCTIONS", "TYPES"}, line):

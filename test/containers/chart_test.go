@@ -123,7 +123,7 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 	return &statefulPod{pod: p, name: name, spec: spec}
 }
 
-// start runs pods, and waits until all of the installation pass their probes and are one cluster.
+// start runs pods, and waits until all the installation's pods pass their probes and form one cluster.
 func (in *installation) start(pods ...*statefulPod) {
 	in.t.Helper()
 	in.run(pods...)
@@ -178,7 +178,7 @@ func (in *installation) delete(pods ...*statefulPod) {
 	}
 }
 
-// lose ends a pod as the loss of its machine does.
+// lose simulates the loss of a pod's machine.
 func (in *installation) lose(p *statefulPod) {
 	p.host.CableOut()
 	p.proc.Kill()
@@ -190,7 +190,8 @@ func (in *installation) expect(p *statefulPod, want string, command ...string) {
 	awaitReply(in.t, in.client, want, append([]string{"-h", p.host.Addr.String(), "-a", in.secret(chartName, "password")}, command...)...)
 }
 
-// increment counts on by each pod of the Service but one. A write that is lost, or a second cluster, gives a wrong count.
+// increment increments a counter through each pod of the Service except but. A lost write or a split
+// cluster gives a wrong count.
 func (in *installation) increment(but *statefulPod) {
 	in.t.Helper()
 	for _, p := range in.served {
@@ -230,7 +231,7 @@ func TestChart(t *testing.T) {
 			in.start(in.pods[1:]...)
 			in.increment(nil)
 			if got := redis(in.client, "-h", in.pods[0].host.Addr.String(), "get", "n"); !strings.Contains(got, "NOAUTH") {
-				t.Errorf("without the password: %q", got)
+				t.Errorf("without the password: %q, want NOAUTH", got)
 			}
 			for _, witness := range witnesses {
 				in.checkOptions(witness)
@@ -288,7 +289,8 @@ func TestChartAfterTheLossOfAllPods(t *testing.T) {
 	in.increment(nil)
 }
 
-// TestChartWithLightSidecars runs the pods of light-sidecar.yaml beside the chart, and loses one of them and the primary.
+// Light sidecars from light-sidecar.yaml work with the chart, and keep serving after the loss of
+// another sidecar and the primary.
 func TestChartWithLightSidecars(t *testing.T) {
 	t.Parallel()
 	needHelm(t)
@@ -327,7 +329,7 @@ func TestChartWithLightSidecars(t *testing.T) {
 	in.start(lost)
 }
 
-// checkOptions wants the effects of packaging/testdata/values/witness.yaml.
+// checkOptions checks that the settings in packaging/testdata/values/witness.yaml took effect.
 func (in *installation) checkOptions(witness *statefulPod) {
 	if got := redis(witness.host, "-a", "correct horse", "get", "n"); !strings.Contains(got, "is a witness") {
 		in.t.Errorf("the witness answers %q", got)
@@ -340,7 +342,7 @@ func (in *installation) checkOptions(witness *statefulPod) {
 	awaitReply(in.t, p.host, p.host.Addr.String()+"\n6379", "-h", witness.host.Addr.String(), "-p", "26379", "sentinel", "get-master-addr-by-name", "shop")
 	metrics := in.client.Run("curl", "-fsS", "--noproxy", "*", "http://"+p.host.Addr.String()+":8080/metrics")
 	if !strings.Contains(metrics, "\nlateral_mesh_complete 1") {
-		in.t.Errorf("metrics: %.300s", metrics)
+		in.t.Errorf("the metrics do not report a complete mesh: %.300s", metrics)
 	}
 }
 
@@ -350,7 +352,7 @@ func TestChartAcceptsANumericTag(t *testing.T) {
 	for flag, want := range map[string]string{"--set image.tag=1": "1", "--set-json image.tag=20270102": "20270102", "--set image.tag=1.10": "1.10"} {
 		rendered := packagetest.Shell(t, ".", "helm template shop ../../contrib/helm/lateral --kube-version 1.30.0 --set image.repository=lateral "+flag)
 		if !strings.Contains(rendered, `image: "lateral:`+want+`"`) {
-			t.Errorf("%s:\n%s", flag, rendered)
+			t.Errorf("wrong image tag with %s:\n%s", flag, rendered)
 		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 	"lateral/internal/testutil/packagetest"
 )
 
-// An image is what the Containerfile says.
+// An image holds the settings parsed from the Containerfile.
 type image struct {
 	copies          [][2]string // from, to: the program, its licences
 	uid, gid        uint32
@@ -34,7 +34,7 @@ type image struct {
 
 const stateDir = "/var/lib/lateral"
 
-// imageOf reads a Containerfile of the few instructions that ours has.
+// imageOf parses the project's Containerfile. It supports only the instructions used there.
 func imageOf(t *testing.T) (im image) {
 	t.Helper()
 	text, err := os.ReadFile("../../contrib/container/Containerfile")
@@ -54,7 +54,7 @@ func imageOf(t *testing.T) (im image) {
 			}
 		case "COPY":
 			f := strings.Fields(rest)
-			if f[len(f)-1] == "/" || f[0] == "--from=tmp" { // the stage of the empty directories: TestImage looks at them
+			if f[len(f)-1] == "/" || f[0] == "--from=tmp" { // these lines create empty directories, which TestImage checks
 				continue
 			}
 			im.copies = append(im.copies, [2]string{strings.ReplaceAll(f[len(f)-2], "${TARGETARCH}", "amd64"), f[len(f)-1]})
@@ -71,16 +71,16 @@ func imageOf(t *testing.T) (im image) {
 			t.Fatalf("this test does not know %s", word)
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("parsing %s: %v", line, err)
 		}
 	}
 	if im.uid == 0 || len(im.copies) != 2 || len(im.entrypoint) != 1 || len(im.cmd) == 0 {
-		t.Fatalf("the Containerfile says %+v", im)
+		t.Fatalf("image = %+v, want a non-root user, 2 files, an entrypoint and a command", im)
 	}
 	return im
 }
 
-// A manifest is what this test looks at in files of Kubernetes.
+// A manifest holds the fields of a Kubernetes object that these tests use.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -106,7 +106,7 @@ func (m manifest) listsAllPods() bool {
 	return m.Spec.ClusterIP == "None" && m.Spec.PublishNotReadyAddresses
 }
 
-// A container is one of a pod.
+// A container holds the fields of a pod's container spec that these tests use.
 type container struct {
 	Name            string
 	Args            []string
@@ -133,7 +133,8 @@ type container struct {
 	} `yaml:"volumeMounts"`
 }
 
-// checkFits wants the image's user, and the invitation from a Secret.
+// checkFits checks that a container runs as the image's user with a read-only root, and has no literal
+// invitation.
 func (c container) checkFits(t *testing.T, im image) {
 	t.Helper()
 	if s := c.SecurityContext; s.User != im.uid || s.Group != im.gid || !s.ReadOnly {
@@ -212,7 +213,8 @@ func example(t *testing.T, name string) string {
 	return string(text)
 }
 
-// inviteCommand returns the arguments with which the head of an example makes its invitation. The last is the peers' name.
+// inviteCommand returns the arguments of the invite command in an example's header. The last argument
+// is the DNS name of the peers.
 func inviteCommand(t *testing.T, name string) []string {
 	t.Helper()
 	command := regexp.MustCompile(`invite --print --address [a-z-]+`).FindString(example(t, name))
@@ -222,7 +224,8 @@ func inviteCommand(t *testing.T, name string) []string {
 	return strings.Fields(command)
 }
 
-// TestContainerFiles: the examples fit the image, and their invitations name all of their nodes.
+// The Kubernetes and Compose examples match the image, and their invitation addresses resolve to all
+// their nodes.
 func TestContainerFiles(t *testing.T) {
 	im, k := imageOf(t), manifests(t, "kubernetes.yaml")
 	beside, peers := sidecar(t, k), k["Service"]
@@ -246,12 +249,12 @@ func TestContainerFiles(t *testing.T) {
 			t.Errorf("%s would not find its data again: %+v", name, s)
 		}
 		if !s.ReadOnly || !slices.Equal(s.Healthcheck.Test[1:], beside.ReadinessProbe.Exec.Command) {
-			t.Errorf("compose runs %+v", s)
+			t.Errorf("Compose service = %+v, want read-only with the readiness probe as its health check", s)
 		}
 	}
 }
 
-// TestImage builds the image, where there is buildah.
+// The image built with buildah has the expected user, command, files and permissions.
 func TestImage(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("buildah"); err != nil {
@@ -273,7 +276,7 @@ func TestImage(t *testing.T) {
 	}
 	root := run("mount", run("from", "localhost/lateral"))
 	if st, err := os.Stat(root + "/tmp"); err != nil || st.Mode().Perm() != 0o777 {
-		t.Errorf("/tmp: %v %v: what an engine mounts there takes its mode when the container starts again", st, err)
+		t.Errorf("/tmp: %v %v, want mode 0777, which a mount there inherits after a restart", st, err)
 	}
 	files, err := filepath.Glob(root + "/*/*/*")
 	if err != nil || !slices.Equal(files, []string{root + "/usr/bin/lateral", root + "/var/lib/lateral"}) {

@@ -17,8 +17,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// names answers for one name, as the DNS of a headless service does: with the
-// addresses of all pods that there are.
+// names is a DNS server that resolves one name to all pod addresses, like a headless Service.
 type names struct {
 	mu    sync.Mutex
 	addrs []netip.Addr

@@ -53,10 +53,10 @@ func TestEngine(t *testing.T) {
 		"a new image of web, and there is anna and anna", "a new image of Lateral, and there is anna and anna", "stopped 0",
 		"the engine again: mesh complete: 1 of 1 links, 2 nodes", "end"} {
 		if !strings.Contains(string(out), "## "+want+"\n") {
-			t.Errorf("not seen: %s", want)
+			t.Errorf("the output lacks %q", want)
 		}
 	}
 	if err != nil || t.Failed() {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("engine.sh: %v\n%s", err, out)
 	}
 }

@@ -21,13 +21,13 @@ import (
 	"lateral/secret"
 )
 
-// A pod is a host in whose empty root, as the image's user, commands run.
+// A pod runs commands on a host as the image's user, in a chroot with the image's files.
 type pod struct {
 	t    *testing.T
 	host *lab.Host
 	im   image
 	root string
-	env  []string // beside the image's
+	env  []string // in addition to the image's variables
 }
 
 // newPod makes the root that the Containerfile describes, with what an engine
@@ -41,7 +41,7 @@ func newPod(t *testing.T, h *lab.Host, im image, dist, nameserver string) *pod {
 		}
 	}
 	for dir := p.root; dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil { // the way there
+		if err := os.Chmod(dir, 0o755); err != nil { // the image's user must be able to traverse the parent directories
 			t.Fatal(err)
 		}
 	}
@@ -110,7 +110,7 @@ func (p *pod) exec(args ...string) string {
 	p.t.Helper()
 	proc := p.start(p.im.entrypoint[0], args...)
 	if err := proc.Wait(2 * lab.MaxWait); err != nil {
-		p.t.Errorf("%q: %v\n%s", args, err, strings.Join(proc.Lines(), "\n"))
+		p.t.Errorf("lateral %q: %v\n%s", args, err, strings.Join(proc.Lines(), "\n"))
 	}
 	return strings.Join(proc.Lines(), "\n")
 }
@@ -130,8 +130,8 @@ func (p *pod) retry(args ...string) (out string) {
 	return out
 }
 
-// TestPods runs what kubernetes.yaml says in two hosts that hear no multicast,
-// in an empty root, as its user: they find each other by DNS, are ready, and share a session, with one in the place of a pod that was lost, too.
+// Without multicast, the pods of kubernetes.yaml find each other through DNS, become ready and share
+// sessions. The replacement for a lost pod gets the sessions too.
 func TestPods(t *testing.T) {
 	t.Parallel()
 	l := containerLab(t, 4)
@@ -157,7 +157,7 @@ func TestPods(t *testing.T) {
 	address := strings.TrimPrefix(k["Deployment"].Spec.Template.Spec.Containers[0].Env[0].Value, "redis://")
 	for i, p := range pods {
 		p.retry(beside.StartupProbe.Exec.Command[1:]...)
-		procs[i].WaitLine(`msg="serving RESP" addr=`+address, lab.MaxWait) // what web is told to dial
+		procs[i].WaitLine(`msg="serving RESP" addr=`+address, lab.MaxWait) // the address that the application is configured to use
 		p.exec("mesh", "--wait", "1m", "--nodes", "2")
 		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "1m")...)
 	}
@@ -166,9 +166,9 @@ func TestPods(t *testing.T) {
 		t.Errorf("the other pod has %q", got)
 	}
 	if dns.asked() == 0 {
-		t.Error("nobody asked DNS")
+		t.Error("no pod queried DNS")
 	}
-	procs[1].Kill() // DNS goes on naming it, as if its machine were gone
+	procs[1].Kill() // DNS still lists the pod, as after the loss of its machine
 	next := start(l.Hosts[3])
 	procs[2].WaitLine(`msg="link up"`, lab.MaxWait)
 	if got := next.retry("get", "RespDB0", "4711"); got != "anna" {
@@ -183,12 +183,13 @@ func TestPods(t *testing.T) {
 	}
 	procs[2].Cont()
 
-	// Scaled to one.
+	// A single remaining pod still accepts writes.
 	stop(t, procs[2])
 	pods[0].retry("put", "RespDB0", "4712", "bob")
 }
 
-// TestSidecarsOutliveTheirMajority loses the machine of two of three pods, with the primary or without.
+// Sidecars keep their data and recover after two of three pods are lost, whether or not the primary is
+// among them.
 func TestSidecarsOutliveTheirMajority(t *testing.T) {
 	t.Parallel()
 	for name, survivor := range map[string]int{"the primary stays": 0, "a copy stays": 2} {
@@ -275,7 +276,7 @@ func TestDefaultContainer(t *testing.T) {
 	node.WaitLine("LATERAL_BIND=0.0.0.0", lab.MaxWait)
 	awaitReply(t, inside, "OK", "set", "k", "v")
 	if got := redis(outside, "-h", inside.Addr.String(), "ping"); !strings.Contains(got, "refused") {
-		t.Errorf("another host gets %q", got)
+		t.Errorf("another host gets %q, want a refused connection", got)
 	}
 	stop(t, node)
 
@@ -283,11 +284,11 @@ func TestDefaultContainer(t *testing.T) {
 	node = p.start(im.entrypoint[0], im.cmd...)
 	awaitReply(t, outside, "v", "-h", inside.Addr.String(), "-a", password, "get", "k")
 	if got := redis(outside, "-h", inside.Addr.String(), "get", "k"); !strings.Contains(got, "NOAUTH") {
-		t.Errorf("without the password: %q", got)
+		t.Errorf("without the password: %q, want NOAUTH", got)
 	}
 	stop(t, node)
 	if text := strings.Join(node.Lines(), "\n"); strings.Contains(text, "Only this container") {
-		t.Errorf("it is said to be unreachable:\n%s", text)
+		t.Errorf("the log calls the container unreachable despite LATERAL_BIND:\n%s", text)
 	}
 
 	p = newPod(t, inside, im, dist, outside.Addr.String()) // only /tmp is writable

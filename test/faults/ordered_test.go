@@ -27,7 +27,8 @@ func inMemory(h *process.Host) {
 	h.UseFile("web", "cache.ccf")
 }
 
-// TestOneOrder has clients on every host race for the same keys, through one fault after the other.
+// Reads and writes stay linearizable while clients on every host race for the same keys through a
+// series of faults.
 func TestOneOrder(t *testing.T) {
 	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
 	for name, x := range map[string]struct {
@@ -65,8 +66,8 @@ func TestOneOrder(t *testing.T) {
 	}
 }
 
-// TestPausedPrimaryDoesNotAnswer pauses the primary with a write that it has run and could not send. When it
-// wakes, it reaches only the host that follows its successor.
+// A primary that was paused with an unreplicated write must not acknowledge the outdated result after
+// a failover. When it resumes, it can reach only a replica of the new primary.
 func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	c := process.Start(t, process.Options{Hosts: 3})
 	old := c.AwaitPrimary()
@@ -82,7 +83,7 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	other := successor.GoRedis(0)
 	defer other.Close()
 	if ticket, err := other.Incr(t.Context(), "tickets").Result(); ticket != 1 {
-		t.Fatalf("the others begin with ticket %d: %v", ticket, err)
+		t.Fatalf("INCR after failover = %d, %v, want 1", ticket, err)
 	}
 	if !successor.Replication().IsPrimary {
 		successor = c.After(successor)
@@ -94,7 +95,7 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	c.Heal()
 	ticket, err := (<-result).Result()
 	if err == nil && ticket != 2 {
-		t.Fatalf("the paused primary has given out ticket %d", ticket)
+		t.Fatalf("INCR on the paused primary = %d, want 2 or an error", ticket)
 	}
 	c.AwaitPrimary()
 	old.Client().Expect(other.Get(t.Context(), "tickets").Val(), "GET", "tickets")

@@ -32,7 +32,7 @@ type race struct {
 	values  atomic.Int64 // makes each written value unique
 
 	mu      sync.Mutex
-	slowest time.Duration // of the calls on hosts that have to serve
+	slowest time.Duration // the slowest call on a host that had to serve
 	stalled time.Duration
 }
 
@@ -40,11 +40,11 @@ type race struct {
 type racer struct {
 	*race
 	host  *process.Host
-	epoch *atomic.Int64 // of the host
+	epoch *atomic.Int64 // odd while the host need not serve
 	conn  *redis.Client
 
-	rounds    atomic.Int64 // without an error
-	rushUntil atomic.Int64 // the round from which it rests between rounds
+	rounds    atomic.Int64 // rounds completed without an error
+	rushUntil atomic.Int64 // the client does not sleep until it reaches this round
 }
 
 func newRace(t *testing.T) *race {
@@ -98,7 +98,7 @@ func (r *race) awaitProgress() {
 	})
 }
 
-// rush has the clients work without rest for a while, so that a fault meets requests under way.
+// rush makes the clients skip their pauses for a while, so that a fault hits requests in flight.
 func (r *race) rush() {
 	for _, c := range r.racers {
 		c.rushUntil.Store(c.rounds.Load() + 60)
@@ -115,7 +115,8 @@ func (r *race) takeSlowest() (wait, stalled time.Duration) {
 	return wait.Round(time.Millisecond), stalled.Round(time.Millisecond)
 }
 
-// measureStalls adds up by how much sleeps overrun, so that a busy machine does not count against the product.
+// measureStalls sums the time by which sleeps overrun, so that a busy machine does not count as an
+// outage.
 func (r *race) measureStalls() {
 	const step = 10 * time.Millisecond
 	for r.ctx.Err() == nil {
@@ -168,7 +169,7 @@ func (c *racer) call(kind oneserver.Kind) bool {
 	})
 }
 
-// lateRequests are for a paused service, which finds them in its sockets when it continues.
+// lateRequests are sent to a paused service, which finds them in its sockets when it resumes.
 type lateRequests struct{ writer, reader *racer }
 
 func (r *race) connectLate(h *process.Host) lateRequests {

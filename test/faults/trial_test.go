@@ -16,22 +16,22 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A trial is a race on a cluster that has faults. No command of an operator helps it.
+// A trial runs racing clients against a cluster that must recover from faults without an operator.
 type trial struct {
 	*process.Cluster
 	*race
 	primary *process.Host // before the present fault
-	late    []error       // reported at the end, so that the other faults are still judged
+	late    []error       // latency violations, reported at the end so that the remaining faults still run
 }
 
-// The longest waits that the product promises on the hosts that go on.
+// The longest promised waits on the hosts that keep serving.
 const (
-	afterExit     = time.Second // of a process that has provably ended
+	afterExit     = time.Second // after a process has provably exited
 	afterSilence  = 3 * time.Second
-	takeoverAfter = 30 * time.Second // of the replica of two hosts
+	takeoverAfter = 30 * time.Second // until the replica in a two-host cluster takes over
 )
 
-// cutTime is long enough for the others to go on without a host.
+// cutTime is long enough for the cluster to fail over from an unreachable host.
 const cutTime = 4 * time.Second
 
 // A fault happens to one host, and has ended when run returns.
@@ -47,10 +47,10 @@ type reach int
 
 const (
 	nobody   reach = iota
-	itself         // the host of the fault
-	minority       // that host, or of two the replica
-	silent         // that host, and of two the replica
-	linkEnd        // of that host and the next, the one that loses its link with the primary
+	itself         // the faulty host
+	minority       // the faulty host, but always the replica in a two-host cluster
+	silent         // the faulty host, and also the replica in a two-host cluster
+	linkEnd        // the replica, if any, that loses its link with the primary
 	everybody
 )
 
@@ -69,8 +69,9 @@ func (r *trial) excused(h *process.Host, far reach) []*process.Host {
 	return []*process.Host{h}
 }
 
-// undergoAll has a subtest for each fault of a replica, so that the results show which of them a run leaves out.
-// All faults share one cluster and one history, so a failure is reported for the whole trial.
+// undergoAll injects every fault into the primary and into a replica. The replica's faults are
+// subtests, so that skipped ones are visible. All faults share one cluster and one history, so a
+// failure is reported for the whole trial.
 func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 	stop, kill := r.restart((*process.Host).Stop), (*process.Host).Kill
 	if !onDisk {
@@ -111,7 +112,7 @@ func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 	r.dwindle()
 }
 
-// undergo lets a fault happen while the clients work.
+// undergo injects a fault while the clients work, and waits for recovery.
 func (r *trial) undergo(h *process.Host, f fault) {
 	name := fmt.Sprintf("%s, %s (primary: %t)", f.name, h.Name, h == r.primary)
 	r.T.Logf("%s: %s", time.Now().UTC().Format("15:04:05.000"), name)
@@ -142,7 +143,7 @@ func (r *trial) awaitRecovery(name string, limit time.Duration, excused []*proce
 	}
 }
 
-// findPrimary fails unless every host is ready, and lists all as current.
+// findPrimary records the primary. It returns an error unless every host lists all hosts as in sync.
 func (r *trial) findPrimary() error {
 	for _, h := range r.Hosts {
 		st, err := h.HTTP.Status(r.T.Context())
@@ -200,7 +201,8 @@ func (r *trial) pause(h *process.Host) {
 	r.resume(h, late)
 }
 
-// pauseLong lets the replica of two hosts take over. The primary must answer nothing by itself when it wakes.
+// pauseLong pauses the primary of a two-host cluster until the replica takes over. The old primary
+// must not answer from its stale data when it resumes.
 func (r *trial) pauseLong(h *process.Host) {
 	late := r.connectLate(h)
 	r.toggle(r.After(h))
@@ -238,7 +240,7 @@ func (r *trial) flap(h *process.Host) {
 	for _, lasts := range []time.Duration{300, 2100, 100, 1100} {
 		r.Partition(h, r.After(h))
 		time.Sleep(lasts * time.Millisecond)
-		if lasts > 2000 { // a shorter cut costs no lease
+		if lasts > 2000 { // no lease expires during a shorter partition
 			r.After(h).AwaitProblem(h)
 		}
 		r.Heal()
@@ -257,7 +259,7 @@ func (r *trial) stepClock(h *process.Host) {
 	}
 }
 
-// dataDir is that of an invited host.
+// dataDir is the data directory of a host set up with invite or join.
 const dataDir = "run/lateral.data"
 
 func erase(h *process.Host) {
@@ -286,7 +288,7 @@ func (r *trial) clone(h *process.Host) {
 	copyDisk(r.After(h), h.Path(dataDir))
 }
 
-// killAll starts one host ahead of the others.
+// killAll kills all hosts and restarts them, beginning with first.
 func (r *trial) killAll(first *process.Host) {
 	for _, h := range r.Hosts {
 		h.Proc.Signal(syscall.SIGKILL)
@@ -301,7 +303,8 @@ func (r *trial) killAll(first *process.Host) {
 	}
 }
 
-// dwindle kills one host after the other, the primary first. The majority, or the last of two, has to serve.
+// dwindle kills as many hosts as the cluster tolerates, one at a time and starting with the primary.
+// The remaining hosts must keep serving.
 func (r *trial) dwindle() {
 	killed := []*process.Host{r.primary}
 	for len(killed) < (len(r.Hosts)-1)/2 {

@@ -15,15 +15,14 @@ import (
 
 var decodes = regexp.MustCompile(`^(Decode|Parse|Open|decode|parse)([A-Z]|$)`)
 
-// notFromOthers are packages whose functions have such names and read what no other node has
-// sent.
+// notFromOthers lists packages whose decoders never read data from the network, with the reason.
 var notFromOthers = map[string]string{
 	"internal/testutil/lab": "it reads what tests have captured",
 	"internal/base/textfmt": "it reads local files, and is fuzzed through ccf",
 }
 
-// TestDecoders: what reads bytes of others is in the table of docs/contributing/decoders.md,
-// with fuzz targets that there are, and limits in one block, each with a reason.
+// Every package that decodes untrusted bytes is listed in docs/contributing/decoders.md. Its fuzz
+// targets match the table, and its limits are in one const block, each with a comment.
 func TestDecoders(t *testing.T) {
 	inRoot(t)
 	doc, err := os.ReadFile("docs/contributing/decoders.md")
@@ -32,7 +31,7 @@ func TestDecoders(t *testing.T) {
 	}
 	_, table, ok := strings.Cut(string(doc), "# Decoders")
 	if !ok {
-		t.Fatal("there is no table")
+		t.Fatal("decoders.md lacks the heading Decoders")
 	}
 	fuzz := map[string][]string{}     // package → targets
 	limits := map[string][]*limiter{} // file → declarations of constants that are limits
@@ -95,14 +94,14 @@ func TestDecoders(t *testing.T) {
 	}
 }
 
-// A limiter is a declaration of constants with limits among them.
+// A limiter is a const declaration that contains limits, which are constants named max….
 type limiter struct {
-	names, bare []string // limits; those without a reason
+	names, bare []string // all limits, and the limits without a comment
 }
 
 func (l *limiter) String() string { return strings.Join(l.names, " ") }
 
-// limiterOf returns the limits that are declared; nil: there are none.
+// limiterOf returns the limits in a declaration, or nil if there are none.
 func limiterOf(d *ast.GenDecl) *limiter {
 	var l limiter
 	for _, s := range d.Specs {

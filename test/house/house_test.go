@@ -66,7 +66,7 @@ var never = map[string]string{
 	"golang.org/x/exp/...":          "what is not promised to stay is not built upon",
 }
 
-// excepted are imports that a package needs all the same.
+// excepted lists the forbidden imports that a package may use anyway, with the reason.
 var excepted = map[[2]string]string{
 	{"scsstore", "encoding/gob"}: "scs encodes sessions by gob, in random order, and decodes what the store returns",
 }
@@ -74,8 +74,8 @@ var excepted = map[[2]string]string{
 // socketless lists the packages that are tested without a socket, and must not need one.
 var socketless = []string{"internal/redis/command", "internal/redis/keyspace", "internal/redis/forward"}
 
-// daemon lists what the service of the program has and the library must not:
-// a program that embeds a node has a registry of its own.
+// daemon lists imports reserved for the lateral program. The library must avoid them, because an
+// embedding program has its own metrics registry.
 var daemon = map[string]string{
 	"lateral/metrics":                     "the library offers Status; only the program has a registry",
 	"github.com/prometheus/client_golang": "the library offers Status; only the program has a registry",
@@ -117,8 +117,8 @@ func within(path string, roots ...string) bool {
 	return slices.ContainsFunc(roots, func(root string) bool { return path == root || strings.HasPrefix(path, root+"/") })
 }
 
-// TestDirection keeps the direction of imports: each package may be read, and
-// tested, without those above it.
+// Each package imports only what its rule allows, so that it can be read and tested without the layers
+// above it.
 func TestDirection(t *testing.T) {
 	inRoot(t)
 	rules := readImportRules(t)
@@ -144,7 +144,8 @@ func TestDirection(t *testing.T) {
 	}
 }
 
-// TestNodeOnlyAssembles complements its import rule, which cannot see a rule that needs no new import.
+// internal/app/node only wires components together. A size limit catches added logic that the import
+// rules cannot see.
 func TestNodeOnlyAssembles(t *testing.T) {
 	const limit = 6850
 	inRoot(t)
@@ -159,7 +160,7 @@ func TestNodeOnlyAssembles(t *testing.T) {
 	}
 }
 
-// TestDatabasesAndRegionsAreApart follows imports through other packages too.
+// internal/db and internal/regions do not import each other, even indirectly.
 func TestDatabasesAndRegionsAreApart(t *testing.T) {
 	inRoot(t)
 	imports := map[string][]string{}
@@ -189,7 +190,7 @@ func TestDatabasesAndRegionsAreApart(t *testing.T) {
 	}
 }
 
-// TestForbiddenImports applies never to all code that ends up in a user's program.
+// Shipped code uses none of the imports listed in never.
 func TestForbiddenImports(t *testing.T) {
 	inRoot(t)
 	for _, p := range packages(t) {
@@ -210,7 +211,7 @@ func TestForbiddenImports(t *testing.T) {
 	}
 }
 
-// TestDaemonOnly keeps what is the program's out of the library.
+// The library does not import the Prometheus packages that only the program needs.
 func TestDaemonOnly(t *testing.T) {
 	inRoot(t)
 	for _, p := range packages(t) {
@@ -232,7 +233,7 @@ var (
 	positions = token.NewFileSet()
 )
 
-// sources offers every Go file of the module.
+// sources calls visit for every Go file of the module.
 func sources(t *testing.T, visit func(path string, f *ast.File, fset *token.FileSet)) {
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() && strings.HasPrefix(d.Name(), ".") && path != "." {
@@ -294,9 +295,8 @@ func TestCodeLines(t *testing.T) {
 	}
 }
 
-// TestSourceFiles keeps what a newcomer relies on: every file carries its licence in
-// one line, files are short enough to be read, functions fit a screen or two, and
-// nothing runs because a package was imported.
+// Every Go file has an SPDX line and a bounded length. Outside tests, functions have a bounded length
+// and init functions are forbidden.
 func TestSourceFiles(t *testing.T) {
 	inRoot(t)
 	sources(t, func(path string, f *ast.File, fset *token.FileSet) {
@@ -342,8 +342,8 @@ func TestPackageComments(t *testing.T) {
 	}
 }
 
-// TestSwitches keeps the environment variables of tests few and documented. What concerns
-// one package is a flag of its tests.
+// Tests use only documented LATERAL_ environment variables. An option for a single package should be a
+// test flag.
 func TestSwitches(t *testing.T) {
 	inRoot(t)
 	guide, err := os.ReadFile("docs/contributing/testing.md")

@@ -16,7 +16,7 @@ var (
 	dropped = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// anchors are those that a repository's page makes of its headings.
+// anchors returns the link anchors that GitHub generates for a page's headings.
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range heading.FindAllStringSubmatch(text, -1) {
@@ -25,9 +25,7 @@ func anchors(text string) map[string]bool {
 	return out
 }
 
-// TestLinks wants every link of the README and of docs/ within the repository to
-// lead to a file that is there, and to a heading in it: a claim's link to its
-// figure, for one.
+// Every relative link in the README and the manual points to an existing file and heading.
 func TestLinks(t *testing.T) {
 	inRoot(t)
 	pages, err := filepath.Glob("docs/*/*.md")

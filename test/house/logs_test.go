@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestErrorKeys: an error in a log line has the key "error", by which all are found.
+// Log calls always use the key "error" for errors, so that one search finds them all.
 func TestErrorKeys(t *testing.T) {
 	inRoot(t)
 	calls := 0

@@ -51,7 +51,7 @@ func ccfKeys(t *testing.T) *regexp.Regexp {
 	return regexp.MustCompile(strings.Join(forms, "|"))
 }
 
-// TestGuide keeps the guide in the words of a Redis user.
+// The guide avoids JCS terms and ccf keys, which Redis users do not need.
 func TestGuide(t *testing.T) {
 	inRoot(t)
 	words := regexp.MustCompile(`(?i)\b(regions?|elements?|endpoints?|tombstones?|ccf|LTCP|RespDB\d*|jcs\.\w+)\b`)
@@ -78,7 +78,7 @@ func TestNoLinksIntoSource(t *testing.T) {
 	}
 }
 
-// TestIndex wants a link to every page in the manual's index.
+// The manual's index links to every page.
 func TestIndex(t *testing.T) {
 	inRoot(t)
 	const index = "docs/README.md"

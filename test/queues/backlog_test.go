@@ -22,7 +22,7 @@ const backlogTimeout = 20 * time.Minute
 func awaitSuccess(t *testing.T, p *lab.Proc) {
 	t.Helper()
 	if err := p.Wait(backlogTimeout); err != nil {
-		t.Fatalf("%v: %q", err, p.Lines())
+		t.Fatalf("the program failed: %v: %q", err, p.Lines())
 	}
 }
 
@@ -47,20 +47,21 @@ func expectNotLogged(c *process.Cluster, texts ...string) {
 	for _, h := range c.Hosts {
 		for _, line := range h.Proc.Lines() {
 			if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) }) {
-				c.T.Errorf("%s: %s", h.Name, line)
+				c.T.Errorf("unexpected log line on %s: %s", h.Name, line)
 			}
 		}
 	}
 }
 
-// TestLargeBacklogOfSidekiq has a million jobs of 1 kB in one queue, with LATERAL_EXHAUSTIVE.
+// A large Sidekiq backlog survives a crash, a full sync, and a backup and restore. With
+// LATERAL_EXHAUSTIVE it has a million jobs of 1 kB.
 //
 //ci:large
 func TestLargeBacklogOfSidekiq(t *testing.T) {
 	lab.Long(t)
 	_, source := queuePaths(t)
 	jobs := lab.Count(20_000, 1_000_000)
-	late := jobs / 10 // are enqueued while the new host is filled
+	late := jobs / 10 // jobs enqueued during the new host's full sync
 	c := process.Start(t, process.Options{})
 	sidekiq := func(h *process.Host, args ...any) *lab.Proc {
 		return h.Start("/usr/bin/ruby", append([]string{source + "/backlog.rb"}, strings.Fields(fmt.Sprintln(args...))...)...)
@@ -101,7 +102,7 @@ func TestLargeBacklogOfSidekiq(t *testing.T) {
 func awaitNumbered(t *testing.T, jobs int, workers ...*lab.Proc) {
 	ran, read, left := make([]bool, jobs), make([]int, len(workers)), jobs
 	awaitJobs(t, func() int {
-		time.Sleep(time.Second) // Lines copies them all
+		time.Sleep(time.Second) // poll rarely, because Lines copies the whole output
 		for i, w := range workers {
 			for _, line := range w.Lines()[read[i]:] {
 				read[i]++
@@ -121,7 +122,8 @@ func awaitNumbered(t *testing.T, jobs int, workers ...*lab.Proc) {
 	})
 }
 
-// TestLargeResultsOfBullMQ runs 20,000 jobs with LATERAL_EXHAUSTIVE. The stream of events keeps their results.
+// BullMQ completes jobs whose large results accumulate in its event stream. LATERAL_EXHAUSTIVE raises
+// the count to 20,000 jobs.
 //
 //ci:large
 func TestLargeResultsOfBullMQ(t *testing.T) {
@@ -140,7 +142,8 @@ func TestLargeResultsOfBullMQ(t *testing.T) {
 	}
 }
 
-// TestLargeString has 512 MiB with LATERAL_EXHAUSTIVE.
+// A very large string survives replication, a crash, and a backup and restore. It has 80 MiB, or 512
+// MiB with LATERAL_EXHAUSTIVE.
 //
 //ci:large
 func TestLargeString(t *testing.T) {

@@ -47,7 +47,7 @@ func (q jobQueue) testBlips(t *testing.T) {
 	for _, h := range []*queueHost{a, b} {
 		h.producer.WaitLine("accepted "+h.job(h.enqueued-1), lab.MaxWait)
 	}
-	// BullMQ takes a job from a worker that has lost it after up to a minute.
+	// BullMQ takes up to a minute to reassign a stalled job.
 	lab.Eventually(t, 2*lab.MaxWait, func() error {
 		if lost := without(accepted(a, b), ran(a, b)); len(lost) > 0 {
 			return fmt.Errorf("%d accepted jobs have not run: %v", len(lost), lost)

@@ -20,7 +20,8 @@ const (
 	smallPassword = "correct-horse-battery"
 )
 
-// startSmallHosts returns two hosts with a password, the one that is not the primary, and a client of that.
+// startSmallHosts starts two hosts with little memory and a password. It returns the cluster, the
+// replica and an authenticated client of the replica.
 func startSmallHosts(t *testing.T) (*process.Cluster, *process.Host, *respconn.Conn) {
 	lab.Long(t)
 	c := process.Start(t, process.Options{})
@@ -64,7 +65,7 @@ func fillWithSessions(client *respconn.Conn) {
 	}
 }
 
-// TestQueuesAreClearedOnFullHosts has real libraries delete most of the data, which must cost no session.
+// Real libraries can delete their data on a full host without evicting any session.
 func TestQueuesAreClearedOnFullHosts(t *testing.T) {
 	_, replica, client := startSmallHosts(t)
 	packages, source := queuePaths(t)
@@ -87,7 +88,7 @@ func TestQueuesAreClearedOnFullHosts(t *testing.T) {
 			if percent := infoNumber(client, "used_memory") * 100 / (smallHostMiB << 20); percent < 95 || percent > 102 {
 				t.Errorf("%s, %s: a full host has used_memory at %d %% of maxmemory", policy, library.file, percent)
 			}
-			if policy != "noeviction" { // what a library stores when it connects may rightly evict
+			if policy != "noeviction" { // free some memory, because the library's writes on connecting could legitimately evict
 				client.Do("EVAL", "local all = redis.call('keys', 'session:*') for i = 1, 100 do redis.call('del', all[i]) end", "0")
 			}
 			sessions, before := count("session:*"), count(library.keys)
@@ -119,7 +120,7 @@ func TestScriptBorrowsMemoryUpToTheBound(t *testing.T) {
 	const script = "local all = {} for i = 1, ARGV[1] * 100 do all[i] = string.rep('x', 10000) end return #all"
 	client.Expect("#10000", "EVAL", script, "0", "100")
 	if reply := client.Do("EVAL", script, "0", "1000"); !strings.HasPrefix(reply, "-OOM") {
-		t.Errorf("a script of a gigabyte: %s", reply)
+		t.Errorf("a script of a gigabyte: %s, want OOM", reply)
 	}
 	if peak := status("VmHWM") >> 10; peak > 3*smallHostMiB+256 {
 		t.Errorf("the process has had %d MiB", peak)

@@ -24,9 +24,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A jobQueue is a library with its default settings. Its program in directory queues gets "produce" or
-// "work" as its last argument, and prints "ready". A producer then enqueues each line of its input and
-// prints "accepted LINE". A worker prints "ran LINE".
+// A jobQueue is a library with its default settings. Its program in the directory apps gets "produce"
+// or "work" as its last argument, and prints "ready". A producer then enqueues each line of its input
+// and prints "accepted LINE". A worker prints "ran LINE".
 type jobQueue struct {
 	name      string
 	command   []string
@@ -152,7 +152,7 @@ func (q jobQueue) testRace(t *testing.T) {
 	began := time.Now()
 	a.enqueue(jobs / 2)
 	b.enqueue(jobs / 2)
-	groups := [][]*queueHost{{a, b}} // of which each runs every job once
+	groups := [][]*queueHost{{a, b}} // each group must run every job once
 	if q.broadcast {
 		groups = [][]*queueHost{{a}, {b}}
 	}
@@ -291,7 +291,7 @@ func (h *queueHost) enqueue(jobs int) {
 		lines.WriteString(h.job(h.enqueued) + "\n")
 		h.enqueued++
 	}
-	go io.WriteString(h.input, lines.String()) // after an error, jobs are not accepted
+	go io.WriteString(h.input, lines.String()) // a write error shows up as jobs that were never accepted
 }
 
 type jobCounts map[string]int
@@ -349,7 +349,8 @@ func checkOnce(t *testing.T, jobs jobCounts) {
 	}
 }
 
-// Celery stores and publishes a result in one transaction, and the caller waits for the message.
+// Celery can return a 20 MB result. It stores and publishes the result in one transaction, and the
+// caller waits for the message.
 func TestQueuesReturnLargeResults(t *testing.T) {
 	const limitMiB = 512
 	lab.Long(t)
@@ -366,7 +367,7 @@ func TestQueuesReturnLargeResults(t *testing.T) {
 		}
 		output, err := c.After(h).Command("env", append(celery, "call")...).CombinedOutput()
 		if !strings.Contains(string(output), "returned 20000000") {
-			t.Errorf("%v: %.1000s", err, output)
+			t.Errorf("Celery did not return the 20 MB result: %v: %.1000s", err, output)
 		}
 		worker.Kill()
 	}

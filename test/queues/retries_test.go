@@ -30,7 +30,8 @@ Promise.all([a.ping(), b.ping()]).then(() => console.log('ready'))
 process.stdin.once('data', async () => console.log('result', ...(await Promise.all([a.rpush('pushed:js', 'job'), b.lpop('waiting:js')]))))`
 )
 
-// The libraries have their default timeouts and retries. The takeover comes after 30 s, and so after several attempts.
+// A push or pop that a client retries during a takeover runs only once. With default timeouts, the
+// libraries make several attempts in those 30 s.
 func TestQueuesOfClientsThatRetry(t *testing.T) {
 	lab.Long(t)
 	packages, _ := queuePaths(t)
@@ -58,7 +59,7 @@ func TestQueuesOfClientsThatRetry(t *testing.T) {
 		}()
 	}
 	if got := []any{<-results, <-results}; !slices.Contains(got, any("first")) || !slices.Contains(got, any(int64(1))) {
-		t.Errorf("go-redis gets %v", got)
+		t.Errorf("go-redis gets %v, want the length 1 and the first job", got)
 	}
 	python.WaitLine("result 1 first", lab.MaxWait)
 	node.WaitLine("result 1 first", lab.MaxWait)

@@ -32,7 +32,7 @@ func TestQueuesThroughUpgrade(t *testing.T) {
 	}
 }
 
-// testUpgrade begins with the host that stands so many places after the primary.
+// testUpgrade upgrades all hosts in turn, starting afterPrimary positions after the primary.
 func (q jobQueue) testUpgrade(t *testing.T, old string, count, afterPrimary int) {
 	c := process.Start(t, process.Options{Program: old, Hosts: count})
 	first := slices.Index(c.Hosts, c.AwaitPrimary()) + afterPrimary

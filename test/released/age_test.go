@@ -12,7 +12,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A release refuses versions that are older than 90 days, and those in formatDir are years old.
+// Old keys still replicate to a release that refuses versions older than 90 days. The keys in
+// formatDir are years old.
 func TestOldKeysReachRelease(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		r := region{"Replicated", "LTCP", []string{persist, "cacheattributes.UseMemoryShrinker=true", "cacheattributes.ShrinkerIntervalSeconds=1"}}

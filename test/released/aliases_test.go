@@ -39,8 +39,8 @@ func TestPublicAliases(t *testing.T) {
 	}
 }
 
-// offers has the type of each expression that begins at an alias, such as "web.ClusterStatus.Hosts[].Name". The names
-// of internal types occur nowhere, so they may change.
+// offers maps each expression reachable from a public alias, such as "web.ClusterStatus.Hosts[].Name",
+// to its type. It omits the names of internal types, so those may change.
 type offers map[string]string
 
 func offersIn(t *testing.T, dir string) offers {

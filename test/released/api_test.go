@@ -79,6 +79,6 @@ func TestWithoutMoves(t *testing.T) {
 	const moved = "- T: changed from lateral/internal/a.T to lateral/internal/ops/b.U\n"
 	const broken = "- T: changed from lateral/internal/a.T to *lateral/internal/ops/b.T\n- F: changed from func() to func(int)\n- G: removed\n"
 	if got := withoutMoves(moved + broken); got != broken {
-		t.Errorf("%q", got)
+		t.Errorf("withoutMoves = %q, want only the incompatible changes", got)
 	}
 }

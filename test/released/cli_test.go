@@ -12,8 +12,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestCommandLine: installing a package replaces the program, while the service runs on until it
-// is restarted. Messages may be reworded, so only exit statuses, data and names are compared.
+// Each build's command-line tool works with the other build's service, as it must between a package
+// upgrade and the restart. Messages may be reworded, so only exit statuses, data and names are
+// compared.
 func TestCommandLine(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, service, installed build) {
@@ -21,7 +22,7 @@ func TestCommandLine(t *testing.T) {
 			c.startAll(service)
 			c.awaitMesh()
 			n, peer := c.nodes[0], c.nodes[1]
-			// Commands have timeouts of their own, so each line is safe to repeat.
+			// A command may time out and be retried, so each must be idempotent.
 			prints := func(line, want string) {
 				t.Helper()
 				lab.Eventually(t, lab.MaxWait, func() error {

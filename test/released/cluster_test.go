@@ -44,7 +44,8 @@ func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair
 	eachReleaseWithout(t, needs, 0, test)
 }
 
-// eachReleaseWithout is eachRelease for those that have none of some other features.
+// eachReleaseWithout runs a subtest for every release that has all features in needs and none in
+// lacks.
 func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*testing.T, pair)) {
 	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r.Features&lacks == 0 }, test)
 }
@@ -54,7 +55,8 @@ func eachRefusedRelease(t *testing.T, needs release.Feature, test func(*testing.
 	eachReleaseWithout(t, needs, release.SharedDatabases, test)
 }
 
-// eachReleaseThat leaves all releases but the latest to an exhaustive run.
+// eachReleaseThat runs a subtest for every release that suits accepts. Releases before the latest need
+// LATERAL_EXHAUSTIVE.
 func eachReleaseThat(t *testing.T, suits func(release.Release) bool, test func(*testing.T, pair)) {
 	lab.Long(t)
 	if !suits(release.Latest()) {
@@ -91,7 +93,7 @@ type layout struct {
 	backed   bool // a tier has the keys, and memory only some
 	regions  []region
 	secured  bool
-	timeouts string // the lines that follow the configuration of an invited host
+	timeouts string // ccf lines appended to the configuration of an invited host
 	invited  bool   // lateral invite and lateral join write the configuration
 }
 
@@ -125,8 +127,8 @@ func (c *cluster) startAll(b build) {
 	}
 }
 
-// awaitMesh waits until all nodes are linked and ready. A ready node may still lack data: only
-// ledger.await says that it has it.
+// awaitMesh waits until all nodes are linked and ready. A ready node may still lack data, so use
+// ledger.await to wait for that.
 func (c *cluster) awaitMesh() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -145,7 +147,7 @@ type node struct {
 	*process.Host
 	layout layout
 
-	// Of the process that was started last.
+	// These fields describe the most recently started process.
 	build build
 	resp  map[string]*redis.Client // by region
 }

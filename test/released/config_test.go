@@ -36,7 +36,7 @@ var (
 	// leader's.
 	exact = region{"Exact", "LTCP", []string{"cacheattributes.Mode=exact", "cacheattributes.LocalReads=true"}}
 
-	// ordered is like redundant in a build without that mode.
+	// ordered uses Mode=ordered. In builds without that mode, it is replicated with Acks=1.
 	ordered = region{"Ordered", "LTCP", append([]string{orderedMode}, redundant.settings...)}
 	// database0 exists from the start, and database1 from its first use. They stand first in a layout, and
 	// only a build without release.Databases declares them.
@@ -59,8 +59,8 @@ const orderedMode = "cacheattributes.Mode=ordered"
 // persist is left out for a build without release.Persist.
 const persist = "cacheattributes.Persist=true"
 
-// auxiliaries has timeouts that no stall of a busy machine reaches. The clock check is off, since
-// a stall looks like skew.
+// auxiliaries uses timeouts long enough for a busy test machine. The clock check is off, because a
+// stall looks like skew.
 const auxiliaries = `jcs.default=
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
@@ -107,7 +107,7 @@ func configuration(l layout, program build, dir string) string {
 			fmt.Sprint("cacheattributes.RespMap=", db),
 			"elementattributes=org.apache.jcs.engine.ElementAttributes",
 		}
-		for _, setting := range append(common, r.settings...) { // of two lines with one key the later counts
+		for _, setting := range append(common, r.settings...) { // a later line overrides an earlier line with the same key
 			if setting == persist && !program.has(release.Persist) {
 				continue
 			}

@@ -97,7 +97,7 @@ func transaction(commands ...string) action {
 	}
 }
 
-// limit counts in a key that gets its TTL when it is created.
+// limit increments a rate limiter's counter, which gets its TTL on creation.
 func limit(milliseconds int) action {
 	return script("redis.call('SET', KEYS[1], 0, 'PX', ARGV[1], 'NX') return redis.call('INCR', KEYS[1])", milliseconds)
 }
@@ -137,7 +137,7 @@ func TestDefaultCluster(t *testing.T) {
 	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
 			c := newDefaultCluster(t, p.old, p.old)
-			for i, b := range []build{first, second} { // each stop passes the role on
+			for i, b := range []build{first, second} { // each stop makes the other host the primary
 				c.nodes[i].Stop()
 				c.nodes[i].start(b)
 				c.awaitMesh()
@@ -195,8 +195,8 @@ func expireAndReuse(t *testing.T, n *node, all []*node) {
 	}
 }
 
-// TestDefaultFiles ends both hosts before the other build starts, so that the data comes from the files alone.
-// A release without views then refuses the files, and leaves them whole.
+// The current build loads the release's files after both hosts stop or crash. A release without views
+// refuses the upgraded files and leaves them intact.
 func TestDefaultFiles(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		for name, end := range map[string]func(*node){"stop": (*node).Stop, "crash": func(n *node) { n.Proc.Kill() }} {
@@ -232,7 +232,7 @@ func (n *node) checkRefusesFiles(old build) {
 	n.Launch()
 	n.Proc.WaitLine("has version 2, and this release reads version 1", lab.MaxWait)
 	if err := n.Proc.Wait(lab.MaxWait); err == nil {
-		n.T.Errorf("%s has ended without a failure", n)
+		n.T.Errorf("%s exited with status 0, want a failure", n)
 	}
 }
 
@@ -266,7 +266,7 @@ func (n *node) checkFiles(ledgers []*ledger) {
 	}
 	for _, pattern := range []string{"state/s.data?*", "state/s.data/*-*"} {
 		if aside, _ := filepath.Glob(n.Path(pattern)); len(aside) > 0 {
-			n.T.Errorf("%s has set files aside: %v", n, aside)
+			n.T.Errorf("%s moved data files to a backup directory: %v", n, aside)
 		}
 	}
 }

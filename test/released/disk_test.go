@@ -16,8 +16,9 @@ func TestDiskUpgrade(t *testing.T) {
 	})
 }
 
-// TestDiskRollback leaves out the values for which there is no rollback (see docs/reference/upgrade.md). One
-// record of such a value makes the release set the whole file aside.
+// A release reads disk files that the current build has written. The test omits values that cannot be
+// rolled back (see docs/reference/upgrade.md), because one such record makes the release reject the
+// whole file.
 func TestDiskRollback(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		readable := slices.DeleteFunc(samplesOf(p.Release), func(s sample) bool { return !p.Has(s.onDisk) })
@@ -45,7 +46,7 @@ func handDown(t *testing.T, samples []sample, builds ...build) {
 		n.Stop()
 		rejected, err := filepath.Glob(n.Path("disk/*/*/elements.db.*"))
 		if err != nil || len(rejected) > 0 {
-			t.Fatalf("%s has set files aside: %v, %v", n, rejected, err)
+			t.Fatalf("%s rejected disk files: %v, %v", n, rejected, err)
 		}
 	}
 }

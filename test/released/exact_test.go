@@ -15,9 +15,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestExactUpgrade has each build lead the other, after any election: the first node that is
-// upgraded can get its snapshot only from the release, and the first that is rolled back only from
-// the working tree's build.
+// An exact region keeps its data and locks through a rolling upgrade and rollback. Each build must
+// send a snapshot to the other: the first replaced node has only peers of the other build.
 func TestExactUpgrade(t *testing.T) {
 	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: []region{exact}})
@@ -47,8 +46,8 @@ func TestExactUpgrade(t *testing.T) {
 	})
 }
 
-// TestExactPersist switches Persist on with the upgrade, if the release lacks it. After a crash of all, the
-// members have ids that such a release cannot reach, and a rollback must work all the same.
+// An exact region with Persist can be rolled back after all members crash, even to a release without
+// Persist, which cannot reach the members' restored IDs.
 func TestExactPersist(t *testing.T) {
 	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
 		kept := region{exact.name, exact.auxiliaries, append([]string{persist}, exact.settings...)}
@@ -92,8 +91,8 @@ func TestExactFiles(t *testing.T) {
 	})
 }
 
-// takeLock takes a lock for "owner" and returns its fencing token. An attempt with an open outcome
-// is safe to repeat, as only the holder gets a token.
+// takeLock takes a lock for "owner" and returns its fencing token. An attempt with an unknown outcome
+// is safe to retry, because only the holder gets a token.
 func takeLock(t *testing.T, n *node, key string) (fence int64) {
 	t.Helper()
 	client := n.resp[exact.name]
@@ -108,8 +107,8 @@ func takeLock(t *testing.T, n *node, key string) (fence int64) {
 	return fence
 }
 
-// TestStateDirectory: two of three hosts restart after a crash of all. They would found a group,
-// but for the record that names the third, of which they can know in no other way.
+// Each build reads the other build's member list. After a crash of all three hosts, only that list
+// makes two of them wait for the third instead of founding a new group.
 func TestStateDirectory(t *testing.T) {
 	eachRelease(t, release.Exact, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
@@ -120,7 +119,7 @@ func TestStateDirectory(t *testing.T) {
 			for _, n := range early {
 				n.awaitRecord(late)
 			}
-			// The recorded member ends last, so that no survivor can drop it from its record.
+			// Kill the third host last, so that no survivor removes it from the member list.
 			for _, n := range c.nodes {
 				n.Proc.Kill()
 			}

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// Lifetimes of hash fields stand for all extensions of package collection.
+// farDeadline is an expiry time in the distant future, in Unix milliseconds. These tests use TTLs of
+// hash fields to represent all extensions of package collection.
 
 const farDeadline = "4000000000000"
 
@@ -34,7 +35,7 @@ func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 		lab.Eventually(t, lab.MaxWait, func() error {
 			answer, err := at.perform(act)
 			if err == nil {
-				t.Fatalf("%s answers %s beside %s", at.node, answer, reason)
+				t.Fatalf("%s replied %s, want a refusal because of %s", at.node, answer, reason)
 			}
 			if !strings.Contains(err.Error(), reason.member()+" runs an earlier release") {
 				return err
@@ -44,7 +45,8 @@ func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 	}
 }
 
-// TestExtensionsInMesh has the release join two nodes that hold TTLs, and leave again.
+// While an old release is in the mesh, new TTLs on hash fields are refused, and fields with a TTL are
+// not sent to it.
 func TestExtensionsInMesh(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain}})
@@ -85,7 +87,8 @@ func TestExtensionsInMesh(t *testing.T) {
 	})
 }
 
-// TestExtensionsInExactRegion upgrades the last member of a group, and rolls it back.
+// An old release cannot serve an exact region that has hash fields with TTLs, and new TTLs are refused
+// until it is upgraded.
 func TestExtensionsInExactRegion(t *testing.T) {
 	eachReleaseWithout(t, release.Exact, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})
@@ -96,7 +99,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 
 		last.Stop()
 		last.start(p.old)
-		lab.Eventually(t, lab.MaxWait, func() error { // until the leader knows of it
+		lab.Eventually(t, lab.MaxWait, func() error { // until the leader has seen the old release
 			if _, err := at.perform(setTimed); err == nil {
 				return errors.New("lifetimes are accepted")
 			}
@@ -105,7 +108,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 		awaitRefused(t, at, last, setTimed, expireField)
 		awaitAnswer(t, at, withTimed, fields, deadlines)
 		if answer, err := (target{last, exact.name, "h"}).perform(command("HLEN")); err == nil {
-			t.Fatalf("%s answers %s", last, answer)
+			t.Fatalf("%s answers %s, want an error", last, answer)
 		}
 
 		must(t, at, command("HSET", "timed", "2"))
@@ -120,9 +123,9 @@ func TestExtensionsInExactRegion(t *testing.T) {
 	})
 }
 
-// TestExtensionsInTiers rolls back a node with TTLs on its disk and in its remote tier. The release
-// finds no such hash, and keeps the others. One without collections treats it like any collection: it sets
-// the file aside, and takes the value in a remote tier for no hash.
+// After a rollback, the release treats a hash with field TTLs on disk or in the remote tier as
+// missing, and keeps other hashes. A release without collections rejects the disk file, and may report
+// WRONGTYPE for the remote value.
 func TestExtensionsInTiers(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		n := newCluster(t, layout{hosts: 1, regions: []region{swapped, spilled, logged, remote}}).nodes[0]
@@ -154,7 +157,7 @@ func TestExtensionsInTiers(t *testing.T) {
 		})
 		n.Stop()
 		if rejected, _ := filepath.Glob(n.Path("disk/*/*/elements.db.*")); len(rejected) > 0 && p.Has(release.Collections) {
-			t.Errorf("%s has set files aside: %v", n, rejected)
+			t.Errorf("%s rejected disk files: %v", n, rejected)
 		}
 	})
 }

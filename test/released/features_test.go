@@ -11,8 +11,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestDefaultFeatures uses what a host asks of its peer's build: grants for a light host, values that the log does not
-// send back to their origin, comparisons, and a failover on request.
+// Features that need support from the peer work between builds: local reads on light hosts, large
+// forwarded values, lateral verify and lateral failover.
 func TestDefaultFeatures(t *testing.T) {
 	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 4, regions: databases, invited: true, timeouts: patient})

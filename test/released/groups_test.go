@@ -10,7 +10,7 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// xgroup is an action for a subcommand, which stands before the key.
+// xgroup returns an action that runs XGROUP subcommand on the key.
 func xgroup(subcommand string, args ...any) action {
 	return func(at target) (string, error) {
 		request := append([]any{"XGROUP", subcommand, at.key}, args...)
@@ -21,7 +21,7 @@ func xgroup(subcommand string, args ...any) action {
 // claim makes an entry pending in the group g.
 func claim(id string) action { return command("XCLAIM", "g", "worker", 0, id, "FORCE", "JUSTID") }
 
-// TestGroupsInExactRegion has a new leader and one replica of the release.
+// An exact region refuses consumer groups until its last member of an old release is upgraded.
 func TestGroupsInExactRegion(t *testing.T) {
 	eachReleaseWithout(t, release.Exact, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})

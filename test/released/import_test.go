@@ -11,7 +11,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// The command of either build restores a backup by a node of either. If they can share databases, the two form a cluster.
+// Either build's lateral import restores the release's backup into a node of either build. Builds that
+// can share databases are tested in one cluster.
 func TestImport(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		if p.Has(release.SharedDatabases) {

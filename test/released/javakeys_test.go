@@ -14,7 +14,8 @@ import (
 	"lateral/javaser"
 )
 
-// objectKey returns the Redis names of two equal lists, of which the first holds one String twice, and their readable name.
+// objectKey returns the Redis keys of two equal Java lists, and their readable name. The shared list
+// references one String twice, while the canonical list has two equal Strings.
 func objectKey(t *testing.T, id string) (shared, canonical, readable string) {
 	text := &javaser.String{S: id}
 	name := func(second javaser.Value) string {

@@ -120,9 +120,8 @@ func (l *ledger) write(n *node) {
 // maxRounds limits what a writer adds during one step, however long that takes.
 const maxRounds = 3
 
-// during runs a step while each node is written to: every sample at least once, and again until
-// the step ends. The step may make writes fail. Such a key is not recorded, as nothing is promised
-// about it, and its writer ends.
+// during runs step while writing samples to each node, for at least one round and at most maxRounds. A
+// writer stops at its first error, and the unacknowledged key is not recorded.
 func (l *ledger) during(nodes []*node, step func()) {
 	l.t.Helper()
 	var ended atomic.Bool

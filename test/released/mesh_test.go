@@ -21,7 +21,8 @@ func TestMixedMesh(t *testing.T) {
 			old.start(p.old)
 			current.start(p.current)
 			c.awaitMesh()
-			// These wait, so afterwards changes are known to flow both ways, as replicate assumes.
+			// clearRegion waits for replication, which proves that changes flow both ways before replicate relies
+			// on it.
 			clearRegion(t, old, current)
 			clearRegion(t, current, old)
 			acked := newLedger(t, sessions, samplesOf(p.Release))
@@ -41,8 +42,8 @@ func TestMixedMesh(t *testing.T) {
 	})
 }
 
-// replicate does not wait for the data: a write that was acknowledged is on the peer. Waiting
-// would let a sync make up for a change that the peer could not read.
+// replicate checks that acknowledged writes are on the peer immediately. Waiting would let a sync hide
+// a change that the peer could not decode.
 func replicate(l *ledger, from, to *node) {
 	l.t.Helper()
 	l.create(from)
@@ -55,7 +56,7 @@ func replicate(l *ledger, from, to *node) {
 	l.check(to)
 }
 
-// must does an action, which has to succeed.
+// must performs actions and returns their answers. An error fails the test.
 func must(t *testing.T, at target, actions ...action) string {
 	t.Helper()
 	answer, err := at.perform(actions...)
@@ -65,7 +66,7 @@ func must(t *testing.T, at target, actions ...action) string {
 	return answer
 }
 
-// awaitAnswer repeats actions until they have an answer.
+// awaitAnswer repeats actions until their answer is want.
 func awaitAnswer(t *testing.T, at target, want string, actions ...action) {
 	t.Helper()
 	lab.Eventually(t, lab.MaxWait, func() error {
@@ -88,8 +89,8 @@ func clearRegion(t *testing.T, from, to *node) {
 	awaitAnswer(t, there, gone, get)
 }
 
-// invalidate removes a peer's own copy. A strict region keeps a copy only under the lease of the
-// other node, so the put is repeated until it has one. A removal may have to wait for a lease.
+// invalidate checks that a removal on one node invalidates the other node's cached value. Both steps
+// are retried, because a strict region may have to wait for a lease.
 func invalidate(t *testing.T, r region, from, to *node) {
 	t.Helper()
 	here, there := target{from, r.name, "copy"}, target{to, r.name, "copy"}
@@ -109,8 +110,8 @@ func fetch(t *testing.T, from, to *node) {
 	awaitAnswer(t, there, "v", get)
 }
 
-// take needs the vote of the other node. It waits for that no longer than 10 s whatever the ccf
-// says, so a failed attempt is repeated with a new key.
+// take checks that Take gets the other build's vote. The vote times out after at most 10 s regardless
+// of the ccf, so a failed attempt is retried with a new key.
 func take(t *testing.T, from, to *node) {
 	t.Helper()
 	attempts := 0
@@ -123,7 +124,7 @@ func take(t *testing.T, from, to *node) {
 			return err
 		}
 		if rep.Element.Value.Bytes != "v" {
-			t.Fatalf("%s took %+v", to, rep)
+			t.Fatalf("%s took %+v, want v", to, rep)
 		}
 		awaitAnswer(t, here, gone, get)
 		return nil
@@ -177,8 +178,7 @@ func TestFill(t *testing.T) {
 	})
 }
 
-// TestSync: neither node is empty when they first meet, and neither takes values from the other's
-// log, so all data travels in a sync.
+// Two builds that accepted writes before their first link exchange all their data through a sync.
 func TestSync(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain}})

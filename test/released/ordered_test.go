@@ -78,7 +78,8 @@ func (n *node) awaitOutput(want string, args ...string) {
 	})
 }
 
-// checkNothingRefused fails if the node could not read a peer's log. A sync would make up for that.
+// checkNothingRefused fails if the node could not decode a peer's changes. Checking the data is not
+// enough, because a sync would hide the error.
 func (n *node) checkNothingRefused() {
 	n.T.Helper()
 	st, err := n.HTTP.Status(n.T.Context())
@@ -95,9 +96,9 @@ func (n *node) checkNothingRefused() {
 	}
 }
 
-// TestOrderedUpgrade replaces the processes of a recent release by the working tree's build and back, and takes those
-// of an older one through its successors. A release without ordered regions hands only those with Acks over, so the
-// databases are not written to on a node while it stops.
+// Ordered regions keep their data through a rolling upgrade. A recent release is upgraded directly and
+// rolled back, and an older one is upgraded through its successors. Releases without ordered regions
+// drain only regions with Acks, so the test does not write to a stopping node's databases.
 func TestOrderedUpgrade(t *testing.T) {
 	// The upgrade from the first release with views is a part of that from each earlier one.
 	begins := func(r release.Release) bool { return r.Has(release.SharedDatabases) || !r.Has(release.Views) }

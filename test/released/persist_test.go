@@ -17,13 +17,14 @@ import (
 	"lateral/internal/testutil/program"
 )
 
-// TestPersistBesideRelease: a node comes back with files that have what a release has removed since.
+// A node that restarts from its files does not resurrect keys that a peer running a release has
+// removed meanwhile.
 func TestPersistBesideRelease(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		kept := region{plain.name, plain.auxiliaries, []string{persist}}
 		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})
 		current, old := c.nodes[0], c.nodes[1]
-		old.layout.regions = []region{plain} // it has no files, whatever the release
+		old.layout.regions = []region{plain} // the release runs without Persist
 		current.start(p.current)
 		old.start(p.old)
 		c.awaitMesh()
@@ -34,7 +35,7 @@ func TestPersistBesideRelease(t *testing.T) {
 			l.await(c.nodes...)
 			current.awaitDisk()
 			end()
-			l.change(old) // it removes some of the samples
+			l.change(old) // this removes some of the samples
 			current.start(p.current)
 			current.Proc.WaitLine("data restored", lab.MaxWait)
 			c.awaitMesh()
@@ -42,7 +43,7 @@ func TestPersistBesideRelease(t *testing.T) {
 			l.check(old)
 		}
 
-		// The files alone fill a release.
+		// Data restored from the files alone is synced to the release.
 		current.awaitDisk()
 		old.Proc.Kill()
 		current.Proc.Kill()
@@ -113,7 +114,7 @@ var formatRegions = []region{
 	{"Ordered", "LTCP", []string{persist, orderedMode}},
 }
 
-// TestPersistFormat opens files that were written once.
+// The current build reads the checked-in snapshot and log of format version 1.
 func TestPersistFormat(t *testing.T) {
 	lab.Long(t)
 	if _, err := os.Stat(formatDir); err != nil && *writeFormat {
@@ -133,7 +134,7 @@ func TestPersistFormat(t *testing.T) {
 		}
 	}
 	if warnings := fmt.Sprint(n.awaitDisk().Warnings); strings.Contains(warnings, "are kept in") {
-		t.Error(warnings)
+		t.Errorf("files of format version 1 were rejected: %s", warnings)
 	}
 }
 

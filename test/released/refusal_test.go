@@ -16,7 +16,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// waysOut ends what the working tree's build says about a node that is too old for its ordered regions.
+// waysOut returns the upgrade advice that the current build prints if n is too old to share ordered
+// regions.
 func (n *node) waysOut() string {
 	i := slices.IndexFunc(release.All, func(r release.Release) bool { return r.Name == n.build.name })
 	var names []string
@@ -26,7 +27,7 @@ func (n *node) waysOut() string {
 	return "upgrade through " + strings.Join(names, " and ") + ", or stop all hosts and upgrade them together"
 }
 
-// awaitTooOld waits until the log and a failing status name the ways to upgrade a peer.
+// awaitTooOld waits until both the log and a failing lateral status give the upgrade advice for old.
 func (n *node) awaitTooOld(old *node) {
 	n.T.Helper()
 	n.Proc.WaitLine(old.waysOut(), lab.MaxWait)
@@ -49,7 +50,8 @@ func (n *node) awaitFailure(name, want string) {
 	})
 }
 
-// TestOlderPeerIsRefused links two nodes that have each written a database of their own.
+// A node exchanges no database keys with a release that is too old, but still shares cache regions
+// with it.
 func TestOlderPeerIsRefused(t *testing.T) {
 	eachRefusedRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{database0, plain}})
@@ -65,9 +67,9 @@ func TestOlderPeerIsRefused(t *testing.T) {
 		}
 		c.network.Heal()
 		current.awaitTooOld(old)
-		must(t, own(current, "beside"), setTimed) // an older peer could not hold that
+		must(t, own(current, "beside"), setTimed) // allowed, because the old peer does not share this database
 		must(t, target{current, plain.name, "mark"}, command("SET", "v"))
-		lab.Eventually(t, lab.MaxWait, func() error { // beside a view the peer may hold its clients back
+		lab.Eventually(t, lab.MaxWait, func() error { // list local keys, because the old peer may block its clients
 			if len(old.ownKeys(plain)) == 0 {
 				return fmt.Errorf("%s lacks the key of the cache region", old)
 			}
@@ -82,7 +84,8 @@ func TestOlderPeerIsRefused(t *testing.T) {
 		}
 		awaitAnswer(t, own(current, "both"), current.Name, command("GET"))
 
-		// Without a view the node founds none beside the peer, whose data is then in use.
+		// A node without a stored view does not found a cluster while the old peer is linked, so the peer
+		// keeps serving its data.
 		current.Stop()
 		os.RemoveAll(current.Path("state"))
 		current.start(p.current)
@@ -111,8 +114,8 @@ func (n *node) ownKeys(r region) []string {
 	return listed.Keys
 }
 
-// TestStopOfAll follows an operator who skips a release: the first upgraded host waits while the other goes on
-// serving, and so its files are outdated when all are stopped. It starts first, and must not win.
+// A host that skips a release waits while its old peer keeps serving, so its files become outdated.
+// After both stop and are upgraded, those files must not win, even if that host starts first.
 func TestStopOfAll(t *testing.T) {
 	eachRefusedRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		c := newDefaultCluster(t, p.old, p.old)
@@ -127,7 +130,7 @@ func TestStopOfAll(t *testing.T) {
 		early.awaitTooOld(late)
 		late.awaitPrimary()
 		for _, l := range ledgers {
-			l.write(late) // it removes some of the samples
+			l.write(late) // this removes some of the samples
 		}
 
 		early.Stop()
@@ -149,7 +152,8 @@ func TestStopOfAll(t *testing.T) {
 	})
 }
 
-// TestStopOfAllWithDiskTier has the only files in which the releases without Persist keep keys.
+// Keys in a disk tier survive when all hosts are stopped and upgraded together. Releases without
+// Persist have no other data files.
 func TestStopOfAllWithDiskTier(t *testing.T) {
 	eachRefusedRelease(t, 0, func(t *testing.T, p pair) {
 		r := region{logged.name, logged.auxiliaries, append([]string{orderedMode}, logged.settings...)}

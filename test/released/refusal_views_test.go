@@ -14,14 +14,16 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// A refused release with views stays on the list of hosts, and takes over from hosts that it does not hear.
+// These tests cover releases that have views but are too old to share databases. Such a host stays in
+// the host list, and takes over from peers that do not respond.
 
 // hasty lets either host of a pair take over soon, also after a start.
 const hasty = `jcs.auxiliary.LTCP.attributes.TakeoverAfter=4s
 jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
 `
 
-// newHastyPair has two hosts of a release, and a key that is on both disks.
+// newHastyPair starts two hosts of a release with a short TakeoverAfter, and stores one key on both
+// disks.
 func newHastyPair(t *testing.T, p pair) *cluster {
 	c := newCluster(t, layout{hosts: 2, regions: databases, invited: true, timeouts: hasty})
 	for _, n := range c.nodes {
@@ -45,18 +47,20 @@ func (n *node) replace(b build) {
 	n.start(b)
 }
 
-// checkServesNothing takes as long as the node holds two commands back, which exceeds the TakeoverAfter of hasty.
+// checkServesNothing checks that GET and SET fail with LOADING. The two commands block for longer than
+// the TakeoverAfter in hasty.
 func (n *node) checkServesNothing() {
 	n.T.Helper()
 	for _, a := range []action{command("GET"), command("SET", "forked")} {
 		reply, err := a(n.probe())
 		if !strings.Contains(fmt.Sprint(err), "LOADING") {
-			n.T.Fatalf("%s answers %q, %v", n, reply, err)
+			n.T.Fatalf("%s answers %q, %v, want LOADING", n, reply, err)
 		}
 	}
 }
 
-// TestRefusedHostReturns has an old host miss the upgrade, while its files still call it current.
+// An old host that was down during the upgrade serves nothing when it returns, although its files list
+// it as in sync.
 func TestRefusedHostReturns(t *testing.T) {
 	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
 		c := newHastyPair(t, p)
@@ -77,12 +81,13 @@ func TestRefusedHostReturns(t *testing.T) {
 	})
 }
 
-// TestRefusedHostGoesOn upgrades one host after a crash of both. Each has the right to take over, and only one may.
-func TestRefusedHostGoesOn(t *testing.T) {
+// If one host is upgraded after both crashed, either could take over. Only the old host does, and the
+// upgraded host waits.
+func TestRefusedHostKeepsServing(t *testing.T) {
 	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
 		c := newHastyPair(t, p)
 		early, late := c.nodes[0], c.nodes[1]
-		late.Pause() // so that it does not see the other end
+		late.Pause() // so that this host does not detect the other's crash
 		early.Proc.Kill()
 		late.Proc.Kill()
 		late.start(p.old)
@@ -102,7 +107,8 @@ func TestRefusedHostGoesOn(t *testing.T) {
 	})
 }
 
-// TestRefusedWitness forgets the witness at a stop of all. A light host keeps keys only when that is upgraded too.
+// A witness left on an old release counts as missing. A light host serves local reads only after the
+// witness is upgraded too.
 func TestRefusedWitness(t *testing.T) {
 	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 4, regions: databases, invited: true, timeouts: hasty})
@@ -133,7 +139,7 @@ func TestRefusedWitness(t *testing.T) {
 		}
 		for _, h := range copies[0].Replication().Hosts {
 			if h.Witness && h.State != cache.HostMissing {
-				t.Errorf("%s is %s", witness, h.State)
+				t.Errorf("the state of %s is %s, want missing", witness, h.State)
 			}
 		}
 		witness.replace(p.current)
@@ -148,7 +154,7 @@ func (n *node) awaitLocalRead(t *testing.T, want string) {
 	lab.Eventually(n.T, lab.MaxWait, func() error {
 		awaitAnswer(t, n.probe(), want, command("GET"))
 		if st := n.Replication().Light; st.LocalReads == before {
-			return fmt.Errorf("%s has %+v", n, *st)
+			return fmt.Errorf("%s has served no local read: %+v", n, *st)
 		}
 		return nil
 	})

@@ -43,8 +43,8 @@ func upgradeAndRollBack(t *testing.T, p pair, secured bool) {
 	}
 }
 
-// restart replaces the process of a node. There are writes while it stops, while it is down and
-// until settle returns. The new process gets none of them, since it answers before it is filled.
+// restart replaces a node's process under writes, which continue until settle returns. The new process
+// receives no client writes, because a release may answer before its full sync is complete.
 func (c *cluster) restart(n *node, b build, l *ledger, settle func()) {
 	c.t.Helper()
 	others := slices.DeleteFunc(slices.Clone(c.nodes), func(other *node) bool { return other == n })

@@ -13,12 +13,12 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// A sample is one kind of data. One node creates it, and any node may change it later. What is to
-// be read is spelled out, so that two builds cannot agree on a wrong answer.
+// A sample is one kind of data, which one node creates and any node may change. The expected reads are
+// literal, so that two builds cannot agree on a wrong answer.
 type sample struct {
 	name   string
-	needs  release.Feature          // of a release, to store it
-	onDisk release.Feature          // of a release, to read it from the working tree's files
+	needs  release.Feature          // features that a release needs to store the sample
+	onDisk release.Feature          // features that a release needs to read it from the current build's files
 	key    func(name string) string // nil: the key is the name
 
 	create, change   []action
@@ -26,7 +26,7 @@ type sample struct {
 	created, changed string // the answers of read, or gone
 }
 
-// gone is what is read of a key that does not exist.
+// gone is the result of reading a missing key.
 const gone = "(gone)"
 
 const binary = "\x00\xff\r\n\xc3"

@@ -17,15 +17,16 @@ import (
 	"lateral/web"
 )
 
-// releasedACL is the user in the manual of the releases without release.TierPositions.
+// releasedACL is the tier's ACL as documented by releases without release.TierPositions.
 const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
 	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
 
-// positionsACL is the user in the manual of the releases with release.TierPositions.
+// positionsACL is the tier's ACL as documented by releases with release.TierPositions.
 const positionsACL = "on >secret ~lateral:* -@all +hello +select +ping +info +scan +hset +hkeys +hgetall +hstrlen +persist +hdel +del +asking " +
 	"+cluster|slots +cluster|nodes"
 
-// newTierPair returns two hosts of a release that hold so many keys in memory, and the client of their tier.
+// newTierPair starts two hosts of a release with MaxObjects=keys and a Redis tier. The function tier
+// runs redis-cli against that server.
 func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words string) string) {
 	c = newCluster(t, layout{hosts: 2, regions: databases, invited: true, backed: true})
 	first := c.nodes[0]
@@ -59,7 +60,7 @@ func TestTierFiles(t *testing.T) {
 func completeFromFiles(t *testing.T, p pair, survivor int) {
 	t.Parallel()
 	keys := 8
-	if !p.Has(release.ClusterTier) { // its files have only what its memory has
+	if !p.Has(release.ClusterTier) { // such a release persists only the keys in memory
 		keys = 1000
 	}
 	c, tier := newTierPair(t, p, keys)
@@ -70,9 +71,9 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	l := newLedger(t, database0, samplesOf(p.Release))
 	l.write(primary)
 
-	tier("CONFIG SET min-replicas-to-write 1") // it refuses all writes
+	tier("CONFIG SET min-replicas-to-write 1") // make the tier refuse all writes
 	var writing sync.WaitGroup
-	writing.Go(func() { // the crash ends its wait
+	writing.Go(func() { // blocks until the crash
 		script("redis.call('RPUSH', 'list', 'b') redis.call('DEL', 'gone') redis.call('EXPIRE', 'timed', 9000) redis.call('SET', 'new', 'v')" + crowdOut)(primary.probe())
 	})
 	awaitAnswer(t, target{primary, database0.name, "new"}, "v", command("GET"))
@@ -82,7 +83,7 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	writing.Wait()
 
 	n.start(p.current)
-	n.replace(p.current) // its own files have to keep them too
+	n.replace(p.current) // the pending writes must survive a second restart
 	n.awaitOutput("", "takeover", "--force")
 	n.AwaitReady()
 	check := func() {
@@ -93,12 +94,12 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	}
 	check()
 	tier("CONFIG SET min-replicas-to-write 0")
-	n.awaitOutput("", "backup", n.Path("dump.rdb")) // it waits until the tier has all
+	n.awaitOutput("", "backup", n.Path("dump.rdb")) // a backup waits until the tier has all writes
 	must(t, at("list"), script(crowdOut))
 	check()
 	l.check(n)
 	if stored := tier("HVALS lateral:" + database0.name + ":new"); strings.TrimSpace(stored) != "v" {
-		t.Errorf("the tier has %q", stored)
+		t.Errorf("the tier has %q, want v", stored)
 	}
 }
 

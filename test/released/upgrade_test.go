@@ -16,13 +16,13 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// A tally has the numbers that INCR has given.
+// A tally records the results of INCR.
 type tally struct {
 	mu      sync.Mutex
 	numbers []int64
 }
 
-// during has some nodes count until a step is over. No command may fail.
+// during increments the counter on each node until step returns. No command may fail.
 func (y *tally) during(nodes []*node, step func()) {
 	var over atomic.Bool
 	var counting sync.WaitGroup
@@ -46,7 +46,7 @@ func (y *tally) during(nodes []*node, step func()) {
 	step()
 }
 
-// check fails unless each number was given once, and all nodes have the last.
+// check verifies that INCR returned each number exactly once, and that all nodes have the final value.
 func (y *tally) check(c *cluster) {
 	c.t.Helper()
 	slices.Sort(y.numbers)
@@ -126,7 +126,7 @@ func TestLateRelease(t *testing.T) {
 		for _, name := range []string{"GET", "INCR"} {
 			reply, err := late.resp[database0.name].Do(t.Context(), name, counterKey).Result()
 			if !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
-				t.Errorf("%s answers %s with %v, %v", late, name, reply, err)
+				t.Errorf("%s answers %s with %v, %v, want LOADING", late, name, reply, err)
 			}
 		}
 		late.Stop()

@@ -15,13 +15,14 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// judgeAnswers closes the accounts of a step. The clients are held, and all hosts serve.
-func (s *soak) judgeAnswers() {
-	s.judgeRace()
+// checkAnswers verifies the replies and data of a step. The clients must be paused, and all hosts must
+// be serving.
+func (s *soak) checkAnswers() {
+	s.checkRace()
 	s.drainJobs()
 	s.traffic.cache.endDoubts()
 	s.eventually(s.traffic.feeds.caughtUp)
-	s.judgeCatalogue()
+	s.checkCatalogue()
 	s.extendCatalogue()
 	s.anyOf(s.withRole(full)).Lateral("verify")
 }
@@ -46,9 +47,10 @@ func (s *soak) do(h *host, db int, args ...any) (reply any) {
 	return reply
 }
 
-// judgeRace reads what the racers have left on every host, and checks their history. The next one begins without
-// keys, because the search for an order takes memory by the square of the calls.
-func (s *soak) judgeRace() {
+// checkRace reads the racers' keys on every serving host and checks the history for linearizability.
+// It then deletes the keys and starts a new history, because the check needs memory quadratic in the
+// number of calls.
+func (s *soak) checkRace() {
 	history := s.traffic.history
 	history.EndDoubts()
 	for _, h := range s.withRole(full, light) {
@@ -70,8 +72,8 @@ func (s *soak) judgeRace() {
 	s.traffic.history = oneserver.NewHistory()
 }
 
-// The catalogue has a key of each type, and each step adds its number to all of them. So it shows whether old data
-// has come through all that has happened since.
+// The catalogue has one key of each type, and each step adds its number to all of them. It shows
+// whether old data has survived all later steps.
 const (
 	extendScript = `
 local n = ARGV[1]
@@ -90,7 +92,7 @@ func (s *soak) extendCatalogue() {
 	s.do(s.anyOf(s.withRole(full, light)), catalogueDB, "EVAL", extendScript, 0, s.entries)
 }
 
-func (s *soak) judgeCatalogue() {
+func (s *soak) checkCatalogue() {
 	s.T.Helper()
 	for _, h := range s.withRole(full, light) {
 		if s.entries > 0 && !h.duty.isExcused() {

@@ -38,8 +38,9 @@ func needApplications(t *testing.T) {
 	}
 }
 
-// A program is one of directory testdata. It answers each line of its input with "done RESULT" or "failed ERROR", and
-// may print events between these. It shares only the network with its host's machine, so it outlasts a power failure.
+// A program is a running script from testdata. It answers each input line with "done RESULT" or
+// "failed ERROR", and may print events in between. It shares only the network with its host, so it
+// survives a simulated power failure.
 type program struct {
 	input   io.Writer
 	answers chan string
@@ -67,7 +68,7 @@ func (c *client) startProgram(interpreter, script string, event func(kind, text 
 		p.read(output, event)
 		err := cmd.Wait()
 		if group.ctx.Err() == nil {
-			c.fail(fmt.Errorf("it has ended: %v", err))
+			c.fail(fmt.Errorf("the program exited: %v", err))
 		}
 	})
 	return p
@@ -103,7 +104,7 @@ func (p *program) ask(words ...any) (result string, err error) {
 // outage matches how the libraries report a lost connection or LOADING. The session handler of PHP hides the cause.
 var outage = regexp.MustCompile(`LOADING|Redis::(CannotConnect|Connection)Error|Connection is closed|ECONNRESET|EPIPE|max retries per request|^session: `)
 
-// refusal returns the error for a text of a library or of the server.
+// refusal converts an error message to an error. Anything but an outage counts as a wrong answer.
 func refusal(text string) error {
 	if outage.MatchString(text) {
 		return errors.New(text)
@@ -144,8 +145,9 @@ func (p *sessionPool) put(s session) {
 	p.idle = append(p.idle, s)
 }
 
-// runSessions has PHP count the requests of each user. A session whose request fails is given up, since its write
-// may still come. New users then try the host until it works again, so that the old ones outlast the fault.
+// runSessions has PHP count the requests of each user. A session whose request fails is discarded,
+// because its write may still take effect. Throwaway sessions then probe the host until it recovers,
+// so that the other sessions can be checked after the fault.
 func (c *client) runSessions(pause time.Duration) {
 	php := c.startProgram("/usr/bin/php", "sessions.php", func(kind, text string) { c.fail(fmt.Errorf("it prints %s %s", kind, text)) })
 	works := false

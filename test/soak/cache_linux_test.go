@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// The pages of the cache need more than all memory. Half of the requests are for the few that are hot.
+// The cached pages do not all fit in memory. Half of the requests go to a few hot pages.
 const (
 	pages    = 12_000
 	hotPages = 10
@@ -34,7 +34,7 @@ type cacheLedger struct {
 
 type pageVersions struct {
 	known, begun int  // the latest that a client has written or read, and the latest that was sent
-	claimed      bool // a write is under way or in doubt, so another one would have no order with it
+	claimed      bool // a write is in flight or in doubt, so a second write's order would be unknown
 }
 
 func pageKey(page int) string { return fmt.Sprint("page:", page) }
@@ -77,7 +77,7 @@ func (l *cacheLedger) known(page int) int {
 	return l.pages[page].known
 }
 
-// found judges the text of a read, before which a version was known.
+// found checks that a read returned an intact page whose version is at least known and has been sent.
 func (l *cacheLedger) found(page, known int, text string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,7 +132,7 @@ func (l *cacheLedger) write(ctx context.Context, conn *redis.Client, pages ...in
 	return nil
 }
 
-// fillCache writes so many bytes of pages as fast as a host takes them.
+// fillCache writes the given number of bytes to the cache as fast as the host accepts them.
 func (s *soak) fillCache(h *host, bytes int) {
 	s.T.Helper()
 	ledger := &s.traffic.cache

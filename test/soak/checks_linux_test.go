@@ -13,9 +13,10 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// These tests show each judge a wrong cluster, since a clean run cannot tell a judge that sees nothing.
+// These tests feed wrong results to each checker, because a clean soak run cannot show that a checker
+// detects anything.
 
-func TestJudgeOfTheCache(t *testing.T) {
+func TestCacheChecker(t *testing.T) {
 	for name, x := range map[string]struct {
 		text  string
 		legal bool
@@ -35,12 +36,12 @@ func TestJudgeOfTheCache(t *testing.T) {
 			t.Fatal("a page in doubt is written again")
 		}
 		if err := l.found(7, l.known(7), x.text); (err == nil) != x.legal {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: wrong verdict from the cache checker: %v", name, err)
 		}
 	}
 }
 
-func TestJudgeOfJobs(t *testing.T) {
+func TestJobChecker(t *testing.T) {
 	for name, x := range map[string]struct {
 		events string // after Sidekiq-1 and BullMQ-1 have been accepted
 		legal  bool
@@ -72,12 +73,12 @@ func TestJudgeOfJobs(t *testing.T) {
 			}
 		}
 		if err := l.close(); (err == nil) != x.legal {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: wrong verdict from the job checker: %v", name, err)
 		}
 	}
 }
 
-func TestJudgeOfMessages(t *testing.T) {
+func TestMessageChecker(t *testing.T) {
 	for name, x := range map[string]struct {
 		numbers []int // 1 was sent before the subscription, and 3 is in doubt
 		legal   bool
@@ -107,7 +108,7 @@ func TestJudgeOfMessages(t *testing.T) {
 	}
 }
 
-func TestJudgeOfRefusals(t *testing.T) {
+func TestRefusalChecker(t *testing.T) {
 	for text, excusable := range map[string]bool{
 		"Redis::CommandError: LOADING no primary":         true,
 		"Redis::ConnectionError: Connection lost":         true,
@@ -123,7 +124,7 @@ func TestJudgeOfRefusals(t *testing.T) {
 	}
 }
 
-func TestJudgeOfSeconds(t *testing.T) {
+func TestLatencyChecker(t *testing.T) {
 	m := new(meter)
 	began := moment{at: time.Now().Add(-400 * time.Millisecond)}
 	if passed := m.since(began); passed < 400*time.Millisecond {
@@ -144,7 +145,7 @@ func TestJudgeOfSeconds(t *testing.T) {
 	}
 }
 
-func TestJudgeOfGrowth(t *testing.T) {
+func TestGrowthChecker(t *testing.T) {
 	for name, x := range map[string]struct {
 		series []int64
 		rises  bool

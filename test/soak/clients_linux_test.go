@@ -28,7 +28,7 @@ const (
 	importDB    = 3
 )
 
-// readTimeout is beyond the 40 seconds after which Lateral ends a wait, also on a machine that starves.
+// readTimeout exceeds Lateral's longest wait of 40 seconds, even on a CPU-starved machine.
 const readTimeout = 2 * time.Minute
 
 // traffic is what the clients of all hosts share.
@@ -36,7 +36,7 @@ type traffic struct {
 	t     *testing.T
 	meter *meter
 
-	gate    sync.RWMutex       // is shared during each request
+	gate    sync.RWMutex       // read-locked during each request
 	history *oneserver.History // of the present step; it is replaced while the gate is held
 	secret  atomic.Value       // the password of the default user
 	serial  atomic.Int64       // makes values and names unique
@@ -70,7 +70,7 @@ func (tr *traffic) summary() string {
 		tr.sessions.requests.Load(), tr.jobs.summary(), tr.cache.hits.Load(), tr.cache.misses.Load(), tr.feeds.received.Load())
 }
 
-// connect returns a client with one connection, which repeats nothing.
+// connect returns a client with one connection and no retries.
 func (tr *traffic) connect(h *host, db int) *redis.Client {
 	return redis.NewClient(&redis.Options{
 		Addr: "127.0.0.1:6379", DB: db, PoolSize: 1, MaxRetries: -1, DialerRetries: 1, ReadTimeout: readTimeout, DisableIdentity: true,
@@ -79,7 +79,7 @@ func (tr *traffic) connect(h *host, db int) *redis.Client {
 	})
 }
 
-// clients are those of one host.
+// clients holds the running clients of one host.
 type clients struct {
 	all     []*client
 	ctx     context.Context
@@ -142,7 +142,7 @@ func (c *client) useRedis(db int, pause time.Duration, request func(*client, *re
 		conn, password = c.connect(c.host, db), c.password()
 	}
 	c.repeat(pause, func() error {
-		if password != c.password() { // the guide restarts the applications, and a host's restart ends logins with an old password
+		if password != c.password() { // reconnect as the guide advises, because a host's restart drops logins with an old password
 			reconnect()
 		}
 		err := request(c, conn)
@@ -167,8 +167,9 @@ func (c *client) repeat(pause time.Duration, request func() error, end func()) {
 
 const publisher = "the publisher"
 
-// waitedSince returns the part of a wait that has a limit. A message waits for its subscribers' hosts while those are
-// heard, so that a slow network drops nothing. Its limit therefore counts from the last cut of a flapping link.
+// waitedSince returns the part of a request's latency that counts towards the limit. PUBLISH waits for
+// subscribers' hosts as long as they respond, so its latency counts only from the last partition of a
+// flapping link.
 func (c *client) waitedSince(began moment) time.Duration {
 	if cut := c.flapped.Load(); c.name == publisher && cut != nil && cut.at.After(began.at) {
 		began = *cut
@@ -176,7 +177,7 @@ func (c *client) waitedSince(began moment) time.Duration {
 	return c.meter.since(began)
 }
 
-// attempt makes a request, and judges its error and its time.
+// attempt makes a request, records its latency and checks its error.
 func (c *client) attempt(ctx context.Context, request func() error) {
 	c.gate.RLock()
 	defer c.gate.RUnlock()
@@ -187,7 +188,7 @@ func (c *client) attempt(ctx context.Context, request func() error) {
 		c.host.duty.record(c.name, c.waitedSince(began))
 	}
 	if hadToServe && time.Since(began.at) > jobLock/2 {
-		c.jobs.expectOutage() // for BullMQ it is one, even if the machine has starved
+		c.jobs.expectOutage() // BullMQ treats a long delay as an outage, even if CPU starvation caused it
 	}
 	if err == nil {
 		c.successes.Add(1)
@@ -203,7 +204,8 @@ func (c *client) attempt(ctx context.Context, request func() error) {
 	}
 }
 
-// isExcusable also takes the refusal of messages by a host that is leaving the cluster, which is true.
+// isExcusable reports whether an error is acceptable from a host that is unavailable or leaving the
+// cluster.
 func (c *client) isExcusable(err error) bool {
 	return oneserver.Excusable(err) || (c.host.leaving.Load() && strings.Contains(err.Error(), "is a removed host"))
 }

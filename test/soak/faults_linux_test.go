@@ -16,7 +16,7 @@ import (
 // dataDir has the files of the package's service.
 const dataDir = "/var/lib/lateral/lateral/lateral.data"
 
-// faults are what the guide says that a cluster survives.
+// faults returns the failures that a cluster survives according to the guide.
 func faults() []step {
 	voters := []role{full, witness}
 	return []step{
@@ -39,19 +39,20 @@ func faults() []step {
 	}
 }
 
-// fail prepares the judges for a fault of a host, after which the others go on within a time.
+// fail tells the checkers that h is about to fail, and that the other hosts must respond within wait.
 func (s *soak) fail(h *host, wait time.Duration) {
 	s.excuse(h)
 	s.allowWait(wait)
 	s.traffic.jobs.expectLostAnswers()
 }
 
-// goOnWithout checks the other hosts while one is away, and does a chore on them.
-func (s *soak) goOnWithout(away *host) {
+// checkSurvivors checks that the other hosts report an unavailable host and keep serving, then runs an
+// operator task on one of them.
+func (s *soak) checkSurvivors(away *host) {
 	s.awaitBlame(away)
 	s.awaitProgress()
 	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
-		return // new features are for after the last upgrade
+		return // tasks may need features that the release lacks
 	}
 	all := chores()
 	chore, h := all[s.rnd.IntN(len(all))], s.otherCopy(away)
@@ -60,7 +61,8 @@ func (s *soak) goOnWithout(away *host) {
 	s.awaitProgress()
 }
 
-// stopService is no rough fault: a host that is stopped answers every command that it has carried out.
+// stopService stops a host cleanly. No reply may be lost, because a stopping host answers every
+// command that it has executed.
 func (s *soak) stopService(h *host) {
 	s.excuse(h)
 	h.life.ends()
@@ -77,7 +79,7 @@ func (s *soak) startService(h *host) {
 
 func (s *soak) stop(h *host) {
 	s.stopService(h)
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.startService(h)
 }
 
@@ -113,16 +115,17 @@ func (s *soak) powerOff(h *host) {
 
 func (s *soak) powerFailure(h *host) {
 	s.powerOff(h)
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.repair()
 	h.PowerOn()
 }
 
-// pause turns the watchdog off, as the pause of a whole machine does. It would restart the service during a long chore.
+// pause suspends a service with SIGSTOP, as if its whole machine were paused. It disables systemd's
+// watchdog, which would restart the service during a long task.
 func (s *soak) pause(h *host) {
 	s.fail(h, afterSilence)
 	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.repair()
 	h.Type("systemctl kill --signal CONT lateral && systemctl service-watchdogs yes")
 }
@@ -135,12 +138,13 @@ func (s *soak) heal() {
 func (s *soak) cut(h *host) {
 	s.fail(h, afterSilence)
 	s.Isolate(h.Host)
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.awaitProblem([]*host{h}, h)
 	s.heal()
 }
 
-// longCut lasts until the clients of the host have got LOADING, and beyond the takeover of a cluster without a witness.
+// longCut partitions a host until its clients get LOADING, and for longer than the takeover delay of a
+// cluster without a witness.
 func (s *soak) longCut(h *host) {
 	s.fail(h, afterSilence)
 	s.Isolate(h.Host)
@@ -154,18 +158,19 @@ func (s *soak) mute(h *host) {
 	for _, other := range s.others(h) {
 		s.Block(h.Host, other.Host)
 	}
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.heal()
 }
 
 func (s *soak) reject(h *host) {
 	s.fail(h, afterSilence)
 	s.Reject(h.Host)
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.heal()
 }
 
-// flap cuts one link again and again. Only its end that is not the primary may stop serving.
+// flap repeatedly breaks the link between the primary and another host. Only the other host may stop
+// serving.
 func (s *soak) flap(h *host) {
 	if h == s.primary {
 		h = s.otherCopy(h)
@@ -190,12 +195,12 @@ func (s *soak) losePackets(h *host) {
 	s.heal()
 }
 
-// fullDisk excuses no host, since one goes on from memory.
+// fullDisk fills a host's disk. The host must keep serving from memory.
 func (s *soak) fullDisk(h *host) {
-	if s.appendfsync == "always" { // writes wait for this disk until the others go on without the host
+	if s.appendfsync == "always" { // writes wait for this disk until the cluster excludes the host
 		s.allowWait(afterSilence)
 	}
-	s.eventually(func() error { // the host makes room by deleting earlier states, which is taken away again
+	s.eventually(func() error { // keep filling, because the host frees space by deleting old restore points
 		h.FillDisk()
 		s.fillCache(h, mebibyte)
 		for _, asked := range s.hosts {
@@ -212,11 +217,12 @@ func (s *soak) fullDisk(h *host) {
 	s.lingers = time.Minute // a backup that has failed is a problem until the next one
 }
 
-// loseDisk leaves the host its configuration. It needs a new invitation only if the secret has been rotated.
+// loseDisk deletes a host's state but keeps its configuration. The host needs a new invitation only if
+// the secret has been rotated.
 func (s *soak) loseDisk(h *host) {
 	s.stopService(h)
 	h.Type("rm -r /var/lib/lateral/lateral")
-	s.goOnWithout(h)
+	s.checkSurvivors(h)
 	s.startService(h)
 	if h.staleSecret {
 		s.join(h, s.otherCopy(h), "--force")
@@ -239,7 +245,7 @@ func (s *soak) crashAll(*host) {
 		h.life.ends()
 	}
 	for _, h := range s.hosts {
-		h.Type("systemctl kill --signal STOP lateral") // so that none goes on without the others
+		h.Type("systemctl kill --signal STOP lateral") // pause all hosts first, so that none fails over
 	}
 	for _, i := range s.rnd.Perm(len(s.hosts)) {
 		s.kill(s.hosts[i])

@@ -21,7 +21,8 @@ import (
 	"time"
 )
 
-// A life has the measures of one process, each taken after a step, when the same clients are connected.
+// A life holds the resource samples of one process. A sample is taken after each step, with the same
+// clients connected.
 type life struct {
 	pid         int // 0 if a step may have replaced the process
 	descriptors []int64
@@ -29,10 +30,11 @@ type life struct {
 	overhead    []int64 // bytes of the live heap that hold no key
 }
 
-// ends is called by a step that ends the process, or may.
+// ends discards the samples. Steps call it if they may restart the process.
 func (l *life) ends() { *l = life{} }
 
-// What a process may gain for good: the connections of the libraries' pools, and buffers that have grown.
+// The permanent growth allowed for connection pools and enlarged buffers, and the number of samples
+// needed to detect a leak.
 const (
 	descriptorSlack = 3
 	goroutineSlack  = 5
@@ -40,8 +42,8 @@ const (
 	leastSamples    = 24
 )
 
-// rise returns by how much the least value of the last third of a series exceeds the greatest of its first third.
-// A leak raises that floor, and the ups and downs of a collector do not.
+// rise returns the minimum of the last third of a series minus the maximum of its first third. A leak
+// makes this positive, but garbage collection cycles do not.
 func rise(series []int64) int64 {
 	if len(series) < leastSamples {
 		return 0
@@ -50,20 +52,20 @@ func rise(series []int64) int64 {
 	return slices.Min(series[len(series)-third:]) - slices.Max(series[:third])
 }
 
-// judgeGrowth measures all hosts, and returns the figures for the log.
-func (s *soak) judgeGrowth() string {
+// checkGrowth checks the resource use of all hosts, and returns the figures for the log.
+func (s *soak) checkGrowth() string {
 	var figures []string
 	for _, h := range s.hosts {
-		process, files := s.judgeProcess(h), s.judgeFiles(h)
+		process, files := s.checkProcess(h), s.checkFiles(h)
 		figures = append(figures, fmt.Sprintf("%s %s, disk %d MiB", h.Name, process, files.bytes()/mebibyte))
 	}
 	return strings.Join(figures, "; ")
 }
 
-func (s *soak) judgeProcess(h *host) (figures string) {
+func (s *soak) checkProcess(h *host) (figures string) {
 	pid, l := h.ServicePID(), &h.life
 	if l.pid != 0 && l.pid != pid {
-		s.T.Fatalf("the service on %s has ended by itself", h.Name)
+		s.T.Fatalf("the service on %s restarted unexpectedly", h.Name)
 	}
 	status, errStatus := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	descriptors, errDescriptors := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
@@ -93,8 +95,8 @@ func (s *soak) judgeProcess(h *host) (figures string) {
 	return fmt.Sprintf("%d MiB (%s), %d fds, %d goroutines", resident/mebibyte, beside, len(descriptors), goroutines)
 }
 
-// liveHeap has the garbage collected, which would hide a leak. Writing the profile takes megabytes, and more as the
-// process ages. The figure in its text form is read before that, but a full host has no room for them.
+// liveHeap returns the heap size after a forced collection, because garbage would hide a leak. The
+// figure excludes the megabytes needed to write the profile, but a full host cannot spare them.
 func (s *soak) liveHeap(h *host) int64 {
 	profile, err := h.get("/debug/pprof/heap?gc=1&debug=1")
 	if err != nil {
@@ -104,7 +106,7 @@ func (s *soak) liveHeap(h *host) int64 {
 	return s.figure(rest, "=")
 }
 
-// get returns a page of the service's socket.
+// get makes an HTTP request on the service's control socket and returns the body.
 func (h *host) get(path string) ([]byte, error) {
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", h.HTTP.Socket) }
 	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}, Timeout: time.Minute}
@@ -140,8 +142,8 @@ type diskUse struct {
 
 func (u diskUse) bytes() int64 { return u.data + u.backups + u.earlier }
 
-// The limits of the manual, for data that takes all the room for keys. A backup and the state before the latest restore may
-// be written beside those that are kept.
+// The manual's disk limits for a host whose memory is full. One more backup, and the state before the
+// latest restore, may exist in addition to the retained files.
 const (
 	roomForKeys = 36 * mebibyte
 	maxData     = 3*roomForKeys + 64*mebibyte
@@ -150,8 +152,8 @@ const (
 	maxFiles    = 200
 )
 
-// judgeFiles measures all that the service may write to.
-func (s *soak) judgeFiles(h *host) (use diskUse) {
+// checkFiles checks the disk usage in every directory that the service can write to.
+func (s *soak) checkFiles(h *host) (use diskUse) {
 	var list []string
 	seen := map[uint64]bool{} // the files before a flush are hard links
 	for _, root := range []string{"/var/lib/lateral", "/var/cache/lateral", "/run/lateral", "/tmp"} {

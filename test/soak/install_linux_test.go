@@ -33,7 +33,7 @@ const (
 type packages struct {
 	released, next string
 	version        string // of next
-	mutant         string // a program that replaces that of next; "" is none
+	mutant         string // a mutated program to install over next, or ""
 }
 
 func buildPackages(t *testing.T) packages {
@@ -69,7 +69,7 @@ func runInRoot(t *testing.T, name string, args ...string) string {
 
 func (h *host) runsRelease() bool { return h.version == release.PackageVersion }
 
-// found makes the cluster from the latest release as the guide does, and starts the applications.
+// found sets up a cluster of the latest release as the guide describes, and starts the applications.
 func (s *soak) found() {
 	first := s.hosts[0]
 	for _, h := range s.hosts {
@@ -95,7 +95,7 @@ func (s *soak) found() {
 	for _, h := range s.withRole(full) {
 		s.startClients(h)
 	}
-	s.judge()
+	s.check()
 }
 
 func (h *host) memoryLimit() int64 {
@@ -148,7 +148,7 @@ func (s *soak) addLight() {
 	h.limitMemory()
 	s.hosts = append(s.hosts, h)
 	for _, other := range s.hosts {
-		other.life = life{pid: other.life.pid} // each gets further links
+		other.life = life{pid: other.life.pid} // reset the samples, because the new host adds connections
 	}
 	s.takeOn(h, step{name: "add a light host", run: func(s *soak, h *host) {
 		s.excuse(h)

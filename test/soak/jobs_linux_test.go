@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The libraries, whose names begin those of their jobs.
+// The job libraries. Each job's name starts with the name of its library.
 const (
 	sidekiq = "Sidekiq"
 	bullMQ  = "BullMQ"
@@ -24,9 +24,9 @@ const (
 // jobLock is the lockDuration of bullmq.js. A job whose worker has not reached its host for so long is run again.
 const jobLock = 10 * time.Second
 
-// A jobLedger has the jobs of the present step. Each that was accepted runs once, with the two exceptions that the
-// libraries have on Redis too. Sidekiq loses the job that it was fetching when its connection broke. BullMQ repeats
-// the job that it was adding, and the one that it was running, when its host went away.
+// A jobLedger tracks the jobs of the current step. Each accepted job must run once, with two
+// exceptions that also apply on Redis. Sidekiq may lose the job that it is fetching when its
+// connection breaks. BullMQ may repeat the jobs that it is adding and running when its host fails.
 type jobLedger struct {
 	mu            sync.Mutex
 	accepted      map[string]bool // all that were offered; false after an error
@@ -72,7 +72,8 @@ func (l *jobLedger) event(kind, job string) {
 	})
 }
 
-// close ends the step if the jobs that have not run or were repeated are explained. The queues have to be empty.
+// close checks that faults explain all lost and repeated jobs, and if so resets the ledger for the
+// next step. The queues must be empty.
 func (l *jobLedger) close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,7 +104,7 @@ func (l *jobLedger) close() error {
 	return nil
 }
 
-// explained reports whether there are at most so many jobs, and all of one library.
+// explained reports whether all jobs belong to library and their number does not exceed most.
 func explained(jobs []string, library string, most int) bool {
 	return len(jobs) <= most && !slices.ContainsFunc(jobs, func(job string) bool { return !strings.HasPrefix(job, library) })
 }
@@ -126,7 +127,8 @@ func (c *client) runJobs(pause time.Duration, interpreter, script string) {
 	}, func() {})
 }
 
-// drainJobs waits until the queues are empty and their jobs accounted for. The producers have to be held.
+// drainJobs waits until the queues are empty and all jobs are accounted for. The producers must be
+// paused.
 func (s *soak) drainJobs() {
 	s.T.Helper()
 	s.awaitEmptyQueues()

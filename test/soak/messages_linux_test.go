@@ -22,8 +22,9 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// feeds has the numbered messages of each host: a feed of PUBLISH, and one of keyspace notifications. A subscriber
-// gets all that were answered since it subscribed, once and in order, or else it is disconnected.
+// feeds tracks two numbered message streams per host: PUBLISH and keyspace notifications. Unless it is
+// disconnected, a subscriber must receive every message acknowledged since it subscribed, once and in
+// order.
 type feeds struct {
 	received atomic.Int64
 
@@ -41,8 +42,8 @@ type message struct {
 // A subscription is one connection of a subscriber.
 type subscription struct {
 	host   string
-	before map[string]int // by feed, the last number that it need not get
-	last   map[string]int // that it has got
+	before map[string]int // by feed, the last number sent before the subscription
+	last   map[string]int // by feed, the last number received
 }
 
 // send numbers the next message of a feed. After an error it may or may not arrive.
@@ -85,7 +86,7 @@ func (f *feeds) receive(sub *subscription, m message) error {
 	defer f.mu.Unlock()
 	f.received.Add(1)
 	switch {
-	case f.inDoubt[m]: // its publisher has gone on without it, so it has no place in the order
+	case f.inDoubt[m]: // an unacknowledged message may arrive out of order
 		return nil
 	case m.number <= sub.last[m.feed], m.number > f.sent[m.feed]:
 		return oneserver.Wrong("it gets %v after number %d", m, sub.last[m.feed])
@@ -105,7 +106,7 @@ func (f *feeds) missing(sub *subscription, feed string, upTo int) error {
 	return nil
 }
 
-// caughtUp checks that no subscriber lacks a message. The publishers have to be held.
+// caughtUp checks that no subscriber lacks a message. The publishers must be paused.
 func (f *feeds) caughtUp() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -173,7 +174,7 @@ func (c *client) listen(ctx context.Context) error {
 	return err
 }
 
-// awaitConfirmation passes over the messages of an earlier subscription of the connection.
+// awaitConfirmation reads the reply to a request, skipping messages of earlier subscriptions.
 func awaitConfirmation(in *bufio.Reader) error {
 	reply, err := respconn.Read(in)
 	for err == nil && isMessage(reply) {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A meter tells a starved machine from an outage. It adds up the time for which the test's own timer was late, or one
-// of the hosts had work and no processor, whichever was longer at each tick.
+// A meter measures CPU starvation, so that it is not mistaken for an outage. At each tick it adds the
+// delay of the test's own timer or a host's longest wait for a CPU, whichever is greater.
 type meter struct {
 	total atomic.Int64
 	ticks atomic.Int64
@@ -56,7 +56,8 @@ func (m *meter) run(ctx context.Context) {
 	}
 }
 
-// The machine starves if it has withheld its processors for a fifth of a window. Hosts stay known as slow for a while.
+// The machine counts as starved if it lost a fifth of a slowWindow. Hosts may then be reported as slow
+// for slowLinger.
 const (
 	slowWindow = 2 * time.Second
 	slowLinger = 15 * time.Second
@@ -70,7 +71,7 @@ func (m *meter) noteWindow(began moment) {
 	}
 }
 
-// isStarving reports whether lateral status is right if it calls a host slow.
+// isStarving reports whether recent CPU starvation explains a slow host in lateral status.
 func (m *meter) isStarving() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,14 +99,14 @@ type moment struct {
 
 func (m *meter) now() moment { return moment{time.Now(), m.starved()} }
 
-// pausedSince reports whether the machine has starved for as long as the pause after which the others go on without a host.
+// pausedSince reports whether the starvation since then was long enough for a host's lease to expire.
 func (m *meter) pausedSince(then moment) bool {
 	const lease = 2 * time.Second
 	return time.Since(then.at)-m.since(then) > lease
 }
 
-// since returns the time since a moment, without that in which the machine starved. After a long time it waits for
-// the next tick, because the meter may not have run yet since a stall.
+// since returns the time elapsed since then, minus CPU starvation. After a long interval it waits for
+// the next tick, because the meter may not have recorded a recent stall yet.
 func (m *meter) since(then moment) time.Duration {
 	passed := time.Since(then.at)
 	if passed > calmWait/2 {

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// The longest waits that the guide promises on the hosts that go on.
+// The longest waits that the guide promises on the hosts that keep serving.
 const (
-	calmWait     = time.Second // also when a process has provably ended
+	calmWait     = time.Second // without a fault, or after a process has provably exited
 	afterSilence = 3 * time.Second
 )
 
-// returnLimit is the time from a remedy until its host serves again. The guide gives no figure. This one has room for
-// the pause of systemd before a restart, a boot, and the pauses between the attempts to link.
+// returnLimit bounds the time from the repair of a fault until the host serves again. The guide gives
+// no figure, so this allows for systemd's restart delay, a boot and reconnection backoff.
 const returnLimit = 10 * time.Second
 
 // A duty records whether a host has to serve, and how long its clients have waited while it had to.
@@ -28,7 +28,7 @@ type duty struct {
 	mu      sync.Mutex
 	allowed time.Duration // if more than calmWait
 	longest time.Duration
-	call    string // that has waited longest
+	call    string // describes the slowest call
 }
 
 func (d *duty) isExcused() bool { return d.epoch.Load()%2 == 1 }
@@ -79,14 +79,14 @@ func (s *soak) excuse(hosts ...*host) {
 	}
 }
 
-// repair notes that the remedy of a fault begins.
-func (s *soak) repair() { s.mended = s.meter.now() }
+// repair records the time at which the repair of a fault begins.
+func (s *soak) repair() { s.repaired = s.meter.now() }
 
-// awaitReturn waits until the hosts that were excused serve again, and returns how long that took after the remedy.
+// awaitReturn waits until the excused hosts serve again, and returns the time since the repair.
 func (s *soak) awaitReturn() (took time.Duration) {
-	if !s.mended.at.IsZero() {
-		s.within(returnLimit, s.mended, s.progress(s.hosts, func(c *client) bool { return c.timed }))
-		took = s.meter.since(s.mended)
+	if !s.repaired.at.IsZero() {
+		s.within(returnLimit, s.repaired, s.progress(s.hosts, func(c *client) bool { return c.timed }))
+		took = s.meter.since(s.repaired)
 		s.tally.longestReturn = max(s.tally.longestReturn, took)
 	}
 	// Each client has to notice that its connection has ended, before errors count again.
@@ -125,7 +125,7 @@ func (s *soak) progress(hosts []*host, selects func(*client) bool) func() error 
 	}
 }
 
-func (s *soak) judgeWaits() (longest time.Duration) {
+func (s *soak) checkWaits() (longest time.Duration) {
 	for _, h := range s.hosts {
 		wait, err := h.duty.settle()
 		if err != nil {
@@ -137,10 +137,11 @@ func (s *soak) judgeWaits() (longest time.Duration) {
 	return longest
 }
 
-// within repeats a check until it passes, and ends the run if it still fails at a limit after a moment.
+// within retries check until it passes. It fails the run once limit has elapsed since from, not
+// counting CPU starvation.
 func (s *soak) within(limit time.Duration, from moment, check func() error) {
 	s.T.Helper()
-	const utmost = 10 * time.Minute // for a machine that starves for good
+	const utmost = 10 * time.Minute // a wall-clock limit for a permanently starved machine
 	for {
 		passed := s.meter.since(from)
 		err := check()
@@ -149,13 +150,13 @@ func (s *soak) within(limit time.Duration, from moment, check func() error) {
 			return
 		}
 		if passed > limit || time.Since(from.at) > utmost {
-			s.T.Fatalf("%s: still so after %v: %v", stamp(), passed, err)
+			s.T.Fatalf("%s: still failing after %v: %v", stamp(), passed, err)
 		}
 		time.Sleep(min(max(time.Since(from.at)/5, meterTick), time.Second))
 	}
 }
 
-// eventually is within for what has no promised time.
+// eventually retries check for up to a minute. It is for conditions without a promised time limit.
 func (s *soak) eventually(check func() error) {
 	s.T.Helper()
 	s.within(time.Minute, s.meter.now(), check)

@@ -39,19 +39,19 @@ type soak struct {
 	traffic  *traffic
 
 	hosts   []*host
-	primary *host // when the present step began
-	elder   *host // is not restarted any more; nil in the first half
+	primary *host // the primary at the start of the current step
+	elder   *host // the host that is no longer restarted; nil in the first half of the run
 
-	nextPassword string // is valid beside the present one, until the step has ended
+	nextPassword string // valid in addition to the current password until the step ends
 	appendfsync  string // as a step has last set it
 	fullUntil    int    // the last step in which the cache has no limit of its own
 	entries      int    // of the catalogue
-	mended       moment // when the last remedy of the present step began
+	repaired     moment // when the last repair of the current step began
 	lingers      time.Duration
 	tally        tally
 }
 
-// A host is a machine of the cluster, with what the judges know of it.
+// A host is a machine of the cluster, with the checkers' state for it.
 type host struct {
 	*process.Machine
 	role    role
@@ -140,13 +140,13 @@ func (s *soak) end() {
 	}
 }
 
-// A step is a task or a fault. It has ended when run returns, though hosts may still be on their way back.
+// A step is an operator task or a fault. Hosts may still be recovering when run returns.
 type step struct {
 	name  string
 	run   func(*soak, *host)
-	on    []role // of the host that it is run with; nil is any
-	ends  reach  // which processes it ends
-	early bool   // it is also taken between the upgrades of the hosts
+	on    []role // the roles that the step applies to; nil means all
+	ends  reach  // which services the step restarts
+	early bool   // whether the step also runs during the rolling upgrade
 }
 
 // A reach says which services a step restarts.
@@ -158,7 +158,7 @@ const (
 	several
 )
 
-// shuffledSteps has each step once, so that none comes again before all have had their turn.
+// shuffledSteps returns each selected step once, in random order.
 func (s *soak) shuffledSteps() []step {
 	wanted := regexp.MustCompile(*only)
 	deck := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !wanted.MatchString(st.name) })
@@ -169,7 +169,7 @@ func (s *soak) shuffledSteps() []step {
 	return deck
 }
 
-// take runs a step with one of the hosts that it fits, if there is any.
+// take runs a step on a random suitable host, or skips the step if there is none.
 func (s *soak) take(st step) {
 	fitting := slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool {
 		return !st.fits(h) || (st.ends == itself && h == s.elder)
@@ -177,7 +177,7 @@ func (s *soak) take(st step) {
 	if len(fitting) == 0 || (st.ends == several && s.elder != nil) {
 		return
 	}
-	if slices.Contains(fitting, s.primary) { // its faults have the most consequences
+	if slices.Contains(fitting, s.primary) { // weight the primary double, because its faults matter most
 		fitting = append(fitting, s.primary)
 	}
 	s.takeOn(s.anyOf(fitting), st)
@@ -188,23 +188,24 @@ func (st step) fits(h *host) bool { return st.on == nil || slices.Contains(st.on
 func (s *soak) takeOn(h *host, st step) {
 	s.tally.steps++
 	s.logf("step %d: %s, on %s (%s)", s.tally.steps, st.name, h.Name, s.roleOf(h))
-	s.mended, s.lingers = moment{}, 0
+	s.repaired, s.lingers = moment{}, 0
 	st.run(s, h)
-	s.judge()
+	s.check()
 }
 
-// judge waits until the cluster has recovered from a step, and ends the run unless all was right.
-func (s *soak) judge() {
+// check waits until the cluster has recovered from a step, runs all checkers, and stops the run if one
+// fails.
+func (s *soak) check() {
 	back := s.awaitReturn()
 	s.awaitHealth()
 	s.limitCache()
 	s.awaitProgress()
-	wait := s.judgeWaits()
+	wait := s.checkWaits()
 	s.traffic.hold(func() {
-		s.judgeAnswers()
+		s.checkAnswers()
 		s.changePassword()
 	})
-	s.logf("  wait %v, return %v; %s", wait, back, s.judgeGrowth())
+	s.logf("  wait %v, return %v; %s", wait, back, s.checkGrowth())
 	s.stopIfFailed()
 	s.awaitProgress()
 }
@@ -238,7 +239,7 @@ func (s *soak) otherCopy(h *host) *host {
 	return s.anyOf(slices.DeleteFunc(s.others(h), func(other *host) bool { return other.role != full }))
 }
 
-// roleOf returns the word of lateral status.
+// roleOf returns a host's role as the cluster status reports it.
 func (s *soak) roleOf(h *host) string {
 	switch {
 	case h == s.primary:

@@ -23,7 +23,8 @@ const (
 	healthLimit = 20 * time.Second
 )
 
-// status asks the route of lateral status, because starting processes would take most of a run's processor time.
+// status fetches the cluster status over HTTP, because starting lateral status each time would use
+// most of a run's CPU time.
 func (s *soak) status(h *host) (web.ClusterStatus, error) {
 	ctx, cancel := context.WithTimeout(s.T.Context(), time.Minute)
 	defer cancel()
@@ -31,7 +32,7 @@ func (s *soak) status(h *host) (web.ClusterStatus, error) {
 	return s.withoutStarvation(st), err
 }
 
-// withoutStarvation leaves out that hosts are slow while the meter confirms it.
+// withoutStarvation removes reports of slow hosts while the machine is CPU-starved.
 func (s *soak) withoutStarvation(st web.ClusterStatus) web.ClusterStatus {
 	if len(st.Problems) > 0 && s.meter.isStarving() {
 		st.Problems = slices.DeleteFunc(st.Problems, func(p health.Problem) bool { return p.Code == health.HostSlow })
@@ -40,7 +41,7 @@ func (s *soak) withoutStarvation(st web.ClusterStatus) web.ClusterStatus {
 	return st
 }
 
-// A listing is what the status of a healthy cluster has to say of a host.
+// A listing is a host's row in the cluster status.
 type listing struct{ name, role, state, version string }
 
 func listings(st web.ClusterStatus) (list []listing) {
@@ -50,7 +51,7 @@ func listings(st web.ClusterStatus) (list []listing) {
 	return list
 }
 
-// awaitHealth waits until the status of every host is healthy and true, and notes the primary.
+// awaitHealth waits until every host reports a healthy and accurate status, and records the primary.
 func (s *soak) awaitHealth() {
 	s.T.Helper()
 	s.within(healthLimit+s.lingers, s.meter.now(), func() error {
@@ -70,7 +71,8 @@ func (s *soak) awaitHealth() {
 	})
 }
 
-// findPrimary asks each host what it is itself, which is independent of what the others say of it.
+// findPrimary asks each full host for its own role, which gives an answer independent of the cluster
+// status.
 func (s *soak) findPrimary() error {
 	var primaries []*host
 	for _, h := range s.withRole(full) {
@@ -102,7 +104,7 @@ func (s *soak) checkHealthy(st web.ClusterStatus) error {
 	case !slices.Equal(listings(st), want):
 		return fmt.Errorf("it lists %v, want %v", listings(st), want)
 	case st.Survives.Hosts != 1, !st.Survives.Split, !st.Survives.Restart:
-		return fmt.Errorf("it survives %+v", st.Survives)
+		return fmt.Errorf("fault tolerance = %+v, want one host, a split and a restart", st.Survives)
 	}
 	return nil
 }
@@ -143,7 +145,7 @@ func checkFigures(st web.ClusterStatus, of role) error {
 	return nil
 }
 
-// awaitBlame waits until the status of the hosts that go on names one that is away, and no other.
+// awaitBlame waits until the remaining hosts report away, and no other host, as unavailable.
 func (s *soak) awaitBlame(away *host) {
 	s.T.Helper()
 	s.awaitStatus(s.others(away), func(st web.ClusterStatus) error {
@@ -197,7 +199,8 @@ func (s *soak) awaitStatus(on []*host, check func(web.ClusterStatus) error) {
 	}
 }
 
-// watchCalm requires a healthy status for a while in which nothing happens, unless the machine starves.
+// watchCalm checks that the status stays healthy for ten seconds without faults, unless the machine is
+// CPU-starved.
 func (s *soak) watchCalm(h *host) {
 	for range 10 {
 		st, err := s.status(h)
@@ -205,7 +208,7 @@ func (s *soak) watchCalm(h *host) {
 		if err == nil && st.Healthy {
 			continue
 		}
-		time.Sleep(slowWindow) // until the meter knows
+		time.Sleep(slowWindow) // give the meter time to detect starvation
 		if !s.meter.isStarving() {
 			s.T.Fatalf("%s: nothing has happened, but the status on %s has %+v: %v", stamp(), h.Name, st.Problems, err)
 		}

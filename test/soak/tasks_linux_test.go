@@ -15,7 +15,7 @@ import (
 	"lateral/web"
 )
 
-// tasks are those of the guide that need all hosts.
+// tasks returns the guide's operator tasks that need all hosts to be up.
 func tasks() []step {
 	copies := []role{full}
 	return []step{
@@ -46,14 +46,14 @@ func chores() []step {
 	}
 }
 
-// restart excuses no host, because its clients stay connected and see a pause.
+// restart restarts a service. Its clients must stay connected and see only a pause.
 func (s *soak) restart(h *host) {
 	h.duty.allow(afterSilence)
 	h.life.ends()
 	h.Type("systemctl restart lateral && lateral ready --wait 60s")
 }
 
-// doctor has to find nothing, but that the machine starves.
+// doctor checks that lateral doctor finds no problem, except slow hosts during CPU starvation.
 func (s *soak) doctor(h *host) {
 	output, exit := h.Try("doctor")
 	if exit != 0 && !(s.meter.isStarving() && strings.Contains(output, " is slow")) {
@@ -169,7 +169,7 @@ func (s *soak) restoreLastFlush(h *host) {
 	h.Lateral("restore", slices.MaxFunc(flushes, func(a, b restorePoint) int { return a.Time.Compare(b.Time) }).Name)
 }
 
-// deleteSetAside removes what stays on a disk until an operator has looked at it.
+// deleteSetAside deletes the backup directories that hosts keep until an operator removes them.
 func (s *soak) deleteSetAside(h *host) {
 	h.Lateral("ready", "--wait", "60s")
 	h = s.otherCopy(h) // a light host lists nothing, and the command reaches all hosts
@@ -183,22 +183,22 @@ func (s *soak) deleteSetAside(h *host) {
 func (s *soak) undoFlush(h *host) {
 	s.do(h, catalogueDB, "FLUSHDB")
 	s.restoreLastFlush(h)
-	s.judgeCatalogue()
+	s.checkCatalogue()
 }
 
 func (s *soak) restoreCatalogue(h *host) {
 	h.Lateral("backup", "/root/dump.rdb")
 	s.do(h, catalogueDB, "MSET", "list", "a mistake", "stray", "another one")
 	h.Type(fmt.Sprintf("lateral restore /root/dump.rdb --db %d && rm /root/dump.rdb", catalogueDB))
-	s.judgeCatalogue()
+	s.checkCatalogue()
 }
 
-// rewind holds the applications while all data is lost and brought back. They go on as if nothing had happened,
-// so every judge checks what was restored.
+// rewind pauses the applications while the data is destroyed and restored. They then continue
+// unchanged, so every checker verifies the restored data.
 func (s *soak) rewind(loseAndRestore func()) {
 	s.traffic.hold(func() {
 		s.drainJobs()
-		s.eventually(func() error { // a key that is restored has a second notification
+		s.eventually(func() error { // let these keys expire, because restoring one would repeat its notification
 			if notes := s.do(s.primary, mainDB, "KEYS", "note-*").([]any); len(notes) > 0 {
 				return fmt.Errorf("%v have not expired", notes)
 			}
@@ -237,7 +237,8 @@ func (s *soak) importRedis(h *host) {
 	}
 }
 
-// retire stops the applications of the host meanwhile, as it is no part of the cluster.
+// retire removes a host with lateral leave and joins it again. Its applications are stopped in
+// between.
 func (s *soak) retire(h *host) {
 	s.excuse(h)
 	h.life.ends()
@@ -273,8 +274,8 @@ func (s *soak) add(h, inviter *host) {
 
 func (s *soak) replace(h *host) {
 	s.powerOff(h)
-	s.goOnWithout(h)
-	h.stopClients() // not before its workers have reported the fetches that were under way
+	s.checkSurvivors(h)
+	h.stopClients() // only now have its workers reported their interrupted fetches
 	survivor := s.otherCopy(h)
 	survivor.Lateral("remove", h.Name)
 	s.awaitDeparture(h)
@@ -282,7 +283,7 @@ func (s *soak) replace(h *host) {
 	s.add(h, survivor)
 }
 
-// reinstall makes a machine that is off a fresh one with the package.
+// reinstall erases a powered-off machine, boots it and installs the package.
 func (s *soak) reinstall(h *host) {
 	h.EraseDisk()
 	h.PowerOn()
@@ -295,7 +296,7 @@ func (s *soak) takeOver(survivor *host) {
 	s.excuse(s.hosts...)
 	lost := slices.DeleteFunc(s.withRole(full, witness), func(h *host) bool { return h == survivor })
 	for _, h := range lost {
-		h.CableOut() // both at once, since the other two would go on after the first
+		h.CableOut() // disconnect both first, or the remaining two voters would fail over
 	}
 	for _, h := range lost {
 		s.powerOff(h)

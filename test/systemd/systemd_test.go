@@ -12,9 +12,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestSystemd boots a systemd as process 1, above this machine's files, and does with the
-// package and its unit what operators do. It is the one test in which the unit's own settings
-// take effect.
+// TestSystemd boots systemd as process 1 in an overlay file system, and operates the package with the
+// units' real settings.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
 	packagetest.NeedSystemd(t, "/usr/bin/networkctl", "/usr/bin/nsenter", "/usr/bin/redis-server")
@@ -59,7 +58,7 @@ func testInstances(t *testing.T, packages []string) {
 	for _, not := range []string{"r can be written to", "c can be written to", "b can be written to", "networkd did not configure it", "started with a broken file"} {
 		for line := range strings.Lines(out) {
 			if strings.HasPrefix(line, "## ") && strings.Contains(line, not) {
-				t.Errorf("seen: %s", line)
+				t.Errorf("unexpected output: %s", line)
 			}
 		}
 	}

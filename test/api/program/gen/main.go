@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command gen writes a program that uses every exported name of the public
-// packages by its type, and each method and field too: what no longer compiles there
-// would not compile in programs that embed a node.
+// Command gen writes a program that uses every exported name, method and field of the public packages
+// with its type. A change that breaks this program would also break programs that embed a node.
 //
 //	go -C test/api/program run ./gen ../../..
 //
-// It is run when a release has added names; no release takes any away.
+// Run it after a release that adds names.
 package main
 
 import (
@@ -26,7 +25,7 @@ import (
 var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest",
 	"lateral/metrics", "lateral/scsstore", "lateral/secret", "lateral/web"}
 
-// written are lines for generic functions whose constraints no plain type satisfies.
+// written holds fixed lines for generic functions that cannot be instantiated with string.
 var written = map[string]string{
 	"lateral.Binary": "var _ func() lateral.Codec[url.URL] = lateral.Binary[url.URL]",
 }
@@ -101,7 +100,7 @@ func (f *file) source() []byte {
 	return out
 }
 
-// qualify names a package in a type, and imports it.
+// qualify records an import of p and returns its name.
 func (f *file) qualify(p *types.Package) string {
 	if was := f.imports[p.Name()]; was != "" && was != p.Path() {
 		log.Fatalf("%s and %s have one name", was, p.Path())
@@ -123,7 +122,7 @@ func (f *file) text(t types.Type) string {
 	return types.TypeString(t, f.qualify)
 }
 
-// unnamed has the types of parameters: their names are no part of what is promised.
+// unnamed strips parameter names, which are not part of the API.
 func unnamed(t *types.Tuple) *types.Tuple {
 	var all []*types.Var
 	for v := range t.Variables() {
@@ -168,7 +167,7 @@ func (f *file) function(name string, s *types.Signature) {
 	}
 }
 
-// plain has a string for each type parameter.
+// plain returns string as the type argument for each type parameter.
 func plain(params *types.TypeParamList) []types.Type {
 	return slices.Repeat([]types.Type{types.Typ[types.String]}, params.Len())
 }
@@ -195,7 +194,7 @@ func (f *file) typ(name string, o *types.TypeName) {
 	case *types.Struct:
 		f.fields(name, u)
 	case *types.Interface:
-		// in both directions: a method more breaks those that have the old ones
+		// Assign in both directions, because an added method breaks existing implementations.
 		f.line("var _ = func(a %s, b %s) { a, b = b, a }", name, f.text(u))
 		return
 	default:

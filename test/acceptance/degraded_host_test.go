@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A process that was stopped finds the request of a client and the changes that it has missed at
-// the same moment. It must not answer first.
+// A process that resumes after SIGSTOP must apply the changes that it missed before it answers a
+// waiting client.
 func TestStoppedHostAnswersNothingOld(t *testing.T) {
 	units := startUnits(t, 3)
 	healthy, sick := units[0].connect(), units[2]
@@ -45,8 +45,8 @@ func TestStoppedHostAnswersNothingOld(t *testing.T) {
 	}
 }
 
-// The links of a host that loses large packets break again and again, and the first packets of each
-// must tell it that it is behind.
+// A host that loses large packets becomes unready. Its links keep breaking, so the first small packets
+// on each link must tell it that it is out of sync.
 func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
 	units := startUnits(t, 3)
 	healthy, sick := units[0].connect(), units[2]
