@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// measuredHost skips under the race detector, which copies what is lent and empties pools.
+// measuredHost returns a host for allocation tests. It skips the test in race builds, which copy borrowed strings and
+// empty pools.
 func measuredHost(t *testing.T) (*host, *database) {
 	if lab.Race() {
 		t.Skip("the race detector allocates")
@@ -49,7 +50,7 @@ func TestIncrementsInATransactionHoldOneValue(t *testing.T) {
 		}
 	})
 	if held > 256<<10 || h.tx.Bytes() > 4<<10 || d.text("n") != "1000000" {
-		t.Errorf("%s increments hold %d bytes, which are counted as %d", d.text("n"), held, h.tx.Bytes())
+		t.Errorf("%s increments hold %d bytes, which are counted as %d; want 1000000, at most 256 KiB and at most 4 KiB", d.text("n"), held, h.tx.Bytes())
 	}
 }
 
@@ -76,7 +77,7 @@ func TestRollbackOfAppendsCostsByTheChange(t *testing.T) {
 		d.write(true, "k", func(w *db.Write) { appendText(w, "tail") })
 	}
 	if allocated, _ := memoryOf(func() { h.tx.Rollback(h.now) }); allocated > 8*size {
-		t.Errorf("the rollback copies the string %d times", allocated/size)
+		t.Errorf("the rollback copies the string %d times, want at most 8", allocated/size)
 	}
 }
 
@@ -101,7 +102,7 @@ func TestChangeOfALargeValueCopiesNothing(t *testing.T) {
 			d.write(true, key, change)
 			h.tx.Rollback(h.now)
 			if events := len(watcher.Take()); events != 2 {
-				t.Fatalf("%s: %d events", key, events)
+				t.Fatalf("%s: %d events, want 2", key, events)
 			}
 		}
 		round() // the value of a put is shared, so the first change copies it
@@ -111,7 +112,7 @@ func TestChangeOfALargeValueCopiesNothing(t *testing.T) {
 			}
 		})
 		if allocated > rounds*256 {
-			t.Errorf("%s: three changes allocate %d bytes", key, allocated/rounds)
+			t.Errorf("%s: three changes allocate %d bytes, want at most 256", key, allocated/rounds)
 		}
 	}
 }
@@ -145,7 +146,7 @@ func TestApplyOfAStringAllocatesNothing(t *testing.T) {
 		d := newHost(t, setup{local: local, discards: true}).dbs[0]
 		by, put := db.Writer{Now: base}, cache.Command{Op: cache.Put, Key: "k", Value: text("value")}
 		if n := testing.AllocsPerRun(100, func() { d.Apply(&by, &put) }); n != 0 {
-			t.Errorf("local %v: %v allocations", local, n)
+			t.Errorf("local %v: %v allocations, want 0", local, n)
 		}
 	}
 }
@@ -163,7 +164,7 @@ func TestCounterInATransactionAllocatesNothing(t *testing.T) {
 		d.write(true, "n", func(w *db.Write) { w.Rewrite(value) })
 		h.tx.Rollback(h.now)
 		if allocations > 0 || d.text("n") != "17" {
-			t.Errorf("%q after %s was undone, and %v allocations", d.text("n"), value, allocations)
+			t.Errorf("counter = %q after rolling back %s, with %v allocations; want 17 and none", d.text("n"), value, allocations)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// newCopy returns an empty host that removes nothing by itself.
+// newCopy returns an empty replica, which does not expire or evict keys on its own.
 func (h *host) newCopy() *host {
 	other := newHost(h.t, setup{replica: true, local: h.local})
 	other.now = h.now
@@ -28,7 +28,7 @@ func (h *host) newCopy() *host {
 	return other
 }
 
-// mustMatch compares a copy with the host, which has settled.
+// mustMatch checks that other was loaded without an error and has the same data as h. Call h.settle first.
 func (h *host) mustMatch(name string, other *host, err error, withAccounts bool) {
 	h.t.Helper()
 	if err != nil {
@@ -43,12 +43,13 @@ func (h *host) mustMatch(name string, other *host, err error, withAccounts bool)
 	other.audit()
 }
 
-// A replica, the files of both, and a snapshot and a full sync that were read between writes all give what the primary holds.
+// The primary's data can be rebuilt from its log, from its files, from a replica's files, and from a snapshot or full
+// sync taken during writes.
 func TestEffectsGiveEqualCopies(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
 		p.countDigests()
-		hasMerged := seed%3 == 1 // that leaves collections with versions, and tombstones that only the primary has
+		hasMerged := seed%3 == 1 // merging leaves versioned collections, and tombstones that only the primary has
 		if hasMerged {
 			p.merges = true
 			p.writeSome(30)
@@ -71,7 +72,7 @@ func TestEffectsGiveEqualCopies(t *testing.T) {
 		p.mustMatch("a follower", replica, replica.follow(p.log), !hasMerged)
 		for name, records := range map[string]tape{"the files": p.files, "the follower's files": replica.files, "the snapshot": append(snapshot, p.files[began:]...)} {
 			restored := p.newCopy()
-			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // its mirror remembers removals of many
+			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // skip the digests: the restored mirror remembers bulk removals
 			if !hasMerged {
 				p.mustEqual(name, restored.counts(), p.counts())
 			}
@@ -144,7 +145,8 @@ func TestFilesRestoreALocalDatabase(t *testing.T) {
 	})
 }
 
-// bytes leaves out the heat of notices, which each copy judges for itself.
+// bytes returns the records in a comparable form. It omits the access frequency in removal notices, which differs
+// between replicas.
 func (t tape) bytes() (all []string) {
 	for _, r := range t {
 		c, _, _, _ := changelog.Decode(r.bytes, changelog.NoOwner, nil)
@@ -166,10 +168,10 @@ func TestLogAndFilesGetTheSameBytes(t *testing.T) {
 			t.Fatal("the files differ from the log")
 		}
 		if !slices.Equal(replica.files.bytes(), p.log.bytes()) {
-			t.Fatal("the follower's files differ from the log")
+			t.Fatal("the replica's files differ from the log")
 		}
 		if !slices.EqualFunc(replica.files, p.files, func(a, b record) bool { return a.kind == b.kind }) || len(replica.log) > 0 {
-			t.Fatalf("the follower's files have other kinds, or its log has %d records", len(replica.log))
+			t.Fatalf("want the primary's record kinds in the replica's files, and an empty log (got %d records)", len(replica.log))
 		}
 		if slices.ContainsFunc(p.notes, func(note string) bool { return note != "note" }) {
 			t.Fatalf("the notes are %q", p.notes)
@@ -186,10 +188,10 @@ func TestReplicaRefusesAnEffectWithoutItsBase(t *testing.T) {
 	d.do(cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour)})
 	d.do(cache.Command{Op: cache.Remove, Key: "k"})
 	if _, tombstones, _ := d.table.Counts(); h.log.size() > 150 || tombstones != 0 {
-		t.Errorf("a patch, a lifetime and a removal take %d bytes and leave %d tombstones", h.log.size(), tombstones)
+		t.Errorf("a patch, a TTL and a removal log %d bytes and leave %d tombstones, want at most 150 and 0", h.log.size(), tombstones)
 	}
 	if err := h.newCopy().follow(h.log); !errors.Is(err, journal.ErrNoBase) {
-		t.Errorf("a follower without the key: %v", err)
+		t.Errorf("replay without the key = %v, want ErrNoBase", err)
 	}
 }
 
@@ -204,7 +206,7 @@ func TestFilesGrowByTheChange(t *testing.T) {
 	source, _ := d.Source(e)
 	h.dbs[1].do(cache.Command{Op: cache.Put, Key: "copy", Value: source})
 	if len(h.files) != 3 || h.files.size() > 250 {
-		t.Errorf("a field, a lifetime and a copy take %d bytes in %d records", h.files.size(), len(h.files))
+		t.Errorf("a field, a TTL and a copy take %d bytes in %d records, want at most 250 in 3", h.files.size(), len(h.files))
 	}
 }
 
@@ -220,7 +222,7 @@ func TestReplicaKeepsNoPartOfACollection(t *testing.T) {
 	} {
 		for _, deltas := range []bool{true, false} {
 			if x.laterPart && !deltas {
-				continue // each part of an effect names its base
+				continue // every part of an effect identifies its base version
 			}
 			p, replica := newPlayer(t, 0, setup{}), newHost(t, setup{replica: true, tiered: true, maxKeys: 1})
 			p.merges, p.key = deltas, "set"
@@ -232,7 +234,7 @@ func TestReplicaKeepsNoPartOfACollection(t *testing.T) {
 			}
 			p.now++
 			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("y", "") })
-			if x.laterPart { // it has the stamp of the first, and replaces nothing
+			if x.laterPart { // a later part has the stamp of the first part, and replaces no version
 				p.log[len(p.log)-1] = p.log[0]
 			}
 			replica.now = p.now
@@ -245,13 +247,13 @@ func TestReplicaKeepsNoPartOfACollection(t *testing.T) {
 			})
 			slices.Sort(members)
 			if got, dropped := strings.Join(members, " "), replica.dbs[0].DroppedPartial(); got != x.want || dropped != (x.want == "") {
-				t.Errorf("%s, deltas %v: the follower has %q, want %q; dropped: %v", name, deltas, got, x.want, dropped)
+				t.Errorf("%s, deltas %v: the replica has %q, want %q; dropped: %v", name, deltas, got, x.want, dropped)
 			}
 		}
 	}
 }
 
-// A copy knows only of its own reads, so the primary alone finds a key idle.
+// Only the primary expires idle keys, because a replica sees only its own reads.
 func TestOnlyThePrimaryRemovesAnIdleKey(t *testing.T) {
 	h := newHost(t, setup{})
 	h.dbs[0].do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: &cache.Attributes{Lateral: true, MaxIdle: time.Second}})
@@ -287,11 +289,11 @@ func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
 			for _, d := range late.dbs {
 				d.mirror.Merge().DropIdleDigest(late.now + 1000)
 				if !d.mirror.Merge().MaintainsDigest() {
-					t.Fatal("the digest rests while it is in use")
+					t.Fatal("a recently used digest was dropped")
 				}
 				d.mirror.Merge().DropIdleDigest(late.now + time.Hour.Milliseconds())
 				if d.mirror.Merge().MaintainsDigest() || d.digest.Load() != 0 {
-					t.Fatal("the digest does not rest")
+					t.Fatal("the digest was not dropped after an idle hour")
 				}
 			}
 		}
@@ -299,7 +301,7 @@ func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
 	})
 }
 
-func TestDigestIsCountedBesideWrites(t *testing.T) {
+func TestDigestIsComputedDuringWrites(t *testing.T) {
 	p := newPlayer(t, 1, setup{discards: true})
 	for i := range 2000 {
 		p.dbs[i%2].put(fmt.Sprint("filler", i), "v") // so that a pass takes some time

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Requests and frames are overwritten after their use, and a patch changes its string in place.
+// Values passed to the file writer stay intact, although request and frame buffers are reused and patches modify
+// strings in place.
 func TestValuesThatTheFilesKeepNeverChange(t *testing.T) {
 	for _, inTx := range []bool{false, true} {
 		for _, size := range []int{changelog.MaxCopied + 1, changelog.PartSize, changelog.PartSize + 2*changelog.MaxCopied} {
@@ -24,7 +25,7 @@ func TestValuesThatTheFilesKeepNeverChange(t *testing.T) {
 				}
 				for i, v := range h.kept {
 					if v[0] != v[1] {
-						t.Errorf("%d bytes, transaction %v, follower %v: value %d has changed", size, inTx, h.replica, i)
+						t.Errorf("%d bytes, transaction %v, replica %v: value %d has changed", size, inTx, h.replica, i)
 					}
 				}
 			}

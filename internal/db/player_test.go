@@ -18,7 +18,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// forSeeds runs a test with each of so many seeds, until one fails.
+// forSeeds runs test with the seeds 0 to seeds-1, and logs the seed of a fatal failure.
 func forSeeds(t *testing.T, seeds uint64, test func(seed uint64)) {
 	var seed uint64
 	defer func() {
@@ -31,7 +31,7 @@ func forSeeds(t *testing.T, seeds uint64, test func(seed uint64)) {
 	}
 }
 
-// usualKinds has the type that each key mostly holds, so that its value gets a history.
+// usualKinds gives each key a type that most writes use, so that changes accumulate on one value.
 var usualKinds = [...]collection.Kind{collection.None, collection.None, collection.None,
 	collection.Hash, collection.Set, collection.SortedSet, collection.List, collection.Stream}
 
@@ -49,10 +49,10 @@ type player struct {
 	byApply    bool // it computes each value from a read, and writes nothing in place
 
 	inTx, named bool
-	d           *database // of the present write, as are the next two
+	d           *database // d, n and key identify the target of the current write
 	n           int
 	key         string
-	lastID      uint64 // of a stream
+	lastID      uint64 // the last stream entry ID
 	read        cache.Value
 	readThen    string
 }
@@ -64,7 +64,8 @@ func newPlayer(t testing.TB, seed uint64, s setup) *player {
 
 func (p *player) oneIn(n int) bool { return p.random.IntN(n) == 0 }
 
-// play lets time pass, and makes up to so many writes or transactions, of which some are rolled back.
+// play makes a random number of writes or transactions, up to most, while advancing the clock. Some transactions are
+// rolled back.
 func (p *player) play(most int) {
 	for range p.random.IntN(most + 1) {
 		p.now += p.random.Int64N(5)
@@ -82,7 +83,8 @@ func (p *player) writeSome(most int) {
 	}
 }
 
-// transact freezes the budget as the holder of the gate does.
+// transact runs f in a transaction, and commits or rolls back. It freezes the memory budget meanwhile, as the holder
+// of the command lock does.
 func (p *player) transact(commits bool, f func()) {
 	p.budget.Freeze()
 	defer p.budget.Thaw()
@@ -119,7 +121,7 @@ func (p *player) inPlace(f func(*db.Write, *request) bool) (done bool) {
 	return f(w, &q)
 }
 
-// write often takes the key of the last one, so that transactions join changes.
+// write makes one random write. It often reuses the previous key, so that transactions have changes to coalesce.
 func (p *player) write() {
 	if p.oneIn(2) {
 		p.d, p.n = p.dbs[p.random.IntN(2)], p.random.IntN(len(usualKinds))
@@ -165,7 +167,8 @@ func (p *player) attributes() *cache.Attributes {
 	return a
 }
 
-// size crosses the bounds at which a string is worth a patch, is no longer packed, and takes several records.
+// size returns a random string length. The lengths span the thresholds for logging a patch, for packed storage and for
+// splitting a value into several records.
 func (p *player) size() int {
 	switch choice := p.random.IntN(200); {
 	case choice < 90:
@@ -180,7 +183,7 @@ func (p *player) size() int {
 
 func (p *player) text() string { return strings.Repeat(string(rune('a'+p.random.IntN(26))), p.size()) }
 
-// keepValue is a reader that holds on to a value, which no write may change then.
+// keepValue checks that no write has modified the value that it read last time, and reads a new value.
 func (p *player) keepValue() {
 	p.mustEqual("a value in the hands of a reader", describe(p.read), p.readThen)
 	e, _ := p.d.table.Probe(p.now, p.key)
@@ -400,7 +403,7 @@ func removeMembers(e *collection.Edit, random *rand.Rand, now int64) {
 	switch kind := e.Kind(); {
 	case kind == collection.Hash && choice == 1:
 		e.SetDeadline(members.At(from).Name, random.Int64N(2)*(now+1+random.Int64N(60)))
-	case kind == collection.Hash: // its ranks differ between copies while fields expire
+	case kind == collection.Hash: // remove by member, because ranks differ between replicas while fields expire
 		for m := range members.Range(from, to, false) {
 			e.RemoveMember(m)
 		}

@@ -35,18 +35,18 @@ const base = int64(1_700_000_000_000)
 type setup struct {
 	replica  bool
 	local    bool // it has files, but no log
-	maxKeys  int  // of each database; 0 is no bound
+	maxKeys  int  // per database; 0 means unlimited
 	tiered   bool
 	discards bool // the log and the files keep nothing
 }
 
-// A host has two databases, each wired to a mirror as a node does it.
+// A host has two databases, each connected to its mirror region as in a real node.
 type host struct {
 	setup
 	t       testing.TB
 	now     int64
 	lagging bool // the time of the log has not advanced, so nothing is removed for its TTL
-	merges  bool // the mirrors take the writes
+	merges  bool // writes go through the mirror regions
 	clock   cache.Clock
 	budget  *store.Budget
 	copies  journal.Copies
@@ -166,7 +166,7 @@ func (h *host) must(err error) {
 	}
 }
 
-// A record is one of the log if its kind is 0, and else one of the files or of an export.
+// A record belongs to the replication log if its kind is 0, and otherwise to the files or an export.
 type record struct {
 	db    int
 	kind  byte
@@ -227,7 +227,7 @@ type writeOnly struct{}
 
 func (writeOnly) Fetch(context.Context, string, string) (e cache.Element, ok bool, err error) { return }
 
-// peers takes the writes of a mirror to the log.
+// peers is a fake lateral auxiliary that appends a mirror region's writes to the log.
 type peers struct {
 	writeOnly
 	log sink
@@ -235,7 +235,7 @@ type peers struct {
 
 func (p peers) Note(c cache.Change) { p.log.Append(0, c) }
 
-// A disk has the last value that it was sent of each key, if it serves.
+// A disk is a fake disk cache that stores the latest value of each key. Lookups miss unless serves is set.
 type disk struct {
 	writeOnly
 	serves bool
@@ -270,7 +270,7 @@ func mix(key string, s cache.Stamp) uint64 {
 	return xxh3.Hash(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(key), s.Time), uint64(s.Node)))
 }
 
-// A request lends its arguments, as the input buffer of a connection does.
+// A request holds arguments that are valid only until end is called, like the input buffer of a connection.
 type request [][]byte
 
 func (q *request) arg(s string) string {
@@ -288,10 +288,10 @@ func (q *request) end() {
 
 func poisoned(length int) string { return strings.Repeat(string([]byte{borrow.Poison}), length) }
 
-// follow applies the records of a log, among which may be those of a full sync.
+// follow applies log records as a replica does. The records may include a full sync.
 func (h *host) follow(records tape) error { return h.replay(records, journal.FullSync) }
 
-// replay lends each record, so a string that is kept shows as a wrong value.
+// replay applies records and overwrites each buffer afterwards, so that a retained reference causes a wrong value.
 func (h *host) replay(records tape, from journal.Origin) error {
 	for _, r := range records {
 		var q request
@@ -319,7 +319,7 @@ func (h *host) replay(records tape, from journal.Origin) error {
 	return nil
 }
 
-// restore is a start from files.
+// restore loads records as a host does at startup.
 func (h *host) restore(records tape, from journal.Origin) error {
 	err := h.replay(records, from)
 	for _, d := range h.dbs {
@@ -349,7 +349,7 @@ func (h *host) export(to *tape, meanwhile func()) {
 	}
 }
 
-// settle removes all that is due.
+// settle removes all expired keys and hash fields.
 func (h *host) settle() {
 	h.lagging = false
 	for _, d := range h.dbs {
@@ -367,7 +367,7 @@ func (h *host) countDigests() {
 	}
 }
 
-// contents describes the values in memory by key. It shares none, so that later writes still change them in place.
+// contents describes each value in memory. It does not mark values as shared, so later writes still happen in place.
 func (d *database) contents() map[string]string {
 	all, kinds := map[string]string{}, map[string]collection.Kind{}
 	d.table.Walk(func(e *store.Entry) {
@@ -396,7 +396,7 @@ func describeText(text string) string { return fmt.Sprintf("%.8q %x", text, xxh3
 
 func describeMembers(c *collection.Collection) string {
 	members := slices.Collect(c.All())
-	if c.Kind() == collection.Hash { // copies may differ in the order of one that has been large or has merged
+	if c.Kind() == collection.Hash { // field order can differ between replicas once a hash has been large or merged
 		slices.SortFunc(members, func(a, b collection.Member) int { return strings.Compare(a.Name, b.Name) })
 	}
 	var b []byte
@@ -414,7 +414,7 @@ func describe(v cache.Value) string {
 	return describeText(v.Bytes)
 }
 
-// contents describes the keys of both databases, one in a line.
+// contents describes the keys of both databases, one per line.
 func (h *host) contents() string {
 	var lines []string
 	for _, d := range h.dbs {
@@ -426,7 +426,7 @@ func (h *host) contents() string {
 	return strings.Join(lines, "")
 }
 
-// counts describes what the tables know of their values.
+// counts describes each table's key counts, size and fingerprint.
 func (h *host) counts() (all string) {
 	for _, d := range h.dbs {
 		live, _, bytes := d.table.Counts()
@@ -436,7 +436,7 @@ func (h *host) counts() (all string) {
 	return all
 }
 
-// accounts is counts with the tombstones and the digests.
+// accounts describes each table's statistics, tombstone count and digest.
 func (h *host) accounts() string {
 	all := h.counts()
 	for _, d := range h.dbs {
@@ -445,7 +445,7 @@ func (h *host) accounts() string {
 	return all
 }
 
-// audit fails unless the accounts and the digests are those of the entries.
+// audit checks that each table's statistics and digest match its entries.
 func (h *host) audit() {
 	h.t.Helper()
 	for _, d := range h.dbs {
@@ -469,7 +469,7 @@ func (h *host) audit() {
 func (h *host) mustEqual(what, got, want string) {
 	h.t.Helper()
 	if got != want {
-		h.t.Fatalf("%s gives\n%s\nin place of\n%s", what, got, want)
+		h.t.Fatalf("%s: got\n%s\nwant\n%s", what, got, want)
 	}
 }
 

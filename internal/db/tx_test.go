@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// sometimesBounded has every third seed evict.
+// sometimesBounded returns a setup with a key limit for every third seed, so that those runs evict keys.
 func sometimesBounded(seed uint64) setup {
 	if seed%3 == 0 {
 		return setup{maxKeys: 5}
@@ -24,7 +24,7 @@ func sometimesBounded(seed uint64) setup {
 	return setup{}
 }
 
-// published describes all that has left the tables of a host.
+// published summarizes a host's output: log records, file records, notes and flushes.
 func (h *host) published() string {
 	return fmt.Sprint(len(h.log), " records in the log, ", len(h.files), " in the files, ", len(h.notes), " notes, ", h.flushes, " flushes")
 }
@@ -36,8 +36,8 @@ func (h *host) weights() (all string) {
 	return all
 }
 
-// A long string or a tree may come back with another amount of spare room. So weights are compared with those of before
-// only for short strings, and otherwise with the entries.
+// A rollback restores the data and statistics, and emits nothing. Long strings and trees may be restored with a
+// different capacity, so memory use must be identical only in runs with short strings.
 func TestRollbackLeavesNoTrace(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
@@ -77,7 +77,8 @@ func TestRollbackLeavesNoTrace(t *testing.T) {
 	})
 }
 
-// Once the inverses of a key outweigh it, the transaction keeps its value. The rollback then needs both.
+// Once a key's undo records are larger than its value, the transaction saves the value instead. A rollback must
+// combine the saved value with the earlier undo records.
 func TestRollbackOfManyPatches(t *testing.T) {
 	for _, size := range []int{10, store.MaxPrivate - 100, 100_000} {
 		h := newHost(t, setup{})
@@ -101,7 +102,7 @@ func TestPaddingAfterARollbackIsZeros(t *testing.T) {
 	h.tx.Rollback(h.now)
 	d.write(false, "k", func(w *db.Write) { w.Patch(len(old)+4, []store.Span{}, func([]byte) bool { return false }) })
 	if got := d.text("k"); got != old+"\x00\x00\x00\x00" {
-		t.Errorf("the string ends in %q", got[len(old):])
+		t.Errorf("the string ends in %q, want four zero bytes", got[len(old):])
 	}
 }
 
@@ -117,14 +118,14 @@ func TestJoinedPaddingReachesAReplica(t *testing.T) {
 	h.mustEqual("a follower", replica.contents(), h.contents())
 }
 
-// A new TTL may come with a value that memory lacks.
+// A TTL change can bring an evicted value back into memory. A rollback removes the value again.
 func TestRollbackDropsAFetchedValue(t *testing.T) {
 	h := newHost(t, setup{})
 	rep := h.dbs[0].apply(&db.Writer{Now: h.now, InTx: true}, cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour),
 		Value: text("v"), Stamp: cache.StampAt(base-1, 3), SeenAttr: &cache.DefaultAttributes})
 	h.tx.Rollback(h.now)
 	if !rep.Found || h.contents() != "" {
-		t.Errorf("found %v, and left %s", rep.Found, h.contents())
+		t.Errorf("Found = %v, contents after rollback = %s; want true and no keys", rep.Found, h.contents())
 	}
 }
 
@@ -139,12 +140,12 @@ func TestCommitJoinsOnlyUnnamedWrites(t *testing.T) {
 		h.tx.Commit()
 		events := w.Take()
 		if len(events) != want || len(h.log) != want || events[want-1].Element.Value.Bytes != "9" || events[0].Found {
-			t.Errorf("named %v: %d records, and the events %v", named, len(h.log), events)
+			t.Errorf("named %v: %d records, and the events %v; want %d of each", named, len(h.log), events, want)
 		}
 	}
 }
 
-// A spy is called under the lock of each key that changes, while the digest counts.
+// A spy calls changed while holding the lock of each modified key, provided that the digest is being maintained.
 type spy struct {
 	journal.History
 	changed func(key string)
@@ -155,7 +156,7 @@ func (s spy) Replaced(key string, before, after cache.Stamp) {
 	s.History.Replaced(key, before, after)
 }
 
-// A reader takes the lock of a key, so the key must count as touched before that is released.
+// A transaction marks a key as touched before releasing the key's lock, so that no reader can miss the mark.
 func TestTouchedPrecedesEachChange(t *testing.T) {
 	spared := 0
 	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
@@ -230,7 +231,7 @@ func TestUntouchedReadSeesNoPartOfATransaction(t *testing.T) {
 		}
 		mark := h.tx.Mark()
 		if got := d.text("k"); got != "committed" && !h.tx.Touched(mark, "k") {
-			t.Fatalf("a reader has seen %q", got)
+			t.Fatalf("a read of an untouched key = %q, want committed", got)
 		}
 	}
 }

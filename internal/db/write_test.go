@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A write in place has the result of one that is computed from a read.
-func TestInPlaceAsApply(t *testing.T) {
+// An in-place write has the same result as reading the value and applying a modified copy.
+func TestInPlaceWriteMatchesApply(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](10, 2000), func(seed uint64) {
 		inPlace, byApply := newPlayer(t, seed, setup{}), newPlayer(t, seed, setup{})
 		inPlace.noSeries, byApply.noSeries, byApply.byApply = true, true, true
@@ -43,7 +43,7 @@ func TestTTLIgnoresFasterClocks(t *testing.T) {
 	for _, op := range []cache.Op{cache.Put, cache.Put, cache.Expire} {
 		d.apply(&db.Writer{Now: h.now, Began: h.now}, cache.Command{Op: op, Key: "k", Value: text("v"), Attr: lasting(time.Second)})
 		if e, _ := d.table.Get(h.now, "k"); store.LifeEnd(&e) != h.now+1000 {
-			t.Errorf("after %s the key lives for %d ms", op, store.LifeEnd(&e)-h.now)
+			t.Errorf("after %s the key lives for %d ms, want 1000", op, store.LifeEnd(&e)-h.now)
 		}
 	}
 }
@@ -61,16 +61,16 @@ func TestConditions(t *testing.T) {
 		c.Key = "k"
 		rep := d.do(c)
 		if rep.Conflict == (c.Op == cache.PutIfAbsent) || !rep.Found || rep.Element.Value.Bytes != "first" || len(d.host.log) != 1 {
-			t.Errorf("%s: %+v", name, rep)
+			t.Errorf("%s: reply = %+v, want the write rejected and the old value returned", name, rep)
 		}
 	}
 	removal := cache.Command{Op: cache.Remove, Key: "k", Seen: &seen}
 	if first, second := d.do(removal), d.do(removal); first.Conflict || !first.Found || !second.Conflict || second.Found {
-		t.Errorf("the first removal: %+v, the second: %+v", first, second)
+		t.Errorf("the first removal: %+v, the second: %+v; want a success and then a conflict", first, second)
 	}
 }
 
-// Between a read and the write that depends on it, the key is evicted, and perhaps changed.
+// If a key is evicted between a read and a conditional write, the write conflicts only if the key was also changed.
 func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 	for _, meanwhile := range []cache.Command{{Op: cache.Get}, {Op: cache.Put, Key: "k"}, {Op: cache.Remove, Key: "k"},
 		{Op: cache.RemoveAll}, {Op: cache.Expire, Key: "k", Attr: lasting(time.Second)}} {
@@ -84,7 +84,7 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 		d.put("other", "v")
 		rep := d.do(cache.Command{Op: cache.Put, Key: "k", Value: text("3"), Seen: &seen, SeenGeneration: generation})
 		if rep.Conflict != changed {
-			t.Errorf("after %s: conflict is %t", meanwhile.Op, rep.Conflict)
+			t.Errorf("after %s: conflict is %t, want %t", meanwhile.Op, rep.Conflict, changed)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestApplyRefusesWhatExceedsALimit(t *testing.T) {
 		admitted := true
 		h.dbs[0].write(false, key, func(w *db.Write) { admitted = w.Admits(1, nil) })
 		if !errors.Is(err, want) || admitted || len(h.log) > 0 {
-			t.Errorf("%.9q: %v; admitted: %v", key, err, admitted)
+			t.Errorf("Apply(%.9q) = %v, admitted = %v; want %v, false", key, err, admitted, want)
 		}
 	}
 }
@@ -110,10 +110,10 @@ func TestExtendHasOneEvent(t *testing.T) {
 		h.must(d.Extend(h.now, "k", 300, offset, part))
 	}
 	if events := w.Take(); len(events) != 1 || events[0].Element.Value.Bytes != part+part+part {
-		t.Errorf("the events are %v", events)
+		t.Errorf("the events are %v, want one with the complete value", events)
 	}
 	if d.Extend(h.now, "k", 300, 201, part) == nil || d.Extend(h.now, "k", 200, 0, part) == nil {
-		t.Error("a part is taken that does not fit")
+		t.Error("Extend accepted a part that does not fit")
 	}
 	replica := h.newCopy()
 	h.mustMatch("a follower", replica, replica.follow(h.log), false)
@@ -127,7 +127,7 @@ func TestKeptValueOfAnEditIsOverwritten(t *testing.T) {
 		d := newHost(t, setup{}).dbs[0]
 		d.putHash("hash", fields)
 		var kept, seen string
-		for range 2 { // the second loan shows that the first has left the original alone
+		for range 2 { // the second round checks that the first did not overwrite the stored value
 			d.write(false, "hash", func(w *db.Write) {
 				w.Edit(collection.Hash, func(e *collection.Edit) bool {
 					kept, _ = e.Get("7")
@@ -136,7 +136,7 @@ func TestKeptValueOfAnEditIsOverwritten(t *testing.T) {
 				})
 			})
 			if seen != "old" || kept != poisoned(3) {
-				t.Fatalf("%d fields: the callback saw %q and kept %q", fields, seen, kept)
+				t.Fatalf("%d fields: the callback saw %q and kept %q, want old and poisoned bytes", fields, seen, kept)
 			}
 		}
 	}
@@ -154,13 +154,13 @@ func TestWriteKeepsNoArgument(t *testing.T) {
 		*attr = cache.Attributes{}
 		h.tx.Commit()
 		if e, _ := d.table.Get(h.now, "k"); e.Key != "k" || e.Value.Bytes != value || e.Attr.MaxLife != time.Hour {
-			t.Errorf("%d bytes: %q is %.9q with %+v", size, e.Key, e.Value.Bytes, e.Attr)
+			t.Errorf("%d bytes: %q is %.9q with %+v, want the key, value and TTL as written", size, e.Key, e.Value.Bytes, e.Attr)
 		}
 	}
 	for _, fields := range []int{8, 1000} {
 		key := fmt.Sprint("hash", fields)
 		d.putHash(key, fields)
-		// The values fit the arena or do not, and are written over their predecessors or are not.
+		// Cover values that fit the arena and values that do not, with and without overwriting in place.
 		for _, value := range []string{"one", "two", "", strings.Repeat("v", 2000)} {
 			d.write(false, q.arg(key), func(w *db.Write) {
 				w.Edit(collection.Hash, func(e *collection.Edit) bool {
@@ -184,7 +184,7 @@ func TestWriteKeepsNoArgument(t *testing.T) {
 // A view is what a watcher knows of a database.
 type view map[string]cache.Element
 
-// learn returns an error for an event that contradicts the earlier ones.
+// learn applies an event to the view. It returns an error if the event contradicts earlier events.
 func (v view) learn(event *cache.Event) error {
 	e := event.Element
 	old, found := v[e.Key]
@@ -262,7 +262,7 @@ func TestWatcherGetsOnlyItsInterest(t *testing.T) {
 	}
 }
 
-// The value of a change is kept only if a watcher wants it at that time.
+// A change records its value only if a watcher wants values at that time. A watcher added later gets a Missed event.
 func TestWatcherThatOpensInATransactionGetsNoEmptyValue(t *testing.T) {
 	h := newHost(t, setup{})
 	d := h.dbs[0]
@@ -272,9 +272,9 @@ func TestWatcherThatOpensInATransactionGetsNoEmptyValue(t *testing.T) {
 	ofValues := d.table.Watchers().Watch(10)
 	h.tx.Commit()
 	if events := ofValues.Take(); len(events) != 1 || events[0].Kind != cache.Missed {
-		t.Errorf("the new watcher gets %v", events)
+		t.Errorf("the new watcher gets %v, want one Missed event", events)
 	}
 	if events := ofKeys.Take(); len(events) != 1 || events[0].Kind != cache.Written {
-		t.Errorf("the earlier one gets %v", events)
+		t.Errorf("the earlier watcher gets %v, want one Written event", events)
 	}
 }

@@ -24,8 +24,8 @@ type writer struct {
 	database  int
 }
 
-// In a template a letter and # is a key of a type, and the other signs are: ? a word, ! a member, % a number,
-// ^ a score, @ a TTL in seconds, & many members.
+// Placeholders in a template: # is a key number (the letter before it selects the type), ? a random word, ! a member,
+// % a number, ^ a score, @ a TTL in seconds, and & many members.
 var (
 	templates = strings.Split(`SET s# ?|SET s# ? EX @|APPEND s# ?|SETRANGE s# % ?|SETBIT s# % 1|INCRBY n# %|INCRBYFLOAT f# 0.25|MSET s# ? s# ?
 GETDEL s#|RENAME s# s#|COPY l# l# REPLACE|DEL h#|DEL z#|EXPIRE l# @|EXPIRE h# @|EXPIRE t# @|PERSIST h#|PFADD p# ! !|GEOADD g# 13.4 52.5 !
@@ -117,7 +117,7 @@ func (w *writer) fill(c *client, rounds int) {
 	}
 }
 
-// settle ends the race between short TTLs and a comparison.
+// settle removes the short TTLs, so that no key expires during a comparison.
 func settle(c *client) {
 	for _, database := range databases {
 		c.do("SELECT", strconv.Itoa(database))
@@ -127,7 +127,7 @@ func settle(c *client) {
 	}
 }
 
-// contents reads all keys by the commands of their types. Lifetimes are whole hours when they are set.
+// contents reads every key with the commands for its type. TTLs are set in whole hours, and are rounded to hours here.
 func contents(c *client, s server) map[string]string {
 	all := map[string]string{}
 	for _, database := range databases {
@@ -152,7 +152,7 @@ func valueOf(c *client, s server, key string) string {
 	var words []string
 	switch kind := c.do("TYPE", key).Text; {
 	case key[0] == 'p':
-		return c.do("PFCOUNT", key).Text // its bytes have a cache of that
+		return c.do("PFCOUNT", key).Text // the raw bytes include a cached count, which may differ
 	case kind == "string":
 		return c.do("GET", key).Text
 	case kind == "list":
@@ -200,7 +200,7 @@ func streamOf(c *client, s server, key string) string {
 		name := group["name"].Text
 		text += fmt.Sprint(" group ", name, group["last-delivered-id"])
 		for _, consumer := range c.do("XINFO", "CONSUMERS", key, name).Items {
-			if pending := pairs(consumer)["pending"]; pending.Int() > 0 { // a server does not replicate every idle one
+			if pending := pairs(consumer)["pending"]; pending.Int() > 0 { // Redis does not always replicate consumers without pending entries
 				text += fmt.Sprint(pairs(consumer)["name"], pending)
 			}
 		}

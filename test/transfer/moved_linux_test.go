@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// settle returns when the target has all that the source has run.
+// settle waits until the target has applied every earlier write of the source.
 func (f *followed) settle() {
 	f.target.until("GET settled", f.source.do("INCR", "settled").Text)
 }
@@ -26,7 +26,8 @@ func (f *followed) expectReplies(replies map[string]string) {
 	}
 }
 
-// The source removes nothing until its keys are read, so the order of events does not depend on time.
+// A key that was renewed on the target survives its expiry on the source. Active expiry is off, so that the test
+// controls the order of events.
 func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {

@@ -28,7 +28,7 @@ import (
 
 const maxWait = time.Minute
 
-// A server is a kind of source, with what it can do.
+// A server describes a version of Redis or Valkey and the features it supports.
 type server struct {
 	name      string
 	start     func(testing.TB, ...string) *redistest.Server
@@ -50,13 +50,13 @@ func (s server) startSource(t *testing.T, args ...string) *redistest.Server {
 	return s.start(t, append([]string{"--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"}, args...)...)
 }
 
-// load starts the server with a file, of which it checks every encoding.
+// load starts the server from an RDB file, with full validation of every encoding.
 func (s server) load(t *testing.T, file string) *client {
 	loaded := s.start(t, "--dir", filepath.Dir(file), "--dbfilename", filepath.Base(file), "--sanitize-dump-payload", "yes")
 	return dial(t, loaded.Addr())
 }
 
-// A process is a run of the program.
+// A process is a running lateral command and its output.
 type process struct {
 	t      *testing.T
 	cmd    *exec.Cmd
@@ -98,7 +98,7 @@ func start(t *testing.T, args ...string) *process {
 	return p
 }
 
-// await waits until the process has printed a text so many times.
+// await waits until the process has printed text at least the given number of times.
 func (p *process) await(text string, times int) {
 	p.t.Helper()
 	lab.Eventually(p.t, maxWait, func() error {
@@ -123,7 +123,7 @@ func (p *process) expect(status int, texts ...string) {
 		p.t.Fatalf("%s does not end:\n%s", p.cmd.Args, p)
 	}
 	if got := p.cmd.ProcessState.ExitCode(); got != status {
-		p.t.Fatalf("%s: exit status %d:\n%s", p.cmd.Args, got, p)
+		p.t.Fatalf("%s: exit status %d:\n%s\nwant exit status %d", p.cmd.Args, got, p, status)
 	}
 	for _, text := range texts {
 		if !strings.Contains(p.String(), text) {
@@ -176,7 +176,7 @@ func startServices(t *testing.T, n int, config string, args ...string) (all []*s
 		peers = append(peers, "127.0.0.1:"+strconv.Itoa(lab.Port(t)))
 	}
 	for i, own := range peers {
-		dir, err := os.MkdirTemp("", "transfer") // that of the test is too long for a socket
+		dir, err := os.MkdirTemp("", "transfer") // t.TempDir is too long for a socket path
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -213,7 +213,7 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-// A client ends the test at any error.
+// A client is a Redis connection that fails the test on any error.
 type client struct {
 	t *testing.T
 	*respclient.Conn
@@ -256,7 +256,7 @@ func (c *client) until(line, want string) {
 	})
 }
 
-// A proxy is a network that can fail.
+// A proxy forwards TCP connections, and can break them to simulate an outage.
 type proxy struct {
 	addr string
 
@@ -265,7 +265,7 @@ type proxy struct {
 	conns []net.Conn
 }
 
-// newProxy leads to an address, except that its first connections may lead to others.
+// newProxy forwards its first connections to the addresses in first, and all later connections to the address to.
 func newProxy(t *testing.T, to string, first ...string) *proxy {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -311,7 +311,7 @@ func (p *proxy) connect(near net.Conn, to string) {
 	}
 }
 
-// setDown breaks all connections, and says whether new ones break too.
+// setDown closes all connections. While down is true, new connections are closed too.
 func (p *proxy) setDown(down bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

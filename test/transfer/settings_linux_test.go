@@ -30,14 +30,14 @@ func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 				t.Errorf("want the notes %q:\n%s", notes, shown)
 			}
 			if users := other.do("ACL", "USERS").Texts(); len(users) != 1 {
-				t.Errorf("without the flag: %q", users)
+				t.Errorf("users after an import without --settings = %q, want only default", users)
 			}
 
 			hosts[0].run("import", server.Addr(), "--once", "--flush", "--settings").expect(0, "have been copied")
 			other.script("AUTH shop secret; GET shop:1; PUBLISH news 1")
 			for _, line := range []string{"GET other", "PUBLISH other 1", "FLUSHALL"} {
 				if _, err := other.Do(strings.Fields(line)...); err == nil {
-					t.Errorf("shop may %s", line)
+					t.Errorf("%s succeeded for user shop, want a permission error", line)
 				}
 			}
 			again := hosts[1].run("import", server.Addr(), "--once", "--flush")

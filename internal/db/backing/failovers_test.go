@@ -34,7 +34,8 @@ func runUnderSentinel(t *testing.T, test func(r rig)) {
 	})
 }
 
-// promote begins a failover in which the old master accepts writes for some seconds, and returns the wait for its end.
+// promote starts a failover in which the old master keeps accepting writes for some seconds. The returned function
+// waits until the failover is complete.
 func (r rig) promote(master int) (wait func()) {
 	var failover sync.WaitGroup
 	failover.Go(func() { r.valkey.Promote(master, 3*time.Second, 2*time.Second) })
@@ -72,7 +73,7 @@ func TestPlannedFailoverLosesNothing(t *testing.T) {
 	}
 }
 
-// The new primary first sees the old master when that has no replica any more.
+// No write is lost if a new primary first contacts the old Valkey master after that master's replica was promoted.
 func TestNextPrimaryRemembersTheReplica(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		wait := r.promote(0)
@@ -119,7 +120,7 @@ func TestRetryIsPromptAfterASlowCommit(t *testing.T) {
 	})
 }
 
-// The replica cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
+// A new primary stops using a replaced Valkey master that still responds, even if it hears from the Sentinels late.
 func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		var failover sync.WaitGroup
@@ -143,7 +144,7 @@ func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
 	})
 }
 
-// Between the promotion and the resend, only the primary's memory has the last writes.
+// KEYS and DBSIZE stay correct during a Valkey failover, while the new master still lacks the latest writes.
 func TestListingDuringAFailoverHasAllKeys(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		conn := r.Client(1)
@@ -166,7 +167,7 @@ func TestReplicaThatFailsIsReportedAndLeftOut(t *testing.T) {
 			began := time.Now()
 			writePages(conn, pages)
 			if took := time.Since(began); took > 20*time.Second {
-				t.Errorf("the writes have taken %v", took)
+				t.Errorf("writes with a failed replica took %v, want at most 20s", took)
 			}
 			r.expectProblems(1, "is down or stuck")
 			r.handOver()
@@ -197,7 +198,7 @@ func TestTierOnExplainsSentinels(t *testing.T) {
 			"give the addresses of the Sentinels":                            serverAsSentinel,
 		} {
 			if report := r.ask(2, request); !strings.Contains(fmt.Sprint(report.Refusal, "; ", report.Remedy), want) {
-				t.Errorf("%+v, want %q", report, want)
+				t.Errorf("tier on = %+v, want a refusal with %q", report, want)
 			}
 		}
 	})
@@ -207,7 +208,7 @@ func TestTierOnOnlyWarnsOfOptionalCommands(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.valkey.Deny("wait", "eval")
 		if report := r.ask(2, onRequest(r.server)); report.Refusal != "" || !strings.Contains(report.Warning, "add +eval +wait") {
-			t.Errorf("%+v", report)
+			t.Errorf("tier on = %+v, want only a warning about +eval +wait", report)
 		}
 		r.awaitStage(backing.On)
 	})

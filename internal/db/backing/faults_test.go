@@ -30,7 +30,7 @@ func runOnCluster(t *testing.T, test func(r rig)) {
 	})
 }
 
-// leaveToValkey has all hosts evict some keys, once they may.
+// leaveToValkey waits until the keys can be evicted and evicts them from every host, so that only Valkey has them.
 func (r rig) leaveToValkey(keys ...string) {
 	r.T.Helper()
 	time.Sleep(time.Second)
@@ -51,7 +51,7 @@ func (r rig) holds(host int, key string) bool {
 	return held && rec.State == cache.Live
 }
 
-// keysAt returns so many keys of one master.
+// keysAt returns count keys whose slots belong to the given master.
 func (r rig) keysAt(master, count int) (keys []string) {
 	for i := 0; len(keys) < count; i++ {
 		if key := fmt.Sprint("k", i); r.valkey.MasterOf(inValkey+key) == master {
@@ -68,7 +68,7 @@ func (r rig) expectValues(key string, want ...string) {
 	}
 }
 
-func TestReplyWaitsForValkeyButNeverFailsByIt(t *testing.T) {
+func TestTierOutageFailsNoInFlightWrite(t *testing.T) {
 	for host := 1; host <= 2; host++ {
 		run(t, cluster.Options{}, func(r rig) {
 			r.turnOn()
@@ -78,13 +78,13 @@ func TestReplyWaitsForValkeyButNeverFailsByIt(t *testing.T) {
 			r.expectValues("n", "1")
 			r.Partition(1, tierHost)
 			if replies, _ := pipeline(conn, []string{"LPOP jobs", "INCR n"}); fmt.Sprint(replies) != "[a #2]" {
-				t.Errorf("h%d: the writes under way get %s", host, replies)
+				t.Errorf("h%d: replies to the in-flight writes = %s, want [a #2]", host, replies)
 			}
 			time.Sleep(time.Second)
 			if reply := conn.Words("SET other v"); !strings.Contains(reply, "does not answer") {
-				t.Errorf("h%d: a later write gets %s", host, reply)
+				t.Errorf("h%d: a later write gets %s, want a tier outage error", host, reply)
 			}
-			conn.Expect("#3", "INCR", "n") // memory has to keep that key anyway
+			conn.Expect("#3", "INCR", "n") // allowed, because this key is already waiting to be written to the tier
 			r.Heal()
 			conn.Until("OK", "SET", "other", "v")
 			r.leaveToValkey("jobs")
@@ -122,13 +122,13 @@ func TestDelayedReplyOutlastsThePrimary(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		r.losePrimary()
 		if job := worker.Receive(); job != "a" {
-			t.Errorf("the worker gets %s", job)
+			t.Errorf("LPOP across the failover = %s, want a", job)
 		}
 		worker.Expect("b", "LPOP", "jobs")
 	})
 }
 
-// The first write of each pair arrives again when the second is ten minutes old.
+// A duplicate of an old write that reaches Valkey ten minutes late does not undo a newer write to the same key.
 func TestLateWritesDoNoHarm(t *testing.T) {
 	lab.Slow(t)
 	runOnCluster(t, func(r rig) {
@@ -186,7 +186,7 @@ func TestKeyThatExpiresUnwrittenHidesItsOldValue(t *testing.T) {
 
 func TestMasterThatIsDownFailsOnlyItsKeys(t *testing.T) {
 	runOnCluster(t, func(r rig) {
-		down := r.valkey.MasterOf("lateral:RespDB0") // it has the floors too
+		down := r.valkey.MasterOf("lateral:RespDB0") // this master also stores the database's metadata key
 		conn, own, others := r.Client(2), r.keysAt(down, 3), r.keysAt((down+1)%3, pages)
 		conn.Run("FLUSHDB", "SET "+own[1]+" v", "GET "+own[2])
 		time.Sleep(time.Second)
@@ -200,11 +200,11 @@ func TestMasterThatIsDownFailsOnlyItsKeys(t *testing.T) {
 		}
 		for _, request := range []string{"GET " + own[2], "SET " + own[2] + " v", "MSET " + others[0] + " v " + own[2] + " v", "RENAME " + own[0] + " " + own[2]} {
 			if reply := conn.Words(request); !strings.Contains(reply, "does not answer") {
-				t.Errorf("%s: %s", request, reply)
+				t.Errorf("%s = %s, want a tier outage error", request, reply)
 			}
 		}
 		if took := time.Since(began); took > pages*10*cluster.Hop {
-			t.Errorf("they have taken %v", took)
+			t.Errorf("the requests took %v, want no wait for the failed master", took)
 		}
 		r.leaveToValkey(others[0])
 		conn.Expect(page(0), "GET", others[0])
@@ -242,7 +242,7 @@ func TestFullValkeyTakesRemovals(t *testing.T) {
 		r.valkey.SetFull(true)
 		conn.Run("SET c 3", "DEL a")
 		if reply := conn.Words("SET d 4"); !strings.HasPrefix(reply, "-OOM") {
-			t.Errorf("a further write: %s", reply)
+			t.Errorf("SET with a full Valkey = %s, want OOM", reply)
 		}
 		time.Sleep(time.Second)
 		r.expectValues("a")
@@ -303,7 +303,8 @@ func TestTagOfAnUnwrittenValueRemovesTheOldOneToo(t *testing.T) {
 	})
 }
 
-// A null reply would tell the client that another client has changed the key.
+// WATCH and EXEC fail if the tier cannot supply a watched key. A null reply would wrongly suggest that another client
+// had changed the key.
 func TestUnreadableWatchedKeyIsAnError(t *testing.T) {
 	for host := 1; host <= 2; host++ {
 		run(t, cluster.Options{}, func(r rig) {
@@ -313,10 +314,10 @@ func TestUnreadableWatchedKeyIsAnError(t *testing.T) {
 			r.leaveToValkey("k")
 			r.valkey.SetDown(0, true)
 			if reply := early.Do("EXEC"); !strings.HasPrefix(reply, "-EXECABORT") || !strings.Contains(reply, "remote tier") {
-				t.Errorf("h%d: EXEC gets %s", host, reply)
+				t.Errorf("h%d: EXEC gets %s, want EXECABORT with a tier error", host, reply)
 			}
 			if reply := late.Do("WATCH", "k"); !strings.Contains(reply, "remote tier") {
-				t.Errorf("h%d: WATCH gets %s", host, reply)
+				t.Errorf("h%d: WATCH gets %s, want a tier error", host, reply)
 			}
 
 			// A client that ignores the error must not run its transaction unguarded.

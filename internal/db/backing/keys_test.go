@@ -22,7 +22,7 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// pipeline sends requests at once, and returns their replies and how many round trips they have taken.
+// pipeline sends all requests in one write. It returns the replies and the elapsed time in network round trips.
 func pipeline(conn *respconn.Conn, requests []string) (replies []string, trips int) {
 	began := time.Now()
 	if _, err := io.WriteString(conn, strings.Join(requests, "\r\n")+"\r\n"); err != nil {
@@ -50,7 +50,7 @@ func TestPipelinesShareRoundTrips(t *testing.T) {
 			for request, most := range map[string]int{"SET a%[1]d%%d v": 10, "INCR b%[1]d%%d": count / 4} {
 				replies, trips := pipeline(conn, numbered(count, fmt.Sprintf(request, host)))
 				if trips > most || len(slices.Compact(replies)) != 1 || replies[0][0] == '-' {
-					t.Errorf("%s on h%d: %d round trips for %.200s", request, host, trips, strings.Join(replies, " "))
+					t.Errorf("%s on h%d: %d round trips for %.200s; want identical successful replies within %d round trips", request, host, trips, strings.Join(replies, " "), most)
 				}
 			}
 			replies, _ := pipeline(conn, []string{"SET new v", "DEL a10", "KEYS ne*", "KEYS a10", "DEL new", "SET a10 v"})
@@ -61,7 +61,8 @@ func TestPipelinesShareRoundTrips(t *testing.T) {
 	})
 }
 
-// Each transaction moves an amount between two collections, of which the replica holds few.
+// A backup is a consistent snapshot even if most keys are only in the tier. Concurrent transactions move amounts
+// between accounts, so the restored balances must add up to zero.
 func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 	const accounts = 200
 	lab.Long(t)
@@ -78,7 +79,7 @@ func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 			})
 			file, keys := r.backUp(host)
 			if steps := stop(); keys != pages+typedKeys+accounts || steps < 5 {
-				t.Fatalf("h%d: %d keys beside %d transactions", host, keys, steps)
+				t.Fatalf("h%d: backed up %d keys during %d transactions, want all keys and at least 5 transactions", host, keys, steps)
 			}
 			conn.Run("SET later v", "DEL text")
 			r.restore(2, file)
@@ -88,7 +89,7 @@ func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 				sum += cash
 			}
 			if sum != 0 {
-				t.Errorf("the backup of h%d has a sum of %d", host, sum)
+				t.Errorf("the backup of h%d has a sum of %d, want 0", host, sum)
 			}
 			conn.Expect("#0", "EXISTS", "later")
 			expectEveryType(conn)
@@ -114,7 +115,7 @@ func TestUndoIsWholeOrNotOffered(t *testing.T) {
 		points := &archiveclient.Client{Conn: respclient.New(raw, 0), Progress: func(string) {}, Note: func(string) {}}
 		all, _, err := points.List()
 		if matches, _ := archiveclient.Match(all, undo); err != nil || len(all) != 1 || len(matches) != 1 {
-			t.Fatalf("%+v, %v; want only %s", all, err, undo)
+			t.Fatalf("restore points = %+v, %v; want only %s", all, err, undo)
 		}
 		file, err := points.Open(context.Background(), &all[0])
 		r.check(err)
@@ -150,7 +151,7 @@ func TestLimitCoversTheTier(t *testing.T) {
 		expectKeys(fitting, fitting*5/4)
 		expectPages(conn, taken)
 		if reply := conn.Words("SET more v"); !strings.HasPrefix(reply, "-OOM") {
-			t.Errorf("beyond the limit: %s", reply)
+			t.Errorf("SET over the limit = %s, want OOM", reply)
 		}
 		conn.Run(numbered(fitting/2, "DEL page%d")...)
 		conn.Until("OK", "SET", "more", "v")
@@ -168,7 +169,7 @@ func TestSilentReplicaIsNoFaultOfTheTier(t *testing.T) {
 		time.Sleep(time.Second)
 		second.Expect("OK", "SET", "b", "1")
 		if reply := first.Receive(); reply != "OK" {
-			t.Errorf("the first write: %s", reply)
+			t.Errorf("first SET = %s, want OK", reply)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// expectProblems wants the problems of a host that concern the tier to have some texts.
+// expectProblems checks that a host reports exactly one tier problem for each wanted substring, in order.
 func (r rig) expectProblems(host int, want ...string) {
 	r.T.Helper()
 	var got []string
@@ -56,7 +56,7 @@ func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 					r.crashBoth()
 				}
 				time.Sleep(5 * time.Second)
-				if !unattended { // each host gives what it holds, unless it is refilled
+				if !unattended { // the hosts rewrite the keys that they have in memory; a full sync after a crash may drop some
 					r.expectValues(keys[0], "v")
 					r.expectValues(keys[1], "v")
 				}
@@ -72,7 +72,7 @@ func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 	}
 }
 
-// A replica lacks the last writes of its master, which memory still has.
+// No loss is reported if a promoted Valkey replica lacks only recent writes that the hosts can resend.
 func TestFailoverOfValkeyIsNoLoss(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		key := r.keysAt(1, 1)[0]
@@ -118,12 +118,13 @@ func TestInfoListsADatabaseThatOnlyTheTierHolds(t *testing.T) {
 		r.Client(2).Run("SET a 1")
 		r.leaveToValkey("a")
 		if info := r.Client(2).Do("INFO", "keyspace"); !strings.Contains(info, "db0:keys=0,") {
-			t.Errorf("INFO keyspace: %s", info)
+			t.Errorf("INFO keyspace: %s; want a line for db0", info)
 		}
 	})
 }
 
-// A ccf file, or a setting of a released build, may name a master and its replica.
+// A tier that is configured as a list of standalone servers survives a failover. A ccf file or an earlier release may
+// list a master and its replica in this way.
 func TestPairOfPlainServersKeepsItsKeys(t *testing.T) {
 	file := invitation.Regions + strings.Replace(tierLine, "\n", ",198.51.100.10:6379,198.51.100.9:6380\n", 1)
 	run(t, cluster.Options{File: cluster.Same(file)}, func(r rig) {
@@ -156,7 +157,7 @@ func TestForceLeadsOutOfALostTier(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			r.expectProblems(1, "cannot use the tier")
 			if report := r.ask(2, offRequest); !strings.Contains(report.Remedy, "--force") {
-				t.Errorf("without force: %+v", report)
+				t.Errorf("tier off = %+v, want a remedy that suggests --force", report)
 			}
 			r.turn(backing.Request{Action: backing.TurnOff, Force: true}, backing.Off)
 			report := r.ask(2, backing.Request{Action: backing.Show})
@@ -185,7 +186,8 @@ func TestForceKeepsUnwrittenKeysAfterARestart(t *testing.T) {
 	})
 }
 
-// No write of Lateral reaches the target, so its beacon is as it should be.
+// The loss of migrated keys is reported even though the target's watermark is intact, because Lateral itself wrote
+// nothing to the target.
 func TestLossOfMovedKeysIsReported(t *testing.T) {
 	for _, slotStaysOpen := range []bool{false, true} {
 		runOnCluster(t, func(r rig) {
@@ -265,7 +267,8 @@ func (r rig) duringMove(key string, pauseBeforeKeys time.Duration, f func()) {
 	})
 }
 
-// The replica of the target lags, so it is promoted without the moved key. No write of Lateral is missing there.
+// A forced failover during a slot migration is reported as a loss. The target's lagging replica is promoted without
+// the migrated key, although it has every write that Lateral sent.
 func TestForcedFailoverDuringAMoveIsReported(t *testing.T) {
 	const lag = 500 * time.Millisecond
 	forceAndWait := func(r rig, key string, untilDemoted time.Duration, meanwhile func()) {

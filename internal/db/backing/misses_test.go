@@ -18,7 +18,7 @@ import (
 
 const fewKeys = 8
 
-// holding returns the file of a host whose memory holds so many keys of a database.
+// holding returns a ccf file that limits each database to the given number of keys in memory.
 func holding(keys int) string {
 	return fmt.Sprintf("%sjcs.default.cacheattributes.MaxObjects=%d\n", invitation.Regions, keys)
 }
@@ -36,7 +36,7 @@ func evictAll(conn *respconn.Conn) {
 	for range 4 {
 		conn.Run(numbered(2*fewKeys, "SET filler%d v")...)
 	}
-	time.Sleep(time.Second) // until the position has passed them
+	time.Sleep(time.Second) // wait until the tier has confirmed these writes
 }
 
 func (r rig) setTierDelay(host int, delay time.Duration) {
@@ -45,7 +45,7 @@ func (r rig) setTierDelay(host int, delay time.Duration) {
 
 var stored = []string{"SET a 1", "SET b 2", "RPUSH list b a", "SET next a", "XADD stream 1-1 f v"}
 
-// missing has requests that need those keys, and the reply to the last of each.
+// missing lists request sequences that use the keys in stored, each with the expected reply to its last request.
 var missing = []struct {
 	want     string
 	requests []string
@@ -69,7 +69,8 @@ var missing = []struct {
 	{fmt.Sprint("#", len(stored)+2*fewKeys), []string{"SET a 1", "DBSIZE"}},
 }
 
-// tryMissing sends each of them to a host while memory lacks its keys. during calls send.
+// tryMissing runs each sequence in missing on a host, after evicting the keys. The during callback must call send, and
+// can inject faults around it.
 func (r rig) tryMissing(host int, during func(send func())) {
 	primary, conn := r.Client(1), r.Client(host)
 	for _, m := range missing {
@@ -84,7 +85,8 @@ func (r rig) tryMissing(host int, during func(send func())) {
 	}
 }
 
-// A wait under the gate would also stop the simulated clock.
+// Fetching a key from the tier does not block other clients. A fetch that held the command lock would also stop the
+// simulated clock.
 func TestMissHoldsUpNoOtherClient(t *testing.T) {
 	runWithFewKeys(t, func(r rig) {
 		r.Boot(3)
@@ -123,7 +125,7 @@ func TestClientCachesNoKeyThatItsHostLacks(t *testing.T) {
 		conn.Run("CLIENT TRACKING ON")
 		conn.Expect("1", "GET", "a")
 		if push := conn.Receive(); push != ">invalidate [a]<" {
-			t.Errorf("after the reply: %s", push)
+			t.Errorf("push after GET = %s, want an invalidation of a", push)
 		}
 	})
 }
@@ -143,7 +145,7 @@ func TestBlockedReadsOutlastEvictions(t *testing.T) {
 		primary.Run("RPUSH waiting 0 1", "XADD stream 2-1 f w")
 		for i := range movers {
 			if job, entry := movers[i].Receive(), readers[i].Receive(); job != fmt.Sprint(i) || entry != "[[stream [[2-1 [f w]]]]]" {
-				t.Errorf("h%d: %s and %s", i+1, job, entry)
+				t.Errorf("h%d: BLMOVE = %s, XREAD = %s; want the next job and entry 2-1", i+1, job, entry)
 			}
 		}
 		primary.Expect("[old 0 1]", "LRANGE", "active", "0", "-1")
@@ -161,7 +163,7 @@ func TestReadThatBlockedBeforeTheTier(t *testing.T) {
 		r.Partition(2, tierHost)
 		primary.Run("RPUSH waiting new", "XADD stream 2-1 f w")
 		if job, entry := mover.Receive(), reader.Receive(); job != "new" || entry != "[[stream [[2-1 [f w]]]]]" {
-			t.Errorf("%s and %s", job, entry)
+			t.Errorf("BLMOVE = %s, XREAD = %s; want new and entry 2-1", job, entry)
 		}
 		primary.Expect("[old new]", "LRANGE", "active", "0", "-1")
 	})
@@ -209,7 +211,7 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 				evictAll(primary)
 				rep, err := n.Do(r.T.Context(), cache.Command{Op: cache.PutIfAbsent, Region: "RespDB0", Key: key, Value: cache.Value{Bytes: fmt.Sprint(i)}})
 				if err != nil || rep.Found != taken {
-					t.Errorf("h%d: %+v, %v", host, rep, err)
+					t.Errorf("h%d: PutIfAbsent = %+v, %v; want Found = %v", host, rep, err, taken)
 				}
 			}
 			primary.Expect("0", "GET", key)
@@ -217,7 +219,8 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	})
 }
 
-// The replica lacks the key, and its version in the tier expires before the takeover.
+// A key whose TTL was extended just before it expired survives a failover, although the replica had evicted the key
+// and the version in the tier has expired.
 func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {
@@ -249,7 +252,8 @@ func TestExpiredKeyOfTheTierIsGone(t *testing.T) {
 	})
 }
 
-// The replica lacks the keys before their writes, and has no room for them afterwards.
+// Writes that have not reached the tier survive a failover, even if the replica had evicted their keys and its memory
+// is full.
 func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {
@@ -257,14 +261,14 @@ func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 		primary, reader := r.Client(1), r.Client(2)
 		primary.Run(stored...)
 		evictAll(primary)
-		time.Sleep(time.Second) // until the tier's having these is confirmed
+		time.Sleep(time.Second) // wait until the tier has confirmed these writes
 		r.Partition(1, tierHost)
 		writes := []string{"MULTI", "INCR a", "RPUSH list c", "EXPIRE stream 900", "DEL b", "EXEC", "RPUSH list d"}
 		fmt.Fprint(primary, strings.Join(append(writes, numbered(2*fewKeys, "SET other%d v")...), "\r\n"), "\r\n")
 		reader.Until("2", "GET", "a")
 		r.Kill(1)
 		if replies, _ := pipeline(reader, []string{"MGET a b", "LRANGE list 0 -1", "PERSIST stream"}); fmt.Sprint(replies) != "[[2 nil] [b a c d] #1]" {
-			t.Errorf("the next primary has %s", replies)
+			t.Errorf("the next primary has %s, want [[2 nil] [b a c d] #1]", replies)
 		}
 	})
 }

@@ -56,7 +56,8 @@ func FuzzNotes(f *testing.F) {
 	})
 }
 
-// FuzzWatermark: deleting the useless fields leaves the head, and a field without its predecessor does not count.
+// FuzzWatermark checks that headOf ignores a field whose predecessor is missing, and that deleting the fields it
+// reports as useless does not change the head.
 func FuzzWatermark(f *testing.F) {
 	f.Add("3", "2")
 	f.Add("9", "8")
@@ -76,7 +77,7 @@ func FuzzWatermark(f *testing.F) {
 	})
 }
 
-// The TTLs have one stamp and one millisecond.
+// The most recently set TTL wins in any arrival order, even if all TTLs were set on one version within a millisecond.
 func TestLastTTLWinsInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := cache.Element{Stamp: cache.StampAt(1.8e12, 1)}
@@ -88,7 +89,7 @@ func TestLastTTLWinsInAnyOrder(t *testing.T) {
 		}
 		top, others := new(link).newest(rapid.Permutation(fields).Draw(t, "order"))
 		if top.field != fields[len(fields)-1] || len(others) != len(fields)-1 {
-			t.Fatalf("of %q it takes %q", fields, top.field)
+			t.Fatalf("newest(%q) = %q, want the last field", fields, top.field)
 		}
 		if read, err := format.ParseField(top.field); err != nil || *read.Attr != *e.PlainAttr() || read.Accessed != e.LifeBegan() {
 			t.Fatalf("%q is read as %+v, %v", top.field, read, err)

@@ -65,7 +65,8 @@ func TestPlannedFailoversOfACluster(t *testing.T) {
 	})
 }
 
-// The slot of one key stays open while its target fails over twice: first in order, and then by force without that key.
+// While a slot is migrating, a graceful failover of its target is harmless, but a forced failover that drops the
+// migrated key is reported as a loss.
 func TestFailoversWhileASlotMoves(t *testing.T) {
 	const shards, key = 3, "moved"
 	servers := redistest.Valkey9.Cluster(t, shards, true, "--cluster-node-timeout", "15000")
@@ -100,7 +101,7 @@ func TestFailoversWhileASlotMoves(t *testing.T) {
 	replica.CLI("CONFIG", "SET", "masterauth", "wrong") // it cannot connect again
 	replica.CLI("CLIENT", "KILL", "TYPE", "master")
 	if reply := source.CLI("MIGRATE", "127.0.0.1", strconv.Itoa(target.Port), inValkey+key, "0", "60000"); reply != "OK" {
-		t.Fatalf("MIGRATE: %s", reply)
+		t.Fatalf("MIGRATE: %s, want OK", reply)
 	}
 	replica.CLI("CLUSTER", "FAILOVER", "TAKEOVER")
 	replica.Until("the loss is reported", func() bool {
@@ -177,13 +178,13 @@ func (r rig) expectNoTierProblem() {
 	for _, n := range r.Nodes {
 		for _, p := range (&health.Cluster{Nodes: []cache.Status{n.Status()}}).Problems() {
 			if strings.Contains(p.Code, "tier") {
-				r.T.Error(p.Text)
+				r.T.Errorf("unexpected tier problem: %s", p.Text)
 			}
 		}
 	}
 }
 
-// Valkey's cursor passes 32 bits with so many keys in one slot.
+// Scan returns every key of a slot that is so large that Valkey's cursor exceeds 32 bits.
 func TestScanOfALargeSlot(t *testing.T) {
 	const count = 2_500_000
 	server := redistest.Valkey9.Cluster(t, 1, false)[0]
@@ -207,11 +208,11 @@ func TestScanOfALargeSlot(t *testing.T) {
 		cursor = next
 	}
 	if distinct != count {
-		t.Errorf("%d of %d keys", distinct, count)
+		t.Errorf("Scan returned %d distinct keys, want %d", distinct, count)
 	}
 }
 
-// The server stays full, and has to store the shorter queue all the same.
+// Workers can pop jobs while the server is over its memory limit, and the server stores the shortened queue.
 func TestWorkersDrainAFullServer(t *testing.T) {
 	for _, kind := range []redistest.Newer{redistest.Valkey9, redistest.Redis8, redistest.Redis6} {
 		t.Run(string(kind), func(t *testing.T) {

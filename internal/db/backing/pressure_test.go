@@ -30,13 +30,14 @@ func runOnSlowLink(t *testing.T, test func(r rig)) {
 	})
 }
 
-// expectPrompt measures virtual time. A second covers the queue of the slow link, but not a large transfer.
+// expectPrompt checks that a request gets the wanted reply within a second of virtual time. That allows for queueing
+// on the slow link, but not for a large transfer.
 func expectPrompt(conn *respconn.Conn, want string, request ...string) {
 	conn.T.Helper()
 	began := time.Now()
 	conn.Expect(want, request...)
 	if took := time.Since(began); took > time.Second {
-		conn.T.Errorf("%s has taken %v", request[0], took)
+		conn.T.Errorf("%s took %v, want at most 1s", request[0], took)
 	}
 }
 
@@ -63,7 +64,7 @@ func TestLargeValueDelaysNoOtherKey(t *testing.T) {
 		large.Send("GETRANGE", "report", "-1", "-1")
 		others()
 		if got := large.Receive(); got != "x" {
-			t.Errorf("the read of the large value gets %s", got)
+			t.Errorf("the read of the large value gets %s, want x", got)
 		}
 	})
 }
@@ -77,7 +78,7 @@ func TestRemovalEndsAnUpload(t *testing.T) {
 			expectPrompt(conn, map[bool]string{true: "#1", false: "OK"}[removal == "DEL report"], strings.Fields(removal)...)
 			time.Sleep(15 * time.Second)
 			if sent := r.Net.Traffic(cluster.Addr(1), cluster.Addr(tierHost)).Bytes; sent > largeSize/2 {
-				t.Errorf("%s: %d bytes were sent", removal, sent)
+				t.Errorf("%s: %d bytes were sent, want at most half of the value", removal, sent)
 			}
 			r.evict(1, "report")
 			r.evict(2, "report")
@@ -87,7 +88,7 @@ func TestRemovalEndsAnUpload(t *testing.T) {
 	}
 }
 
-// The new master never got the value, although the upload has succeeded.
+// A large value that was uploaded to the old master during a failover is sent again to the new master.
 func TestFailoverDuringAnUpload(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		const size = 1 << 20
@@ -100,7 +101,7 @@ func TestFailoverDuringAnUpload(t *testing.T) {
 			wait()
 			time.Sleep(8 * time.Second)
 			if values := r.valkey.Values(inValkey + key); len(values) != 1 || len(values[0]) != size {
-				t.Errorf("Valkey has %d versions of %s", len(values), key)
+				t.Errorf("Valkey has %d versions of %s, want one complete version", len(values), key)
 			}
 		}
 		r.expectProblems(1)
@@ -144,16 +145,16 @@ func TestFullValkeyRunsWhatRedisAllows(t *testing.T) {
 				}
 				conn.Expect("c", "EVAL", take, "2", "jobs", "states")
 				if got := worker.Receive(); got != "d" {
-					t.Errorf("the blocked worker gets %s", got)
+					t.Errorf("the blocked worker gets %s, want d", got)
 				}
 				for _, request := range [][]string{{"LPUSH", "jobs", "g"}, {"LPUSH", "seen", "g"}, {"SET", "other", "v"}, {"SET", "first", "longer"},
 					{"EVAL", "redis.call('SET', 'other', 'v') return redis.call('RPOP', 'jobs')", "0"}} {
 					if reply := conn.Do(request...); !strings.Contains(reply, "OOM") {
-						t.Errorf("%s: %s", request, reply)
+						t.Errorf("%s = %s, want OOM", request, reply)
 					}
 				}
 				if replies, _ := pipeline(conn, []string{"MULTI", "RPOP jobs", "LPUSH other x", "EXEC"}); !strings.HasPrefix(replies[3], "-EXECABORT") {
-					t.Errorf("a transaction that needs memory: %s", replies)
+					t.Errorf("a transaction that needs memory: %s, want EXECABORT", replies)
 				}
 				conn.Expect("OK", "SET", "first", "w")
 				if denied == "" {

@@ -42,7 +42,7 @@ func TestLastingRedirectionIsAnOutage(t *testing.T) {
 		r.leaveToValkey(key)
 		r.valkey.RefuseKeys("MOVED 1 " + r.server)
 		if reply := r.Client(2).Do("GET", key); !strings.Contains(reply, "the remote tier does not answer") {
-			t.Errorf("a read that is redirected in a circle gets %s", reply)
+			t.Errorf("a read that is redirected in a circle gets %s, want a tier outage error", reply)
 		}
 	})
 }

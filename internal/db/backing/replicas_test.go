@@ -12,11 +12,11 @@ import (
 )
 
 func TestReplicaTracker(t *testing.T) {
-	// A look is one INFO. Its beacon equals the master's offset.
+	// A look is one INFO reply and the expected result. The test uses the master's offset as the watermark.
 	type look struct {
 		second, offset, syncs uint64
 		acked                 []uint64
-		safe                  uint64 // the latest safe beacon afterwards
+		safe                  uint64 // the latest safe watermark afterwards
 		reported              bool
 		run                   string
 		unconfirmed           bool // no Sentinel answers
@@ -89,7 +89,7 @@ func TestReplicaTracker(t *testing.T) {
 			next, _ := tracker.observe(state, l.offset, now, confirmed)
 			safe = max(safe, next)
 			if reported := tracker.lacksReplica(now); safe != l.safe || reported != l.reported {
-				t.Errorf("%s, look %d: beacon %d is safe and reported is %v, want %d and %v", name, i, safe, reported, l.safe, l.reported)
+				t.Errorf("%s, sample %d: safe watermark = %d, reported = %v; want %d, %v", name, i, safe, reported, l.safe, l.reported)
 			}
 		}
 	}

@@ -30,7 +30,8 @@ func (r rig) evict(host int, keys ...string) {
 	}
 }
 
-// sendUnanswered returns when both hosts have some writes that the tier lacks.
+// sendUnanswered partitions the primary from the tier and sends writes without reading the replies. Afterwards both
+// hosts have the writes, but the tier does not.
 func (r rig) sendUnanswered(writes ...string) {
 	r.Partition(1, tierHost)
 	fmt.Fprint(r.Client(1), strings.Join(writes, "\r\n"), "\r\n")
@@ -74,7 +75,7 @@ func (r rig) refillReplica() {
 	r.AwaitPrimary()
 }
 
-// reconnect changes how the hosts reach the tier.
+// reconnect changes a timeout of the tier, which makes the hosts open new connections.
 func (r rig) reconnect() {
 	settings := node.OfNode(r.Nodes[1].Node).Shared()
 	r.check(settings.Change(r.T.Context(), func() ([]shared.Entry, error) {
@@ -102,8 +103,9 @@ var mishaps = map[string][]func(rig){
 	"refilled and restarted follower":    {rig.refillReplica, rig.crashReplica, rig.losePrimary},
 }
 
-// Memory keeps the source of a move, so the next primary finds that half. The replica has never held the destination.
-func TestUnansweredWriteStaysWhole(t *testing.T) {
+// A transaction that has not reached the tier stays atomic through crashes and failovers. The replica has the source
+// of the LMOVE in memory, but has evicted the destination.
+func TestUnacknowledgedTransactionStaysAtomic(t *testing.T) {
 	for name, steps := range mishaps {
 		t.Run(name, func(t *testing.T) {
 			run(t, cluster.Options{}, func(r rig) {
@@ -123,14 +125,15 @@ func TestUnansweredWriteStaysWhole(t *testing.T) {
 				replies, _ := pipeline(r.Client(2), []string{"LRANGE waiting 0 -1", "LRANGE active 0 -1", "GET gone", "PERSIST timed", "STRLEN count",
 					"SELECT 1", "GET flushed"})
 				if fmt.Sprint(replies) != "[[next] [old job] nil #1 #300001 OK nil]" {
-					t.Errorf("the cluster has %s", replies)
+					t.Errorf("the cluster has %s, want every effect of the transaction", replies)
 				}
 			})
 		})
 	}
 }
 
-// The tier forgets removals, so it cannot refuse every old write.
+// A restart does not resend confirmed writes. The tier eventually drops tombstones, so an old write could bring a
+// deleted key back.
 func TestRestartRepeatsNoConfirmedWrite(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
@@ -160,8 +163,9 @@ func TestFlushBeforeTheTierSparesMergedKeys(t *testing.T) {
 	})
 }
 
-// Beside such a peer the log carries deltas of collections, in place of effects.
-func TestUnwrittenCollectionBesideAPeerThatMerges(t *testing.T) {
+// Collection changes that the tier lacks survive a failover while a peer in replicate mode is linked. With such a
+// peer, the log carries deltas instead of effects.
+func TestUnwrittenCollectionSurvivesWithAMergingPeer(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
 		r.File = cluster.Same(strings.Replace(invitation.Regions, "ordered", "replicate", 1))
@@ -180,7 +184,8 @@ func TestUnwrittenCollectionBesideAPeerThatMerges(t *testing.T) {
 	})
 }
 
-// A power failure takes the last writes from the files of all hosts, and not from Valkey.
+// If a power failure drops a TTL extension from every host's files but Valkey has it, the old TTL does not delete the
+// key.
 func TestLostRenewalRemovesNoKey(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()

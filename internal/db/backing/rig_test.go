@@ -28,15 +28,15 @@ const (
 
 	smallMemory = 16 << 20
 	largeMemory = 1 << 30
-	// So many pages are about three times the data that smallMemory holds.
+	// Together, the pages are about three times as much data as fits in smallMemory.
 	pages, pageSize = 800, 32 << 10
 )
 
-// A rig is a cluster of small hosts beside a server for its tier.
+// A rig is a cluster of hosts with little memory, and a server for their tier.
 type rig struct {
 	*cluster.Cluster
 	server string
-	valkey *valkeytest.Valkey // nil beside real servers
+	valkey *valkeytest.Valkey // nil if the test uses real servers
 }
 
 func small(_ int, config *lateral.Config) { config.MaxMemory = smallMemory }
@@ -72,19 +72,19 @@ func onRequest(server string) backing.Request {
 
 var offRequest = backing.Request{Action: backing.TurnOff}
 
-// turn is lateral tier on or off on the last host.
+// turn sends a tier on or tier off request to the last running host, and waits for the wanted stage.
 func (r rig) turn(request backing.Request, want backing.Stage) {
 	r.T.Helper()
 	report := r.ask(r.last(), request)
 	if report.Refusal != "" {
-		r.T.Fatalf("%+v", report)
+		r.T.Fatalf("tier request was refused: %+v", report)
 	}
 	r.awaitStage(want)
 }
 
 func (r rig) last() int { return r.Running()[len(r.Nodes)-1] }
 
-// awaitStage returns when every host has put a stage in force.
+// awaitStage waits until every host except the light host has reached the wanted stage.
 func (r rig) awaitStage(want backing.Stage) {
 	r.T.Helper()
 	lab.Eventually(r.T, 5*time.Minute, func() error {
@@ -117,11 +117,11 @@ func (r rig) turnOn() {
 func (r rig) expectRefusal(request backing.Request, want string) {
 	r.T.Helper()
 	if report := r.ask(r.last(), request); !strings.Contains(report.Refusal, want) {
-		r.T.Errorf("%+v, want the refusal %q", report, want)
+		r.T.Errorf("tier report = %+v, want the refusal %q", report, want)
 	}
 }
 
-// setMemory is for virtual time, in which it waits until the hosts know each other's limits.
+// setMemory sets every host's memory limit and waits until the peers know it. Use it only in virtual time.
 func (r rig) setMemory(bytes int64) {
 	r.beginSettingMemory(bytes)
 	time.Sleep(time.Second)
@@ -147,7 +147,7 @@ func expectPages(conn *respconn.Conn, count int) {
 	conn.T.Helper()
 	for i := range count {
 		if got := conn.Do("GET", fmt.Sprint("page", i)); got != page(i) {
-			conn.T.Fatalf("page%d is %.60q", i, got)
+			conn.T.Fatalf("page%d is %.60q, want its zero-padded number", i, got)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func expectEveryType(conn *respconn.Conn) {
 	}
 }
 
-// meanwhile calls step again and again, until the result is called. That returns the number of steps.
+// meanwhile calls step repeatedly in a goroutine. The stop function ends the loop and returns the number of calls.
 func meanwhile(step func(i int)) (stop func() int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	steps := make(chan int)
@@ -184,7 +184,7 @@ func meanwhile(step func(i int)) (stop func() int) {
 	}
 }
 
-// backUp is lateral backup.
+// backUp writes a backup of a host to a temporary file, as lateral backup does.
 func (r rig) backUp(host int) (_ *os.File, keys int) {
 	r.T.Helper()
 	ctx := context.Background()
@@ -200,7 +200,7 @@ func (r rig) backUp(host int) (_ *os.File, keys int) {
 	return file, plan.Keys
 }
 
-// restore is lateral restore of a file.
+// restore loads a backup file as lateral restore does, and returns the name of the undo point.
 func (r rig) restore(host int, file *os.File) (undo string) {
 	r.T.Helper()
 	conn, err := r.Dial(context.Background(), host, cluster.TrustedPort)

@@ -33,7 +33,7 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 		writePages(r.Client(2), pages)
 		r.expectRefusal(offRequest, "can hold")
 
-		r.Boot(3) // it has no file that names the tier
+		r.Boot(3) // this host's configuration does not mention the tier
 		r.Stop(1)
 		r.Stop(2)
 		expectPages(r.Client(3), pages)
@@ -63,11 +63,11 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 			conn.Run("SELECT 5")
 			conn.Expect("v", "GET", "far")
 			if strings.Contains(n.Log(), "differs") {
-				t.Errorf("h%d has had another content", host)
+				t.Errorf("h%d logged that its data differs", host)
 			}
 		}
 		if v, err := r.Nodes[1].Verify(context.Background(), "RespDB0", false); err != nil || v.Verdict != cache.Equal {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("Verify = %+v, %v; want equal replicas", v, err)
 		}
 		r.PowerFail(1, 2, 3)
 		r.Boot(1, 2, 3)
@@ -75,7 +75,7 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 	})
 }
 
-func TestReturnIsQuietAndOutlastsThePrimary(t *testing.T) {
+func TestTierOffSendsNoEventsAndSurvivesFailover(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
 		writePages(r.Client(1), pages)
@@ -90,7 +90,7 @@ func TestReturnIsQuietAndOutlastsThePrimary(t *testing.T) {
 		r.Kill(1)
 		time.Sleep(5 * time.Second)
 		if report := r.ask(2, backing.Request{Action: backing.Show}); report.Stage != backing.Returning || !strings.Contains(report.Waiting, "h1") {
-			t.Errorf("without the other host: %+v", report)
+			t.Errorf("tier report = %+v, want stage Returning, waiting for h1", report)
 		}
 		r.Boot(1)
 		r.awaitStage(backing.Off)
@@ -98,7 +98,7 @@ func TestReturnIsQuietAndOutlastsThePrimary(t *testing.T) {
 		expectPages(r.Client(1), pages)
 		r.Client(1).Run("SET last v")
 		if event := events.Receive(); !strings.HasSuffix(event, "set last]") {
-			t.Errorf("the first event is %.100s", event)
+			t.Errorf("the first event is %.100s, want the SET of last", event)
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestListingsOutlastTheTier(t *testing.T) {
 	})
 }
 
-func TestReturnGivesUpWithoutRoom(t *testing.T) {
+func TestTierOffIsCancelledWithoutFreeMemory(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
 		writePages(r.Client(1), pages)
@@ -128,7 +128,7 @@ func TestReturnGivesUpWithoutRoom(t *testing.T) {
 		r.setMemory(smallMemory)
 		r.awaitStage(backing.On)
 		if report := r.ask(1, backing.Request{Action: backing.Show}); !strings.Contains(report.Undone, "do not fit") {
-			t.Errorf("%+v", report)
+			t.Errorf("tier report = %+v, want tier off undone because the keys do not fit", report)
 		}
 		expectPages(r.Client(2), pages)
 	})
@@ -142,7 +142,7 @@ func TestCopyingWaitsForEveryHost(t *testing.T) {
 		r.ask(2, onRequest(r.server))
 		time.Sleep(3 * time.Second)
 		if report := r.ask(2, backing.Request{Action: backing.Show}); report.Stage != backing.Copying || report.Keys != typedKeys || !strings.Contains(report.Waiting, "h2") {
-			t.Errorf("%+v", report)
+			t.Errorf("tier report = %+v, want all keys copied, waiting for h2", report)
 		}
 		conn.Expect(fmt.Sprint("#", typedKeys), "DBSIZE")
 		r.Partition(1, tierHost)
@@ -204,14 +204,14 @@ func TestTierOfAFileIsInherited(t *testing.T) {
 	})
 }
 
-func TestHostWithAnotherTierTakesNoCopy(t *testing.T) {
+func TestHostWithAnotherTierDoesNotReplicate(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.Client(1).Run("SET k v")
 		r.File = cluster.Same(invitation.Regions + tierLine)
 		r.Start(3)
 		time.Sleep(10 * time.Second)
 		if err := r.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "a different tier") {
-			t.Errorf("its readiness: %v", err)
+			t.Errorf("Ready = %v, want an error about a different tier", err)
 		}
 		r.Client(3).Expect("v", "GET", "k")
 		r.turnOn()
@@ -219,7 +219,7 @@ func TestHostWithAnotherTierTakesNoCopy(t *testing.T) {
 	})
 }
 
-func TestLightHostBesideATier(t *testing.T) {
+func TestLightHostWithATier(t *testing.T) {
 	run(t, cluster.Options{Light: 3}, func(r rig) {
 		r.Boot(3)
 		r.turnOn()
@@ -263,7 +263,7 @@ func TestLightHostInvalidatesAKeyThatExpiresInTheTier(t *testing.T) {
 	})
 }
 
-// A watched version has another form with a tier than without one, and a client may keep its WATCH while that changes.
+// WATCH stays correct while the tier is turned on or off, although that changes how a key's version is represented.
 func TestWatchOutlastsTurningTheTier(t *testing.T) {
 	run(t, cluster.Options{Light: 3}, func(r rig) {
 		r.Boot(3)

@@ -52,7 +52,7 @@ func TestValkeyCluster(t *testing.T) {
 	expectAll(2)
 
 	if loss := r.Nodes[2].Status().Order.TierLoss; loss != "" {
-		t.Error(loss)
+		t.Errorf("unexpected tier loss: %s", loss)
 	}
 	file, _ := r.backUp(3)
 	r.Client(2).Run("FLUSHALL")
@@ -75,7 +75,7 @@ func TestValkeyCluster(t *testing.T) {
 	expectAll(1)
 }
 
-// asManualUser creates the user of the manual, and returns the request that names it.
+// asManualUser creates the ACL user that the manual recommends, and returns a tier on request with its credentials.
 func asManualUser(servers []*redistest.Server) backing.Request {
 	for _, s := range servers {
 		s.CLI(strings.Fields("ACL SETUSER lateral on >secret ~lateral:* -@all " + masters.Permissions())...)
@@ -85,8 +85,8 @@ func asManualUser(servers []*redistest.Server) backing.Request {
 	return request
 }
 
-// workOnQueues has both hosts work on queues that leave memory between their turns, until stop is called. Each job has to
-// come once and in order. With mayRefuse, a command that the tier refuses is repeated.
+// workOnQueues pushes and pops jobs on every host until stop is called, evicting each queue before it is used. Every
+// job must be popped once and in order. With mayRefuse, commands that fail with a tier error are retried.
 func (r rig) workOnQueues(mayRefuse bool) (stop func()) {
 	const queues = 500
 	var stops []func()
@@ -183,7 +183,8 @@ func (r rig) awaitWatermarks() {
 	}
 }
 
-// It needs real servers, because the cursors of a node have more bits than Valkey's.
+// A SCAN returns every key even if the tier is turned on or off midway. The test needs real servers, because Lateral's
+// cursors have more bits than Valkey's.
 func TestScanOutlastsTheTier(t *testing.T) {
 	const count = 500
 	servers := redistest.Valkey9.Cluster(t, 3, false)
@@ -201,7 +202,7 @@ func TestScanOutlastsTheTier(t *testing.T) {
 			conn.Send("SCAN", cmp.Or(cursor, "0"), "COUNT", "50")
 			reply := conn.Reply()
 			if len(reply.Items) != 2 || calls > count {
-				t.Fatalf("call %d: %s", calls, reply)
+				t.Fatalf("SCAN call %d = %s, want a cursor and keys, and a scan that terminates", calls, reply)
 			}
 			cursor = reply.Items[0].Text
 			for _, key := range reply.Items[1].Items {
@@ -209,7 +210,7 @@ func TestScanOutlastsTheTier(t *testing.T) {
 			}
 		}
 		if len(seen) != count {
-			t.Errorf("%d of %d keys", len(seen), count)
+			t.Errorf("SCAN returned %d distinct keys, want %d", len(seen), count)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A failingDisk allows a number of renames, with which every step of a start takes effect.
+// A failingDisk fails after a given number of renames. Each step of startup commits with a rename.
 type failingDisk struct {
 	vfs.OS
 	renames int
@@ -31,7 +31,7 @@ func (d *failingDisk) Rename(from, to string) error {
 	return d.OS.Rename(from, to)
 }
 
-// claim begins a start of a host with some lines in its cache.ccf, and returns its data directory.
+// claim claims the data directory as a starting host would, with the given lines in cache.ccf, and returns its path.
 func claim(t *testing.T, fsys vfs.FS, stateDir, lines string) (string, error) {
 	t.Helper()
 	config, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("Mode=ordered\nPersist=true\n" + lines)})
@@ -78,18 +78,18 @@ func TestLineageFollowsTheData(t *testing.T) {
 		dir, err := claim(t, vfs.OS{}, stateDir, lines)
 		m, unread := readMembership(vfs.OS{}, filepath.Join(dir, membershipFile))
 		if err != nil || unread != nil {
-			t.Fatal(err, unread)
+			t.Fatalf("claim error = %v, readMembership error = %v; want none", err, unread)
 		}
 		return m
 	}
 	start("Standalone=true\n")
 	start("ClusterName=first\n")
 	if m := start("ClusterName=renamed\n"); !slices.Equal(m.FormerNames, []string{"first"}) || !m.Since.IsZero() {
-		t.Errorf("with the same data: %+v", m)
+		t.Errorf("membership after a rename = %+v, want the former name first and no Since", m)
 	}
 	for range 2 {
 		if m := start("ClusterName=other\nInvitedBy=127.0.0.9:1\n"); len(m.FormerNames) > 0 || m.Since.IsZero() {
-			t.Errorf("after joining another cluster: %+v", m)
+			t.Errorf("after joining another cluster: %+v, want Since and no former names", m)
 		}
 	}
 }

@@ -33,6 +33,6 @@ func TestSecuredRecordOutlastsAReboot(t *testing.T) {
 	}
 	disk.Reboot()
 	if text, err := vfs.ReadFile(disk.Mount(), path); !strings.HasPrefix(string(text), "new\n") {
-		t.Errorf("the record begins with %.4q (%v)", text, err)
+		t.Errorf("the record begins with %.4q (%v), want new", text, err)
 	}
 }

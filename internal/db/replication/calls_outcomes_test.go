@@ -18,7 +18,7 @@ func ask(l *outcomeLedger, id uint64, notBefore logPlace) requestOutcome {
 	return requestOutcome{id: id, fate: requestFate(in.Byte()), reply: in.Text()}
 }
 
-// A wrong fateNotRun would run a request twice.
+// The ledger reports fateNotRun only if it would have seen the request run. Otherwise the request could run twice.
 func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
 	var l outcomeLedger
 	expect := func(id uint64, notBefore logPlace, want requestFate) {
@@ -71,7 +71,7 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	keeper.ledger.note(2, requestOutcome{3, fateAnswered, "confirmed before its mark"})
 	keeper.ledger.note(2, requestOutcome{5, fateAnswered, "later"})
 	if kept := keeper.ledger.accounts[2].outcomes; len(kept) != 2 || kept[0].id != 2 || kept[1].id != 5 {
-		t.Errorf("the ledger keeps %v", kept)
+		t.Errorf("the ledger keeps %v, want requests 2 and 5", kept)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestPrimaryWithoutALedger(t *testing.T) {
 		o.reconcile()
 		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
 		if errors.Is(failure, cache.ErrInDoubt) != fullSyncDone || (reply == "job") == fullSyncDone {
-			t.Errorf("refilled %v: %q, %v", fullSyncDone, reply, failure)
+			t.Errorf("full sync %v: reply = %q, %v; want ErrInDoubt after a full sync, and job otherwise", fullSyncDone, reply, failure)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestFateOfASpan(t *testing.T) {
 		o.Lead.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, dataDiscards: 1})
 		kept, undone := Span{&Term{lead: &o.Lead, epoch: own}, c.from, c.to}.Fate()
 		if kept != c.kept || undone != c.undone {
-			t.Errorf("%+v: kept %v, undone %v", c, kept, undone)
+			t.Errorf("%+v: kept %v, undone %v; want %v, %v", c, kept, undone, c.kept, c.undone)
 		}
 	}
 }

@@ -16,11 +16,11 @@ func TestFirstProgressOfASubscriptionPassesTheFiles(t *testing.T) {
 	const start = "\x01\x01{}"
 	err := o.Following.ReceiveLog(tr, start)
 	if err != nil || o.followed.complete {
-		t.Fatalf("before a write to the files the copy counts as whole: %t, %v", o.followed.complete, err)
+		t.Fatalf("before writing the files: complete = %t, error = %v; want false, nil", o.followed.complete, err)
 	}
 	o.WorkInLoop(false, nil)
 	if !o.followed.complete || !slices.Contains(tr.steps, "write") {
-		t.Errorf("after the steps %q the copy counts as whole: %t", tr.steps, o.followed.complete)
+		t.Errorf("after steps %q: complete = %t, want a write and true", tr.steps, o.followed.complete)
 	}
 }
 

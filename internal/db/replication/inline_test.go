@@ -11,7 +11,7 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// A trace is a link and files that record what is done with them.
+// A trace is a fake link, file writer and alarm that records the calls it receives.
 type trace struct {
 	fakeLink
 	Files

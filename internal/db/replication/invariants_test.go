@@ -9,7 +9,8 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Each fault is found by its check in every build, and in a checking build by an ordinary call too.
+// Every build detects each violation when its check is called directly. Builds with invariants enabled also detect it
+// during normal calls.
 func TestInvariants(t *testing.T) {
 	for want, c := range map[string]struct{ fault, check, call func(*openGroup) }{
 		"without the gate": {
@@ -34,7 +35,7 @@ func TestInvariants(t *testing.T) {
 		},
 		"differs from the term": {
 			fault: func(x *openGroup) { x.term.Store(nil) },
-			check: func(x *openGroup) { x.checkRole() }, // a review would begin a new term before it checks
+			check: func(x *openGroup) { x.checkRole() }, // reconcile would start a new term before checking
 		},
 		"without a view": {
 			fault: func(x *openGroup) { x.view.Store(nil) },

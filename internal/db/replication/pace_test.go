@@ -18,7 +18,8 @@ func (r *gaugeRun) sample(delay time.Duration) {
 	r.add(r.now, delay)
 }
 
-// until returns how long samples of a delay take to make the gauge slow or not, up to an hour.
+// until adds samples with the given delay until the gauge's state equals slow, for at most an hour. It returns the
+// elapsed time.
 func (r *gaugeRun) until(slow bool, delay time.Duration) time.Duration {
 	began := r.now
 	for r.slow != slow && r.now.Sub(began) < time.Hour {
@@ -42,10 +43,10 @@ func TestProbationGrowsAndIsForgotten(t *testing.T) {
 	relapse := func(want time.Duration) {
 		t.Helper()
 		if took := r.until(true, 40*time.Millisecond); took < 1500*time.Millisecond || took > 3*time.Second {
-			t.Errorf("slow after %v", took)
+			t.Errorf("slow after %v, want 1.5s to 3s", took)
 		}
 		if took := r.until(false, 0); took < want || took > want+time.Second {
-			t.Errorf("a probation of %v, and not %v", took, want)
+			t.Errorf("probation = %v, want %v", took, want)
 		}
 	}
 	for _, seconds := range []time.Duration{2, 8, 32, 128, 300, 300} {
@@ -69,7 +70,7 @@ func TestOutpaces(t *testing.T) {
 		{"the other has had one pause", pace{false, 0}, pace{false, 900 * ms}, false},
 	} {
 		if c.fast.outpaces(c.other) != c.want {
-			t.Errorf("%s: want %v", c.why, c.want)
+			t.Errorf("%s: want outpaces = %v", c.why, c.want)
 		}
 	}
 }

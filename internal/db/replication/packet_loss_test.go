@@ -10,7 +10,7 @@ import (
 
 func TestLossMeter(t *testing.T) {
 	type phase struct {
-		samples    int // five in a second
+		samples    int // five per second
 		sent, lost int32
 	}
 	for name, c := range map[string]struct {
@@ -38,7 +38,7 @@ func TestLossMeter(t *testing.T) {
 	}
 }
 
-func TestNewLinkIsJudgedSooner(t *testing.T) {
+func TestLossIsDetectedSoonerOnANewLink(t *testing.T) {
 	var m lossMeter
 	now := time.Now()
 	for _, sample := range []struct {

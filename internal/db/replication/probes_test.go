@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// probesWithin returns those that a member sends on a link while some time passes.
+// probesWithin waits for d, and returns the probes sent on the link since the last call.
 func probesWithin(o *Replicator, l *fakeLink, d time.Duration) []string {
 	time.Sleep(d)
 	synctest.Wait()
@@ -34,7 +34,7 @@ func TestProbesFollowALateReply(t *testing.T) {
 			t.Helper()
 			sent := probesWithin(o, link, d)
 			if len(sent) != want {
-				t.Fatalf("%d probes %s, and not %d", len(sent), when, want)
+				t.Fatalf("%d probes %s, want %d", len(sent), when, want)
 			}
 			return sent
 		}
@@ -64,18 +64,18 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 		o.Calls.Flush()
 		early, due := probesWithin(o, link, 2*trip), probesWithin(o, link, probeSlack)
 		if len(early) != 0 || len(due) != 1 {
-			t.Errorf("%d probes within two round trips, and %d just after", len(early), len(due))
+			t.Errorf("%d probes within two round trips, and %d just after; want 0 and 1", len(early), len(due))
 		}
 	})
 }
 
-// The echo is the later segment that reveals a lost acknowledgement.
+// A probe is echoed, because the extra TCP segment reveals that an earlier acknowledgement was lost.
 func TestProbeIsEchoed(t *testing.T) {
 	link := new(fakeLink)
 	o := newReplica(t, link)
 	link.sent = nil
 	o.Receive(2, string([]byte{probeMessage, 7}))
 	if got := strings.Join(link.sent, " "); got != string([]byte{pongMessage, 7}) {
-		t.Errorf("it sends %q", got)
+		t.Errorf("reply to a probe = %q, want a pong with the same payload", got)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// The writer of a tier reads without the gate, and the client that holds the gate waits for it before any flush.
+// Ending a group completes reads of its changes without a flush. The tier's writer reads without the command lock, and
+// the client that holds the lock waits for the writer before flushing.
 func TestEndOfAGroupCommitsAReadOfItsPart(t *testing.T) {
 	o := newOpenGroup()
 	o.Executor.Append(&cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Stamp: cache.StampAt(1, 1)}}, "")
@@ -20,6 +21,6 @@ func TestEndOfAGroupCommitsAReadOfItsPart(t *testing.T) {
 	}
 	o.Executor.End()
 	if len(results) != 1 || results[0] != nil {
-		t.Errorf("after the group the read has the results %v", results)
+		t.Errorf("after the group the read has the results %v, want one success", results)
 	}
 }

@@ -24,7 +24,7 @@ func (p fakePeer) LastConnected() time.Time { return time.Time{} }
 type fakeLink struct {
 	Link
 	sent  []string
-	rings bool // its alarms do; other tests call the parts without the lock
+	rings bool // whether alarms fire; off for tests that call components without the lock
 }
 
 func (l *fakeLink) Addrs() []string     { return nil }
@@ -47,7 +47,7 @@ func (l *fakeLink) Silence() time.Duration      { return 0 }
 func (l *fakeLink) SetRole(role.Role)           {}
 func (l *fakeLink) Abandon(error)               {}
 
-// newMember returns an Order that only the test reviews.
+// newMember returns a Replicator that reconciles only when the test calls reconcile.
 func newMember(h Host) *Replicator {
 	o := New(Config{Node: 1, Name: "h1", Silence: time.Hour, LinkTimeout: 2 * time.Hour, Now: time.Now, ViewsBegin: func() {},
 		Logger: slog.New(slog.DiscardHandler)})
@@ -72,7 +72,7 @@ func newReplica(t *testing.T, l Link) *Replicator {
 	return o
 }
 
-// FuzzReceive: whatever a member sends, a call ends exactly once.
+// FuzzReceive checks that a forwarded call completes exactly once, whatever the peer sends.
 func FuzzReceive(f *testing.F) {
 	f.Add("\x01"+`{"in_view":true}`, "\x03\x01\x00\x05ok")
 	f.Add("\x02\x01\x01\x02payload", "\x04\x01")
@@ -106,7 +106,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// A reply travels in the urgent lane, and so may overtake its changes.
+// A replica applies a write before delivering its reply, although the reply uses the urgent lane and may arrive first.
 func TestOriginAppliesBeforeReply(t *testing.T) {
 	o := newReplica(t, &fakeLink{})
 	o.followed.complete, o.followed.applied = true, 4
@@ -115,11 +115,11 @@ func TestOriginAppliesBeforeReply(t *testing.T) {
 	o.Calls.Flush()
 	o.Receive(2, string([]byte{replyMessage, 1, byte(statusDone), 5})+"ok")
 	if got != "" {
-		t.Fatalf("with 4 of 5 changes it delivers %q", got)
+		t.Fatalf("reply with 4 of 5 changes applied = %q, want none", got)
 	}
 	o.followed.applied++
 	o.reconcile()
 	if got != "ok" {
-		t.Fatalf("with all changes it delivers %q", got)
+		t.Fatalf("reply with all changes applied = %q, want ok", got)
 	}
 }

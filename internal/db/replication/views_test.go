@@ -30,14 +30,14 @@ func (*bulkLink) Bulk(context.Context) (replica.Emit, func(bool) error) {
 	return func(_, _ []byte) {}, func(bool) error { return nil }
 }
 
-// newHost returns a member that has founded a view, or has read one.
+// newHost returns a Replicator that has loaded the stored view, or has created the first view if there is none.
 func newHost(stored []byte, save func([]byte) error) *Replicator {
 	o := newMember(Host{Record: stored, Save: save, MayFound: func() bool { return true }})
 	o.reconcile()
 	return o
 }
 
-// FuzzViews: whatever a member sends, the view stays valid.
+// FuzzViews checks that the view stays valid, whatever a peer sends.
 func FuzzViews(f *testing.F) {
 	const epoch = `"epoch":{"first":1,"process":1}`
 	f.Add("\x01"+`{"views":true,"rules":{"id":2,"process":2,"sent":1}}`, "\x06"+`{"id":1,"cleared":true,`+epoch+`}`, "\x08\x01\x00\x01")
@@ -84,14 +84,14 @@ func TestRecorderOutlastsItsDisk(t *testing.T) {
 		r.store(hostRecord{Version: 1}, time.Second)
 		r.store(hostRecord{Version: 2}, time.Second)
 		if time.Since(began) != time.Second || r.problem.Load() == nil || r.isSaved() {
-			t.Fatalf("a disk that hangs has cost %v", time.Since(began))
+			t.Fatalf("store on a hung disk took %v, want 1s and a reported problem", time.Since(began))
 		}
 		results <- errors.New("full")
 		synctest.Wait()
 		results <- nil
 		r.close(time.Second)
 		if !strings.Contains(last, `"version":2`) || r.problem.Load() != nil || !r.isSaved() {
-			t.Errorf("the file has %s", last)
+			t.Errorf("the file has %s, want version 2 saved without a problem", last)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestRecordOutlastsABadByte(t *testing.T) {
 		text := want.encode()
 		text[i] ^= 1
 		if got, err := decodeRecord(text); !reflect.DeepEqual(got, want) {
-			t.Fatalf("byte %d: %+v, %v", i, got, err)
+			t.Fatalf("decodeRecord with byte %d corrupted = %+v, %v; want the original", i, got, err)
 		}
 	}
 }
@@ -119,6 +119,6 @@ func TestGroupOfAWriterThatOutlastsItsTerm(t *testing.T) {
 	}
 	o.Executor.End()
 	if end := o.logEnd(); end != 3 {
-		t.Errorf("the log ends at %d", end)
+		t.Errorf("the log ends at %d, want 3", end)
 	}
 }

@@ -27,6 +27,6 @@ func TestProposalOfAPeerIsDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := g.store.Entries(); !slices.Equal(got, []Entry{founded}) {
-		t.Errorf("the entries are %v", got)
+		t.Errorf("the entries are %v, want only %v", got, founded)
 	}
 }

@@ -28,13 +28,13 @@ func TestLateHolderLoses(t *testing.T) {
 		}
 		paused.Merge(Change{Entries: prompt.Entries()})
 		if got, _ := paused.Get("a"); got != "new" {
-			t.Errorf("the value is %q", got)
+			t.Errorf("the value is %q, want new", got)
 		}
 		if err := late.Put(Entry{Name: "a", Value: "stale"}); err != errConcurrentChange {
-			t.Errorf("a change over a later one: %v", err)
+			t.Errorf("overwriting a newer change = %v, want errConcurrentChange", err)
 		}
 		if err := late.Unlock(t.Context()); !errors.Is(err, errLockLost) {
-			t.Errorf("the end of an expired lock: %v", err)
+			t.Errorf("Unlock of an expired lock = %v, want errLockLost", err)
 		}
 	})
 }

@@ -28,10 +28,10 @@ func TestFounderKeepsWhatTheClusterLacks(t *testing.T) {
 	s.AdoptProposals()
 	want := map[string]string{Password: "resetpass #1", ConfigPrefix + "timeout": "10", ConfigPrefix + "appendfsync": "always"}
 	if !maps.Equal(s.All(""), want) || slices.ContainsFunc(s.Entries(), Entry.isProposed) {
-		t.Errorf("the entries are %v", s.Entries())
+		t.Errorf("the entries are %v, want %v and no proposals", s.Entries(), want)
 	}
 	if _, replaced := s.ProposedSettings(); !slices.Equal(replaced, []string{"timeout"}) {
-		t.Errorf("replaced: %v", replaced)
+		t.Errorf("replaced settings = %v, want [timeout]", replaced)
 	}
 }
 
@@ -40,10 +40,10 @@ func TestLaterHostKeepsOnlyItsPassword(t *testing.T) {
 	s.WithdrawProposals()
 	want := map[string]string{Password: "resetpass #1", ConfigPrefix + "timeout": "10"}
 	if !maps.Equal(s.All(""), want) || !s.IsProposed(Password) {
-		t.Errorf("the entries are %v", s.Entries())
+		t.Errorf("the entries are %v, want %v with a proposed password", s.Entries(), want)
 	}
 	if _, replaced := s.ProposedSettings(); !slices.Equal(replaced, []string{"appendfsync", "timeout"}) {
-		t.Errorf("replaced: %v", replaced)
+		t.Errorf("replaced settings = %v, want [appendfsync timeout]", replaced)
 	}
 	s.Merge(Change{Entries: []Entry{{Name: Password, Unset: true, Version: 6}}})
 	if _, isSet := s.Get(Password); isSet {

@@ -22,7 +22,7 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// run gives a test an Archive whose backups wait for their outcomes.
+// run gives test an Archive in which each backup blocks until the test sends its result on outcomes.
 func run(t *testing.T, test func(a *Archive, outcomes chan<- error, data *atomic.Int64)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestStatusOfBackups(t *testing.T) {
 			synctest.Wait()
 			st := a.Status()
 			if !strings.Contains(st.Error, failure) || (st.Error == "") != (failure == "") || st.Overdue != overdue || len(a.points()) != files {
-				t.Errorf("%+v with %+v", st, a.points())
+				t.Errorf("status = %+v, points = %+v; want error %q, overdue %v, %d points", st, a.points(), failure, overdue, files)
 			}
 		}
 		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 1})
@@ -77,7 +77,7 @@ func TestPruningSparesOtherFiles(t *testing.T) {
 		synctest.Wait()
 		for name, want := range stays {
 			if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("Stat(%s) = %v, want exists = %v", name, err, want)
 			}
 		}
 	})
@@ -118,7 +118,7 @@ func TestSettings(t *testing.T) {
 	backups, _ := retention.ParseBackups("2D,keep=30")
 	flushed, _ := retention.ParseFlushed("1h30m,max=2gb")
 	if got := fmt.Sprint(backups, flushed); got != "{48h0m0s 30} {1h30m0s 2147483648}" {
-		t.Error(got)
+		t.Errorf("parsed settings = %s, want 48h with 30 backups and 1h30m with 2 GiB", got)
 	}
 	for _, text := range []string{"", "6", "-1h", "1ms", "367d", "999999d", "1h,keep=0", "1h,keep=x", "1h,max=", "1h,7"} {
 		_, asBackups := retention.ParseBackups(text)
@@ -134,10 +134,10 @@ func FuzzSettings(f *testing.F) {
 	f.Add("6h,max=2gb")
 	f.Fuzz(func(t *testing.T, text string) {
 		if b, _ := retention.ParseBackups(text); b != (retention.Backups{}) && (b.Every < time.Second || b.Keep < 1) {
-			t.Error(b)
+			t.Errorf("ParseBackups = %+v, want at least a second and one backup", b)
 		}
 		if k, _ := retention.ParseFlushed(text); k != (retention.Flushed{}) && (k.For < time.Second || k.Max < 1) {
-			t.Error(k)
+			t.Errorf("ParseFlushed = %+v, want at least a second and one byte", k)
 		}
 	})
 }
@@ -152,7 +152,7 @@ func TestOnlyDirectoriesWithDataAreListed(t *testing.T) {
 	vfs.ReplaceFile(fsys, "/s.data/damaged-20000101-000000/00000001.log", []byte("unreadable"))
 	a := New(Config{Host: Host{FS: fsys, DataDir: "/s.data"}})
 	if points := a.asidePoints(); len(points) != 1 || points[0].Kind != Damaged {
-		t.Errorf("%+v", points)
+		t.Errorf("points = %+v, want only the damaged directory", points)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestFewerBackupsMakeRoom(t *testing.T) {
 		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 2})
 		time.Sleep(3 * time.Minute)
 		if points := a.points(); len(points) != 2 {
-			t.Errorf("%+v", points)
+			t.Errorf("points = %+v, want 2 points", points)
 		}
 	})
 }
@@ -181,7 +181,7 @@ func TestFirstOfManyRestoresIsUndone(t *testing.T) {
 			time.Sleep(time.Second)
 			latest, _, _ := a.KeepReplaced(BeforeRestore, saved)
 			if !a.CanUndo(first) || !a.CanUndo(latest) {
-				t.Fatalf("after %d more: %+v", i+1, a.points())
+				t.Fatalf("points after %d more restores = %+v, want the first and the latest kept", i+1, a.points())
 			}
 		}
 	})
@@ -206,17 +206,17 @@ func TestHostsShareABackupDir(t *testing.T) {
 	first := backUp(open("web1", state, ""))
 	web1, web2 := open("web1", state, common), open("web2", "", common)
 	if _, err := web1.backUp(t.Context(), Regular); err == nil || !strings.Contains(err.Error(), "mounted does not exist") {
-		t.Errorf("without the directory: %v", err)
+		t.Errorf("backup into a missing directory = %v, want an error that reports it", err)
 	}
 	os.Mkdir(common, 0o700)
 	other, second := backUp(web2), backUp(web1)
 	if got := web1.backups(); len(got) != 2 || got[1].Path() != first || filepath.Dir(second) != filepath.Join(common, "web1-s") {
-		t.Errorf("%+v", got)
+		t.Errorf("backups = %+v, want the first in the state directory and the second in web1-s", got)
 	}
 	backUp(web1)
 	for path, stays := range map[string]bool{first: false, second: true, other: true} {
 		if _, err := os.Stat(path); (err == nil) != stays {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("Stat(%s) = %v, want exists = %v", path, err, stays)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestBackupsOfAnotherClusterDoNotCount(t *testing.T) {
 			counts[p.Foreign]++
 		}
 		if counts[false] != own || counts[true] != foreign || a.Status().Last.IsZero() != (own == 0) {
-			t.Errorf("%+v: %+v with %+v", a.c.Lineage, a.Status(), a.backups())
+			t.Errorf("%+v: status = %+v, backups = %+v; want %d own and %d foreign", a.c.Lineage, a.Status(), a.backups(), own, foreign)
 		}
 	}
 	backUp(open(Lineage{}))

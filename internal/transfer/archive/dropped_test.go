@@ -48,7 +48,7 @@ func TestSavingKeysDisplacesNoOlderPoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := save(); err == nil || writes != 1 || !a.CanUndo(first) {
-		t.Errorf("%d writes leave %+v: %v", writes, a.Summaries(), err)
+		t.Errorf("%d writes leave %+v: %v; want the second save refused and the first kept", writes, a.Summaries(), err)
 	}
 	disk.free += 1 << 20
 	if _, err := save(); err != nil || !a.CanUndo(first) {
@@ -63,7 +63,7 @@ func TestFlushThatDoesNotFitIsPredicted(t *testing.T) {
 	}{{1 << 30, 1 << 30, true}, {1 << 30, dataBytes, false}, {dataBytes, 1 << 30, false}} {
 		why := archiveOn(t, &fixedDisk{free: c.free}, c.maxFlushed).WhyFlushNotKept(2*dataBytes, dataBytes)
 		if strings.Contains(why, "the saved state takes") == c.kept || (why == "") != c.kept {
-			t.Errorf("%+v: %q", c, why)
+			t.Errorf("%+v: WhyFlushNotKept = %q, want a reason only if the flush is not kept", c, why)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// holdsWith returns Holds whose peers always answer the same, and whether they hold a region.
+// holdsWith returns a Holds whose peers give fixed answers, and a flag that is true while a region is held.
 func holdsWith(silent int, answers ...string) (_ *Holds, held *bool) {
 	held = new(bool)
 	return NewHolds(Config{
@@ -42,7 +42,7 @@ func TestLease(t *testing.T) {
 			time.Sleep(step.then)
 			h.Expire()
 			if *held != step.held {
-				t.Errorf("step %d: held is %v", i, *held)
+				t.Errorf("step %d: held is %v, want %v", i, *held, step.held)
 			}
 		}
 	})
@@ -61,7 +61,7 @@ func TestRepeatedQuestionAwaitsRunningCommands(t *testing.T) {
 		close(commandsEnd)
 		synctest.Wait()
 		if early != 0 || len(answers) != 2 {
-			t.Errorf("%d answers while commands run, %d afterwards", early, len(answers))
+			t.Errorf("%d answers while commands run, %d afterwards; want 0 and 2", early, len(answers))
 		}
 	})
 }
@@ -69,14 +69,14 @@ func TestRepeatedQuestionAwaitsRunningCommands(t *testing.T) {
 func TestHoldIsOnAllNodesOrNone(t *testing.T) {
 	h, held := holdsWith(0, `{"busy":true}`)
 	if _, err := h.Acquire(t.Context(), []string{"A"}); !errors.Is(err, ErrBusy) || *held {
-		t.Errorf("beside another import: %v, held %v", err, *held)
+		t.Errorf("Acquire during another import = %v, held = %v; want ErrBusy, false", err, *held)
 	}
 	h, held = holdsWith(1)
 	if _, err := h.Acquire(t.Context(), []string{"A"}); err == nil || *held {
-		t.Errorf("with a silent node: %v, held %v", err, *held)
+		t.Errorf("Acquire with an unresponsive node = %v, held = %v; want an error, false", err, *held)
 	}
 	h, _ = holdsWith(0, "")
 	if s, err := h.Survey(t.Context(), nil); err != nil || s.Outdated != 1 {
-		t.Errorf("with an earlier build: %+v, %v", s, err)
+		t.Errorf("Survey = %+v, %v; want one outdated node", s, err)
 	}
 }

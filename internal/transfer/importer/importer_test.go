@@ -44,7 +44,7 @@ func TestUnits(t *testing.T) {
 	units, err := parse(encode(someWrites))
 	const want = "[{[{4 SET [set a 1]}] false 27 0} {[] false 14 0} {[{2 DEL [DEL b]}] true 72 0} {[{2 INCR [INCR c]}] false 21 0}]"
 	if got := fmt.Sprint(units); got != want || err != io.EOF {
-		t.Errorf("%s, %v", got, err)
+		t.Errorf("parse = %s, %v; want %s, EOF", got, err, want)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestLateWrites(t *testing.T) {
 			f.recordOutcome(&sentWrite{streamWrite: w, keys: keys}, at, at)
 		}
 		if f.stale.isWaiting[dbKey{0, "k"}] != late {
-			t.Errorf("%s: stale are %v", lines, f.stale.waiting)
+			t.Errorf("%s: stale keys = %v, want k stale = %v", lines, f.stale.waiting, late)
 		}
 	}
 }
@@ -90,12 +90,12 @@ func TestStalenessSpreads(t *testing.T) {
 	a, b, c := dbKey{key: "a"}, dbKey{key: "b"}, dbKey{key: "c"}
 	s := staleKeys{fetched: map[dbKey]*rdb.Entry{a: nil}, offset: 10}
 	if s.touch([]dbKey{b, c}) || !s.touch([]dbKey{a}) || len(s.waiting) > 0 {
-		t.Errorf("the round covers these writes, and yet %v wait", s.waiting)
+		t.Errorf("waiting keys = %v, want none, because the current fetch covers these writes", s.waiting)
 	}
 	s.touch([]dbKey{a, b})
 	s.touch([]dbKey{c, b})
 	if !slices.Equal(s.waiting, []dbKey{a, b, c}) || s.dueBefore(10) || !s.dueBefore(11) {
-		t.Errorf("%v wait", s.waiting)
+		t.Errorf("waiting keys = %v, want a, b and c, due after offset 10", s.waiting)
 	}
 }
 
@@ -115,12 +115,12 @@ func FuzzStream(f *testing.F) {
 			}
 		}
 		if size > int64(len(stream)) {
-			t.Errorf("units of %d bytes", size)
+			t.Errorf("parsed %d bytes, more than the input has", size)
 		}
 	})
 }
 
-// A snapshot ends at its mark or its length, however it is cut into packets.
+// copySnapshot stops exactly at the EOF mark or the announced length, even if the input arrives byte by byte.
 func FuzzSnapshot(f *testing.F) {
 	mark := strings.Repeat("0123456789", 4)
 	f.Add("REDIS"+mark[:39]+"x", true)
@@ -139,7 +139,7 @@ func FuzzSnapshot(f *testing.F) {
 		err := copySnapshot(from, head, &got, func(_, _ int64) {})
 		rest, _ := io.ReadAll(from)
 		if err != nil || got.String() != file || string(rest) != "writes" {
-			t.Errorf("%q and %q: %v", &got, rest, err)
+			t.Errorf("snapshot = %q, rest = %q, error = %v; want %q followed by writes", &got, rest, err, file)
 		}
 	})
 }

@@ -87,7 +87,7 @@ func TestKeysOfALaterImportAreNotOverwritten(t *testing.T) {
 	}{{Refuse, 0, 5, false}, {Refuse, 1, 5, true}, {Flush, 1, 5, true}, {Merge, 1, 5, false}, {Refuse, 1, 0, false}} {
 		j := followingJob(t, c.existing, backup.Region{Keys: 9}, backup.Region{Keys: c.otherKeys})
 		if err := j.claimRegion(dbKey{c.database, "k"}); (err != nil) != c.refused {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("%+v: claimRegion = %v, want refused = %v", c, err, c.refused)
 		}
 	}
 }
@@ -95,11 +95,11 @@ func TestKeysOfALaterImportAreNotOverwritten(t *testing.T) {
 func TestOnlyEvictionsOfImportedKeysStopAnImport(t *testing.T) {
 	j := followingJob(t, Merge, backup.Region{}, backup.Region{Lost: 3})
 	if err := j.target.checkEvictions(); err != nil || len(j.result.Notes) != 1 {
-		t.Errorf("in another database: %v, with the notes %q", err, j.result.Notes)
+		t.Errorf("evictions in another database: error = %v, notes = %q; want only one note", err, j.result.Notes)
 	}
 	j.claimRegion(dbKey{1, "k"})
 	if err := j.target.checkEvictions(); err != nil {
-		t.Errorf("before the first write: %v", err)
+		t.Errorf("evictions before the first write: error = %v, want nil", err)
 	}
 	if followingJob(t, Merge, backup.Region{Lost: 3}, backup.Region{}).target.checkEvictions() == nil {
 		t.Error("evictions of imported keys are ignored")

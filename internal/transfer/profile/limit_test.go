@@ -28,7 +28,7 @@ func TestOnlyAWholeCacheTakesItsLimit(t *testing.T) {
 		source.addLimit(respclient.Reply{Text: "# Memory\r\n" + info + c.more})
 		plan.compareLimit(source, c.here)
 		if got := strings.Join(plan.settings, " "); got != c.want || len(plan.Differences) != 1 {
-			t.Errorf("%v: sets %q, and says %q", c, got, plan.Differences)
+			t.Errorf("%v: settings = %q, differences = %q; want %q and one difference", c, got, plan.Differences, c.want)
 		}
 	}
 }

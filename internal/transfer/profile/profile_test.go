@@ -30,7 +30,7 @@ var example = Profile{
 func TestFileKeepsAnyBytes(t *testing.T) {
 	got, err := ReadFile(bytes.NewReader(fileOf(example)))
 	if err != nil || !reflect.DeepEqual(got, example) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ReadFile = %+v, %v; want %+v", got, err, example)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestBadFilesAreRefused(t *testing.T) {
 	large := Profile{Settings: map[string]string{"timeout": strings.Repeat("1", maxFileBytes)}}
 	for cause, file := range map[string][]byte{"is truncated": fileOf(example)[:40], "more than 16 MiB": fileOf(large)} {
 		if _, err := ReadFile(bytes.NewReader(file)); err == nil || !strings.Contains(err.Error(), cause) {
-			t.Errorf("%v, want %q", err, cause)
+			t.Errorf("ReadFile = %v, want an error with %q", err, cause)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestUsersOfRedis60HaveAllChannels(t *testing.T) {
 	for version, want := range map[string]string{"6.0.16": "on ~* allchannels", "6.2.0": "on ~*"} {
 		p, err := ReadServer(serverWith(version, "user shop on ~*"))
 		if got := strings.Join(p.Users["shop"], " "); err != nil || got != want {
-			t.Errorf("Redis %s: %q, %v", version, got, err)
+			t.Errorf("Redis %s: rules = %q, %v; want %q", version, got, err, want)
 		}
 	}
 }

@@ -2,5 +2,5 @@
 
 package rdb
 
-// Version returns that of the file, once Next has been called.
+// Version returns the file's RDB version. It is valid after the first call to Next.
 func (r *Reader) Version() Version { return r.in.version }

@@ -29,7 +29,7 @@ func TestReply(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		} else if r.Decoded != int64(len(input)) {
-			t.Errorf("%q: %d bytes", input, r.Decoded)
+			t.Errorf("%q: decoded %d bytes, want the whole input", input, r.Decoded)
 		}
 		if got != want {
 			t.Errorf("%q: %q, want %q", input, got, want)

@@ -13,11 +13,11 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// CLUSTER KEYSLOT gives the same values.
+// Slot returns the same values as CLUSTER KEYSLOT.
 func TestSlot(t *testing.T) {
 	for key, want := range map[string]int{"123456789": 12739, "foo": 12182, "a{foo}{b}": 12182, "{}foo": 9500, "": 0} {
 		if got := Slot(key); got != want {
-			t.Errorf("%q: %d, want %d", key, got, want)
+			t.Errorf("Slot(%q) = %d, want %d", key, got, want)
 		}
 	}
 }
@@ -25,7 +25,7 @@ func TestSlot(t *testing.T) {
 func TestRedirection(t *testing.T) {
 	for text, want := range map[string]string{"MOVED 1 10.0.0.2:7": "10.0.0.2:7", "ASK 1 ::2:7": "[::2]:7", "MOVED 1 :7": "sender:7", "MOVED 1 ?:7": "sender:7"} {
 		if got := redirectedTo(errors.New(text), "sender:1"); got != want {
-			t.Errorf("%s: %s, want %s", text, got, want)
+			t.Errorf("redirectedTo(%s) = %s, want %s", text, got, want)
 		}
 	}
 }
@@ -63,10 +63,10 @@ func FuzzAnswers(f *testing.F) {
 			t.Errorf("a report without slots = %+v, %v; want an error, and an ID from the text", r, err)
 		}
 		if r, _ := Info(text).Replication(); len(r.Acked) > maxNodes {
-			t.Errorf("%d replicas", len(r.Acked))
+			t.Errorf("parsed %d replicas, want at most maxNodes", len(r.Acked))
 		}
 		if policy := Info(text).Field("maxmemory_policy"); strings.Contains(policy, "\r") || !strings.Contains(text, policy) {
-			t.Errorf("the policy is %q", policy)
+			t.Errorf("the policy is %q, want a substring of one input line", policy)
 		}
 	})
 }
@@ -85,10 +85,10 @@ const someReplication = "# Server\r\nrun_id:abc\r\nsync_full:2\r\nsync_partial_o
 func TestReplication(t *testing.T) {
 	want := Replication{Run: "abc", History: "id", IsMaster: true, Offset: 42, Syncs: 3, Acked: []uint64{40, 0}, PreviousHistory: "other"}
 	if got, known := Info(someReplication).Replication(); !known || !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("Replication = %+v, want %+v", got, want)
 	}
 	if _, known := Info("").Replication(); known {
-		t.Error("a refused INFO describes the replication")
+		t.Error("Replication of an empty INFO is known, want unknown")
 	}
 }
 
@@ -100,14 +100,14 @@ c 192.0.2.3:7@10007 master,fail?,nofailover - 0 1 3 connected 100-16383
 func TestNodes(t *testing.T) {
 	moving, still := Nodes(someNodes).Own(), Nodes(strings.Replace(someNodes, " [100-<-c]", "", 1)).Own()
 	if moving.Node != "b" || !moving.Moving || still.Moving || still.Slots == moving.Slots {
-		t.Errorf("%+v while a slot moves, and %+v otherwise", moving, still)
+		t.Errorf("Own = %+v during a migration and %+v otherwise, want node b with different Moving and Slots", moving, still)
 	}
 	if !Nodes(someNodes).movesSlotWith("c") || Nodes(someNodes).movesSlotWith("a") {
-		t.Error("the slot comes from the node c, and from no other")
+		t.Error("want movesSlotWith to be true for node c and false for node a")
 	}
 	for id, want := range map[string]bool{"a": true, "b": true, "c": false, "removed": false} {
 		if Nodes(someNodes).IsOwnOrFailed(id) != want {
-			t.Errorf("want %v for the node %s", want, id)
+			t.Errorf("want IsOwnOrFailed = %v for node %s", want, id)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type mapRegion struct {
 	values   map[string]cache.Value
 	loadedAt time.Time
 	failure  error
-	served   int // requests
+	served   int // the number of requests served
 }
 
 func (r *mapRegion) Name() string                      { return "R" }
@@ -47,7 +47,8 @@ func (r *mapRegion) DoHere(_ context.Context, c cache.Command) (cache.Reply, err
 	return cache.Reply{Found: found, Element: cache.Element{Key: c.Key, Value: old}}, r.failure
 }
 
-// withOrder runs a test on a lone member that becomes the primary after a second. Until then it forwards.
+// withOrder runs f with a single Replicator that becomes primary after a second. Earlier writes take the forwarding
+// path.
 func withOrder(t *testing.T, f func(t *testing.T, o *replication.Replicator, r *mapRegion)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &mapRegion{values: map[string]cache.Value{"k": {Bytes: "old"}}}
@@ -80,7 +81,7 @@ func TestRequestWaitsForTheLoadAndKeepsItsError(t *testing.T) {
 		r.loadedAt, r.failure = time.Now().Add(2*time.Second), fmt.Errorf("no room: %w", cache.ErrMemory)
 		_, err := Write(t.Context(), o, r, take())
 		if !errors.Is(err, cache.ErrMemory) || !r.LoadedNow() {
-			t.Errorf("got %v; loaded: %v", err, r.LoadedNow())
+			t.Errorf("Write = %v, loaded = %v; want ErrMemory, true", err, r.LoadedNow())
 		}
 	})
 }
@@ -92,7 +93,7 @@ func TestWithdrawnAndMalformedRequestsHaveNoEffect(t *testing.T) {
 		_, withdrawn := Write(ctx, o, r, take())
 		_, malformed := o.Calls.Do(t.Context(), replication.Commands, []byte("\x01R\xff"))
 		if withdrawn != context.DeadlineExceeded || malformed == nil || len(r.values) != 1 {
-			t.Errorf("got %v and %v, with %v left", withdrawn, malformed, r.values)
+			t.Errorf("withdrawn = %v, malformed = %v, keys = %v; want a timeout, an error and k", withdrawn, malformed, r.values)
 		}
 	})
 }
@@ -112,7 +113,7 @@ func TestReadThatFailsOnAnEndingPrimaryIsSentAgain(t *testing.T) {
 		})
 		rep, err := Forward(t.Context(), o, r.Name(), &cache.Command{Op: cache.Get, Key: "k"})
 		if err != nil || rep.Element.Value.Bytes != "old" || r.served != 2 {
-			t.Errorf("got %+v, %v after %d requests", rep, err, r.served)
+			t.Errorf("Forward = %+v, %v after %d requests, want old after 2", rep, err, r.served)
 		}
 	})
 }
@@ -122,7 +123,7 @@ func TestReadThatFailsOnAServingPrimaryKeepsItsError(t *testing.T) {
 		r.failure = cache.ErrMemory
 		_, err := Forward(t.Context(), o, r.Name(), &cache.Command{Op: cache.Get, Key: "k"})
 		if !errors.Is(err, cache.ErrMemory) || r.served != 1 {
-			t.Errorf("got %v after %d requests", err, r.served)
+			t.Errorf("Forward = %v after %d requests, want ErrMemory after 1", err, r.served)
 		}
 	})
 }

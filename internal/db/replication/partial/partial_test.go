@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestLongWalks reaches the sequences that are too long for the search.
+// TestLongWalks checks for stale reads in random sequences that are too long for the exhaustive search.
 func TestLongWalks(t *testing.T) {
 	for seed := range uint64(lab.Count(1000, 50_000)) {
 		random, path := rand.New(rand.NewPCG(seed, 0)), []int{}
@@ -34,7 +34,7 @@ func TestLongValueArrivesInParts(t *testing.T) {
 		w.directory.Grant(process, "R", "k", 0, []byte(text))
 		for _, message := range w.down.queue {
 			if len(message) > partSize {
-				t.Errorf("a message of %d bytes", len(message))
+				t.Errorf("message size = %d, want at most partSize", len(message))
 			}
 		}
 		w.deliverAll()
@@ -44,7 +44,7 @@ func TestLongValueArrivesInParts(t *testing.T) {
 	}
 }
 
-func TestDeafHolderGetsNoFurtherLease(t *testing.T) {
+func TestUnreachableHolderGetsNoFurtherLease(t *testing.T) {
 	w := newWorld(10)
 	w.grant("a")
 	w.down.cut = true
@@ -79,7 +79,7 @@ func TestAbsentKeysAreBounded(t *testing.T) {
 	}
 	w.deliverAll()
 	if held, entries := w.holder.Len(), w.directory.Entries(); held != w.store.MaxAbsent() || entries != held {
-		t.Errorf("%d are held, and the directory has %d", held, entries)
+		t.Errorf("holder has %d absent keys and directory has %d, want MaxAbsent in both", held, entries)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestInvalidationGoesOnlyToHolders(t *testing.T) {
 	}
 	reconcile(2 * lease)
 	if done != 1 || d.Entries() != 0 || d.Active() {
-		t.Errorf("the wait has ended %d times, and %d entries outlast the leases", done, d.Entries())
+		t.Errorf("the wait has ended %d times, and %d entries outlast the leases; want 1 and 0", done, d.Entries())
 	}
 }
 

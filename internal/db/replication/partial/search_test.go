@@ -19,7 +19,7 @@ const (
 	process = cache.NodeID(7)
 )
 
-// mapStore is a Store.
+// mapStore implements Store with a map.
 type mapStore map[string]string
 
 func (s mapStore) Put(_, key, value string) error { s[key] = value; return nil }
@@ -55,7 +55,7 @@ type value struct {
 	expires int64
 }
 
-// A world has a primary and one light host. The log is the states of the keys after each change.
+// A world models a primary and one light host. Its log holds the state of all keys after each change.
 type world struct {
 	now       Time
 	directory Directory
@@ -135,7 +135,7 @@ func (w *world) write(key string, expires int64) {
 
 func (w *world) cut() { w.up.queue, w.up.cut, w.down.queue, w.down.cut = nil, true, nil, true }
 
-// read returns what the light host would answer itself. Its own clock is slow.
+// read returns the light host's cached value, and whether the host may serve it. The host's wall clock is stuck at 0.
 func (w *world) read(key string) (text string, local bool) {
 	g := w.holder.Find("R", key)
 	text = w.store[key]
@@ -171,7 +171,8 @@ var steps = []struct {
 	}},
 }
 
-// step takes one, commits what may be, and returns a stale read or "".
+// step runs steps[i] and commits as far as the barrier allows. It describes a stale read, or returns "" if there is
+// none.
 func (w *world) step(i int) (stale string) {
 	steps[i].take(w)
 	w.committed = max(w.committed, int(min(w.directory.Barrier(), uint64(len(w.log)-1))))
@@ -199,7 +200,8 @@ func (w *world) state() string {
 	return b.String()
 }
 
-// TestSearch tries every sequence of steps up to a length, with room in the directory for both keys and for one.
+// TestSearch checks every short sequence of steps for stale reads and stuck writes, with a directory that fits both
+// keys and with a directory that fits only one.
 func TestSearch(t *testing.T) {
 	lab.Slow(t)
 	for _, entries := range []int{100, 1} {

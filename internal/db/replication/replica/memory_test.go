@@ -14,7 +14,7 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// tryToFollow is follow for a subscription that may fail.
+// tryToFollow replicates the primary's log to s, and returns the subscription's first error.
 func (s *store) tryToFollow(t *testing.T, primary *store) (failure error) {
 	feed, err := primary.log.Resume(1, s.position())
 	subscription := s.log.Subscribe(1, epoch, s)
@@ -96,7 +96,7 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 		replica.free = free
 		err := replica.tryToFollow(t, primary)
 		if _, refused := errors.AsType[Refusal](err); refused != c.refused {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want refused = %v", name, err, c.refused)
 		}
 		if c.refused && (len(replica.values) != 1 || replica.log.Index() != 1) {
 			t.Errorf("%s: after the refusal the replica has %d keys, and the log up to %d", name, len(replica.values), replica.log.Index())
@@ -108,7 +108,8 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 	}
 }
 
-// Outside a group the first parts of a patch are applied, so the next subscription gets only the last.
+// An oversized patch is refused again after resuming. Outside a group its first parts are already applied, so the new
+// subscription receives only the last part.
 func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
 	const free = 2 * MinRefusedSize
 	primary, replica := newStore(7, free), newStore(8, 0)

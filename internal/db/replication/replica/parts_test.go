@@ -16,7 +16,7 @@ import (
 type joiningStore struct {
 	*store
 	joiners map[string]*changelog.Joiner
-	copied  int // values that do not end in the memory of their last part
+	copied  int // counts values that were copied instead of being joined in place
 }
 
 func newJoiningStore() *joiningStore {
@@ -43,7 +43,7 @@ func (s *joiningStore) Apply(changes []Change, more func() []Change, _ string) e
 	return nil
 }
 
-// follow begins a subscription, whose frames are overwritten after their use.
+// follow replicates a log up to the given index. It clears each frame after use, to expose retained references.
 func (s *joiningStore) follow(t *testing.T, from *Log, upTo uint64) {
 	feed, err := from.Resume(1, s.position())
 	subscription := s.log.Subscribe(1, epoch, s)
@@ -80,7 +80,7 @@ func appendParts(l *Log) {
 	}
 }
 
-// expectLongValues also checks the log, by a third copy that follows it.
+// expectLongValues checks the values in s, and checks the log of s by replicating it to a third store.
 func (s *joiningStore) expectLongValues(t *testing.T) {
 	t.Helper()
 	third := newJoiningStore()
@@ -125,10 +125,10 @@ func TestTrimKeepsNoEndOfALongValue(t *testing.T) {
 	appendParts(a.log)
 	a.log.Trim(4)
 	if _, err := a.log.cursor(4); err != nil {
-		t.Errorf("parts that a copy lacks are gone: %v", err)
+		t.Errorf("Trim dropped parts that a replica still needs: %v", err)
 	}
 	a.log.Trim(a.log.Index())
 	if kept := a.log.BytesAfter(0); kept >= changelog.PartSize {
-		t.Errorf("%d bytes are kept", kept)
+		t.Errorf("%d bytes are kept, want less than one part", kept)
 	}
 }

@@ -22,7 +22,7 @@ import (
 
 var epoch = view.EpochID{First: 1, Process: 7}
 
-// A store appends each value to that of its key, so a change that is lost or repeated shows.
+// A store is a fake database that appends each written value to its key, which exposes lost or repeated changes.
 type store struct {
 	log      *Log
 	values   map[string]string
@@ -91,7 +91,7 @@ func (s *store) CheckGrowth() error {
 	return nil
 }
 
-// EffectCost takes each patch for one that makes a new string.
+// EffectCost assumes that every patch allocates a new string.
 func (*store) EffectCost(c cache.Change) int {
 	length, _ := binary.Uvarint([]byte(c.Element.Value.Bytes))
 	return int(min(length, changelog.MaxString))
@@ -138,11 +138,11 @@ func TestGroupOutlastsItsFrames(t *testing.T) {
 		_, err = feed.Next(min(upTo, a.log.Index()), 0, emit)
 	}
 	if err != nil || !maps.Equal(a.values, b.values) || len(b.groups) != 1 {
-		t.Errorf("%d keys in the groups %v, or other values: %v", len(b.values), b.groups, err)
+		t.Errorf("replica has %d keys from groups %v, error %v; want the primary's values from one group", len(b.values), b.groups, err)
 	}
 }
 
-func TestAnyCopyContinuesTheLog(t *testing.T) {
+func TestAnyReplicaCanContinueTheLog(t *testing.T) {
 	a, b, c := newStore(7, 0), newStore(8, 0), newStore(9, 0)
 	a.write("k", "1")
 	a.mark(BeginMark)
@@ -152,17 +152,17 @@ func TestAnyCopyContinuesTheLog(t *testing.T) {
 	b.follow(t, a, 5)
 	c.follow(t, a, 4)
 	if c.values["k"] != "1" || c.position().Index != 1 {
-		t.Fatalf("a part of a group counts: %v at %+v", c.values, c.position())
+		t.Fatalf("an incomplete group was applied: %v at %+v", c.values, c.position())
 	}
 	b.write("k", "4")
 	c.follow(t, b, 6)
 	if c.values["k"] != "1234" || c.position() != b.position() || c.position().Writes != 4 || !slices.Equal(c.groups, []int{2}) {
-		t.Errorf("%v in the groups %v at %+v", c.values, c.groups, c.position())
+		t.Errorf("replica has %v from groups %v at %+v, want k=1234, one group of 2, and 4 writes", c.values, c.groups, c.position())
 	}
 }
 
-// Far more is written during the full sync than the log holds.
-func TestFullSyncBesideWrites(t *testing.T) {
+// A full sync succeeds even if far more is written meanwhile than the log can hold.
+func TestFullSyncDuringWrites(t *testing.T) {
 	const keys = 200
 	a, b, r := newStore(7, 32<<10), newStore(8, 0), rand.New(rand.NewPCG(1, 2))
 	a.log.Continue(epoch)
@@ -183,18 +183,18 @@ func TestFullSyncBesideWrites(t *testing.T) {
 		err = fullSync.Flush()
 	}
 	if _, valid := b.log.IndexOf(b.log.Uncommitted("1")); valid {
-		t.Error("a read during a refill may be shown")
+		t.Error("a read ticket is valid during a full sync, want invalid")
 	}
 	err = cmp.Or(err, fullSync.Finish())
 	for more := true; more && err == nil; {
 		more, err = fullSync.Next(a.log.Index(), 0, emit)
 	}
 	if err != nil || !maps.Equal(a.values, b.values) || a.position() != b.position() {
-		t.Errorf("the copies differ: %v", err)
+		t.Errorf("the replica differs from the primary after a full sync (error: %v)", err)
 	}
 	for _, index := range []uint64{1, a.log.Index() + 1} {
 		if _, err := a.log.Resume(2, view.Position{Index: index}); !errors.Is(err, changelog.ErrGap) {
-			t.Errorf("a resume at %d: %v", index, err)
+			t.Errorf("Resume at %d = %v, want ErrGap", index, err)
 		}
 	}
 }
@@ -204,7 +204,7 @@ func TestReadWaitsForItsKeyOnly(t *testing.T) {
 	expect := func(a, b, all uint64) {
 		t.Helper()
 		if got := [...]uint64{s.log.Uncommitted("a"), s.log.Uncommitted("b"), s.log.UncommittedAny()}; got != [...]uint64{a, b, all} {
-			t.Errorf("the tickets are %v", got)
+			t.Errorf("the tickets are %v, want [%d %d %d]", got, a, b, all)
 		}
 	}
 	s.write("a", "1")
@@ -212,13 +212,13 @@ func TestReadWaitsForItsKeyOnly(t *testing.T) {
 	s.write("b", "1")
 	s.log.Commit(1)
 	expect(0, 2, 2)
-	s.log.Commit(9) // of records that never arrive
+	s.log.Commit(9) // commit records that never arrive
 	s.log.Continue(epoch)
 	s.log.Append(&cache.Change{Op: cache.RemoveAll}, "")
 	expect(3, 3, 3)
 	s.log.Reset(view.Position{Index: 5}, false)
 	if _, valid := s.log.IndexOf(3); valid {
-		t.Error("a ticket outlasts its history")
+		t.Error("a ticket is still valid after Reset")
 	}
 }
 
@@ -236,7 +236,7 @@ func FuzzSubscription(f *testing.F) {
 			}
 		}
 		if _, partial := s.log.Position(); partial && subscription.IsComplete() {
-			t.Error("a partial copy counts as whole")
+			t.Error("IsComplete = true for a partially synced replica")
 		}
 	})
 }
@@ -258,12 +258,13 @@ func TestLongGroupIsAppliedWholeAndInOrder(t *testing.T) {
 	c.follow(t, b, writes+3)
 	for _, s := range []*store{b, c} {
 		if !maps.Equal(a.values, s.values) || !slices.Equal(s.groups, []int{writes}) || s.position().Index != writes+3 {
-			t.Errorf("the groups %v at %+v", s.groups, s.position())
+			t.Errorf("applied groups %v at %+v, want one complete group and the primary's values", s.groups, s.position())
 		}
 	}
 }
 
-// echoed returns a primary with two values of a request among others, and the frames for the origin of that.
+// echoed returns a primary whose log includes two values from a forwarded request, and the frames that it sends to the
+// host that forwarded the request.
 func echoed(t testing.TB, request string) (primary *store, frames []string) {
 	primary = newStore(7, 0)
 	feed, err := primary.log.Resume(1, view.Position{})
@@ -285,7 +286,7 @@ func TestValueOfTheOriginIsNotSentBack(t *testing.T) {
 	request := strings.Repeat("0123456", 1000)
 	a, frames := echoed(t, request)
 	if size := len(strings.Join(frames, "")); size > len(request)/10 {
-		t.Errorf("%d bytes are sent", size)
+		t.Errorf("%d bytes are sent, want at most a tenth of the request", size)
 	}
 	b, c := newStore(8, 0), newStore(9, 0)
 	b.requests = map[uint64]string{5: request}
@@ -295,7 +296,7 @@ func TestValueOfTheOriginIsNotSentBack(t *testing.T) {
 	}
 	c.follow(t, b, 4)
 	if !maps.Equal(a.values, b.values) || !maps.Equal(a.values, c.values) {
-		t.Errorf("the copies differ: %.40q", b.values)
+		t.Errorf("the replicas differ from the primary: %.40q", b.values)
 	}
 }
 
@@ -309,7 +310,7 @@ func TestValueRefOfAnEndedRequestLeavesTheCopyIntact(t *testing.T) {
 	}
 	b.follow(t, a, 4)
 	if err != ErrValueRef || !maps.Equal(a.values, b.values) {
-		t.Errorf("%v, and then %.40q", err, b.values)
+		t.Errorf("Receive = %v, values after resuming = %.40q; want ErrValueRef and the primary's values", err, b.values)
 	}
 }
 
@@ -327,7 +328,7 @@ func FuzzValueRefs(f *testing.F) {
 		}
 		err := subscription.Receive(frame)
 		if err != nil && err != ErrValueRef && !errors.Is(err, ErrFrame) {
-			t.Errorf("the copy is given up: %v", err)
+			t.Errorf("Receive = %v, want nil, ErrValueRef or ErrFrame", err)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestWrongClockRevokesNothing(t *testing.T) {
 	for now, want := range map[time.Duration]int{time.Minute: 1, 2 * time.Hour: 0} {
 		loss, _ := Measure([]Region{regionOf()}, cache.StampAt(10, 0).Time, now.Milliseconds())
 		if deleted, _ := loss.Compare(regionOf(session("a", 5)), nil); len(deleted) != want {
-			t.Errorf("after %v: %q", now, deleted)
+			t.Errorf("after %v: deleted keys = %q, want %d keys", now, deleted, want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestRevokeSparesWhatWasWrittenMeanwhile(t *testing.T) {
 	loss := Loss{Since: cache.StampAt(10, 0).Time}
 	deleted, err := loss.Revoke("R", slices.Collect(maps.Keys(held)), func(request []byte) ([]byte, error) { return Serve(request, do), nil })
 	if err != nil || deleted != 5000 || held["written"].Attr == nil {
-		t.Errorf("%d are deleted and %d left: %v", deleted, len(held), err)
+		t.Errorf("%d are deleted and %d left: %v; want 5000 deleted and the newer key left", deleted, len(held), err)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// 173fc03f would not fail without these fields, but silently do without the features.
+// The hello lists every capability. Release 173fc03f silently disables a feature whose field is missing.
 func TestHelloNamesCapabilities(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		got := e.dial(2, mesh.Version, "null").received()
@@ -31,7 +31,7 @@ func TestOldWitnessKeepsLinkAndRole(t *testing.T) {
 			e.t.Fatalf("a witness of 7ef80dee loses its link, or gets %q", got)
 		}
 		if got := e.mesh.MemberList().Find(2).Role(); got != role.Witness {
-			e.t.Errorf("its role is %v", got)
+			e.t.Errorf("role = %v, want witness", got)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func FuzzParts(f *testing.F) {
 			}
 		}
 		if strings.Join(got, "") != inner+"outer:"+outer || p.bytes != 0 {
-			t.Errorf("got %q, with %d bytes left", got, p.bytes)
+			t.Errorf("assembled %q with %d bytes left, want both messages and 0", got, p.bytes)
 		}
 	})
 }

@@ -32,7 +32,7 @@ func (emptyDirectory) Learn(mesh.Peer)                     {}
 func (emptyDirectory) Linked(cache.NodeID, bool)           {}
 func (emptyDirectory) NextRedial() string                  { return "" }
 
-// An endpoint is a mesh with an order. The test plays its peers.
+// An endpoint is a mesh with a Replicator attached. The test acts as its peers.
 type endpoint struct {
 	t     *testing.T
 	host  *memnet.Host
@@ -93,11 +93,11 @@ func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 		const message = "\x01" + `{"views":true`
 		current := e.dial(2, mesh.Version, `{"views":true,"host":2}`)
 		if got := current.received(); !strings.Contains(got, message) {
-			e.t.Errorf("a peer with an order gets %q", got)
+			e.t.Errorf("a replicating peer received %q, want a state message", got)
 		}
 		without := e.dial(3, mesh.Version, "null")
 		if got := without.received(); !e.mesh.MemberList().HasLink(3) || strings.Contains(got, message) {
-			e.t.Errorf("a peer without an order gets %q", got)
+			e.t.Errorf("a peer without replication received %q, want a link without state messages", got)
 		}
 		old := e.dial(4, 8, `{"fitness":3,"epoch":1,"claim":1,"served":true,"acting":true}`)
 		for _, frame := range []mesh.FrameType{frameReplication, frameStable, frameRelay} {
@@ -119,7 +119,7 @@ func TestMalformedInputEndsTheLink(t *testing.T) {
 		linked := e.mesh.MemberList().HasLink(3)
 		r.send(frameReplication, []byte{0xff})
 		if !linked || e.mesh.MemberList().HasLink(3) {
-			e.t.Error("a malformed message has ended no link")
+			e.t.Error("want a link that a malformed message closes")
 		}
 	})
 }

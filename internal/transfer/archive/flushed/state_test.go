@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// namesInRank takes flushes as "REGION BYTES", the oldest first. After each, only so many states have room.
+// namesInRank records flushes, given oldest first as "REGION BYTES", and keeps at most room saved states after each.
+// It returns the names of the remaining states by rank.
 func namesInRank(t *testing.T, room int, flushes ...string) string {
 	stored := newIndex()
 	for i, line := range flushes {
@@ -36,7 +37,7 @@ func namesInRank(t *testing.T, room int, flushes ...string) string {
 	return strings.Join(names, " ")
 }
 
-func TestRoutineFlushesGiveWay(t *testing.T) {
+func TestRoutineFlushesAreDiscardedFirst(t *testing.T) {
 	const cache, sessions, fewSessions = "cache 40000000", "sessions 50000", "sessions 100"
 	for _, c := range []struct {
 		room    int
