@@ -21,7 +21,7 @@ func TestCaptureIsComplete(t *testing.T) {
 	to := l.Hosts[1].Capture(func(p Packet) bool { return p.Proto == UDP })
 	b := listen(t, l.Hosts[1])
 	for range 100 {
-		a.say("seen by all") // the first one already
+		a.say("seen by all") // even the first packet must be captured
 	}
 	for range 100 {
 		want(t, b.hears(soon), "seen by all@10.77.0.1")
@@ -33,13 +33,13 @@ func TestCaptureIsComplete(t *testing.T) {
 		return p.Dst == netip.MustParseAddrPort("224.0.0.1:6780") && p.Src.Addr() == l.Hosts[0].Addr && string(p.Payload) == "seen by all"
 	}
 	if n, m := at.Count(hello), to.Count(hello); n != 100 || m != 100 {
-		t.Errorf("%d at the sender, %d at the receiver", n, m)
+		t.Errorf("captured %d packets at the sender and %d at the receiver, want 100 each", n, m)
 	}
 	if n := to.Count(func(p Packet) bool { return p.Proto != UDP }); n != 0 {
-		t.Errorf("%d packets were not to be kept", n)
+		t.Errorf("captured %d non-UDP packets, want 0", n)
 	}
 	if !at.Contains([]byte("seen by")) || at.Contains([]byte("never said")) {
-		t.Error("Contains")
+		t.Error("want Contains to find only the text that was sent")
 	}
 	file := filepath.Join(t.TempDir(), "c.pcap")
 	if err := to.Save(file); err != nil {
@@ -47,12 +47,11 @@ func TestCaptureIsComplete(t *testing.T) {
 	}
 	out := l.Hosts[0].Run(l.tool("tcpdump", "tcpdump"), "-nr", file)
 	if n := strings.Count(out, "10.77.0.1"); n != 100 {
-		t.Errorf("tcpdump reads %d:\n%.500s", n, out)
+		t.Errorf("tcpdump read %d packets, want 100:\n%.500s", n, out)
 	}
 }
 
-// A value that is spread over many segments is found, as a whole only in the
-// stream.
+// Contains reassembles TCP streams, so it finds a value that spans many segments.
 func TestCaptureOfAStream(t *testing.T) {
 	l := New(t, Options{})
 	for _, addr := range []string{"10.77.0.2", "fd77::2"} {
@@ -75,7 +74,7 @@ func TestCaptureOfAStream(t *testing.T) {
 	}
 }
 
-func TestCaptureGoesOnAfterLinkDown(t *testing.T) {
+func TestCaptureContinuesAfterLinkDown(t *testing.T) {
 	l := New(t, Options{Hosts: 1})
 	h := l.Hosts[0]
 	c := h.Capture(nil)
@@ -100,6 +99,6 @@ func TestCaptureOnLoopbackSeesOnce(t *testing.T) {
 	})
 	c.Stop()
 	if n := c.Count(nil); n != 1 {
-		t.Errorf("%d packets", n)
+		t.Errorf("captured %d packets, want 1", n)
 	}
 }

@@ -49,7 +49,8 @@ func TestPowerCutKeepsOnlyWhatWasSynced(t *testing.T) {
 	}
 }
 
-// This is the behaviour of the kernel that the simulated disk imitates.
+// After a failed sync, the kernel serves the data from the page cache but never writes it. The simulated disk imitates
+// this behaviour.
 func TestFailedSyncLeavesTheDataOnlyInThePageCache(t *testing.T) {
 	d := newDisk(t)
 	d.FillPool()

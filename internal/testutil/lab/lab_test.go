@@ -35,8 +35,7 @@ type ear struct {
 	c *net.UDPConn
 }
 
-// listen opens a socket that hears the group on eth0, and one that speaks to
-// it with nothing but the route to show the way.
+// listen opens a socket on h that joins the multicast group on eth0.
 func listen(t *testing.T, h *Host) ear {
 	t.Helper()
 	e := ear{h: h}
@@ -54,7 +53,7 @@ func listen(t *testing.T, h *Host) ear {
 	return e
 }
 
-// say sends one packet to the group, from wherever the route points.
+// say sends one packet to the group. The routing table selects the interface.
 func (e ear) say(s string) (err error) {
 	e.h.Do(func() {
 		var c net.PacketConn
@@ -68,7 +67,7 @@ func (e ear) say(s string) (err error) {
 	return err
 }
 
-// hears waits for the next packet, "" if none comes in time.
+// hears returns the next packet as "payload@sender", or "" on timeout.
 func (e ear) hears(wait time.Duration) string {
 	e.c.SetReadDeadline(time.Now().Add(wait))
 	b := make([]byte, 99)
@@ -95,7 +94,7 @@ func (e ear) hearsUpTo(t *testing.T, from ear, mark string) (heard []string) {
 	return heard
 }
 
-// healed expects a single packet to arrive, behind any repeated marks.
+// healed sends one packet and checks that it arrives, skipping any leftover end marks.
 func (e ear) healed(t *testing.T, from ear) {
 	t.Helper()
 	from.say("healed")
@@ -106,7 +105,7 @@ func (e ear) healed(t *testing.T, from ear) {
 	want(t, s, "healed@"+from.h.Addr.String())
 }
 
-// Long enough for a packet that comes, short enough to wait for one that must not.
+// soon is the timeout for an expected packet, and never is how long to watch for a packet that must not arrive.
 const (
 	soon  = MaxWait
 	never = 50 * time.Millisecond
@@ -130,7 +129,7 @@ func TestMulticastWithThePagesRouteOnly(t *testing.T) {
 	want(t, b.hears(soon), "hello@10.77.0.1")
 	routes := l.Hosts[0].Run("ip", "-4", "route")
 	if !strings.Contains(routes, "224.0.0.0/8 dev eth0") || strings.Contains(routes, "default") {
-		t.Errorf("routes:\n%s", routes)
+		t.Errorf("want the multicast route and no default route, got:\n%s", routes)
 	}
 	l.Hosts[0].DropRoute(PageRoute)
 	if err := a.say("no way"); err == nil {
@@ -168,7 +167,7 @@ func TestLinkAndCable(t *testing.T) {
 	}
 	ha.CableOut()
 	if out := ha.Run("ip", "link", "show", "eth0"); !strings.Contains(out, "NO-CARRIER") {
-		t.Errorf("cable out: %s", out)
+		t.Errorf("link after CableOut = %s, want NO-CARRIER", out)
 	}
 	a.say("into the void")
 	ha.CableIn()
@@ -191,7 +190,7 @@ func TestBlockIsOneWayAndSilent(t *testing.T) {
 			c, d := connect(t, ha, hb, "10.77.0.2")
 			c6, d6 := connect(t, ha, hb, "fd77::2")
 			l.Block(ha, hb)
-			hb.Run("ip", "neigh", "flush", "all") // the way back must not need a neighbour known before
+			hb.Run("ip", "neigh", "flush", "all") // the reverse direction must work without a cached neighbour entry
 			if u, err := dialUDP(hb, "fd77::1"); err != nil {
 				t.Error(err)
 			} else {
@@ -247,7 +246,7 @@ func TestLoseAndReset(t *testing.T) {
 			}
 			l.Heal()
 			heard := len(b.hearsUpTo(t, a, "end"))
-			if heard < 20 || heard > 180 { // by chance: never in the TTL of the universe
+			if heard < 20 || heard > 180 { // these bounds are too wide to be exceeded by chance
 				t.Errorf("%d of 200 came through a loss of 50 %%", heard)
 			}
 			for _, addr := range []string{"10.77.0.2", "fd77::2"} {
@@ -256,7 +255,7 @@ func TestLoseAndReset(t *testing.T) {
 				io.WriteString(c, "x")
 				c.SetReadDeadline(time.Now().Add(soon))
 				if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
-					t.Errorf("%s: %v", addr, err)
+					t.Errorf("read from %s = %v, want ECONNRESET", addr, err)
 				}
 				l.Heal()
 			}
@@ -300,13 +299,12 @@ func TestNetem(t *testing.T) {
 	a.say("late")
 	want(t, b.hears(soon), "late@10.77.0.1")
 	if d := time.Since(start); d < 100*time.Millisecond {
-		t.Errorf("took %v", d)
+		t.Errorf("delivery took %v, want at least 100ms", d)
 	}
 	l.Heal()
 }
 
-// A bad cable delays, disorders, repeats and loses what goes through it, and
-// TCP gets through nevertheless.
+// Wire delays, reorders, duplicates and drops packets, and a TCP stream still arrives intact.
 func TestWire(t *testing.T) {
 	l := New(t, Options{})
 	ha, hb := l.Hosts[0], l.Hosts[1]
@@ -318,14 +316,14 @@ func TestWire(t *testing.T) {
 	}
 	heard := []string{b.hears(soon)}
 	if d := time.Since(start); d < 30*time.Millisecond {
-		t.Errorf("the first came after %v", d)
+		t.Errorf("the first packet took %v, want at least 30ms", d)
 	}
 	// The first mark may overtake packets. The second cannot: the delay exceeds the jitter.
 	heard = slices.Concat(heard, b.hearsUpTo(t, a, "end1"), b.hearsUpTo(t, a, "end2"))
 	heard = slices.DeleteFunc(heard, func(s string) bool { return strings.HasPrefix(s, "end") })
 	once := slices.Compact(slices.Sorted(slices.Values(heard)))
 	if slices.IsSorted(heard) || len(once) == 200 || len(once) < 100 || len(heard) == len(once) {
-		t.Errorf("%d packets, %d of them different: %v", len(heard), len(once), heard)
+		t.Errorf("%d packets, %d of them different: %v; want reordering, loss and duplicates", len(heard), len(once), heard)
 	}
 	long := bytes.Repeat([]byte("0123456789abcdef"), 1<<11)
 	for _, addr := range []string{"10.77.0.2", "fd77::2"} {
@@ -341,7 +339,7 @@ func TestWire(t *testing.T) {
 	}
 	l.Heal()
 	b.healed(t, a)
-	ha.Wire(Wire{}) // the end of the lab takes it away
+	ha.Wire(Wire{}) // the lab's cleanup must remove this wire
 }
 
 func TestObservers(t *testing.T) {
@@ -351,16 +349,16 @@ func TestObservers(t *testing.T) {
 	c, _ := connect(t, ha, hb, "10.77.0.2")
 	es := ha.Established()
 	if len(es) != 1 || es[0].Local.String() != c.LocalAddr().String() || es[0].Remote.String() != c.RemoteAddr().String() || es[0].PID != os.Getpid() {
-		t.Errorf("established: %+v", es)
+		t.Errorf("established: %+v, want only the test's connection", es)
 	}
 	if bs := hb.Bound(); len(bs) != 1 || bs[0].Local.Port() != 6780 || bs[0].PID != os.Getpid() {
-		t.Errorf("bound: %+v", bs)
+		t.Errorf("bound: %+v, want only port 6780", bs)
 	}
 	var ln net.Listener
 	hb.Do(func() { ln, _ = net.Listen("tcp", ":57462") })
 	defer ln.Close()
 	if ls := hb.Listening(); len(ls) != 1 || ls[0].Local != netip.MustParseAddrPort("[::]:57462") || ls[0].Remote.IsValid() {
-		t.Errorf("listening: %+v", ls)
+		t.Errorf("listening: %+v, want only [::]:57462", ls)
 	}
 	var other net.PacketConn
 	hb.Do(func() {
@@ -374,7 +372,7 @@ func TestObservers(t *testing.T) {
 		}
 	}
 	if slices.Contains(ha.Groups(), netip.MustParseAddr("239.1.2.3")) {
-		t.Error("a group of another host")
+		t.Error("Groups lists a group that only another host joined")
 	}
 }
 
@@ -384,17 +382,17 @@ func TestAddHostAndNames(t *testing.T) {
 	h := l.Hosts[0]
 	want(t, strings.TrimSpace(h.Run("cat", "/proc/sys/kernel/hostname")), "oxgw01")
 	if hosts := h.Run("cat", "/etc/hosts"); !strings.Contains(hosts, "10.77.0.2 oxgw02\n") {
-		t.Errorf("hosts:\n%s", hosts)
+		t.Errorf("/etc/hosts lacks oxgw02:\n%s", hosts)
 	}
 	if out := h.Run("ls", "/sys/class/net"); strings.Fields(out)[0] != "eth0" || strings.Contains(out, "ifb") {
-		t.Errorf("/sys: %s", out)
+		t.Errorf("/sys/class/net = %s, want the namespace's interfaces", out)
 	}
 	if b, err := os.ReadFile("/etc/hosts"); err != nil || strings.Contains(string(b), "oxgw02") {
 		t.Errorf("the machine's own hosts: %s, %v", b, err)
 	}
 }
 
-func TestLabsDoNotMeet(t *testing.T) {
+func TestLabsAreIsolated(t *testing.T) {
 	one, two := New(t, Options{}), New(t, Options{})
 	a, b := listen(t, one.Hosts[0]), listen(t, two.Hosts[1])
 	a.say("x")
@@ -412,10 +410,9 @@ func TestSnooping(t *testing.T) {
 	}
 }
 
-// The first thread stands for the process in /proc/self and must not move to
-// another network.
+// The main thread represents the process in /proc/self, so it must stay in its network namespace.
 func TestFirstThreadStays(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a goroutine runs on where its starter blocks
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a new goroutine then runs on the thread where its parent blocked
 	held := make(chan struct{})
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -423,7 +420,7 @@ func TestFirstThreadStays(t *testing.T) {
 	onFirst := make(chan bool)
 	var s *namespaceThread
 	var err error
-	for first, n := false, 0; !first; first = <-onFirst { // each that is another thread holds it, until the first is next
+	for first, n := false, 0; !first; first = <-onFirst { // occupy other threads until a goroutine lands on the main thread
 		if n++; n > 100 {
 			t.Skip("the first thread is busy with something else")
 		}

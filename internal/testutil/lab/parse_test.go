@@ -26,7 +26,7 @@ func TestParseSS(t *testing.T) {
 		" {[fe80::1%eth0]:1 [fd77::2]:2 0 } {[::]:57461 invalid AddrPort 7 a b} {0.0.0.0:6780 invalid AddrPort 0 }] <nil>")
 	for _, bad := range []string{"x", "0 0 nowhere 1.2.3.4:5", "0 0 1.2.3:4 *:*", "0 0 1.2.3.4:70000 *:*"} {
 		if _, err := parseSS(strings.NewReader(bad)); err == nil {
-			t.Errorf("%q is read", bad)
+			t.Errorf("parseSS(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -46,19 +46,19 @@ func TestParseIGMP(t *testing.T) {
 	want(t, fmt.Sprint(gs, err), "[ff02::1] <nil>")
 	for _, bad := range []string{"2 eth0 ff02 1", "2 eth0 xx 1"} {
 		if _, err := parseIGMP6(strings.NewReader(bad), "eth0"); err == nil {
-			t.Errorf("%q is read", bad)
+			t.Errorf("parseIGMP6(%q) succeeded, want an error", bad)
 		}
 	}
 }
 
-// segment is a packet as parsePacket leaves it.
+// segment builds a TCP packet in the form that parsePacket returns.
 func segment(seq uint32, text string, syn bool) Packet {
 	a, b := netip.MustParseAddrPort("10.77.0.1:1"), netip.MustParseAddrPort("10.77.0.2:2")
 	return Packet{Src: a, Dst: b, Proto: TCP, seq: seq, Payload: []byte(text), syn: syn}
 }
 
 func TestStreams(t *testing.T) {
-	const top = 1<<32 - 4 // sequence numbers wrap within
+	const top = 1<<32 - 4 // makes the sequence numbers wrap around
 	for _, c := range []struct {
 		what string
 		ps   []Packet

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// A reserved port can be listened to, again and again, but it is reserved once.
+// A reserved port can be listened on repeatedly, but cannot be reserved twice.
 func TestPort(t *testing.T) {
 	p := Port(t)
 	for range 2 {
@@ -30,8 +30,7 @@ func TestPort(t *testing.T) {
 	}
 }
 
-// On a host that has eight ports to give, connections and listeners that ask for any get those
-// that are not reserved.
+// The kernel never assigns a reserved port to a connection or listener, even when it runs out of ephemeral ports.
 func TestPortIsKept(t *testing.T) {
 	h := New(t, Options{}).AddHost()
 	h.Do(func() {

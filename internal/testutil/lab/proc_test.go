@@ -44,15 +44,15 @@ func TestPIDAndSignals(t *testing.T) {
 		return nil
 	})
 	if err := p.Wait(never); !errors.Is(err, ErrRunning) {
-		t.Errorf("wait: %v", err)
+		t.Errorf("Wait = %v, want ErrRunning", err)
 	}
 	p.Kill()
 	var exit *exec.ExitError
 	if err := p.Wait(soon); !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
-		t.Errorf("end: %v", err)
+		t.Errorf("Wait after Kill = %v, want SIGKILL", err)
 	}
 	if err := unix.Kill(p.PID, 0); err != unix.ESRCH {
-		t.Errorf("after Kill: %v", err)
+		t.Errorf("signal after Kill = %v, want ESRCH", err)
 	}
 }
 
@@ -64,13 +64,13 @@ func TestOutput(t *testing.T) {
 	want(t, p.WaitLine("/", soon), h.Dir)
 	var exit *exec.ExitError
 	if err := p.Wait(soon); !errors.As(err, &exit) || exit.ExitCode() != 3 {
-		t.Errorf("end: %v", err)
+		t.Errorf("Wait = %v, want exit code 3", err)
 	}
 	if n := len(p.Lines()); n != 3 {
-		t.Errorf("lines: %q", p.Lines())
+		t.Errorf("lines: %q, want 3 lines", p.Lines())
 	}
 	if _, err := h.StartCmd(exec.Command("/no/such/program")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("start of nothing: %v", err)
+		t.Errorf("starting a missing program = %v, want ErrNotExist", err)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestCommand(t *testing.T) {
 	}
 	got := strings.Split(string(out), "\n")
 	if got[0] != "oxgw01" || got[1] != h.Dir || got[2] != "2" || !strings.Contains(got[3], "10.77.0.1/24") {
-		t.Errorf("%s", out)
+		t.Errorf("output = %s, want the lab host's name, directory, hosts entries and address", out)
 	}
 	cmd := h.Command("sleep", "1000")
 	if err := cmd.Start(); err != nil {
@@ -98,7 +98,7 @@ func TestCommand(t *testing.T) {
 	cmd.Wait()
 }
 
-// Whatever the processes of a lab have started ends with it.
+// A lab's cleanup kills its processes and their children.
 func TestNothingIsLeft(t *testing.T) {
 	var pids []int
 	t.Run("lab", func(t *testing.T) {
@@ -125,7 +125,7 @@ func ended(t *testing.T, pid int) {
 	})
 }
 
-// A test binary that is killed has no time to clean up.
+// A lab's processes exit even if the test binary is killed before it can clean up.
 func TestNothingIsLeftOfAKilledTest(t *testing.T) {
 	if os.Getenv("LAB_CHILD") != "" {
 		h := New(t, Options{Hosts: 1}).Hosts[0]

@@ -34,13 +34,14 @@ func TestHangHoldsWrites(t *testing.T) {
 			})
 			err := vfs.ReplaceFile(fs, "/state/file", []byte("text"))
 			if !errors.Is(err, c.want) || time.Since(began) != time.Hour {
-				t.Errorf("%s: %v after %v", name, err, time.Since(began))
+				t.Errorf("%s: write = %v after %v, want %v after 1h", name, err, time.Since(began), c.want)
 			}
 		})
 	}
 }
 
-// The model keeps the synced bytes and the later writes apart, and draws the same numbers as the file.
+// A power failure keeps a prefix of the unsynced writes, and may tear the last of them. The test computes the expected
+// content with the same random numbers.
 func TestPowerFailureKeepsABeginningOfTheWrites(t *testing.T) {
 	for seed := range uint64(500) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -92,7 +93,7 @@ func TestFailedSyncLosesItsBytes(t *testing.T) {
 		disk.SetSyncFailure(syscall.ENOSPC)
 		f.WriteAt([]byte("LOST"), 2)
 		if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("%s: the first sync returns %v", name, err)
+			t.Errorf("%s: the first sync returns %v, want ENOSPC", name, err)
 		}
 		if err := f.Sync(); err != nil {
 			t.Errorf("%s: the second sync has nothing to write, and returns %v", name, err)
@@ -122,7 +123,7 @@ func TestRebootKeepsUnsyncedWrites(t *testing.T) {
 	disk.Reboot()
 	disk.PowerFail(rand.New(rand.NewPCG(1, 1)))
 	if got, err := vfs.ReadFile(disk.Mount(), "/state/file"); string(got) != "text" {
-		t.Errorf("the file has %q (%v)", got, err)
+		t.Errorf("the file has %q (%v), want text", got, err)
 	}
 }
 

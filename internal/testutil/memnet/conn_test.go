@@ -45,7 +45,7 @@ func pair(t *testing.T, a, b *Host) (c, d net.Conn) {
 	return c, d
 }
 
-// edges are the twin and the real thing: every test of suite passes on both.
+// edges lists memnet and real loopback TCP. Every case in suite must pass on both.
 var edges = []struct {
 	name   string
 	listen func() (net.Listener, func(ctx context.Context, addr string) (net.Conn, error), error)
@@ -85,7 +85,7 @@ func TestNettest(t *testing.T) {
 type lingerer interface{ SetLinger(sec int) error }
 type halfCloser interface{ CloseWrite() error }
 
-// suite is how connections end, on the twin as on loopback TCP.
+// suite covers the ways to close a connection, in which memnet must behave like TCP.
 var suite = []struct {
 	name string
 	run  func(t *testing.T, c, d net.Conn)
@@ -94,29 +94,29 @@ var suite = []struct {
 		write(t, c, "last words")
 		c.Close()
 		if b, err := io.ReadAll(d); string(b) != "last words" || err != nil {
-			t.Errorf("got %q, %v", b, err)
+			t.Errorf("ReadAll = %q, %v; want last words", b, err)
 		}
 	}},
 	{"half close still reads", func(t *testing.T, c, d net.Conn) {
 		write(t, c, "question")
 		c.(halfCloser).CloseWrite()
 		if b, err := io.ReadAll(d); string(b) != "question" || err != nil {
-			t.Errorf("got %q, %v", b, err)
+			t.Errorf("ReadAll = %q, %v; want question", b, err)
 		}
 		write(t, d, "answer")
 		d.Close()
 		if b, err := io.ReadAll(c); string(b) != "answer" || err != nil {
-			t.Errorf("got %q, %v", b, err)
+			t.Errorf("ReadAll = %q, %v; want answer", b, err)
 		}
 		if _, err := c.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("write after CloseWrite: %v", err)
+			t.Errorf("write after CloseWrite: %v, want EPIPE", err)
 		}
 	}},
 	{"linger 0 resets", func(t *testing.T, c, d net.Conn) {
 		c.(lingerer).SetLinger(0)
 		c.Close()
 		if _, err := d.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read: %v, want ECONNRESET", err)
 		}
 	}},
 	{"closing with unread bytes resets", func(t *testing.T, c, d net.Conn) {
@@ -126,20 +126,20 @@ var suite = []struct {
 		}
 		c.Close()
 		if _, err := d.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read: %v, want ECONNRESET", err)
 		}
 	}},
 	{"writing to one who left is answered with a reset", func(t *testing.T, c, d net.Conn) {
 		c.Close()
 		if _, err := d.Read(make([]byte, 1)); err != io.EOF {
-			t.Fatalf("read: %v", err)
+			t.Fatalf("read: %v, want EOF", err)
 		}
 		var err error
-		for err == nil { // the first goes out; loopback may take a moment to answer
+		for err == nil { // writes succeed until the reset arrives
 			_, err = d.Write([]byte("x"))
 		}
 		if !errors.Is(err, syscall.EPIPE) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("write: %v", err)
+			t.Errorf("write: %v, want EPIPE or ECONNRESET", err)
 		}
 	}},
 	{"a full buffer blocks the writer", func(t *testing.T, c, d net.Conn) {
@@ -147,7 +147,7 @@ var suite = []struct {
 		c.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 		n, err := c.Write(much)
 		if !errors.Is(err, os.ErrDeadlineExceeded) || n == 0 || n >= 64<<20 {
-			t.Fatalf("wrote %d, %v", n, err)
+			t.Fatalf("wrote %d, %v; want a partial write and a timeout", n, err)
 		}
 		c.Close()
 		if got, err := io.Copy(io.Discard, d); got != int64(n) || err != nil {
@@ -161,16 +161,16 @@ var suite = []struct {
 		for what, err := range map[string]error{"read": rerr, "write": werr, "close": c.Close(), "deadline": c.SetDeadline(time.Time{})} {
 			var op *net.OpError
 			if !errors.Is(err, net.ErrClosed) || !errors.As(err, &op) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: %v, want an OpError with ErrClosed", what, err)
 			}
 		}
 	}},
 	{"addresses", func(t *testing.T, c, d net.Conn) {
 		if c.LocalAddr().String() != d.RemoteAddr().String() || c.RemoteAddr().String() != d.LocalAddr().String() {
-			t.Errorf("%v-%v, %v-%v", c.LocalAddr(), c.RemoteAddr(), d.LocalAddr(), d.RemoteAddr())
+			t.Errorf("the two ends report %v-%v and %v-%v, want mirrored addresses", c.LocalAddr(), c.RemoteAddr(), d.LocalAddr(), d.RemoteAddr())
 		}
 		if _, ok := c.LocalAddr().(*net.TCPAddr); !ok {
-			t.Errorf("%T", c.LocalAddr())
+			t.Errorf("LocalAddr has type %T, want *net.TCPAddr", c.LocalAddr())
 		}
 	}},
 }
@@ -224,11 +224,11 @@ func TestListenerOnBothEdges(t *testing.T) {
 				t.Errorf("read from the backlog of a closed listener: %v", err)
 			}
 			if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-				t.Errorf("accept: %v", err)
+				t.Errorf("accept: %v, want ErrClosed", err)
 			}
 			var op *net.OpError
 			if _, err := dial(context.Background(), l.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) || !errors.As(err, &op) {
-				t.Errorf("dial: %v", err)
+				t.Errorf("dial: %v, want ECONNREFUSED", err)
 			}
 		})
 	}
@@ -241,10 +241,10 @@ func TestDeadlinesInVirtualTime(t *testing.T) {
 		start := time.Now()
 		c.SetReadDeadline(start.Add(5 * time.Second))
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read: %v, want a timeout", err)
 		}
 		if d := time.Since(start); d != 5*time.Second {
-			t.Errorf("took %v", d)
+			t.Errorf("Read took %v, want 5s", d)
 		}
 		c.SetReadDeadline(start.Add(6 * time.Second))
 		c.SetReadDeadline(time.Time{})
@@ -274,13 +274,13 @@ func TestBufferIsExact(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-done:
-			t.Fatal("one byte too many found room")
+			t.Fatal("a write larger than the buffer did not block")
 		default:
 		}
 		d.Read(make([]byte, 1))
 		<-done
 		if wrote != Buffer+1 {
-			t.Errorf("wrote %d", wrote)
+			t.Errorf("wrote %d bytes, want Buffer+1", wrote)
 		}
 	})
 }
@@ -293,12 +293,12 @@ func TestWritesAreWhole(t *testing.T) {
 			go c.Write(bytes.Repeat([]byte{b}, 2*Buffer))
 		}
 		got := make([]byte, 4*Buffer)
-		for i := range 16 { // leave the writers time to mix
+		for i := range 16 { // give the writers a chance to interleave
 			synctest.Wait()
 			io.ReadFull(d, got[i*Buffer/4:(i+1)*Buffer/4])
 		}
 		if changes := 1 + strings.Count(string(got), "ab") + strings.Count(string(got), "ba"); changes != 2 {
-			t.Errorf("%d pieces", changes)
+			t.Errorf("two writes arrived in %d pieces, want 2", changes)
 		}
 	})
 }

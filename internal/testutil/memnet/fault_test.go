@@ -51,10 +51,10 @@ func TestRejectResetsTheSender(t *testing.T) {
 		}
 		write(t, c, "rejected")
 		if err := <-sender; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the sender reads %v", err)
+			t.Errorf("the sender reads %v, want ECONNRESET", err)
 		}
 		if _, err := n.Host(addrA).Dial(t.Context(), d.LocalAddr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("a dial: %v", err)
+			t.Errorf("a dial: %v, want ECONNREFUSED", err)
 		}
 		n.HealAll()
 		if got() != "" || len(receiver) > 0 {
@@ -74,16 +74,16 @@ func TestBlockHoldsBytesUntilHeal(t *testing.T) {
 		write(t, d, "the other way")
 		b := make([]byte, 99)
 		if k, err := c.Read(b); string(b[:k]) != "the other way" || err != nil {
-			t.Errorf("got %q, %v", b[:k], err)
+			t.Errorf("Read in the open direction = %q, %v; want the sent text", b[:k], err)
 		}
 		time.Sleep(time.Hour)
 		if s := got(); s != "before " {
-			t.Errorf("while blocked: %q", s)
+			t.Errorf("while blocked: %q, want only the earlier write", s)
 		}
-		c.Close() // the kernel goes on trying for a closed socket
+		c.Close() // the kernel keeps retransmitting after Close
 		n.Heal(addrB, addrA)
 		if err := <-end; got() != "before during " || err != io.EOF {
-			t.Errorf("after heal: %q, %v", got(), err)
+			t.Errorf("after heal: %q, %v; want both writes and EOF", got(), err)
 		}
 		d.Close()
 	})
@@ -125,7 +125,7 @@ func TestDelayKeepsOrder(t *testing.T) {
 		}
 		c.Close()
 		if err := <-end; got() != "slow fast" || err != io.EOF || time.Since(start) != 100*time.Millisecond {
-			t.Errorf("%q, %v, %v", got(), err, time.Since(start))
+			t.Errorf("read %q, %v after %v; want slow fast and EOF after 100ms", got(), err, time.Since(start))
 		}
 		d.Close()
 	})
@@ -147,7 +147,7 @@ func TestKill(t *testing.T) {
 		write(t, d, "in flight")
 		b.Kill()
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept: %v", err)
+			t.Errorf("accept: %v, want ErrClosed", err)
 		}
 		if _, err := d.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("write of a dead process: %v", err)
@@ -160,7 +160,7 @@ func TestKill(t *testing.T) {
 		}
 		write(t, survivor, "another process of that machine lives")
 		if ls := n.Established(); len(ls) != 1 {
-			t.Errorf("established: %v", ls)
+			t.Errorf("established: %v, want one connection", ls)
 		}
 		if _, err := b.Listen(7000); err != nil {
 			t.Errorf("restart: %v", err)
@@ -168,7 +168,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// A link is answered once each end has read what the other said.
+// A connection counts as Answered once both ends have read data.
 func TestAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
@@ -227,15 +227,15 @@ func TestKillBehindPartition(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-end:
-			t.Errorf("heard of it from nobody: %v", err)
+			t.Errorf("Read failed with %v, although the reset was dropped", err)
 		default:
 		}
 		write(t, c, "are you there?")
 		if err := <-end; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read: %v, want ECONNRESET", err)
 		}
 		if err := <-werr; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("a writer that waited for room: %v", err)
+			t.Errorf("blocked Write = %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -246,7 +246,7 @@ func TestProbeOfFullWriterAfterHeal(t *testing.T) {
 		c, _ := pair(t, n.Host(addrA), n.Host(addrB))
 		werr := make(chan error)
 		go func() {
-			_, err := c.Write(make([]byte, Buffer+1)) // all arrives, and is not read
+			_, err := c.Write(make([]byte, Buffer+1)) // fills the receiver's buffer, which is never read
 			werr <- err
 		}()
 		synctest.Wait()
@@ -254,7 +254,7 @@ func TestProbeOfFullWriterAfterHeal(t *testing.T) {
 		n.Host(addrB).Kill()
 		n.Heal(addrA, addrB)
 		if err := <-werr; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("write: %v", err)
+			t.Errorf("write: %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -269,7 +269,7 @@ func TestCutLosesWhatWasNotRead(t *testing.T) {
 		n.Cut(addrB, addrA)
 		for _, x := range []net.Conn{c, d} {
 			if b, err := io.ReadAll(x); len(b) > 0 || !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read %q, %v", b, err)
+				t.Errorf("read %q, %v; want no data and ECONNRESET", b, err)
 			}
 		}
 		write(t, e, "not concerned")
@@ -319,7 +319,7 @@ func TestDial(t *testing.T) {
 			t.Errorf("after heal: %v", err)
 		}
 		if _, err := a.Dial(ctx, "oxgw02:7000"); err == nil || !strings.Contains(err.Error(), "a name that memnet was told") {
-			t.Errorf("a name: %v", err)
+			t.Errorf("Dial of an unknown name = %v, want a lookup error", err)
 		}
 		n.Name("oxgw02", addrB)
 		took(dial(ctx, "oxgw02:7000"), 5*time.Millisecond, nil)
@@ -334,7 +334,7 @@ func TestNameHasItsLatestAddresses(t *testing.T) {
 	n.Name("peers", addrB, addrC)
 	got, err := edge.LookupNetIP(t.Context(), "ip", "peers")
 	if err != nil || len(got) != 2 || got[0] != addrB || got[1] != addrC {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("LookupNetIP = %v, %v; want addrB and addrC", got, err)
 	}
 	n.Name("peers")
 	_, err = edge.LookupNetIP(t.Context(), "ip", "peers")
@@ -386,7 +386,7 @@ func TestBacklogIsBounded(t *testing.T) {
 		time.Sleep(time.Second)
 		select {
 		case err := <-done:
-			t.Fatalf("one too many: %v", err)
+			t.Fatalf("Dial with a full backlog = %v, want it to block", err)
 		default:
 		}
 		l.Accept()
@@ -405,11 +405,11 @@ func TestNothingIsKeptOfClosedConnections(t *testing.T) {
 		d.Close()
 	}
 	if len(n.conns) != 0 || len(a.conns) != 0 || len(b.conns) != 0 || len(a.m.ports) != 0 || len(b.m.ports) != 0 {
-		t.Errorf("%d %d %d %d %d left", len(n.conns), len(a.conns), len(b.conns), len(a.m.ports), len(b.m.ports))
+		t.Errorf("leaked connections: %d in the network, %d on a, %d on b; leaked ports: %d on a, %d on b", len(n.conns), len(a.conns), len(b.conns), len(a.m.ports), len(b.m.ports))
 	}
 }
 
-func TestAnswerOfTheDeadIsRepeated(t *testing.T) {
+func TestResetFromKilledPeerArrivesAfterHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
 		c, _ := pair(t, n.Host(addrA), n.Host(addrB))
@@ -419,11 +419,11 @@ func TestAnswerOfTheDeadIsRepeated(t *testing.T) {
 		_, end := reader(c)
 		time.Sleep(time.Minute)
 		if len(end) > 0 {
-			t.Fatal("heard through a blocked way")
+			t.Fatal("the reset arrived through a blocked path")
 		}
 		n.Heal(addrA, addrB)
 		if err := <-end; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("read: %v", err)
+			t.Errorf("read: %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -441,12 +441,12 @@ func TestResetIsNotPutOffByMoreData(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if took := time.Since(start); took > time.Second+10*time.Millisecond {
-			t.Errorf("the reset took %v", took)
+			t.Errorf("the reset took %v, want 1s", took)
 		}
 	})
 }
 
-// A reset takes the place of what is in flight, even if that was due later.
+// A reset discards data in flight and does not wait for that data's longer delay.
 func TestResetAfterShorterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
@@ -457,7 +457,7 @@ func TestResetAfterShorterDelay(t *testing.T) {
 		n.Host(addrB).Kill()
 		start := time.Now()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) || time.Since(start) != time.Second {
-			t.Errorf("after %v: %v", time.Since(start), err)
+			t.Errorf("Read returned after %v with %v, want 1s and ECONNRESET", time.Since(start), err)
 		}
 	})
 }

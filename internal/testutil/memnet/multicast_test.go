@@ -24,7 +24,7 @@ func join(t *testing.T, h *Host, group netip.AddrPort) *Group {
 	return g
 }
 
-// heard returns what waits at g, without waiting for more.
+// heard returns the packets queued at g, without blocking.
 func heard(g *Group) (got []string) {
 	synctest.Wait()
 	g.h.n.mu.Lock()
@@ -76,7 +76,7 @@ func TestMulticast(t *testing.T) {
 		expect(t, neighbour, "late@10.77.0.1")
 
 		if st := a.Status(); len(st) != 1 || !st[0].Ready() || st[0].Sent != 3 || st[0].Heard != 3 {
-			t.Errorf("status %+v", st)
+			t.Errorf("status %+v, want one ready interface with 3 packets sent and received", st)
 		}
 		n.Host(addrB).Kill()
 		if _, _, err := b.Read(nil); !errors.Is(err, net.ErrClosed) {
@@ -102,12 +102,12 @@ func TestFullSocketDrops(t *testing.T) {
 			a.Send([]byte("x"))
 		}
 		if got := heard(a); len(got) != Packets || n.Traffic(addrA, addrA).Lost != 10 {
-			t.Errorf("%d heard, %+v", len(got), n.Traffic(addrA, addrA))
+			t.Errorf("received %d packets with traffic %+v, want a full queue and 10 lost", len(got), n.Traffic(addrA, addrA))
 		}
 	})
 }
 
-// The losses of one way depend on the seed, and not on the traffic of others.
+// Packet loss between two hosts depends only on the seed, and not on other hosts' traffic.
 func TestLossIsSeeded(t *testing.T) {
 	run := func(seed uint64, noise int) (pattern string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -131,12 +131,12 @@ func TestLossIsSeeded(t *testing.T) {
 	}
 	first := run(7, 0)
 	if again := run(7, 3); again != first {
-		t.Errorf("same seed:\n%s\n%s", first, again)
+		t.Errorf("the same seed gave different losses:\n%s\n%s", first, again)
 	}
 	if one := New(); one.randFor([2]netip.Addr{addrA, addrB}).Uint64() == one.randFor([2]netip.Addr{addrA, addrC}).Uint64() {
-		t.Error("two ways share their losses")
+		t.Error("two paths use the same random sequence")
 	}
 	if other := run(8, 0); other == first {
-		t.Errorf("another seed: %s", other)
+		t.Errorf("another seed gave the same losses: %s", other)
 	}
 }

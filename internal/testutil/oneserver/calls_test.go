@@ -20,7 +20,7 @@ func TestModelOfOneServer(t *testing.T) {
 	number := func(n int64) any { return answer{number: n} }
 	text := func(s string) any { return answer{text: s} }
 	for name, x := range map[string]struct {
-		steps []step // in turn; each writes its index
+		steps []step // run sequentially; a write uses its index as the value
 		legal bool
 	}{
 		"a number given twice":          {[]step{{Increment, number(1)}, {Increment, number(1)}}, false},
@@ -46,7 +46,7 @@ func TestModelOfOneServer(t *testing.T) {
 			calls = append(calls, op)
 		}
 		if got := porcupine.CheckOperations(model, calls); got != x.legal {
-			t.Errorf("%s: linearizable is %t", name, got)
+			t.Errorf("%s: linearizable is %t, want %t", name, got, x.legal)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestForms(t *testing.T) {
 	for _, s := range samples {
 		r, err := Read(reader(s.wire))
 		if err != nil || r.String() != s.text || r.Plain() != s.plain {
-			t.Errorf("%q: %q, %q, %v", s.wire, r, r.Plain(), err)
+			t.Errorf("Read(%q) = %q, plain %q, %v; want %q, %q", s.wire, r, r.Plain(), err, s.text, s.plain)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestReadsDoNotGoBackwards(t *testing.T) {
 		}}}
 		c.checkLinearizable(nil)
 		if (len(c.broken) == 0) != right {
-			t.Errorf("1 and then %s: the verdict is %q", second, c.broken)
+			t.Errorf("reads of 1 and then %s: violations = %q, want valid = %v", second, c.broken, right)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestServiceIsChecked(t *testing.T) {
 	} {
 		x.kind, x.ready = read, true
 		if why := c.poorService(&x.call); (why == "") != x.right {
-			t.Errorf("%s: the verdict is %q", name, why)
+			t.Errorf("%s: violation = %q, want valid = %v", name, why, x.right)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestJobsAreChecked(t *testing.T) {
 		c := &cluster{ordered: orderedRun{calls: x.calls}}
 		c.checkJobs(&incarnation{}, "", map[string][]jobStage{"j": x.at})
 		if (len(c.broken) == 0) != x.right {
-			t.Errorf("%s: the verdict is %q", name, c.broken)
+			t.Errorf("%s: violations = %q, want valid = %v", name, c.broken, x.right)
 		}
 	}
 }

@@ -22,18 +22,18 @@ import (
 	"lateral/internal/testutil/mutant"
 )
 
-// orders are what a child process is to run.
+// orders specifies which schedules a child process runs, and how.
 type orders struct {
 	From, Step, Count uint64
-	Until             time.Time // not longer; zero: to the end
-	Stop              bool      // at the first that is broken
-	Traces            bool      // tell of every run
+	Until             time.Time // the deadline; zero means none
+	Stop              bool      // stop at the first failing schedule
+	Traces            bool      // report successful runs too
 	Logs              bool      // print what the nodes log
-	Flavour           string    // of these only, if not ""
+	Flavour           string    // if set, run only this flavour
 	Weights           weights   // if not nil, seeds are skipped so that each flavour gets this share of the time
-	Without           string    // the rule that is off, in a binary with the switches
+	Without           string    // the rule to disable in a mutant binary
 	Saved             *Plan     // if not nil, seeds draw only the order of goroutines and what clients send
-	Listed            []*Plan   // if not nil, each has its own seed, and From and Step count their places
+	Listed            []*Plan   // if not nil, run these plans with their own seeds; From and Step index the list
 }
 
 func (o *orders) plan(seed uint64) *Plan {
@@ -57,15 +57,15 @@ func (o *orders) flavour(seed uint64) string {
 	return m.p.Flavour
 }
 
-// A report is a line of what a child prints.
+// A report is one JSON line of a child process's output.
 type report struct {
 	Starts  uint64         `json:",omitempty"` // the seed of the next run, so that the parent can name it if the child crashes
 	Clean   map[string]int `json:",omitempty"` // runs without a fault since the last report, by flavour
 	Ran     int            `json:",omitempty"` // since the last report
 	Ops     int            `json:",omitempty"`
 	Faults  map[string]int `json:",omitempty"`
-	Slowest time.Duration  `json:",omitempty"` // to settle
-	Seed    uint64         `json:",omitempty"` // of what follows
+	Slowest time.Duration  `json:",omitempty"` // the longest time that a cluster took to converge
+	Seed    uint64         `json:",omitempty"` // this and the following fields describe a single run
 	Flavour string         `json:",omitempty"`
 	Trace   uint64         `json:",omitempty"`
 	Broken  []string       `json:",omitempty"`
@@ -80,15 +80,15 @@ func reportOf(p *Plan, r Result) report {
 // childEnv marks a child, which reads its orders from standard input.
 const childEnv = "LAB_TEST_CHILD"
 
-// Of how many schedules a child collects the garbage, and sends a sum, at once. These are counts
-// and not times, so that a child does the same on a fast and on a slow machine.
+// The number of schedules between garbage collections and between summary reports. Counts are used instead of times,
+// so that a child behaves the same on fast and slow machines.
 const (
 	collectEvery = 16
 	reportEvery  = 64
 )
 
-// TestChild is what child processes are for: it runs schedules one after the
-// other, in a process of one core, and prints a report for each line.
+// TestChild is the entry point of a child process. It runs schedules sequentially on one core and prints one report
+// per line.
 func TestChild(t *testing.T) {
 	if os.Getenv(childEnv) == "" {
 		t.Skip("it is run by the others")
@@ -98,7 +98,7 @@ func TestChild(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour, survivalFlavour, tierFlavour} {
-		Run(t, plansOf(flavour, 1)[0], nil) // what is made once in a process is made now
+		Run(t, plansOf(flavour, 1)[0], nil) // trigger one-time initialization before the real runs
 	}
 	out := json.NewEncoder(os.Stdout)
 	sum := report{Faults: map[string]int{}, Clean: map[string]int{}}
@@ -160,12 +160,12 @@ func awaitIdle() {
 	}
 }
 
-// child runs schedules in a process of its own and hands on what it reports.
+// child runs schedules in a separate process and passes each report to take.
 func child(ctx context.Context, binary string, o orders, take func(report)) error {
 	b, _ := json.Marshal(o)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	disks, err := os.MkdirTemp("/dev/shm", "lateral-sim-") // in memory: a disk waits for its medium with each batch
+	disks, err := os.MkdirTemp("/dev/shm", "lateral-sim-") // prefer tmpfs, because a disk cache syncs every batch
 	if err != nil {
 		disks, err = os.MkdirTemp("", "lateral-sim-")
 	}
@@ -203,7 +203,7 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	return nil
 }
 
-// children deals schedules out to one process per core.
+// children distributes schedules over one process per core.
 func children(t testing.TB, binary string, o orders, take func(report)) {
 	var g sync.WaitGroup
 	var mu sync.Mutex

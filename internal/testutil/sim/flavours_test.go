@@ -48,22 +48,22 @@ func bySeed(plans []*Plan) map[string]*Plan {
 	return named
 }
 
-// runPlans runs each plan as a subtest. Go's own runtime would order the goroutines at random, and the verdict would
-// differ from run to run. So the plans that -run selects go to one child of the seeded build.
+// runPlans runs each plan as a subtest. The standard runtime schedules goroutines at random, so the plans that -run
+// selects are passed to one child process with the deterministic runtime.
 func runPlans(t *testing.T, plans map[string]*Plan) {
 	var selected []*Plan
 	var binary string
 	reports := sync.OnceValues(func() ([]report, error) { return runListed(t.Context(), binary, selected) })
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		t.Run(name, func(t *testing.T) {
-			if lab.Race() { // the detector needs threads, and a child has one
+			if lab.Race() { // the race detector needs several threads, but a child has only one
 				checkReport(t, reportOf(plans[name], Run(t, plans[name], logWriter(*logsFlag))))
 				return
 			}
 			binary = build(t)
 			place := len(selected)
 			selected = append(selected, plans[name])
-			t.Parallel() // it goes on when all have been selected
+			t.Parallel() // resumes after all subtests have added their plans
 			all, err := reports()
 			if err != nil || place >= len(all) {
 				t.Fatalf("the child has ended after %d of %d plans: %v", len(all), len(selected), err)
@@ -96,7 +96,8 @@ func TestPersistence(t *testing.T) {
 	runPlans(t, bySeed(slices.Concat(plansOf(powerFlavour, count), plansOf(orderedPowerFlavour, count))))
 }
 
-// TestGateRunsDefaultCluster counts the schedules of the gate, which has to test what users run.
+// TestGateRunsDefaultCluster checks that the CI gate's schedules cover every flavour and favour the clusters that
+// users typically run.
 func TestGateRunsDefaultCluster(t *testing.T) {
 	lab.Sequential(t)
 	script, err := os.ReadFile(filepath.Join(lab.Root(t), ".ci", "gate.sh"))

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// replays bounds the runs of a saved plan. Any change of the code may alter the order of goroutines that
-	// its own seed gives, so it is repeated with others.
+	// replays limits how often a saved plan is retried with other seeds. Retries are needed because any code change can
+	// alter the goroutine order that the saved seed produces.
 	replays = 200
 	// searchSeeds bounds the search for a new plan. Seeds of another flavour count, but are not run.
 	searchSeeds = 400_000
 )
 
-// TestMutants switches each rule off in turn and requires a schedule to fail that passes with it.
+// TestMutants disables each rule in turn, and requires a schedule that passes with the rule and fails without it.
 func TestMutants(t *testing.T) {
 	lab.Long(t)
 	binary := "" // built by the first subtest, since -run may select none
@@ -37,7 +37,7 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// scheduledRules returns the rules without which a saved plan breaks a promise.
+// scheduledRules returns the rules that are verified by a saved simulator plan instead of a dedicated test.
 func scheduledRules(t *testing.T) []mutant.Rule {
 	return slices.DeleteFunc(mutant.Rules(t), func(r mutant.Rule) bool { return len(r.Tests) > 0 })
 }
@@ -69,8 +69,7 @@ func catchMutant(t *testing.T, binary string, m mutant.Rule) {
 	t.Fatalf("neither %s nor a schedule of the first %d seeds fails without this rule", file, searchSeeds)
 }
 
-// firstBroken runs schedules until one breaks a promise. A process that fails in another way
-// fails the test.
+// firstBroken runs schedules until a checker reports a violation. A crashed child process fails the test.
 func firstBroken(t *testing.T, binary string, o orders) (first report, found bool) {
 	o.Stop = true
 	children(t, binary, o, func(r report) {
@@ -84,8 +83,8 @@ func firstBroken(t *testing.T, binary string, o orders) (first report, found boo
 	return first, found
 }
 
-// TestMutantsProven does the same for the rules that tests of other packages are to catch. What goes wrong without them
-// takes a coincidence that only one schedule in many thousands has, and that a test with a fixed order of events always has.
+// TestMutantsProven disables each rule that has a dedicated test in another package, and requires that test to fail.
+// Random schedules rarely produce the sequence of events that these rules guard against.
 func TestMutantsProven(t *testing.T) {
 	mutant.Run(t, func(pkg string) bool { return pkg != "internal/regions/exact/consensus" })
 }

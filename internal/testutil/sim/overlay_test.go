@@ -17,20 +17,16 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// An edit replaces a text, of which there must be one, in a file of Go's standard
-// library. The file itself stays as it is: the build gets an overlay.
+// An edit replaces text that must occur exactly once in a file of Go's standard library. Edits are applied through a
+// build overlay, so the file on disk is unchanged.
 type edit struct{ file, old, new string }
 
-// seeding are the edits of the Go runtime by which what it draws at random is
-// drawn from the seed, for goroutines in a bubble: the order of select, of
-// timers that are due at once, of maps, and math/rand. (Whatever else draws
-// shares one number per run: how many maps are made depends on what pools
-// hold.) What goes by the address of things, or by hash keys that a process
-// draws as it starts, goes by the order in which they were made, or one key. And nobody
-// is preempted for having run long, or for a system call that takes long (files of
-// disks), or given a mutex for having waited long, which a busy machine decides.
-// The scavenger stays asleep, because it paces itself by the real clock. The process id is
-// fixed, because a hello carries it, and its length decides how long that takes on a link.
+// seeding patches the Go runtime to make a synctest bubble deterministic. The seed decides the order of select cases
+// and simultaneous timers, and the results of math/rand. Maps and other users of randomness share one number per run,
+// because the number of maps created depends on the contents of pools. Ordering by address is removed, and hash keys
+// are fixed. Everything that depends on real time is disabled: preemption, rescheduling during slow system calls,
+// mutex starvation mode and the scavenger. The process ID is fixed, because its length affects how long a hello takes
+// to send.
 var seeding = []edit{
 	{"os/exec.go", "return syscall.Getpid()", "return 12345"},
 	{"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n", "//go:linkname runtime_rand runtime.simRand64\n"},
@@ -55,8 +51,8 @@ var seeding = []edit{
 	{"runtime/mgcscavenge.go", "\tif s.parked {\n\t\t// Unset sysmonWake", "\tif false {\n\t\t// Unset sysmonWake"},
 }
 
-// pausing lets a simulated process stand still, as after SIGSTOP. A goroutine belongs to the process of its creator. While
-// that is paused, the goroutine is not woken from a durable wait, in which it holds no mutex that another could need.
+// pausing patches the runtime to pause a simulated process, as SIGSTOP would. Goroutines inherit their creator's
+// process. A paused goroutine is held only in a durable wait, where it has no mutex that other goroutines need.
 var pausing = []edit{
 	{"runtime/runtime2.go", "\tcoroarg *coro", "\tsimProcess uint8\n\tcoroarg *coro"},
 	{"runtime/proc.go", "\tgp.labels = nil\n", "\tgp.labels, gp.simProcess = nil, 0\n"},
@@ -109,8 +105,8 @@ func AfterFunc(d Duration, unbound func()) *Timer {
 `},
 }
 
-// cheapCurves replaces the elliptic curves of TLS, which would take a quarter of an invited cluster's time. Both
-// sides still arrive at one key, and a signature still fits only its message and its signer. Nothing is secret.
+// cheapCurves replaces TLS's elliptic curves with fast, insecure fakes, which saves a quarter of an invited cluster's
+// run time. Key agreement still works, and a signature still depends on the message and the signer.
 var cheapCurves = []edit{
 	{"crypto/ecdh/x25519.go", "func x25519ScalarMult(dst, scalar, point []byte) {\n", `func x25519ScalarMult(dst, scalar, point []byte) {
 	for i := range dst {
@@ -144,8 +140,8 @@ func _(`},
 
 const ed25519File = "crypto/internal/fips140/ed25519/ed25519.go"
 
-// simTimers puts the timers that a select waits for on the heap, where each
-// draws: not in the order in which it locks, which is that of their addresses.
+// simTimers makes select add its timers to the heap in poll order instead of address order. The order matters because
+// each timer draws a random number.
 const simTimers = `
 	for _, casei := range pollorder {
 		if c = scases[casei].c; c.timer != nil {
@@ -154,8 +150,7 @@ const simTimers = `
 	}
 `
 
-// simChildren has a context cancel those that are made of it in the order in
-// which they were made, not in that of their addresses.
+// simChildren makes a context cancel its children in creation order instead of address order.
 const simChildren = `
 var simChildren atomic.Uint64
 
@@ -224,7 +219,7 @@ func simSeed(seed uint64) {
 
 var askGoroot = sync.OnceValues(exec.Command("go", "env", "GOROOT").Output)
 
-// goroot is where the sources of the Go that builds us are.
+// goroot returns the root directory of the Go toolchain in use.
 func goroot(t testing.TB) string {
 	out, err := askGoroot()
 	if err != nil {
@@ -233,7 +228,7 @@ func goroot(t testing.TB) string {
 	return strings.TrimSpace(string(out))
 }
 
-// edited returns the edited files of the Go at root by their paths.
+// edited applies edits to the Go sources under root, and returns the new contents by path.
 func edited(t testing.TB, root string, edits []edit) map[string]string {
 	texts := map[string]string{}
 	for _, e := range edits {
@@ -254,11 +249,11 @@ func edited(t testing.TB, root string, edits []edit) map[string]string {
 	return texts
 }
 
-// built is the result of build, which all tests share. TestMain removes its directory.
+// built is the path of the binary from build, which all tests share. TestMain removes its directory.
 var built string
 
-// build makes the test binary of this package with the runtime that draws from
-// the seed, and with the invariants. A binary that has that runtime uses itself.
+// build compiles this package's test binary with the deterministic runtime and invariant checks. If the running binary
+// already has that runtime, build returns its path.
 func build(t testing.TB) (binary string) {
 	if seeded {
 		binary, err := os.Executable()
@@ -278,9 +273,10 @@ func build(t testing.TB) (binary string) {
 	return buildIn(t, dir, nil, "invariants")
 }
 
-// buildIn is build into a given directory, with more files for the overlay, and more build tags.
+// buildIn compiles this package's test binary into dir, with the deterministic runtime and any additional overlay
+// files and build tags.
 func buildIn(t testing.TB, dir string, more map[string]string, tags ...string) (binary string) {
-	// A downloaded toolchain lies in the module cache, for which go takes no overlay. So GOROOT is a link to it.
+	// Point GOROOT at a symlink, because go rejects overlays in the module cache, where downloaded toolchains are.
 	root := filepath.Join(dir, "goroot")
 	err := os.Symlink(goroot(t), root)
 	if err != nil {

@@ -30,8 +30,8 @@ func savedPlans(t *testing.T, pattern string) map[string]*Plan {
 	return plans
 }
 
-// TestRegressions runs the saved plans: those that have once failed, and those that fail without a rule. Any change of
-// the code may alter the order of goroutines that a plan's own seed gives, so -rounds repeats each with that many seeds.
+// TestRegressions runs the saved plans of past failures and of mutants. A code change can alter the goroutine order
+// that a plan's seed produces, so -rounds repeats each plan with that many seeds.
 func TestRegressions(t *testing.T) {
 	plans := savedPlans(t, filepath.Join("testdata", "*", "*.plan"))
 	if *roundsFlag == 0 && *seedFlag == "" {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// A saved plan is a line of JSON with all but its steps, and then a line for each step: its time and its words.
+// A saved plan starts with one line of JSON for its settings, followed by one line per step with its time and command.
 
 func planFile(rule string) string {
 	return filepath.Join("testdata", "mutants", rule+".plan")

@@ -15,8 +15,8 @@ import (
 // weights divide the time of a search among the flavours.
 type weights map[string]int
 
-// weightsOf gives each flavour one share, and one more for each fault that it has found. So saving the plan of a
-// failure also moves the search towards its kind.
+// weightsOf gives each flavour one share of the search time, plus one for each of its saved regressions. The search
+// thus favours the flavours that have found bugs.
 func weightsOf(regressions map[string]*Plan) weights {
 	w := weights{}
 	for _, f := range flavours {
@@ -74,8 +74,8 @@ func searchEnd(t *testing.T) time.Time {
 // endless is more seeds than any search gets through.
 const endless = 1 << 50
 
-// TestNewSeeds searches for unknown faults, and prints how many seeds of each flavour were clean.
-// It goes on after a failure, so that one frequent fault does not hide the others.
+// TestNewSeeds searches for unknown bugs, and prints how many seeds of each flavour passed. It continues after a
+// failure, so that one frequent bug does not hide others.
 func TestNewSeeds(t *testing.T) {
 	knownFlavour(t, *flavourFlag)
 	o := orders{From: newSeed(), Count: endless, Until: searchEnd(t), Flavour: *flavourFlag}
@@ -88,7 +88,7 @@ func TestNewSeeds(t *testing.T) {
 		if len(r.Broken) == 0 {
 			return
 		}
-		if failed[r.Flavour] == nil { // a history has thousands of lines
+		if failed[r.Flavour] == nil { // print only the first failure, because a history has thousands of lines
 			tellSchedule(t, r)
 		}
 		failed[r.Flavour] = append(failed[r.Flavour], r.Seed)
@@ -103,7 +103,7 @@ func TestNewSeeds(t *testing.T) {
 	}
 }
 
-// TestPlansWithNewSeeds runs the plans that have once failed with other orders of goroutines, each for an equal time.
+// TestPlansWithNewSeeds reruns the plans of past failures with new goroutine orders, giving each plan equal time.
 func TestPlansWithNewSeeds(t *testing.T) {
 	const leastTime = 10 * time.Second // a child takes seconds to start
 	end := searchEnd(t)

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// knownFlavour fails for a flavour that no schedule has, with which nothing would run.
+// knownFlavour fails the test for an unknown flavour, which would otherwise silently select no schedules.
 func knownFlavour(t *testing.T, name string) {
 	t.Helper()
 	var names []string
@@ -108,7 +108,7 @@ func howToRepeat(t *testing.T, seed uint64) string {
 // newSeed draws from so large a range that no two series overlap.
 func newSeed() uint64 { return 1e6 + rand.Uint64N(1e15) }
 
-// firstSeed returns the seed that -from names.
+// firstSeed returns the seed selected by -from.
 func firstSeed(t *testing.T) uint64 {
 	if *fromFlag == "new" {
 		return newSeed()
@@ -149,11 +149,10 @@ func manySchedules(t *testing.T, count uint64) {
 	}
 }
 
-// progress goes past go test's buffer.
+// progress prints to standard error, bypassing the buffering of go test.
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, "sim: "+format+"\n", args...) }
 
-// TestSeedRepeats wants a seed to repeat its run exactly, in whatever process
-// and after whatever other runs.
+// TestSeedRepeats checks that a seed reproduces its run exactly, in another process and after different earlier runs.
 func TestSeedRepeats(t *testing.T) {
 	lab.Heavy(t)
 	binary := build(t)
@@ -173,7 +172,7 @@ func TestSeedRepeats(t *testing.T) {
 	}
 	for seed := uint64(1); seed <= count; seed++ {
 		if forth[seed] == 0 || forth[seed] != back[seed] {
-			t.Errorf("seed %d: %x and %x", seed, forth[seed], back[seed])
+			t.Errorf("seed %d: trace hashes = %x and %x, want equal and non-zero", seed, forth[seed], back[seed])
 		}
 	}
 }

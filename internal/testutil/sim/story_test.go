@@ -21,9 +21,8 @@ import (
 
 var updateFlag = flag.Bool("update", false, "write what the stories print into their files, and save the plans that catch mutants")
 
-// TestStories tells every story of testdata: a line is a setting (set NAME
-// VALUE) or a step in the words of Step, and what it prints follows, each line
-// behind a tab. In the end the judge has the word.
+// TestStories runs the scripted scenarios in testdata and compares their output. Each line is a setting (set NAME
+// VALUE) or a Step, followed by its expected output on tab-indented lines. All checkers run at the end.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.story")
 	if err != nil || len(files) == 0 {
@@ -42,7 +41,7 @@ func TestStories(t *testing.T) {
 			case *updateFlag:
 				err = os.WriteFile(name, []byte(got), 0o600)
 			default:
-				t.Errorf("%s now goes\n%s\n(-update writes it)", name, got)
+				t.Errorf("output of %s has changed to\n%s\n(run with -update to accept it)", name, got)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -51,11 +50,11 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// A teller carries a story out, a line at a time.
+// A teller executes a story line by line.
 type teller struct {
 	t       *testing.T
 	c       *cluster
-	waiting []*Op // of "go" steps, in their order
+	waiting []*Op // the operations started by "go" steps, in order
 }
 
 func tell(t *testing.T, text string) string {
@@ -65,7 +64,7 @@ func tell(t *testing.T, text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "\t") {
-			continue // what it printed last time
+			continue // expected output, which this run regenerates
 		}
 		out.WriteString(line)
 		words, _, _ := strings.Cut(line, "#")
@@ -80,7 +79,7 @@ func tell(t *testing.T, text string) string {
 	s.c.settle()
 	s.c.checkAll()
 	for _, b := range s.c.broken {
-		t.Error(b)
+		t.Errorf("violation: %v", b)
 	}
 	return out.String()
 }
@@ -94,7 +93,7 @@ func (s *teller) step(words []string) []string {
 			s.t.Fatal(err)
 		}
 		return nil
-	case "nodes": // who lists whom; others are not there at all
+	case "nodes": // the number of nodes that list each other as peers
 		fmt.Sscan(words[1], &c.p.Nodes)
 		return nil
 	case "join":
@@ -111,7 +110,7 @@ func (s *teller) step(words []string) []string {
 		s.t.Fatal(err)
 	}
 	st.At = c.now()
-	c.mu.Lock() // a node that stops looks at the steps so far
+	c.mu.Lock() // a stopping node reads the steps concurrently
 	c.p.Steps = append(c.p.Steps, st)
 	c.mu.Unlock()
 	c.recordLinks()
@@ -176,7 +175,7 @@ func (s *teller) show(region string) (out []string) {
 	return out
 }
 
-// equal waits until all nodes hold the same.
+// equal waits until all nodes have the same contents in the region, and returns "yes", or "no" on timeout.
 func (s *teller) equal(region string) string {
 	began := s.c.now()
 	for s.c.now()-began < s.c.p.maxSettleTime() {
