@@ -71,7 +71,7 @@ func (m *members) anew(host int) {
 	m.whole()
 }
 
-// whole waits until all links are there.
+// whole waits until every host reports a complete mesh.
 func (m *members) whole() {
 	m.t.Helper()
 	for i := range m.hosts {
@@ -81,9 +81,9 @@ func (m *members) whole() {
 
 func (m *members) shell(host int, line string) { m.t.Helper(); m.hosts[host].shell(m.bin, line) }
 
-// survey repeats lateral doctor --cluster on a host until its exit status (-1 is any) and
-// its output are right: a member that stalls misses the doctor's probes. With --json,
-// right gets the report and its tables, else the output as people see it.
+// survey reruns lateral doctor --cluster until the exit status matches (-1 accepts any) and right returns nil. It
+// retries because a stalled host misses probes. With --json, right gets the report and its tables, and otherwise the
+// text output.
 func (m *members) survey(host, exit int, flags string, right func(r doctor.Report, out string) error) {
 	m.t.Helper()
 	lab.Eventually(m.t, lab.MaxWait, func() error {
@@ -114,8 +114,7 @@ func (m *members) healthy(host int) {
 	m.survey(host, 0, "--json", func(doctor.Report, string) error { return nil })
 }
 
-// bad returns what is printed as bad, each with the lines of its remedy that
-// begin with one of those words.
+// bad returns the report's warnings and failures, and the lines of their remedies that start with one of the prefixes.
 func bad(r doctor.Report, begins ...string) (said []string, remedies []string) {
 	for _, f := range r.Findings {
 		if f.Severity == doctor.Ok || f.Because != "" {
@@ -131,8 +130,8 @@ func bad(r doctor.Report, begins ...string) (said []string, remedies []string) {
 	return said, remedies
 }
 
-// TestClusterDoctor: if packets are lost in one direction between two of three
-// hosts, the direction is named, and the remedy repairs it.
+// TestClusterDoctor checks that doctor --cluster locates one-way packet loss and other faults between three hosts, and
+// that its remedies fix them.
 func TestClusterDoctor(t *testing.T) {
 	t.Parallel()
 	m := newMembers(t, 3)
@@ -147,12 +146,12 @@ func TestClusterDoctor(t *testing.T) {
 		}
 		return nil
 	})
-	for i, p := range m.procs { // to be measured is no reason to complain
+	for i, p := range m.procs { // the doctor's probes must not cause errors in the logs
 		if out := strings.Join(p.Lines(), "\n"); strings.Contains(out, "connection refused") {
-			t.Errorf("host %d logs\n%s", i+1, out)
+			t.Errorf("host %d logged a refused connection:\n%s", i+1, out)
 		}
 	}
-	// Two things at once: each is told of by itself.
+	// Two simultaneous faults are reported separately.
 	const multicast, tcp = "iptables -A INPUT -s 10.77.0.1 -p udp -j DROP", "iptables -A INPUT -s 10.77.0.1 -p tcp --syn --dport 57462 -j DROP"
 	m.shell(1, multicast)
 	m.shell(2, tcp)
@@ -178,12 +177,11 @@ func TestClusterDoctor(t *testing.T) {
 
 var (
 	clockText  = regexp.MustCompile(`differ by \S+ at most`)
-	clockNoise = regexp.MustCompile(`[+-]\d\dms`) // what a busy machine makes of clocks that are one
+	clockNoise = regexp.MustCompile(`[+-]\d\dms`) // measurement noise between identical clocks on a busy machine
 )
 
-// otherwise gives one host another MTU and other settings of a region, and
-// another host a wrong clock. Each fault is named with its host, and the remedy
-// repairs it.
+// otherwise changes one host's MTU and region settings, and another host's clock. It checks that the doctor attributes
+// each fault to the right host, and that the remedies work.
 func (m *members) otherwise() {
 	m.t.Helper()
 	m.shell(1, "echo jcs.region.Differs.elementattributes.IsLateral=false >>cache.ccf")
@@ -192,7 +190,7 @@ func (m *members) otherwise() {
 	m.shell(2, "echo -300ms >clock")
 	var remedies []string
 	pg := &trapPage{said: map[string]string{}}
-	m.survey(0, -1, "--json", func(r doctor.Report, table string) error { // beats tell of clocks, and interfaces are looked at now and then
+	m.survey(0, -1, "--json", func(r doctor.Report, table string) error { // clock and interface changes take a while to be noticed
 		var said []string
 		said, remedies = bad(r, "ip link ", "chronyc ")
 		for i := range said {
@@ -210,7 +208,7 @@ func (m *members) otherwise() {
 	pg.compare(m.t)
 	m.shell(1, remedies[0])
 	m.shell(2, remedies[1])
-	// Of the region the doctor on the host that was named has a command.
+	// The command that fixes the region comes from the doctor on the affected host.
 	m.hosts[1].eventually(m.bin, func(r doctor.Report) error {
 		i := slices.IndexFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "regions" && len(f.Run) == 1 })
 		if i < 0 {
@@ -229,12 +227,11 @@ var (
 	beforeSum = regexp.MustCompile(`[^\n]*\n$`)
 )
 
-// clockMatrix is the one of three clocks of which the last is 300 ms behind.
+// clockMatrix matches the table of clock offsets when the third host is 300 ms behind.
 var clockMatrix = regexp.MustCompile(`(?s)clocks: .*  1 +· +<10ms +-(29|30).ms\n  2 +<10ms +· +-(29|30).ms\n  3 +\+(29|30).ms +\+(29|30).ms +·\n`)
 
-// narrow has the switch port of one host lose packets that are larger than 1400
-// bytes. Links are up and all interfaces have the same MTU. The switch is
-// named, and the remedy, run on each host as printed, works.
+// narrow makes one host's switch port drop packets over 1400 bytes, while all interfaces keep the same MTU. It checks
+// that the doctor finds the limit, and that the remedy works when run on every host.
 func (m *members) narrow() {
 	m.t.Helper()
 	m.lab.Hosts[2].SwitchMTU(1400)
@@ -254,7 +251,7 @@ func (m *members) narrow() {
 	for i := range m.hosts {
 		m.shell(i, remedies[0])
 	}
-	m.survey(1, -1, "--json", func(r doctor.Report, table string) error { // interfaces are looked at now and then
+	m.survey(1, -1, "--json", func(r doctor.Report, table string) error { // interface changes take a while to be noticed
 		if r.ExitCode != 0 || strings.Count(table, " 1400") < 6 {
 			return errors.New(table + text(r))
 		}
@@ -262,9 +259,8 @@ func (m *members) narrow() {
 	})
 }
 
-// cut loses all packets from one host to another, then both ways, and then
-// kills one: a member that is reached over another only, and one that is not
-// reached at all.
+// cut blocks traffic between two hosts in one direction and then in both, and finally kills one. It checks the reports
+// for a host that is reachable only indirectly, and for an unreachable host.
 func (m *members) cut() {
 	m.lab.Block(m.lab.Hosts[0], m.lab.Hosts[2])
 	m.missing(0)
@@ -299,7 +295,7 @@ func (m *members) cut() {
 	})
 }
 
-// missing waits until a link of a host is.
+// missing waits until lateral mesh reports a missing link on the host.
 func (m *members) missing(host int) {
 	lab.Eventually(m.t, lab.MaxWait, func() error {
 		out, _ := m.hosts[host].command(m.bin, "lateral mesh").CombinedOutput()

@@ -76,7 +76,7 @@ func TestFullMemory(t *testing.T) {
 				return
 			}
 		}
-		t.Fatal("100 MB were stored")
+		t.Fatal("100 MB were stored with --maxmemory 32M, want a refused write")
 	}
 	says := func(parts ...string) func() error {
 		return func() error {
@@ -89,7 +89,7 @@ func TestFullMemory(t *testing.T) {
 		}
 	}
 	lab.Eventually(t, time.Minute, func() error {
-		fill() // again, since the room that was set aside for gaps in the heap comes back
+		fill() // refill, because the reserve for heap fragmentation can shrink
 		return says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "delete keys")()
 	})
 	_, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: "Jobs"})

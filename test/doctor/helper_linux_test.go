@@ -13,7 +13,7 @@ import (
 // everyGroup is the route that covers every IPv4 group.
 var everyGroup = netip.MustParsePrefix("224.0.0.0/4")
 
-// helperCCF is the file of a service that is in all groups of the traps.
+// helperCCF configures the healthy peer, which joins every multicast group that the traps use.
 func helperCCF() string {
 	var b strings.Builder
 	b.WriteString("jcs.default=A,B,C,D,E,F,G,H,I,J,K,L\njcs.region.Differs=I\n")

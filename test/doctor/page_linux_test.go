@@ -35,7 +35,7 @@ func (p *trapPage) say(name, text string) {
 
 var pageLock sync.Mutex // two tests write blocks of one file
 
-// Blocks of lateral doctor --cluster there.
+// The names of the golden blocks for lateral doctor --cluster.
 const (
 	clusterBlock   = "one way of multicast, one way of TCP"
 	otherwiseBlock = "an MTU, a clock and a region"
@@ -46,8 +46,8 @@ var trapBlocks = regexp.MustCompile("(?s)<!-- doctor: ([^\n]*) -->\n```text\n(.*
 
 const golden = "testdata/findings.txt"
 
-// offer records a text, and returns an error if the golden file has another. Callers
-// then ask the doctor again: what it measures on a busy machine varies.
+// offer records the doctor's output, and returns an error if it differs from the golden file. Callers then retry,
+// because measurements vary on a busy machine.
 func (p *trapPage) offer(name, text string) error {
 	p.say(name, text)
 	if *rewrite {
@@ -111,5 +111,5 @@ func (p *trapPage) compareFile(t *testing.T, path string) map[string]bool {
 func printed(f doctor.Finding) string {
 	f.Details = nil
 	text := text(doctor.Report{Findings: []doctor.Finding{f}})
-	return text[:strings.LastIndex(strings.TrimSuffix(text, "\n"), "\n")+1] // without the sum
+	return text[:strings.LastIndex(strings.TrimSuffix(text, "\n"), "\n")+1] // drop the summary line
 }

@@ -25,7 +25,7 @@ import (
 	"lateral/internal/testutil/program"
 )
 
-// A patient is a host of its own for one trap.
+// A patient is a lab host on which a test injects a fault and runs the doctor.
 type patient struct {
 	t       *testing.T
 	h       *lab.Host
@@ -82,8 +82,7 @@ func (p *patient) treat(bin string) {
 	p.green(bin, "")
 }
 
-// furnish writes the files of the host, and a stand-in for scp that copies the
-// file of that name from the other host.
+// furnish writes the host's configuration, and a fake scp that copies files from the healthy peer's directory.
 func (p *patient) furnish(bin string) {
 	text := p.trap.ccf
 	if text == "" {
@@ -94,7 +93,7 @@ func (p *patient) furnish(bin string) {
 	must(p.t, os.Mkdir(filepath.Join(p.h.Dir, "bin"), 0o755))
 	p.write("bin/scp", "#!/bin/sh\ntest \"${1%%:*}\" = @HELPER && exec cp @HELPERDIR/$(basename \"$1\") \"$2\"\n")
 	must(p.t, os.Chmod(filepath.Join(p.h.Dir, "bin", "scp"), 0o755))
-	p.shell(bin, "mount -t tmpfs none /run") // what this machine keeps its network with is not the host's
+	p.shell(bin, "mount -t tmpfs none /run") // hide the real machine's network manager
 }
 
 // serve starts the host's service, and waits until others have discovered it.
@@ -186,8 +185,8 @@ func (p *patient) network(line string) bool {
 	return true
 }
 
-// named expects the doctor to name the fault of the host, and nothing else, as
-// soon as kernel and neighbours have noticed it. It returns the remedy.
+// named waits until the doctor reports the injected fault and no unrelated problem, and returns the suggested
+// commands.
 func (p *patient) named(bin string) (run []string) {
 	p.t.Helper()
 	var said []doctor.Finding
@@ -201,8 +200,7 @@ func (p *patient) named(bin string) (run []string) {
 	return run
 }
 
-// judge checks a report. It returns the remedy and the findings that name the
-// cause.
+// judge checks a report. It returns the suggested commands and the findings that identify the cause.
 func (p *patient) judge(bin string, r doctor.Report) (run []string, said []doctor.Finding, err error) {
 	p.t.Helper()
 	x := p.trap
@@ -249,8 +247,7 @@ func (p *patient) remedy(bin string, f doctor.Finding) (run []string, err error)
 	return f.Run, err
 }
 
-// plain is a finding with the numbers of this run replaced by those of the
-// page.
+// plain formats a finding for the golden file, replacing paths, addresses and PIDs with fixed values.
 func (p *patient) plain(f doctor.Finding) string {
 	text := printed(f)
 	for _, r := range [][2]string{
@@ -285,8 +282,7 @@ var helperAddr = regexp.MustCompile(`\b10\.77\.0\.1\b`)
 
 var fingerprints = regexp.MustCompile("fingerprint [0-9a-f]{8}")
 
-// green expects no finding, as soon as the kernel has applied the remedy and
-// the neighbours have answered.
+// green waits until the doctor reports no problem. A remedy can take a moment to have an effect.
 func (p *patient) green(bin, before string) {
 	p.t.Helper()
 	lab.Eventually(p.t, lab.MaxWait, func() error {
@@ -325,7 +321,7 @@ func (p *patient) look(bin, before string) (r doctor.Report) {
 		p.t.Fatal(err)
 	}
 	if err := json.Unmarshal(out, &r); err != nil || r.ExitCode != cmd.ProcessState.ExitCode() {
-		p.t.Fatalf("exit %d, %v\n%s%s", cmd.ProcessState.ExitCode(), err, out, &errout)
+		p.t.Fatalf("doctor exited with %d, parse error %v; want a JSON report with that exit code\n%s%s", cmd.ProcessState.ExitCode(), err, out, &errout)
 	}
 	return r
 }
@@ -369,8 +365,7 @@ func (p *patient) write(name, text string) {
 	must(p.t, os.WriteFile(filepath.Join(p.h.Dir, name), []byte(p.fill.Replace(text)), 0o600))
 }
 
-// binaries makes a directory in which this test binary has the names of the
-// programs that it can run as.
+// binaries returns a directory in which the test binary is available as lateral and as hold.
 func binaries(t *testing.T) string {
 	t.Helper()
 	self, err := os.Executable()

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestStateDirectory has the traps of the check "persistence": a directory that others can read, one in memory,
-// one that is nearly full and then full, and a peer without Persist.
+// TestStateDirectory checks that the doctor reports a state directory that is world-readable, in memory, nearly full
+// or full, and a peer without Persist.
 func TestStateDirectory(t *testing.T) {
 	t.Parallel()
 	hosts := lab.New(t, lab.Options{Hosts: 2, Route: netip.MustParsePrefix("224.0.0.0/4")}).Hosts

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// openPorts lists the ports of a crowded host that its container and its VPN reach.
-// One that refuses connections is open to whatever listens there later.
+// openPorts lists the host's ports that its container or VPN can reach. A port that refuses connections counts as
+// open, because no firewall protects it.
 func (p *patient) openPorts() (open []string) {
 	for from, addr := range map[string][4]byte{"vpn": {10, 8, 0, 6}, "box": {172, 18, 0, 1}} {
 		for _, port := range []int{22, 57462} {

@@ -18,9 +18,8 @@ import (
 	"lateral/secret"
 )
 
-// A crowded host has containers on a bridge and a VPN, beside its own network. ways are
-// what a VPN makes of the routes: a network of its own, the two halves of all
-// addresses (OpenVPN, redirect-gateway def1), and the default route (WireGuard, AllowedIPs=0.0.0.0/0).
+// crowd adds a container bridge and a VPN to a host. ways lists typical VPN routes: a private network, two /1 routes
+// (OpenVPN's redirect-gateway def1), and the default route (WireGuard's AllowedIPs=0.0.0.0/0).
 var (
 	crowd = []string{
 		"ip netns add vpn", "ip link add tun0 type veth peer name far netns vpn", "ip addr add 10.8.0.6/24 dev tun0", "ip link set tun0 up",
@@ -37,17 +36,15 @@ var (
 	}
 )
 
-// had is what a host has, a line each: its addresses, its routes, where packets to others leave, and
-// what listens.
+// had is a script that prints a host's addresses, routes, next hops for sample destinations, and listening sockets.
 const had = `ip -o addr | sed 's/^[0-9]*: \([^ ]*\) *\(inet6\? [^ ]*\).*/address \2 \1/'
 for f in -4 -6; do ip $f -o route show table main; ip $f -o route show table local; done | sed 's/ linkdown//; s/ expires [^ ]*//; s/^/route /'
 for a in 10.8.0.1 10.9.0.1 172.18.0.2 8.8.8.8 198.51.100.7; do echo "way to $a:" $(ip route get $a 2>&1 | sed 's/ uid.*//;q'); done
 ss -Hltun | awk '{print "socket", $1, $5}' | sort -u`
 
-// TestRemediesCostNothing: on hosts with a VPN and containers, every command that the
-// doctor prints for any of the traps leaves the host the addresses, routes and ways that it had, and opens no
-// port to networks in which no member is.
-func TestRemediesCostNothing(t *testing.T) {
+// TestRemediesHaveNoSideEffects checks that the doctor's commands are safe on a host with a VPN and containers. They must
+// keep all addresses and routes, and open no port to a network without cluster members.
+func TestRemediesHaveNoSideEffects(t *testing.T) {
 	t.Parallel()
 	type patientOf struct {
 		trap
@@ -75,7 +72,7 @@ func TestRemediesCostNothing(t *testing.T) {
 	l := lab.New(t, lab.Options{Hosts: len(all)})
 	bin := binaries(t)
 	key := secret.New().Text() + "\n"
-	room := make(chan struct{}, 16) // they wait more than they work
+	room := make(chan struct{}, 16) // limits concurrency; the subtests mostly wait
 	var each sync.WaitGroup
 	var mu sync.Mutex // guards tried
 	tried := map[string]bool{}
@@ -111,7 +108,7 @@ func TestRemediesCostNothing(t *testing.T) {
 func (p *patient) costs(bin string, way []string) (run []string) {
 	p.furnish(bin)
 	for i, c := range slices.Concat(crowd, way, p.trap.setUp) {
-		if c != dropRoute || i < len(crowd)+len(way) || !slices.Contains(way, c) { // it is gone already
+		if c != dropRoute || i < len(crowd)+len(way) || !slices.Contains(way, c) { // do not delete the multicast route twice
 			p.harm(bin, c)
 		}
 	}
@@ -131,8 +128,7 @@ func (p *patient) costs(bin string, way []string) (run []string) {
 	})
 }
 
-// unharmed compares the host before and after something that runs commands on
-// it.
+// unharmed runs repair, and checks that the host has lost no address, route or socket, and exposes no new port.
 func (p *patient) unharmed(bin string, repair func() []string) (run []string) {
 	look := func(script string) []string {
 		out, err := p.command(bin, script).Output()
@@ -142,7 +138,7 @@ func (p *patient) unharmed(bin string, repair func() []string) (run []string) {
 		return strings.Split(strings.TrimSpace(string(out)), "\n")
 	}
 	var before []string
-	lab.Eventually(p.t, lab.MaxWait, func() error { // addresses of IPv6 come by and by
+	lab.Eventually(p.t, lab.MaxWait, func() error { // IPv6 addresses take a while to appear
 		now := look(had)
 		defer func() { before = now }()
 		if !slices.Equal(now, before) {
@@ -155,7 +151,7 @@ func (p *patient) unharmed(bin string, repair func() []string) (run []string) {
 	after := look(had)
 	for _, line := range before {
 		if !slices.Contains(after, line) {
-			p.t.Errorf("after %q the host has no more: %s\nbut\n%s", run, line, strings.Join(after, "\n"))
+			p.t.Errorf("after %q the host lost %s\nand now has\n%s", run, line, strings.Join(after, "\n"))
 		}
 	}
 	for _, line := range p.openPorts() {
@@ -166,7 +162,7 @@ func (p *patient) unharmed(bin string, repair func() []string) (run []string) {
 	return run
 }
 
-// The probe tells filtered ports from those that accept or refuse connections.
+// openPorts distinguishes filtered ports from ports that accept or refuse connections.
 func TestOpenPorts(t *testing.T) {
 	t.Parallel()
 	p := &patient{t: t, h: lab.New(t, lab.Options{Hosts: 1}).Hosts[0], fill: strings.NewReplacer()}

@@ -13,8 +13,7 @@ import (
 	"testing"
 )
 
-// trapsElsewhere has the checks whose traps are not in TestTraps, because they
-// need real Java nodes or several members, with the test that has them.
+// trapsElsewhere maps each check that TestTraps does not cover to the file that tests it.
 var trapsElsewhere = map[string]string{
 	"jcs-nodes": "../interop/traps_test.go", "jcs-address": "../interop/traps_test.go", "jcs-listener": "../interop/traps_test.go", "jcs-regions": "../interop/traps_test.go",
 	"members": "cluster_linux_test.go", "multicast": "cluster_linux_test.go", "tcp": "cluster_linux_test.go",

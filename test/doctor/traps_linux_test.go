@@ -18,15 +18,15 @@ import (
 	"lateral/secret"
 )
 
-// fillIn takes the remedy from the lines of Do that begin with some words, and
-// fills in what only users know.
+// fillIn returns a function that extracts the lines with a given prefix from a finding's advice, and fills in their
+// placeholders as a user would.
 func fillIn(words string) func(doctor.Finding) []string {
 	return func(f doctor.Finding) (run []string) {
 		for line := range strings.Lines(f.Do) {
 			line = strings.TrimSpace(line)
 			switch {
 			case !strings.HasPrefix(line, words):
-			case strings.HasPrefix(line, "ADDRESS "): // a line of that file
+			case strings.HasPrefix(line, "ADDRESS "): // a line for /etc/hosts
 				run = append(run, fmt.Sprintf("echo '%s' >>/etc/hosts", strings.Replace(line, "ADDRESS", "@HELPER", 1)))
 			default:
 				run = append(run, strings.NewReplacer("MEMBER", "@HELPER", "SERVER:", "127.0.0.1:", "ADDRESS/LENGTH", "@ADDR/24").Replace(line))
@@ -36,9 +36,8 @@ func fillIn(words string) func(doctor.Finding) []string {
 	}
 }
 
-// TestTraps breaks one host for each trap, and the doctor has to name the
-// cause. After its remedy, run as printed, the next run has no finding. All
-// hosts are on one bridge with a healthy service.
+// TestTraps injects each fault on a separate host, and checks that the doctor reports the cause and passes after the
+// printed remedy has run. All hosts share a bridge with one healthy service.
 func TestTraps(t *testing.T) {
 	t.Parallel() // with other tests; the traps are all at once in any case
 	l := lab.New(t, lab.Options{Hosts: 1 + len(traps)})
@@ -57,14 +56,14 @@ func TestTraps(t *testing.T) {
 	}
 	p := &patient{t: t, h: helper, fill: strings.NewReplacer("@DIR", helper.Dir)}
 	helper.AddRoute(everyGroup)
-	p.shell(bin, "ip -6 addr del "+helper.Addr6.String()+"/64 dev eth0") // link-local is what a host without a router has
-	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // it is found there, too
+	p.shell(bin, "ip -6 addr del "+helper.Addr6.String()+"/64 dev eth0") // a host without a router has only a link-local address
+	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // a second address, for the trap that changes a peer's address
 	p.write("helper.ccf", helperCCF())
 	service := p.start(bin, "run", "--service", "helper", "--config", "helper.ccf", "--runtime-dir", "run")
 	service.WaitLine("msg=started", lab.MaxWait)
 
 	pg := &trapPage{said: map[string]string{}}
-	room := make(chan struct{}, 10) // at once: each doctor is a process
+	room := make(chan struct{}, 10) // limits the number of concurrent doctor processes
 	var all sync.WaitGroup
 	defer func() {
 		all.Wait()
@@ -78,7 +77,7 @@ func TestTraps(t *testing.T) {
 			p.treat(bin)
 		})
 	}
-	last := func(x trap) bool { return x.runs && x.ccf == "" } // its service is heard by all others
+	last := func(x trap) bool { return x.runs && x.ccf == "" } // the other hosts would discover this trap's service
 	for i, x := range traps {
 		if !last(x) {
 			all.Go(func() {
@@ -99,16 +98,15 @@ func TestTraps(t *testing.T) {
 // A trap is a fault of a host, with the findings that it must cause.
 type trap struct {
 	name  string
-	ccf   string   // what the host's file has in place of plainCCF
-	setUp []string // for a shell on the host: what makes it wrong
-	// The finding that names the cause, and words of it. No other finding but
-	// this one may be printed as bad, unless it is of a check listed in also.
+	ccf   string   // replaces plainCCF, if set
+	setUp []string // shell commands that inject the fault
+	// check must report a finding that contains all texts. Only the checks in also may report other problems.
 	check  string
 	texts  []string
 	also   []string
 	repair func(f doctor.Finding) []string // in place of f.Run, where something has to be filled in
 	runs   bool                            // a service runs on the host
-	then   []string                        // after it has started
+	then   []string                        // commands to run after the service has started
 	anew   bool                            // the service is restarted after the remedy, as Do says
 	env    string                          // before the command: "ulimit -Hn 256;"
 	flags  string
@@ -127,7 +125,7 @@ jcs.auxiliary.A.attributes.UdpDiscoveryEnabled=true
 jcs.auxiliary.A.attributes.ClusterSecretFile=@DIR/cluster.secret
 `
 
-// with returns plainCCF with lines replaced, by their last words, or added.
+// with returns plainCCF with the given auxiliary attributes replaced or added.
 func with(lines ...string) string {
 	text := plainCCF
 	for _, l := range lines {
@@ -146,7 +144,7 @@ func with(lines ...string) string {
 
 const dropRoute = "ip route del 224.0.0.0/8"
 
-// traps are those of testdata/findings.txt, in its order.
+// traps lists the faults in the order of testdata/findings.txt.
 var traps = []trap{
 	{name: "all is well"},
 	{name: "no multicast route", setUp: []string{dropRoute}, check: "multicast-route", texts: []string{"there is no route for 224.0.0.1", "to make it permanent"}},

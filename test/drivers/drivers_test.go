@@ -36,8 +36,8 @@ var languages = []struct {
 	{"go", prepareGo, nil},
 }
 
-// raceRounds is how often the two hosts race for each lock and limit. A replicated region would lose
-// such a race, so it has none.
+// raceRounds is how often the two hosts race for each lock and rate limit. Replicate mode cannot guarantee a single
+// winner, so it runs no races.
 const raceRounds = 20
 
 var raceLine = regexp.MustCompile(`(?m)^.*in a race: .*\n`)

@@ -19,36 +19,35 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// asking has misses ask; the third that they have something to miss.
+// asking holds settings that make a node query its peers on a miss. The third disables put replication, so that misses
+// occur.
 var asking = []string{".AllowGet=true", ".PutOnlyMode=false", ".AllowPut=false"}
 
-// A query is a question that a Java node is made to ask Lateral.
+// A query is a driver command that makes a Java node query Lateral, and the expected answer.
 type query struct{ line, want string }
 
-// queries are those that a generation has.
+// queries returns the queries that a JCS generation supports.
 func queries(g generation) []query {
 	qs := []query{{"get alpha s:here", "s:v"}, {"get alpha s:nowhere", "null"}}
 	if g.profile != "jcs2" {
 		qs = append(qs, qs[1], query{"get alpha s:here2", "s:w"})
 	}
-	if g.profile != "jcs13" { // whose protocol has no other question
+	if g.profile != "jcs13" { // the JCS 1.3 protocol supports only get
 		qs = append(qs, query{"matching alpha here.*", "s:here,s:here2"}, query{"keyset alpha", "i:3,s:here,s:here2,s:zed"})
 	}
-	if g.profile == "jcs3" { // in the same words with all
-		qs = append(qs, query{`matching alpha (?!here2)h\w++`, "s:here"}, query{"matching alpha [z&&[^x]]ed", ""}) // of a key that Java has not kept from another question
+	if g.profile == "jcs3" { // patterns are sent the same way in every generation, so test their syntax once
+		qs = append(qs, query{`matching alpha (?!here2)h\w++`, "s:here"}, query{"matching alpha [z&&[^x]]ed", ""}) // uses a key that Java has not cached from an earlier query
 	}
 	return qs
 }
 
-// TestGets: questions both ways, hits and misses. A miss at Lateral is answered
-// at once; at a Java node of JCS 2 or 3 its caller waits for the timeout.
-func TestGets(t *testing.T) {
+// TestJavaQueriesLateral checks that Lateral answers a Java node's queries, and reports a miss without letting the query time out.
+func TestJavaQueriesLateral(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
 		if g.profile == "jcs2" {
-			// It closes the connection on which it was answered, its only one for a
-			// peer, and never dials that again (LateralTCPSender.sendAndReceive
-			// closes the stream of the answer): each question has a JVM of its own.
+			// Start a JVM for each query. JCS 2 closes its only connection to a peer after reading an answer (in
+			// LateralTCPSender.sendAndReceive), and never reconnects.
 			for i, q := range queries(g) {
 				t.Run(fmt.Sprint(i, " ", strings.Fields(q.line)[0]), func(t *testing.T) {
 					t.Parallel()
@@ -57,7 +56,7 @@ func TestGets(t *testing.T) {
 						t.Error(err)
 					}
 					if got := j.get("alpha", "s:here3"); got != "null" {
-						t.Errorf("its second question was answered with %s: then more can be asked of JCS 2 than is tested here", got)
+						t.Errorf("second get from JCS 2 = %s, want null", got)
 					}
 				})
 			}
@@ -74,7 +73,7 @@ func TestGets(t *testing.T) {
 	})
 }
 
-// askable is a pair that asks each other for what it misses, and tells nothing.
+// askable starts a Java node and a Lateral node that query each other on a miss, and stores test keys only in Lateral.
 func askable(t *testing.T, g generation) *jvm {
 	j, l := pair(t, g, asking...)
 	put(t, l, "here", "v")
@@ -92,7 +91,7 @@ func asks(t *testing.T, j *jvm, qs ...query) error {
 	t.Helper()
 	timeout := socketTimeout
 	if j.g.profile == "jcs13" {
-		timeout = time.Second // it has no such setting
+		timeout = time.Second // fixed in JCS 1.3
 	}
 	for _, q := range qs {
 		got, nanos, _ := strings.Cut(j.ask("%s", q.line), " ")
@@ -107,17 +106,16 @@ func asks(t *testing.T, j *jvm, qs ...query) error {
 	return nil
 }
 
-// TestAsks: Lateral asks Java nodes for what it misses, and by name for what they
-// hold, of which JCS 1.3 knows no question and does not answer. What is told
-// them goes on meanwhile, on the connection that it had before.
-func TestAsks(t *testing.T) {
+// TestLateralQueriesJava checks that Lateral queries Java nodes on a miss and can list their keys, except in JCS 1.3, which has no
+// such request. Replication continues meanwhile on its original connection.
+func TestLateralQueriesJava(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
-		const own = "jcs.region.beta.elementattributes" // values of which do not travel
+		const own = "jcs.region.beta.elementattributes" // this region's values are not replicated
 		more := []string{own + "=" + g.root + ".engine.ElementAttributes", own + ".IsLateral=false"}
 		a, b := lab.Port(t), lab.Port(t)
-		l := open(t, node{g: g, port: a, peers: []int{b}, more: append(more, asking[0], asking[1], ".SocketTimeOut=6000")}) // one miss takes that long
-		j := start(t, node{g: g, port: b, peers: []int{a}, more: more})                                                     // which asks no peer
+		l := open(t, node{g: g, port: a, peers: []int{b}, more: append(more, asking[0], asking[1], ".SocketTimeOut=6000")}) // a miss waits for this timeout
+		j := start(t, node{g: g, port: b, peers: []int{a}, more: more})                                                     // the Java node does not query its peers
 		linked(t, l, g, 1)
 		reaches(t, "Lateral to Java", 0, lateralPuts(t, l), javaHas(j))
 		misses(t, j, l)
@@ -132,54 +130,54 @@ func TestAsks(t *testing.T) {
 			t.Helper()
 			h := askJava(t, l, limit, cache.Command{Op: op, Region: "alpha", Pattern: pattern})
 			if h.Generation != g.family {
-				t.Errorf("%+v", h)
+				t.Errorf("AskJava = %+v, want generation %s", h, g.family)
 			}
 			return h
 		}
 		if g.profile == "jcs13" {
 			for _, op := range []cache.Op{cache.Keys, cache.GetMatching} {
 				eventually(t, fmt.Sprint(op, " is sent and not answered"), func() bool {
-					h := ask(op, "user.*", time.Second) // a stall may end it before it is sent
+					h := ask(op, "user.*", time.Second) // on a busy machine, this can time out before the request is sent
 					if h.Err == "" {
-						t.Fatalf("%s: %+v", op, h)
+						t.Fatalf("%s: %+v, want an error from JCS 1.3", op, h)
 					}
 					return strings.Contains(h.Err, "does not support the request")
 				})
 			}
 		} else {
-			for range 2 { // on the same connection, where there is one
+			for range 2 { // the second request reuses the connection, if it is still open
 				want := []string{group, cache.JavaKey('I', "7"), "user:1", "user:2"}
 				if h := ask(cache.Keys, "", time.Minute); h.Err != "" || !slices.Equal(h.Keys, want) {
-					t.Errorf("%+v", h)
+					t.Errorf("key listing = %+v, want %q", h, want)
 				}
 			}
 			if h := ask(cache.Keys, "user.*|grp/.*", time.Minute); h.Err != "" || fmt.Sprint(len(h.Keys), h.Keys[1:]) != "3 [user:1 user:2]" {
-				t.Errorf("%+v", h)
+				t.Errorf("filtered key listing = %+v, want the group key, user:1 and user:2", h)
 			}
 			h := ask(cache.GetMatching, "user.*", time.Minute)
 			if h.Err != "" || len(h.Elements) != 2 || h.Elements[1].Key != "user:2" {
-				t.Fatalf("%+v", h)
+				t.Fatalf("GetMatching = %+v, want user:1 and user:2", h)
 			}
 			if p, ok := jcs.Read(h.Elements[1].Value); !ok || fmt.Sprint(p) != "[a <nil> b]" {
-				t.Errorf("%#v", p)
+				t.Errorf("value of user:2 = %#v, want [a <nil> b]", p)
 			}
 			if h := ask(cache.GetMatching, "no.*", time.Minute); h.Err != "" || len(h.Elements) != 0 {
-				t.Errorf("%+v", h)
+				t.Errorf("GetMatching = %+v, want no elements", h)
 			}
 			askMany(t, j, l)
 		}
 		if n := l.Status().Regions[0].Elements; n != 0 {
-			t.Errorf("%d elements were kept", n)
+			t.Errorf("%d elements were kept after the listings, want 0", n)
 		}
 		reaches(t, "Lateral to Java behind it", 2, lateralPuts(t, l), javaHas(j))
 		reaches(t, "Java to Lateral behind it", 3, javaPuts(j), lateralHas(t, l))
 		if c := l.Status().Endpoints[0].Counters; c["jcs_dialled"] != 1 {
-			t.Errorf("the questions cost the connection for changes: %v", c)
+			t.Errorf("counters = %v, want jcs_dialled = 1: queries must not break the replication connection", c)
 		}
 	})
 }
 
-// misses has Lateral miss what Java has, and what no node has.
+// misses checks that Lateral fetches keys that only Java has, and reports a miss for a key that no node has.
 func misses(t *testing.T, j *jvm, l *lateral.Node) {
 	t.Helper()
 	for i := range 3 {
@@ -191,7 +189,7 @@ func misses(t *testing.T, j *jvm, l *lateral.Node) {
 		do(t, l, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: key})
 		rep := do(t, l, cache.Command{Op: cache.Get, Key: key})
 		if p, _ := jcs.Read(rep.Element.Value); p != int32(i) {
-			t.Errorf("%s: %v", key, p)
+			t.Errorf("Get(%s) = %v, want %d", key, p, i)
 		}
 	}
 	missed := make(chan bool)
@@ -201,27 +199,27 @@ func misses(t *testing.T, j *jvm, l *lateral.Node) {
 	}()
 	reaches(t, "behind an unanswered question", 1, lateralPuts(t, l), javaHas(j))
 	if !<-missed {
-		t.Error("what nobody has was found")
+		t.Error("Get of an absent key did not report a miss")
 	}
 	want := int64(4)
 	if j.g.profile == "jcs13" {
 		want++ // the request that tests the form of the attributes
 	}
 	if n := l.Status().Endpoints[0].Counters["jcs_asked"]; n != want {
-		t.Errorf("%d questions", n)
+		t.Errorf("jcs_asked = %d, want %d", n, want)
 	}
 	j.want("ok", "clear alpha")
 	eventually(t, "clear", func() bool { return l.Status().Regions[0].Elements == 0 })
 }
 
-// askJava asks the one Java node that there is.
+// askJava sends a query to the only Java node and returns its answer.
 func askJava(t *testing.T, l *lateral.Node, limit time.Duration, c cache.Command) cache.JavaHeld {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	all, err := l.AskJava(ctx, c)
 	if err != nil || len(all) != 1 {
-		t.Fatalf("%+v, %v", all, err)
+		t.Fatalf("AskJava = %+v, %v; want one answer", all, err)
 	}
 	return all[0]
 }
@@ -242,10 +240,10 @@ func askMany(t *testing.T, j *jvm, l *lateral.Node) {
 		return h
 	}
 	if h := askUntilAnswered(cache.Command{Op: cache.Keys, Region: "beta"}); h.Err != "" || len(h.Keys) != many {
-		t.Errorf("%d keys, %s", len(h.Keys), h.Err)
+		t.Errorf("listed %d keys with error %s, want %d", len(h.Keys), h.Err, many)
 	}
 	h := askUntilAnswered(cache.Command{Op: cache.GetMatching, Region: "beta", Pattern: "many.*"})
 	if h.Err != "" || len(h.Elements) != many || !strings.HasPrefix(h.Elements[many-1].Value.Bytes, "xxx") {
-		t.Errorf("%d elements, %s", len(h.Elements), h.Err)
+		t.Errorf("listed %d elements with error %s, want %d", len(h.Elements), h.Err, many)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// second adds a second lateral cache to a node, which region beta has: with a
-// port, a group and peers of its own, and values that do not travel.
+// second adds another lateral auxiliary for region beta. It has its own port and its own multicast group or peers, and
+// sends invalidations instead of values.
 func second(n node, port, group int, peers ...string) node {
 	const b = "jcs.auxiliary.OTHER"
 	a := b + ".attributes"
@@ -27,9 +27,8 @@ func second(n node, port, group int, peers ...string) node {
 	return n
 }
 
-// TestTwoAuxiliaries: a Lateral and a Java process, each with two lateral
-// caches in one cache.ccf, which find and link each other one by one. In one
-// values travel; in the other a put tells the other side to drop what it has.
+// TestTwoAuxiliaries checks that two lateral auxiliaries in one cache.ccf link with their Java counterparts
+// independently. One auxiliary replicates values, and the other sends invalidations.
 func TestTwoAuxiliaries(t *testing.T) {
 	t.Parallel() // with TestKill
 	if !inside(t) {
@@ -38,7 +37,7 @@ func TestTwoAuxiliaries(t *testing.T) {
 	each(t, func(t *testing.T, g generation) {
 		group, p := g.ports()
 		lateral, java := second(discovering(g, group, p[0]), p[1], group+20), second(discovering(g, group, p[2]), p[3], group+20)
-		if g.profile == "jcs2" { // its discovery finds no node
+		if g.profile == "jcs2" { // discovery does not work in JCS 2
 			at := func(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 			lateral = second(node{g: g, port: p[0], peers: []int{p[2]}}, p[1], 0, at(p[3]))
 			java = second(node{g: g, port: p[2], peers: []int{p[0]}}, p[3], 0, at(p[1]))
@@ -46,7 +45,7 @@ func TestTwoAuxiliaries(t *testing.T) {
 		l := openAt(t, lateral)
 		j := start(t, java)
 		if n := len(l.Status().Endpoints); n != 2 {
-			t.Fatalf("%d endpoints", n)
+			t.Fatalf("%d endpoints, want 2", n)
 		}
 		for i := range 2 {
 			eventually(t, "each endpoint dials its Java node", func() bool {
@@ -70,7 +69,7 @@ func TestTwoAuxiliaries(t *testing.T) {
 			beta(cache.Put, key, "lateral")
 			j.want("ok", "put beta s:%s s:java", key)
 		}, func(key string) bool { return !beta(cache.Get, key, "").Found })
-		// Removal of a key, and of all, in one is none in the other.
+		// A remove or clear in one auxiliary's region does not affect the other region.
 		put(t, l, "k", "v")
 		eventually(t, "the put there", func() bool { return j.get("alpha", "s:k") == "s:v" })
 		const other = "s:java"
@@ -91,7 +90,7 @@ func TestTwoAuxiliaries(t *testing.T) {
 		eventually(t, "Lateral removes", func() bool { _, ok := held(t, l, "k"); return !ok })
 		for _, e := range l.Status().Endpoints {
 			if c := e.Counters; c["jcs_messages_out"] == 0 || c["jcs_messages_in"] == 0 || c["jcs_skipped"]+c["jcs_unapplied"]+c["jcs_untold"] > 0 {
-				t.Errorf("%s: %v", e.Endpoint, c)
+				t.Errorf("counters of %s = %v, want messages in both directions and none dropped", e.Endpoint, c)
 			}
 		}
 	})

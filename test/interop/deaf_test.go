@@ -18,12 +18,10 @@ import (
 
 var slowLoader = flag.Int("slow", 100, "milliseconds that TestDeaf adds to the loading of a class")
 
-// TestDeaf measures how often a JCS 1.3 node is deaf because Lateral dialled it
-// while it opened its port (docs/jcs/migration.md). It is asked for by -rounds,
-// the number of starts of each kind; -parallel says how many at once. That moment
-// takes some milliseconds, in which the JVM loads a class; here that one takes
-// -slow of them more, as on a crowded machine or by a container's
-// quota (java/Slow.java). With 0 nothing is slowed.
+// TestDeaf measures how often the listener of a JCS 1.3 node dies because Lateral connects while the node is opening
+// its port (see docs/jcs/migration.md). -rounds sets the number of starts per scenario, and -parallel how many run at
+// once. The window lasts a few milliseconds, while the JVM loads a class. java/Slow.java extends it by -slow
+// milliseconds, to simulate a busy machine.
 func TestDeaf(t *testing.T) {
 	starts := *rounds
 	if starts == 0 {
@@ -36,7 +34,7 @@ func TestDeaf(t *testing.T) {
 	}
 	for _, kind := range []struct {
 		name   string
-		listed bool // by the Java node
+		listed bool // the Java node lists Lateral in TcpServers
 		anew   bool // the Lateral node is started with each Java node
 	}{
 		{"both list each other, Java is restarted", true, false},
@@ -50,7 +48,7 @@ func TestDeaf(t *testing.T) {
 				t.Logf("%s: %d of %d starts deaf; the others dialled after %v in the mean", kind.name, deaf.Load(), all.Load(),
 					time.Duration(took.Load()/max(all.Load()-deaf.Load(), 1)).Round(time.Millisecond))
 			}()
-			const lives = 10 // of one Lateral node
+			const lives = 10 // Java starts per subtest
 			t.Run("starts", func(t *testing.T) {
 				for range starts / lives {
 					t.Run("", func(t *testing.T) {
@@ -73,8 +71,8 @@ func TestDeaf(t *testing.T) {
 	}
 }
 
-// deafOf starts a Java node so many times beside one Lateral node, and returns
-// how often it was deaf, and how long the dials took in all.
+// deafOf starts a Java node repeatedly while one Lateral node runs. It returns how often the Java listener died, and
+// the total time that Lateral took to connect in the other starts.
 func deafOf(t *testing.T, g generation, times int, listed bool) (deaf int, took time.Duration) {
 	t.Helper()
 	at, javaAt := lab.Port(t), lab.Port(t)

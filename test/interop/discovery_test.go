@@ -19,9 +19,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// inside runs the test anew in a network namespace of its own, with one
-// interface that multicast does not leave, and reports whether this is that
-// run.
+// inside reruns the test in its own network namespace, which multicast cannot leave. It returns true in that child
+// process, and false in the parent after the child has finished.
 func inside(t *testing.T) bool {
 	t.Helper()
 	needJava(t)
@@ -54,14 +53,12 @@ func inside(t *testing.T) bool {
 	return false
 }
 
-// discovering is a node that finds others by multicast, in the group of that
-// port.
+// discovering configures a node for multicast discovery. The group argument is the UDP port.
 func discovering(g generation, group, port int, more ...string) node {
 	return node{g: g, port: port, more: append(more, ".UdpDiscoveryEnabled=true", ".UdpDiscoveryAddr=228.5.6.7", fmt.Sprint(".UdpDiscoveryPort=", group))}
 }
 
-// ports are those of a generation, which has its test run beside the others': of
-// its group and of its nodes.
+// ports returns a discovery port and node ports that are unique to the generation, so that tests can run in parallel.
 func (g generation) ports() (group int, nodes [4]int) {
 	i := slices.Index(generations, g)
 	for n := range nodes {
@@ -100,7 +97,7 @@ func TestDiscovery(t *testing.T) {
 			for jn, j := range map[string]*jvm{"first": j1, "second": j2} {
 				n++
 				reaches(t, name+" Lateral to "+jn+" Java", n, lateralPuts(t, l), javaHas(j))
-				if g.profile != "jcs2" { // whose discovery finds no node
+				if g.profile != "jcs2" { // discovery does not work in JCS 2
 					n++
 					reaches(t, jn+" Java to "+name+" Lateral", n, javaPuts(j), lateralHas(t, l))
 				}
@@ -110,23 +107,22 @@ func TestDiscovery(t *testing.T) {
 		for _, l := range []*lateral.Node{l1, l2} {
 			for _, k := range l.Status().Endpoints[0].Links {
 				if k.Protocol != "mesh" && k.Protocol != g.family {
-					t.Errorf("a link speaks %s", k.Protocol)
+					t.Errorf("link protocol = %s, want mesh or %s", k.Protocol, g.family)
 				}
 			}
 			if m := l.Mesh(); !settled(m) || len(m.Links) < 3 {
-				t.Errorf("%+v", m)
+				t.Errorf("mesh = %+v, want it settled with at least 3 links", m)
 			}
 		}
 		j1.want("ok", "shutdown")
 		if g.profile == "jcs3" {
-			linked(t, l1, g, 1) // it said goodbye
+			linked(t, l1, g, 1) // JCS 3 announces its shutdown
 		}
 	})
 }
 
-// TestBridge: Java nodes of JCS 1.3, 2.2.1 and 3.2.1, which can't talk to each
-// other, do through a Lateral node with Bridge=true; and what it passed on with
-// a class of the application's own is named for each way.
+// TestBridge checks that a Lateral node with Bridge=true relays changes between JCS 1.3, 2.2.1 and 3.2.1, which cannot
+// talk to each other. Relayed application classes are reported for each direction.
 func TestBridge(t *testing.T) {
 	if !inside(t) {
 		return
@@ -135,7 +131,7 @@ func TestBridge(t *testing.T) {
 	var jvms []*jvm
 	for i, g := range generations {
 		n := discovering(g, 6780, 22002+i)
-		if g.profile == "jcs2" { // whose discovery finds no node
+		if g.profile == "jcs2" { // discovery does not work in JCS 2
 			n.more = append(n.more, ".TcpServers=127.0.0.1:22001")
 		}
 		jvms = append(jvms, launch(t, n))
@@ -157,7 +153,7 @@ func TestBridge(t *testing.T) {
 			}
 		}
 	}
-	// A round ends when a put of each node, and so all that it sent before, is on all nodes.
+	// A round waits until a put from each node has reached all nodes, which means that earlier messages have too.
 	n := 100
 	round := func() (puts int64) {
 		for _, from := range jvms {
@@ -172,20 +168,20 @@ func TestBridge(t *testing.T) {
 	e := l.Status().Endpoints[0]
 	c := e.Counters
 	if c["jcs_bridged"] < 48 || c["jcs_bridged_foreign"] != 6 || c["jcs_untold"]+c["jcs_unapplied"]+c["jcs_skipped"] > 0 {
-		t.Errorf("%v", c)
+		t.Errorf("counters = %v, want at least 48 bridged, 6 foreign and none dropped", c)
 	}
 	var ways []string
-	for _, x := range e.JavaLosses { // each person went to both others
+	for _, x := range e.JavaLosses { // each Person was relayed to both other nodes
 		if x.Kind != cache.LossClass || x.Class != "Driver$Person" || x.Region != "alpha" || x.Count != 2 || !strings.HasPrefix(x.Key, "person") {
-			t.Errorf("%+v", x)
+			t.Errorf("loss = %+v, want class Driver$Person twice in region alpha", x)
 		}
 		ways = append(ways, x.Way())
 	}
 	slices.Sort(ways)
 	if want := []string{"jcs-1.3 → jcs-2", "jcs-1.3 → jcs-3", "jcs-2 → jcs-1.3", "jcs-2 → jcs-3", "jcs-3 → jcs-1.3", "jcs-3 → jcs-2"}; !slices.Equal(ways, want) || len(e.Relayed) != len(want) {
-		t.Errorf("%v, %v", ways, e.Relayed)
+		t.Errorf("directions = %v, relayed = %v; want %v", ways, e.Relayed, want)
 	}
-	// Nothing runs in circles. The counter may lag behind a delivery.
+	// Check that no message loops. The counter may lag behind a delivery.
 	sent := func() int64 { return l.Status().Endpoints[0].Counters["jcs_messages_out"] }
 	eventually(t, "each put is sent to the two other nodes, and nothing else is sent", func() bool {
 		before := sent()
@@ -194,8 +190,7 @@ func TestBridge(t *testing.T) {
 	})
 }
 
-// crosses has one Java node say everything, and another of another generation
-// hear it.
+// crosses checks that every kind of change on one Java node reaches a node of another generation.
 func crosses(t *testing.T, from, to *jvm, i int) {
 	t.Helper()
 	name := "from JCS " + from.g.name + " to " + to.g.name

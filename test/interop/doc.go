@@ -1,25 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package interop runs Lateral together with unmodified Java nodes: JCS 1.3,
-// 2.2.1 and 3.2.1 by their Maven coordinates (java/pom.xml), each in a JVM of
-// its own that java/Driver.java lets tests talk to.
+// Package interop tests Lateral with unmodified Java nodes of JCS 1.3, 2.2.1 and 3.2.1 (see java/pom.xml).
+// Each node runs in its own JVM, which the tests control through java/Driver.java.
 //
-// The bytes that the rooms below are tested with come from them, too:
+// Java also produces the golden files in internal/cluster/jcs/testdata/golden (java/Capture.java) and in
+// javaser/testdata (Golden.java). This command regenerates them:
 //
 //	LATERAL_FULL=1 go test -tags ci ./test/interop -run Goldens -update
 //
-// has java/Capture.java write internal/cluster/jcs/testdata/golden, and javaser/testdata/Golden.java
-// its streams, anew; without -update the same tests want them to be what Java
-// sends, but for ids, times and ports. JCS 1.3.3.5 and 4, which are no
-// artifacts, are in internal/cluster/jcs/testdata/wire (its README says where from).
+// Without -update, the tests compare the files with Java's output, ignoring IDs, times and ports.
+// JCS 1.3.3.5 and the unreleased JCS 4 have no Maven artifacts, so they are tested with the captures in
+// internal/cluster/jcs/testdata/wire, whose README gives their origin.
 //
-// Three measures are asked for by name, since they take the machine or minutes:
+// Three measurements run only with -rounds, because they take minutes or load the whole machine:
 //
-//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Starved -v -rounds 3   what a JCS 3.2.1 node gives up while Lateral gets no processor
-//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Meshing -v -rounds 3   how long two nodes take to find each other, by pairs
-//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Deaf -v -rounds 30     how often a JCS 1.3 node is deaf, as it was dialled too early
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Starved -v -rounds 3   # puts that JCS 3.2.1 drops while Lateral gets no CPU
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Meshing -v -rounds 3   # time until two nodes discover each other
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Deaf -v -rounds 30     # how often an early connection kills a JCS 1.3 listener
 //
-// There is nothing here but tests. They need java, javac and mvn in PATH, and
-// say so when they skip; with LATERAL_REQUIRE the lack of
-// them is a failure. JCS 4 is unreleased: it is tested from captured bytes.
+// The tests need java, javac and mvn in PATH. Without these tools they are skipped, or fail if LATERAL_REQUIRE is set.
 package interop

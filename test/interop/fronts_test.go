@@ -23,7 +23,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A program is lateral run with a RESP front, and the command line beside it.
+// A program is a lateral run process with a RESP listener.
 type program struct {
 	t      *testing.T
 	binary string
@@ -32,7 +32,7 @@ type program struct {
 	resp   *respconn.Conn
 }
 
-// runProgram starts it, and returns when it is linked with its Java node.
+// runProgram starts lateral run and connects to its RESP socket.
 func runProgram(t *testing.T, n node, wrap ...string) *program {
 	t.Helper()
 	path := needProgram(t)
@@ -64,7 +64,7 @@ func runProgram(t *testing.T, n node, wrap ...string) *program {
 	return p
 }
 
-// linked waits until it has dialled the Java node.
+// linked waits until the program has connected to the Java node.
 func (p *program) linked(g generation) {
 	p.t.Helper()
 	eventually(p.t, "the Java node is dialled", func() bool {
@@ -123,8 +123,7 @@ func (p *program) redis(args ...string) string {
 	return p.resp.Reply().Text
 }
 
-// typed are values of each type: as the driver spells them, and as the fronts
-// read and write them.
+// typed has one value of each type, as the text that Lateral's clients use and as a literal of the Java driver.
 var typed = []struct{ kind, text, literal string }{
 	{"string", "värde-€", "s:v%C3%A4rde-%E2%82%AC"},
 	{"int", "-42", "i:-42"},
@@ -138,8 +137,8 @@ var typed = []struct{ kind, text, literal string }{
 	{"map", `{"k":"v"}`, "map:k%3Dv"},
 }
 
-// TestFronts: what Java puts is read by redis-cli's protocol and the command
-// line as a text, and what these write with a type is of that type to Java.
+// TestFronts checks that RESP, HTTP and the command line read Java's values as text, and that typed writes reach Java
+// with the right type.
 func TestFronts(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
@@ -154,19 +153,19 @@ func TestFronts(t *testing.T) {
 			j.want("ok", "put alpha s:%s %s", key, v.literal)
 			eventually(t, key+" is here", func() bool { return p.redis("EXISTS", key) == "1" })
 			if got := p.redis("GET", key); got != v.text {
-				t.Errorf("GET reads Java's %s as %q", v.literal, got)
+				t.Errorf("GET reads Java's %s as %q, want %q", v.literal, got, v.text)
 			}
 			if got := p.redis("LATERAL.TYPE", key); got != v.kind {
-				t.Errorf("Java's %s is called a %s", v.literal, got)
+				t.Errorf("LATERAL.TYPE of %s = %s, want %s", v.literal, got, v.kind)
 			}
 			if got := p.lateral("get", "alpha", key); got != v.text {
-				t.Errorf("lateral get prints Java's %s as %q", v.literal, got)
+				t.Errorf("lateral get prints Java's %s as %q, want %q", v.literal, got, v.text)
 			}
 			if got := p.http(key); got != v.text {
-				t.Errorf("HTTP reads Java's %s as %q", v.literal, got)
+				t.Errorf("HTTP reads Java's %s as %q, want %q", v.literal, got, v.text)
 			}
 			if got := p.redis("LATERAL.SET", "resp-"+v.kind, v.kind, v.text); got != "OK" {
-				t.Error(got)
+				t.Errorf("LATERAL.SET = %s, want OK", got)
 			}
 			p.lateral("put", "alpha", "cli-"+v.kind, "--as", v.kind, "--", v.text)
 			for _, key := range []string{"resp-" + v.kind, "cli-" + v.kind} {
@@ -190,7 +189,7 @@ func TestFronts(t *testing.T) {
 			p.redis(words...)
 			eventually(t, v.request+" is Java's "+v.literal, func() bool { return j.get("alpha", "s:"+words[1]) == v.literal })
 			if got := p.redis("LATERAL.TYPE", words[1]); got != v.kind {
-				t.Errorf("%s made a %s", v.request, got)
+				t.Errorf("type after %s = %s, want %s", v.request, got, v.kind)
 			}
 		}
 	})

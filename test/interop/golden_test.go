@@ -25,8 +25,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
 
-// TestGoldens has java/Capture.java write down what real nodes send and answer,
-// and wants what is in internal/cluster/jcs/testdata/golden, but for what differs each time.
+// TestGoldens captures the traffic of real nodes with java/Capture.java, and compares it with
+// internal/cluster/jcs/testdata/golden, ignoring IDs, times and ports.
 func TestGoldens(t *testing.T) {
 	if !inside(t) {
 		return
@@ -37,7 +37,7 @@ func TestGoldens(t *testing.T) {
 		if *update {
 			put := exec.Command("sh", "-c", `rm -rf "$2" && mkdir -p "$2" && cp "$1"/* "$2"`, "", fresh, golden)
 			if out, err := put.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("updating the golden files: %v: %s", err, out)
 			}
 		}
 		same(t, golden, fresh, func(name string, b []byte) []byte { return neutral(t, g, name, b) })
@@ -51,11 +51,11 @@ func capture(t *testing.T, g generation) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hosts := filepath.Join(work, "hosts") // JCS 1.3 announces what the host's name stands for
+	hosts := filepath.Join(work, "hosts") // JCS 1.3 announces the address that the hostname resolves to
 	if err := os.WriteFile(hosts, []byte("10.77.0.1 "+host+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(filepath.Join(work, "a"), 0o755); err != nil { // the JVM wants it to be there from the start
+	if err := os.Mkdir(filepath.Join(work, "a"), 0o755); err != nil { // a class path directory must exist when the JVM starts
 		t.Fatal(err)
 	}
 	classes := filepath.Join(tools.dir, "classes") + ":" + filepath.Join(tools.dir, g.profile, "*")
@@ -71,7 +71,7 @@ func capture(t *testing.T, g generation) string {
 func same(t *testing.T, golden, fresh string, neutral func(name string, b []byte) []byte) {
 	want, have := names(t, golden), names(t, fresh)
 	if fmt.Sprint(want) != fmt.Sprint(have) || len(want) == 0 {
-		t.Errorf("in %s are %v, and not %v: -update writes them anew", golden, want, have)
+		t.Errorf("%s has the files %v, but the capture has %v; run with -update to accept it", golden, want, have)
 		return
 	}
 	for _, name := range want {
@@ -110,8 +110,7 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-// neutral is a capture without what differs each time: its sender, when, from which port, and
-// what serializers add.
+// neutral normalizes a capture by removing sender IDs, times, ports, compression and encryption.
 func neutral(t *testing.T, g generation, name string, b []byte) (out []byte) {
 	if !strings.HasSuffix(name, ".hex") {
 		return b
@@ -167,7 +166,7 @@ func neutral(t *testing.T, g generation, name string, b []byte) (out []byte) {
 	return out
 }
 
-// blank takes ids, times and ports out of the objects of a tree.
+// blank zeroes the IDs, times and ports in an object graph.
 func blank(v javaser.Value, met map[javaser.Value]bool) {
 	switch v := v.(type) {
 	case *javaser.Object:
@@ -200,8 +199,7 @@ func blank(v javaser.Value, met map[javaser.Value]bool) {
 	}
 }
 
-// TestJavaGoldens does the same with what javaser/testdata/Golden.java writes,
-// which is all determined.
+// TestJavaGoldens checks that javaser's golden files equal the output of javaser/testdata/Golden.java byte for byte.
 func TestJavaGoldens(t *testing.T) {
 	needJava(t)
 	const golden = "../../javaser/testdata/java"
@@ -210,7 +208,7 @@ func TestJavaGoldens(t *testing.T) {
 		fresh = golden
 	}
 	if out, err := jdk.Java("../../javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("Golden.java: %v: %s", err, out)
 	}
 	same(t, golden, fresh, func(_ string, b []byte) []byte { return b })
 }

@@ -24,10 +24,10 @@ import (
 
 var rounds = flag.Int("rounds", 0, "run the measurements (TestDeaf, TestMeshing, TestStarved) so many times")
 
-// A generation of JCS, as pom.xml names it.
+// A generation is a major version of JCS, with its profile in pom.xml.
 type generation struct {
 	profile, name, root, family string
-	flags                       string // of the JVM
+	flags                       string // additional JVM flags
 }
 
 var generations = []generation{
@@ -36,8 +36,7 @@ var generations = []generation{
 	{"jcs3", "3.2.1", "org.apache.commons.jcs3", "jcs-3", ""},
 }
 
-// each runs a test against every generation; at once, as they wait more than
-// they work.
+// each runs a test against every JCS generation, in parallel because the tests mostly wait.
 func each(t *testing.T, test func(t *testing.T, g generation)) {
 	needJava(t)
 	for _, g := range generations {
@@ -74,7 +73,7 @@ func needJava(t *testing.T) {
 
 func build() (err error) {
 	if tools.dir = os.Getenv(lab.Child); tools.dir != "" {
-		return nil // built by the process that runs this one in a namespace
+		return nil // the parent process has already built it
 	}
 	if tools.dir, err = os.MkdirTemp("", "lateral-interop"); err != nil {
 		return err
@@ -100,14 +99,14 @@ func build() (err error) {
 	return jdk.Compile(filepath.Join(tools.dir, "classes"), sources...)
 }
 
-// needProgram builds the program once, beside what Java nodes need, and returns its path.
+// needProgram builds the lateral binary once, in the tools directory, and returns its path.
 func needProgram(t *testing.T) string {
 	t.Helper()
 	needJava(t)
 	path := filepath.Join(tools.dir, "lateral")
 	tools.program.Do(func() {
 		if _, err := os.Stat(path); err == nil {
-			return // by the process that runs this one in a namespace
+			return // the parent process has already built it
 		}
 		if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, "lateral/cmd/lateral").CombinedOutput(); err != nil {
 			tools.programErr = fmt.Errorf("go build: %w\n%s", err, out)
@@ -147,11 +146,11 @@ type node struct {
 
 const lateralFactory = ".auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
 
-// socketTimeout outlasts a stalled process. After it, a question counts as a miss, and JCS 3
-// drops what it could not write.
+// socketTimeout is long enough for a stalled process. When it expires, a query counts as a miss, and JCS 3 drops
+// unsent messages.
 const socketTimeout = 30 * time.Second
 
-// ccf is the same file for both.
+// ccf returns the node's cache.ccf, which has the same form for Java and Lateral.
 func (n node) ccf() string {
 	const a = "jcs.auxiliary.LTCP.attributes"
 	var servers []string
@@ -192,7 +191,7 @@ func start(t *testing.T, n node, wrap ...string) *jvm {
 	return listening(t, func() *jvm { return launch(t, n, wrap...) })
 }
 
-// listening launches a Java node again if it has come up deaf.
+// listening launches a Java node, and retries if its listener died during startup.
 func listening(t *testing.T, launch func() *jvm) *jvm {
 	t.Helper()
 	for range 3 {
@@ -203,13 +202,12 @@ func listening(t *testing.T, launch func() *jvm) *jvm {
 		t.Logf("JCS %s was dialled while it opened its port, and is deaf (docs/jcs/migration.md): started anew", j.g.name)
 		j.kill()
 	}
-	t.Fatal("JCS 1.3 came up deaf three times")
+	t.Fatal("the JCS 1.3 listener died during startup three times")
 	return nil
 }
 
-// deaf reports whether JCS 1.3 was dialled before it had made the threads for
-// connections: its listener ends then, and nothing that is tested here is to be
-// seen of it.
+// deaf reports whether the listener of a JCS 1.3 node has died. That happens if a peer connects before the node has
+// created its connection threads.
 func (j *jvm) deaf() (is bool) {
 	j.t.Helper()
 	if j.g.profile != "jcs13" {
@@ -233,7 +231,7 @@ func launch(t *testing.T, n node, wrap ...string) *jvm {
 	return launchIn(t, n.g, dir, wrap...)
 }
 
-// launchIn starts one with the cache.ccf of a directory.
+// launchIn starts a Java node with the cache.ccf in dir, and does not wait for it.
 func launchIn(t *testing.T, g generation, dir string, wrap ...string) *jvm {
 	t.Helper()
 	path := strings.Join([]string{dir, filepath.Join(tools.dir, "classes"), filepath.Join(tools.dir, g.profile, "*")}, string(os.PathListSeparator))
@@ -274,7 +272,7 @@ func launchIn(t *testing.T, g generation, dir string, wrap ...string) *jvm {
 func (j *jvm) open() *jvm {
 	j.t.Helper()
 	if l := j.line(); l != "ready" {
-		j.t.Fatalf("JCS %s: %s", j.g.name, l)
+		j.t.Fatalf("JCS %s: %s, want ready", j.g.name, l)
 	}
 	j.want("ok", "open alpha")
 	j.want("ok", "open beta")
@@ -311,31 +309,31 @@ func (j *jvm) want(answer, format string, args ...any) {
 	}
 }
 
-// get is a get without its time.
+// get returns the value of a key, without the duration that the driver also prints.
 func (j *jvm) get(region, key string) string {
 	j.t.Helper()
 	v, _, _ := strings.Cut(j.ask("get %s %s", region, key), " ")
 	return v
 }
 
-// kill is kill -9.
+// kill sends SIGKILL and waits for the JVM to exit.
 func (j *jvm) kill() {
 	j.cmd.Process.Kill()
 	j.cmd.Wait()
 	j.in.Close()
 }
 
-// eventually waits until f holds, which the network decides.
+// eventually polls until f returns true, and fails the test after two minutes.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	for began := time.Now(); !f(); pace(began) {
-		if time.Since(began) > 2*time.Minute { // JCS looks after a lost peer every 20 s, and announces itself every 30 s
+		if time.Since(began) > 2*time.Minute { // JCS retries a lost peer every 20 s, and announces itself every 30 s
 			t.Fatalf("not within two minutes: %s", what)
 		}
 	}
 }
 
-// pace separates two polls: the longer a wait has lasted, the rarer they are.
+// pace sleeps between polls, backing off as the wait gets longer.
 func pace(began time.Time) {
 	time.Sleep(min(2*time.Millisecond+time.Since(began)/10, 500*time.Millisecond))
 }

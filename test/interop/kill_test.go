@@ -19,17 +19,17 @@ import (
 	"lateral/web"
 )
 
-// A process is lateral run.
+// A process is a lateral run process with a client for its HTTP API.
 type process struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	client *web.Client
-	dir    string // of its socket
+	dir    string // the runtime directory, which holds the socket
 }
 
 func run(t *testing.T, name string, n node) *process {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "li") // the path of a socket is short
+	dir, err := os.MkdirTemp("", "li") // t.TempDir is too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func run(t *testing.T, name string, n node) *process {
 	return p
 }
 
-// kill is kill -9.
+// kill sends SIGKILL and waits for the process to exit.
 func (p *process) kill() {
 	p.cmd.Process.Kill()
 	p.cmd.Wait()
@@ -85,7 +85,7 @@ func (p *process) has(key string) bool {
 	return p.do(cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Key: key}).Found
 }
 
-// keys counts those that begin with a prefix.
+// keys returns the number of local keys with the given prefix.
 func (p *process) keys(prefix string) int {
 	return len(p.do(cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Pattern: prefix + ".*"}).Keys)
 }
@@ -104,9 +104,8 @@ func (p *process) lateral(args ...string) (out string, status int) {
 	return string(b), status
 }
 
-// TestKill: a process is killed beside a Java node and another Lateral node.
-// Both go on; started again it has all that they put meanwhile, and Java writes
-// to it.
+// TestKill kills a Lateral process that is linked with a Java node and another Lateral node. The survivors keep
+// replicating. After a restart, the process gets the writes it missed, and Java reconnects to it.
 func TestKill(t *testing.T) {
 	t.Parallel() // it waits more than it works
 	needProgram(t)
@@ -117,7 +116,7 @@ func TestKill(t *testing.T) {
 		group, ports := g.ports()
 		first, again := discovering(g, group, ports[0]), discovering(g, group, ports[0])
 		survivor, java := discovering(g, group, ports[1]), discovering(g, group, ports[2])
-		if g.profile == "jcs2" { // which is not found, and dials a process that was restarted at a second port only (restartListed)
+		if g.profile == "jcs2" { // JCS 2 has no working discovery, and reconnects only on a second port (see restartListed)
 			const here = ".TcpListenerHost=127.0.0.1"
 			peers := []int{ports[1], ports[2]}
 			first, again = node{g: g, port: ports[0], peers: peers, more: []string{here}}, node{g: g, port: ports[3], peers: peers, more: []string{here}}
@@ -151,7 +150,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// onlyJava has the command line ask for what Java alone holds.
+// onlyJava checks that lateral keys --java lists a key that only the Java node has.
 func onlyJava(t *testing.T, g generation, a *process, j *jvm) {
 	t.Helper()
 	// JCS discards its event queue once it has restored a link, so a put at that moment is
@@ -167,9 +166,9 @@ func onlyJava(t *testing.T, g generation, a *process, j *jvm) {
 	switch {
 	case g.profile != "jcs13":
 		if status != 0 || !strings.Contains(out, "only Java  ") || !strings.Contains(out, addr+"  ArrayList [2]") || strings.Contains(out, "again") {
-			t.Errorf("status %d:\n%s", status, out)
+			t.Errorf("keys --java exited with %d, want 0 and the Java node's key:\n%s", status, out)
 		}
 	case status != 2 || !strings.Contains(out, addr+" (jcs-1.3) could not be asked: JCS 1.3 cannot be asked") || strings.Contains(out, "only Java"):
-		t.Errorf("status %d:\n%s", status, out)
+		t.Errorf("keys --java exited with %d, want 2 and an error about JCS 1.3:\n%s", status, out)
 	}
 }

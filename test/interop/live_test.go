@@ -23,13 +23,13 @@ import (
 	"lateral/javaser"
 )
 
-// open opens a Lateral node.
+// open opens a Lateral node that listens on loopback.
 func open(t *testing.T, n node) *lateral.Node {
 	n.more = append(n.more[:len(n.more):len(n.more)], ".TcpListenerHost=127.0.0.1")
 	return openAt(t, n)
 }
 
-// openAt opens one that listens everywhere.
+// openAt opens a Lateral node, which listens on all addresses unless n says otherwise.
 func openAt(t *testing.T, n node) *lateral.Node {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "cache.ccf")
@@ -44,7 +44,7 @@ func openAt(t *testing.T, n node) *lateral.Node {
 	return ln
 }
 
-// pair is a Java and a Lateral node that know each other.
+// pair starts a Java node and a Lateral node that list each other as peers.
 func pair(t *testing.T, g generation, more ...string) (*jvm, *lateral.Node) {
 	t.Helper()
 	a, b := lab.Port(t), lab.Port(t)
@@ -54,7 +54,7 @@ func pair(t *testing.T, g generation, more ...string) (*jvm, *lateral.Node) {
 	return j, l
 }
 
-// linked waits until the node has dialled so many Java nodes.
+// linked waits until the Lateral node has outgoing links to exactly n Java nodes of the generation.
 func linked(t *testing.T, l *lateral.Node, g generation, n int) {
 	t.Helper()
 	eventually(t, "the Java node is dialled", func() bool {
@@ -83,10 +83,8 @@ func do(t *testing.T, l *lateral.Node, c cache.Command) cache.Reply {
 	return rep
 }
 
-// nextMilli returns in the next millisecond of the wall clock. JCS writes no
-// more of a creation's time, so what Java puts within the one of a removal here
-// is older than the removal (jcs/link, Stamps): a test that removes, sees it
-// done and lets Java put again is fast enough for that, about every second time.
+// nextMilli waits for the next millisecond of the wall clock. JCS timestamps have millisecond resolution, so a Java
+// put in the same millisecond as a Lateral removal would count as older than the removal.
 func nextMilli() {
 	for now := time.Now().UnixMilli(); time.Now().UnixMilli() == now; {
 		time.Sleep(100 * time.Microsecond)
@@ -125,8 +123,7 @@ var values = map[string]any{
 	"map:k%3Dv":                           javaser.Map{{Key: "k", Value: "v"}},
 }
 
-// TestValues: what one side puts the other reads, and the same put by the
-// other is the same to the one.
+// TestValues checks that values of every supported type survive a round trip from Java to Lateral and back.
 //
 //ci:smoke
 func TestValues(t *testing.T) {
@@ -141,7 +138,7 @@ func TestValues(t *testing.T) {
 			eventually(t, literal+" from Java", func() bool { _, ok := held(t, l, key); return ok })
 			e, _ := held(t, l, key)
 			if p, ok := jcs.Read(e.Value); !ok || !reflect.DeepEqual(p, want) {
-				t.Errorf("%s is read as %#v", literal, p)
+				t.Errorf("%s is read as %#v, want %#v", literal, p, want)
 			}
 			key = fmt.Sprintf("lateral%d", n)
 			do(t, l, cache.Command{Op: cache.Put, Key: key, Value: e.Value})
@@ -150,10 +147,9 @@ func TestValues(t *testing.T) {
 				t.Errorf("Java reads %s as %s", literal, got)
 			}
 		}
-		// A put of null is refused where it is made: there is no such element, on
-		// either side, and an answer of null is a miss.
+		// JCS rejects a put of null, so a null answer always means a miss.
 		if got := j.ask("put alpha s:null null:"); !strings.HasPrefix(got, "error ") {
-			t.Errorf("JCS puts null: %s", got)
+			t.Errorf("JCS puts null: %s, want an error", got)
 		}
 		j.want("ok", "put alpha s:bytes x:00ff80")
 		j.want("ok", "put alpha s:text x:74657874")
@@ -172,11 +168,11 @@ func TestValues(t *testing.T) {
 		if _, ok := held(t, l, "null"); ok {
 			t.Error("null has arrived")
 		}
-		put(t, l, "text", nil) // a removal, to JCS
+		put(t, l, "text", nil) // JCS receives this as a removal
 		eventually(t, "null from Lateral", func() bool { return j.get("alpha", "s:text") == "null" })
 		e, _ := held(t, l, "person")
 		if tree := jcs.Tree(e.Value); !strings.HasPrefix(tree, "Driver$Person") || !strings.Contains(tree, `name = "Ann"`) {
-			t.Error(tree)
+			t.Errorf("object tree = %s, want a Driver$Person named Ann", tree)
 		}
 		put(t, l, "big", strings.Repeat("x", 1<<20))
 		eventually(t, "1 MiB from Lateral", func() bool { return j.get("alpha", "s:big") == "n:1048576" })
@@ -185,7 +181,7 @@ func TestValues(t *testing.T) {
 	})
 }
 
-// TestCommands: everything that can be said, both ways.
+// TestCommands checks that puts and every kind of removal replicate in both directions.
 //
 //ci:smoke
 func TestCommands(t *testing.T) {
@@ -197,7 +193,7 @@ func TestCommands(t *testing.T) {
 			eventually(t, what+" here", func() bool { _, ok := held(t, l, key); return ok == here })
 			eventually(t, what+" there", func() bool { return (j.get("alpha", literal) != "null") == there })
 		}
-		// Keys that are no strings, and removal, both ways.
+		// Put and remove string and numeric keys, in both directions.
 		for key, literal := range map[string]string{"k": "s:k", "clé-漢字-😀": "s:cl%C3%A9-%E6%BC%A2%E5%AD%97-%F0%9F%98%80", cache.JavaKey('I', "7"): "i:7", cache.JavaKey('J', "7"): "l:7"} {
 			j.want("ok", "put alpha %s s:v", literal)
 			both("put by Java of "+literal, true, true, key, literal)
@@ -237,13 +233,13 @@ func TestCommands(t *testing.T) {
 		both("a put just behind a clear", true, true, "one", "s:one")
 		do(t, l, cache.Command{Op: cache.RemoveAll})
 		both("clear by Lateral", false, false, "one", "s:one")
-		// Lifetimes.
+		// TTLs are replicated.
 		j.want("ok", "lives alpha s:ttl s:v 3600 1800")
 		eventually(t, "ttl", func() bool { _, ok := held(t, l, "ttl"); return ok })
 		if e, _ := held(t, l, "ttl"); e.Attr.Eternal || e.Attr.MaxLife != time.Hour || e.Attr.MaxIdle != 30*time.Minute {
-			t.Errorf("%+v", e.Attr)
+			t.Errorf("attributes = %+v, want MaxLife 1h and MaxIdle 30m", e.Attr)
 		}
-		// Regions are apart.
+		// Regions are independent.
 		j.want("ok", "put beta s:k s:other")
 		eventually(t, "the other region", func() bool {
 			return do(t, l, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: "beta", Key: "k"}).Found
@@ -252,7 +248,7 @@ func TestCommands(t *testing.T) {
 			t.Error("regions are mixed up")
 		}
 		if c := l.Status().Endpoints[0].Counters; c["jcs_skipped"]+c["jcs_unapplied"]+c["jcs_untold"]+c["jcs_refused"] > 0 {
-			t.Errorf("%v", c)
+			t.Errorf("counters = %v, want no dropped or refused messages", c)
 		}
 	})
 }
@@ -288,16 +284,16 @@ func groups(t *testing.T, j *jvm, l *lateral.Node) {
 	j.want("ok", "gremove alpha g s:user")
 	eventually(t, "one element removed by Java", func() bool { _, ok := held(t, l, user); return !ok })
 	if _, ok := held(t, l, mail); !ok {
-		t.Error("the other is gone, too")
+		t.Error("removing one key of a group also removed another")
 	}
-	do(t, l, cache.Command{Op: cache.RemoveGroup, Key: "g"}) // so that what fill waits for is what it puts
+	do(t, l, cache.Command{Op: cache.RemoveGroup, Key: "g"}) // so that fill waits for its new puts
 	gone("a group removed by Lateral again")
 	fill()
 	j.want("ok", "ginvalidate alpha g")
 	gone("a group removed by Java")
 }
 
-// TestRemoveOnPut: invalidation with Java's hashCode, both ways.
+// TestRemoveOnPut checks in both directions that a put invalidates the peer's value, unless the hashCodes are equal.
 func TestRemoveOnPut(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, g generation) {
@@ -337,11 +333,11 @@ func TestRemoveOnPut(t *testing.T) {
 			j.want("ok", "put alpha s:%s %s", key, literal)
 			eventually(t, "Lateral drops it", func() bool { _, ok := held(t, l, key); return !ok })
 		}
-		// The hash of Integer -1 is the protocol's word for none.
+		// Integer -1 hashes to -1, which means "no hash" in the protocol, so it always invalidates.
 		put(t, l, "minus", int32(-1))
 		j.want("ok", "put alpha s:minus i:-1")
 		eventually(t, "Lateral drops -1", func() bool { _, ok := held(t, l, "minus"); return !ok })
-		// A byte[] has no hashCode of its content: it is dropped by the very same.
+		// The hashCode of a byte[] ignores its content, so even an equal array invalidates it.
 		put(t, l, "bytes", []byte("\x00\xff\x80"))
 		j.want("ok", "put alpha s:bytes x:00ff80")
 		eventually(t, "Lateral drops a byte[]", func() bool { _, ok := held(t, l, "bytes"); return !ok })
@@ -350,17 +346,17 @@ func TestRemoveOnPut(t *testing.T) {
 	})
 }
 
-// fence returns when each side has done what the other said before.
+// fence waits until each node has applied all earlier messages of the other node.
 func fence(t *testing.T, j *jvm, l *lateral.Node) {
 	t.Helper()
 	j.want("ok", "put alpha s:fence s:a")
-	put(t, l, "fence", "b") // after which Java's is gone
+	put(t, l, "fence", "b") // invalidates Java's value
 	eventually(t, "Java has heard all", func() bool { return j.get("alpha", "s:fence") == "null" })
 	j.want("ok", "put alpha s:fence s:c")
 	eventually(t, "Lateral has heard all", func() bool { _, ok := held(t, l, "fence"); return !ok })
 }
 
-// TestSerializers: what JCS 3 wraps its frames in, both ways.
+// TestSerializers checks the compressing and encrypting serializers of JCS 3 in both directions.
 func TestSerializers(t *testing.T) {
 	needJava(t)
 	g := generations[2]
@@ -379,20 +375,20 @@ func TestSerializers(t *testing.T) {
 			eventually(t, "a large value", func() bool { e, _ := held(t, l, "big"); return len(e.Value.Bytes) == 100000 })
 			all, err := l.AskJava(context.Background(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "big"})
 			if err != nil || len(all) != 1 || all[0].Err != "" || len(all[0].Keys) != 1 {
-				t.Errorf("%+v, %v", all, err)
+				t.Errorf("AskJava = %+v, %v; want one node with one key", all, err)
 			}
 			do(t, l, cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Key: "here", Value: cache.Value{Bytes: "v"}})
 			if got := j.get("alpha", "s:here"); got != "s:v" {
-				t.Errorf("Java asks Lateral: %s", got)
+				t.Errorf("Java asks Lateral: %s, want s:v", got)
 			}
 			if c := l.Status().Endpoints[0].Counters; c["jcs_skipped"]+c["jcs_refused"] > 0 {
-				t.Errorf("%v", c)
+				t.Errorf("counters = %v, want no skipped or refused messages", c)
 			}
 		})
 	}
 }
 
-// reaches waits until what one puts the other has.
+// reaches puts new keys until has reports that one of them has arrived.
 func reaches(t *testing.T, what string, n int, put func(key string), has func(key string) bool) {
 	t.Helper()
 	began := time.Now()

@@ -35,7 +35,7 @@ func load(t *testing.T, g generation) {
 	pad := strings.Repeat("x", padding)
 	for i := 0; i < n; i += 97 {
 		if e, ok := held(t, l, fmt.Sprint("in", i)); !ok || e.Value.Bytes != pad+fmt.Sprint(i) {
-			t.Fatalf("in%d: %q, %v", i, e.Value.Bytes, ok)
+			t.Fatalf("in%d = %q, found = %v; want the value that Java put", i, e.Value.Bytes, ok)
 		}
 	}
 	before := size(t, j)
@@ -47,11 +47,11 @@ func load(t *testing.T, g generation) {
 	report(t, "Lateral → JCS "+g.name, n, time.Since(began), ownCPU()-cpu)
 	j.want(strconv.Itoa(n), "check alpha out %d %d", n, padding)
 	if c := l.Status().Endpoints[0].Counters; c["jcs_gaps"]+c["jcs_untold"]+c["jcs_skipped"]+c["jcs_unapplied"] > 0 {
-		t.Errorf("%v", c)
+		t.Errorf("counters = %v, want no gaps or dropped messages", c)
 	}
 }
 
-// arrives waits for n to be there, for as long as there are more and more.
+// arrives waits until have returns at least n. It times out only if the count stops growing.
 func arrives(t *testing.T, what string, n int, have func() int) {
 	t.Helper()
 	for last, began := 0, time.Now(); last < n; {
@@ -80,7 +80,7 @@ func size(t *testing.T, j *jvm) int {
 	return n
 }
 
-// ownCPU is what this process, in which Lateral runs, has used.
+// ownCPU returns the CPU time used by the test process, which includes the Lateral node.
 func ownCPU() time.Duration {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u)

@@ -10,11 +10,9 @@ import (
 	"time"
 )
 
-// TestMeshing measures how long it takes from the start of the second of two nodes that find
-// each other by multicast until each is told what the other puts: two Java nodes, and a Java
-// and a Lateral node, whichever comes second. It is asked for by -rounds:
-// two Java nodes need half a minute. JCS 2.2.1 is left out, whose discovery finds
-// no node.
+// TestMeshing measures how long two nodes take to discover each other and replicate in both directions, for each start
+// order of Java and Lateral nodes. It runs only with -rounds, because two Java nodes need half a minute. JCS 2.2.1 is
+// omitted, because its discovery does not work.
 func TestMeshing(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("a measurement, run with -rounds: a round takes a minute")
@@ -26,7 +24,7 @@ func TestMeshing(t *testing.T) {
 	for round := range *rounds {
 		for _, g := range []generation{generations[0], generations[2]} {
 			for _, pair := range []string{"Java, then Java", "Java, then Lateral", "Lateral, then Java"} {
-				port, group = port+2, group+1 // no node believes in a former one
+				port, group = port+2, group+1 // isolate this pair from earlier nodes
 				meshed(t, g, pair, group, port, round)
 			}
 		}
@@ -53,9 +51,9 @@ func meshed(t *testing.T, g generation, pair string, group, port, round int) {
 		first = lateral
 	}
 	first(0)
-	time.Sleep(3 * time.Second) // it has said all that it says of itself when it starts
+	time.Sleep(3 * time.Second) // let the first node finish its startup announcements
 	second(1)
-	began := time.Now() // a JVM takes half a second for its classes before
+	began := time.Now() // excludes the JVM's startup time
 	var took [2]time.Duration
 	for i := 0; took[0] == 0 || took[1] == 0; i++ {
 		if time.Since(began) > time.Minute {

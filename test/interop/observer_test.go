@@ -35,15 +35,14 @@ type watched struct {
 
 const observerPort = 22100
 
-// wrap returns what starts a program in a host.
+// wrap returns the command prefix that runs a program on a lab host.
 func wrap(h *lab.Host) []string {
 	args := h.Command("true").Args
 	return args[:len(args)-1]
 }
 
-// twins starts two Java nodes of a generation. They find each other when the observer asks for
-// announcements, but those of JCS 2, which find no node: they list the observer alone, so that
-// each is deaf to the other.
+// twins starts two Java nodes of a generation, which discover each other when the observer requests announcements.
+// Discovery does not work in JCS 2, so those nodes list only the observer and never link with each other.
 func (w *watched) twins(g generation, port int) {
 	var j [2]*jvm
 	for i := range j {
@@ -87,10 +86,8 @@ func (w *watched) status() cache.EndpointStatus {
 	return st[0].Endpoints[0]
 }
 
-// TestObserver: an observer that knows nothing but the group hears two real
-// Java nodes of each generation, sends them nothing but discovery, and names
-// exactly the keys that they have come to disagree on, as the nodes themselves
-// say when they are asked.
+// TestObserver checks that a ListenOnly node discovers two Java nodes of each generation, sends them only discovery
+// packets, and reports the keys on which they disagree.
 func TestObserver(t *testing.T) {
 	t.Parallel()
 	needJava(t)
@@ -135,7 +132,7 @@ func TestObserver(t *testing.T) {
 	w.sentNothing(seen)
 }
 
-// heard waits until what either Java node puts arrives.
+// heard waits until puts from both Java nodes reach the observer and, except in JCS 2, each other.
 func (w *watched) heard(g generation) {
 	for i, j := range w.pairs[g] {
 		reaches(w.t, fmt.Sprintf("JCS %s on host %d to the observer", g.name, i+1), i+1, func(k string) { j.want("ok", "put alpha s:%s%s s:v", g.profile, k) },
@@ -149,11 +146,10 @@ func (w *watched) heard(g generation) {
 	}
 }
 
-// crossings is how many keys are fought for in each generation: all of them
-// are listed.
+// crossings is the number of conflicting keys per generation. It is small enough for verify to list them all.
 const crossings = 20
 
-// both has both nodes carry out a line at the same time.
+// both runs one driver command on each node concurrently.
 func both(j [2]*jvm, lines ...string) {
 	for i, l := range lines {
 		fmt.Fprintln(j[i].in, l)
@@ -163,8 +159,8 @@ func both(j [2]*jvm, lines ...string) {
 	}
 }
 
-// fight has the two nodes put different values under the same keys at the same
-// time, and notes for which keys they hold different values then.
+// fight makes both nodes write different values to the same keys concurrently, and records in truth the keys on which
+// they end up disagreeing.
 func (w *watched) fight(g generation, prefix string, truth map[string]bool) {
 	w.t.Helper()
 	j := w.pairs[g]
@@ -174,7 +170,7 @@ func (w *watched) fight(g generation, prefix string, truth map[string]bool) {
 		eventually(w.t, key+" is on both", func() bool { return j[0].get("alpha", "s:"+key) != "null" && j[1].get("alpha", "s:"+key) != "null" })
 	}
 	both(j, "put alpha s:same"+g.profile+" s:v", "put alpha s:same"+g.profile+" s:v")
-	// What was put after the keys has arrived on both, and so have they.
+	// Messages arrive in order, so the conflicting writes have arrived once these markers have.
 	both(j, "put alpha s:fence0"+prefix+" s:v", "put alpha s:fence1"+prefix+" s:v")
 	eventually(w.t, "each has heard the other", func() bool {
 		return deaf(g) || j[0].get("alpha", "s:fence1"+prefix) == "s:v" && j[1].get("alpha", "s:fence0"+prefix) == "s:v"
@@ -187,7 +183,7 @@ func (w *watched) fight(g generation, prefix string, truth map[string]bool) {
 	}
 }
 
-// turns has one write after the other.
+// turns makes both nodes write the same key more than a second apart, which is not a conflict.
 func (w *watched) turns(g generation) {
 	w.t.Helper()
 	j, key := w.pairs[g], "turn"+g.profile
@@ -201,10 +197,10 @@ func (w *watched) turns(g generation) {
 	eventually(w.t, "the second value is there", func() bool { return deaf(g) || j[0].get("alpha", "s:"+key) == "s:second" })
 }
 
-// named holds what the observer says against the truth.
+// named checks that lateral verify reports the keys on which the Java nodes really disagree.
 func (w *watched) named(truth map[string]bool) {
 	w.t.Helper()
-	for round := 0; w.status().Observed.Crossed+w.status().Observed.Unsettled == 0 || len(truth) == 0; round++ { // on a machine too busy for "at the same time"
+	for round := 0; w.status().Observed.Crossed+w.status().Observed.Unsettled == 0 || len(truth) == 0; round++ { // on a busy machine the writes may not have overlapped
 		w.fight(generations[2], fmt.Sprintf("cross%d-", round), truth)
 	}
 	var v cache.Verification
@@ -224,39 +220,39 @@ func (w *watched) named(truth map[string]bool) {
 	})
 	w.t.Logf("the Java nodes disagree on %d keys; of %d the observer says that they crossed", len(truth), v.Regions[0].Total)
 	if v.Verdict != cache.Different || v.Regions[0].Total == 0 {
-		w.t.Errorf("%s, %d", v.Verdict, v.Regions[0].Total)
+		w.t.Errorf("verify = %s with %d disputes, want a difference", v.Verdict, v.Regions[0].Total)
 	}
 	for key, d := range got {
 		switch {
-		case strings.HasPrefix(key, "cross"): // or it may have gone well
+		case strings.HasPrefix(key, "cross"): // concurrent writes may be reported even if the nodes agree
 		case strings.HasPrefix(key, "turn") && d.Kind == cache.InTurn:
 		default:
-			w.t.Errorf("%s is called %s", key, d.Kind)
+			w.t.Errorf("%s has an unexpected dispute of kind %s", key, d.Kind)
 		}
 		if len(d.Said) != 2 || d.Said[0].ID == d.Said[1].ID || d.Said[0].Value == d.Said[1].Value || d.Said[0].At.IsZero() {
-			w.t.Errorf("%s: %+v", d.Key, d.Said)
+			w.t.Errorf("%s: %+v, want different values from two nodes", d.Key, d.Said)
 		}
 	}
 }
 
-// shown looks at what people see.
+// shown checks the output of stats, mesh and verify.
 func (w *watched) shown() {
 	w.t.Helper()
 	e := w.status()
 	gens := map[string]int{}
 	for _, n := range e.Observed.Nodes {
 		if len(n.Regions) != 2 || n.Regions[0].Region != "alpha" || n.Regions[0].Puts < crossings || n.Regions[0].PerSecond <= 0 || n.Regions[0].Bytes == 0 || n.Regions[1].Puts == 0 {
-			w.t.Errorf("%+v", n)
+			w.t.Errorf("observed node = %+v, want puts in regions alpha and beta", n)
 		}
 		gens[n.Generation]++
 	}
 	for _, g := range generations {
 		if gens[g.family] != 2 {
-			w.t.Errorf("%d nodes of JCS %s", gens[g.family], g.name)
+			w.t.Errorf("%d nodes of JCS %s, want 2", gens[g.family], g.name)
 		}
 	}
 	if len(e.JavaNodes) != 6 || len(e.JavaDown) > 0 || e.Counters["jcs_dialled"]+e.Counters["jcs_messages_out"]+e.Counters["jcs_skipped"]+e.Counters["jcs_refused"]+e.Counters["jcs_unapplied"] > 0 {
-		w.t.Errorf("%+v %v %v", e.JavaNodes, e.JavaDown, e.Counters)
+		w.t.Errorf("Java nodes = %+v, down = %v, counters = %v; want 6 nodes up, and nothing sent or dropped", e.JavaNodes, e.JavaDown, e.Counters)
 	}
 	for name, want := range map[string][]string{
 		"stats":  {"observes (ListenOnly)", "per second", "keys are crossed", "replicate with jcs-1.3, jcs-2, jcs-3", "no versions and no authentication"},
@@ -271,26 +267,24 @@ func (w *watched) shown() {
 		}
 	}
 	if _, status := w.lateral("verify", "alpha"); status != 1 {
-		w.t.Errorf("verify of a region in dispute ends with %d", status)
+		w.t.Errorf("verify of a region with disputes exited with %d, want 1", status)
 	}
 	if _, status := w.lateral("verify", "beta"); status != 2 {
-		w.t.Errorf("verify of one that is not ends with %d", status)
+		w.t.Errorf("verify of a region without disputes exited with %d, want 2", status)
 	}
 }
 
-// diagnosed has the doctor look at the Java nodes: on the observer's host by
-// what that has heard, and on another, where no service runs, by an ear of its
-// own. There one more node has its listener's port taken by another process
-// (this one).
+// diagnosed checks the doctor's findings about Java nodes. On the observer's host, the doctor uses the observer's
+// data. On a host without a service it listens itself, and must report a node whose port the test has occupied.
 func (w *watched) diagnosed(file string) {
 	w.t.Helper()
 	found := w.doctor(w.Hosts[2], file, "LATERAL_RUNTIME_DIR="+w.Hosts[2].Dir+"/run")
 	if f := found["jcs-nodes"]; len(f) != 1 || !strings.Contains(f[0].Saw, "6 Java nodes") || !strings.Contains(strings.Join(f[0].Details, "\n"), "jcs-3, regions alpha, beta; observer: only the node writes to the service") {
-		w.t.Errorf("%+v", f)
+		w.t.Errorf("jcs-nodes findings = %+v, want one that lists 6 Java nodes", f)
 	}
 	for _, check := range []string{"jcs-address", "jcs-regions"} {
 		if f := found[check]; len(f) != 1 || f[0].Severity != doctor.Ok {
-			w.t.Errorf("%+v", f)
+			w.t.Errorf("findings = %+v, want one that is ok for %s", f, check)
 		}
 	}
 	h := w.Hosts[0]
@@ -308,22 +302,22 @@ func (w *watched) diagnosed(file string) {
 		return len(found["jcs-listener"]) == 1 && found["jcs-listener"][0].Severity == doctor.Failure && found["jcs-regions"][0].Severity == doctor.Warning
 	})
 	if f := found["jcs-listener"][0]; !strings.Contains(f.Saw, fmt.Sprintf("port 22009 of this host, but the port is held by %d/", os.Getpid())) {
-		w.t.Errorf("%+v", f)
+		w.t.Errorf("jcs-listener finding = %+v, want this process reported as holding port 22009", f)
 	}
 	if f := found["jcs-regions"][0]; !strings.Contains(strings.Join(f.Details, "\n"), "region gamma: on "+h.Addr.String()+":22009") {
-		w.t.Errorf("%+v", f)
+		w.t.Errorf("jcs-regions finding = %+v, want region gamma reported", f)
 	}
 }
 
-// doctor runs it on a host, and returns its findings by check.
+// doctor runs lateral doctor on a host, and returns its findings by check.
 func (w *watched) doctor(h *lab.Host, file string, env ...string) map[string][]doctor.Finding {
 	w.t.Helper()
 	cmd := h.Command(w.binary, "doctor", "--json", "--config", file)
 	cmd.Env = append(append(os.Environ(), "LATERAL_RUNTIME_DIR="+h.Dir+"/run"), env...)
-	out, _ := cmd.Output() // its status is that of the worst finding
+	out, _ := cmd.Output() // warnings and failures cause a non-zero exit status
 	var r doctor.Report
 	if err := json.Unmarshal(out, &r); err != nil {
-		w.t.Fatalf("%v\n%s", err, out)
+		w.t.Fatalf("parsing the doctor's report: %v\n%s", err, out)
 	}
 	found := map[string][]doctor.Finding{}
 	for _, f := range r.Findings {
@@ -332,26 +326,25 @@ func (w *watched) doctor(h *lab.Host, file string, env ...string) map[string][]d
 	return found
 }
 
-// refuses tries to write.
+// refuses checks that the observer rejects every write command.
 func (w *watched) refuses() {
 	w.t.Helper()
 	for _, args := range [][]string{{"put", "alpha", "k", "v"}, {"rm", "alpha", "same" + generations[0].profile}, {"clear", "alpha", "--yes"}, {"take", "alpha", "k"}} {
 		if out, status := w.lateral(args...); status == 0 || !strings.Contains(out, "ListenOnly") && args[0] != "clear" {
-			w.t.Errorf("%v: status %d\n%s", args, status, out)
+			w.t.Errorf("%v exited with %d, want a ListenOnly error:\n%s", args, status, out)
 		}
 	}
 	for g, pair := range w.pairs {
 		for _, j := range pair {
 			if got := j.get("alpha", "s:same"+g.profile); got != "s:v" {
-				w.t.Errorf("JCS %s holds %s", g.name, got)
+				w.t.Errorf("JCS %s holds %s, want s:v", g.name, got)
 			}
 		}
 	}
 }
 
-// sentNothing looks at every packet of the observer's host: it has dialled
-// nobody, its end of each connection has carried no byte, and its datagrams are
-// discovery's.
+// sentNothing checks in the packet capture that the observer opened no connection, sent no TCP data, and sent only
+// discovery datagrams.
 func (w *watched) sentNothing(seen *lab.Capture) {
 	w.t.Helper()
 	kinds := map[jcs.Kind]int{}
@@ -365,13 +358,13 @@ func (w *watched) sentNothing(seen *lab.Capture) {
 		}
 		switch {
 		case p.Proto == lab.TCP && p.Src.Port() != observerPort:
-			w.t.Fatalf("it has dialled %s", p.Dst)
+			w.t.Fatalf("the observer connected to %s", p.Dst)
 		case p.Proto == lab.TCP && len(p.Payload) > 0:
-			w.t.Fatalf("it has told %s %q", p.Dst, p.Payload)
+			w.t.Fatalf("the observer sent data to %s: %q", p.Dst, p.Payload)
 		case p.Proto == lab.UDP:
 			d, rest, err := jcs.DecodePacket(p.Payload, &jcs.Serializer{})
 			if err != nil || len(rest) > 0 {
-				w.t.Fatalf("a datagram to %s that is not all of discovery's: %v, % x", p.Dst, err, rest)
+				w.t.Fatalf("a datagram to %s is not a plain discovery packet: %v, % x", p.Dst, err, rest)
 			}
 			kinds[d.Kind]++
 			if d.Kind == jcs.Passive && !slices.Equal(slices.Sorted(slices.Values(d.Regions)), d.Regions) {
@@ -381,6 +374,6 @@ func (w *watched) sentNothing(seen *lab.Capture) {
 	}
 	w.t.Logf("sent: %v, and %d segments heard", kinds, heard)
 	if kinds[jcs.Passive] == 0 || kinds[jcs.Request] == 0 || kinds[jcs.Withdrawal] == 0 || heard == 0 {
-		w.t.Error("the capture has not seen all")
+		w.t.Error("the capture lacks an announcement, a request, a withdrawal or incoming data")
 	}
 }

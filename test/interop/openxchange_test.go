@@ -31,7 +31,7 @@ var (
 	}
 )
 
-// An installation is hosts on which JCS 1.3 runs with the stock files. Commands are typed on the first host.
+// An installation is a set of hosts that run JCS 1.3 with Open-Xchange's stock files. Commands run on the first host.
 type installation struct {
 	*lab.Lab
 	t            *testing.T
@@ -67,7 +67,8 @@ func (x *installation) read(path string) string {
 	return string(b)
 }
 
-// startJava joins the files of a service, since JCS alone reads only one.
+// startJava starts a Java node for a service. It concatenates the service's ccf files, because plain JCS reads only
+// one.
 func (x *installation) startJava(h *lab.Host, service string) {
 	dir, text := x.t.TempDir(), ""
 	files, err := filepath.Glob(filepath.Join(x.etc, service, "*.ccf"))
@@ -96,7 +97,7 @@ func (x *installation) shell(line string) (out string, status int) {
 	return string(b), cmd.ProcessState.ExitCode()
 }
 
-// try fails unless a command has the status, and prints the text, in which … stands for anything.
+// try runs a command, and returns an error unless its exit status and output match. In text, … is a wildcard.
 func (x *installation) try(line string, status int, text string) error {
 	out, got := x.shell(line)
 	pattern := "(?s)" + strings.ReplaceAll(regexp.QuoteMeta(text), "…", ".*")
@@ -116,8 +117,8 @@ func (x *installation) await(line string, status int, text string) {
 	lab.Eventually(x.t, lab.MaxWait, func() error { return x.try(line, status, text) })
 }
 
-// drops has every Java process load a key, and wants one command to remove it from all. The key is a region,
-// perhaps a group, and a literal of the driver.
+// drops stores a key in the Java processes, and checks that a command removes it from all of them. The key argument
+// consists of a region, an optional group, and a driver literal.
 func (x *installation) drops(key, line, text string) {
 	x.t.Helper()
 	verb, holders := "", x.java
@@ -216,7 +217,8 @@ func (x *installation) removesLikeTheHelp() {
 	x.drops("User key:424242,#5", "lateral put User 424242:5 changed --update", "")
 }
 
-// readsSessions uses the one region in which values travel. A key that is found by its context and ID has Java's bytes.
+// readsSessions reads and removes keys in SessionCache, the only region that replicates values. A lookup by context
+// and ID succeeds only if Lateral serializes the key as Java does.
 func (x *installation) readsSessions(groupware *jvm) {
 	lab.Eventually(x.t, lab.MaxWait, func() error {
 		groupware.want("ok", "put SessionCache key:1,4c1f s:session")
@@ -253,7 +255,7 @@ func TestOpenXchangeForms(t *testing.T) {
 	}
 }
 
-// TestOpenXchangeListed has the files of a single host, in which discovery is off, and an unknown key class.
+// TestOpenXchangeListed covers a single-host configuration with discovery off and an unknown key class.
 func TestOpenXchangeListed(t *testing.T) {
 	x := newInstallation(t, 1, keyClass{"com.example", "Key", "String[]", "keyObjs"})
 	for _, service := range []string{"groupware", "admindaemon"} {

@@ -13,9 +13,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestRestart: a node that restarts is written to again, with what the log held for it; Java
-// nodes of JCS 3 write again to a Lateral node that restarted on its port, which they would
-// never do to one of their own.
+// TestRestart checks that a restarted Java node receives the writes it missed, and that Java reconnects to a restarted
+// Lateral node. JCS 3 would never reconnect to a restarted Java node.
 func TestRestart(t *testing.T) {
 	t.Parallel() // with TestKill, in a namespace each
 	if !inside(t) {
@@ -45,8 +44,7 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// restartJava kills a Java node and starts it again; it has what was put
-// meanwhile.
+// restartJava kills and restarts a Java node, and checks that it receives the puts made while it was down.
 func restartJava(t *testing.T, j *jvm, l *lateral.Node, n node) *jvm {
 	t.Helper()
 	got := 0
@@ -68,13 +66,10 @@ func restartJava(t *testing.T, j *jvm, l *lateral.Node, n node) *jvm {
 	return j
 }
 
-// restartListed is TestRestart for JCS 2, whose discovery finds no node:
-// LateralTCPDiscoveryListener.addDiscoveredService looks up an auxiliary that is called
-// "host:port", and CompositeCacheManager.addAuxiliaryCache keeps them by their names in the
-// ccf (bytecode of 2.2.1). So a port that is announced to it means nothing, and what it once
-// had a connection with it never dials again. It does go on dialling the last of its
-// TcpServers that has never answered: a second port that is listed there is where Lateral has
-// to be restarted, and then it is told all that was put meanwhile, up to ZombieQueueMaxSize.
+// restartListed tests restarts with JCS 2, which ignores discovered peers: addDiscoveredService looks up an auxiliary
+// named "host:port", but addAuxiliaryCache stores auxiliaries under their ccf names (see the bytecode of 2.2.1). JCS 2
+// also never reconnects to a lost peer. It does keep retrying the last entry of TcpServers that has never answered.
+// Lateral must therefore restart on a second listed port, where it receives the missed puts, up to ZombieQueueMaxSize.
 func restartListed(t *testing.T, g generation) {
 	at, second, javaAt := lab.Port(t), lab.Port(t), lab.Port(t)
 	java := node{g: g, port: javaAt, peers: []int{at, second}}

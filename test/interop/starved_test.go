@@ -16,12 +16,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestStarved: a Java node writes a burst to a Lateral node that hardly gets
-// the processor: of the lowest priority beside twice as many busy loops as there
-// are processors; or stopped for a second and a half in the middle. JCS 3.2.1
-// gives a connection up, for good, when a write takes longer than a second, and
-// what it has not written is lost; so what counts is how many arrive, however
-// late. It is asked for by -rounds: it takes the machine.
+// TestStarved measures how many of a Java node's puts reach a Lateral node that is starved of CPU, either by busy
+// loops or by a 1.5 s pause. JCS 3.2.1 permanently drops a connection if a write takes over a second, and loses the
+// unsent messages. The test runs only with -rounds, because it loads the whole machine.
 func TestStarved(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("a measurement, run with -rounds: it takes the machine for itself")
@@ -66,7 +63,7 @@ func starved(t *testing.T, wrap []string, starve func(p *program) (end func())) 
 	t.Logf("of %d puts %d arrived, %d were lost; put in %v, the last arrived after %v", n, last, n-last, filled.Round(time.Millisecond), arrived.Sub(began).Round(time.Millisecond))
 }
 
-// size is how many keys it holds.
+// size returns the number of keys in database 0.
 func (p *program) size() int {
 	p.t.Helper()
 	n, err := strconv.Atoi(p.redis("DBSIZE"))
@@ -76,7 +73,7 @@ func (p *program) size() int {
 	return n
 }
 
-// busy takes so many processors until free is called.
+// busy runs n busy loops until free is called.
 func busy(t *testing.T, n int) (free func()) {
 	var loops []*exec.Cmd
 	for range n {

@@ -21,18 +21,17 @@ import (
 	"lateral/secret"
 )
 
-// A javaTrap is one way in which a Java node gets wrong, and what the doctor of
-// its host has to say.
+// A javaTrap is a misconfiguration of a Java node, and the finding that the doctor must report for it.
 type javaTrap struct {
 	check  string
 	g      generation
-	nodes  []string // lines beside those of each Java node, of which there is one for each
+	nodes  []string // one additional ccf line for each Java node to start
 	setUp  string
-	taken  bool // another process has the first one's port
+	taken  bool // another process holds the first node's port
 	runs   bool // a service runs on the host
 	texts  []string
-	also   string // a finding from which this one follows
-	remedy string // a line below "do:" that belongs into the ccf of the last node, by its beginning
+	also   string // another check that may report the underlying cause
+	remedy string // the prefix of the suggested lines to add to the last node's ccf
 }
 
 var javaTraps = []javaTrap{
@@ -45,7 +44,7 @@ var javaTraps = []javaTrap{
 
 const javaPort = 22001
 
-// javaPatient is a host with its trap and Java nodes.
+// A javaPatient is a misconfigured host and its Java nodes.
 type javaPatient struct {
 	javaTrap
 	t      *testing.T
@@ -57,8 +56,8 @@ type javaPatient struct {
 	taker  *exec.Cmd
 }
 
-// trapFile is what a Lateral service of a host, or the helper's endpoint for it,
-// is configured with. It is of the Java nodes' generation: in that it asks them.
+// trapFile returns the ccf lines of one Lateral auxiliary. It uses the class names of the Java nodes' generation,
+// which selects the format of its discovery requests.
 func trapFile(g generation, name string, port, group int, keys string) string {
 	a := "jcs.auxiliary." + name
 	return strings.Join([]string{a + "=" + g.root + lateralFactory, a + ".attributes=" + g.root + ".auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes",
@@ -66,9 +65,8 @@ func trapFile(g generation, name string, port, group int, keys string) string {
 		a + ".attributes.UdpDiscoveryEnabled=true", a + ".attributes.AllowUnauthenticatedJCS=true", a + ".attributes.ClusterSecretFile=" + keys, ""}, "\n")
 }
 
-// TestJavaTraps breaks one host for each trap of real Java nodes and has the
-// doctor name the cause; its remedy, carried out as it was printed, and the node
-// started anew as it says, make the next run green.
+// TestJavaTraps checks that the doctor reports each misconfiguration of a real Java node, and that it passes after the
+// printed fix has been applied and the node restarted.
 func TestJavaTraps(t *testing.T) {
 	needJava(t)
 	t.Parallel()
@@ -135,7 +133,7 @@ func (p *javaPatient) treat() {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		write(p.t, file, string(b)+strings.ReplaceAll(l, "AUX", "LTCP")+"\n") // whose node it is people know
+		write(p.t, file, string(b)+strings.ReplaceAll(l, "AUX", "LTCP")+"\n") // fill in the auxiliary's name, as a user would
 	}
 	for _, c := range run {
 		p.h.Run("sh", "-c", c)
@@ -151,7 +149,7 @@ func (p *javaPatient) treat() {
 	})
 }
 
-// isNode: a Java node is heard, or it would be well that there is none.
+// isNode reports whether a finding is about Java nodes. A clean report without such a finding would prove nothing.
 func (*javaPatient) isNode(f doctor.Finding) bool { return f.Check == "jcs-nodes" }
 
 // take has another process hold the first node's port.
@@ -178,8 +176,8 @@ func (p *javaPatient) take() *exec.Cmd {
 	return cmd
 }
 
-// until runs the doctor until what it says is right. It goes on for two minutes: a
-// Java node announces itself as it likes.
+// until reruns the doctor until right accepts the report. It allows two minutes, because Java nodes announce
+// themselves infrequently.
 func (p *javaPatient) until(what string, right func(r doctor.Report) bool) {
 	p.t.Helper()
 	var out []byte
@@ -188,10 +186,10 @@ func (p *javaPatient) until(what string, right func(r doctor.Report) bool) {
 		if !p.runs {
 			args = append(args, "--config", "cache.ccf")
 		}
-		out, _ = p.h.Command(p.binary, args...).Output() // its status is that of the worst finding
+		out, _ = p.h.Command(p.binary, args...).Output() // warnings and failures cause a non-zero exit status
 		var r doctor.Report
 		if err := json.Unmarshal(out, &r); err != nil {
-			p.t.Fatalf("%v\n%s", err, out)
+			p.t.Fatalf("parsing the doctor's report: %v\n%s", err, out)
 		}
 		if right(r) {
 			return
@@ -200,7 +198,7 @@ func (p *javaPatient) until(what string, right func(r doctor.Report) bool) {
 	p.t.Fatalf("not within two minutes: %s\n%s", what, out)
 }
 
-// named returns the remedy of the trap, if nothing but its cause is said.
+// named returns the suggested commands and ccf lines, if the report has the expected finding and no unrelated problem.
 func (p *javaPatient) named(r doctor.Report) (run, lines []string, found bool) {
 	for _, f := range r.Findings {
 		whole := strings.Join(append([]string{f.Saw, f.Why, f.Do}, f.Details...), "\n")
@@ -218,7 +216,7 @@ func (p *javaPatient) named(r doctor.Report) (run, lines []string, found bool) {
 		for line := range strings.Lines(f.Do) {
 			line = strings.TrimSpace(line)
 			switch {
-			case strings.HasPrefix(line, "kill "): // of what people know that it is not needed
+			case strings.HasPrefix(line, "kill "): // a user would first check that the process is not needed
 				run = append(run, line)
 			case p.remedy != "" && strings.HasPrefix(line, p.remedy):
 				lines = append(lines, line)

@@ -17,10 +17,9 @@ import (
 	"lateral/secret"
 )
 
-// TestUnharmed: whatever a Lateral node is configured with, the Java node at an
-// address of its file goes on hearing another Java node. A listener of JCS 3 ends at
-// first bytes that it takes for a length, and then no peer is heard.
-func TestUnharmed(t *testing.T) {
+// TestNoConfigurationBreaksAJavaListener checks that no Lateral configuration breaks a Java peer's listener. A JCS 3 listener dies if it
+// misreads a connection's first bytes as a length, and then receives nothing from any peer.
+func TestNoConfigurationBreaksAJavaListener(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(key, []byte(secret.New().Text()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -29,7 +28,7 @@ func TestUnharmed(t *testing.T) {
 	kinds := []struct {
 		name   string
 		more   []string
-		spoken bool // Java nodes are, where the generation can be told
+		spoken bool // Lateral links with the Java node, if it can detect the generation
 	}{
 		{"plain", nil, true},
 		{"bridge", []string{".Bridge=true"}, true},
@@ -63,11 +62,11 @@ func TestUnharmed(t *testing.T) {
 		for _, file := range generations {
 			for _, k := range kinds {
 				if t.Failed() {
-					return // each of them would wait for a minute
+					return // each remaining subtest would wait for its timeout
 				}
 				t.Run("Lateral of "+file.name+", "+k.name, func(t *testing.T) {
 					l := nodes[file.name+k.name]
-					known := file.profile != "jcs3" || g.profile == "jcs3" // else the wrong classes are named
+					known := file.profile != "jcs3" || g.profile == "jcs3" // otherwise Lateral sends the wrong class names
 					judged(t, l, k.spoken, known)
 					if k.spoken && known {
 						heard++
@@ -86,8 +85,7 @@ func TestUnharmed(t *testing.T) {
 	})
 }
 
-// judged waits until a Lateral node knows what listens at the one address of its file:
-// a Java node that it speaks with, or does not, or not in its language.
+// judged waits until Lateral has classified its Java peer as expected: linked, not allowed, or of another generation.
 func judged(t *testing.T, l *lateral.Node, spoken, known bool) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("the Java node is recognized; spoken to: %v, its generation known: %v", spoken, known), func() bool {
@@ -113,7 +111,7 @@ func judged(t *testing.T, l *lateral.Node, spoken, known bool) {
 	})
 }
 
-// memory is what the heap of a JVM holds.
+// memory returns the JVM's heap usage in bytes.
 func memory(j *jvm) int64 {
 	j.t.Helper()
 	n, err := strconv.ParseInt(j.ask("memory"), 10, 64)
