@@ -16,9 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestOffers: the candidates for a command line, on a host with two services
-// and two regions.
-func TestOffers(t *testing.T) {
+// TestCompletionCandidates checks the completions of partial command lines, on a host with two services and two regions.
+func TestCompletionCandidates(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"me":                                "mesh",
@@ -30,7 +29,7 @@ func TestOffers(t *testing.T) {
 		"mesh --nodes=4 --n":                "",
 		"mesh --service ":                   "admin groupware",
 		"mesh --service=g":                  "--service=groupware",
-		"mesh --service = g":                "groupware", // as bash cuts it
+		"mesh --service = g":                "groupware", // bash splits words at =
 		"mesh --service = groupware --js":   "--json",
 		"mesh --nothing ":                   "",
 		"run --service ":                    "",
@@ -67,11 +66,10 @@ func TestOffers(t *testing.T) {
 	}
 }
 
-// shells has for each shell the script that prints its candidates for a line,
-// after loading the completion as an installed one.
+// shells has, for each shell, a script that loads the completion and prints the candidates for a command line.
 var shells = map[string]struct{ program, ask string }{
 	"bash": {"bash", `source "$1"; COMP_WORDS=($2); [[ $2 == *" " ]] && COMP_WORDS+=(""); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _lateral 2>/dev/null; printf '%s\n' "${COMPREPLY[@]}"`},
-	// zsh offers inside its line editor only: its two ways out are replaced.
+	// zsh completes only inside its line editor, so stub the two functions that output candidates.
 	"zsh": {"zsh", `compdef() { :; }; source "$1"
 _describe() { local w; for w in "${(P@)2}"; do print -r -- "${w%%:*}"; done; }
 _files() { print -rl -- *; }
@@ -92,7 +90,7 @@ func TestShells(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "some.ccf"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// By its name this test is the program, see TestMain.
+	// The test binary acts as lateral when it is run under that name (see TestMain).
 	if err := os.Symlink(self, filepath.Join(dir, "lateral")); err != nil {
 		t.Fatal(err)
 	}

@@ -26,6 +26,6 @@ func TestConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/jcs/configuration.md is another: go test ./internal/app/cli -run TestConfiguration -update")
+		t.Error("docs/jcs/configuration.md is outdated: run go test ./internal/app/cli -run TestConfiguration -update")
 	}
 }

@@ -64,7 +64,7 @@ func TestDashboardCommand(t *testing.T) {
 	}
 	m := regexp.MustCompile(`(?s)^Dashboard of lateral, read-only.* http://(127\.0\.0\.1:\d+)/#token=(\w{26})\n.*--service: admin\n`).FindStringSubmatch(text)
 	if m == nil {
-		t.Fatal(text)
+		t.Fatalf("output = %s, want a dashboard URL with a token", text)
 	}
 	for token, want := range map[string]int{m[2]: http.StatusOK, "guessed": http.StatusUnauthorized} {
 		r, _ := http.NewRequestWithContext(ctx, "GET", "http://"+m[1]+"/dashboard/clients", nil)
@@ -75,7 +75,7 @@ func TestDashboardCommand(t *testing.T) {
 		}
 		res.Body.Close()
 		if res.StatusCode != want {
-			t.Errorf("with %s: %s", token, res.Status)
+			t.Errorf("token %s: status %s, want %d", token, res.Status, want)
 		}
 	}
 	stop()
@@ -84,7 +84,8 @@ func TestDashboardCommand(t *testing.T) {
 	}
 }
 
-// TestDashboardRefusals: a port that was asked for is not replaced, as a tunnel may lead to it.
+// The dashboard fails if the requested port is taken, because an SSH tunnel may depend on that port. It also fails for
+// an unknown service.
 func TestDashboardRefusals(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -95,10 +96,10 @@ func TestDashboardRefusals(t *testing.T) {
 	c := dashboardCmd{Port: &port, Locator: inspect.Locator{RuntimeDir: serveDashboards(t, "web")}}
 	var problem *console.Problem
 	if err := c.Run(t.Context(), &console.Streams{}); !errors.As(err, &problem) || !strings.Contains(problem.Do, "--port") {
-		t.Errorf("a port that is taken: %v", err)
+		t.Errorf("a port that is taken: %v, want advice about --port", err)
 	}
 	c.Service = "other"
 	if err := c.Run(t.Context(), &console.Streams{}); !errors.Is(err, inspect.ErrNoService) {
-		t.Errorf("a service that does not run: %v", err)
+		t.Errorf("a service that does not run: %v, want ErrNoService", err)
 	}
 }

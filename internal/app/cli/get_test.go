@@ -11,14 +11,14 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// TestGetOfNothing: a missing key is reported in words at a terminal only.
+// TestGetOfAMissingKey: a missing key is reported in words at a terminal only.
 // Programs read the exit status.
-func TestGetOfNothing(t *testing.T) {
+func TestGetOfAMissingKey(t *testing.T) {
 	for _, terminal := range []bool{true, false} {
 		var out, errs bytes.Buffer
 		s := &console.Streams{Out: &console.Screen{Writer: &out, Terminal: terminal}, Err: &console.Screen{Writer: &errs, Terminal: terminal}}
 		if err := printValue((&inspect.Selector{}), s, &cache.Reply{}, false); err != console.No || out.Len() > 0 || (errs.String() == "not there\n") != terminal {
-			t.Errorf("terminal %v: %v, %q, %q", terminal, err, &out, &errs)
+			t.Errorf("terminal %v: error = %v, stdout = %q, stderr = %q; want console.No, and a message only on a terminal", terminal, err, &out, &errs)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestGetEscapesForTerminals(t *testing.T) {
 		s := &console.Streams{Out: &console.Screen{Writer: &out, Terminal: c.terminal}}
 		rep := &cache.Reply{Found: true, Element: cache.Element{Value: cache.Value{Bytes: value}}}
 		if err := printValue(&inspect.Selector{}, s, rep, c.raw); err != nil || out.String() != c.want {
-			t.Errorf("%+v: %q, %v", c, &out, err)
+			t.Errorf("%+v: %q, %v; want %q", c, &out, err, c.want)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 
 // A guess is what a Redis user types without having read the manual.
 type guess struct {
-	start string // a shell command that goes on running; "" is none
-	ask   string // one that is repeated until it prints want
+	start string // an optional shell command that keeps running
+	ask   string // a shell command that is repeated until its output matches want
 	want  string
 }
 
@@ -28,7 +28,7 @@ const (
 	ccfOfPeers = "printf 'jcs.default.cacheattributes.Mode=ordered\\nTcpServers=${PEERS}\\n' > cache.ccf; "
 )
 
-// firstLine returns a shell command that ends another once that has printed a word.
+// firstLine returns a shell script that runs command until it prints word, and then kills it.
 func firstLine(command, word string) string {
 	return fmt.Sprintf(": >out; %s >out 2>&1 & while kill -0 $! && ! grep %s out; do sleep 0.1; done; kill $!; wait", command, word)
 }
@@ -66,7 +66,8 @@ var guesses = []guess{
 	{"echo jcs.region.RespDB2.cacheattributes.Mode=exact > cache.ccf; lateral run", "redis-cli -n 2 SET lock mine NX", "set Founders"},
 }
 
-// TestGuesses runs each on a host of its own, where port 6379 is free.
+// TestGuesses checks that commands a Redis user would guess either work or give useful advice. Each runs on its own
+// lab host, where port 6379 is free.
 func TestGuesses(t *testing.T) {
 	lab.Long(t)
 	for _, tool := range []string{"redis-cli", "redis-server", "ss"} {

@@ -13,9 +13,8 @@ import (
 	"lateral/web"
 )
 
-// TestHolders: each key is listed with the nodes that hold it, nodes that could
-// not be asked are named, and control characters in keys and values do not
-// reach the terminal.
+// printHolders lists each key with the nodes that hold it, reports nodes that could not be queried, and replaces
+// control characters.
 func TestHolders(t *testing.T) {
 	list, err := jcs.Make([]any{"a", "b"})
 	if err != nil {
@@ -51,6 +50,6 @@ own      groupware   -
 	var b bytes.Buffer
 	printHolders((&console.Screen{Writer: &b}), "groupware", &keyHolders{}, false)
 	if !strings.Contains(b.String(), "no Java node shares the region") {
-		t.Error(b.String())
+		t.Errorf("output = %s, want a note that no Java node shares the region", b.String())
 	}
 }

@@ -25,7 +25,7 @@ func TestLeaveNeedsAnHeirOfExactRegions(t *testing.T) {
 		st.Regions[1].Region = "Locks"
 		st.Regions[1].Exact = &cache.ExactStatus{Group: "g", Problem: c.problem, Members: []cache.ExactMember{self, c.other}}
 		if got := exactRegionNeeding(&st); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("%+v: got %q, want %q", c, got, c.want)
 		}
 	}
 }

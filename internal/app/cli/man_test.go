@@ -22,7 +22,7 @@ func TestManual(t *testing.T) {
 	m := newParser(&commands{}).Model
 	text := manual(m, time.Unix(1_795_000_000, 0).UTC())
 	if !strings.HasPrefix(text, ".TH LATERAL 1 2026-11-18 ") {
-		t.Errorf("begins with %.60q", text)
+		t.Errorf("the man page begins with %.60q, want a dated .TH line", text)
 	}
 	if _, err := exec.LookPath("mandoc"); err != nil {
 		lab.Missing(t, "needs mandoc")
@@ -57,7 +57,7 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// TestExamples: every command has examples of itself, and each can be parsed.
+// Every command's help has an example of that command, and every example parses.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	for _, c := range newParser(&commands{}).Model.Leaves(true) {

@@ -12,13 +12,12 @@ import (
 	"lateral/web"
 )
 
-// TestLookAll: a service that starts during the requests is asked, too, before
-// a mesh is called complete.
-func TestLookAll(t *testing.T) {
+// The mesh is reported as complete only after querying any service that started during the survey.
+func TestSurveyIncludesNewServices(t *testing.T) {
 	gone := errors.New("all have stopped")
 	for _, c := range []struct {
 		what     string
-		lists    [][]string // nil: none runs
+		lists    [][]string // the running services at each call; nil means none
 		complete bool
 		asked    []string
 		err      error

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// An outcome is all that parsing a command line does.
+// An outcome records every result of parsing a command line.
 type outcome struct {
 	values  commands
 	help    string

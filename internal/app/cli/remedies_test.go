@@ -13,7 +13,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// A command in a remedy has no placeholder, and config set names a setting that it can change.
+// Every command in a remedy parses and has no placeholder, and config set is suggested only for settings that it can
+// change.
 func TestRemediesCanBePasted(t *testing.T) {
 	t.Parallel()
 	ofCluster, compared := []string{"users"}, []string{setting.Access, setting.Databases.Name, setting.ProtectedMode.Name}
@@ -44,7 +45,7 @@ func TestRemediesCanBePasted(t *testing.T) {
 				row := setting.Lookup(name)
 				changeable := name == "" || cli.Config.Unset.Name == "users" || (row != nil && row.Scope != setting.Start)
 				if err != nil || !changeable || placeholder.MatchString(line) {
-					t.Errorf("%s: %s: %v", c.Code, strings.TrimSpace(line), err)
+					t.Errorf("%s: the command %s cannot be run as printed (parse error: %v)", c.Code, strings.TrimSpace(line), err)
 				}
 			}
 		}

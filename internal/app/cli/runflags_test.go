@@ -15,7 +15,7 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// environment takes words such as port=1, by the names of flags.
+// environment converts flag assignments such as port=1 to the corresponding environment variables.
 func environment(words string) map[string]string {
 	values := map[string]string{}
 	for _, word := range split(words) {
@@ -62,7 +62,7 @@ func TestRunOptions(t *testing.T) {
 	}
 	for env, want := range map[string]string{"log=xml": "must be one of", "resp-idle=soon": setting.Variable("resp-idle")} {
 		if _, err := RunOptions(nil, environment(env)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", env, err)
+			t.Errorf("%s: error = %v, want %q", env, err, want)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestHelpNamesTheVariableOfEachFlag(t *testing.T) {
 		o, err := RunOptions(nil, environment(name+"=1"))
 		isRead := err != nil || o.Origins[name] != ""
 		if strings.Contains(f.Help, "$"+setting.Variable(f.Name)) != isRead {
-			t.Errorf("--%s: %s", f.Name, f.Help)
+			t.Errorf("--%s: help = %s, want its variable mentioned = %v", f.Name, f.Help, isRead)
 		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// addStrayKeyCondition gives the program of testdata/condition.txtar a row that no consumer knows.
+// addStrayKeyCondition adds a made-up health condition, so that testdata/condition.txtar can check that a new
+// condition reaches the outputs.
 func addStrayKeyCondition() {
 	if os.Getenv("STRAY_KEY_CONDITION") == "" {
 		return

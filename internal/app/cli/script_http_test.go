@@ -15,9 +15,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// ask [wait] SERVICE STATUS METHOD PATH [BODY] sends a request to a service as
-// a monitor does, and prints the answer. It must have the status; with wait the
-// request is repeated until it does.
+// askHTTP implements "ask [wait] SERVICE STATUS METHOD PATH [BODY]". It sends an HTTP request, prints the body and
+// checks the status. With wait, it retries until the status matches.
 func askHTTP(ts *testscript.TestScript, neg bool, args []string) {
 	var again <-chan time.Time
 	if args[0] == "wait" {

@@ -40,9 +40,8 @@ func logged(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// logs FILE COUNTS checks a log in JSON: each change of state is one line, with
-// the keys that logKeys lists, as often as the file COUNTS has it.
-// Every row of that table must occur in some log.
+// logs implements "logs FILE COUNTS". It checks that a JSON log has every message in logKeys with the listed keys, and
+// has the message counts given in the file COUNTS.
 func logs(ts *testscript.TestScript, neg bool, args []string) {
 	counts, first, last := map[string]int{}, "", ""
 	for line := range strings.Lines(ts.ReadFile(args[0])) {
@@ -54,7 +53,7 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 		level, _ := l["level"].(string)
 		stamp, _ := l["time"].(string)
 		if _, err := time.Parse(time.RFC3339Nano, stamp); err != nil || msg == "" || !slices.Contains([]string{"INFO", "WARN", "ERROR"}, level) {
-			ts.Fatalf("%s: time, level or msg: %s", args[0], line)
+			ts.Fatalf("%s: invalid time, level or msg in %s", args[0], line)
 		}
 		for _, key := range []string{"time", "level", "msg"} {
 			delete(l, key)

@@ -39,11 +39,11 @@ func TestMain(m *testing.M) {
 	program.Main(m, Main)
 }
 
-// quickScripts run without the build tag ci. They show the program at work: the demos, the cluster of invite and join,
-// the services of the stock files, and data that outlasts a restart.
+// quickScripts run even without the build tag ci. They cover the demos, invite and join, the stock files and
+// persistence.
 var quickScripts = []string{"cluster", "demo", "persist", "resp", "status", "version"}
 
-// TestScripts is the contract of the command line: testdata/*.txtar.
+// TestScripts runs testdata/*.txtar, which specify the behaviour of the command line.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true, RequireUniqueNames: true,
@@ -259,7 +259,7 @@ func jsonHas(ts *testscript.TestScript, neg bool, args []string) {
 			}
 			v = at[i]
 		default:
-			ts.Fatalf("%s: %s of %v", args[0], name, v)
+			ts.Fatalf("%s: cannot look up %s in the scalar %v", args[0], name, v)
 		}
 	}
 	got, err := json.Marshal(v)

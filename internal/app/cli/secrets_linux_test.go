@@ -55,7 +55,7 @@ func TestNoSecretShown(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	trust, key := certify(t, file("cert.pem"), file("key.pem"))
 	words["resp-key"] = key
-	exe, err := exec.LookPath("lateral") // testscript's
+	exe, err := exec.LookPath("lateral") // testscript puts lateral in PATH
 	if err != nil {
 		if exe, err = os.Executable(); err != nil {
 			t.Fatal(err)
@@ -99,11 +99,11 @@ func TestNoSecretShown(t *testing.T) {
 			t.Fatalf("not ready: %s", ask("/readyz", words["http-read"]))
 		}
 	}
-	// Words right and wrong are sent, so that a log would have them.
+	// Send correct and wrong credentials, so that any logging of them would show.
 	for user, word := range map[string]string{"default": words["resp"], "reader": words["resp-read"]} {
 		cl := redis.NewClient(&redis.Options{Addr: respAddr, Username: user, Password: word, TLSConfig: trust})
 		if err := cl.Get(t.Context(), "k").Err(); err != redis.Nil {
-			t.Errorf("%s: %v", user, err)
+			t.Errorf("GET as %s = %v, want redis.Nil", user, err)
 		}
 		seen["INFO "+user] = cl.Info(t.Context()).String() + cl.ClientList(t.Context()).String() + cl.ConfigGet(t.Context(), "*").String()
 		cl.Close()
@@ -135,7 +135,7 @@ func TestNoSecretShown(t *testing.T) {
 		{"stats", "--json", "--runtime-dir", file("run")}, {"doctor", "--runtime-dir", file("run"), file("cache.ccf")}} {
 		cl := exec.Command(exe, args...)
 		cl.Args[0] = "lateral"
-		b, _ := cl.CombinedOutput() // some of them say with their status that the mesh is not complete
+		b, _ := cl.CombinedOutput() // some commands exit non-zero because the mesh is incomplete
 		seen["lateral "+args[0]+" "+args[1]] = string(b)
 	}
 	cmd.Process.Signal(syscall.SIGTERM)
@@ -149,12 +149,12 @@ func TestNoSecretShown(t *testing.T) {
 		}
 		for name, word := range words {
 			if strings.Contains(strings.ToLower(text), strings.ToLower(word)) {
-				t.Errorf("%s tells the word of %s", where, name)
+				t.Errorf("%s reveals the secret %s", where, name)
 			}
 		}
 	}
 	if !strings.Contains(seen["log"], "serving HTTP") || !strings.HasPrefix(seen["/metrics"], "200") || !strings.Contains(seen["lateral config show"], "cluster.secret") {
-		t.Errorf("what was looked at is not what it should be: %.300s", seen)
+		t.Errorf("the log, metrics or config output lacks its expected content: %.300s", seen)
 	}
 }
 

@@ -2,15 +2,15 @@
 
 package cli
 
-// A dialogue is a block of text in a session, with a line for each turn. Two spaces part a command from
-// what it prints, in which … stands for anything. testdata/hosts.sh has the hosts and the events.
+// A dialogue is a text block in a session, with one command or event per line. Two spaces separate a command from its
+// expected output, in which … is a wildcard. testdata/hosts.sh implements the hosts and the events.
 //
 //	web1> GET k                   "v"                  redis-cli on a host
 //	web1$ lateral invite          …join INVITATION…    a shell on a host
 //	(web1 crashes)                                     an event
 //
-// A long answer stands below its command, indented by two spaces.
-// INVITATION and TOKEN stand for what the last command with that word in its answer has printed.
+// Long output goes below its command, indented by two spaces.
+// INVITATION and TOKEN capture a value when they appear in expected output, and later commands can use that value.
 
 import (
 	"fmt"
@@ -27,7 +27,8 @@ type turn struct {
 	answer  string
 }
 
-// failed follows the output of a shell command that has failed. The answer must show it: … does not stand for it.
+// failed is appended to the output of a failed shell command. The expected output must include it literally, not
+// through a … wildcard.
 const failed = "(exit status "
 
 var turnForm = regexp.MustCompile(`^(\w+)([>$]) (.+?)(?: {2,}(.+))?$`)

@@ -16,9 +16,8 @@ import (
 	"lateral/internal/app/redisconf"
 )
 
-// What running text and tables say in backticks is often a part of a command:
-// `lateral put --tag` lacks a key, `lateral config check|show` is two. So the
-// command must be one, and its flags must be its own.
+// Inline code in the manual often shows a partial command, such as `lateral put --tag` or `lateral config check|show`.
+// These tests therefore check only that the command exists and has the flags shown.
 
 // span is code within a line.
 type span struct {
@@ -29,7 +28,7 @@ type span struct {
 
 var code = regexp.MustCompile("``([^`].*?)``|`([^`]+)`")
 
-// spans lists code of a page in text that readers see, but for blocks.
+// spans returns a page's inline code, skipping fenced blocks and HTML comments.
 func spans(page, text string) (list []span) {
 	fenced, hidden := false, false
 	for i, line := range strings.Split(text, "\n") {
@@ -81,7 +80,7 @@ var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true,
 // call checks a command and its flags.
 func (s span) call(node *kong.Node, words []string) error {
 	path := "lateral"
-	if len(words) > 0 && (words[0] == "COMMAND" || words[0] == "…") { // any
+	if len(words) > 0 && (words[0] == "COMMAND" || words[0] == "…") { // a placeholder for any command
 		for _, w := range words[1:] {
 			if !anyHas(node, flagOf(w)) {
 				return fmt.Errorf("no command has %s", w)
@@ -187,12 +186,12 @@ func TestInline(t *testing.T) {
 		}
 	}
 	if seen < 100 {
-		t.Errorf("only %d were found", seen)
+		t.Errorf("found %d inline commands and flags, want at least 100", seen)
 	}
 }
 
-// TestInlineJudges: wrong commands and flags are found.
-func TestInlineJudges(t *testing.T) {
+// The inline code checker rejects unknown commands and flags.
+func TestInlineCheckerRejectsMistakes(t *testing.T) {
 	parser, err := kong.New(new(commands), kong.Name("lateral"))
 	if err != nil {
 		t.Fatal(err)

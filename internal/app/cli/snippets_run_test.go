@@ -22,7 +22,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// find returns the block of a page that has a script's name.
+// find returns the block of a page that is marked <!-- script: name -->.
 func find(page, name string) (block, error) {
 	list, _ := blocks(page)
 	for _, b := range list {
@@ -64,7 +64,7 @@ func instead(text string, pairs []string) string {
 	return strings.NewReplacer(words...).Replace(text)
 }
 
-// TestSnippetsRun runs the blocks that are marked so, each by itself.
+// TestSnippetsRun runs each block marked <!-- run --> in its own empty directory.
 func TestSnippetsRun(t *testing.T) {
 	for _, page := range pages() {
 		list, _ := blocks(page)
@@ -87,7 +87,7 @@ func TestSnippetsRun(t *testing.T) {
 					"GO_TELEMETRY_CHILD=2") // else the go command leaves a process behind that writes to HOME
 				out, err := cmd.CombinedOutput()
 				if err != nil {
-					t.Fatalf("%v\n%s", err, out)
+					t.Fatalf("the block failed: %v\n%s", err, out)
 				}
 				if b.lang == "console" {
 					if err := b.compare(string(out)); err != nil {
@@ -99,7 +99,7 @@ func TestSnippetsRun(t *testing.T) {
 	}
 }
 
-const prompt = "\x01" // between what commands print
+const prompt = "\x01" // separates the outputs of commands
 
 // script makes a shell script of a console block. It ends the processes that
 // the block leaves in the background.
@@ -172,7 +172,7 @@ func TestGoSnippets(t *testing.T) {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=readonly", "GOWORK="+filepath.Join(dir, "go.work"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("go vet: %v\n%s", err, out)
 	}
 }
 
@@ -196,7 +196,7 @@ func (b block) goFile() (string, error) {
 	}
 	body := origin + b.text
 	f, err := parser.ParseFile(fset, "", "package block\n"+body+given, 0)
-	if err != nil { // statements, then
+	if err != nil { // the block has statements instead of declarations
 		statements := body
 		body = "func _(ctx context.Context) {\n" + statements + "}\n"
 		if f, err = parser.ParseFile(fset, b.String(), "package block\n"+body, 0); err != nil {
@@ -231,7 +231,7 @@ func (b block) goFile() (string, error) {
 	return head + body + given, nil
 }
 
-// discard uses what statements declare.
+// discard returns blank assignments for the variables that a block declares, so that unused variables compile.
 func discard(f *ast.File) string {
 	var names []string
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -255,7 +255,7 @@ func discard(f *ast.File) string {
 					}
 				}
 			}
-			return false // what is declared further in must be used there
+			return false // variables in nested blocks must really be used
 		}
 		return true
 	})
@@ -266,9 +266,9 @@ func discard(f *ast.File) string {
 	return text
 }
 
-// TestJudge: each kind of invalid block is refused, and a similar valid one is
+// TestBlockCheckerRejectsMistakes: each kind of invalid block is refused, and a similar valid one is
 // not.
-func TestJudge(t *testing.T) {
+func TestBlockCheckerRejectsMistakes(t *testing.T) {
 	for _, c := range []struct{ name, good, bad string }{
 		{"language", "```text\nx\n```", "```\nx\n```"},
 		{"end", "```text\nx\n```", "```text\nx"},
@@ -292,14 +292,14 @@ func TestJudge(t *testing.T) {
 				}
 			}
 			if want := text == c.bad; want != (len(complaints) > 0) {
-				t.Errorf("%s: %q: complaints %q", c.name, text, complaints)
+				t.Errorf("%s: %q: complaints %q, want rejected = %v", c.name, text, complaints, want)
 			}
 		}
 	}
 	b := block{text: "$ echo a\na\n$ echo b c\nb …\n"}
 	for out, ok := range map[string]bool{"\x01a\n\x01b c\n": true, "\x01a\n\x01c\n": false, "\x01a\n": false} {
 		if err := b.compare(out); (err == nil) != ok {
-			t.Errorf("%q: %v", out, err)
+			t.Errorf("compare(%q) = %v, want a match = %v", out, err, ok)
 		}
 	}
 }

@@ -16,11 +16,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestSessions runs the blocks of a page that are marked session, in order and
-// in one shell, as a reader types them: as root, on a machine whose network,
-// processes, name, /run and /opt are its own. Lines behind the word session
-// create what the page requires, such as files of another product.
-// $CHECKOUT is the top of the module.
+// TestSessions runs each page's <!-- session --> blocks in order in one root shell, with a private network, PID
+// namespace, hostname, /run and /opt. Any lines after the word session are hidden setup commands. $CHECKOUT is the
+// module root.
 func TestSessions(t *testing.T) {
 	for _, page := range pages() {
 		list, _ := blocks(page)
@@ -68,7 +66,7 @@ func runSession(t *testing.T, session []block) {
 		t.Fatal(err)
 	}
 	bin, dir := t.TempDir(), t.TempDir()
-	// By its name this test is the program, see TestMain.
+	// The test binary acts as lateral when it is run under that name (see TestMain).
 	if err := os.Symlink(self, filepath.Join(bin, "lateral")); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +86,7 @@ func runSession(t *testing.T, session []block) {
 		}
 		if b.lang == "sh" {
 			steps = append(steps, b)
-			// Its commands are what a reader pastes: any that fails is a fault.
+			// Readers paste these commands, so every command must succeed.
 			script.WriteString("printf '\\001'\nset -e\n" + b.text + "set +e\n")
 			continue
 		}
@@ -112,7 +110,7 @@ func runSession(t *testing.T, session []block) {
 		lab.Missing(t, fmt.Sprintf("needs namespaces, which cannot be made here: %s", out))
 	}
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("the session failed: %v\n%s", err, out)
 	}
 	got := strings.Split(elapsedLine.ReplaceAllString(string(out), ""), prompt)[1:]
 	for i, b := range steps {

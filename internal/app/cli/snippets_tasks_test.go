@@ -68,14 +68,14 @@ var guideTasks = []guideTask{
 			web4$ REDISCLI_AUTH=NEWPASSWORD redis-cli GET first  3`,
 	},
 	{
-		// In the moment after its lease has ended, a host cannot tell a cut from a slow primary.
+		// Just after its lease expires, a host cannot distinguish a partition from a slow primary.
 		name:   "find out why a host is unready",
 		before: "ip link set port4 nomaster; until ssh web4 lateral status | grep 'host small is unreachable'; do sleep 0.2; done",
 		after:  `web3$ REDISCLI_AUTH=NEWPASSWORD redis-cli INCR first  4`,
 	},
 }
 
-// taskCommand matches what a task may have in a pipe. None of it edits a file.
+// taskCommand matches the commands that a task's pipeline may use. None of them edits a file.
 var taskCommand = regexp.MustCompile(`^(ssh \w+ )?(sudo )?(lateral|echo) [^;&>]+$`)
 
 // judgeTask accepts a dialogue of one or two commands that edit no file.

@@ -2,44 +2,38 @@
 
 package cli
 
-// What the documentation prints is tried. A page is README.md, SECURITY.md or
-// one below docs/; a block is fenced by ``` and names its language:
+// These tests check the code blocks in README.md, SECURITY.md and docs/. Each block must be fenced and must state
+// its language, which decides how it is checked:
 //
-//	go          compiled and vetted, in a module of its own that replaces
-//	            lateral. A block is a file (package …), declarations, or
-//	            statements with a ctx; what it does not import is imported,
-//	            what it declares need not be used. What it takes for granted
-//	            stands above it, where readers do not see it:
+//	go          Compiled and vetted in a separate module. A block is a whole file, declarations, or
+//	            statements that may use ctx. Missing imports are added, and unused variables are allowed.
+//	            A hidden comment above the block declares anything else that it needs:
 //
 //	                <!-- given
 //	                var users *lateral.Region[string]
 //	                -->
 //
-//	sh          every call of lateral in it must be one that the program
-//	            knows, and the line above says how it is run:
+//	sh          Every lateral command must parse. A comment above the block says how to run it:
 //
-//	                <!-- run -->            by itself, sh -eu, in an empty directory; must end with 0
-//	                <!-- script: NAME -->   by a script of internal/app/cli/testdata: snippet docs/PAGE.md NAME FILE
-//	                <!-- session -->        with the others of its page, in order, in one shell, as root on a machine
-//	                                        of its own (namespaces); must end with 0. Lines behind the word
-//	                                        come before, unseen by readers: TestSessions
+//	                <!-- run -->            with sh -eu in an empty directory; must exit with 0
+//	                <!-- script: NAME -->   from a script in internal/app/cli/testdata: snippet docs/PAGE.md NAME FILE
+//	                <!-- session -->        in one root shell with the page's other session blocks (see TestSessions)
 //	                <!-- not run: why -->
 //
-//	console     the same, for commands after "$ " with what they print after
-//	            them; … stands for anything. In a script: console docs/PAGE.md NAME
-//	properties  a cache.ccf, whole or in part (a part has no jcs.default): no error, no warning
-//	json        is JSON
-//	text        is to be looked at, or with <!-- doctor: TRAP --> above it what
-//	            the doctor says of a trap: test/doctor compares. With
-//	            <!-- session --> it is a dialogue with two hosts: snippets_dialogue_test.go.
-//	            With <!-- task: NAME --> it is a dialogue that TestGuideTasks plays
+//	console     Uses the same comments as sh. Each command follows "$ ", and its expected output comes
+//	            next, with … as a wildcard. In a script: console docs/PAGE.md NAME
+//	properties  A cache.ccf, or a fragment without jcs.default. It must have no errors or warnings.
+//	json        Must be valid JSON.
+//	text        Checked only if it has one of these comments:
 //
-// With <!-- client: NAME --> above it a block of any language is one that the
-// tests of clients use word for word.
+//	                <!-- doctor: TRAP -->   the doctor's output, which test/doctor compares
+//	                <!-- session -->        a dialogue with several hosts (see snippets_dialogue_test.go)
+//	                <!-- task: NAME -->     a dialogue that TestGuideTasks runs
 //
-// Any other language wants a script or a reason. Blocks by indentation are
-// refused outside of lists, as they have no language. Code in running text
-// and tables: snippets_inline_test.go.
+// A block in any language that is marked <!-- client: NAME --> is used verbatim by the client tests.
+//
+// Blocks in other languages need a script, or a reason why they are not run. Indented blocks have no language, and
+// are allowed only in lists. Inline code is checked in snippets_inline_test.go.
 
 import (
 	"encoding/json"
@@ -59,11 +53,11 @@ import (
 // A block is one fenced block of a page.
 type block struct {
 	page string // README.md, docs/reference/redis.md
-	line int    // of the first line within
+	line int    // the line number of the block's first content line
 	lang string
 	text string
 	mark string // "run", "script", "not run", "given" or ""
-	says string // behind the mark
+	says string // the text after the mark
 }
 
 func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
@@ -146,9 +140,8 @@ func marked(comment string) (mark, says string) {
 	return strings.TrimSpace(comment), ""
 }
 
-// TestSnippets checks every block by the rules for its language at the head of
-// this file. TestGoSnippets compiles those of Go, TestSnippetsRun runs those
-// that are marked so.
+// TestSnippets checks every code block in the manual against the rules at the top of this file, without compiling or
+// running it.
 func TestSnippets(t *testing.T) {
 	used := scripted(t)
 	for _, page := range pages() {

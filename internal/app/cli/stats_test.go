@@ -36,11 +36,11 @@ func TestLosses(t *testing.T) {
 		}
 	}
 	if strings.Contains(out, "rejected") || strings.Contains(out, "C20") {
-		t.Error(out)
+		t.Errorf("want no unused loss kind and no row over the limit:\n%s", out)
 	}
 	b.Reset()
 	if printLosses((&console.Screen{Writer: &b}), &cache.EndpointStatus{}, now); b.Len() > 0 {
-		t.Error(b.String())
+		t.Errorf("output without losses = %q, want none", b.String())
 	}
 }
 
@@ -55,6 +55,6 @@ func TestSizeWithLimit(t *testing.T) {
 	}
 	f := topFrame{sortColumn: columnOf("bytes")}
 	if top := f.draw(&topSample{nodes: []cache.Status{st}}, nil); !bytes.Contains(top, []byte("2.0 KiB of 3.0 KiB")) {
-		t.Errorf("top:\n%s", top)
+		t.Errorf("top lacks 2.0 KiB of 3.0 KiB:\n%s", top)
 	}
 }

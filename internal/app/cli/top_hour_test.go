@@ -39,8 +39,8 @@ func TestTopHour(t *testing.T) {
 	}
 }
 
-// TestTilesBesideFaults: nodes with different database maps have all links, and equal regions.
-func TestTilesBesideFaults(t *testing.T) {
+// Different settings show on the mesh and agreement tiles, even if all links are up and the regions are equal.
+func TestTilesShowSettingsFaults(t *testing.T) {
 	l := &topSample{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
 	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {
 		if got := (health.Tile{Topic: topic}).With(l.summary()); got.Headline != want || (got.Level == health.OK) != (want == "") {

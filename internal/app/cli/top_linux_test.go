@@ -59,7 +59,7 @@ func launch(t *testing.T, dir string, args ...string) *exec.Cmd {
 // TestTopOnTerminal: keys are read at once, NO_COLOR is obeyed, and the
 // terminal is restored.
 func TestTopOnTerminal(t *testing.T) {
-	dir, err := os.MkdirTemp("", "lt") // its sockets have short paths
+	dir, err := os.MkdirTemp("", "lt") // t.TempDir is too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestTopOnTerminal(t *testing.T) {
 	}
 	defer func() { run.Process.Signal(syscall.SIGTERM); run.Wait() }()
 	if out, err := launch(t, dir, "mesh", "--wait", "20s").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("lateral mesh: %v\n%s", err, out)
 	}
 
 	person, program := terminal(t, 90, 20)
@@ -103,7 +103,7 @@ func TestTopOnTerminal(t *testing.T) {
 	until("▾gets/s")
 	until("Alone")
 	seen.Reset()
-	until("Alone") // again
+	until("Alone") // wait for a redraw
 	fmt.Fprint(person, "e")
 	until("▾elements")
 	fmt.Fprint(person, "q")
@@ -131,7 +131,7 @@ func TestColoursOnTerminal(t *testing.T) {
 		t.Setenv("NO_COLOR", x.no)
 		t.Setenv("TERM", x.term)
 		if s := console.NewScreen(program); s.Colours != x.want || !s.Terminal || s.Width != 90 {
-			t.Errorf("NO_COLOR=%s TERM=%s: %+v", x.no, x.term, s)
+			t.Errorf("NO_COLOR=%s TERM=%s: %+v, want a 90-column terminal with colours = %v", x.no, x.term, s, x.want)
 		}
 	}
 }

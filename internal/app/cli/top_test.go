@@ -17,7 +17,7 @@ import (
 	"lateral/internal/app/console"
 )
 
-// looks are the status of two services after some time and a number of events.
+// looks returns a sample of two services at the given time, with counters proportional to n.
 func looks(at time.Duration, n uint64) *topSample {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC).Add(at)
 	l := &topSample{mesh: cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}}
@@ -34,7 +34,7 @@ func looks(at time.Duration, n uint64) *topSample {
 	return l
 }
 
-// regionsIn are the regions of a frame, top down, with their services.
+// regionsIn returns the rows of a frame from top to bottom, as the initials of service and region.
 func regionsIn(text string) (out []string) {
 	for _, m := range regexp.MustCompile(`(?m)^(\w+) +(User|SessionCache|OXFolderCache) `).FindAllStringSubmatch(text, -1) {
 		out = append(out, m[1][:1]+"/"+m[2][:1])
@@ -81,7 +81,7 @@ func TestTopFits(t *testing.T) {
 			text := strings.TrimSuffix(string(f.draw(now, looks(0, 0))), "\n")
 			lines := strings.Split(text, "\n")
 			if len(lines) > height {
-				t.Errorf("%d×%d: %d lines", width, height, len(lines))
+				t.Errorf("%d×%d: %d lines, want no more than the height", width, height, len(lines))
 			}
 			for _, l := range lines {
 				if n := utf8.RuneCountInString(l); n > width && width > 20 {
@@ -92,7 +92,7 @@ func TestTopFits(t *testing.T) {
 				t.Errorf("a region's name reaches the terminal: %q", text)
 			}
 			if width > 30 && height > 20 && (!strings.Contains(text, "region") || !strings.Contains(text, "▾removes/s")) {
-				t.Errorf("%d×%d:\n%s", width, height, text)
+				t.Errorf("%d×%d: the region or sort column is missing:\n%s", width, height, text)
 			}
 		}
 	}
@@ -108,12 +108,12 @@ func TestTopSummary(t *testing.T) {
 		t.Errorf("%q, want %q", line, want)
 	}
 	if line := string(f.draw(&topSample{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service responds\x1b[0m\n") {
-		t.Errorf("%q", line)
+		t.Errorf("frame = %q, want no service responds in red", line)
 	}
 }
 
-// TestTopLive: a frame is one write over the last one, a key changes the order,
-// services that were away come back, and q ends the program.
+// The interactive view draws each frame in one write, sorts on a key press, recovers when services return, and quits
+// on q.
 func TestTopLive(t *testing.T) {
 	keys, ticks, frames := make(chan byte), make(chan time.Time), make(chan string)
 	n := 0
@@ -163,7 +163,7 @@ type writer func(p []byte)
 
 func (w writer) Write(p []byte) (int, error) { w(bytes.Clone(p)); return len(p), nil }
 
-// TestTopPlain prints as many texts as asked for, one per interval.
+// TestTopPlain checks that plain mode prints the requested number of frames, one per interval.
 func TestTopPlain(t *testing.T) {
 	ticks := make(chan time.Time, 3)
 	var b bytes.Buffer
@@ -180,10 +180,10 @@ func TestTopPlain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := regexp.MustCompile(`(?m)^12:00:0\d`).FindAllString(b.String(), -1); !slices.Equal(got, []string{"12:00:02", "12:00:03", "12:00:04"}) {
-		t.Errorf("%v in\n%s", got, b.String())
+		t.Errorf("frame times = %v, want 12:00:02 to 12:00:04 in\n%s", got, b.String())
 	}
 	if strings.Contains(b.String(), "\x1b") || strings.Contains(b.String(), "[q]uit") {
-		t.Errorf("%q", b.String())
+		t.Errorf("plain output = %q, want no escape sequences or key help", b.String())
 	}
 }
 
@@ -197,7 +197,7 @@ func TestTopKeys(t *testing.T) {
 		seen[c.key] = c.name
 	}
 	if got, want := keyHelp(), "sort: [r]egion"; !strings.HasPrefix(got, want) || !strings.Contains(got, "re[c]eived") {
-		t.Errorf("%s", got)
+		t.Errorf("keyHelp = %s, want sort keys in brackets", got)
 	}
 	if _, ok := columnForKey(0); ok {
 		t.Error("a closed channel sorts")
@@ -210,7 +210,7 @@ func TestTopDisputes(t *testing.T) {
 	now := looks(0, 0)
 	f := topFrame{sortColumn: columnOf("gets")}
 	if text := string(f.draw(now, nil)); strings.Contains(text, "disputed") {
-		t.Errorf("nobody disagrees\n%s", text)
+		t.Errorf("want no table of disputes:\n%s", text)
 	}
 	o := &cache.Observed{Crossed: 9}
 	for range 7 {
@@ -219,7 +219,7 @@ func TestTopDisputes(t *testing.T) {
 	now.nodes[1].Endpoints = append(now.nodes[1].Endpoints, cache.EndpointStatus{Observed: o})
 	text := string(f.draw(now, nil))
 	if n := len(regexp.MustCompile(`(?m)^admindaemon +User +424242:3.\[2J +10.0.0.1:22001, 10.0.0.2:22001 +3ms$`).FindAllString(text, -1)); n != maxDisputes || strings.Contains(text, "\x1b") {
-		t.Errorf("%d of the keys are named\n%s", n, text)
+		t.Errorf("%d disputed keys are listed, want maxDisputes without escape sequences\n%s", n, text)
 	}
 	if !regexp.MustCompile(`(?m)^admindaemon +- +… 4 more: lateral verify`).MatchString(text) {
 		t.Errorf("others are not counted\n%s", text)

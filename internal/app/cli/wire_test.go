@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// TestWire: docs/contributing/wire.md lists every frame once that the sources of the mesh and its protocols describe.
+// TestWire checks that docs/contributing/wire.md lists exactly the frame types that the source code documents.
 func TestWire(t *testing.T) {
 	t.Parallel()
 	read := func(path string) string {
@@ -48,8 +48,7 @@ func TestWire(t *testing.T) {
 	}
 }
 
-// TestLinks: links of pages to files of the repository, and to their headings,
-// lead somewhere.
+// TestLinks checks that the manual's links point to existing files and headings.
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	for _, page := range pages() {

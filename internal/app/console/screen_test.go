@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestTable has columns align whatever is in them and however it is painted.
+// TestTable checks that columns stay aligned with non-ASCII text, empty cells and colours.
 func TestTable(t *testing.T) {
 	tab := &Table{Head: []string{"name", "n", "last"}, Right: map[int]bool{1: true}}
 	tab.Add(Cell{"größe", Red}, 7, "x")
@@ -28,11 +28,11 @@ func TestTable(t *testing.T) {
 		bare = strings.ReplaceAll(bare, c, "")
 	}
 	if strings.TrimRight(bare, " ") != plain.String() {
-		t.Errorf("painted it aligns otherwise:\n%s", bare)
+		t.Errorf("colours change the alignment:\n%s", bare)
 	}
 }
 
-// TestNoTerminal has files get neither colours nor moving lines.
+// TestNoTerminal checks that output to a file has no colours and no in-place progress updates.
 func TestNoTerminal(t *testing.T) {
 	f, err := os.CreateTemp(t.TempDir(), "")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestNoTerminal(t *testing.T) {
 	}
 	p.End()
 	if b.String() != "1 of 2\n2 of 2\n" {
-		t.Errorf("progress: %q", b.String())
+		t.Errorf("progress: %q, want each distinct step on its own line", b.String())
 	}
 }
 
@@ -67,7 +67,7 @@ func TestEscape(t *testing.T) {
 		`plain "ü" \ 日本`: `plain "ü" \ 日本`, "a\x1b[2J\a\r\n\t": `a\x1b[2J\a\r\n\t`, "\xff\u009b\u202e\x7f\ufffd": `\xff\u009b\u202e\x7f` + "\ufffd",
 	} {
 		if got := Escape(text); got != want {
-			t.Errorf("%q: %s", text, got)
+			t.Errorf("Escape(%q) = %s, want %s", text, got, want)
 		}
 	}
 	var out strings.Builder

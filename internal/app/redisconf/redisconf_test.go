@@ -155,7 +155,7 @@ func TestOtherFiles(t *testing.T) {
 		"etc/conf.d/a.conf", "port 2\ntimeout 2", "etc/conf.d/b.conf", "port 3", "etc/conf.d/.#b.conf", "nonsense",
 		"etc/users", "user default on >a ~* &* +@all\n")
 	if s.Get(setting.Port).Number != 3 || s.Get(setting.Timeout).Number != 4 || !reflect.DeepEqual(s.Password, sum("a")) {
-		t.Errorf("%+v", s)
+		t.Errorf("settings = %+v, want port 3, timeout 4 and password a", s)
 	}
 	if s := mustLoad(t, "aclfile users", "users", "user app on nopass"); s.Users["app"] == nil {
 		t.Error("a user of an aclfile is skipped")
@@ -172,7 +172,7 @@ func TestSavedByEditors(t *testing.T) {
 		strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r"), strings.ReplaceAll(text, "\n", "\u2028")} {
 		known, _ := recognize("x", []byte(saved))
 		if s := mustLoad(t, saved); !known || s.Get(setting.Port).Number != 7 || !reflect.DeepEqual(s.Password, sum("a")) {
-			t.Errorf("%q: recognized %v, %+v", saved, known, s)
+			t.Errorf("%q: recognized %v, %+v; want true, port 7 and password a", saved, known, s)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func TestRecognize(t *testing.T) {
 		"": false, "port=1": false, "port : 1": false, "port 1\njcs.default=": false, "TcpServers=a": false,
 	} {
 		if got, err := recognize("x.conf", []byte(text)); got != want || err != nil {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("recognize(%q) = %v, %v; want %v", text, got, err, want)
 		}
 	}
 	for _, line := range []string{"requirepass a", "requirepass=a"} {
@@ -202,14 +202,14 @@ func TestUsualFileIsQuiet(t *testing.T) {
 	}
 	const want = "these have no effect in Lateral: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz"
 	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
-		t.Errorf("%v", s.Findings)
+		t.Errorf("findings = %v, want only the note %q", s.Findings, want)
 	}
 }
 
 func TestDifferencesAreWarnings(t *testing.T) {
 	for _, text := range []string{"databases 5000", "tls-cert-file c", "maxmemory 1mb"} {
 		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
-			t.Errorf("%q: %v", text, found)
+			t.Errorf("%q: findings = %v, want one warning", text, found)
 		}
 	}
 }
@@ -217,11 +217,12 @@ func TestDifferencesAreWarnings(t *testing.T) {
 func TestDifferences(t *testing.T) {
 	got := mustLoad(t, "port 1\n\nhz 5\nrequirepass a").Differences(mustLoad(t, "hz 5\nrequirepass b\ntimeout 1"))
 	if !slices.Equal(got, []string{"port", "requirepass", "timeout"}) {
-		t.Errorf("%q", got)
+		t.Errorf("Differences = %q, want port, requirepass and timeout", got)
 	}
 }
 
-// FuzzLoad: whatever precedes it, a password is applied or the file is refused. Any word survives Quote.
+// FuzzLoad checks that a requirepass line is never silently ignored, whatever precedes it, and that Quote round-trips
+// any word.
 func FuzzLoad(f *testing.F) {
 	usual, err := os.ReadFile("testdata/usual.conf")
 	if err != nil {

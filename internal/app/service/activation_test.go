@@ -71,7 +71,7 @@ func TestSocketThatDoesNotListen(t *testing.T) {
 	}
 	defer conn.Close()
 	if _, err := new(Options).adoptSockets([]*os.File{passed(t, conn, "connection")}); err == nil || !strings.Contains(err.Error(), "does not listen") {
-		t.Errorf("got %v", err)
+		t.Errorf("adoptSockets = %v, want an error that the socket does not listen", err)
 	}
 }
 
@@ -83,11 +83,11 @@ func TestSameAddress(t *testing.T) {
 		want bool
 	}{
 		{":6379", everywhere, true}, {"0.0.0.0:6379", everywhere, true}, {"127.0.0.1:6379", loopback, true},
-		{"127.0.0.1:6379", everywhere, false}, // it needs a password
+		{"127.0.0.1:6379", everywhere, false}, // a wildcard address needs a password
 		{":6379", loopback, false}, {"127.0.0.1:6380", loopback, false}, {"/run/s", loopback, false},
 	} {
 		if got := sameAddress(c.flag, c.addr); got != c.want {
-			t.Errorf("%s and %s: %v", c.flag, c.addr, got)
+			t.Errorf("sameAddress(%s, %s) = %v, want %v", c.flag, c.addr, got, c.want)
 		}
 	}
 }

@@ -17,8 +17,7 @@ import (
 	"lateral/web"
 )
 
-// A little cluster has one group. up lists for each member the links that it
-// reports.
+// A little is a fake cluster with one multicast group. up lists the links that each member reports.
 type little struct {
 	members []cache.Member
 	up      map[string]string // "a": "bc"
@@ -43,7 +42,7 @@ func (l *little) ids() (ids string) {
 	return ids
 }
 
-// says returns the answer of a member.
+// says returns the status that a member would report.
 func (l *little) says(id string) inspect.Answer {
 	e := cache.EndpointStatus{Endpoint: "E", ID: id, Cluster: "c", Group: "g", Security: cache.Security{Secrets: []string{"f"}}}
 	now := time.Unix(1_800_000_000, 0)
@@ -68,7 +67,7 @@ func (l *little) says(id string) inspect.Answer {
 	return inspect.Answer{Client: web.NewClient("s", ""), Status: st}
 }
 
-// drawn is the matrix of a view in letters, row by row.
+// drawn formats a view's link matrix row by row, using the first letter of each cell's state.
 func drawn(v web.View) string {
 	var rows []string
 	for _, r := range v.Grids[0].Rows {
@@ -84,24 +83,24 @@ func drawn(v web.View) string {
 func TestViewComplete(t *testing.T) {
 	v := newView([]inspect.Answer{newLittle("abc").says("a")})
 	if !v.Complete || v.Expected != 3 || v.Present != 3 || drawn(v) != "suu usu uus" || len(v.Missing) != 0 || len(v.Warnings) != 0 {
-		t.Fatalf("%+v", v)
+		t.Fatalf("view = %+v, want 3 of 3 links and no warnings", v)
 	}
 	rows := v.Grids[0].Rows
-	if c := rows[0][1]; *c.Lag != 7 || c.Changes != 3 || c.Most || c.Protocol != "mesh" { // by its own word
-		t.Errorf("%+v", c)
+	if c := rows[0][1]; *c.Lag != 7 || c.Changes != 3 || c.Most || c.Protocol != "mesh" { // a reports its own lag
+		t.Errorf("cell a to b = %+v, want an exact lag of 7 and 3 changes", c)
 	}
-	if c := rows[1][0]; *c.Lag != 900 || !c.Most { // by what it heard
-		t.Errorf("%+v", c)
+	if c := rows[1][0]; *c.Lag != 900 || !c.Most { // estimated from what a last heard from b
+		t.Errorf("cell b to a = %+v, want an upper bound of 900", c)
 	}
-	if c := rows[1][2]; c.Lag != nil { // between two that were not asked
-		t.Errorf("%+v", c)
+	if c := rows[1][2]; c.Lag != nil { // neither b nor c was queried
+		t.Errorf("cell b to c = %+v, want no lag", c)
 	}
 	r := v.Regions[0]
 	if r.Hits != 4 || r.Gets != 7 || r.Lag != 5 || r.Changes != 2 || r.Trouble != "2 gaps" || !r.Here || r.Service != "ha/s" {
-		t.Errorf("%+v", r)
+		t.Errorf("region = %+v, want 4 hits of 7 gets, lag 5, 2 changes and 2 gaps on ha/s", r)
 	}
 	if len(v.Hosts) != 3 || v.Hosts[0].Name != "ha" || !v.Hosts[0].Services[0].Asked || v.Hosts[1].Services[0].Asked || v.Hosts[1].Services[0].Up != 2 {
-		t.Errorf("%+v", v.Hosts)
+		t.Errorf("hosts = %+v, want 3, with only ha queried", v.Hosts)
 	}
 }
 
@@ -111,7 +110,7 @@ func TestViewMissing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		asked string
-		cuts  string // "ab ba": a no longer says that it is linked with b, …
+		cuts  string // links to remove; "ab" means that a no longer reports its link to b
 		drawn string
 		says  string
 	}{
@@ -131,11 +130,11 @@ func TestViewMissing(t *testing.T) {
 		}
 		v := newView(answers)
 		if v.Complete || drawn(v) != c.drawn || len(v.Missing) != v.Expected-v.Present {
-			t.Errorf("%s: %s, %d missing, complete %v", c.name, drawn(v), len(v.Missing), v.Complete)
+			t.Errorf("%s: %s, %d missing, complete %v; want %s, incomplete", c.name, drawn(v), len(v.Missing), v.Complete, c.drawn)
 		}
 		for _, m := range v.Missing {
 			if m.Reason == "" || !strings.Contains(m.Remedy, c.says) {
-				t.Errorf("%s: %s – %s: %s; do: %s", c.name, m.From, m.To, m.Reason, m.Remedy)
+				t.Errorf("%s: %s – %s: %s; do: %s; want a reason and the remedy %q", c.name, m.From, m.To, m.Reason, m.Remedy, c.says)
 			}
 		}
 	}
@@ -167,8 +166,7 @@ func TestRemedy(t *testing.T) {
 	}
 }
 
-// TestViewIncomplete: a view is not complete while a service of this host does
-// not answer, and lists the reasons of one that is not ready.
+// A view is incomplete if a local service does not respond, and shows why a service is not ready.
 func TestViewIncomplete(t *testing.T) {
 	l := newLittle("abc")
 	v := newView([]inspect.Answer{l.says("a"), {Client: web.NewClient("mail", ""), Err: errors.New("timed out")}})
@@ -176,28 +174,27 @@ func TestViewIncomplete(t *testing.T) {
 		t.Error("complete, though a service does not answer")
 	}
 	if h := v.Hosts[0]; h.Name != "ha" || len(h.Services) != 2 || h.Services[1].Error != "timed out" {
-		t.Errorf("%+v", v.Hosts)
+		t.Errorf("hosts = %+v, want a timed-out second service on ha", v.Hosts)
 	}
 	a := l.says("a")
 	a.Status.Regions[0].Ready, a.Status.Regions[0].Unready = false, "syncing 42 %"
 	v = newView([]inspect.Answer{a})
 	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Text, "syncing 42 %") || v.Hosts[0].Services[0].Unready[0] != "region R: syncing 42 %" {
-		t.Errorf("%+v %+v", v.Warnings, v.Hosts[0])
+		t.Errorf("warnings = %+v, host = %+v; want both to report the sync", v.Warnings, v.Hosts[0])
 	}
 }
 
-// TestViewSecret: endpoints without a secret come first among the warnings,
-// each once.
+// An endpoint without a secret gets exactly one warning, whose kind depends on whether it is open to the network.
 func TestViewSecret(t *testing.T) {
 	a := newLittle("ab").says("a")
 	a.Status.Endpoints[0].Security = cache.Security{Open: "no cluster secret: whoever reaches it …"}
 	v := newView([]inspect.Answer{a})
 	if len(v.Warnings) != 1 || v.Warnings[0].Kind != web.WarnSecret || v.Warnings[0].Text != "ha/s E: no cluster secret: whoever reaches it …" {
-		t.Errorf("%+v", v.Warnings)
+		t.Errorf("warnings = %+v, want one WarnSecret", v.Warnings)
 	}
 	a.Status.Endpoints[0].Security = cache.Security{}
 	if v = newView([]inspect.Answer{a}); len(v.Warnings) != 1 || v.Warnings[0].Kind != web.WarnLoopback {
-		t.Errorf("%+v", v.Warnings)
+		t.Errorf("warnings = %+v, want one WarnLoopback", v.Warnings)
 	}
 }
 
@@ -212,7 +209,7 @@ func TestViewLarge(t *testing.T) {
 	l.cut("B", "C")
 	v := newView([]inspect.Answer{l.says("A")})
 	if g := v.Grids[0]; g.Rows != nil || len(g.Members) != web.MaxGrid+1 || g.Expected-g.Present != 1 || len(v.Missing) != 1 || g.Members[1].Up != g.Members[1].Want-1 {
-		t.Errorf("%d of %d links, %d rows, %+v", g.Present, g.Expected, len(g.Rows), v.Missing)
+		t.Errorf("%d of %d links, %d rows, %+v; want one missing link and no matrix", g.Present, g.Expected, len(g.Rows), v.Missing)
 	}
 }
 
@@ -238,7 +235,7 @@ func TestTreeOf(t *testing.T) {
 		{cache.Value{Bytes: "plain"}, "", false},
 	} {
 		if text, ok := valueTree(c.v); ok != c.ok || !strings.HasPrefix(text, c.text) {
-			t.Errorf("%q: %q, %v", c.v.Bytes, text, ok)
+			t.Errorf("valueTree(%q) = %q, %v; want %q, %v", c.v.Bytes, text, ok, c.text, c.ok)
 		}
 	}
 }

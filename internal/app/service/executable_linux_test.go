@@ -15,7 +15,7 @@ func FuzzCleanMappings(f *testing.F) {
 		"4000-5000 rw-p 0 fe:00 9 /lateral\n" + clean +
 		"5000-6000 r-xp 0 00:00 0 [vdso]\n" + clean
 	if got := cleanMappings(smaps); !slices.Equal(got, []mapping{{0x1000, 0x2000}}) {
-		f.Errorf("the clean mappings are %x", got)
+		f.Errorf("the clean mappings are %x, want only 1000-2000", got)
 	}
 	f.Add(smaps)
 	f.Fuzz(func(_ *testing.T, smaps string) { cleanMappings(smaps) })

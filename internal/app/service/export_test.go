@@ -36,6 +36,6 @@ func TestStoredKeysIncludeTheTail(t *testing.T) {
 		}
 	})
 	if all, some := StoredKeys(t.Context(), whole), StoredKeys(t.Context(), withoutTail); all != 3 || some >= 3 {
-		t.Errorf("%d keys, and %d without the tail", all, some)
+		t.Errorf("%d keys, and %d without the tail; want 3 and fewer", all, some)
 	}
 }

@@ -17,6 +17,6 @@ func TestFreedBufferLeavesAHole(t *testing.T) {
 	runtime.KeepAlive(buffer)
 	debug.FreeOSMemory()
 	if after := longestHole(); during >= size || after < size-8*mib { // later allocations may take its first pages
-		t.Errorf("the longest hole has %d bytes beside a buffer of %d, and %d afterwards", during, size, after)
+		t.Errorf("longest hole = %d bytes while a buffer of %d is live, and %d after freeing it; want about the buffer's size only afterwards", during, size, after)
 	}
 }

@@ -31,12 +31,12 @@ func TestThrottle(t *testing.T) {
 	} {
 		h := heapState{collections: step.collections, allocated: step.allocated * mib, mapped: step.inUse * mib, soft: step.soft * mib, goal: 150 * mib}
 		if got := b.longestWait(h, p, step.tiedUp); got != step.want {
-			t.Errorf("step %d: %v", i, got)
+			t.Errorf("step %d: longestWait = %v, want %v", i, got, step.want)
 		}
 	}
 }
 
-// A recent collection replaces another one only if the allocation stays within all bounds.
+// A recent garbage collection makes a new collection unnecessary only if the allocation stays within all bounds.
 func TestRecentCollectionSuffices(t *testing.T) {
 	const mib = 1 << 20
 	const size = 1 << 40 // longer than any run of free pages in this process

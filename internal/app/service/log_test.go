@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestPriorities: each record is one line behind its priority, also if several
-// goroutines write. TestSystemd in test/systemd has the journal read it.
+// Each log record is one line with its syslog priority as a prefix, even with concurrent writers. TestSystemd in
+// test/systemd checks this with the real journal.
 func TestPriorities(t *testing.T) {
 	var b strings.Builder
 	out := &prefixWriter{Writer: &b}
@@ -28,10 +28,10 @@ func TestPriorities(t *testing.T) {
 		n++
 		level := map[string]string{"<3>": "ERROR", "<4>": "WARN", "<6>": "INFO", "<7>": "DEBUG"}[line[:3]]
 		if level == "" || strings.Count(line, "level="+level) != 2 || !strings.HasPrefix(line[3:], "time=") {
-			t.Errorf("%q", line)
+			t.Errorf("line = %q, want one record with a matching priority", line)
 		}
 	}
 	if n != 200 {
-		t.Errorf("%d lines", n)
+		t.Errorf("%d lines, want 200", n)
 	}
 }

@@ -27,7 +27,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 		began := time.Now()
 		q.flush()
 		if took := time.Since(began); took != logStall {
-			t.Errorf("the exit waited for %v", took)
+			t.Errorf("the exit waited for %v, want logStall", took)
 		}
 
 		go func() {
@@ -62,7 +62,7 @@ func TestLastLinesReachASlowReader(t *testing.T) {
 		}
 		q.flush()
 		if got := w.String(); got != "01234" {
-			t.Errorf("got %q", got)
+			t.Errorf("log = %q, want 01234", got)
 		}
 	})
 }
@@ -77,7 +77,7 @@ func TestLogWhoseReaderHasGone(t *testing.T) {
 		fmt.Fprint(q, "b")
 		q.flush()
 		if got := q.dropped.Load(); got != 2 {
-			t.Errorf("%d lines were dropped", got)
+			t.Errorf("%d lines were dropped, want 2", got)
 		}
 	})
 }

@@ -68,7 +68,7 @@ func TestChosenMemoryLimit(t *testing.T) {
 func TestRedisSizes(t *testing.T) {
 	for text, want := range map[string]int64{"100m": 100e6, "100MB": 100 * mib, "1G": 1e9, "1gb": 1 << 30, "50000k": 50e6, "0": 0, "0mb": 0} {
 		if got, err := (memoryLimit{}).Parse(text); got != want || err != nil {
-			t.Errorf("%s: %d, %v", text, got, err)
+			t.Errorf("Parse(%s) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func FuzzMemorySizes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, parse := range []func(string) (int64, error){memoryLimit{}.Parse, memoryBounds{ram}.parseFlag} {
 			if n, err := parse(text); err == nil && n != 0 && n < ccf.MinMemory {
-				t.Errorf("%q is %d", text, n)
+				t.Errorf("%q is %d, want 0 or at least MinMemory", text, n)
 			}
 		}
 	})
@@ -94,7 +94,7 @@ func TestHeapPlan(t *testing.T) {
 	for name, c := range map[string]struct {
 		bounds      memoryBounds
 		limit, free int64
-		want        [3]int64 // data, usual, most
+		want        [3]int64 // data, usual and ceiling, in MiB
 	}{
 		"small":                       {machine, 64, 8000, [3]int64{36, 56, 426}},
 		"large":                       {machine, 1024, 8000, [3]int64{842, 1024, 3246}},
@@ -116,7 +116,7 @@ func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
 	p := heapPlan{limit: 640 * mib, usual: 632 * mib, ceiling: 1280 * mib}
 	for _, c := range []struct{ live, expected, want int64 }{{500, 0, 632}, {632, 0, 672}, {832, 0, 981}, {500, 332, 981}, {5000, 0, 1298}} {
 		if got := p.softLimit(heapState{live: c.live * mib}, c.expected*mib) / mib; got != c.want {
-			t.Errorf("%+v: %d MiB", c, got)
+			t.Errorf("%+v: softLimit = %d MiB, want %d", c, got, c.want)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestOnlyATightLimitCollectsEarly(t *testing.T) {
 	} {
 		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes, math.MaxInt64)
 		if got := p.gcPercent(c.live*mib, c.largest*mib); int64(got) != c.want {
-			t.Errorf("%+v: %d %%", c, got)
+			t.Errorf("%+v: gcPercent = %d %%, want %d", c, got, c.want)
 		}
 	}
 }
@@ -197,12 +197,12 @@ func TestBusyPollUnderQuota(t *testing.T) {
 		byDefault, _ := busyPollTime(nil, quota)
 		forced, _ := busyPollTime(new(time.Millisecond), quota)
 		if byDefault != want || forced != time.Millisecond {
-			t.Errorf("with %v CPUs: %v by default, %v with the flag", quota, byDefault, forced)
+			t.Errorf("with %v CPUs: %v by default, %v with the flag; want %v and 1ms", quota, byDefault, forced, want)
 		}
 	}
 }
 
-// At the limit the state changes all the time, and the log has one line for it.
+// Full memory is logged once, although the state keeps flapping at the limit.
 func TestMemoryLog(t *testing.T) {
 	var out strings.Builder
 	var l memoryLog

@@ -24,7 +24,8 @@ import (
 	"lateral/secret"
 )
 
-// inScratch runs a test in a directory with files, given as pairs of name and text. Its cache.ccf hides those of the machine.
+// inScratch changes to a temporary directory with the given files, as pairs of name and content. It adds a cache.ccf,
+// so that the machine's own configuration is not used.
 func inScratch(t *testing.T, files ...string) {
 	t.Chdir(t.TempDir())
 	for pair := range slices.Chunk(append([]string{"cache.ccf", "jcs.default=\n"}, files...), 2) {
@@ -34,7 +35,7 @@ func inScratch(t *testing.T, files ...string) {
 	}
 }
 
-// optionsOf takes words such as port=1; a name that has no field here is a directive.
+// optionsOf builds Options from assignments such as port=1. Names without a field become redis.conf directives.
 func optionsOf(words string) *Options {
 	o := &Options{Origins: map[string]string{}}
 	lists := map[string]*[]string{"resp": &o.Resp, "http": &o.HTTP, "bind": &o.Bind, "config": &o.Config}
@@ -121,7 +122,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 		}
 	}
 	if o, _ := resolved(t, "http=1 http=:2 http=http://localhost:3"); fmt.Sprint(o.HTTP) != "[127.0.0.1:1 127.0.0.1:2 localhost:3]" {
-		t.Errorf("--http is %q", o.HTTP)
+		t.Errorf("--http is %q, want three loopback addresses", o.HTTP)
 	}
 }
 
@@ -169,17 +170,17 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	inScratch(t, "r", "requirepass a\nloglevel debug\nmaxmemory 64mb\ntimeout 9\ndir data\n")
 	o, p := resolved(t, "config=r")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", "data") {
-		t.Errorf("of the file: %s", got)
+		t.Errorf("settings = %s, want the file's values", got)
 	}
 	o, p = resolved(t, "config=r log-level=info maxmemory=0 state-dir=mine requirepass=b")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.StateDir); got != fmt.Sprint("info", 0, "mine") || *o.password != sha256.Sum256([]byte("b")) {
-		t.Errorf("of the flags: %s", got)
+		t.Errorf("settings = %s, want the flags' values and password", got)
 	}
 	o = optionsOf("config=r maxclients=5")
 	o.RespIdle, o.RespMaxClients = time.Minute, 7
 	p, err := o.Resolve()
 	if err != nil || p.Config.Directives["timeout"].Value != "60" || p.Config.Directives["maxclients"].Value != "7" {
-		t.Errorf("of Lateral's own flags: %v, %v", p, err)
+		t.Errorf("Resolve = %v, %v; want timeout 60 and maxclients 7", p, err)
 	}
 }
 
@@ -188,7 +189,7 @@ func TestTakeoverDirectiveDoesNotSetTheCCFKey(t *testing.T) {
 	inScratch(t, "r", "takeover-after 45s\n")
 	o, p := resolved(t, "config=r")
 	if got := p.Config.Directives["takeover-after"].Value; got != "45s" || o.TakeoverAfter != "" {
-		t.Errorf("the directive is %q, and the value for the ccf key is %q", got, o.TakeoverAfter)
+		t.Errorf("the directive is %q, and the value for the ccf key is %q; want 45s and none", got, o.TakeoverAfter)
 	}
 }
 
@@ -229,11 +230,11 @@ func TestHiddenUserData(t *testing.T) {
 	var out strings.Builder
 	slog.New(redactor{slog.NewTextHandler(&out, nil)}).With("n", 1).Warn("failed", "error", fmt.Errorf("the host's key %q, near 'anna'", `a"nna`))
 	if got := out.String(); !strings.Contains(got, "the host's key (redacted), near (redacted)") {
-		t.Error(got)
+		t.Errorf("log = %s, want both quoted values redacted", got)
 	}
 }
 
-// Redis asks for a certificate unless a line says otherwise.
+// As in Redis, the TLS port requires a trusted client certificate by default.
 func TestClientsOfTLSPortNeedACertificate(t *testing.T) {
 	cert, key := selfSigned(t)
 	inScratch(t, "c", string(cert), "k", string(key), "r", "port 0\ntls-port 2\ntls-cert-file c\ntls-key-file k\ntls-ca-cert-file c\n")
@@ -272,7 +273,7 @@ func TestClientsOfTLSPortNeedACertificate(t *testing.T) {
 		err = tls.Server(near, config).Handshake()
 		near.Close()
 		if (err == nil) != (name == "trusted") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("handshake with certificate %s = %v, want success only for trusted", name, err)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"lateral/ccf"
 )
 
-// TestChanges: each line of a file that has another effect is listed once.
+// diffSettings lists each line whose effect has changed exactly once.
 func TestChanges(t *testing.T) {
 	parse := func(text string) []ccf.Setting {
 		t.Helper()

@@ -27,7 +27,7 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 	d, err := databases.NewPlan(c, "")
 	want := keyspace.Map{{Database: 1, Region: "Users"}, {Prefix: "user:", Region: "Users"}, {Region: "RespDB0"}, {Database: 2, Region: "RespDB2"}}
 	if err != nil || !slices.Equal(d.Mapped, want) || len(d.OnDemand) != 13 || d.OnDemand[15] != "RespDB15" {
-		t.Fatalf("%+v, %v", d, err)
+		t.Fatalf("NewPlan = %+v, %v; want %v and 13 on-demand databases", d, err, want)
 	}
 	for _, name := range []string{"RespDB0", "RespDB15"} {
 		if r, _ := c.Region(name); r.Mode != ccf.ModeOrdered || len(r.Auxiliaries) != 1 || r.MaxObjects != -1 || !r.Attr.Eternal {

@@ -24,7 +24,7 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// A fakeStore is systemd's store of descriptors.
+// A fakeStore imitates systemd's file descriptor store.
 type fakeStore struct {
 	mu  sync.Mutex
 	fds map[string]int
@@ -78,7 +78,7 @@ func (s *fakeStore) handle(text string, control []byte) {
 	}
 }
 
-// start returns what a new process gets, once that has emptied the store.
+// start simulates a process start: it empties the store, and returns the sockets that the new process receives.
 func (s *fakeStore) start(t *testing.T) *storedSockets {
 	t.Helper()
 	if err := fdstore.Sync(); err != nil {
@@ -115,7 +115,7 @@ func connectedPair(t *testing.T, ln net.Listener) (client, server net.Conn) {
 	return client, server
 }
 
-// storeConnections returns the ends of the clients.
+// storeConnections puts the server ends of count connections into the store, and returns the client ends.
 func storeConnections(t *testing.T, count int) (clients []net.Conn) {
 	ln := listening(t, "tcp", "127.0.0.1:0")
 	h := resp.Handover{State: &handover.State{LastID: uint64(count)}}
@@ -132,14 +132,14 @@ func storeConnections(t *testing.T, count int) (clients []net.Conn) {
 
 func TestClientsPassThroughTheStore(t *testing.T) {
 	store := newFakeStore(t)
-	clients := storeConnections(t, 260) // more than one message takes
+	clients := storeConnections(t, 260) // more descriptors than fit in one message
 	const reset = 3
 	clients[reset].(*net.TCPConn).SetLinger(0)
 	clients[reset].Close()
 	bundle := store.start(t).take(clientsName)
 	h, err := loadClients(bundle)
 	if err != nil || len(h.Conns) < len(clients)-1 {
-		t.Fatalf("%d clients, %v", len(h.Conns), err)
+		t.Fatalf("loadClients = %d clients, %v; want all except the reset client", len(h.Conns), err)
 	}
 	for i, conn := range h.Conns {
 		fmt.Fprint(conn, h.Clients[i].ID, " ", conn.RemoteAddr().String())
@@ -161,7 +161,7 @@ func TestFailedStartClosesClients(t *testing.T) {
 	client := storeConnections(t, 1)[0]
 	store.start(t).closeUnused(&Options{}, nil)
 	if _, err := client.Read(make([]byte, 1)); err != io.EOF {
-		t.Errorf("the client reads %v", err)
+		t.Errorf("the client reads %v, want EOF", err)
 	}
 }
 
@@ -183,10 +183,10 @@ func TestUnknownStateClosesClients(t *testing.T) {
 	received := passed(t, bundle, clientsName)
 	defer received.Close()
 	if _, err := loadClients(received); !errors.Is(err, handover.ErrVersion) {
-		t.Errorf("got %v", err)
+		t.Errorf("loadClients = %v, want ErrVersion", err)
 	}
 	if _, err := client.Read(make([]byte, 1)); err != io.EOF {
-		t.Errorf("the client reads %v", err)
+		t.Errorf("the client reads %v, want EOF", err)
 	}
 }
 
@@ -224,14 +224,14 @@ func TestStoredListeners(t *testing.T) {
 	fmt.Fprint(conn, conn.LocalAddr())
 	conn.Close()
 	if got, _ := io.ReadAll(waiting); string(got) != a.target {
-		t.Errorf("the client has reached %q", got)
+		t.Errorf("the client has reached %q, want %q", got, a.target)
 	}
 
 	restart(sockets, ln)
 	o.redis.Set(setting.SocketMode, setting.Value{Number: 0o660})
 	sockets, ln = start()
 	if st, err := os.Stat(a.target); err != nil || st.Mode().Perm() != 0o660 {
-		t.Errorf("after a change of the mode: %v, %v", st, err)
+		t.Errorf("after a change of the mode: %v, %v; want mode 0660", st, err)
 	}
 
 	sockets.release()

@@ -38,11 +38,11 @@ func TestShareShrinksAtOnceAndRecoversLater(t *testing.T) {
 	s.note(100 * mib)
 	for tick := range lastingTicks {
 		if s.least() != 100*mib {
-			t.Fatalf("%d seconds after the peak, the share is %d MiB", tick, s.least()/mib)
+			t.Fatalf("%d seconds after the peak, the share is %d MiB, want 100", tick, s.least()/mib)
 		}
 		s.note(400 * mib)
 	}
 	if s.least() != 400*mib {
-		t.Errorf("the share stays at %d MiB", s.least()/mib)
+		t.Errorf("the share stays at %d MiB, want 400", s.least()/mib)
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// TestStateLog: each change is logged once. The moment for which a mesh is
-// incomplete when a member joins is not logged.
+// Each state change is logged once. A briefly incomplete mesh, as when a member joins, is not logged.
 func TestStateLog(t *testing.T) {
 	var b bytes.Buffer
 	c := newStateLog(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -45,10 +44,10 @@ func TestStateLog(t *testing.T) {
 	}{
 		{0, complete(1), false, waits, ""},
 		{stateInterval, complete(1), true, waits[1:], "level=INFO msg=\"region filled\" region=S elements=7\n"},
-		{stateInterval, lacks, true, waits[1:], ""}, // two come
+		{stateInterval, lacks, true, waits[1:], ""}, // two nodes join
 		{meshGrace / 2, complete(3), true, nil, "level=INFO msg=\"mesh complete\" nodes=3 links=3\nlevel=INFO msg=ready\n"},
 		{time.Hour, complete(3), true, nil, ""},
-		{stateInterval, lacks, true, nil, ""}, // a blink
+		{stateInterval, lacks, true, nil, ""}, // a brief outage
 		{meshGrace / 2, complete(3), true, nil, ""},
 		{stateInterval, lacks, true, nil, ""},
 		{meshGrace, lacks, true, nil, missing},

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// A manager stands for systemd, and for the service that a notifier inspects.
+// A manager fakes both systemd and the service that a notifier inspects.
 type manager struct {
 	t      *testing.T
 	notify func(lifecycleEvent)
 
 	mu    sync.Mutex
 	is    serviceCondition
-	hangs chan struct{} // nil: it does not
+	hangs chan struct{} // if not nil, inspect blocks until it is closed
 	got   []string
 }
 
@@ -55,7 +55,7 @@ func (m *manager) set(is serviceCondition) {
 	m.is = is
 }
 
-// expect compares the distinct assignments of the next two seconds.
+// expect waits two seconds, and checks the distinct notifications sent since the last call.
 func (m *manager) expect(want ...string) {
 	m.t.Helper()
 	time.Sleep(2*time.Second + time.Millisecond)
@@ -85,7 +85,7 @@ func TestSystemdFromStartToStop(t *testing.T) {
 		m.expect(extend, keepAlive)
 		m.set(serviceCondition{progress: 2})
 		m.expect("READY=1", "STATUS=ready", keepAlive)
-		m.set(serviceCondition{progress: 3}) // it fills a peer
+		m.set(serviceCondition{progress: 3}) // progress after startup, such as syncing a peer
 		m.expect(keepAlive)
 		m.notify(stopBegins)
 		m.expect("STOPPING=1", "STATUS=stopping", keepAlive)

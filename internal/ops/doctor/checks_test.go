@@ -15,8 +15,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// gateway is a groupware node as the page has it, with Docker on it: the /8 on
-// eth0, and everything works.
+// gateway returns a healthy fake groupware host with Docker. It routes 224.0.0.0/8 to eth0, as Open-Xchange's
+// documentation recommends.
 func gateway() machine {
 	table := []sysinfo.Route{
 		{Prefix: netip.MustParsePrefix("0.0.0.0/0"), Interface: "eth0", Gateway: netip.MustParseAddr("10.0.2.1")},
@@ -45,7 +45,7 @@ func gateway() machine {
 	return m.withRoutes(table...)
 }
 
-// withRoutes gives the machine another table; the longest prefix wins.
+// withRoutes replaces the machine's routing table. The longest prefix wins.
 func (m machine) withRoutes(table ...sysinfo.Route) machine {
 	m.table = table
 	m.route = func(g netip.Addr) (sysinfo.Route, error) {
@@ -85,8 +85,8 @@ func examine(t *testing.T, o Options, m machine) Report {
 	return runAll(t.Context(), buildChecks(o, m))
 }
 
-// expect fails the test unless a finding of the check has the severity and all
-// the texts, is not hidden, and tells why and what to do where it is bad.
+// expect checks that the report has a visible finding with the given check, severity and texts. A warning or failure
+// must also have an explanation and a remedy.
 func expect(t *testing.T, r Report, check string, s Severity, texts ...string) {
 	t.Helper()
 	for _, f := range r.Findings {
@@ -107,7 +107,7 @@ func expect(t *testing.T, r Report, check string, s Severity, texts ...string) {
 func TestThePage(t *testing.T) {
 	r := examine(t, page, gateway())
 	if r.ExitCode != 0 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 0", r.ExitCode)
 	}
 	expect(t, r, "interfaces", Ok, "eth0 10.0.2.11/24, up, multicast")
 	expect(t, r, "multicast-route", Ok, "224.0.0.1 leaves by eth0 from 10.0.2.11: 224.0.0.0/8 dev eth0",
@@ -126,7 +126,7 @@ func TestRouteRemedies(t *testing.T) {
 	expect(t, r, "multicast-route", Failure, "no route for 224.0.0.1 (groupware/cache.ccf:212)",
 		"ip route add 224.0.0.0/8 dev eth0", "post-up route add -net 224.0.0.0/8 dev eth0", "iface eth0", "Interface=eth0")
 	if r.ExitCode != 2 {
-		t.Errorf("no route: exit %d", r.ExitCode)
+		t.Errorf("no route: exit %d, want 2", r.ExitCode)
 	}
 
 	r = examine(t, two, m.withRoutes(route("224.0.0.0/8", "eth0")))
@@ -140,8 +140,7 @@ func TestRouteRemedies(t *testing.T) {
 	r = examine(t, page, m.withRoutes(route("224.0.0.0/4", "lo")))
 	expect(t, r, "multicast-route", Warning, "only services of this host", "ip route add 224.0.0.0/8 dev eth0")
 
-	// What matches stays, whatever it is for: the default route, a VPN's half of all
-	// addresses, another program's multicast.
+	// The remedy adds a more specific route, because the existing route may be needed by a VPN or another program.
 	up := func(name, addr string) sysinfo.Interface {
 		return sysinfo.Interface{Name: name, Up: true, Running: true, Multicast: true, MTU: 1420, Addrs: []netip.Prefix{netip.MustParsePrefix(addr)}}
 	}
@@ -159,13 +158,13 @@ func TestRouteRemedies(t *testing.T) {
 	expect(t, r, "multicast-route", Failure, "10.0.2.255 is not a multicast address")
 }
 
-// With the interface named no route is needed, but a JCS node would miss it.
+// Lateral needs no multicast route if Interface is set, but the doctor mentions that JCS nodes still do.
 func TestNamedInterface(t *testing.T) {
 	o := page
 	o.Groups = []Group{{Addr: netip.MustParseAddrPort("224.0.0.1:6780"), Interfaces: []string{"eth1"}}}
 	r := examine(t, o, gateway().withRoutes())
 	if r.ExitCode != 0 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 0", r.ExitCode)
 	}
 	expect(t, r, "multicast-route", Ok, "leaves by eth1", "JCS", "ip route add 224.0.0.0/8 dev eth1")
 	r = examine(t, o, gateway())
@@ -210,7 +209,7 @@ func TestLoopOnlyWhereSelected(t *testing.T) {
 		examine(t, Options{Groups: []Group{g}}, m)
 		slices.Sort(got)
 		if !slices.Equal(got, c.want) {
-			t.Errorf("%+v: sent on %v", c, got)
+			t.Errorf("%+v: sent on %v, want %v", c, got, c.want)
 		}
 	}
 }
@@ -221,7 +220,7 @@ func TestLoopLost(t *testing.T) {
 	r := examine(t, page, m)
 	expect(t, r, "multicast-loop", Failure, "224.0.0.1 on eth0", "did not come back", "iptables -I INPUT -i eth0 -d 224.0.0.1 -p udp --dport 6780 -j ACCEPT")
 	if r.ExitCode != 2 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 2", r.ExitCode)
 	}
 	// A filter that lets nothing but discovery's own port through is fine.
 	m.loop = func(_ context.Context, g netip.AddrPort, _ string) error {
@@ -233,7 +232,7 @@ func TestLoopLost(t *testing.T) {
 	expect(t, examine(t, page, m), "multicast-loop", Ok, "a packet filter drops other ports")
 	m.loop = func(_ context.Context, g netip.AddrPort, _ string) error {
 		if g.Port() != 0 {
-			t.Error("sent to the services for nothing")
+			t.Error("probed the discovery port, although the first probe failed to join the group")
 		}
 		return errors.New("can't join")
 	}
@@ -264,16 +263,16 @@ func TestInterfaceTrouble(t *testing.T) {
 	expect(t, examine(t, page, m.withRoutes()), "interfaces", Warning, "no interface but loopback")
 }
 
-func TestLikely(t *testing.T) {
+func TestLikelyInterface(t *testing.T) {
 	m := gateway()
 	s := &hostChecker{machine: m}
 	if got := s.likelyInterface(netip.Addr{}); got != "eth0" {
-		t.Errorf("with a default route: %s", got)
+		t.Errorf("likelyInterface with a default route = %s, want eth0", got)
 	}
 	s.machine = m.withRoutes()
 	s.ifs[2].Running = false
 	if got := s.likelyInterface(netip.Addr{}); got != "eth1" {
-		t.Errorf("without one: %s", got)
+		t.Errorf("likelyInterface without a default route = %s, want eth1", got)
 	}
 }
 
@@ -287,7 +286,7 @@ func TestPorts(t *testing.T) {
 	r := examine(t, page, answer(nil, java))
 	expect(t, r, "listener-ports", Failure, "TCP port 57462 of groupware is taken by 3706/java", "groupware/cache.ccf:210")
 	if r.ExitCode != 2 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 2", r.ExitCode)
 	}
 	expect(t, r, "udp-port", Ok, "used by 3706/java")
 	o := page
@@ -345,12 +344,12 @@ func TestNeighbours(t *testing.T) {
 	r := examine(t, heard(nil, near), gateway())
 	expect(t, r, "neighbours", Warning, "no peer on another host")
 	if r.ExitCode != 1 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 1", r.ExitCode)
 	}
 	expect(t, examine(t, heard(nil, trap), gateway()), "neighbours", Warning, "oxgw03 groupware announces 127.0.1.1:57462", "from 10.0.2.13")
 	expect(t, examine(t, heard(errors.New("port in use")), gateway()), "neighbours", Warning, "port in use")
 	if r := examine(t, heard(nil), gateway().withRoutes()); r.Count(Warning) != 0 || r.ExitCode != 2 {
-		t.Errorf("without a route nobody can be heard, and that is said twice: %+v", r.Findings)
+		t.Errorf("findings = %+v, want the missing route without a warning about peers", r.Findings)
 	}
 }
 

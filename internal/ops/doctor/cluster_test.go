@@ -34,7 +34,7 @@ func surveyOf(n int) cache.Survey {
 	return s
 }
 
-// slow has the clock of one member be behind all others.
+// slow sets the clock of one member behind all other clocks.
 func slow(s cache.Survey, of int, by time.Duration) {
 	for i := range s.Members {
 		if i+1 == of {
@@ -47,7 +47,7 @@ func slow(s cache.Survey, of int, by time.Duration) {
 	}
 }
 
-// deafen has member b hear none of those.
+// deafen makes member b receive no multicast from the given members.
 func deafen(s cache.Survey, b int, of ...int) {
 	m := &s.Members[b-1]
 	m.Heard = slices.DeleteFunc(m.Heard, func(h cache.SurveyedPacket) bool {
@@ -55,7 +55,7 @@ func deafen(s cache.Survey, b int, of ...int) {
 	})
 }
 
-// cut has a's dials to b fail; unlink takes the link away too.
+// cut makes connections from member a to member b fail. An existing link stays up.
 func cut(s cache.Survey, a, b int, how cache.DialFailure) {
 	for i := range s.Members[a-1].Reached {
 		if d := &s.Members[a-1].Reached[i]; d.ID == fmt.Sprint(b) {
@@ -64,7 +64,7 @@ func cut(s cache.Survey, a, b int, how cache.DialFailure) {
 	}
 }
 
-// narrow has packets of more than 1400 bytes lost from a to b.
+// narrow drops packets of more than 1400 bytes from member a to member b.
 func narrow(s cache.Survey, a, b int) {
 	for i := range s.Members[a-1].Reached {
 		if d := &s.Members[a-1].Reached[i]; d.ID == fmt.Sprint(b) {
@@ -85,7 +85,7 @@ func TestCluster(t *testing.T) {
 		name   string
 		breaks func(s cache.Survey)
 		exit   int
-		want   []string // all that is printed as bad: check, and words of what was seen or is to be done
+		want   []string // every expected problem, as "check observation|part of the remedy"
 	}{
 		{"well", func(cache.Survey) {}, 0, nil},
 		{"one way of one pair", func(s cache.Survey) { deafen(s, 2, 1) }, 1, []string{"multicast h2/s does not hear h1/s by multicast; the other direction works|iptables -I INPUT -s 10.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
@@ -171,8 +171,8 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// A cluster of one is told of, members that are listed have no multicast, and
-// what two services of a host say of one group is taken together.
+// Cluster warns about a single member, skips multicast for listed peers, merges surveys of the same group, and limits
+// the number of findings.
 func TestClusterForms(t *testing.T) {
 	r := Cluster([]cache.Survey{surveyOf(1)})
 	expect(t, r, "members", Warning, "1 of 1 member asked", "none of them was found")
@@ -181,12 +181,12 @@ func TestClusterForms(t *testing.T) {
 	r = Cluster([]cache.Survey{s})
 	expect(t, r, "members", Ok, "listed peers of cluster ox: 2 of 2 members asked")
 	if slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Check == checkMulticast }) {
-		t.Error("multicast of listed peers is judged")
+		t.Error("got a multicast finding for listed peers, want none")
 	}
 	a, b := surveyOf(3), surveyOf(3)
 	a.Members[2] = cache.Surveyed{Party: a.Members[2].Party, ID: "3", Receive: true, Why: "no link"}
 	if r = Cluster([]cache.Survey{a, b}); r.ExitCode != 0 || len(r.Surveys) != 1 || len(r.Surveys[0].Members) != 3 {
-		t.Errorf("exit %d of %+v", r.ExitCode, r.Surveys)
+		t.Errorf("exit %d with surveys %+v, want 0 and one merged survey of 3 members", r.ExitCode, r.Surveys)
 	}
 	var many strings.Builder
 	s = surveyOf(9)
@@ -200,12 +200,12 @@ func TestClusterForms(t *testing.T) {
 	r = Cluster([]cache.Survey{s})
 	r.Write(&many, false)
 	if n := r.Count(Warning) + r.Count(Failure); n > maxPairs+5 || !strings.Contains(many.String(), "more pairs") && !strings.Contains(many.String(), "no other host hears") {
-		t.Errorf("%d findings:\n%s", n, &many)
+		t.Errorf("got %d findings, want a short summary:\n%s", n, &many)
 	}
 }
 
-// Of a member that can't be asked and was not heard it is not known whether it would be: only
-// those that heard the others answer. If one host heard it, the rest should have.
+// Missing multicast from an unreachable member is reported only if another host received it. Otherwise the member may
+// not have sent anything.
 func TestClusterSilent(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		s := surveyOf(n)
@@ -228,7 +228,7 @@ func TestClusterSilent(t *testing.T) {
 			return f.Check == checkMulticast && strings.HasPrefix(f.Saw, "h1/s does not hear h2/s")
 		})
 		if third := n == 3; heard != third || said != third {
-			t.Errorf("%d members: in the table %v, said %v\n%s%+v", n, heard, said, &b, r.Findings)
+			t.Errorf("%d members: loss in the table = %v, in the findings = %v; want true only with 3 members\n%s%+v", n, heard, said, &b, r.Findings)
 		}
 	}
 	s := surveyOf(2)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What a packet filter does is claimed only where its rules leave no doubt.
+// The verdict is accept or drop only if the iptables rules are conclusive, and otherwise unknown.
 func TestIptablesVerdict(t *testing.T) {
 	for _, c := range []struct {
 		rules string
@@ -55,7 +55,7 @@ func TestNftVerdict(t *testing.T) {
 	const accept, drop = `{"accept": null}`, `{"drop": null}`
 	for _, c := range []struct {
 		name, rules string
-		out         bool // certainly kept out
+		out         bool // the packet is certainly dropped
 	}{
 		{"policy", "", true},
 		{"others are let in", rule("in", match(iif, "==", `"lo"`), accept) + rule("in", match(state, "in", `["established", "related"]`), accept) + rule("in", match(dport, "==", "22"), accept), true},
@@ -87,7 +87,7 @@ func TestNftVerdict(t *testing.T) {
 		}
 	}
 	if where, v := (packetFilters{nftRuleset: "{"}).evaluate(probePacket{}); v != verdictAccept || where != "" {
-		t.Error("half a ruleset keeps somebody out")
+		t.Error("a truncated ruleset blocks the packet, want accept")
 	}
 }
 
@@ -117,7 +117,7 @@ func TestFiltersOfThePeersIPVersionApply(t *testing.T) {
 	} {
 		where, _, blocked := c.filters.evaluateForPeers(probePacket{proto: "tcp", port: 7462}, netip.Addr{}, c.peers)
 		if where != c.where || !slices.Equal(blocked, c.blocked) {
-			t.Errorf("%s: %q blocks %v", name, where, blocked)
+			t.Errorf("%s: %q blocks %v, want %q and %v", name, where, blocked, c.where, c.blocked)
 		}
 	}
 }

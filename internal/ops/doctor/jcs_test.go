@@ -14,7 +14,7 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// javaAt is a Java node of JCS 1.3 as it should be, heard for half a minute.
+// javaAt returns a correctly configured JCS 1.3 node that was discovered a minute ago.
 func javaAt(addr, id string) JavaNode {
 	at := netip.MustParseAddrPort(addr)
 	now := time.Now()
@@ -22,8 +22,8 @@ func javaAt(addr, id string) JavaNode {
 		Regions: []string{"User", "Context"}, First: now.Add(-time.Minute), Last: now}
 }
 
-// look runs the checks on a machine at 10.0.2.11, where port 1110 is a Java process's that
-// takes part in discovery, 1111 is a web server's, and no other is any process's.
+// lookAt runs the JCS checks on a fake host at 10.0.2.11. Java holds TCP port 1110 and the discovery port, nginx holds
+// port 1111, and all other ports are free.
 func lookAt(nodes ...JavaNode) Report {
 	java, nginx := sysinfo.Process{PID: 7, Name: "java"}, sysinfo.Process{PID: 8, Name: "nginx"}
 	held := map[string][]sysinfo.Process{"tcp 1110": {java}, "tcp 1111": {nginx}, "udp 6780": {java}}
@@ -38,14 +38,14 @@ func lookAt(nodes ...JavaNode) Report {
 	return runAll(context.Background(), j.Checks())
 }
 
-// TestJavaTraps: each trap is named, and nothing else is.
+// Each misconfiguration of a Java node produces exactly one finding.
 func TestJavaTraps(t *testing.T) {
 	with := func(n JavaNode, change func(n *JavaNode)) JavaNode { change(&n); return n }
 	good := javaAt("10.0.2.11:1110", "a")
 	other := javaAt("10.0.2.12:1110", "b")
 	for name, c := range map[string]struct {
 		nodes []JavaNode
-		check string // that finds something; "" is none
+		check string // the check that must report a problem, if any
 		worst Severity
 		texts []string
 	}{
@@ -87,12 +87,12 @@ func TestJavaTraps(t *testing.T) {
 			}
 			if c.check == "" {
 				if len(found) > 0 {
-					t.Errorf("%+v", found)
+					t.Errorf("problems = %+v, want none", found)
 				}
 				return
 			}
 			if len(found) != 1 || found[0].Check != c.check || found[0].Severity != c.worst {
-				t.Fatalf("%+v", found)
+				t.Fatalf("problems = %+v, want one %v from %s", found, c.worst, c.check)
 			}
 			f := found[0]
 			text := strings.Join(append([]string{f.Saw, f.Why, f.Do}, f.Details...), "\n")
@@ -102,14 +102,14 @@ func TestJavaTraps(t *testing.T) {
 				}
 			}
 			if f.Why == "" || f.Do == "" {
-				t.Errorf("%+v", f)
+				t.Errorf("finding = %+v, want Why and Do set", f)
 			}
 		})
 	}
 }
 
-// TestJavaNodesAreListed: with generation, direction and what they cannot do;
-// and where there are none, nothing is said.
+// The report lists each Java node with its generation, link direction and limitations. It has no such finding without
+// Java nodes.
 func TestJavaNodesAreListed(t *testing.T) {
 	n := javaAt("10.0.2.12:1110", "b")
 	n.Service, n.In = "web", true
@@ -122,10 +122,10 @@ func TestJavaNodesAreListed(t *testing.T) {
 		}
 	}
 	if r = lookAt(); len(r.Findings) != 0 {
-		t.Errorf("%+v", r.Findings)
+		t.Errorf("findings without Java nodes = %+v, want none", r.Findings)
 	}
 	j := JCS{Heard: func(context.Context) ([]JavaNode, error) { return nil, errors.New("no socket") }}
 	if r = runAll(context.Background(), j.Checks()); len(r.Findings) != 0 {
-		t.Errorf("%+v", r.Findings)
+		t.Errorf("findings after a listen error = %+v, want none", r.Findings)
 	}
 }

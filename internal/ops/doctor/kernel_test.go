@@ -17,7 +17,7 @@ func (m machine) withFiles(files map[string]string) machine {
 }
 
 func TestReversePath(t *testing.T) {
-	twice := func() machine { // eth1 is in eth0's network, and the kernel answers by eth0
+	twice := func() machine { // eth1 shares eth0's network, and the kernel routes replies through eth0
 		m := gateway()
 		m.ifs[3].Addrs = []netip.Prefix{netip.MustParsePrefix("10.0.2.99/24")}
 		table := append(m.table, route("10.0.2.0/24", "eth0"))
@@ -40,7 +40,7 @@ func TestReversePath(t *testing.T) {
 	m.ifs[3].Addrs = []netip.Prefix{netip.MustParsePrefix("10.0.9.11/24")} // a network of its own
 	expect(t, examine(t, o, m.withRoutes(append(m.table, route("10.0.9.0/24", "eth1"))...)), "rp-filter", Ok, "has a strict")
 
-	// sysctl takes dots in a name for slashes unless there are slashes.
+	// An interface name with a dot needs sysctl's slash-separated syntax.
 	m = twice().withFiles(map[string]string{"/proc/sys/net/ipv4/conf/eth1.7/rp_filter": "1"})
 	m.ifs[3].Name = "eth1.7"
 	o.Groups[0].Interfaces = []string{"eth1.7"}
@@ -67,8 +67,8 @@ func TestMemberships(t *testing.T) {
 	expect(t, examine(t, o, m), "memberships", Warning, "not known which groups")
 }
 
-// What keeps a setting is in the words of what configures the network.
-func TestKeep(t *testing.T) {
+// Advice for making a setting permanent uses the syntax of the host's network manager.
+func TestPermanentRemedySyntax(t *testing.T) {
 	for _, c := range []struct {
 		tool                         string
 		multicast, mtu, querier, ups string
@@ -88,12 +88,12 @@ func TestKeep(t *testing.T) {
 	}
 	for manager, want := range map[string]string{"firewalld": "--permanent", "ufw": "ufw keeps the rule", "": "iptables-save"} {
 		if got := (packetFilters{manager: manager}).persistRules([]string{"x"}); !strings.Contains(got, want) {
-			t.Errorf("%s: %q", manager, got)
+			t.Errorf("%s: persistRules = %q, want it to contain %q", manager, got, want)
 		}
 	}
 }
 
-// A unit is stopped as one, or systemd would start its process again.
+// The remedy for a port held by a systemd unit is systemctl stop, because systemd would restart a killed process.
 func TestStop(t *testing.T) {
 	java := []sysinfo.Process{{PID: 3706, Name: "java"}}
 	for cgroup, want := range map[string]string{

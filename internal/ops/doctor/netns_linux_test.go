@@ -26,8 +26,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// hold begins a value of lab.Child that makes of the test binary another process that holds
-// a port, "hold tcp4 :57462", until its input ends.
+// hold is a prefix for lab.Child. With a value such as "hold tcp4 :57462", the test binary holds that port until its
+// standard input is closed.
 const hold = "hold "
 
 func TestMain(m *testing.M) {
@@ -56,7 +56,7 @@ func holdPort(what string) {
 	io.Copy(io.Discard, os.Stdin)
 }
 
-// held starts such a process and returns its pid.
+// held starts a child process that holds a port, and returns its PID.
 func held(t *testing.T, what string) int {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -78,13 +78,13 @@ func held(t *testing.T, what string) int {
 	return cmd.Process.Pid
 }
 
-// in is true within a namespace like a node of the page: v0 is its cable.
+// in reruns the test in a network namespace with the interface v0, and returns true inside that namespace.
 func in(t *testing.T, more ...string) bool {
 	return hosttest.Inside(t, append([]string{"ip link set lo up", "ip link add v0 type veth peer name v1",
 		"ip addr add 10.0.2.11/24 dev v0", "ip link set v1 up", "ip link set v0 up"}, more...)...)
 }
 
-// run makes the checks of the page on the real machine.
+// run runs the checks against the real kernel, for the given multicast groups.
 func run(t *testing.T, groups ...string) Report {
 	t.Helper()
 	o := page
@@ -105,15 +105,15 @@ func run(t *testing.T, groups ...string) Report {
 	return r
 }
 
-// Restricted to loopback, the real machine may be looked at anywhere.
+// The checks pass on the real machine when restricted to loopback, which needs no namespace.
 func TestRunOnLoopback(t *testing.T) {
 	o := page
 	o.Groups = slices.Clone(page.Groups)
 	for i := range o.Groups {
 		o.Groups[i].Interfaces = []string{"lo"}
 	}
-	o.Ports = nil   // a process may have them here
-	o.NoJava = true // and no resolver is to be asked
+	o.Ports = nil   // the ports may be in use on this machine
+	o.NoJava = true // avoids DNS lookups
 	r := Run(t.Context(), o)
 	expect(t, r, "interfaces", Ok, "lo 127.0.0.1/8")
 	expect(t, r, "multicast-route", Ok, "224.0.0.1 leaves by lo from 127.0.0.1, as configured")
@@ -129,9 +129,9 @@ func TestNoRoute(t *testing.T) {
 	expect(t, r, "multicast-route", Failure, "no route for 224.0.0.1", "ip route add 224.0.0.0/8 dev v0", "to make it permanent")
 	expect(t, r, "multicast-loop", Ok, "on lo")
 	if r.ExitCode != 2 {
-		t.Errorf("exit %d", r.ExitCode)
+		t.Errorf("exit %d, want 2", r.ExitCode)
 	}
-	// The remedy, word for word, is one.
+	// The remedy works exactly as printed.
 	for _, f := range r.Findings {
 		if f.Check == "multicast-route" {
 			hosttest.Do(t, f.Run[0])
@@ -173,7 +173,7 @@ func TestMulticastOff(t *testing.T) {
 	r := run(t, "224.0.0.1:6780")
 	expect(t, r, "interfaces", Failure, "v0 has its multicast flag off", "ip link set dev v0 multicast on")
 	if r.Count(Failure) != 1 || r.ExitCode != 2 {
-		t.Errorf("%d failures", r.Count(Failure))
+		t.Errorf("%d failures, want 1 and exit code 2", r.Count(Failure))
 	}
 }
 
@@ -187,7 +187,7 @@ func TestPortTaken(t *testing.T) {
 	expect(t, r, "udp-port", Failure, "can't be shared", fmt.Sprintf("used by %d/", udp))
 }
 
-// Two that share the port do not hinder each other, and the check neither.
+// A UDP port that other sockets have opened with SO_REUSEADDR is not a problem.
 func TestPortShared(t *testing.T) {
 	if !in(t, "ip route add 224.0.0.0/8 dev v0") {
 		return
@@ -203,9 +203,9 @@ func TestPortShared(t *testing.T) {
 	expect(t, run(t, "224.0.0.1:6780", "[ff02::1]:6790"), "udp-port", Ok, "6780 can be shared", fmt.Sprintf("used by %d/", os.Getpid()))
 }
 
-// The loop check leaves nothing on the cable: its far end sees the datagram
-// that is sent afterwards, with a TTL of 1, and none before.
-func TestLoopStaysHome(t *testing.T) {
+// The multicast loop check sends nothing onto the network: the first packet at the other end of the link is a marker
+// that the test sends afterwards.
+func TestLoopProbeSendsNothingOnTheLink(t *testing.T) {
 	if !in(t, "ip link set v0 down", "ip link set v0 addrgenmode none", "ip link set v0 up", "ip -6 addr add fe80::11/64 dev v0 nodad") {
 		return
 	}
@@ -216,7 +216,7 @@ func TestLoopStaysHome(t *testing.T) {
 	tap := listenOn(t, "v1")
 	for _, g := range []string{"224.0.0.1:0", "228.5.6.7:0", "224.0.0.1:6780", "[ff02::1]:0", "[ff02::1]:6780"} {
 		if err := probeMulticastLoop(t.Context(), netip.MustParseAddrPort(g), "v0"); err != nil {
-			t.Errorf("%s: %v", g, err)
+			t.Errorf("probeMulticastLoop(%s): %v", g, err)
 		}
 	}
 	c, err := net.ListenPacket("udp4", "0.0.0.0:0")
@@ -231,7 +231,7 @@ func TestLoopStaysHome(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := tap(); !strings.HasSuffix(got, "marker") {
-		t.Errorf("on the cable: %q", got)
+		t.Errorf("first packet on the link = %q, want the marker", got)
 	}
 }
 
@@ -272,7 +272,7 @@ func listenOn(t *testing.T, dev string) func() string {
 	}
 }
 
-// A datagram that does not come back is missed.
+// A probe that does not come back fails with errLost, or with the context's error if that expires first.
 func TestEchoLost(t *testing.T) {
 	var all [2]net.PacketConn
 	for i := range all {
@@ -285,19 +285,19 @@ func TestEchoLost(t *testing.T) {
 	}
 	deaf := all[1].LocalAddr().(*net.UDPAddr)
 	if err := sendAndAwait(t.Context(), all[0], deaf, time.Millisecond); !errors.Is(err, errLost) {
-		t.Errorf("got %v", err)
+		t.Errorf("sendAndAwait = %v, want errLost", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	if err := sendAndAwait(ctx, all[0], deaf, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("at the check's deadline: %v", err)
+		t.Errorf("at the check's deadline: %v, want DeadlineExceeded", err)
 	}
 	if err := probeMulticastLoop(t.Context(), netip.MustParseAddrPort("224.0.0.1:0"), "no-such-if"); err == nil {
 		t.Error("there is a loop on an interface that is not there")
 	}
 }
 
-// A packet filter that drops discovery is found, and the remedy is one.
+// The doctor detects a packet filter that drops discovery, and its remedy works.
 func TestPacketFilter(t *testing.T) {
 	if !in(t, "ip route add 224.0.0.0/8 dev v0") {
 		return

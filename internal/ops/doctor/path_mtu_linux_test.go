@@ -14,9 +14,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestLostOnTheWay: of two hosts with one MTU, between which what is larger
-// than 1,400 bytes is lost.
-func TestLostOnTheWay(t *testing.T) {
+// TestPathMTUBlackHole checks that the doctor detects a path that drops packets over 1400 bytes, although both hosts have
+// an MTU of 1500.
+func TestPathMTUBlackHole(t *testing.T) {
 	t.Parallel()
 	l := lab.New(t, lab.Options{})
 	a, b := l.Hosts[0], l.Hosts[1]
@@ -31,28 +31,28 @@ func TestLostOnTheWay(t *testing.T) {
 		return f
 	}
 	if f := look(); f != nil {
-		t.Errorf("all well, and %+v", f)
+		t.Errorf("finding on a healthy path = %+v, want none", f)
 	}
 	b.Run("iptables", "-I", "INPUT", "-m", "length", "--length", "1401:65535", "-j", "DROP")
 	f := look()
 	if f == nil || !strings.Contains(f.Saw, "answers packets of 1400 bytes (ICMP echo) and none of 1500") || f.Run[0] != "ip link set dev eth0 mtu 1400" {
-		t.Fatalf("%+v", f)
+		t.Fatalf("finding = %+v, want a path MTU of 1400 and its remedy", f)
 	}
 	a.Run("sh", "-c", f.Run[0]) // as printed
 	a.Do(func() {
 		s := &hostChecker{machine: machine{pingSizes: pingSizes}}
 		if f := s.checkPathMTU(t.Context(), d, b.Addr, "eth0", 1400); f != nil {
-			t.Errorf("mended, and %+v", f)
+			t.Errorf("finding after the remedy = %+v, want none", f)
 		}
 	})
 	b.Run("iptables", "-I", "INPUT", "-p", "icmp", "-j", "DROP")
 	if f := look(); f != nil {
-		t.Errorf("no echo at all, and %+v", f)
+		t.Errorf("finding with ICMP blocked = %+v, want none", f)
 	}
 }
 
-// TestFitsTheWay: a member's own MTU is told first; the way is asked where both agree.
-func TestFitsTheWay(t *testing.T) {
+// A peer's smaller MTU is reported directly. The path is probed only if both MTUs are equal.
+func TestPeerMTUBeforePathMTU(t *testing.T) {
 	s := &hostChecker{machine: gateway()}
 	s.ifs = []sysinfo.Interface{{Name: "eth0", Index: 2, Up: true, Running: true, MTU: 1500}}
 	s.route = func(netip.Addr) (sysinfo.Route, error) { return sysinfo.Route{Interface: "eth0"}, nil }
@@ -61,7 +61,7 @@ func TestFitsTheWay(t *testing.T) {
 	}
 	for packet, want := range map[int]string{1500: "answers packets of 1450 bytes (ICMP echo) and none of 1500", 1400: "accepts packets of 1400 bytes", 0: "accepts TCP connections"} {
 		if f := s.checkPeerMTU(t.Context(), dialTarget{addr: "10.1.0.2:57462", name: "x"}, packet); !strings.Contains(f.Saw, want) {
-			t.Errorf("packets of %d: %+v", packet, f)
+			t.Errorf("packets of %d: %+v, want %q", packet, f, want)
 		}
 	}
 }

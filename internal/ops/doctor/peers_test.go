@@ -47,7 +47,7 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-// Members that are heard are dialled too, each once, and of very many not all.
+// The doctor dials discovered peers of its own cluster once each, up to maxDials.
 func TestPeersHeard(t *testing.T) {
 	heard := []Neighbour{{Name: "a", Addr: netip.MustParseAddrPort("10.0.2.13:57462")}, {Name: "b", Cluster: "other", Addr: netip.MustParseAddrPort("10.0.2.99:1")}}
 	for i := range 2 * maxDials {
@@ -68,11 +68,11 @@ func TestPeersHeard(t *testing.T) {
 	expect(t, examine(t, o, m), "peers", Ok, "65 further peers were not dialled")
 	slices.Sort(all)
 	if len(all) != maxDials || len(slices.Compact(slices.Clone(all))) != maxDials || slices.Contains(all, "10.0.2.99:1") || !slices.Contains(all, "10.0.2.13:57462") {
-		t.Errorf("%d dialled: %q", len(all), all)
+		t.Errorf("%d dialled: %q, want maxDials distinct peers of this cluster", len(all), all)
 	}
 }
 
-// Our own packet filter is opened only if it is one that may drop.
+// The doctor suggests a firewall rule only if the local filter may drop the outgoing connection.
 func TestPeersBarred(t *testing.T) {
 	o := page
 	o.Peers = []Peer{{Host: "10.0.2.13", Port: 57462}}
@@ -87,7 +87,7 @@ func TestPeersBarred(t *testing.T) {
 	}
 	for _, f := range examine(t, o, m).Findings {
 		if f.Check == "peers" && len(f.Run) > 0 {
-			t.Errorf("a filter that drops nothing that leaves: %q", f.Run)
+			t.Errorf("commands with no outgoing drop rule = %q, want none", f.Run)
 		}
 	}
 	m.tools.filters = func() (packetFilters, bool) { return packetFilters{}, false }
@@ -97,13 +97,12 @@ func TestPeersBarred(t *testing.T) {
 	expect(t, examine(t, o, m), "packet-filter", Ok, "as root")
 	for _, f := range r.Findings {
 		if f.Check == "peers" && len(f.Run) > 0 {
-			t.Errorf("without knowing any rule: %q", f.Run)
+			t.Errorf("commands with unknown rules = %q, want none", f.Run)
 		}
 	}
 }
 
-// A node that announces another's address is told from one behind a filter by the source of
-// its packets.
+// The source address of a peer's packets distinguishes a wrong announced address from a firewall.
 func TestPeersElsewhere(t *testing.T) {
 	o := page
 	m := gateway()
@@ -145,11 +144,11 @@ func TestPeerNames(t *testing.T) {
 				n++
 			}
 			if f.Check == "peers" && c.err != nil {
-				t.Errorf("a name that leads nowhere is dialled: %+v", f)
+				t.Errorf("an unresolvable name was dialled: %+v", f)
 			}
 		}
 		if n != 1 {
-			t.Errorf("%d findings about one name", n)
+			t.Errorf("%d findings about one name, want 1", n)
 		}
 	}
 }
@@ -195,7 +194,7 @@ func TestFilesOfServices(t *testing.T) {
 	}
 }
 
-// A node that is heard and is no member is reported, with what to do about it.
+// If the only discovered nodes have another cluster name or secret, the doctor reports them with a remedy.
 func TestNoMembers(t *testing.T) {
 	other := Neighbour{Cluster: "test", HeardFrom: netip.MustParseAddr("10.0.2.12"), Join: "sed x"}
 	third := Neighbour{Cluster: "prod", HeardFrom: netip.MustParseAddr("10.0.2.13"), Join: "sed y"}
@@ -227,12 +226,12 @@ func TestNoMembers(t *testing.T) {
 			}
 		}
 		if n != 1 || commands != c.run {
-			t.Errorf("%d findings with %d commands of %+v", n, commands, c.heard)
+			t.Errorf("%d findings with %d commands of %+v, want 1 with %d", n, commands, c.heard, c.run)
 		}
 	}
 }
 
-// In a container with a network of its own multicast does not come far.
+// If no peer is found, the doctor points out a container with its own network, but not one with host networking.
 func TestContainer(t *testing.T) {
 	o := page
 	o.Neighbours = func(context.Context) ([]Neighbour, error) { return nil, nil }
@@ -242,7 +241,7 @@ func TestContainer(t *testing.T) {
 	hosts := m.withFiles(map[string]string{"/.dockerenv": "", "/sys/class/net/eth0/device/uevent": "x"})
 	for _, f := range examine(t, o, hosts).Findings {
 		if strings.Contains(f.Saw, "container") {
-			t.Errorf("in the host's network: %s", f.Saw)
+			t.Errorf("unexpected container warning with host networking: %s", f.Saw)
 		}
 	}
 }

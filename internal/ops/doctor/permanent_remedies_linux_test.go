@@ -14,13 +14,12 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// netTools is a directory with unpacked packages: network-manager, firewalld,
-// ufw and ifupdown. They are not installed, since some of them would start, and
-// take the machine's network in hand.
+// netTools is a directory with the unpacked packages network-manager, firewalld, ufw and ifupdown. Installing them
+// could start services that take over the machine's network.
 const netTools = "nettools"
 
-// furnish makes of a new namespace a host with an interface, and with these
-// packages as if they were installed. $dir is a directory on a tmpfs.
+// furnish is a script that adds an interface to a new namespace, and overlays the packages in netTools as if they were
+// installed. It mounts a tmpfs on $dir.
 const furnish = `
 mount --make-rprivate /
 mount -t tmpfs none $dir
@@ -40,7 +39,7 @@ ip link add eth0 type veth peer name far
 ip link set far up
 `
 
-// onHost runs a script on such a host, and returns what it printed.
+// onHost runs a script in a new namespace that has the network tools, and returns its output.
 func onHost(t *testing.T, script string) string {
 	t.Helper()
 	lab.Long(t)
@@ -57,14 +56,14 @@ func onHost(t *testing.T, script string) string {
 	return string(out)
 }
 
-// keepers are a host's remedies that outlive a restart, by what keeps its network.
+// keepers returns a hostChecker that suggests permanent remedies for the given network manager.
 func keepers(network string) *hostChecker {
 	s := &hostChecker{machine: gateway()}
 	s.tools = systemTools{network: network, file: func(int) string { return "/etc/systemd/network/10-lan.network" }}
 	return s
 }
 
-// printed are the lines of a remedy that are to be copied: those that stand out.
+// copied returns the indented lines of a remedy, which the user is meant to copy.
 func copied(remedy string) string {
 	var b strings.Builder
 	for line := range strings.Lines(remedy + "\n") {
@@ -75,7 +74,7 @@ func copied(remedy string) string {
 	return b.String()
 }
 
-// write is a shell's line that writes a file.
+// write returns shell commands that write text to a file.
 func write(path, text string) string {
 	return fmt.Sprintf("mkdir -p %s\ncat >%s <<'END'\n%sEND\n", filepath.Dir(path), path, text)
 }
@@ -91,7 +90,7 @@ func wants(t *testing.T, out string, want ...string) {
 
 var four, six = netip.MustParsePrefix("224.0.0.0/8"), netip.MustParsePrefix("ff00::/8")
 
-// TestKeptByIfupdown: the lines of /etc/network/interfaces do what they are for.
+// The suggested lines for /etc/network/interfaces work with the real ifupdown.
 func TestKeptByIfupdown(t *testing.T) {
 	t.Parallel()
 	s := keepers(ifupdown)
@@ -103,8 +102,8 @@ func TestKeptByIfupdown(t *testing.T) {
 	wants(t, out, "224.0.0.0/8 dev eth0 scope link", "multicast ff00::/8 dev eth0", "BROADCAST,MULTICAST,UP", "mtu 1400", "mcast_querier 1")
 }
 
-// TestKeptByNetworkd: systemd-networkd knows the keys, and does what they are
-// for. Its bringUpCommand, networkctl up, asks the system's bus and is not tried.
+// The suggested settings work with the real systemd-networkd. The command networkctl up needs the system bus, and is
+// not tested.
 func TestKeptByNetworkd(t *testing.T) {
 	t.Parallel()
 	s := keepers(networkd)
@@ -132,15 +131,13 @@ kill $!
 	wants(t, out, "224.0.0.0/8 dev eth0", "BROADCAST,MULTICAST,UP", "mtu 1400", "ff00::/8 dev eth0 table local proto static", "\n1\n")
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, "/etc/systemd") && (strings.Contains(line, "nknown") || strings.Contains(line, "ignor")) {
-			t.Error(line)
+			t.Errorf("systemd-networkd rejected a setting: %s", line)
 		}
 	}
 }
 
-// TestKeptByNetworkManager: nmcli takes the settings. That is the parser and
-// the check of values. Which connection an interface has only a NetworkManager
-// that runs can say, so that part of the command is left out; for the same
-// reason its bringUpCommand, nmcli device connect, is not tried.
+// The suggested settings are accepted by nmcli in offline mode. Looking up an interface's connection and nmcli device
+// connect need a running NetworkManager, and are not tested.
 func TestKeptByNetworkManager(t *testing.T) {
 	t.Parallel()
 	s := keepers(netManager)
@@ -163,9 +160,8 @@ func TestKeptByNetworkManager(t *testing.T) {
 		"ip link set eth0 multicast off\n/etc/NetworkManager/dispatcher.d/50-multicast eth0 up\nip link show eth0\n"), "BROADCAST,MULTICAST")
 }
 
-// TestOpenedByFirewalld: firewalld's own parser takes the commands, and has the
-// ports then. It is the one for when no daemon runs, which knows no --permanent:
-// all that it does is.
+// The suggested firewalld commands open the ports. The test uses firewall-offline-cmd, which needs no daemon and has
+// no --permanent flag, because all of its changes are permanent.
 func TestOpenedByFirewalld(t *testing.T) {
 	t.Parallel()
 	f := packetFilters{manager: "firewalld"}
@@ -175,14 +171,14 @@ func TestOpenedByFirewalld(t *testing.T) {
 		}
 		return script
 	}
-	// An interface that is in no zone by name is in the default one.
+	// An interface that is not assigned to a zone belongs to the default zone.
 	out := onHost(t, open(allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780})+
 		"firewall-offline-cmd --zone=internal --add-interface=eth0\n"+open(allowRule{dev: "eth0", from: netip.MustParsePrefix("10.0.2.0/24"), proto: "tcp", port: 57462})+
 		"echo public: $(firewall-offline-cmd --zone=public --list-rich-rules), internal: $(firewall-offline-cmd --zone=internal --list-rich-rules)\n")
 	wants(t, out, `destination address="224.0.0.1" port port="6780" protocol="udp" accept, internal: `, `source address="10.0.2.0/24" port port="57462" protocol="tcp" accept`)
 }
 
-// TestOpenedByUfw: ufw runs, and lets through what the commands say.
+// The suggested ufw commands create the expected iptables rules.
 func TestOpenedByUfw(t *testing.T) {
 	t.Parallel()
 	f := packetFilters{manager: "ufw"}
@@ -196,15 +192,14 @@ func TestOpenedByUfw(t *testing.T) {
 		"-A ufw6-user-output -d ff02::1/128 -o eth0 -p udp -m udp --dport 6781 -j ACCEPT")
 }
 
-// TestKeptByTheSystem: what is saved of iptables can be read again, nft reads the
-// rule that was inserted in a file, sysctl the line, and systemd the unit.
+// iptables-restore, nft, sysctl and systemd accept the files that the permanent remedies produce.
 func TestKeptByTheSystem(t *testing.T) {
 	t.Parallel()
 	rules := allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
 	save := copied((packetFilters{}).persistRules([]string{rules.iptablesCommand()}))
 	rule, ok := strings.CutPrefix(rules.nftCommand(nftChain{Family: "inet", Table: "fw", Name: "in"}), "nft insert rule inet fw in ")
 	if !ok {
-		t.Fatal(rules.nftCommand(nftChain{}))
+		t.Fatalf("nftCommand = %s, want an nft insert rule command", rules.nftCommand(nftChain{}))
 	}
 	ruleset := "table inet fw {\nchain in {\ntype filter hook input priority 0; policy accept;\n" + rule + "\nudp dport 6780 drop\n}\n}\n"
 	limits := (&hostChecker{machine: machine{fileLimit: func() (uint64, uint64, error) { return 256, 256, nil }}}).checkFileLimits(t.Context())[0]
@@ -215,6 +210,6 @@ func TestKeptByTheSystem(t *testing.T) {
 		"systemd-analyze verify /etc/systemd/system/web.service\n")
 	wants(t, out, "--dport 6780 -j ACCEPT", "net.ipv4.conf.eth0.rp_filter = 2", "\n2\n")
 	if strings.Contains(out, "Unknown") || strings.Contains(out, "gnoring") {
-		t.Error(out)
+		t.Errorf("a tool rejected a setting:\n%s", out)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// says returns a check that finds this.
+// says returns a check that reports the given findings.
 func says(name string, depends []string, found ...Finding) Check {
 	return Check{Name: name, DependsOn: depends, Run: func(context.Context) []Finding { return found }}
 }
@@ -24,7 +24,7 @@ func TestConsequencesAreHidden(t *testing.T) {
 		says("route", []string{"interfaces"},
 			Finding{Severity: Failure, Saw: "a", About: []string{"224.0.0.1", "eth0"}},
 			Finding{Severity: Failure, Saw: "b", About: []string{"239.0.0.1", "eth1"}}),
-		says("loop", []string{"route"}, // on interfaces too, by way of route
+		says("loop", []string{"route"}, // depends on interfaces indirectly, through route
 			Finding{Severity: Warning, Saw: "c", About: []string{"eth0"}},
 			Finding{Severity: Warning, Saw: "d", About: []string{"lo"}},
 			Finding{Saw: "e", About: []string{"eth0"}}),
@@ -38,7 +38,7 @@ func TestConsequencesAreHidden(t *testing.T) {
 		}
 	}
 	if r.ExitCode != 2 || r.Count(Failure) != 2 || r.Count(Warning) != 2 || r.Count(Ok) != 1 || r.Hidden() != 2 {
-		t.Errorf("exit %d, %d failures, %d warnings, %d ok, %d hidden", r.ExitCode, r.Count(Failure), r.Count(Warning), r.Count(Ok), r.Hidden())
+		t.Errorf("exit %d, %d failures, %d warnings, %d ok, %d hidden; want 2, 2, 2, 1, 2", r.ExitCode, r.Count(Failure), r.Count(Warning), r.Count(Ok), r.Hidden())
 	}
 }
 
@@ -55,13 +55,12 @@ func TestCausesInACircle(t *testing.T) {
 func TestExitCode(t *testing.T) {
 	for s, want := range map[Severity]int{Ok: 0, Warning: 1, Failure: 2} {
 		if r := runAll(t.Context(), []Check{says("a", nil, Finding{}, Finding{Severity: s})}); r.ExitCode != want {
-			t.Errorf("%v: exit %d", s, r.ExitCode)
+			t.Errorf("%v: exit %d, want %d", s, r.ExitCode, want)
 		}
 	}
 }
 
-// A check that does not end is a warning after the deadline, and the others
-// have their findings.
+// A check that hangs becomes a warning after the deadline, and the other checks still report their findings.
 func TestLateCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -82,12 +81,12 @@ func TestLateCheck(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		if took := time.Since(begin); took != time.Second+deadlineGrace {
-			t.Errorf("took %v", took)
+			t.Errorf("runAll took %v, want the timeout plus deadlineGrace", took)
 		}
 	})
 }
 
-// Both checks wait for each other: one after the other they never end.
+// Checks run concurrently. These two wait for each other, so they would deadlock if run in sequence.
 func TestChecksRunAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := make(chan bool), make(chan bool)
@@ -98,7 +97,7 @@ func TestChecksRunAtOnce(t *testing.T) {
 			{Name: "b", Run: func(context.Context) []Finding { close(b); <-a; return nil }},
 		})
 		if len(r.Findings) != 0 {
-			t.Errorf("findings %+v", r.Findings)
+			t.Errorf("findings %+v, want none", r.Findings)
 		}
 	})
 }
@@ -125,11 +124,11 @@ const reportText = `✓ interfaces  eth0 up
 func TestWrite(t *testing.T) {
 	var b strings.Builder
 	if err := report.Write(&b, false); err != nil || b.String() != reportText {
-		t.Errorf("%v\n%s", err, b.String())
+		t.Errorf("Write = %v with output\n%s\nwant\n%s", err, b.String(), reportText)
 	}
 	b.Reset()
 	if err := report.Write(&b, true); err != nil || !strings.Contains(b.String(), "\x1b[31m✗\x1b[0m route") {
-		t.Errorf("%v\n%q", err, b.String())
+		t.Errorf("Write = %v with output %q, want a red failure mark", err, b.String())
 	}
 }
 
@@ -145,7 +144,7 @@ func TestJSON(t *testing.T) {
 	}
 	var back Report
 	if err := json.Unmarshal(text, &back); err != nil || back.Findings[1].Severity != Failure || back.ExitCode != 2 {
-		t.Errorf("read back: %+v, %v", back, err)
+		t.Errorf("read back: %+v, %v; want the original report", back, err)
 	}
 	var s Severity
 	if s.UnmarshalText([]byte("worse")) == nil {

@@ -26,7 +26,7 @@ func rootWith(t *testing.T, files map[string]string) string {
 	return root
 }
 
-// What keeps a route is in the words of what configures this machine's network.
+// Advice for making a route permanent matches the network manager that is detected on the host.
 func TestKeepRoute(t *testing.T) {
 	for _, c := range []struct {
 		files map[string]string
@@ -54,7 +54,7 @@ const ruleset = `{"nftables": [{"metainfo": {"version": "1.0.6"}},
 {"chain": {"family": "inet", "table": "count", "name": "in", "type": "filter", "hook": "input", "policy": "accept"}},
 {"chain": {"family": "ip", "table": "nat", "name": "POSTROUTING", "type": "nat", "hook": "postrouting", "policy": "accept"}}]}`
 
-// The commands that open a packet filter are in its own words.
+// Commands that open a port use the syntax of the host's firewall tool.
 func TestOpen(t *testing.T) {
 	group := allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
 	six := allowRule{dev: "eth0", to: netip.MustParseAddr("ff02::1%eth0"), proto: "udp", port: 6780, out: true}
@@ -63,7 +63,7 @@ func TestOpen(t *testing.T) {
 	out := allowRule{to: netip.MustParseAddr("10.0.2.13"), proto: "tcp", port: 57462, out: true}
 	chains := droppingChains(ruleset)
 	if len(chains) != 2 || chains[0].Table != "fw" || chains[1].Table != "filter" {
-		t.Fatalf("chains that may drop: %+v", chains)
+		t.Fatalf("chains that may drop: %+v, want those of tables fw and filter", chains)
 	}
 	for _, c := range []struct {
 		f    packetFilters
@@ -93,10 +93,10 @@ func TestOpen(t *testing.T) {
 	for name, text := range map[string]string{"ufw": "etc/ufw/ufw.conf", "firewalld": "run/firewalld.pid"} {
 		f, all := findFilters(t.Context(), rootWith(t, map[string]string{text: "ENABLED=yes\n"}))
 		if f.manager != name || !all {
-			t.Errorf("with %s: %+v", text, f)
+			t.Errorf("findFilters with %s = %+v, want manager %s", text, f, name)
 		}
 	}
 	if f, _ := findFilters(t.Context(), rootWith(t, map[string]string{"etc/ufw/ufw.conf": "ENABLED=no\n"})); f.manager != "" {
-		t.Errorf("ufw is switched off, and yet %+v", f)
+		t.Errorf("findFilters with ufw disabled = %+v, want no manager", f)
 	}
 }

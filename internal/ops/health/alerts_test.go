@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Rule returns the alert of a condition. Unless the row has its own, it reads the metric of the code.
+// Rule returns a condition's alert. If the condition defines none, Rule derives one from lateral_health_problems.
 func (c *Condition) Rule() Alert {
 	if c.Alert.Name != "" {
 		return c.Alert

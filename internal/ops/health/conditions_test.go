@@ -65,7 +65,7 @@ func warned(code string) cache.Status {
 	return cache.Status{Persistence: &cache.PersistenceStatus{Warnings: []string{"x"}, Causes: map[string]cache.Cause{"x": {Code: code}}}}
 }
 
-// examples has for each code a status of the node a/s, and the sentence that is found in it.
+// examples maps each health code to a status of the node a/s that triggers it, and to the expected problem text.
 var examples = map[string]struct {
 	status cache.Status
 	text   string
@@ -195,11 +195,11 @@ func TestHealthyNodesHaveNoProblems(t *testing.T) {
 		ofRegion(cache.RegionStatus{Mode: "invalidate", Stats: cache.Stats{Evictions: 1},
 			Disks: []cache.DiskStatus{{Works: true}}, Remotes: []cache.RemoteStatus{{Works: true}}}))
 	if got := cluster.Problems(); len(got) > 0 || !cluster.Mesh().Complete {
-		t.Errorf("%+v", got)
+		t.Errorf("problems = %+v, want none and a complete mesh", got)
 	}
 }
 
-// TestRows finds the mistakes for which an output would drop or garble a condition.
+// TestRows checks that each condition has the fields it needs to appear correctly in every output.
 func TestRows(t *testing.T) {
 	alerts := map[string]bool{}
 	checks := []string{"", "clock", "disk-tier", "exact", "links", "memory", "persistence", "regions", "remote-tier", "security"}
@@ -243,7 +243,7 @@ func TestAdviceOutranksWords(t *testing.T) {
 	}{{"x", cache.AdviceRecover, true}, {words, cache.AdviceOther, false}, {words, "", true}, {"x", "", false}} {
 		faults := Mesh(ofGroup(cache.ExactStatus{Problem: c.problem, Advice: c.advice})).Faults
 		if len(faults) != 1 || strings.HasSuffix(faults[0].Text, "(lateral recover R)") != c.named {
-			t.Errorf("%+v: %+v", c, faults)
+			t.Errorf("%+v: faults = %+v, want one with a recover command = %v", c, faults, c.named)
 		}
 	}
 }
@@ -253,7 +253,7 @@ func TestWarningsOfReleasedService(t *testing.T) {
 		Warnings: []string{"damaged files are kept in /my data/aside", "/my data is in memory, and …", "… lateral forget b/s"}}}).Problems()
 	want := []string{"backup directory", "move '/my data' into", "host: lateral forget b/s"}
 	if !slices.EqualFunc(got, want, func(p Problem, remedy string) bool { return strings.Contains(p.RemedyLine(), remedy) }) {
-		t.Errorf("%+v", got)
+		t.Errorf("problems = %+v, want the remedies %q", got, want)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestPeerWithoutOrderedMode(t *testing.T) {
 	st := differing(ModeKey, "x")
 	st.Endpoints[0].Links[0].Differences[0].There.Where = NoOrderedMode
 	if got := Of(st).Problems(); len(got) != 1 || !strings.HasPrefix(got[0].Remedy, "upgrade") {
-		t.Errorf("%+v", got)
+		t.Errorf("problems = %+v, want one that advises an upgrade", got)
 	}
 }
 
@@ -278,7 +278,7 @@ func TestDifferentPasswordsAreNamed(t *testing.T) {
 	}
 	const want = "the password or the users on b, c, d and e differ from those on a; clients need no password on e"
 	if got := Of(st).Problems(); len(got) != 1 || got[0].Text != want {
-		t.Errorf("%+v", got)
+		t.Errorf("problems = %+v, want %q", got, want)
 	}
 }
 
@@ -287,7 +287,7 @@ func TestOwnTakeoverWaitAgainstTheClusters(t *testing.T) {
 	for own, want := range map[string]string{"never": "takeover-differs", "2m0s": "takeover-differs", "30s": "config-overridden"} {
 		st := cache.Status{Overridden: []cache.Override{{Name: "takeover-after", Own: cache.Setting{Value: own}, InForce: cache.Setting{Value: "1m0s"}}}}
 		if got := Of(st).Problems(); len(got) != 1 || got[0].Code != want {
-			t.Errorf("%s: %+v", own, got)
+			t.Errorf("takeover-after %s: problems = %+v, want %s", own, got, want)
 		}
 	}
 }
@@ -296,6 +296,6 @@ func TestMissingTwinIsRemovedByItsID(t *testing.T) {
 	st := ofHost(cache.HostMissing)
 	st.Order.Hosts[0].Name = "b/s"
 	if got := Of(st).Problems(); len(got) != 1 || !strings.HasSuffix(got[0].Remedy, "lateral remove 2") {
-		t.Errorf("%+v", got)
+		t.Errorf("problems = %+v, want one with the remedy lateral remove 2", got)
 	}
 }

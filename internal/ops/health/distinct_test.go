@@ -33,7 +33,7 @@ func TestFullMemoryIsOneWarning(t *testing.T) {
 		s := evaluateHosts([]string{"web2", "web1", "web10"}, []cache.Status{full, full, full}, evicting)
 		_, warnings := s.Distinct()
 		if s.Summary != want || warnings[0].Text != "web1, web10 and web2: memory is full, and keys with a TTL are evicted" {
-			t.Errorf("with a limit of %d: %s: %+v", limit, s.Summary, warnings)
+			t.Errorf("with a limit of %d: %s: %+v; want %q and one memory warning for all hosts", limit, s.Summary, warnings, want)
 		}
 		if len(s.Warnings) != 4 {
 			t.Errorf("the JSON must keep the warning of each host: %+v", s.Warnings)
@@ -47,7 +47,7 @@ func TestOnlyEqualProblemsAreMerged(t *testing.T) {
 	problems, _ := s.Distinct()
 	want := []string{"the regular backup of a has failed: no directory (also on c)", "the regular backup of b has failed: disk full"}
 	if !slices.EqualFunc(problems, want, func(p Problem, text string) bool { return p.Text == text }) {
-		t.Errorf("%+v", problems)
+		t.Errorf("problems = %+v, want %q", problems, want)
 	}
 }
 
@@ -55,6 +55,6 @@ func TestOneCauseKeepsEachHostsSentence(t *testing.T) {
 	s := evaluateHosts([]string{"a", "b"}, []cache.Status{{Memory: cache.MemoryStatus{Refusing: true}}, {Memory: cache.MemoryStatus{Refusing: true, Peer: "a/lateral"}}})
 	problems, _ := s.Distinct()
 	if len(problems) != 1 || !slices.Equal(problems[0].Details, []string{"b: memory is full at a, so writes are refused"}) {
-		t.Errorf("%+v", problems)
+		t.Errorf("problems = %+v, want one with host b's text as a detail", problems)
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"lateral/cache"
 )
 
-func TestCopyWithoutAVoteDoesNotTakeOver(t *testing.T) {
+func TestReplicaWithoutAVoteDoesNotTakeOver(t *testing.T) {
 	o := &cache.OrderStatus{TakeoverAfter: time.Minute, Hosts: []cache.HostStatus{
 		{Name: "a", State: cache.HostCurrent, Primary: true, Votes: true},
 		{Name: "b", State: cache.HostMissing},
 		{Name: "c", State: cache.HostCurrent, Ephemeral: true}}}
 	if s := databaseSurvival(o); s.Hosts != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("survival = %+v, want 0 hosts", s)
 	}
 }
 
@@ -36,7 +36,7 @@ func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 		primary := cache.HostStatus{Name: "a", State: cache.HostCurrent, Votes: true, Primary: true}
 		s := databaseSurvival(&cache.OrderStatus{Hosts: append(c.others, primary)})
 		if s.Hosts != c.want || strings.Contains(s.Text[0], "lateral takeover") != (c.want == 0) {
-			t.Errorf("beside %+v: %+v", c.others, s)
+			t.Errorf("with the other hosts %+v: survival = %+v, want %d hosts", c.others, s, c.want)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 func TestHostWithoutAClusterPromisesNothing(t *testing.T) {
 	s := survivalOf(new(ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft})), []Host{{OnDisk: true}})
 	if s.Restart || s.Hosts != 0 || len(s.Text) != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("survival = %+v, want no guarantees", s)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestEachLossOfWritesIsListed(t *testing.T) {
 		{Loser: "b/s", Changed: 1, Files: []string{"x"}}, {Loser: "b/s", Changed: 2, Ended: time.Unix(9, 0)}}})
 	listed := mergeProblems(nil, Of(n).Select(func(c *Condition) bool { return c.Code == Partition }))
 	if len(listed) != 2 || !strings.Contains(listed[0].Remedy, "lateral restore") || strings.Contains(listed[1].Remedy, "lateral restore") {
-		t.Errorf("%+v", listed)
+		t.Errorf("problems = %+v, want two, with a restore command only in the first", listed)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestWaitOfAnEarlierReleaseIsNotPromised(t *testing.T) {
 		r := ReportOf(&cache.Status{Host: "b", Service: "s"}, nil)
 		r.AnnouncesWait = r.AnnouncesWait && !earlier
 		if text := strings.Join(survivalOf(&n, nil, r).Text, " "); strings.Contains(text, "b/s runs an earlier release") != earlier {
-			t.Errorf("earlier release: %t: %s", earlier, text)
+			t.Errorf("earlier release: %t: %s; want the release mentioned only if it is earlier", earlier, text)
 		}
 	}
 }

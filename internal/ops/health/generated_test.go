@@ -89,7 +89,7 @@ func TestCodesInManual(t *testing.T) {
 	generated(t, "../../../docs/reference/metrics.md", regexp.QuoteMeta(head)+`(\|.*\n)*`, head+fmt.Sprintf("| fails | %s |\n| passes | %s |\n", cell(true), cell(false)))
 }
 
-// TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.
+// The alert derived for a new condition fires in Prometheus after its delay, and resolves with the problem.
 func TestNewConditionHasAlert(t *testing.T) {
 	tool, err := exec.LookPath("promtool")
 	if err != nil {
@@ -117,6 +117,6 @@ tests:
               description: "lateral status has the details. Why it matters: it is a test. What to do: empty NAME."
 `)
 	if out, err := exec.Command(tool, "test", "rules", filepath.Join(dir, "test.yml")).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
 }

@@ -10,10 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// TestVerdictOwnWord asks one node just before its link to c is up, and another just after.
-// The second node's copy of the first one's row must not replace the first one's own row, or
-// the mesh would look complete although not all links are listed.
-func TestVerdictOwnWord(t *testing.T) {
+// A node's own report of its links takes precedence over a peer's newer copy of that report. Otherwise the mesh could
+// look complete while a link is missing from the list.
+func TestOwnLinkReportTakesPrecedence(t *testing.T) {
 	now := time.Now()
 	members := []cache.Member{{ID: "a", Node: "1", Receive: true}, {ID: "b", Node: "2", Receive: true}, {ID: "c", Node: "3", Receive: true}}
 	rows := func(a cache.Row) []cache.Row {
@@ -27,7 +26,7 @@ func TestVerdictOwnWord(t *testing.T) {
 			nodes = append(nodes, cache.Status{Endpoints: []cache.EndpointStatus{e}})
 		}
 		if st := Mesh(nodes...); st.Complete || st.Present != 2 || st.Expected != 3 {
-			t.Errorf("%+v", st)
+			t.Errorf("mesh = %+v, want incomplete with 2 of 3 links", st)
 		}
 	}
 }

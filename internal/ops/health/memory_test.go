@@ -31,7 +31,7 @@ func TestMemoryTexts(t *testing.T) {
 func TestFullMemoryIsDescribedByItsPolicy(t *testing.T) {
 	for policy, want := range map[string]string{"volatile-ttl": "with a TTL", "allkeys-lfu": "by allkeys-lfu", "noeviction": "refused"} {
 		if got := MemoryTrouble(&cache.MemoryStatus{Full: true, Policy: policy}); !strings.Contains(got, want) {
-			t.Errorf("%s: %s", policy, got)
+			t.Errorf("%s: MemoryTrouble = %s, want %q", policy, got, want)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestHostWithoutACopyLeavesFullMemoryToItsPeers(t *testing.T) {
 	} {
 		n := cache.Status{Order: x.order, Memory: cache.MemoryStatus{Full: true, Policy: "noeviction", Data: x.data, DataLimit: 100}}
 		if got := isUnexpectedlyFull(&n); got != x.warns {
-			t.Errorf("%s: warns is %t", name, got)
+			t.Errorf("%s: warns is %t, want %t", name, got, x.warns)
 		}
 	}
 }

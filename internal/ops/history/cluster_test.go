@@ -35,7 +35,7 @@ type cluster struct {
 	t *testing.T
 }
 
-// run starts a cluster whose first nodes record.
+// run starts a three-node cluster, and enables the history on the given number of nodes.
 func run(t *testing.T, recording int, test func(*testing.T, cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster{lateraltest.New(t, 3, ccf.Source{Name: "cache.ccf", Data: []byte(config)}), t}
@@ -83,8 +83,8 @@ func values(t testing.TB, tl history.Timeline, chart, label string) []float32 {
 	return nil
 }
 
-// TestFaults: each fault shows within two seconds, polled as the page does, on a member that
-// has no part in it; ten minutes later the plot of the hour says when and where it was.
+// Each fault appears within two seconds on the dashboard of an unaffected node. Ten minutes later, the one-hour chart
+// still shows when and where the fault happened.
 func TestFaults(t *testing.T) {
 	for _, f := range []struct {
 		headline, topic, subject string
@@ -99,13 +99,13 @@ func TestFaults(t *testing.T) {
 		t.Run(f.headline, func(t *testing.T) {
 			run(t, 3, func(t *testing.T, c cluster) {
 				if h := c.health(); len(h.Notes) > 0 || slices.ContainsFunc(h.Tiles, func(x health.Tile) bool { return x.Level != health.OK }) {
-					t.Fatalf("before the fault: %+v", h)
+					t.Fatalf("health before the fault = %+v, want all tiles ok", h)
 				}
 				began := time.Now()
 				f.cause(c)
 				for !slices.ContainsFunc(c.health().Tiles, func(x health.Tile) bool { return x.Headline == f.headline && x.Level > health.OK }) {
 					if time.Sleep(250 * time.Millisecond); time.Since(began) > 2*time.Second {
-						t.Fatalf("not visible: %+v", c.health())
+						t.Fatalf("health after 2s = %+v, want the headline %q", c.health(), f.headline)
 					}
 				}
 				time.Sleep(10 * time.Second)
@@ -124,8 +124,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestSurvives: the sums stay the same after a crash and after a rolling restart.
-func TestSurvives(t *testing.T) {
+// The cluster's history keeps its totals and events while each node in turn crashes and restarts.
+func TestHistorySurvivesRestarts(t *testing.T) {
 	run(t, 3, func(t *testing.T, c cluster) {
 		time.Sleep(10 * time.Second)
 		for i := range 600 {
@@ -160,7 +160,7 @@ func TestMemberWithoutHistory(t *testing.T) {
 	run(t, 2, func(t *testing.T, c cluster) {
 		want := []string{"No data from host2/node2: history is not enabled in that program"}
 		if h, tl := c.health(), c.timeline(0, history.Selection{Span: 60}); !slices.Equal(h.Notes, want) || !slices.Equal(tl.Notes, want) {
-			t.Errorf("%q, %q", h.Notes, tl.Notes)
+			t.Errorf("health notes = %q, timeline notes = %q; want %q", h.Notes, tl.Notes, want)
 		}
 	})
 }
@@ -173,11 +173,11 @@ func TestCleanShutdown(t *testing.T) {
 		c.health()
 		time.Sleep(8 * time.Second)
 		if h := c.health(); len(h.Findings) > 0 || !strings.HasSuffix(h.Tiles[1].Detail, "1 region identical") {
-			t.Errorf("%+v", h)
+			t.Errorf("health after a clean stop = %+v, want no findings and identical replicas", h)
 		}
 		events := c.timeline(0, history.Selection{Span: 60}).Events
 		if last := events[len(events)-1]; last.Saw != "host2/node2 stopped" || len(last.Members) != 2 {
-			t.Errorf("%+v", events)
+			t.Errorf("events = %+v, want the stop last, seen by 2 members", events)
 		}
 	})
 }
@@ -199,10 +199,10 @@ func TestActivityOfACacheRegion(t *testing.T) {
 			t.Fatal(err)
 		}
 		if hot := a.Reads.Keys[0]; string(hot.Bytes) != "cart:1" || math.Abs(hot.Rate-20_000) > 4000 { // seven standard deviations
-			t.Errorf("%+v", a.Reads)
+			t.Errorf("reads = %+v, want cart:1 first with about 20000 per second", a.Reads)
 		}
 		if got := busyText(a.Writes); got != "4: Sessions cart:1 4 [{host2/node2 2} {host0/node0 1} {host1/node1 1}]" {
-			t.Error(got)
+			t.Errorf("writes = %s, want 4 writes of cart:1, each counted on its origin", got)
 		}
 	})
 }
@@ -225,15 +225,15 @@ func TestRemedy(t *testing.T) {
 	})
 }
 
-// The figures of a healthy cluster count each replica once, show no lag that comes from heartbeats, and stay
-// when a host fails.
+// The charts count replicated data once, and do not show the heartbeat interval as lag. When a host fails, the size
+// stays the same and the lag rises.
 func TestFiguresOfAHealthyCluster(t *testing.T) {
 	run(t, 3, func(t *testing.T, c cluster) {
 		c.do(1, cache.Put, "k", strings.Repeat("v", 999))
 		time.Sleep(10 * time.Second)
 		tl := c.timeline(0, history.Selection{Span: 10})
 		if age := slices.Max(values(t, tl, health.TopicAgreement, "at most")); age > 0.1 {
-			t.Errorf("changes are unconfirmed for %v s", age)
+			t.Errorf("changes are unconfirmed for %v s, want at most 0.1", age)
 		}
 		c.Kill(2)
 		time.Sleep(4 * time.Second)
@@ -243,7 +243,7 @@ func TestFiguresOfAHealthyCluster(t *testing.T) {
 			t.Errorf("the plot has the sizes %v, and the status %v", sizes, want)
 		}
 		if age := slices.Max(values(t, tl, health.TopicAgreement, "at most")); age < 2 {
-			t.Errorf("after the failure changes are unconfirmed for %v s", age)
+			t.Errorf("after the failure changes are unconfirmed for %v s, want at least 2", age)
 		}
 	})
 }
@@ -257,11 +257,11 @@ func TestLoads(t *testing.T) {
 		}
 		loads := c.Node(0).History().Loads(t.Context())
 		if len(loads) != 2 || loads[0].Name != "host0/node0" || loads[1].Name != "host1/node1" { // the third records nothing
-			t.Fatalf("%+v", loads)
+			t.Fatalf("loads = %+v, want node0 and node1", loads)
 		}
 		l := loads[1]
 		if math.Abs(float64(l.Operations)-10) > 1.5 || l.Data == 0 || l.Delays["host2/node2"] < 20*time.Millisecond {
-			t.Errorf("%+v", l)
+			t.Errorf("load = %+v, want about 10 operations per second, some data and a delay of 20ms", l)
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	testcluster "lateral/internal/testutil/cluster"
 )
 
-// TestNewConditionReachesPeers: a new row makes its node unready, and a healthy host names that node.
+// A newly added health condition makes the affected node unready, and its healthy peer reports the problem.
 func TestNewConditionReachesPeers(t *testing.T) {
 	var sick atomic.Value // the name of a host
 	table := health.Conditions
@@ -37,20 +37,20 @@ func TestNewConditionReachesPeers(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		found := healthy.Health(c.T.Context()).Findings
 		if len(found) != 1 || found[0].Do != "cool "+st.Host {
-			c.T.Errorf("findings: %+v", found)
+			c.T.Errorf("findings: %+v, want one about the affected host", found)
 		}
 		if len(healthy.Sampled()) > 0 || !slices.Equal(other.Sampled(), []string{"fever"}) {
-			c.T.Errorf("codes: %q and %q", healthy.Sampled(), other.Sampled())
+			c.T.Errorf("codes: %q and %q, want fever only on the affected host", healthy.Sampled(), other.Sampled())
 		}
 		if c.Nodes[1].Ready() != nil || !errors.Is(c.Nodes[2].Ready(), cache.ErrNotReady) {
-			c.T.Errorf("ready: %v and %v", c.Nodes[1].Ready(), c.Nodes[2].Ready())
+			c.T.Errorf("ready: %v and %v, want nil and ErrNotReady", c.Nodes[1].Ready(), c.Nodes[2].Ready())
 		}
 
 		sick.Store("")
 		time.Sleep(2 * time.Second)
 		found = healthy.Health(c.T.Context()).Findings
 		if len(found) > 0 || c.Nodes[2].Ready() != nil {
-			c.T.Errorf("afterwards: %+v, %v", found, c.Nodes[2].Ready())
+			c.T.Errorf("after recovery: findings = %+v, Ready = %v; want none and nil", found, c.Nodes[2].Ready())
 		}
 	})
 }

@@ -31,8 +31,8 @@ func liveHeap() float64 {
 	return float64(s.HeapAlloc)
 }
 
-// BenchmarkCollect measures the CPU time that collecting adds to a second with 100,000
-// operations on 200 evicting regions, and the heap of a day: rings are allocated in full.
+// BenchmarkCollect measures the CPU cost of recording one second with 100,000 operations on 200 evicting regions. It
+// also measures the memory for a day of history, because the ring buffers are allocated up front.
 func BenchmarkCollect(b *testing.B) {
 	const operations = 100_000
 	cfg, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("jcs.default=\njcs.default.cacheattributes.MaxObjects=20\n")})

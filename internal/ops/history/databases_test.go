@@ -46,10 +46,10 @@ func TestActivityOfAllHosts(t *testing.T) {
 		a, err := s.Nodes[1].History().Activity(s.T.Context(), "")
 		<-sent
 		if got := busyText(a.Reads); err != nil || got != "8: RespDB0 page 6 [{h2 5} {h1 1}] RespDB0 price 2 [{h1 2}]" {
-			s.T.Errorf("reads: %s, %v", got, err)
+			s.T.Errorf("reads: %s, %v; want 6 of page and 2 of price", got, err)
 		}
 		if got := busyText(a.Writes); got != "7: RespDB0 jobs 5 [{h1 5}] RespDB0 n 2 [{h1 2}]" {
-			s.T.Errorf("writes: %s", got)
+			s.T.Errorf("writes: %s, want 5 of jobs and 2 of n, all on h1", got)
 		}
 	})
 }
@@ -72,15 +72,15 @@ func TestUsageByTypeAndTTL(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %d", p.Text, p.Depth))
 		}
 		if got := strings.Join(got, ", "); got != "RespDB0 2/3, string 1/2, hash 1/1, cart: 0, cart:1 1, cart:2 1, user:1 0" {
-			s.T.Error(got)
+			s.T.Errorf("usage = %s, want two cart strings (one with a TTL) and one user hash", got)
 		}
 		if largest := u.Largest[0]; string(largest.Bytes) != "cart:1" || largest.Size < 9000 || largest.Size != u.Total.Bytes-u.Total.LastingBytes {
-			s.T.Errorf("%+v of %+v", largest, u.Total)
+			s.T.Errorf("largest key = %+v, total = %+v; want cart:1, with all the bytes that have a TTL", largest, u.Total)
 		}
 	})
 }
 
-// The old primary learns of the change only after the cut, which makes no second event.
+// A failover is one event, although the old primary learns of it only after the partition heals.
 func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 3}, func(s site) {
 		time.Sleep(5 * time.Second)
@@ -99,7 +99,7 @@ func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 	})
 }
 
-// Light hosts have no links with each other.
+// A light host reports on the other light hosts, although it has no direct link to them.
 func TestLightHostReportsOnTheOthers(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 4, Light: 3}, func(s site) {
 		time.Sleep(5 * time.Second)
@@ -107,17 +107,17 @@ func TestLightHostReportsOnTheOthers(t *testing.T) {
 		for _, host := range s.Running() {
 			st, err := s.Nodes[host].History().ClusterStatus(ctx)
 			if err != nil || !st.Healthy || len(st.Hosts) != 4 {
-				s.T.Fatalf("h%d: %+v, %v", host, st, err)
+				s.T.Fatalf("h%d: status = %+v, %v; want 4 healthy hosts", host, st, err)
 			}
 			if last := st.Hosts[3]; !last.Reported || last.Role != "light" || (last.Address != "198.51.100.4:7462" && !last.Self) {
-				s.T.Errorf("h%d lists %+v", host, last)
+				s.T.Errorf("h%d lists %+v, want the light host h4", host, last)
 			}
 		}
 		if h := m.Health(ctx); !h.Status.Healthy || len(h.Status.Hosts) != 4 || len(h.Findings) > 0 || len(m.Loads(ctx)) != 4 {
-			s.T.Errorf("%+v", h)
+			s.T.Errorf("health = %+v, want 4 healthy hosts", h)
 		}
 		if tl, err := m.Timeline(ctx, history.Selection{}); err != nil || len(tl.Members) != 4 {
-			s.T.Errorf("the timeline has %v: %v", tl.Members, err)
+			s.T.Errorf("the timeline has %v: %v; want 4 members", tl.Members, err)
 		}
 		other.Do("GET", "page")
 		sent := make(chan struct{})
@@ -128,11 +128,11 @@ func TestLightHostReportsOnTheOthers(t *testing.T) {
 		a, err := m.Activity(ctx, "")
 		<-sent
 		if got := busyText(a.Reads); err != nil || got != "1: RespDB0 page 1 [{h4 1}]" || len(a.Notes) > 0 {
-			s.T.Errorf("reads: %s, %q, %v", got, a.Notes, err)
+			s.T.Errorf("reads: %s, %q, %v; want one read on h4", got, a.Notes, err)
 		}
 		s.Block(4, 1)
 		if st, _ := m.ClusterStatus(ctx); st.Healthy {
-			s.T.Errorf("h4 does not answer: %+v", st)
+			s.T.Errorf("status with h4 unreachable = %+v, want unhealthy", st)
 		}
 	})
 }
@@ -153,16 +153,16 @@ func TestLightHostAnswersForTheCluster(t *testing.T) {
 		a, err := s.Nodes[3].History().Activity(s.T.Context(), "")
 		<-sent
 		if got := busyText(a.Reads); err != nil || got != "5: RespDB0 page 5 [{h3 4} {h1 1}]" || len(a.Notes) > 0 {
-			s.T.Errorf("reads: %s, %q, %v", got, a.Notes, err)
+			s.T.Errorf("reads: %s, %q, %v; want 4 on h3 and 1 on h1", got, a.Notes, err)
 		}
 		u, err := s.Nodes[3].History().Usage(s.T.Context(), "")
 		if err != nil || u.Host != "h2" || u.Total.Keys != 2 {
-			s.T.Errorf("%+v, %v", u, err)
+			s.T.Errorf("Usage = %+v, %v; want 2 keys from h2", u, err)
 		}
 	})
 }
 
-// A full cache is no problem, but the replica shows its evictions, counted once, and one size for it.
+// A full cache is healthy. The replica's dashboard counts each eviction once, and shows the same size everywhere.
 func TestFullCache(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		const limit, written = 100 << 10, 300
@@ -181,7 +181,7 @@ func TestFullCache(t *testing.T) {
 		c.Expect(fmt.Sprint("#", u.Largest[0].Size), "MEMORY", "USAGE", string(u.Largest[0].Bytes))
 		db, evicted := u.Regions[0], written-u.Total.Keys
 		if db.Limit != limit || db.Size > limit || db.Size < limit-2000 {
-			s.T.Errorf("usage: %+v", db)
+			s.T.Errorf("usage: %+v, want a size just under the limit", db)
 		}
 		h := m.Health(ctx)
 		want := fmt.Sprintf("%d keys evicted from database 1 since this host started", evicted)
@@ -205,7 +205,7 @@ func TestFullCache(t *testing.T) {
 		s.Stop(1)
 		time.Sleep(2 * time.Second)
 		if tile := m.Health(ctx).Tiles[1]; tile.Level == health.OK || tile.Detail != "h1 is stopped" {
-			s.T.Errorf("with a stopped host: %+v", tile)
+			s.T.Errorf("with a stopped host: %+v, want a warning that h1 is stopped", tile)
 		}
 	})
 }

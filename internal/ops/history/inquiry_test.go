@@ -47,7 +47,7 @@ func (h *holder) link(name string, ask func(context.Context, []byte) ([]byte, er
 	h.links = append(h.links, Link{Peer: name, Node: cache.NodeID(len(h.links) + 2), Ask: ask})
 }
 
-// linkWith adds a peer that takes this node for one with a role, and has one client.
+// linkWith adds a peer that has one client, and that answers as if this node had the given role.
 func (h *holder) linkWith(name string, peer *holder, as role.Role) {
 	m := New(name, "1", peer)
 	m.ShareClients(func(int) any { return name })
@@ -63,7 +63,7 @@ func TestMissingSharesAreNamed(t *testing.T) {
 		a, err := New("a/s", "1", h).Activity(t.Context(), "")
 		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from off/s: it is not connected", "No data from old/s: " + errNoInquirySupport.Error()}
 		if err != nil || a.Hosts != 2 || a.Reads.Keys[0].Rate != 3 || !slices.Equal(a.Notes, want) {
-			t.Errorf("%+v, %v", a, err)
+			t.Errorf("Activity = %+v, %v; want 3 reads from 2 hosts and the notes %q", a, err, want)
 		}
 	})
 }
@@ -79,7 +79,7 @@ func TestOtherServicesKeepTheirKeysAndClients(t *testing.T) {
 			a, _ := m.Activity(t.Context(), "")
 			hosts, _, _ := m.Clients(t.Context())
 			if len(a.Reads.Keys) != keys || len(hosts) != 1+clients {
-				t.Errorf("%+v, %q", a.Reads, hosts)
+				t.Errorf("reads = %+v, hosts = %q; want %d keys and %d peers", a.Reads, hosts, keys, clients)
 			}
 		}
 		check(1, 1)
@@ -119,7 +119,7 @@ func TestUsageIsExtrapolated(t *testing.T) {
 	u, err := New("a/s", "1", &holder{region: "R", keys: keys}).Usage(t.Context(), "")
 	want := Amount{keys, 100 * keys, keys / 4, 100 * keys / 4}
 	if err != nil || u.Scanned != maxScanned || u.Total != want || u.Types[0].Amount != want || u.Prefixes[0].Amount != want {
-		t.Errorf("%+v, %v", u, err)
+		t.Errorf("Usage = %+v, %v; want %+v", u, err, want)
 	}
 }
 
@@ -127,11 +127,11 @@ func TestClientsFitAFrame(t *testing.T) {
 	m := New("a/s", "1", &holder{})
 	m.ShareClients(func(most int) any { return make([]byte, most*maxClientBytes/100) })
 	if size := len(m.clientsFor(&inquiry{Service: "s", Most: 1 << 30})); size == 0 || size > maxClientBytes {
-		t.Errorf("%d bytes", size)
+		t.Errorf("client list has %d bytes, want 1 to maxClientBytes", size)
 	}
 }
 
-// fuzzInquiries takes data as an inquiry of a peer, and as its insight.
+// fuzzInquiries uses data both as a peer's request and as a peer's response.
 func fuzzInquiries(t *testing.T, data []byte) {
 	h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Relays: true, Hosts: []cache.HostStatus{{Name: "b/s", Primary: true}}}}
 	h.link("b/s", func(context.Context, []byte) ([]byte, error) { return data, nil })
@@ -144,6 +144,6 @@ func fuzzInquiries(t *testing.T, data []byte) {
 	a, activityErr := m.Activity(t.Context(), "")
 	u, usageErr := m.Usage(t.Context(), "")
 	if _, err := json.Marshal([]any{a, u}); err != nil || activityErr != nil || usageErr != nil {
-		t.Error(err, activityErr, usageErr)
+		t.Errorf("errors from Marshal, Activity and Usage = %v, %v, %v; want none", err, activityErr, usageErr)
 	}
 }

@@ -46,8 +46,8 @@ func linkedWith(answer func([]byte) ([]byte, error)) *fake {
 	return &fake{sum: "a", links: []Link{{Peer: "b", Node: 2, Ask: func(_ context.Context, q []byte) ([]byte, error) { return answer(q) }}}}
 }
 
-// TestStoreDay: after the rings have wrapped, every zoom has the right mean, and a fault of
-// one second once.
+// After the ring buffers have wrapped, every time span still has the right mean, and shows only the one-second spikes
+// that lie within it.
 func TestStoreDay(t *testing.T) {
 	for _, s := range []*seriesStore{newStore(1, 10), newStore(0, 10)} {
 		const end = epoch + day + 7200
@@ -67,7 +67,7 @@ func TestStoreDay(t *testing.T) {
 		for _, span := range []int64{300, 900, 3600, 21600, day} {
 			got := s.read(newQuery(Selection{Span: span}, end+settleSeconds, 1))
 			if slices.Min(got[rate]) != 7 || slices.Max(got[rate]) != 7 || slices.Max(got[spike]) != 3 || slices.Contains(got[spike], 2) != (span > 1100) {
-				t.Errorf("span %d: %v", span, got)
+				t.Errorf("span %d: series = %v, want a rate of 7 and the spikes within the span", span, got)
 			}
 		}
 		if s.series[old] != nil {
@@ -91,7 +91,7 @@ func TestStoreBounded(t *testing.T) {
 		}
 	}
 	if total := s.read(&query{From: epoch, Step: 1, Points: 1}).total(metricGets, 1)[0]; bytes > 5<<20 || total != 4096 {
-		t.Errorf("%d bytes, %v gets", bytes, total)
+		t.Errorf("%d bytes, %v gets; want at most 5 MiB and 4096", bytes, total)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestJournalKeepsRareEvents(t *testing.T) {
 		m.journal.observe(time.Unix(epoch+10*i, 0), Finding{Kind: health.Slow})
 	}
 	if len(m.journal) != maxEvents || m.journal[0].Saw != "a started, version 1" {
-		t.Errorf("%d events, the first %+v", len(m.journal), m.journal[0])
+		t.Errorf("%d events, the first %+v; want maxEvents, beginning with the start", len(m.journal), m.journal[0])
 	}
 }
 
@@ -109,11 +109,12 @@ func TestPercentiles(t *testing.T) {
 	p := plotter{seriesTable{bucketKey(metricLatency, 4): {98, 0}, bucketKey(metricLatency, 11): {2, 0}}, []float32{1, 1}}
 	lines := p.percentiles(metricLatency)
 	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "12 µs, 1.5 ms" || lines[0].Values[1] != NoData {
-		t.Errorf("%s: %v", got, lines)
+		t.Errorf("p50, p99 = %s from %v, want 12 µs, 1.5 ms and then no data", got, lines)
 	}
 }
 
-// TestReplicasDiffer: only checksums that stay unequal are verified, and only once. A write ends no difference.
+// Replicas are verified only if their checksums stay different, and only once. A later write does not clear the
+// finding unless the checksums match.
 func TestReplicasDiffer(t *testing.T) {
 	b := &fake{}
 	a := linkedWith(New("b", "1", b).Answer)
@@ -125,7 +126,7 @@ func TestReplicasDiffer(t *testing.T) {
 		b.sum, m.lastHealthCall = step.sum, time.Now()
 		m.compareReplicas(t.Context())
 		if got := m.liveStatus(nil).Findings; a.verified != step.verified || len(got) != step.differ {
-			t.Errorf("round %d: verified %d times, %+v", i, a.verified, got)
+			t.Errorf("round %d: verified %d times, %+v; want %d times and %d findings", i, a.verified, got, step.verified, step.differ)
 		}
 	}
 }
@@ -133,7 +134,7 @@ func TestReplicasDiffer(t *testing.T) {
 func TestOlderMember(t *testing.T) {
 	m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }))
 	if tl, err := m.Timeline(t.Context(), Selection{}); err != nil || !slices.Equal(tl.Notes, []string{"No data from b: its release is too old to record a history"}) {
-		t.Errorf("%q, %v", tl.Notes, err)
+		t.Errorf("notes = %q, %v; want a note that b is too old", tl.Notes, err)
 	}
 }
 
@@ -150,12 +151,12 @@ func FuzzExchange(f *testing.F) {
 		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
 		m.store.add(epoch-5, 1, map[seriesKey]float32{{metric: metricUp}: 1})
 		if out, err := m.Answer(data); err == nil && !json.Valid(out) {
-			t.Errorf("answer %q", out)
+			t.Errorf("answer %q is not valid JSON", out)
 		}
 		m.backUp(t.Context())
 		tl, err := m.Timeline(t.Context(), Selection{})
 		if _, bad := json.Marshal(tl); err != nil || bad != nil {
-			t.Error(err, bad)
+			t.Errorf("errors from Timeline and Marshal = %v, %v; want none", err, bad)
 		}
 		synctest.Test(t, func(t *testing.T) { fuzzInquiries(t, data) })
 	})
@@ -170,7 +171,7 @@ func TestExactRegionWithoutMajority(t *testing.T) {
 	}
 	got := mergeFindings(observedBy("a", r.findings), textfmt.JCS)
 	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
-		t.Errorf("%+v", got)
+		t.Errorf("findings = %+v, want one failure that suggests recovering Locks", got)
 	}
 }
 
@@ -187,7 +188,7 @@ func (f *exactFake) Counters() cache.RegionStatus {
 	return cache.RegionStatus{Region: "R", Exact: &f.group}
 }
 
-// TestExactRegionOnTheMeshTile: all links may be up while a region has lost its spare host, or its majority.
+// The mesh tile shows that an exact region has lost its spare host or its quorum, even while all links are up.
 func TestExactRegionOnTheMeshTile(t *testing.T) {
 	f := &exactFake{now: time.Unix(epoch, 0)}
 	m := New("a", "1", f)
@@ -235,7 +236,7 @@ func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
 		source.unix, redis.Refused = epoch+step.at, step.refused
 		m.record()
 		if got := m.Sampled(); len(got) != step.problems {
-			t.Errorf("at %d: %q", step.at, got)
+			t.Errorf("at %d: problems = %q, want %d", step.at, got, step.problems)
 		}
 	}
 }
@@ -275,11 +276,11 @@ func TestRecentLatency(t *testing.T) {
 	fast, slow := bucketKey(metricLatency, 4), bucketKey(metricLatency, 11)
 	p := plotter{seriesTable{fast: {0, 98, 0}, slow: {1000, 0, 2}}, []float32{1, 1, 1}}
 	if l := p.recentLatency(30); l == nil || l.P50 > 16e-6 || l.P99 < 1e-3 {
-		t.Errorf("%+v", l)
+		t.Errorf("latency = %+v, want p50 up to 16 µs and p99 of at least 1 ms", l)
 	}
 	p.seriesTable = seriesTable{slow: {1000, 0, 0}}
 	if l := p.recentLatency(30); l != nil {
-		t.Errorf("without recent requests: %+v", l)
+		t.Errorf("without recent requests: %+v, want nil", l)
 	}
 }
 
@@ -289,7 +290,7 @@ func TestStartIsNoFailureOfTheOtherHosts(t *testing.T) {
 	for uptime, want := range map[time.Duration]bool{time.Second: false, linkingTime: true} {
 		found := statusFindings(&cache.Status{Started: started, Now: started.Add(uptime), Order: order})
 		if slices.ContainsFunc(found, func(f Finding) bool { return f.Kind == health.HostMissing }) != want {
-			t.Errorf("after %v: %+v", uptime, found)
+			t.Errorf("after %v: findings = %+v, want host-missing = %v", uptime, found, want)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (s site) await(host int, limit time.Duration, wanted func(health.Status) bo
 	for began := time.Now(); ; time.Sleep(500 * time.Millisecond) {
 		st := s.status(host)
 		if time.Since(began) > limit {
-			s.T.Fatalf("h%d after %v: %+v", host, limit, st)
+			s.T.Fatalf("h%d did not reach the expected status within %v: %+v", host, limit, st)
 		}
 		if wanted(st) {
 			return st
@@ -73,7 +73,7 @@ func (s site) awaitHealthy() {
 	}
 }
 
-// awaitProblem wants a problem with a text within ten seconds, and the dashboard to agree.
+// awaitProblem waits up to ten seconds until both the status and the dashboard report a problem that contains text.
 func (s site) awaitProblem(host int, text string) health.Status {
 	s.T.Helper()
 	names := func(st health.Status) bool {
@@ -89,7 +89,8 @@ func (s site) others(host int) []int {
 	return slices.DeleteFunc(s.Running(), func(other int) bool { return other == host })
 }
 
-// hostFaults are those of the process tests. To its peers a paused host is one that is cut off.
+// hostFaults mirrors the faults in the tests with real processes. To its peers, a paused host looks like a partitioned
+// host.
 var hostFaults = []struct {
 	name  string
 	begin func(s site, host int)
@@ -163,10 +164,10 @@ func TestStatusFollowsTheSettings(t *testing.T) {
 		s.Client(2).Run("SELECT 1", "SET k v", "CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 volatile-lru min-replicas-to-write 1")
 		st := s.status(2)
 		if last := st.Databases[len(st.Databases)-1]; last.Policy != "volatile-lru" {
-			s.T.Errorf("%+v", st.Databases)
+			s.T.Errorf("databases = %+v, want volatile-lru for the last", st.Databases)
 		}
 		if st.Survives.Hosts != 0 || !strings.Contains(st.Survives.Text[0], "fewer than 1 in-sync replica") {
-			s.T.Errorf("%+v", st.Survives)
+			s.T.Errorf("survival = %+v, want 0 hosts because of min-replicas-to-write", st.Survives)
 		}
 	})
 }
@@ -175,17 +176,17 @@ func TestDeadHostStaysAProblemAndIsLoggedOnce(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		before := len(s.Nodes[2].Log())
 		s.Kill(1)
-		for range lab.Count(1, 6) { // its dials are refused and time out in turn
+		for range lab.Count(1, 6) { // connections to the dead host alternate between refusal and timeout
 			time.Sleep(20 * time.Second)
 			s.Isolate(1)
 			time.Sleep(20 * time.Second)
 			s.Heal()
 		}
 		if st := s.status(2); st.Summary != "unhealthy: host h1 is unreachable" {
-			s.T.Errorf("%+v", st)
+			s.T.Errorf("status = %+v, want h1 unreachable", st)
 		}
 		if log := s.Nodes[2].Log()[before:]; strings.Count(log, "level=WARN") != 1 {
-			s.T.Error(log)
+			s.T.Errorf("want exactly one warning in the log:\n%s", log)
 		}
 	})
 }
@@ -218,7 +219,7 @@ func TestRefusalsAreUnhealthy(t *testing.T) {
 				if !s.fill(2) {
 					s.T.Fatal("no write was refused")
 				}
-				time.Sleep(20 * time.Second) // the state counts, also while no client tries
+				time.Sleep(20 * time.Second) // the problem must persist while no client writes
 				for _, host := range s.Running() {
 					s.awaitProblem(host, text)
 				}
@@ -256,12 +257,13 @@ func TestCacheThatEvictsIsHealthy(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		st, page := s.status(2), s.Nodes[2].History().Health(s.T.Context())
 		if refused || st.Databases[0].Keys >= 40 || st.Summary != "healthy" || len(page.Findings) > 0 {
-			s.T.Errorf("refused: %t; %+v", refused, page)
+			s.T.Errorf("refused = %t, health = %+v; want evictions, no refusal and no findings", refused, page)
 		}
 	})
 }
 
-// TestSurvivalHolds compares the claim with what the silent loss of the primary does.
+// TestSurvivalHolds checks that the cluster survives a power failure of the primary exactly when its status says that
+// it will.
 func TestSurvivalHolds(t *testing.T) {
 	with := func(first int, key string) func(int) string {
 		return func(host int) string {
@@ -273,7 +275,7 @@ func TestSurvivalHolds(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		options testcluster.Options
-		claims  []int // after each loss
+		claims  []int // the number of tolerated host losses reported before each failure
 		split   bool
 	}{
 		"two":                  {testcluster.Options{}, []int{1, 0}, false},
@@ -293,7 +295,7 @@ func TestSurvivalHolds(t *testing.T) {
 					time.Sleep(35 * time.Second)
 					serves := slices.ContainsFunc(s.Running(), func(host int) bool { return s.Nodes[host].Ready() == nil })
 					if serves != (claim > 0) {
-						s.T.Fatalf("it claims %d hosts, and serves: %t", claim, serves)
+						s.T.Fatalf("status promised to survive %d host losses, but serving = %t", claim, serves)
 					}
 				}
 			})

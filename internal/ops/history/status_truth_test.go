@@ -147,7 +147,7 @@ func TestStatusShowsTheLimitAndEvictionsOfADatabase(t *testing.T) {
 			// Ten of the 40 keys fit, each with 100,000 bytes, its name and store.KeyOverhead.
 			s.expectPrinted(host, "eviction evicted on disk 0 10 977.1 KiB of 1.0 MiB allkeys-lru 30 yes")
 			if st := s.status(host); st.Summary != "healthy" {
-				s.T.Errorf("%+v", st)
+				s.T.Errorf("status = %+v, want healthy", st)
 			}
 		}
 	})
@@ -172,7 +172,7 @@ func TestHostStateHasOneWord(t *testing.T) {
 					st := s.status(host)
 					i := slices.IndexFunc(st.Hosts, func(h health.Host) bool { return h.Name == "h3" })
 					if i < 0 || st.Hosts[i].Phase != want {
-						s.T.Errorf("h%d lists %+v", host, st.Hosts)
+						s.T.Errorf("h%d lists %+v, want h3 %s", host, st.Hosts, want)
 					}
 				}
 				if want == health.PhaseRemoved {

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// outlineOf gives each key 100 bytes. A line has its depth in dashes, its text with a bar after the exact part, and its keys.
+// outlineOf builds a prefix tree of 100-byte keys and formats its outline. Each entry has one dash per level, the
+// prefix with a bar after its literal part, and the key count.
 func outlineOf(keys int, key func(i int) string) (text string, tree *prefixTree) {
 	tree = newPrefixTree()
 	for i := range keys {
@@ -56,7 +57,7 @@ func TestLatePrefixIsFound(t *testing.T) {
 	_, rest, _ := strings.Cut(got, " large:|*=")
 	fmt.Sscan(rest, &keys)
 	if keys <= 10_000-admitEvery {
-		t.Error(got)
+		t.Errorf("outline = %s, want the prefix large: with about 10000 keys", got)
 	}
 }
 
@@ -70,6 +71,6 @@ func TestPrefixesAreBounded(t *testing.T) {
 		return nodes
 	}
 	if nodes, lines := count(tree.root), len(strings.Fields(got)); nodes != maxNodes || lines > maxPrefixes || lines < maxPrefixes-maxBranches {
-		t.Errorf("%d nodes, %d lines", nodes, lines)
+		t.Errorf("%d nodes, %d lines; want maxNodes and about maxPrefixes", nodes, lines)
 	}
 }

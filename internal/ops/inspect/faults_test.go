@@ -41,7 +41,7 @@ func TestAllowChange(t *testing.T) {
 		}
 		r.AllowChange()
 		if r.Complete != c.passes || len(r.Faults) == 0 {
-			t.Errorf("%s: complete %v, faults %v", name, r.Complete, r.Faults)
+			t.Errorf("%s: complete %v, faults %v; want %v and a fault", name, r.Complete, r.Faults, c.passes)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestGroupMatrix(t *testing.T) {
 		Matrix: []cache.Row{{ID: "a", Up: []string{"b"}, Down: map[string]string{"c": "refused"}}, {ID: "b", Up: []string{"a", "c", "d"}}, {ID: "c", Up: []string{"b"}}, {ID: "d", Up: []string{"b"}}}}}}
 	gs := groupReports([]cache.Status{st})
 	if len(gs) != 1 || gs[0].Expected != 5 || gs[0].Present != 3 {
-		t.Fatalf("%+v", gs)
+		t.Fatalf("groups = %+v, want one with 3 of 5 links", gs)
 	}
 	var out bytes.Buffer
 	printGroup((&console.Screen{Writer: &out}), gs[0])

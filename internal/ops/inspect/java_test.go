@@ -20,6 +20,6 @@ func TestLossNotes(t *testing.T) {
 	want := []string{"h/s LTCP: 4 changes that could not be sent to Java nodes, most of them lateral → jcs-3 (a key that is not UTF-8): lateral stats --service s",
 		"h/s LTCP: 75 relayed values with an application class, most of them jcs-1.3 → jcs-3 (com.example.C0, only who has this class can read it): lateral stats --service s"}
 	if !slices.Equal(notes, want) {
-		t.Errorf("%q", notes)
+		t.Errorf("notes = %q, want %q", notes, want)
 	}
 }

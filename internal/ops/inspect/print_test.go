@@ -12,8 +12,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// TestPrint: waiting for a connected peer is not reported, and the command
-// that helps with missing links is named.
+// Print omits routine waits for connected peers, and suggests lateral doctor if links are missing.
 func TestPrint(t *testing.T) {
 	var b bytes.Buffer
 	s := &console.Screen{Writer: &b}
@@ -26,11 +25,11 @@ func TestPrint(t *testing.T) {
 		}
 	}
 	if strings.Contains(b.String(), "remote") || strings.Contains(b.String(), "report of x") {
-		t.Errorf("a table of nothing, or what is usual for each:\n%s", &b)
+		t.Errorf("want no remote table and no line about the connected peer x:\n%s", &b)
 	}
 	r.Nodes, r.Expected, r.Complete = 1, 0, true
 	if h := r.hint(); !strings.Contains(h, "If there should be others") || !strings.HasSuffix(r.Summary(), ", 1 node") {
-		t.Errorf("%q, %q", h, r.Summary())
+		t.Errorf("hint = %q, summary = %q; want both to describe a single node", h, r.Summary())
 	}
 }
 
@@ -44,16 +43,16 @@ func TestPrintHealthy(t *testing.T) {
 	Print(&console.Screen{Writer: &b}, r)
 	want := "\nexact region Locks survives the loss of 1 voter or 1 host: leader a/web (lag 0)\nmesh complete: 3 of 3 links, 3 nodes\n"
 	if b.String() != want {
-		t.Errorf("got\n%s", &b)
+		t.Errorf("got\n%s\nwant\n%s", &b, want)
 	}
 	r.Replicated[0].Stable.Millis = 20000
 	Print(&console.Screen{Writer: &b}, r)
 	if !strings.Contains(b.String(), "a: replicated to all peers up to 20s ago (slowest: b)") {
-		t.Errorf("got\n%s", &b)
+		t.Errorf("got\n%s\nwant a line about the 20s lag", &b)
 	}
 }
 
-// TestHints: a mesh that may be complete only because the others are unknown says so.
+// The report adds a hint if the mesh may look complete only because other hosts are unknown or refused.
 func TestHints(t *testing.T) {
 	here, there := cache.Member{Host: "a"}, cache.Member{Host: "b"}
 	refused := cache.Security{Strangers: []cache.Stranger{{Addr: "10.0.0.2"}}}
@@ -75,7 +74,7 @@ func TestHints(t *testing.T) {
 	}
 }
 
-// TestBehindText: a healthy peer is not blamed for the age of heartbeats, or for a third node.
+// BehindText does not show the heartbeat interval, or a delay caused by a disconnected third node, as a peer's lag.
 func TestBehindText(t *testing.T) {
 	for _, c := range []struct {
 		millis int64
@@ -84,23 +83,23 @@ func TestBehindText(t *testing.T) {
 	}{{1600, true, "no"}, {69000, true, "≤ 1m9s"}, {69000, false, ""}, {-1, true, ""}} {
 		l := cache.LinkStatus{Protocol: "mesh", Behind: cache.Behind{Millis: c.millis}}
 		if got := BehindText(l, cache.StableStatus{Holder: "c", Linked: c.linked}); got != c.want {
-			t.Errorf("%+v: %q", c, got)
+			t.Errorf("%+v: BehindText = %q, want %q", c, got, c.want)
 		}
 	}
 }
 
-func TestTravelText(t *testing.T) {
+func TestRoundTripText(t *testing.T) {
 	if got := RoundTripText(cache.Spread{Count: 3, P50: 224_400, P99: 2_681_400, Max: 108_039_600}); got != "224µs, 2.68ms, 108ms" {
-		t.Error(got)
+		t.Errorf("RoundTripText = %s, want 224µs, 2.68ms, 108ms", got)
 	}
 }
 
-// TestRecoverIsNamed: advice to recover a region has the command.
+// Advice to recover a region includes the command to run.
 func TestRecoverIsNamed(t *testing.T) {
 	group := &cache.ExactStatus{Problem: "if their processes have ended, recover the region"}
 	faults := health.Mesh(cache.Status{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}).Faults
 	if len(faults) != 1 || !strings.HasSuffix(faults[0].Text, "(lateral recover Locks)") {
-		t.Error(faults)
+		t.Errorf("faults = %v, want one that suggests lateral recover Locks", faults)
 	}
 }
 

@@ -11,8 +11,7 @@ import (
 	"lateral/internal/app/console"
 )
 
-// TestNoService: a user without services is told about those of the system, but
-// not if a directory was named.
+// If no service is found, the error points to the system's runtime directory, unless the user chose a directory.
 func TestNoService(t *testing.T) {
 	t.Setenv("LATERAL_RUNTIME_DIR", "")
 	system := t.TempDir()
@@ -25,11 +24,11 @@ func TestNoService(t *testing.T) {
 	} {
 		p := &Locator{RuntimeDir: c.asked}
 		if why := console.ProblemOf(p.NoService(c.system)).Why; !strings.Contains(why, c.want) {
-			t.Errorf("%+v: %s", c, why)
+			t.Errorf("%+v: %s, want %q", c, why, c.want)
 		}
 	}
 	os.Setenv("LATERAL_RUNTIME_DIR", "/elsewhere") // t.Setenv above puts it back
 	if why := console.ProblemOf((&Locator{}).NoService(system)).Why; !strings.Contains(why, "as the service's user") {
-		t.Error(why)
+		t.Errorf("explanation = %s, want advice to run as the service's user", why)
 	}
 }

@@ -15,7 +15,7 @@ const (
 		"37 36 0:33 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n"
 )
 
-// kernel has the given files below /sys/fs/cgroup.
+// kernel returns a fake root file system with the given /proc entries, and with files under /sys/fs/cgroup.
 func kernel(cgroup, mountinfo string, files map[string]string) fstest.MapFS {
 	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(cgroup)}, "proc/self/mountinfo": {Data: []byte(mountinfo)}}
 	for name, text := range files {
@@ -78,11 +78,11 @@ func FuzzCgroups(f *testing.F) {
 			"a/memory.stat": "anon " + value + "\nshmem " + value})
 		for _, b := range memoryLimits(root) {
 			if b.Bytes <= 0 || b.usedByOthers(root) < 0 {
-				t.Errorf("%+v", b)
+				t.Errorf("bound = %+v, want a positive limit and non-negative usage", b)
 			}
 		}
 		if cpus := cpuQuota(root); !(cpus >= 0) {
-			t.Errorf("%v processors", cpus)
+			t.Errorf("cpuQuota = %v, want at least 0", cpus)
 		}
 	})
 }

@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// checkRoutes parses the text and prints what came of it.
+// checkRoutes checks that parse returns either an error or valid, printable routes.
 func checkRoutes(t *testing.T, text string, parse func(io.Reader) ([]Route, error)) {
 	got, err := parse(strings.NewReader(text))
 	if err != nil && got != nil {
-		t.Error("routes beside an error")
+		t.Error("got both routes and an error")
 	}
 	for _, r := range got {
 		if !r.Prefix.IsValid() || r.String() == "" || r.RouteTableRow() == "" {

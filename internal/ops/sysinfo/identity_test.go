@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A name is asked of the real resolver: each address once, IPv4 as such.
+// SystemLookup returns no duplicates and no IPv4-mapped IPv6 addresses.
 func TestSystemLookup(t *testing.T) {
 	all, err := SystemLookup(t.Context(), "localhost")
 	if err != nil || len(all) == 0 {
@@ -15,7 +15,7 @@ func TestSystemLookup(t *testing.T) {
 	}
 	for i, a := range all {
 		if a.Is4In6() || slices.Contains(all[:i], a) {
-			t.Errorf("%v", all)
+			t.Errorf("addresses = %v, want no duplicate or IPv4-mapped address", all)
 		}
 	}
 }

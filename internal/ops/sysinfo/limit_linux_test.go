@@ -12,25 +12,24 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestFileLimitOfOther: nobody, who may not ask the kernel about root's process,
-// reads the same of it.
+// FileLimitOf works for an unprivileged user who asks about a process of root.
 func TestFileLimitOfOther(t *testing.T) {
 	if pid := os.Getenv("LIMIT_OF"); pid != "" {
 		hard, err := FileLimitOf(os.Getppid())
 		if _, own, _ := FileLimit(); err != nil || hard != own {
-			t.Errorf("%d, %v; inherited is %d", hard, err, own)
+			t.Errorf("FileLimitOf(parent) = %d, %v; want %d", hard, err, own)
 		}
 		return
 	}
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root, to become somebody else")
 	}
-	program := "/proc/self/exe" // nobody may not enter the directory it is in
+	program := "/proc/self/exe" // the user nobody cannot enter the test binary's directory
 	cmd := exec.Command(program, "-test.run=^TestFileLimitOfOther$", "-test.count=1")
 	cmd.Dir, cmd.Env = "/", []string{"LIMIT_OF=parent"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "PASS") {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("child process: %v\n%s", err, out)
 	}
 }
 
@@ -41,7 +40,7 @@ func TestFileLimitText(t *testing.T) {
 		head: 0, "Max open files 1": 0, "Max open files 1024 many files": 0,
 	} {
 		if got, err := parseFileLimit(strings.NewReader(text)); got != want || (err == nil) != (want > 0) {
-			t.Errorf("%q: %d, %v", text, got, err)
+			t.Errorf("parseFileLimit(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 }

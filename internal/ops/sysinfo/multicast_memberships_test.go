@@ -26,16 +26,16 @@ func TestParseMemberships(t *testing.T) {
 	got, err := ParseIGMP(strings.NewReader(igmpText))
 	want := []Membership{{"lo", 1, addr("224.0.0.1"), 1}, {"eth0.100", 4, addr("228.5.6.7"), 2}, {"eth0.100", 4, addr("224.0.0.1"), 1}}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("igmp: got %v, %v", got, err)
+		t.Errorf("igmp: got %v, %v; want %v", got, err, want)
 	}
 	got, err = ParseIGMP6(strings.NewReader(igmp6Text))
 	want = []Membership{{"lo", 1, addr("ff02::1"), 1}, {"eth0", 4, addr("ff02::1:ff00:2"), 3}}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("igmp6: got %v, %v", got, err)
+		t.Errorf("igmp6: got %v, %v; want %v", got, err, want)
 	}
 	for _, bad := range []string{"\t010000E0 1", "x\tlo", "1\tlo\n\t010000 1"} {
 		if _, err := ParseIGMP(strings.NewReader(bad)); err == nil {
-			t.Errorf("igmp: %q is taken", bad)
+			t.Errorf("ParseIGMP(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -73,10 +73,10 @@ func TestIdentity(t *testing.T) {
 			at = append(at, l.Line)
 		}
 		if id.Loopback() != c.loopback || !slices.Equal(at, c.lines) {
-			t.Errorf("%+v: loopback %v, lines %v", id, id.Loopback(), at)
+			t.Errorf("%+v: loopback %v, lines %v; want %v, %v", id, id.Loopback(), at, c.loopback, c.lines)
 		}
 		if (id.Error != "") != (len(id.Addrs) == 0) {
-			t.Errorf("%+v: an error beside addresses, or neither", id)
+			t.Errorf("identity = %+v, want either an error or addresses", id)
 		}
 		if len(id.Addrs) > 2 {
 			t.Errorf("the same address twice: %v", id.Addrs)
@@ -86,10 +86,10 @@ func TestIdentity(t *testing.T) {
 
 func TestIdentify(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // no resolver is to be asked: what is the name?
+	cancel() // prevents DNS lookups; only the hostname matters
 	id, err := Identify(ctx)
 	if err != nil || id.Hostname == "" {
-		t.Errorf("%+v, %v", id, err)
+		t.Errorf("Identify = %+v, %v; want a hostname", id, err)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestInterfaces(t *testing.T) {
 	for _, i := range all {
 		if i.Loopback {
 			if i.Index == 0 || i.Name == "" || i.MTU == 0 {
-				t.Errorf("%+v", i)
+				t.Errorf("loopback interface = %+v, want an index, a name and an MTU", i)
 			}
 			return
 		}

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// furnish is a namespace like a groupware node: one cable, v0, with an address.
+// furnish sets up a network namespace with one addressed interface, v0.
 var furnish = []string{
 	"ip link set lo up",
 	"ip link add v0 type veth peer name v1",
@@ -55,11 +55,11 @@ func TestRouteNone(t *testing.T) {
 	routed(t, "127.0.0.1", "local 127.0.0.1/32 dev lo", "127.0.0.1")
 	rt, err := RouteVia(netip.MustParseAddr("::ffff:228.5.6.7"), "v0")
 	if err != nil || rt.Prefix != multicast4 || rt.Interface != "v0" || rt.Source != netip.MustParseAddr("10.0.2.11") {
-		t.Errorf("with the interface named: %v from %v, %v", rt, rt.Source, err)
+		t.Errorf("RouteVia(v0) = %v from %v, %v; want a multicast route from 10.0.2.11", rt, rt.Source, err)
 	}
 	all, err := Routes()
 	if err != nil || slices.ContainsFunc(all, func(r Route) bool { return r.Prefix.Addr().Is4() }) {
-		t.Errorf("multicast routes %v, %v", all, err)
+		t.Errorf("multicast routes %v, %v; want none for IPv4", all, err)
 	}
 }
 
@@ -69,10 +69,10 @@ func TestRouteEight(t *testing.T) {
 	}
 	routed(t, "224.0.0.1", "224.0.0.0/8 dev v0", "10.0.2.11")
 	routed(t, "::ffff:224.0.0.1", "224.0.0.0/8 dev v0", "10.0.2.11")
-	refused(t, "228.5.6.7") // the page's route is too narrow for JCS's default group
+	refused(t, "228.5.6.7") // 224.0.0.0/8 does not cover JCS's default group
 	all, err := Routes()
 	if err != nil || len(all) == 0 || all[0].RouteTableRow() != "224.0.0.0       0.0.0.0         255.0.0.0       U     0      0        0 v0" {
-		t.Errorf("multicast routes %v, %v", all, err)
+		t.Errorf("multicast routes %v, %v; want 224.0.0.0/8 on v0", all, err)
 	}
 }
 
@@ -95,10 +95,10 @@ func TestRouteDown(t *testing.T) {
 	}
 	refused(t, "224.0.0.1")
 	if rt, err := RouteVia(netip.MustParseAddr("224.0.0.1"), "v0"); !errors.Is(err, ErrNoRoute) {
-		t.Errorf("over an interface that is down: %v, %v", rt, err)
+		t.Errorf("over an interface that is down: %v, %v; want ErrNoRoute", rt, err)
 	}
 	if rt, err := RouteVia(netip.MustParseAddr("224.0.0.1"), "v7"); err == nil || errors.Is(err, ErrNoRoute) {
-		t.Errorf("over an interface that is not there: %v, %v", rt, err)
+		t.Errorf("over an interface that is not there: %v, %v; want an error other than ErrNoRoute", rt, err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestRoute6(t *testing.T) {
 	}
 	rt, err := RouteTo(netip.MustParseAddr("ff02::1%v0"))
 	if err != nil || rt.Interface != "v0" || rt.Prefix.String() != "ff00::/8" {
-		t.Errorf("to ff02::1%%v0: %v, %v", rt, err)
+		t.Errorf("to ff02::1%%v0: %v, %v; want ff00::/8 on v0", rt, err)
 	}
 	refused(t, "2001:db8::1")
 }
@@ -128,12 +128,12 @@ func TestInterfaceFlags(t *testing.T) {
 	v := all[i]
 	if v.Up || v.Running || v.Multicast || v.Loopback || v.MTU != 1400 || !v.Has(netip.MustParseAddr("10.0.2.11")) ||
 		v.Addr4() != netip.MustParseAddr("10.0.2.11") {
-		t.Errorf("down, without multicast: %+v", v)
+		t.Errorf("v0 = %+v, want down, no multicast, MTU 1400 and 10.0.2.11", v)
 	}
 	hosttest.Do(t, "ip link set v0 up multicast on")
 	all, err = Interfaces()
 	if err != nil || !all[i].Up || !all[i].Running || !all[i].Multicast {
-		t.Errorf("up: %+v, %v", all[i], err)
+		t.Errorf("v0 = %+v, %v; want up with multicast", all[i], err)
 	}
 	members, err := Memberships()
 	if err != nil || !slices.ContainsFunc(members, func(m Membership) bool {

@@ -14,8 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestDelivered: what a switch loses is not acknowledged, whether or not
-// somebody reads; what it takes is.
+// ProbePacketSizes finds the largest packet that a switch forwards, even if the peer never reads from its socket.
 func TestDelivered(t *testing.T) {
 	t.Parallel()
 	l := lab.New(t, lab.Options{})
@@ -48,27 +47,26 @@ func TestDelivered(t *testing.T) {
 		}
 		const ample, brief = 20 * time.Second, 300 * time.Millisecond
 		if n, err := sysinfo.MaxPacketSize(dial()); n != 1500 || err != nil {
-			t.Errorf("%s: packets of %d bytes, %v", at, n, err)
+			t.Errorf("%s: packets of %d bytes, %v; want 1500", at, n, err)
 		}
 		if n := sent(ample, 20, 1400, 9000, 1500); n != 1500 {
-			t.Errorf("%s: of 1500 bytes %d arrived", at, n)
+			t.Errorf("%s: largest packet = %d, want 1500", at, n)
 		}
 		b.SwitchMTU(1400)
 		if n := sent(brief, 1500); n != 0 {
-			t.Errorf("%s: through a switch that takes 1400 came %d", at, n)
+			t.Errorf("%s: a 1500-byte probe through MTU 1400 = %d, want 0", at, n)
 		}
 		if n := sent(brief, 576, 1280, 1400, 1420, 1500); n != 1400 {
-			t.Errorf("%s: a switch takes 1400, and %d came", at, n)
+			t.Errorf("%s: largest packet = %d, want 1400", at, n)
 		}
 		l.Heal()
 		if n := sent(ample, 1500); n != 1500 {
-			t.Errorf("%s: healed, and %d came", at, n)
+			t.Errorf("%s: largest packet after Heal = %d, want 1500", at, n)
 		}
 	}
 }
 
-// TestDeliveredOpening: the first bytes are those asked for, and of a peer that hangs up
-// nothing is claimed.
+// ProbePacketSizes sends the given opening bytes first, and reports no delivery on a closed connection.
 func TestDeliveredOpening(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -91,17 +89,17 @@ func TestDeliveredOpening(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := sysinfo.ProbePacketSizes(t.Context(), c.(*net.TCPConn), "LTR?", []int{576, 600}, 20*time.Second); n != 600 || err != nil {
-		t.Errorf("%d, %v", n, err)
+		t.Errorf("ProbePacketSizes = %d, %v; want 600", n, err)
 	}
 	c.(*net.TCPConn).CloseWrite()
 	if s := <-came; !strings.HasPrefix(s, "LTR?\x00") || strings.Trim(s[4:], "\x00") != "" || len(s) < 2*500 {
-		t.Errorf("%d bytes came: %.10q", len(s), s)
+		t.Errorf("received %d bytes starting with %.10q, want the opening and zero padding", len(s), s)
 	}
 	if n, err := sysinfo.ProbePacketSizes(t.Context(), c.(*net.TCPConn), "", []int{576}, 20*time.Second); n != 0 {
-		t.Errorf("to nobody %d bytes were delivered, %v", n, err)
+		t.Errorf("ProbePacketSizes after CloseWrite = %d, %v; want 0", n, err)
 	}
 	c.Close()
 	if _, err := sysinfo.MaxPacketSize(c.(*net.TCPConn)); err == nil {
-		t.Error("packets of a connection that is closed")
+		t.Error("MaxPacketSize of a closed connection succeeded, want an error")
 	}
 }

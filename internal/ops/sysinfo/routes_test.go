@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The kernel prints addresses as words of its own byte order; the literal text
-// of these tests comes from a little-endian machine.
+// littleEndian skips the test on big-endian machines. The kernel prints addresses in native byte order, and the test
+// data is little-endian.
 func littleEndian(t testing.TB) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
 		t.Skip("the literal text is that of a little-endian machine")
@@ -41,7 +41,7 @@ func TestParseRoutes(t *testing.T) {
 	}
 }
 
-// The rows are those that route -n of net-tools 2.10 printed on one machine.
+// RouteTableRow matches the output of route -n from net-tools 2.10.
 func TestRouteText(t *testing.T) {
 	littleEndian(t)
 	routes, err := ParseRoutes(strings.NewReader(route4Text))
@@ -101,13 +101,13 @@ func TestRoutesMalformed(t *testing.T) {
 		strings.Repeat("x", maxLine+1),
 	} {
 		if got, err := ParseRoutes(strings.NewReader(text)); err == nil {
-			t.Errorf("%.40q is taken for %v", text, got)
+			t.Errorf("ParseRoutes(%.40q) = %v, want an error", text, got)
 		} else if !strings.Contains(err.Error(), "line 1") {
 			t.Errorf("%.40q: no line in %q", text, err)
 		}
 	}
 	if _, err := ParseRoutes6(strings.NewReader(strings.Replace(route6Text, " 40 ", " ff ", 1))); err == nil {
-		t.Error("a prefix length of 255 is taken")
+		t.Error("a prefix length of 255 was accepted")
 	}
 }
 

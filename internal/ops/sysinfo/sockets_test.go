@@ -51,7 +51,7 @@ func TestParseSockets(t *testing.T) {
 		{"tcp", addr("10.0.2.11:40000"), addr("10.0.2.12:57461"), timeWait, 0, 0},
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("tcp: got %v, %v", got, err)
+		t.Errorf("tcp: got %v, %v; want %v", got, err, want)
 	}
 	got, err = ParseSockets(strings.NewReader(lines(tcp6Text, 3)), "tcp6")
 	want = []Socket{
@@ -59,15 +59,14 @@ func TestParseSockets(t *testing.T) {
 		{"tcp6", addr("10.0.2.11:57461"), addr("10.0.2.12:47066"), established, 111, 7005},
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("tcp6: got %v, %v", got, err)
+		t.Errorf("tcp6: got %v, %v; want %v", got, err, want)
 	}
 	if _, err = ParseSockets(strings.NewReader(tcp6Text), "tcp6"); err == nil || !strings.Contains(err.Error(), "line 4") {
-		t.Errorf("a torn row: %v", err)
+		t.Errorf("error for a truncated row = %v, want one about line 4", err)
 	}
 }
 
-// fakeProc builds the part of /proc that owners are found in: pid → command
-// line, and the sockets each has open.
+// fakeProc builds a fake /proc with one Java process for each PID in open, which maps PIDs to socket inodes.
 func fakeProc(t *testing.T, open map[int][]uint64) procfs {
 	t.Helper()
 	littleEndian(t)
@@ -117,9 +116,9 @@ func TestOwnersOf(t *testing.T) {
 		err   error
 	}{
 		{"tcp", zero, 57462, []int{3706}, nil},
-		{"tcp", netip.MustParseAddr("10.0.2.11"), 57462, []int{3706}, nil}, // the holder has all addresses
+		{"tcp", netip.MustParseAddr("10.0.2.11"), 57462, []int{3706}, nil}, // the owner listens on all addresses
 		{"tcp", netip.MustParseAddr("0.0.0.0"), 57461, []int{3582}, nil},   // tcp6, :: holds IPv4 too
-		{"tcp", zero, 49103, nil, ErrFree},                                 // a connection is not in the way
+		{"tcp", zero, 49103, nil, ErrFree},                                 // an outgoing connection does not count as an owner
 		{"tcp", netip.MustParseAddr("10.0.2.11"), 8080, nil, ErrFree},      // another address
 		{"tcp", netip.MustParseAddr("127.0.0.1"), 8080, nil, ErrHidden},
 		{"udp", zero, 6780, []int{3582, 3706}, nil},
@@ -130,7 +129,7 @@ func TestOwnersOf(t *testing.T) {
 		for _, o := range got {
 			pids = append(pids, o.PID)
 			if o.Name != "java" {
-				t.Errorf("process %+v", o)
+				t.Errorf("process %+v, want the name java", o)
 			}
 		}
 		if !slices.Equal(pids, c.pids) || !errors.Is(err, c.err) {
@@ -138,7 +137,7 @@ func TestOwnersOf(t *testing.T) {
 		}
 	}
 	if _, err := p.ownersOf("sctp", zero, 1); err == nil {
-		t.Error("sctp is taken")
+		t.Error("ownersOf accepted sctp, want an error")
 	}
 }
 
@@ -146,11 +145,11 @@ func TestOwnersPartlyHidden(t *testing.T) {
 	p := fakeProc(t, map[int][]uint64{3706: {7006}, 3582: nil})
 	got, err := p.ownersOf("udp", netip.Addr{}, 6780)
 	if len(got) != 1 || got[0].PID != 3706 || !errors.Is(err, ErrHidden) {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("ownersOf = %v, %v; want PID 3706 and ErrHidden", got, err)
 	}
 }
 
-// What this process opens, the machine's own tables must show.
+// OwnerOf finds the test's own listener in the real /proc.
 func TestOwnSockets(t *testing.T) {
 	if _, err := systemProcfs(); err != nil {
 		t.Skip(err)

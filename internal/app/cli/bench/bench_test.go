@@ -59,7 +59,7 @@ func TestBenchInterrupted(t *testing.T) {
 	}
 	r := &b.report
 	if !r.Interrupted || r.OK || r.Throughput == nil || r.Throughput.Puts < 48 || r.Propagation != nil {
-		t.Fatalf("%+v %+v", r, r.Throughput)
+		t.Fatalf("report = %+v, throughput = %+v; want an interrupted run with partial throughput", r, r.Throughput)
 	}
 	var text strings.Builder
 	printReport((&console.Screen{Writer: &text}), r)
@@ -73,13 +73,13 @@ func TestBenchInterrupted(t *testing.T) {
 	}
 }
 
-// TestBenchRefused: a service that refuses a put ends the part at once.
+// The benchmark fails immediately if a service is unreachable.
 func TestBenchRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "nobody")
 	b := &measurement{Cmd: &Cmd{Duration: time.Hour, Size: 40, Keys: 10, Writers: 2, Rate: 1}, p: &console.Progress{Screen: &console.Screen{Writer: io.Discard}},
 		cluster: &cluster{region: "R", mode: "replicate", members: []*web.Client{web.NewClient("gone", path)}}}
 	if err := b.runParts(t.Context()); err == nil || !strings.Contains(err.Error(), "throughput: ") {
-		t.Errorf("error %v", err)
+		t.Errorf("error %v, want a throughput error", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestBenchLost(t *testing.T) {
 		t.Errorf("%+v, error %v; want 3 of 3 lost", run, err)
 	}
 	if ok, err := b.cluster.survives(t.Context(), "a", "1"); ok || err != nil {
-		t.Errorf("what nobody holds survives: %v, error %v", ok, err)
+		t.Errorf("survives for a lost key = %v, %v; want false", ok, err)
 	}
 	b.report = report{Services: []string{"x", "y"}, Throughput: &throughputRun{Keys: 3, Lost: 2},
 		Failover: []failoverRun{{Acks: "1", Acknowledged: 7, Lost: 1, MustBeNone: true}}}

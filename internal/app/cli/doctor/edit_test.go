@@ -14,8 +14,8 @@ import (
 	"lateral/ccf"
 )
 
-// TestEdits: commands edit the line of their key, whatever was edited before,
-// and names of files and values have no special meaning in them.
+// Suggested sed commands edit the right line even after earlier edits, and are safe with special characters in file
+// names and values.
 func TestEdits(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "it's a; dir")
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -43,14 +43,14 @@ jcs.auxiliary.A.attributes.AdvertiseHost=x
 	a := cfg.Auxiliaries[0]
 	for _, value := range []string{"", "a b", "$(reboot)", "a'b", "x/e", "a&b", "a;b", "ü"} {
 		if c := setValue(a, "ClusterName", value); c != "" {
-			t.Errorf("%q becomes %s", value, c)
+			t.Errorf("setValue(%q) = %s, want no command", value, c)
 		}
 	}
 	if c := commentOut(a, "TcpServers"); c != "" {
-		t.Errorf("a line that goes on in the next: %s", c)
+		t.Errorf("commentOut of a continued line = %s, want no command", c)
 	}
 	if c := commentOut(a, "Interface"); c != "" {
-		t.Errorf("a line that is not there: %s", c)
+		t.Errorf("commentOut of a missing key = %s, want no command", c)
 	}
 	if _, err := exec.LookPath("sed"); err != nil {
 		t.Skip("needs sed")

@@ -23,16 +23,16 @@ func TestDoctorClocks(t *testing.T) {
 	got := clocks([]cache.Status{st}).Run(t.Context())
 	if len(got) != 2 || got[0].Saw != "the clock of h3 is 2s behind this host's, with which 1 of 3 other hosts agree" || got[1].Saw != "the clock of h4 is 300ms ahead of this host's, with which 1 of 3 other hosts agree" ||
 		got[0].Run != nil || !strings.HasPrefix(got[0].Do, "on h3, set the clock") || got[0].Severity != doctor.Warning || got[0].Why == "" || got[0].Do == "" {
-		t.Errorf("found %+v", got)
+		t.Errorf("found %+v, want warnings about h3 and h4", got)
 	}
-	ours := []cache.LinkStatus{link("h2", 400*time.Millisecond), link("h3", 410*time.Millisecond)} // it is this one
+	ours := []cache.LinkStatus{link("h2", 400*time.Millisecond), link("h3", 410*time.Millisecond)} // both peers agree, so the local clock is wrong
 	got = clocks([]cache.Status{{Host: "h1", Endpoints: []cache.EndpointStatus{{Links: ours}}}}).Run(t.Context())
 	if len(got) != 1 || got[0].Saw != "this host's clock differs from those of all 2 other hosts: that of h2 is 400ms ahead of it" || !slices.Equal(got[0].Run, setClockCommand()) {
-		t.Errorf("found %+v", got)
+		t.Errorf("found %+v, want the local clock reported", got)
 	}
 	st.Endpoints[0].Links = st.Endpoints[0].Links[:2]
 	if got = clocks([]cache.Status{st}).Run(t.Context()); len(got) != 1 || got[0].Severity != doctor.Ok || !strings.Contains(got[0].Saw, "40ms") {
-		t.Errorf("found %+v", got)
+		t.Errorf("found %+v, want ok with a skew of 40ms", got)
 	}
 }
 
@@ -45,6 +45,6 @@ func TestDoctorLinks(t *testing.T) {
 		Matrix:  []cache.Row{{ID: "1", Up: []string{}, Down: map[string]string{"2": "no answer"}}}}}}
 	got := links([]cache.Status{st}).Run(t.Context())
 	if len(got) != 1 || got[0].Severity != doctor.Warning || got[0].Saw != "0 of 1 links are up" || len(got[0].Details) != 1 || !strings.Contains(got[0].Details[0], "no answer") {
-		t.Errorf("found %+v", got)
+		t.Errorf("found %+v, want a warning about the missing link", got)
 	}
 }

@@ -46,9 +46,8 @@ func selfSigned(t *testing.T, dir string, long time.Duration) (cert, key string)
 	return cert, key
 }
 
-// TestCertificatesJudged: there is a warning a week before a certificate ends,
-// and for a key that others may read the command that protects it.
-func TestCertificatesJudged(t *testing.T) {
+// The doctor warns a week before a certificate expires, and suggests chmod for a key that other users can read.
+func TestCertificateExpiryAndKeyMode(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for _, x := range []struct {
@@ -68,10 +67,10 @@ func TestCertificatesJudged(t *testing.T) {
 		f := checkEndpoint(ccf.Auxiliary{Name: "A", Lateral: &ccf.Lateral{CertFile: cert, KeyFile: key, CAFile: cert, Receive: true}}, secret.Me())
 		switch {
 		case f == nil && x.worst != doctor.Ok:
-			t.Errorf("good for %v, %o: all is well", x.long, x.mode)
+			t.Errorf("valid for %v, mode %o: no finding, want %v", x.long, x.mode, x.worst)
 		case f == nil:
 		case f.Severity != x.worst || !strings.Contains(f.Saw+"\n"+strings.Join(f.Run, "\n"), x.text) || f.Why == "" || f.Do == "":
-			t.Errorf("good for %v, %o: %+v", x.long, x.mode, f)
+			t.Errorf("valid for %v, mode %o: finding = %+v, want %v with %q", x.long, x.mode, f, x.worst, x.text)
 		}
 	}
 }

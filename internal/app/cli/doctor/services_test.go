@@ -52,7 +52,7 @@ func TestWhatIsChecked(t *testing.T) {
 		addAuxiliary(&o, v.Name, config.Auxiliaries[0], c.running)
 		java := concernsJava(c.running, []ccf.Service{v})
 		if len(o.Groups) != c.groups || len(o.Peers) != c.peers || java != c.java {
-			t.Errorf("%s: %d groups, %d peers, Java %v", name, len(o.Groups), len(o.Peers), java)
+			t.Errorf("%s: %d groups, %d peers, Java %v; want %d, %d, %v", name, len(o.Groups), len(o.Peers), java, c.groups, c.peers, c.java)
 		}
 	}
 }

@@ -51,10 +51,10 @@ func FuzzEnvironment(f *testing.F) {
 		splitWords(text)
 		quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text) + `"`
 		if got, _ := parseEnvironment("A=" + quoted + "\n"); got["A"] != text {
-			t.Errorf("the variable is %q", got["A"])
+			t.Errorf("the variable is %q, want %q", got["A"], text)
 		}
 		if got := splitWords(quoted); !slices.Equal(got, []string{text}) {
-			t.Errorf("the words are %q", got)
+			t.Errorf("the words are %q, want only %q", got, text)
 		}
 	})
 }

@@ -26,7 +26,7 @@ jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCac
 jcs.auxiliary.DC.attributes.DiskPath=${DISK}
 `
 
-// TestPermissions: root sees what another user cannot read or write, until that is corrected.
+// When run as root, the preflight check reports files that the service's user cannot read or write.
 func TestPermissions(t *testing.T) {
 	if os.Getuid() != 0 {
 		lab.Missing(t, "needs root")
@@ -69,7 +69,7 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// TestUnitsAgree: what is assumed here of the units is what the package has.
+// The packaged systemd units match this package's assumptions about them.
 func TestUnitsAgree(t *testing.T) {
 	t.Setenv("CONFIGURATION_DIRECTORY", "")
 	for file, u := range map[string]systemdUnit{"lateral.service": defaultUnit(), "lateral@.service": instanceUnit("%i")} {

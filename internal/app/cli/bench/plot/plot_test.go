@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// wellFormed reads all of it: what a browser would refuse fails.
+// wellFormed checks that an SVG is valid XML, and has no element that can run or fetch anything.
 func wellFormed(t *testing.T, svg string) {
 	t.Helper()
 	d := xml.NewDecoder(strings.NewReader(svg))
@@ -20,7 +20,7 @@ func wellFormed(t *testing.T, svg string) {
 			return
 		}
 		if err != nil {
-			t.Fatalf("%v\n%s", err, svg)
+			t.Fatalf("invalid XML: %v\n%s", err, svg)
 		}
 		if s, ok := tok.(xml.StartElement); ok && (s.Name.Local == "script" || s.Name.Local == "image" || s.Name.Local == "use") {
 			t.Fatalf("<%s> may run or fetch something", s.Name.Local)
@@ -39,13 +39,13 @@ func TestBars(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
-	// What has no length has no bar: the ground, and two.
+	// Zero, infinite and NaN values get no bar, which leaves two bars and the background.
 	if n := strings.Count(got, "<rect"); n != 3 {
 		t.Errorf("%d rectangles, want 3", n)
 	}
 	lo, hi := c.span()
 	if a, b := c.length(1, lo, hi), c.length(1000, lo, hi); a <= 0 || a > 0.1 || b != 1 {
-		t.Errorf("lengths %v and %v", a, b)
+		t.Errorf("lengths %v and %v, want at most 0.1 and exactly 1", a, b)
 	}
 	empty := Bars{Title: "none"}
 	wellFormed(t, empty.SVG())
@@ -60,13 +60,13 @@ func TestLines(t *testing.T) {
 		t.Errorf("three points in a straight line are missing in\n%s", got)
 	}
 	if strings.Contains(got, "NaN") || strings.Contains(got, "Inf") {
-		t.Error(got)
+		t.Errorf("the SVG contains NaN or Inf:\n%s", got)
 	}
 	for _, c := range []Lines{{}, {Series: []Series{{Points: []Point{{5, 5}}}}}} {
 		got := c.SVG()
 		wellFormed(t, got)
 		if strings.Contains(got, "NaN") || strings.Contains(got, "Inf") {
-			t.Error(got)
+			t.Errorf("the SVG contains NaN or Inf:\n%s", got)
 		}
 	}
 }
