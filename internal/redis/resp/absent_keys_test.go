@@ -19,7 +19,7 @@ func receivedBy(n *cluster.Node) (changes uint64) {
 	return changes
 }
 
-func TestRemovingAnAbsentKeyIsNoWrite(t *testing.T) {
+func TestRemovingAnAbsentKeyIsNotReplicated(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("SET k v", "WATCH k absent", "UNWATCH", "GET absent")
@@ -29,12 +29,12 @@ func TestRemovingAnAbsentKeyIsNoWrite(t *testing.T) {
 		client.Expect("#0", "EVAL", "return redis.call('del', 'absent')", "0")
 		client.Expect("#1", "DEL", "absent", "k", "k")
 		if changes := receivedBy(c.Nodes[2]) - before; changes != 1 {
-			t.Errorf("the other host has received %d changes for one key", changes)
+			t.Errorf("the replica received %d changes, want 1 for the only key that existed", changes)
 		}
 	})
 }
 
-// A loaded value stays on its node, so the primary lacks the key that a Redis client invalidates.
+// DEL must remove a value that GetOrLoad has cached on a replica, even though the primary does not have the key.
 func TestRemovalReachesWhatAnApplicationLoads(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		load := func(during func()) {

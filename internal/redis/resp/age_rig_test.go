@@ -25,17 +25,17 @@ const (
 type agingCluster struct {
 	*cluster.Cluster
 	today  atomic.Int64
-	frozen atomic.Int64 // a host whose clock skips nothing, or 0
+	frozen atomic.Int64 // the host whose clock does not skip days, or 0 for none
 
-	want map[string]wantedKey // what one Redis would have
+	want map[string]wantedKey // the keys that a single Redis server would hold
 }
 
 type wantedKey struct {
-	value string // as in contentsOf
-	ends  int    // the first day without it, or 0
+	value string // in the format of contentsOf
+	ends  int    // the first day on which the key has expired, or 0 for never
 }
 
-// invited in place of a file stands for the cluster that lateral invite and lateral join make.
+// Pass invited as the configuration file to get the cluster that lateral invite and lateral join create.
 const invited = ""
 
 func inAgingCluster(t *testing.T, hosts int, file string, test func(c *agingCluster)) {
@@ -61,7 +61,7 @@ func (c *agingCluster) now(host int) time.Time {
 
 func (c *agingCluster) day() int { return int(c.today.Load()) }
 
-// skip lets days pass, with a pass of housekeeping after at most ten.
+// skip advances the wall clocks by the given number of days, and lets housekeeping run at least every ten days.
 func (c *agingCluster) skip(days int) {
 	for ; days > 0; days -= 10 {
 		c.today.Add(int64(min(days, 10)))
@@ -76,10 +76,11 @@ func (c *agingCluster) run(host int, requests ...string) {
 	client.Run(requests...)
 }
 
-// lastHost is not the primary of a new cluster.
+// lastHost returns the highest host number. In a new cluster of several hosts, that host is a replica.
 func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Keys(c.Nodes))) }
 
-// untilNoon is a TTL in seconds that ends half a day before some days are over, so that no check is near it.
+// untilNoon returns a TTL in seconds that is half a day less than days, so that no daily check races with the
+// expiry.
 func untilNoon(days int) string { return fmt.Sprint(days*86400 - 43200) }
 
 // writeLasting writes keys of each type, and with each kind of TTL, on day 0.
@@ -94,7 +95,7 @@ func (c *agingCluster) writeLasting(host int) {
 	time.Sleep(3 * time.Second)
 }
 
-// removeSome removes keys and members of writeLasting.
+// removeSome removes some of the keys and members that writeLasting wrote, and adds the key "later".
 func (c *agingCluster) removeSome(host int) {
 	c.run(host, "DEL session lease zset", "HDEL hash a", "SREM set a", "LPOP list", "SET later 1")
 	for _, key := range []string{"session", "lease", "zset"} {
@@ -103,7 +104,7 @@ func (c *agingCluster) removeSome(host int) {
 	maps.Copy(c.want, map[string]wantedKey{"hash": {"2 b", 0}, "set": {"b", 0}, "list": {"[b]", 0}, "later": {"1", 0}})
 }
 
-// overflowLog makes sure that a host which is cut off cannot catch up from the log of another.
+// overflowLog overflows a host's replication log, so that a disconnected peer cannot catch up from that log.
 func (c *agingCluster) overflowLog(host int) {
 	for range 40 {
 		c.run(host, "SET ballast "+strings.Repeat("x", 60<<10))
@@ -111,7 +112,7 @@ func (c *agingCluster) overflowLog(host int) {
 	c.run(host, "DEL ballast")
 }
 
-// check compares some hosts, or all, with one Redis.
+// check compares the keys of the given hosts with c.want. Without arguments, it checks all hosts.
 func (c *agingCluster) check(hosts ...int) {
 	c.T.Helper()
 	var lines []string
@@ -132,7 +133,7 @@ func (c *agingCluster) check(hosts ...int) {
 	}
 }
 
-// lose ends a host without a sign to the others.
+// lose partitions a host and then kills it, so that its peers see no closed connection. It waits for the failover.
 func (c *agingCluster) lose(host int) {
 	for other := 1; other <= 5; other++ {
 		if other != host {
@@ -150,7 +151,7 @@ func (c *agingCluster) restartInTurn() {
 	}
 }
 
-// expectAside checks which hosts have set their files aside, and that these say so.
+// expectAside checks that exactly the given hosts have moved their files to an outdated-* directory and report it.
 func (c *agingCluster) expectAside(hosts ...int) {
 	c.T.Helper()
 	time.Sleep(time.Second)
@@ -158,7 +159,7 @@ func (c *agingCluster) expectAside(hosts ...int) {
 		kept := strings.Contains(fmt.Sprint(c.Disks[host].Files()), "/outdated-")
 		said := strings.Contains(fmt.Sprint(h.Mesh()), "/outdated-")
 		if want := slices.Contains(hosts, host); kept != want || said != want {
-			c.T.Errorf("h%d: files set aside %v, reported %v", host, kept, said)
+			c.T.Errorf("h%d: outdated files moved = %v, reported = %v; want %v for both", host, kept, said, want)
 		}
 	}
 }

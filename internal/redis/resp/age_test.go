@@ -31,7 +31,7 @@ func (c *agingCluster) workDay() {
 	c.want["jobs"] = wantedKey{value: "[" + name("j", day) + "]"}
 }
 
-// A footprint is the most bytes that a host has used in some period.
+// A footprint records the peak usage of any host during a period, in bytes.
 type footprint struct{ memory, log, files int64 }
 
 func (f *footprint) measure(c *agingCluster) {
@@ -88,16 +88,16 @@ func TestFourHundredDays(t *testing.T) {
 					switch {
 					case c.day() > 265:
 						late.measure(c)
-					case c.day() > 130: // a lost host has lapsed
+					case c.day() > 130: // by now, tombstones are no longer kept for a lost host
 						early.measure(c)
 					}
 				}
 				t.Logf("until day 265: %+v; afterwards: %+v", early, late)
-				const trimmedLog = 5 << 20 // a log keeps 4 MiB that all have read; the 400 days write more than 6
-				// The tombstones of a few days come and go. Those of a whole period would take some 60 KiB.
+				const trimmedLog = 5 << 20 // the log retains 4 MiB that all peers have read; the test writes more than 6 MiB
+				// Allow 25% for the tombstones of the last few days. Leaking all tombstones of a period would add about 60 KiB.
 				grown := func(from, to int64) bool { return to > from+from/4 }
 				if grown(early.memory, late.memory) || late.log > trimmedLog || grown(early.files, late.files) {
-					t.Errorf("the hosts have grown from %+v to %+v", early, late)
+					t.Errorf("peak usage grew from %+v to %+v, want it to stay level", early, late)
 				}
 				c.expectAside()
 			})
@@ -144,7 +144,7 @@ func TestAgeRemovesNoKey(t *testing.T) {
 	}
 }
 
-// A key may outlive the TTL that its region gives by default, and so must its removal.
+// A key can have a longer TTL than its region's default, so its tombstone must also outlive that default.
 func TestLongTTLInShortLivedRegion(t *testing.T) {
 	inAgingCluster(t, 2, agingFile("replicate", "jcs.region.Aging.elementattributes.MaxLifeSeconds=3600"), func(c *agingCluster) {
 		c.run(2, "SET kept 1 EX "+untilNoon(365), "SET removed 1 EX "+untilNoon(365))
@@ -199,7 +199,7 @@ func TestOutdatedHostGetsAFullSync(t *testing.T) {
 				comeBack(c)
 				c.expectAside(story.away...)
 
-				// The new files have the cluster's data, and the old ones are as they were.
+				// Check that the new files hold the cluster's data, and that the outdated files are unchanged.
 				host := story.away[0]
 				for other := range c.Nodes {
 					c.PowerFail(other)
@@ -215,7 +215,8 @@ func TestOutdatedHostGetsAFullSync(t *testing.T) {
 	}
 }
 
-// outdatedFiles returns a disk with the files that were set aside in place of the present ones.
+// outdatedFiles returns a new disk on which the files from the outdated-* directories are back in their original
+// place.
 func outdatedFiles(t testing.TB, from *memfs.Disk) *memfs.Disk {
 	to := memfs.New()
 	for path := range from.Files() {
@@ -282,9 +283,9 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 		"cut off": func(c *agingCluster, away int) {
 			if strings.Contains(c.File(away), "Aging.cacheattributes.Mode=ordered") {
 				time.Sleep(takeoverTime)
-				want := map[int]string{2: "#1", 3: "-LOADING"}[away] // one of two goes on, in a history that is given up
+				want := map[int]string{2: "#1", 3: "-LOADING"}[away] // with two hosts, the isolated host accepts writes that are later discarded
 				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, want) {
-					c.T.Errorf("a host that is cut off answers %s", got)
+					c.T.Errorf("DEL on the isolated host = %s, want %s", got, want)
 				}
 				return
 			}

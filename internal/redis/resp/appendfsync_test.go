@@ -42,7 +42,7 @@ func TestAlwaysOutlastsAPowerCut(t *testing.T) {
 			for _, writer := range cluster.UpTo(hosts) {
 				for i, write := range []string{"SET %s v", "RPUSH %s a b", "EVAL redis.call('SET',KEYS[1],1) 1 %s"} {
 					key := fmt.Sprint("k", writer, "-", i)
-					time.Sleep(time.Second) // the copies are current again
+					time.Sleep(time.Second) // let the replicas get back in sync
 					c.Client(writer).Run(fmt.Sprintf(write, key))
 					if lostInPowerCut(c, key) {
 						t.Errorf("%d hosts: %q on host %d is lost", hosts, write, writer)
@@ -53,7 +53,8 @@ func TestAlwaysOutlastsAPowerCut(t *testing.T) {
 	}
 }
 
-// Any one disk is enough, also that of the origin, for which the primary does not wait.
+// With appendfsync always, a write waits for the disk of every host, including the replica that forwarded the
+// write.
 func TestAlwaysReachesEveryDisk(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
@@ -64,7 +65,7 @@ func TestAlwaysReachesEveryDisk(t *testing.T) {
 					client, began := c.Client(writer), time.Now()
 					client.Run("INCR n")
 					if took := time.Since(began); took < 100*time.Millisecond {
-						t.Errorf("a write on host %d of %d took %v, without the disk of host %d", writer, hosts, took, slow)
+						t.Errorf("a write on host %d of %d took %v, want it to wait 100ms for the disk of host %d", writer, hosts, took, slow)
 					}
 				}
 				c.Disks[slow].SetDelay(0)
@@ -92,7 +93,7 @@ func TestAlwaysSharesSyncs(t *testing.T) {
 		c.Client(2).Expect(strconv.Itoa(clients*writes), "GET", "n")
 		for i, was := range before {
 			if syncs := c.Disks[i+1].Syncs() - was; syncs < writes || syncs > 4*writes {
-				t.Errorf("host %d has synced %d times for %d writes of each client", i+1, syncs, writes)
+				t.Errorf("host %d synced %d times for %d writes per client, want 1 to 4 syncs per round of writes", i+1, syncs, writes)
 			}
 		}
 	})
@@ -114,7 +115,7 @@ func TestAlwaysGoesOnWithOneGoodDisk(t *testing.T) {
 						c.Client(writer).Run("INCR n")
 					}
 					if took := time.Since(began); took > 4*time.Second {
-						t.Errorf("the disk of host %d of %d %s: writes took %v", bad, hosts, name, took)
+						t.Errorf("the disk of host %d of %d %s: writes took %v, want at most 4s", bad, hosts, name, took)
 					}
 					c.PowerFail(c.Running()...)
 					c.Disks[bad].Repair()
@@ -127,7 +128,7 @@ func TestAlwaysGoesOnWithOneGoodDisk(t *testing.T) {
 	}
 }
 
-func TestAlwaysAnswersNothingWithoutADisk(t *testing.T) {
+func TestAlwaysAcknowledgesNothingWithoutADisk(t *testing.T) {
 	for _, writer := range []int{1, 2} {
 		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 			client := c.Client(writer)
@@ -138,7 +139,7 @@ func TestAlwaysAnswersNothingWithoutADisk(t *testing.T) {
 			time.AfterFunc(20*time.Second, c.Disks[1].Repair)
 			client.Expect("#1", "INCR", "n")
 			if took := time.Since(began); took < 20*time.Second {
-				t.Errorf("host %d has answered after %v", writer, took)
+				t.Errorf("host %d acknowledged a write after %v, want it to wait 20s for a working disk", writer, took)
 			}
 			c.Disks[2].Repair()
 		})
@@ -153,7 +154,7 @@ func TestWaitAOF(t *testing.T) {
 			began := time.Now()
 			dialogue(client, "SET a 1 -> OK", "WAITAOF 0 0 0 -> [#0 #0]", "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 0 0 0 -> [#1 #2]")
 			if took := time.Since(began); took > 100*time.Millisecond {
-				t.Errorf("it has waited for %v, as for a regular sync", took)
+				t.Errorf("WAITAOF took %v, want at most 100ms: it must not wait for the periodic sync", took)
 			}
 			dialogue(client, "MULTI -> OK", "SET b 1 -> QUEUED", "WAITAOF 1 2 0 -> QUEUED", "EXEC -> [OK [#0 #0]]")
 
@@ -173,7 +174,7 @@ func TestWaitAOF(t *testing.T) {
 	}
 }
 
-// Each request is overtaken by later ones before a disk has answered it.
+// WAITAOF must complete even if other clients keep requesting newer syncs before the disks have finished.
 func TestWaitAOFOfManyClients(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		slowDisks(c)

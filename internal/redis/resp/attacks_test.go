@@ -19,7 +19,7 @@ const (
 	tracked  = "tracking_total_keys"
 )
 
-// raw is an attack of some bytes on a connection of its own.
+// raw returns an attack that sends the bytes s on a new connection and discards the replies.
 func raw(name, s, stat, by string, most int) attack {
 	return attack{name, stat, by, most, func(a *attacker) {
 		c := a.connect()
@@ -28,7 +28,7 @@ func raw(name, s, stat, by string, most int) attack {
 	}}
 }
 
-// poured is an attack by requests that are answered.
+// poured returns an attack that sends the set-up commands in before, and then pipelines n requests.
 func poured(name, stat, by string, most, n int, request func(i int) []string, before ...string) attack {
 	return attack{name, stat, by, most, func(a *attacker) {
 		c := a.connect()
@@ -39,7 +39,7 @@ func poured(name, stat, by string, most, n int, request func(i int) []string, be
 	}}
 }
 
-// attacks are those of TestHostile; scale makes some of them larger.
+// attacks returns the cases for TestHostile. scale increases the numbers of keys and connections.
 func attacks(scale int) []attack {
 	keys := 20_000 * scale
 	conns := 20 * min(scale, 10)
@@ -135,7 +135,7 @@ func attacks(scale int) []attack {
 	}...)
 }
 
-// declared are lengths without the declared bytes, and malformed requests.
+// declared returns attacks that declare a length without sending the data, or that send malformed requests.
 func declared() []attack {
 	return []attack{
 		raw("2^31-1 words declared", "*2147483647\r\n", protocol, "1", 0),

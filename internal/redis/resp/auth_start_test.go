@@ -16,7 +16,7 @@ func setLogins(c *cluster.Cluster) {
 	c.Client(1).Run("ACL SETUSER shop on >word ~* +@all", "CONFIG SET requirepass secret")
 }
 
-// TestLoginBeforeTheFirstLink: a host that does not know the users yet calls no login wrong.
+// A host that has not yet received the cluster's users must reply to a login with LOADING, not WRONGPASS.
 func TestLoginBeforeTheFirstLink(t *testing.T) {
 	for name, o := range map[string]cluster.Options{"light": {Hosts: 3, Light: 3}, "lost disk": {Hosts: 3}} {
 		t.Run(name, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestLoginBeforeTheFirstLink(t *testing.T) {
 				logins := []string{"AUTH secret", "AUTH shop word", "HELLO 2 AUTH default secret", "HELLO 2 SETNAME auth AUTH shop word"}
 				for _, login := range logins {
 					if reply := c.Client(3).Words(login); !strings.HasPrefix(reply, "-LOADING") {
-						t.Errorf("%s: %s", login, reply)
+						t.Errorf("%s = %s, want LOADING", login, reply)
 					}
 				}
 				c.Heal()
@@ -37,14 +37,14 @@ func TestLoginBeforeTheFirstLink(t *testing.T) {
 				c.Client(3).Run(logins...)
 				reply, took := timed(c.Client(3), "AUTH stranger word")
 				if !strings.HasPrefix(reply, "-WRONGPASS") || took > 0 {
-					t.Errorf("an unknown user gets %s after %v", reply, took)
+					t.Errorf("AUTH of an unknown user = %s after %v, want an immediate WRONGPASS", reply, took)
 				}
 			})
 		})
 	}
 }
 
-// TestLightHostRestartsWithUsers: its clients stay logged in, and one that connects meanwhile gets no error.
+// When a light host restarts, its clients stay logged in, and a client that connects during startup can log in.
 func TestLightHostRestartsWithUsers(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
 		setLogins(c)
@@ -54,7 +54,7 @@ func TestLightHostRestartsWithUsers(t *testing.T) {
 		c.Start(3)
 		reply, took := timed(c.Client(3), "AUTH secret", "INCR n")
 		if reply != "#1" || took > time.Second {
-			t.Errorf("a new client gets %q after %v", reply, took)
+			t.Errorf("INCR by a new client = %q after %v, want #1 within 1s", reply, took)
 		}
 		old.Expect("shop", "ACL", "WHOAMI")
 		old.Expect("#2", "INCR", "n")

@@ -47,7 +47,8 @@ func fileWith(p profile.Profile) []byte {
 	return file.Bytes()
 }
 
-// importWithSettings is lateral import --flush --settings on host 2. It returns the differences.
+// importWithSettings does the work of lateral import --flush --settings on host 2, and returns the reported
+// differences in settings.
 func importWithSettings(c *cluster.Cluster, file []byte) (string, error) {
 	c.T.Helper()
 	path := filepath.Join(c.Dir(), "with-settings.rdb")
@@ -92,7 +93,7 @@ func TestBackupRebuildsTheCluster(t *testing.T) {
 		client := c.Client(1)
 		dialogue(client, "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", settings+" -> "+wantSettings, "ACL LIST -> "+wantUsers)
 		if differences, err := importWithSettings(c, file); differences != "" || err != nil {
-			t.Errorf("the second time: %s, %v", differences, err)
+			t.Errorf("second import: differences %s, error %v; want neither", differences, err)
 		}
 	})
 }
@@ -104,7 +105,7 @@ func TestOnlyTrustedClientsGetTheHashesOfPasswords(t *testing.T) {
 		for port, users := range map[uint16]int{cluster.RedisPort: 0, cluster.TrustedPort: 2} {
 			p, err := profile.ReadFile(bytes.NewReader(syncedFile(c, port)))
 			if err != nil || len(p.Users) != users {
-				t.Errorf("port %d: %q, %v", port, p.Users, err)
+				t.Errorf("users in the snapshot from port %d = %q, %v; want %d users", port, p.Users, err, users)
 			}
 		}
 	})
@@ -117,7 +118,7 @@ func TestOpenSourceRemovesNoPassword(t *testing.T) {
 		open := profile.Profile{Users: map[string][]string{"default": {"on", "nopass", "~*", "&*", "+@all", "-keys"}}}
 		differences, err := importWithSettings(c, fileWith(open))
 		if err != nil || !strings.Contains(differences, "needs no password in the source, and has a password here; the password here is kept") {
-			t.Errorf("%s, %v", differences, err)
+			t.Errorf("import = %s, %v; want a note that the password is kept", differences, err)
 		}
 		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "KEYS * -> -NOPERM")
 	})
@@ -137,7 +138,7 @@ func TestRefusedSourceChangesNeitherKeysNorSettings(t *testing.T) {
 			"checksum is wrong":         damaged,
 		} {
 			if _, err := importWithSettings(c, file); err == nil || !strings.Contains(err.Error(), cause) {
-				t.Errorf("%v, want %q", err, cause)
+				t.Errorf("import error = %v, want %q", err, cause)
 			}
 			dialogue(c.Client(1), "DBSIZE -> #0", "CONFIG GET timeout -> [timeout 0]")
 		}

@@ -24,7 +24,7 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// keysIn returns the keys of a file as "database key", with their strings or the names of their members.
+// keysIn reads an RDB file into a map from "database key" to the key's string value or concatenated member names.
 func keysIn(t testing.TB, file io.Reader) map[string]string {
 	t.Helper()
 	keys := map[string]string{}
@@ -35,7 +35,7 @@ func keysIn(t testing.TB, file io.Reader) map[string]string {
 		}
 		name := fmt.Sprint(e.Database, " ", e.Key)
 		if _, twice := keys[name]; err != nil || twice {
-			t.Fatalf("%s: %v, or it occurs twice", name, err)
+			t.Fatalf("key %s is unreadable or duplicated (error: %v)", name, err)
 		}
 		keys[name] = e.Text
 		for _, m := range e.Members {
@@ -51,12 +51,13 @@ func (s *site) snapshot(node int) map[string]string {
 	head, _ := c.In.ReadString('\n')
 	size, err := strconv.ParseInt(strings.TrimSpace(head[1:]), 10, 64)
 	if err != nil {
-		s.T.Fatal(head)
+		s.T.Fatalf("SYNC header = %q, want a length", head)
 	}
 	return keysIn(s.T, io.LimitReader(c.In, size))
 }
 
-// Transactions on one node move a sum between keys of two regions, or of an exact one, while the other node is copied.
+// A snapshot must never contain half a transaction. While snapshots are taken, scripts add the same amount to two
+// keys, which are either in two ordered regions or in one exact region.
 //
 //ci:race
 func TestSnapshotHasWholeTransactions(t *testing.T) {
@@ -93,12 +94,12 @@ func TestSnapshotHasWholeTransactions(t *testing.T) {
 	for i := range lab.Count(20, 1000) {
 		keys := s.snapshot(i % 2)
 		if len(keys) != 4 || keys["0 in"] != keys["0 b:out"] || keys["1 in"] != keys["1 out"] {
-			t.Fatalf("node %d: %v", i%2, keys)
+			t.Fatalf("snapshot of node %d = %v, want two pairs of equal counters", i%2, keys)
 		}
 	}
 }
 
-// Memory holds two keys. The others are on the disk or in its queue, and so are their removals.
+// A snapshot includes the disk tier, with its queued writes and removals. Only two keys fit in memory.
 //
 //ci:race
 func TestSnapshotHasTheKeysOnDisk(t *testing.T) {
@@ -145,7 +146,7 @@ func TestSave(t *testing.T) {
 		t.Helper()
 		lab.Eventually(t, time.Minute, func() error {
 			if info := c.Words("INFO persistence"); !strings.Contains(info, fmt.Sprintf("rdb_saves:%d\r", saves)) {
-				return fmt.Errorf("%s", info)
+				return fmt.Errorf("INFO does not count the save yet: %s", info)
 			}
 			return nil
 		})
@@ -157,13 +158,13 @@ func TestSave(t *testing.T) {
 		info, _ := f.Stat()
 		files, _ := os.ReadDir(dir)
 		if got := fmt.Sprint(keysIn(t, f)); got != want || info.Mode().Perm() != 0o600 || len(files) != 1 {
-			t.Errorf("%s with mode %v, among %v", got, info.Mode(), files)
+			t.Errorf("dump.rdb has %s and mode %v, directory has %v; want %s, 0600 and one file", got, info.Mode(), files, want)
 		}
 	}
 	started := c.Words("LASTSAVE")
 	dialogue(c, "SET k aaaa -> OK", "RPUSH l a -> #1", "SET odd: v -> OK", "SET gone v PXAT 1 -> OK", "SAVE -> OK")
 	expectFile(1, "map[0 k:aaaa 0 l:a 0 odd::v]")
-	// Writes that would reuse the memory of a value follow the snapshot at once.
+	// Writes that change values in place right after BGSAVE must not affect the snapshot.
 	dialogue(c, "SET k bbbb -> OK", "RPUSH l b -> #2", "BGSAVE -> Background saving started", "SET k cccc -> OK", "LSET l 1 c -> OK", "DEL odd: -> #1")
 	expectFile(2, "map[0 k:bbbb 0 l:ab 0 odd::v]")
 	dialogue(c, "MULTI -> OK", "BGSAVE -> QUEUED", "BGSAVE -> QUEUED", "DEL l -> QUEUED",
@@ -179,7 +180,7 @@ func TestSave(t *testing.T) {
 	os.WriteFile(dir, nil, 0o600)
 	dialogue(c, "SAVE -> -ERR mkdir", "BGSAVE now -> -ERR syntax", "PING -> PONG")
 	if info := c.Words("INFO persistence"); !strings.Contains(info, "rdb_last_bgsave_status:err") {
-		t.Error(info)
+		t.Errorf("INFO after a failed SAVE = %s, want rdb_last_bgsave_status:err", info)
 	}
 	dialogue(c, "REPLCONF listening-port 1 -> -ERR Redis replicas cannot connect", "SYNC -> -ERR Redis replicas cannot connect")
 }
@@ -202,7 +203,7 @@ func TestMigrate(t *testing.T) {
 	dialogue(a, "DBSIZE -> #0")
 	dialogue(b, "GET k -> v", "EXPIRE k 1 NX -> #0", "LRANGE l 0 -1 -> [a b]", "GET taken -> new")
 
-	// A server of another protocol gets nothing that the client has chosen.
+	// MIGRATE must not send client-supplied bytes to a server that speaks another protocol.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -220,6 +221,6 @@ func TestMigrate(t *testing.T) {
 	}()
 	dialogue(a, "SET k v -> OK", migrate(ln.Addr().String())+" k 0 60000 AUTH chosen -> -IOERR", "GET k -> v")
 	if got := <-received; got != "*1\r\n$4\r\nPING\r\n" {
-		t.Errorf("it got %q", got)
+		t.Errorf("the non-Redis server received %q, want only PING", got)
 	}
 }

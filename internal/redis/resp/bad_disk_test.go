@@ -41,7 +41,7 @@ func TestVoteThatIsNotStoredDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestRestartBesideAFailingDisk(t *testing.T) {
+func TestRestartWhilePeerDiskFails(t *testing.T) {
 	file := func(host int) string {
 		return fmt.Sprint(invitation.Regions, invitation.Endpoint, "Witness=", host == 3, "\n")
 	}

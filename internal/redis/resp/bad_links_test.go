@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// writeBusily keeps ten clients on each of some hosts writing for a time.
+// writeBusily runs ten writing clients on each of the given hosts for the given duration.
 func writeBusily(c *cluster.Cluster, lasts time.Duration, hosts ...int) {
 	var all sync.WaitGroup
 	end := time.Now().Add(lasts)
@@ -28,7 +28,7 @@ func writeBusily(c *cluster.Cluster, lasts time.Duration, hosts ...int) {
 }
 
 func TestPrimaryThatLosesPacketsHandsOver(t *testing.T) {
-	// At a higher rate the simulated network also makes heartbeats late, which moves the role by itself.
+	// A higher loss rate would also delay heartbeats, which would cause a failover for a different reason.
 	const loss = 0.06
 	for _, direction := range []string{"in", "out", "both"} {
 		t.Run(direction, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestPrimaryThatLosesPacketsHandsOver(t *testing.T) {
 	}
 }
 
-// One lossy link does not show which end is at fault, and the replica is the cheaper one to blame.
+// A single lossy link does not show which host is at fault, so it must not cause a failover.
 func TestPrimaryWithOneLossyLinkKeepsItsRole(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		c.Net.SetPacketLoss(cluster.Addr(1), cluster.Addr(2), 0.12)

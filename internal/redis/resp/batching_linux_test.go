@@ -18,7 +18,7 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// A teller is a region that counts writes that have not been sent to peers.
+// A teller wraps a store and counts the writes that have not yet been sent to peers.
 type teller struct {
 	keyspace.Store
 
@@ -27,7 +27,7 @@ type teller struct {
 	acked              func(untold int)
 	puts, tells, wakes int // wakes: puts that were sent to peers at once
 	untold             int
-	news               chan struct{} // has room for one: writes were sent
+	news               chan struct{} // signals that writes were sent; has capacity 1
 }
 
 func (r *teller) Put(ctx context.Context, whole string, n int, a *cache.Attributes, caller uint64, more bool) error {
@@ -76,7 +76,7 @@ func (r *teller) Acked(ctx context.Context, want int) int {
 	return r.Store.Acked(ctx, want)
 }
 
-// tellers is a site of two nodes, and the replicated region of the first.
+// tellers starts two nodes, and wraps the replicated region of the first node in a teller.
 func tellers(t *testing.T) (*site, *teller) {
 	r := &teller{news: make(chan struct{}, 1)}
 	first := true
@@ -102,7 +102,7 @@ func tellers(t *testing.T) (*site, *teller) {
 }
 
 // Writes that arrive together are sent to peers together, and soon: no later write is needed.
-func TestWritesAreGathered(t *testing.T) {
+func TestWritesAreBatched(t *testing.T) {
 	s, r := tellers(t)
 	a, b := s.client(0, "2"), s.client(1, "2")
 	var all strings.Builder
@@ -113,7 +113,7 @@ func TestWritesAreGathered(t *testing.T) {
 	io.WriteString(a, all.String())
 	for range n {
 		if got := a.Receive(); got != "OK" {
-			t.Fatal(got)
+			t.Fatalf("SET = %q, want OK", got)
 		}
 	}
 	b.Until("v", "GET", fmt.Sprint("k", n-1))
@@ -121,28 +121,27 @@ func TestWritesAreGathered(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.puts != n || r.wakes > 0 || r.tells == 0 || r.tells > n/4 || r.untold > 0 {
-		t.Errorf("%d writes were sent %d times, and %d by themselves; %d were not", r.puts, r.tells, r.wakes, r.untold)
+		t.Errorf("%d writes: %d batches, %d sent singly, %d unsent; want all writes sent in a few batches", r.puts, r.tells, r.wakes, r.untold)
 	}
 }
 
-// Before a client waits for peers the writes are sent, and from then on its writes are sent
-// one by one.
-func TestGatheredBeforeWait(t *testing.T) {
+// WAIT sends the batched writes to peers before it blocks. The client's next write is sent without batching.
+func TestBatchIsSentBeforeWait(t *testing.T) {
 	s, r := tellers(t)
 	untold := make(chan int, 1)
 	r.on(nil, func(n int) { untold <- n })
 	a := s.client(0, "2")
 	io.WriteString(a, "SET k v\r\nWAIT 1 0\r\n")
 	if got := a.Receive() + a.Receive(); got != "OK#1" {
-		t.Fatal(got)
+		t.Fatalf("replies to SET and WAIT = %q, want OK#1", got)
 	}
 	if n := <-untold; n != 0 {
-		t.Errorf("it waits for peers to which %d writes were not sent", n)
+		t.Errorf("WAIT blocked with %d unsent writes, want 0", n)
 	}
 	a.Expect("OK", "SET", "k", "w")
 	r.mu.Lock()
 	if r.wakes != 1 {
-		t.Errorf("%d writes were sent by themselves, want the last", r.wakes)
+		t.Errorf("%d writes were sent without batching, want 1", r.wakes)
 	}
 	r.mu.Unlock()
 }
@@ -150,22 +149,22 @@ func TestGatheredBeforeWait(t *testing.T) {
 // Writes are sent to peers before a loop waits for the transaction of another client.
 //
 //ci:race
-func TestGatheredBeforeCommandLock(t *testing.T) {
+func TestBatchIsSentBeforeCommandLock(t *testing.T) {
 	for _, requests := range []string{"SET a 1\r\nMSET b 2 c 3\r\n", "SET a 1\r\nPING\r\nSET b 2\r\n"} {
 		t.Run(strings.ReplaceAll(strings.TrimSpace(requests), "\r\n", "|"), func(t *testing.T) {
 			t.Parallel()
 			s, r := tellers(t)
 			alone, a := s.client(0, "2"), s.client(0, "2")
-			alone.Words("DBSIZE") // has its own goroutine from here on
+			alone.Words("DBSIZE") // moves this client from the event loop to its own goroutine
 			alone.Words("MULTI")
 			alone.Words("SET x 1")
 			r.on(func(key string) {
 				switch key {
-				case "a": // in the loop, which holds the gate
+				case "a": // runs in the event loop, which holds the shared command lock
 					alone.Send("EXEC")
 					for end := time.Now().Add(20 * time.Second); !s.nodes[0].Server.Exclusive(); {
 						if time.Now().After(end) {
-							t.Error("no transaction wants to begin")
+							t.Error("EXEC did not request the exclusive command lock within 20s")
 							return
 						}
 					}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// BenchmarkPipeline measures requests sixteen at a time, by one client.
+// BenchmarkPipeline measures one client that sends pipelines of 16 requests.
 func BenchmarkPipeline(b *testing.B) {
 	s := newSite(b, 1)
 	value := strings.Repeat("v", 100)

@@ -11,12 +11,12 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// awaitBlocked waits until so many clients of a node are blocked.
+// awaitBlocked waits until the node reports n blocked clients.
 func awaitBlocked(c *respconn.Conn, n int) {
 	c.T.Helper()
 	for end := time.Now().Add(20 * time.Second); !strings.Contains(c.Do("INFO", "clients"), fmt.Sprintf("blocked_clients:%d\r", n)); {
 		if time.Now().After(end) {
-			c.T.Fatalf("not %d blocked clients", n)
+			c.T.Fatalf("timed out waiting for %d blocked clients", n)
 		}
 	}
 }
@@ -30,7 +30,7 @@ func expectReplies(c *respconn.Conn, answers ...string) {
 	}
 }
 
-func TestBlockedClientsAreServedInOrderBeforeTheWriterGoesOn(t *testing.T) {
+func TestBlockedClientsAreServedInOrderBeforeTheWriterContinues(t *testing.T) {
 	s := newSite(t, 1)
 	writer, first, second, chained := s.client(0, "2"), s.client(0, "2"), s.client(0, "2"), s.client(0, "2")
 	fmt.Fprint(first, "PING\r\nBLPOP other q 0\r\nECHO after\r\n")
@@ -59,7 +59,7 @@ func TestWriteOfAPeerServesABlockedClient(t *testing.T) {
 	writer.Until("#0", "EXISTS", "l")
 }
 
-func TestReadThatIsGivenUpTakesNothing(t *testing.T) {
+func TestCanceledBlockingPopTakesNothing(t *testing.T) {
 	s := newSite(t, 1)
 	c, gone, unblocked := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
 	c.Expect("nil", "BLPOP", "q", "0.001")
@@ -75,7 +75,8 @@ func TestReadThatIsGivenUpTakesNothing(t *testing.T) {
 	c.Expect("#1", "LLEN", "q")
 }
 
-// The consumer empties the list again and again while pushes are on their way to it.
+// No item is lost when a consumer repeatedly empties a list while another node's pushes are still being
+// replicated.
 func TestQueueBetweenNodesLosesNothing(t *testing.T) {
 	s := newSite(t, 2)
 	producer, consumer := s.client(0, "2"), s.client(1, "2")

@@ -22,10 +22,11 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// share is that of the clients in these tests; one request may have two thirds of it, and one reply half.
+// share is the memory budget for client buffers in these tests. One request may use two thirds of it, and one
+// reply half.
 const share = 4 << 20
 
-// testLimit is a memory limit of which clients have a tenth.
+// testLimit is a fake maxmemory setting that gives a tenth of the memory to client buffers.
 type testLimit struct{ bytes atomic.Int64 }
 
 func (l *testLimit) Status() cache.MemoryStatus {
@@ -47,7 +48,8 @@ func infoField(c *respconn.Conn, name string) string {
 	return value
 }
 
-// expectHeld checks what all clients hold when they can do no more.
+// expectHeld waits until all goroutines are blocked, and checks that client buffers use between least and most
+// bytes.
 func expectHeld(c *respconn.Conn, least, most int) {
 	c.T.Helper()
 	synctest.Wait()
@@ -68,7 +70,7 @@ func TestMaxMemoryOption(t *testing.T) {
 		c := h.connect()
 		large := strings.Repeat("v", share*3/4)
 		if got := infoField(c, "maxmemory") + " " + infoField(c, "maxmemory_policy"); got != "41943040 volatile-lru" {
-			t.Error(got)
+			t.Errorf("maxmemory and policy = %s, want 41943040 volatile-lru", got)
 		}
 		expectError(c, "that maxmemory allows", "SET", "k", large)
 		c.Expect("OK", "MULTI")
@@ -80,7 +82,7 @@ func TestMaxMemoryOption(t *testing.T) {
 		c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 		c.Expect("OK", "SET", "k", large)
 		if got := infoField(c, "maxmemory_policy") + " " + infoField(c, "maxclients"); got != "noeviction 10000" {
-			t.Error(got)
+			t.Errorf("policy and maxclients = %s, want noeviction 10000", got)
 		}
 	})
 }
@@ -90,7 +92,7 @@ func TestMaxClientsFitsDescriptors(t *testing.T) {
 		c := h.connect()
 		h.connect().Expect("PONG", "PING")
 		if got := h.connect().Receive(); got != "-ERR max number of clients reached" {
-			t.Error(got)
+			t.Errorf("third client got %q, want the maxclients error", got)
 		}
 		expectError(c, "open files allows at most 2", "CONFIG", "SET", "maxclients", "3")
 		c.Expect("OK", "CONFIG", "SET", "maxclients", "1")
@@ -112,7 +114,7 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1", "XRANGE stream - +"} {
 			c.Run("MULTI", line)
 			if got := c.Do("EXEC"); !strings.Contains(got, "working memory") {
-				t.Errorf("%s in a transaction: %.100q", line, got)
+				t.Errorf("%s in a transaction = %.100q, want a working memory error", line, got)
 			}
 		}
 		for _, line := range []string{"SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
@@ -128,7 +130,7 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 	})
 }
 
-// Clients that need more memory together than there is take turns, and none fails.
+// Clients whose requests together exceed the buffer budget take turns, and all succeed.
 //
 //ci:race
 func TestLargeRequestsTakeTurns(t *testing.T) {
@@ -148,7 +150,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 				c.Send("GET", "k")
 				time.Sleep(100 * time.Millisecond)
 				if got, err := c.TryReceive(); stored != "OK" || got != value {
-					t.Errorf("%.80q, %.80q, %v", stored, got, err)
+					t.Errorf("SET = %.80q, GET = %.80q, %v; want OK and the value", stored, got, err)
 				}
 			})
 		}
@@ -177,7 +179,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 					synctest.Wait()
 				}
 				time.Sleep(20 * time.Second)
-				expectHeld(c, share*3/10, share) // they stay while no client waits
+				expectHeld(c, share*3/10, share) // the clients stay connected while no other client needs memory
 				c.Expect(value, "GETRANGE", "k", "0", "-1")
 				if got := infoField(c, "client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")
@@ -204,7 +206,7 @@ func TestBlockedReadersOfOneEntryTakeTurns(t *testing.T) {
 		for _, c := range readers {
 			reading.Go(func() {
 				if got, err := c.TryReceive(); !strings.Contains(got, value) {
-					t.Errorf("%.80q, %v", got, err)
+					t.Errorf("XREAD = %.80q, %v; want the added entry", got, err)
 				}
 			})
 		}
@@ -224,12 +226,12 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 		for range 15 { // below the limit of one subscriber
 			publisher.Do("PUBLISH", "news", message)
 			if got := reader.Receive(); !strings.Contains(got, message) {
-				t.Fatalf("%.80q", got)
+				t.Fatalf("subscriber received %.80q, want the published message", got)
 			}
 			expectHeld(publisher, 0, share*5/4)
 		}
 		if left, _ := strconv.Atoi(publisher.Do("PUBLISH", "news", "")[1:]); left < 3 || left > 8 {
-			t.Errorf("%d subscribers are left", left)
+			t.Errorf("%d subscribers are left, want 3 to 8", left)
 		}
 	})
 }
@@ -245,7 +247,7 @@ func TestTrackingFitsMemoryLimit(t *testing.T) {
 		}
 		synctest.Wait()
 		if keys, _ := strconv.Atoi(infoField(observer, "tracking_total_keys")); keys < 90 || keys > share/4/10_000+1 {
-			t.Errorf("%d keys are tracked", keys)
+			t.Errorf("%d keys are tracked, want about 100", keys)
 		}
 	})
 }
@@ -263,11 +265,11 @@ func TestExactRepliesFollowMaxMemory(t *testing.T) {
 	expectError(c, "would exceed 2 MiB", many...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(many...); len(got) < 60*50_000 {
-		t.Errorf("without a limit: %.100s", got)
+		t.Errorf("MGET without maxmemory = %.100s, want all values", got)
 	}
 	c.Expect("OK", "SET", "brief", "v", "EX", "100")
 	if got := infoField(c, "db0"); !strings.HasPrefix(got, "keys=2,expires=1,") {
-		t.Error(got)
+		t.Errorf("INFO db0 = %s, want keys=2,expires=1", got)
 	}
 }
 
@@ -282,7 +284,7 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 	expectError(c, "this request reads more than 2 MiB", all...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(all...); len(got) < share {
-		t.Errorf("without a limit: %.100s", got)
+		t.Errorf("MGET without maxmemory = %.100s, want all values", got)
 	}
 }
 
@@ -293,7 +295,7 @@ func TestInfoCountsKeysWithATTL(t *testing.T) {
 			c.Do(strings.Fields(line)...)
 		}
 		if got := infoField(c, "db0"); !strings.HasPrefix(got, "keys=4,expires=2,") {
-			t.Error(got)
+			t.Errorf("INFO db0 = %s, want keys=4,expires=2", got)
 		}
 	})
 }

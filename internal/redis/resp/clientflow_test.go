@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// answered returns what arrives at a connection within a second.
+// answered returns the next reply, or "nothing" if none arrives within a second.
 func answered(c *respconn.Conn) string {
 	c.SetReadDeadline(time.Now().Add(time.Second))
 	defer c.SetReadDeadline(time.Time{})
@@ -27,8 +27,8 @@ func answered(c *respconn.Conn) string {
 	return s
 }
 
-// CLIENT PAUSE blocks other clients until its time is over or it is ended: with WRITE only
-// commands that write. A blocked client is not idle.
+// CLIENT PAUSE blocks other clients until the timeout or CLIENT UNPAUSE. With WRITE, it blocks only writes. The
+// idle timeout does not apply to a paused client.
 func TestPause(t *testing.T) {
 	inTime(t, withSetting("timeout", "20"), func(t *testing.T, h *hall) {
 		admin, reads, writes := h.connect(), h.connect(), h.connect()
@@ -36,7 +36,7 @@ func TestPause(t *testing.T) {
 		writes.Expect("OK", "MULTI")
 		writes.Expect("QUEUED", "SET", "k", "w")
 		admin.Expect("OK", "CLIENT", "PAUSE", "10000", "WRITE")
-		admin.Expect("OK", "CLIENT", "PAUSE", "5000", "WRITE") // the later end counts
+		admin.Expect("OK", "CLIENT", "PAUSE", "5000", "WRITE") // does not shorten the pause
 		began := time.Now()
 		writes.Send("EXEC")
 		reads.Expect("v", "GET", "k")
@@ -44,31 +44,31 @@ func TestPause(t *testing.T) {
 		reads.Expect("QUEUED", "GET", "k")
 		reads.Expect("[v]", "EXEC")
 		if got := writes.Receive(); got != "[OK]" || time.Since(began) != 10*time.Second {
-			t.Errorf("%s after %v", got, time.Since(began))
+			t.Errorf("paused EXEC = %s after %v, want [OK] after 10s", got, time.Since(began))
 		}
 		reads.Expect("w", "GET", "k")
 
 		admin.Expect("OK", "CLIENT", "PAUSE", "60000", "WRITE")
 		admin.Expect("OK", "CLIENT", "PAUSE", "60000")
-		admin.Expect("OK", "CLIENT", "PAUSE", "30000", "WRITE") // ALL counts
+		admin.Expect("OK", "CLIENT", "PAUSE", "30000", "WRITE") // does not narrow the pause from ALL to WRITE
 		reads.Send("PING")
 		writes.Send("PUBLISH", "news", "v")
 		if a, b := answered(reads), answered(writes); a != "nothing" || b != "nothing" {
-			t.Errorf("a pause for all: %s, %s", a, b)
+			t.Errorf("replies during PAUSE ALL = %s, %s; want nothing", a, b)
 		}
 		for range 40 { // longer than the idle timeout
-			admin.Do("CLIENT", "ID") // it is not idle
+			admin.Do("CLIENT", "ID") // keeps admin from timing out
 			time.Sleep(time.Second)
 		}
 		admin.Expect("OK", "CLIENT", "UNPAUSE")
 		if a, b := answered(reads), answered(writes); a != "PONG" || b != "#0" {
-			t.Errorf("the pause has been ended: %s, %s", a, b)
+			t.Errorf("replies after UNPAUSE = %s, %s; want PONG, #0", a, b)
 		}
 		time.Sleep(3 * time.Second)
 		reads.Expect("PONG", "PING")
 		admin.Expect("-ERR timeout is out of range", "CLIENT", "PAUSE", "9223372036854775807")
 		admin.Expect("OK", "CLIENT", "PAUSE", "9000000000000000000")
-		reads.Send("PING") // does not keep Run from returning
+		reads.Send("PING") // a paused request must not block shutdown
 		synctest.Wait()
 	})
 }
@@ -90,7 +90,7 @@ func TestUnblock(t *testing.T) {
 			}
 			other.Expect("#1", "CLIENT", "UNBLOCK", id, how)
 			if got := waits.Receive(); got != want {
-				t.Errorf("%s: %s", how, got)
+				t.Errorf("WAIT after CLIENT UNBLOCK %s = %s, want %s", how, got, want)
 			}
 			other.Expect("#0", "CLIENT", "UNBLOCK", id)
 			other.Expect("0", "ECHO", statOf(other, "blocked_clients"))
@@ -103,26 +103,26 @@ func TestHelp(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	for name, sub := range map[string]string{"CLIENT": "TRACKING", "COMMAND": "GETKEYS", "CONFIG": "SET", "PUBSUB": "NUMSUB", "SCRIPT": "KILL"} {
 		if got := c.Do(name, "NOSUCH"); got != "-ERR unknown subcommand 'NOSUCH'. Try "+name+" HELP." {
-			t.Error(got)
+			t.Errorf("unknown subcommand = %q, want an error that suggests HELP", got)
 		}
 		if got := c.Do(name, "HELP"); !strings.HasPrefix(got, "["+name) || !strings.Contains(got, " "+sub+" ") {
-			t.Errorf("%s HELP: %s", name, got)
+			t.Errorf("%s HELP = %s, want it to list %s", name, got, sub)
 		}
 	}
 }
 
-// TestKillUser: connections can be closed by their user.
+// CLIENT KILL USER closes the connections of a user, except for the caller's own.
 func TestKillUser(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	admin, reads := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
 	reads.Expect("OK", "AUTH", "reader", "look")
 	if got := reads.Do("CLIENT", "INFO"); !strings.Contains(got, "user=reader") {
-		t.Error(got)
+		t.Errorf("CLIENT INFO = %q, want user=reader", got)
 	}
 	admin.Expect("OK", "AUTH", "secret")
 	admin.Expect("#1", "CLIENT", "KILL", "USER", "reader")
 	if s, err := reads.TryReceive(); err == nil {
-		t.Errorf("it is still there: %s", s)
+		t.Errorf("killed client received %s, want a closed connection", s)
 	}
 	admin.Expect("#0", "CLIENT", "KILL", "USER", "default")
 }
@@ -134,7 +134,7 @@ func TestReaderPausesNobody(t *testing.T) {
 	c.Expect("OK", "AUTH", "reader", "look")
 	for _, line := range []string{"CLIENT PAUSE 1", "CLIENT UNPAUSE", "CLIENT UNBLOCK 1"} {
 		if got := c.Words(line); got != "-NOPERM User reader has no permissions to run the 'client|"+strings.ToLower(strings.Fields(line)[1])+"' command" {
-			t.Errorf("%s: %s", line, got)
+			t.Errorf("%s = %s, want NOPERM", line, got)
 		}
 	}
 }
@@ -150,8 +150,9 @@ func TestClientThatHangsUpInWaitIsDropped(t *testing.T) {
 	untilInfo(other, "connected_clients:1")
 }
 
-// A pause that is over does not widen the next one, and replies to earlier requests are not held.
-func TestPauseHoldsOnlyWhatItNames(t *testing.T) {
+// An expired PAUSE ALL must not make a later PAUSE WRITE block reads. A paused write must not delay earlier
+// replies.
+func TestWritePauseDoesNotDelayReads(t *testing.T) {
 	s := newSite(t, 1)
 	c, operator := s.client(0, "0"), s.client(0, "0")
 	operator.Expect("OK", "CLIENT", "PAUSE", "0", "ALL")

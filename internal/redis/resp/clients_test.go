@@ -36,7 +36,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// go-redis on two nodes: each operation on one, its effect on the other.
+// Operations that go-redis performs on one node become visible on the other node.
 func TestGoRedis(t *testing.T) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
@@ -53,10 +53,10 @@ func TestGoRedis(t *testing.T) {
 			check(a.Set(ctx, "k", "v", time.Hour).Err())
 			eventually(t, "GET of the other's SET", func() bool { return b.Get(ctx, "k").Val() == "v" })
 			if ttl := b.TTL(ctx, "k").Val(); ttl < 59*time.Minute || ttl > time.Hour {
-				t.Errorf("it lives for %v", ttl)
+				t.Errorf("TTL = %v, want about an hour", ttl)
 			}
 			if _, err := a.Get(ctx, "none").Result(); !errors.Is(err, goredis.Nil) {
-				t.Errorf("nothing is %v", err)
+				t.Errorf("GET of a missing key returned %v, want redis.Nil", err)
 			}
 			check(b.HSet(ctx, "h", map[string]any{"a": 1, "b": "two"}).Err())
 			eventually(t, "HGETALL of the other's HSET", func() bool { return fmt.Sprint(a.HGetAll(ctx, "h").Val()) == "map[a:1 b:two]" })
@@ -70,7 +70,7 @@ func TestGoRedis(t *testing.T) {
 			eventually(t, "the other's counter", func() bool { return b.Get(ctx, "n").Val() == "100" })
 			eventually(t, "the other's pipeline", func() bool { return b.Get(ctx, "p99").Val() == "99" })
 			if keys, _, err := b.Scan(ctx, 0, "p*", 1000).Result(); err != nil || len(keys) != 100 {
-				t.Errorf("scan: %d keys, %v", len(keys), err)
+				t.Errorf("SCAN = %d keys, %v; want 100", len(keys), err)
 			}
 			check(a.Watch(ctx, func(tx *goredis.Tx) error {
 				_, err := tx.TxPipelined(ctx, func(p goredis.Pipeliner) error { return p.Set(ctx, "k", "w", 0).Err() })
@@ -83,23 +83,22 @@ func TestGoRedis(t *testing.T) {
 			check(err)
 			check(a.Publish(ctx, "news", "hello").Err())
 			if m, err := sub.ReceiveMessage(ctx); err != nil || m.Payload != "hello" {
-				t.Errorf("message %v, %v", m, err)
+				t.Errorf("received message %v, %v; want hello", m, err)
 			}
 			check(a.Del(ctx, "k").Err())
 			eventually(t, "nothing after the other's DEL", func() bool { return b.Exists(ctx, "k").Val() == 0 })
 			release := goredis.NewScript(`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`)
 			if ok, err := a.SetNX(ctx, "lock", "me", time.Minute).Result(); err != nil || !ok {
-				t.Errorf("lock: %v, %v", ok, err)
+				t.Errorf("lock = %v, %v; want true", ok, err)
 			}
 			if n, err := release.Run(ctx, a, []string{"lock"}, "me").Int(); err != nil || n != 1 {
-				t.Errorf("unlock: %d, %v", n, err)
+				t.Errorf("unlock = %d, %v; want 1", n, err)
 			}
 		})
 	}
 }
 
-// valkey-go with client-side caching: what it keeps on one node is dropped
-// when another is written to.
+// A write on one node invalidates the client-side cache of a valkey-go client on another node.
 func TestValkeyGoCaching(t *testing.T) {
 	s := newSite(t, 2)
 	open := func(i int) valkey.Client {
@@ -155,12 +154,12 @@ func TestClientListNamesOthers(t *testing.T) {
 	}
 }
 
-// Clients write large numbers with all their digits.
+// INCRBYFLOAT accepts numbers with hundreds of digits, since clients may format floats without an exponent.
 func TestLongNumbers(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
 	c.Expect("OK", "SET", "n", strings.Repeat("9", 300))
 	if got := c.Do("INCRBYFLOAT", "n", "-1"+strings.Repeat("0", 299)); !strings.HasPrefix(got, "89999999") {
-		t.Errorf("300 digits: %s", got)
+		t.Errorf("INCRBYFLOAT with 300 digits = %s, want 89999999...", got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// TestDefaultCluster takes the cluster of invite and join through the events of its life.
+// A cluster set up with invite and join keeps its data through a crash, a new host, a restart and a power failure.
 //
 //ci:race
 func TestDefaultCluster(t *testing.T) {
@@ -19,7 +19,7 @@ func TestDefaultCluster(t *testing.T) {
 		countEverywhere := func(replicas string) {
 			t.Helper()
 			if got := fmt.Sprint(c.Replicas()); replicas != "" && got != replicas {
-				t.Errorf("the followers are %s, want %s", got, replicas)
+				t.Errorf("replicas = %s, want %s", got, replicas)
 			}
 			for _, host := range c.Running() {
 				count++
@@ -33,7 +33,7 @@ func TestDefaultCluster(t *testing.T) {
 		countEverywhere("[1 3]")
 		c.Restart(3)
 		countEverywhere("[1 3]")
-		time.Sleep(time.Second) // for the disks
+		time.Sleep(time.Second) // wait for the periodic fsync
 		c.PowerFail(1, 2, 3)
 		c.Boot(1, 2, 3)
 		countEverywhere("")

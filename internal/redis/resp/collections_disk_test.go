@@ -13,7 +13,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// Memory holds two keys, so most are changed while they are on disk.
+// Changes to collections in the disk tier survive a restart. Only two keys fit in memory, so most changes go to
+// keys on disk.
 func TestCollectionsOnDiskOutliveARestart(t *testing.T) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
 	for _, auxiliaries := range []string{"DC", "DC,LTCP"} {

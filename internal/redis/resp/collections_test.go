@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// fillCollection adds n members by a command that takes a member, or a value and a member.
+// fillCollection adds n numbered members to a key. For HSET and ZADD, each number is also the value or score.
 func fillCollection(c *respconn.Conn, command, key string, n int) {
 	args := []string{command, key}
 	for i := range n {
@@ -46,7 +46,7 @@ func TestWriteCostsTheLogTheSameAtAnySize(t *testing.T) {
 			peer.Until(fmt.Sprint("#", n+1), length, key)
 		}
 		if costs[1] > costs[0]+2 || costs[1] <= 0 || costs[0] > 200 { // the time of access is a varint
-			t.Errorf("%s and EXPIRE log %v bytes", command, costs)
+			t.Errorf("%s and EXPIRE logged %v bytes for a small and a large key, want about equal sizes of up to 200", command, costs)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func TestScanOfMembersThatAreRemovedMeanwhile(t *testing.T) {
 		c.Expect(fmt.Sprint("#", len(words)-1), append([]string{"SREM", "s"}, words[1:]...)...)
 	}
 	if c.Expect("#0", "DBSIZE"); calls != 10 {
-		t.Errorf("%d calls", calls)
+		t.Errorf("SSCAN took %d calls, want 10", calls)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestGoProgramsReadAndWriteALargeHash(t *testing.T) {
 	rep, _ := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "h"})
 	h, err := fields.Decode(rep.Element.Value.Bytes, rep.Element.Stamp)
 	if err != nil || h.Len() != 200 || rep.Element.Value.Form != cache.FormHash {
-		t.Fatalf("%d fields, form %d: %v", h.Len(), rep.Element.Value.Form, err)
+		t.Fatalf("Get = %d fields, form %d, %v; want a hash with 200 fields", h.Len(), rep.Element.Value.Form, err)
 	}
 	h.Set("by", "Go")
 	h.Remove("7", true)
@@ -93,8 +93,7 @@ func TestMoveAndCopyBetweenDatabases(t *testing.T) {
 	peer.Expect("#1", "PERSIST", "z")
 }
 
-// In a contended region every conditional removal loses against another client, unless those are
-// excluded.
+// contended simulates a competing writer: every removal conflicts unless it runs under the exclusive command lock.
 type contended struct {
 	keyspace.Store
 	front *atomic.Pointer[resp.Server]

@@ -18,7 +18,7 @@ func TestBucketsAreNarrow(t *testing.T) {
 		}
 	}
 	if got := bucketOf(24 * time.Hour); got != len(durationBuckets{})-1 {
-		t.Errorf("a day is in bucket %d", got)
+		t.Errorf("24h is in bucket %d, want the last bucket", got)
 	}
 }
 
@@ -28,9 +28,9 @@ func TestPercentiles(t *testing.T) {
 	st.observe(time.Second, 10)
 	h := st.histogram()
 	if p99, p999 := h.percentile(99), h.percentile(99.9); p99 != 1023 || p999.Truncate(time.Second) != time.Second {
-		t.Errorf("p99 is %v, p99.9 is %v", p99, p999)
+		t.Errorf("p99 = %v, p99.9 = %v; want 1023ns and about 1s", p99, p999)
 	}
 	if got := h.cumulative(); len(got) != 2 || got[0] != [2]int64{1, 990} || got[1] != [2]int64{1073741, 1000} {
-		t.Error(got)
+		t.Errorf("cumulative histogram = %v, want [[1 990] [1073741 1000]]", got)
 	}
 }

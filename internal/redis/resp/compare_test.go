@@ -23,7 +23,8 @@ import (
 
 const database0 = "RespDB0"
 
-// samples has the word "sample" in a key of each type but streams, and in a hash that is too large to be held flat.
+// samples are commands that store the word "sample" in each data type except streams, and in a hash that is too
+// large for the flat encoding.
 var samples = []string{"SET string sample", "HSET hash f sample", "RPUSH list a sample", "SADD set sample b", "ZADD zset 1 sample",
 	"HSET large " + strings.Repeat("f", 70_000) + " sample"}
 
@@ -36,7 +37,7 @@ func recordOn(c *cluster.Cluster, host int, key string) store.Record {
 	return rec
 }
 
-// flipByte changes one bit of the word "sample" where a host's memory has it, as a bad chip would.
+// flipByte simulates faulty RAM by flipping one bit of the word "sample" in a host's stored value.
 func flipByte(c *cluster.Cluster, host int, key string) {
 	rec := recordOn(c, host, key)
 	texts := []string{rec.Value.Bytes}
@@ -68,7 +69,7 @@ func dumps(c *cluster.Cluster, host int) (all []string) {
 	return all
 }
 
-func TestFlippedByteIsFoundAndMended(t *testing.T) {
+func TestFlippedByteIsFoundAndRepaired(t *testing.T) {
 	for _, x := range []struct{ hosts, damaged, asked int }{{2, 2, 2}, {2, 2, 1}, {3, 3, 2}} {
 		cluster.Run(t, cluster.Options{Hosts: x.hosts}, func(c *cluster.Cluster) {
 			c.Client(1).Run(samples...)
@@ -78,11 +79,11 @@ func TestFlippedByteIsFoundAndMended(t *testing.T) {
 				flipByte(c, x.damaged, key)
 				v := verdictOn(c, x.asked)
 				if v.Verdict != cache.Different || !strings.Contains(fmt.Sprint(v.Why), fmt.Sprint("content on h", x.damaged)) {
-					t.Errorf("%+v, %s: %s, %q", x, key, v.Verdict, v.Why)
+					t.Errorf("%+v, corrupt key %s: verdict = %s, %q; want a difference on the damaged host", x, key, v.Verdict, v.Why)
 				}
 				time.Sleep(5 * time.Second)
 				if v := verdictOn(c, x.asked); v.Verdict != cache.Equal || !slices.Equal(dumps(c, x.damaged), want) {
-					t.Errorf("%+v, %s is not mended: %s, %q", x, key, v.Verdict, v.Why)
+					t.Errorf("%+v, %s was not repaired: verdict = %s, %q", x, key, v.Verdict, v.Why)
 				}
 			}
 		})
@@ -100,11 +101,11 @@ func TestFullCachesAreCompared(t *testing.T) {
 		c.Restart(2)
 		c.Client(2).Run("SET string sample")
 		if v := verdictOn(c, 2); v.Verdict != cache.Equal || len(v.Why) > 0 {
-			t.Errorf("%s, %q", v.Verdict, v.Why)
+			t.Errorf("verdict = %s, %q; want equal", v.Verdict, v.Why)
 		}
 		flipByte(c, 2, "string")
 		if v := verdictOn(c, 2); v.Verdict != cache.Different {
-			t.Errorf("after the flip: %s, %q", v.Verdict, v.Why)
+			t.Errorf("verdict after a bit flip = %s, %q; want different", v.Verdict, v.Why)
 		}
 	})
 }
@@ -115,7 +116,7 @@ func TestOutvotedPrimaryGetsAFullSync(t *testing.T) {
 		c.Client(1).Run("SET string sample")
 		flipByte(c, primary, "string")
 		if v := verdictOn(c, 2); v.Verdict != cache.Different {
-			t.Errorf("%s, %q", v.Verdict, v.Why)
+			t.Errorf("verdict after a bit flip = %s, %q; want different", v.Verdict, v.Why)
 		}
 		time.Sleep(10 * time.Second)
 		for host := range c.Nodes {
@@ -124,7 +125,7 @@ func TestOutvotedPrimaryGetsAFullSync(t *testing.T) {
 	})
 }
 
-func TestFlippedByteIsMendedUnasked(t *testing.T) {
+func TestFlippedByteIsRepairedAutomatically(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET string sample")
 		flipByte(c, 2, "string")
@@ -135,7 +136,8 @@ func TestFlippedByteIsMendedUnasked(t *testing.T) {
 	})
 }
 
-// One copy has come by the log, one by a full sync, and the primary's from its files. Keys and fields expire meanwhile.
+// Hosts compare as equal whether their data came from the replication log, a full sync or their own files, even
+// while keys and fields expire.
 func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		writes := slices.Concat(samples, []string{"SET counter 5 EX 1000", "SETBIT bits 99999 1", "PFADD hll a b", "XADD stream * f v", "XGROUP CREATE stream g 0",
@@ -156,7 +158,7 @@ func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 			time.Sleep(30 * time.Millisecond) // each host removes expired keys at its own time
 			result, err := node.OfNode(c.Nodes[2].Node).Replicator().Comparisons.Compare(c.T.Context(), database0)
 			if err != nil || len(result.Equal) != 3 {
-				t.Errorf("%+v, %v", result, err)
+				t.Errorf("Compare = %+v, %v; want 3 equal hosts", result, err)
 				break
 			}
 		}
@@ -176,7 +178,7 @@ func TestChecksumSeesAllThatClientsSee(t *testing.T) {
 			client.Run(strings.Split("DEL k|"+content, "|")...)
 			sum, exists := export.Checksum(recordOn(c, 1, "k").Element, time.Now().UnixMilli())
 			if !exists || seen[sum] != "" {
-				t.Errorf("%q exists: %v; it has the checksum of %q", content, exists, seen[sum])
+				t.Errorf("%q: exists = %v, checksum shared with %q; want an existing key with a unique checksum", content, exists, seen[sum])
 			}
 			seen[sum] = content
 		}

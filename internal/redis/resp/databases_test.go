@@ -21,12 +21,12 @@ func TestRefusedSelect(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	kept := s.client(0, "0")
 	kept.Expect("OK", "SET", "session", "anna")
-	kept.Do("SET", "ses:1", "bob") // NOREPLICAS: it is stored all the same
+	kept.Do("SET", "ses:1", "bob") // replies NOREPLICAS, but stores the key
 	cache := s.client(0, "0")
 	refused := func(args ...string) {
 		t.Helper()
 		if got := cache.Do(args...); !strings.HasPrefix(got, "-ERR database 14") {
-			t.Errorf("%q: %s", args, got)
+			t.Errorf("%q = %s, want an error about database 14", args, got)
 		}
 	}
 	for range 2 {
@@ -40,7 +40,7 @@ func TestRefusedSelect(t *testing.T) {
 	cache.Expect("OK", "MULTI")
 	refused("SET", "session", "x")
 	if got := cache.Do("EXEC"); !strings.HasPrefix(got, "-EXECABORT") {
-		t.Error(got)
+		t.Errorf("EXEC = %s, want EXECABORT", got)
 	}
 	cache.Expect("OK", "SELECT", "0")
 	cache.Expect("anna", "GET", "session")
@@ -51,22 +51,22 @@ func TestRefusedSelect(t *testing.T) {
 	cache.Expect("QUEUED", "SELECT", "2")
 	cache.Expect("QUEUED", "SET", "k", "v")
 	if got := cache.Do("EXEC"); !strings.HasPrefix(got, "[-ERR DB index is out of range -ERR database 14") || !strings.HasSuffix(got, " OK OK]") {
-		t.Error(got)
+		t.Errorf("EXEC = %s, want two database errors and two OKs", got)
 	}
 	cache.Expect("v", "GET", "k")
 	cache.Do("SELECT", "14")
 	cache.Expect("RESET", "RESET")
 	cache.Expect("anna", "GET", "session")
 	if got := log.count("database=14"); got != 1 {
-		t.Errorf("%d lines in the log", got)
+		t.Errorf("the refused SELECT was logged %d times, want 1", got)
 	}
 }
 
-// TestFlushDB: clearing a database keeps what another one uses by a prefix.
+// FLUSHDB keeps the keys of a region that the databases share through a key prefix. FLUSHALL removes them.
 func TestFlushDB(t *testing.T) {
 	s := newSite(t, 1)
 	a, b := s.client(0, "0"), s.client(0, "2")
-	a.Do("SET", "ses:1", "anna") // NOREPLICAS: it is stored all the same
+	a.Do("SET", "ses:1", "anna") // replies NOREPLICAS, but stores the key
 	a.Expect("OK", "SET", "page", "html")
 	b.Expect("OK", "SET", "page", "html")
 	b.Expect("OK", "FLUSHDB")
@@ -77,8 +77,7 @@ func TestFlushDB(t *testing.T) {
 	a.Expect("nil", "GET", "ses:1")
 }
 
-// TestNotifyFromTheStart: notifications that the configuration chooses are on before any
-// client asks for them, and the choice of CONFIG SET is reported.
+// Config.Notify enables keyspace notifications at startup, and CONFIG SET reports changes through Config.Notified.
 func TestNotifyFromTheStart(t *testing.T) {
 	chosen := make(chan string, 9)
 	s := newSite(t, 1, func(c *resp.Config) { c.Notify, c.Notified = "gnE$", func(s string) { chosen <- s } })
@@ -93,19 +92,19 @@ func TestNotifyFromTheStart(t *testing.T) {
 	}
 	c.Expect("OK", "CONFIG", "SET", "notify-keyspace-events", "KEA")
 	if got := c.Do("CONFIG", "SET", "notify-keyspace-events", "Em"); !strings.Contains(got, "does not report key misses") {
-		t.Errorf("misses are not reported, and accepted: %s", got)
+		t.Errorf("enabling key miss events = %s, want an error", got)
 	}
 	if got := <-chosen; got != "AKE" || len(chosen) > 0 {
-		t.Errorf("reported %q, and %d more", got, len(chosen))
+		t.Errorf("Notified got %q and %d more calls, want only AKE", got, len(chosen))
 	}
 	if _, err := resp.New(resp.Config{Notify: "?"}); err == nil || !strings.Contains(err.Error(), "notify-keyspace-events") {
 		t.Error(err)
 	}
 }
 
-// TestEvictionIsTold: a region that evicts is logged once, and INFO counts the evicted
+// TestEvictionIsReported: a region that evicts is logged once, and INFO counts the evicted
 // elements.
-func TestEvictionIsTold(t *testing.T) {
+func TestEvictionIsReported(t *testing.T) {
 	var log logged
 	inTime(t, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) }, func(t *testing.T, h *hall) {
 		c := h.connect()
@@ -119,10 +118,10 @@ func TestEvictionIsTold(t *testing.T) {
 		c.Expect("nil", "GET", "short")
 		c.Expect("1", "ECHO", statOf(c, "expired_keys"))
 		if got := statOf(c, "evicted_keys"); got == "0" || left == "2000" {
-			t.Errorf("%s evicted, %s left", got, left)
+			t.Errorf("%s keys evicted, %s left; want some evictions", got, left)
 		}
 		if got := log.count("evicts keys"); got != 1 {
-			t.Errorf("%d lines in the log", got)
+			t.Errorf("eviction was logged %d times, want 1", got)
 		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// expectMatch expects the answer to a request to contain a regular expression.
+// expectMatch checks that the reply to a request matches a regular expression.
 func expectMatch(c *respconn.Conn, pattern, request string) {
 	c.T.Helper()
 	if got := c.Words(request); !regexp.MustCompile(pattern).MatchString(got) {
@@ -27,7 +27,7 @@ func expectMatch(c *respconn.Conn, pattern, request string) {
 	}
 }
 
-// expectShown expects the next lines of a monitor, without their times and the addresses of sockets.
+// expectShown checks the next lines of MONITOR output, ignoring timestamps and socket addresses.
 func expectShown(c *respconn.Conn, lines ...string) {
 	c.T.Helper()
 	head := regexp.MustCompile(`^\d{10}\.\d{6} \[(\d+) (lua|unix)[^\]]*\]`)
@@ -79,7 +79,7 @@ func TestMonitorAndSlowLogHaveNoPasswords(t *testing.T) {
 		`0 unix "HELLO" "2" "AUTH" "(redacted)" "(redacted)"`,
 		`0 unix "MULTI"`, `0 unix "AUTH" "(redacted)"`)
 	if log := c.Words("SLOWLOG GET -1"); strings.Contains(log, "secret") || !strings.Contains(log, "[CONFIG SET requirepass (redacted)]") {
-		t.Error(log)
+		t.Errorf("SLOWLOG GET = %s, want redacted passwords", log)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestCommandStats(t *testing.T) {
 		expectMatch(c, fmt.Sprintf(line, name, counts[0], counts[1], counts[2]), "INFO commandstats")
 		expectMatch(c, fmt.Sprintf(`calls #%d `, counts[0]), "LATENCY HISTOGRAM "+name)
 	}
-	expectMatch(c, "keyspace_hits:2\r\nkeyspace_misses:1\r", "INFO stats") // writes are no reads
+	expectMatch(c, "keyspace_hits:2\r\nkeyspace_misses:1\r", "INFO stats") // writes count as neither hits nor misses
 	c.Words("CONFIG RESETSTAT")
 	c.Expect("[]", "LATENCY", "HISTOGRAM", "get")
 }
@@ -207,7 +207,7 @@ func TestClientsAreListedForOperators(t *testing.T) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%+v", clients)
+		return fmt.Errorf("clients = %+v, want 2, including the blocked worker", clients)
 	})
 }
 
@@ -220,12 +220,13 @@ func TestCommandDocsDescribeArguments(t *testing.T) {
 		"flags [optional multiple] arguments [[name key type key] [name value type string]]]]"), "COMMAND DOCS mset")
 	expectMatch(c, regexp.QuoteMeta("type oneof flags [optional] arguments ["+token("ASYNC")+" "+token("SYNC")+"]"), "COMMAND DOCS flushdb")
 	expectMatch(c, `subcommands \[slowlog\|get `, "COMMAND DOCS slowlog")
-	expectMatch(c, `^\[.*\]$`, "COMMAND DOCS") // every usage can be read
+	expectMatch(c, `^\[.*\]$`, "COMMAND DOCS") // the usage text of every command must parse
 	expectMatch(c, regexp.QuoteMeta("[[flags [OW update] begin_search [type index spec [index #1]] find_keys [type range spec [lastkey #0 "+
 		"keystep #1 limit #0]]] [flags [RO access] begin_search [type index spec [index #2]] find_keys [type keynum "), "COMMAND INFO zunionstore")
 }
 
-// In virtual time only the network takes any.
+// Command durations include forwarding to the primary, but not time spent blocked. In virtual time, only the
+// network adds latency.
 func TestTimesOfForwardedAndBlockedCommands(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		secondary, worker := c.Client(2), c.Client(1)
@@ -254,7 +255,7 @@ func TestInfoOfPersistence(t *testing.T) {
 	expectMatch(newSite(t, 1).client(0, "0"), `aof_enabled:0\r`, "INFO persistence")
 }
 
-func TestWritesAreNoReadsOfTheRegion(t *testing.T) {
+func TestWritesDoNotCountAsHitsOrMisses(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "2")
 	for range 3 { // the first round creates the keys, the others change them in place
@@ -266,7 +267,7 @@ func TestWritesAreNoReadsOfTheRegion(t *testing.T) {
 	c.Words("HGET none f")
 	for _, r := range s.nodes[0].Status().Regions {
 		if st := r.Stats; r.Region == "Rep" && (st.Hits != 1 || st.Misses != 1) {
-			t.Errorf("%d hits and %d misses", st.Hits, st.Misses)
+			t.Errorf("%d hits and %d misses, want 1 of each", st.Hits, st.Misses)
 		}
 	}
 }

@@ -24,7 +24,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// redis starts the version of Redis that a node reports, on a socket of its own. Without it the test is skipped.
+// redis starts Redis 7.4, the version that Lateral reports, and returns its socket path. It skips the test if
+// Redis is not installed.
 func redis(t *testing.T) string {
 	t.Helper()
 	bin := redistest.Redis74.Program(t)
@@ -58,9 +59,9 @@ func request(t *rapid.T) []string {
 	value := rapid.SampledFrom([]string{"", "0", "1", "-5", "10", "x", "hello", "9223372036854775807", "1.5", "3.0e2", "1e308", "007", " 1", "abc def"})
 	number := rapid.SampledFrom([]string{"0", "1", "-1", "2", "5", "100", "-3", "9223372036854775807", "-9223372036854775808", "x", "1.0", ""})
 	field := rapid.SampledFrom([]string{"f", "g", "n", ""})
-	// Far enough away that it does not pass between the answers of the two servers.
+	// The positive TTLs are long enough that no key expires between the replies of the two servers.
 	soon := rapid.SampledFrom([]string{"100", "1000", "5000", "0", "-1", "x", "9223372036854775807"})
-	owner := rapid.SampledFrom([]string{"x", "1"}) // of a lock: drawn repeatedly
+	owner := rapid.SampledFrom([]string{"x", "1"}) // few lock owners, so that they often match
 	draw := func(g *rapid.Generator[string], what string) string { return g.Draw(t, what) }
 	shape := rapid.SampledFrom(shapes).Draw(t, "command")
 	var out []string
@@ -88,7 +89,7 @@ func request(t *rapid.T) []string {
 				lua.Text = fmt.Sprintf("%x", sha1.Sum([]byte(lua.Text)))
 			}
 			args := []string{lua.Text, "1", draw(key, "key"), draw(owner, "owner"), strings.Replace(draw(soon, "time"), "00", "00000", 1), rapid.SampledFrom([]string{"0", "1"}).Draw(t, "instead")}
-			if lua.Args == 3 && (len(args[4]) > 7 || args[4] == "x") { // Lua would calculate with it, with its own rules
+			if lua.Args == 3 && (len(args[4]) > 7 || args[4] == "x") { // avoid Lua arithmetic on huge or non-numeric TTLs
 				args[4] = "1000000"
 			}
 			if n := len(args) - 3 + lua.Args; out[0] == "SCRIPT" {
@@ -142,7 +143,7 @@ PUBLISH V V|PUBSUB NUMPAT|PUBSUB CHANNELS|PUBSUB NUMSUB V|SCRIPT EXISTS V|EVALSH
 //ci:smoke
 func TestAnswersAsRedisDoes(t *testing.T) {
 	real := redis(t)
-	for _, db := range []string{"0", "2"} { // a region of this node, and a replicated one
+	for _, db := range []string{"0", "2"} { // a local region and a replicated region
 		for _, proto := range []string{"2", "3"} {
 			t.Run("database "+db+" RESP"+proto, func(t *testing.T) {
 				s := newSite(t, 1, func(c *resp.Config) { c.Map = keyspace.Map{{Database: 0, Region: "Loc"}, {Database: 2, Region: "Rep"}} })
@@ -176,8 +177,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 						case "EXEC", "DISCARD", "RESET":
 							open = open && len(args) > 1 && args[0] != "EXEC"
 						case "CLIENT", "COMMAND", "CONFIG", "HELLO", "PUBSUB", "SCRIPT":
-							// Redis checks the number of words of a subcommand when it is
-							// queued, we do when it is carried out.
+							// Redis checks a subcommand's arity when MULTI queues it, while Lateral checks it during EXEC.
 							if open {
 								continue
 							}
@@ -186,7 +186,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 							continue // only the answer to EXEC is compared
 						}
 						if args[0] == "SELECT" && db != "0" && len(args) > 1 && args[1] == "0" {
-							continue // another region here, the same one there
+							continue // Lateral would switch regions, while Redis is already in database 0
 						}
 						a, b := theirs.Do(args...), ours.Do(args...)
 						if args[0] == "RESET" {
@@ -202,7 +202,8 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 	}
 }
 
-// varies reports whether the answer to a request may differ as intended, apart from its order.
+// varies reports whether a reply may legitimately differ between the servers in more than the order of its
+// elements.
 func varies(args []string) bool {
 	switch args[0] {
 	case "RANDOMKEY", "HRANDFIELD", "ZRANK", "ZREVRANK", "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
@@ -211,8 +212,8 @@ func varies(args []string) bool {
 	return false
 }
 
-// inExec compares the answers of a transaction without their order: their parts may differ as
-// intended too, and are compared one by one elsewhere.
+// inExec reports whether two EXEC replies are equal apart from order, since a queued command may return its
+// elements in any order.
 func inExec(args []string, theirs, ours string) bool {
 	return args[0] == "EXEC" && sorted(theirs) == sorted(ours) && strings.HasPrefix(ours, "[")
 }

@@ -19,8 +19,8 @@ var update = flag.Bool("update", false, "write the table of commands into docs/r
 // DocsPath is the page with the generated tables.
 const DocsPath = "../../../docs/reference/redis.md"
 
-// InDocs expects a text after a mark in the documentation, up to "<!-- end -->"; with -update
-// it writes it there.
+// InDocs checks that the Redis reference has text between "<!-- mark -->" and "<!-- end -->". With -update, it
+// rewrites that section.
 func InDocs(t *testing.T, mark, text string) {
 	t.Helper()
 	begin, end := "<!-- "+mark+" -->\n", "<!-- end -->"
@@ -31,7 +31,7 @@ func InDocs(t *testing.T, mark, text string) {
 	head, rest, ok := strings.Cut(string(b), begin)
 	_, tail, ok2 := strings.Cut(rest, end)
 	if !ok || !ok2 {
-		t.Fatalf("%s has no place for %s", DocsPath, mark)
+		t.Fatalf("%s has no markers for section %s", DocsPath, mark)
 	}
 	want := head + begin + "\n" + text + "\n" + end + tail
 	if *update {
@@ -41,7 +41,7 @@ func InDocs(t *testing.T, mark, text string) {
 		return
 	}
 	if want != string(b) {
-		t.Errorf("what %s says of %s is not what the code has: run go test -tags ci ./internal/redis/resp -update and read the difference", DocsPath, mark)
+		t.Errorf("%s has an outdated section %s: run go test -tags ci ./internal/redis/resp -update and review the diff", DocsPath, mark)
 	}
 }
 

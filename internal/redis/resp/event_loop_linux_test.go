@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// others are as many clients as there are loops, so that each loop has one.
+// others connects one more client for each event loop.
 func others(s *site) []*respconn.Conn {
 	s.T.Helper()
 	_, loops := s.nodes[0].Server.Watched()
@@ -29,7 +29,7 @@ func others(s *site) []*respconn.Conn {
 	return out
 }
 
-// watched waits until the loops serve this many clients.
+// watched waits until the event loops serve exactly want clients.
 func watched(s *site, want int) {
 	s.T.Helper()
 	got := 0
@@ -58,13 +58,13 @@ func TestLoopAndDeafClient(t *testing.T) {
 	}
 	for i := range asked {
 		if got := deaf.Receive(); got != value {
-			t.Fatalf("answer %d has %d bytes", i, len(got))
+			t.Fatalf("reply %d (%d bytes) differs from the stored value", i, len(got))
 		}
 	}
 	deaf.Expect("PONG", "PING")
 }
 
-// Requests that wait for a peer, or scan a region, are carried out beside the loop.
+// Slow or blocking requests run outside the event loop, so that they do not delay other clients.
 //
 //ci:race
 func TestLoopAndWaiting(t *testing.T) {
@@ -88,7 +88,7 @@ func TestLoopAndWaiting(t *testing.T) {
 	}
 }
 
-// A paused client waits beside the loop.
+// A paused client waits outside the event loop, so that it does not delay other clients.
 //
 //ci:race
 func TestLoopAndPause(t *testing.T) {
@@ -103,7 +103,7 @@ func TestLoopAndPause(t *testing.T) {
 	}
 	rest[0].Expect("OK", "CLIENT", "UNPAUSE")
 	if got := c.Receive(); got != "OK" {
-		t.Error(got)
+		t.Errorf("SET after UNPAUSE = %q, want OK", got)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestLoopAndDeafSubscriber(t *testing.T) {
 	const sent = 16
 	for range sent {
 		if got := rest[0].Do("PUBLISH", "c", message); got != "#1" {
-			t.Fatal(got)
+			t.Fatalf("PUBLISH = %q, want #1", got)
 		}
 	}
 	io.WriteString(deaf, "PING\r\n")
@@ -129,11 +129,11 @@ func TestLoopAndDeafSubscriber(t *testing.T) {
 	}
 	for range sent {
 		if got, want := deaf.Receive(), "[message c "+message+"]"; got != want {
-			t.Fatalf("%.40s", got)
+			t.Fatalf("subscriber received %.40s, want the published message", got)
 		}
 	}
 	if got := deaf.Receive(); got != "[pong ]" {
-		t.Error(got)
+		t.Errorf("PING = %q, want [pong ]", got)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestLoopDescriptors(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("%d descriptors, before %d", descriptors(t), before)
+	t.Errorf("%d open descriptors, want at most %d", descriptors(t), before)
 }
 
 func descriptors(t *testing.T) int {

@@ -20,7 +20,7 @@ import (
 
 var tenKilobytes = strings.Repeat("v", 10_000)
 
-// fillKeys returns how many keys were refused.
+// fillKeys writes n keys of 10 kB, and returns how many writes failed with OOM.
 func fillKeys(conn *respconn.Conn, prefix string, n int, options ...string) (refused int) {
 	for i := range n {
 		if reply := conn.Do(append([]string{"SET", fmt.Sprint(prefix, i), tenKilobytes}, options...)...); strings.HasPrefix(reply, "-OOM") {
@@ -54,7 +54,7 @@ func TestPoliciesAtEachLimit(t *testing.T) {
 			}
 			cluster.Run(t, o, func(c *cluster.Cluster) {
 				for _, p := range eviction.Policies {
-					if name != "MaxObjects" || !p.IsDefault() { // by default that bound refuses no key without a TTL
+					if name != "MaxObjects" || !p.IsDefault() { // under the default policy, MaxObjects does not refuse keys without a TTL
 						checkPolicy(c, p)
 					}
 				}
@@ -84,26 +84,26 @@ func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
 		"long":      never || p.Order == eviction.TTL,
 	} {
 		if left := countKeys(conn, "EXISTS", prefix, 10); (left == 10) != stays {
-			c.T.Errorf("%s: %d of 10 %s keys are left", p, left, prefix)
+			c.T.Errorf("%s: %d of 10 %s keys are left; want all kept = %v", p, left, prefix, stays)
 		}
 	}
 	if (refused > 0) != never {
-		c.T.Errorf("%s: %d writes were refused", p, refused)
+		c.T.Errorf("%s: %d writes were refused; want refusals = %v", p, refused, never)
 	}
 	conn.Expect(c.Client(1).Do("DBSIZE"), "DBSIZE")
 }
 
-func TestCacheBesideQueue(t *testing.T) {
+func TestCacheAndQueueHaveSeparatePolicies(t *testing.T) {
 	cluster.Run(t, cluster.Options{ConfigureNode: withTwoMegabytes}, func(c *cluster.Cluster) {
 		queue, pages := c.Client(2), c.Client(2)
 		pages.Run("CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 allkeys-lru maxmemory-db1 500k", "SELECT 1")
 		refused := fillKeys(queue, "lock", 10, "EX", "100") + fillKeys(pages, "page", 100)
 		if left := countKeys(pages, "EXISTS", "page", 100); left != 49 || refused > 0 {
-			t.Errorf("%d pages are left, and %d writes were refused", left, refused)
+			t.Errorf("%d pages left, %d writes refused; want 49, 0", left, refused)
 		}
 		refused = fillKeys(queue, "job", 220)
 		if left := countKeys(queue, "EXISTS", "lock", 10); left != 10 || refused == 0 {
-			t.Errorf("%d locks are left, and %d jobs were refused", left, refused)
+			t.Errorf("%d locks left, %d jobs refused; want 10 locks and some refusals", left, refused)
 		}
 		pages.Expect("#0", "DBSIZE")
 	})

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// inMinority runs a test on three hosts, whose database 0 is the exact region R. The host to cut off
-// is the leader, since a follower holds requests back while one is unanswered.
+// inMinority runs a test on three hosts whose database 0 is the exact region R. It passes the leader as the host
+// to isolate, because a follower holds back new requests while an earlier request is pending.
 func inMinority(t *testing.T, test func(m *cluster.Cluster, minority int)) {
 	const lines = "jcs.region.R.cacheattributes.Mode=exact\njcs.region.R.cacheattributes.Founders=3\n"
 	o := cluster.Options{Hosts: 3, Together: true, File: cluster.Same(lines), Map: cluster.Same("0=R")}
@@ -63,7 +63,7 @@ func TestErrorsWithoutMajorityInAQueue(t *testing.T) {
 		unlocking.Send("EVAL", "return redis.call('del', KEYS[1])", "1", "lock")
 		popping.Send("BRPOP", "q", "0")
 		if got := counting.Receive(); !strings.HasPrefix(got, "-INDOUBT") {
-			t.Errorf("INCR: %s", got)
+			t.Errorf("INCR = %s, want INDOUBT", got)
 		}
 		for _, closed := range []*respconn.Conn{acking, popping, unlocking} {
 			closed.SetReadDeadline(time.Now().Add(10 * time.Second))

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// exactSite has the exact regions X, Small and Near beside those of other sites.
+// exactSite starts nodes that have the exact regions X, Small and Near in addition to the standard test regions.
 func exactSite(t *testing.T, nodes int, mapping string) *site {
 	s := emptySite(t, fmt.Sprintf(`jcs.default.cacheattributes.Founders=%d
 jcs.region.X.cacheattributes.Mode=exact
@@ -41,8 +41,8 @@ jcs.region.Near.cacheattributes.LocalReads=true
 	return s
 }
 
-// dialogue sends the requests as one pipeline. Each line is "request -> start of the answer",
-// with _ for a blank within a word.
+// dialogue sends requests as one pipeline and checks the replies. Each line is "request -> reply". An error only
+// has to match as a prefix. In a request, _ stands for a space inside an argument.
 func dialogue(c *respconn.Conn, lines ...string) {
 	c.T.Helper()
 	var all strings.Builder
@@ -84,7 +84,7 @@ func TestExact(t *testing.T) {
 						}
 						for _, v := range got {
 							if _, twice := seen.LoadOrStore(v, true); twice || v == "nil" {
-								t.Errorf("got %s", v)
+								t.Errorf("got %s, want a value that is unique and not nil", v)
 							}
 						}
 					}
@@ -104,7 +104,7 @@ func TestExact(t *testing.T) {
 			a.Conn.(*net.UnixConn).CloseWrite()
 			for n := range 200 {
 				if got := a.Receive(); got != fmt.Sprint("#", n+1) {
-					t.Fatalf("answer %d is %s", n+1, got)
+					t.Fatalf("pipelined INCR = %s, want #%d", got, n+1)
 				}
 			}
 		},
@@ -144,16 +144,16 @@ func TestExact(t *testing.T) {
 			sum := a.Do("SCRIPT", "LOAD", "redis.call('publish','ch',ARGV[1]) return redis.call('incr',ARGV[1])")
 			dialogue(a, "EVALSHA "+sum+" 0 rep:s -> -ERR "+cross, "EVALSHA "+sum+" 0 s -> #1")
 			if got := b.Receive(); got != "[message ch s]" {
-				t.Error(got)
+				t.Errorf("subscriber received %s, want [message ch s]", got)
 			}
 		},
 		"blocked reads are served from other hosts": func(t *testing.T, a, b *respconn.Conn) {
 			for _, c := range [][3]string{{"BLPOP jobs 0", "RPUSH jobs j", "[jobs j]"}, {"XREAD BLOCK 0 STREAMS log $", "XADD log 1-1 f v", "[[log [[1-1 [f v]]]]]"}} {
 				io.WriteString(a, "GET none\r\n"+c[0]+"\r\n")
-				a.Receive() // it is sent when the second command blocks
+				a.Receive() // the GET reply is flushed when the second command blocks
 				b.Words(c[1])
 				if got := a.Receive(); got != c[2] {
-					t.Errorf("%s: %s", c[0], got)
+					t.Errorf("%s = %s, want %s", c[0], got, c[2])
 				}
 			}
 		},
@@ -164,7 +164,7 @@ func TestExact(t *testing.T) {
 			b.Until("OK", "SET", "f", "b", "NX")
 			first, _ := strconv.ParseInt(token[1:], 10, 54)
 			if second, err := strconv.ParseInt(b.Do("LATERAL.FENCE", "f", "b")[1:], 10, 54); err != nil || first == 0 || second <= first {
-				t.Error(first, second, err)
+				t.Errorf("fencing tokens = %d, %d, %v; want increasing nonzero tokens", first, second, err)
 			}
 		},
 		"large values": func(t *testing.T, a, b *respconn.Conn) {
@@ -184,7 +184,7 @@ func TestExact(t *testing.T) {
 			dialogue(a, "CLIENT TRACKING on -> OK", "GET cached -> nil")
 			dialogue(b, "SET cached 1 -> OK")
 			if got := a.Receive(); got != ">invalidate [cached]<" {
-				t.Error(got)
+				t.Errorf("tracking client received %s, want an invalidation of cached", got)
 			}
 		},
 	} {

@@ -16,16 +16,16 @@ const MaxUnauthenticatedOfOne = maxUnauthenticatedPerIP
 // Watched counts the clients that loops serve, and the loops.
 func (s *Server) Watched() (clients, loops int) { return s.loops.Len() }
 
-// Rows returns the commands.
+// Rows returns all entries of the command table.
 func Rows() []*command.Command { return newTable().All() }
 
-// Exclusive reports whether a client holds the gate exclusively, or waits for that.
+// Exclusive reports whether a client holds or is waiting for the exclusive command lock.
 func (s *Server) Exclusive() bool { return s.space.Contended() }
 
 // ForgetScripts is SCRIPT FLUSH on this node alone.
 func (s *Server) ForgetScripts() { s.scripts.Apply("flush", "") }
 
-// Bypasses reports whether a read of a key would pass the gate, which another session holds.
+// Bypasses reports whether a read of key could proceed while another session holds the command lock.
 func (s *Server) Bypasses(key string) bool {
 	session := s.space.NewSession(context.Background(), 1, nil)
 	defer session.Release()

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// extremes take the place of any argument.
+// extremes are the boundary values that are substituted for each argument.
 var extremes = append([]string{"", "", "", " ", " 1", "1 "}, strings.Fields(`0 -0 +1 01 -1 2147483647 2147483648 -2147483649 4294967296
 	4611686018427387904 9223372036854775806 9223372036854775807 9223372036854775808 -9223372036854775807 -9223372036854775808
 	18446744073709551615 18446744073709551616 inf -inf +Infinity nan 1e308 -1e308 1e400 1e-320 1e-400 1e5000 -0.0001 .5 1_0 0x10
@@ -42,7 +42,7 @@ ZADD lex 0 a 0 c 0 ''|RPUSH l1 a b a 10 2 ''|MSET b1 lateral w_a 3 w_b -1 text v
 XADD x1 1 f a|XADD x1 2 '' ''|XADD x1 3 f c|XGROUP CREATE x1 g 0|XGROUP CREATE x1 '' 0|XREADGROUP GROUP g ann COUNT 2 STREAMS x1 >
 MSET most 9223372036854775807 least -9223372036854775808|HSET h1 most 9223372036854775807|XADD full 18446744073709551615-18446744073709551615 f v`
 
-// stateScript describes its keys, so that a wrong effect shows even if the reply is right.
+// stateScript returns the contents of KEYS, so that a wrong side effect is detected even if the reply is right.
 const stateScript = `local reads = {string = {'GET'}, hash = {'HGETALL'}, set = {'SMEMBERS'}, zset = {'ZRANGE', 0, -1, 'WITHSCORES'},
 	list = {'LRANGE', 0, -1}, stream = {'XRANGE', '-', '+'}}
 local all = {}
@@ -113,19 +113,20 @@ func extremeRequests(random *rand.Rand) (all [][]string) {
 	return slices.DeleteFunc(slices.DeleteFunc(all, hasNoFixedReply), overflowsInRedis)
 }
 
-// overflowsInRedis reports whether Redis answers against its own documentation.
+// overflowsInRedis reports whether a request hits an integer overflow that makes Redis contradict its
+// documentation.
 func overflowsInRedis(args []string) bool {
 	switch args[0] {
-	case "LSET": // it replaces an item of a small list for an index far beyond its end
+	case "LSET": // in a small list, Redis replaces an item even for an index far beyond the end
 		index, err := strconv.ParseInt(args[2], 10, 64)
 		return err == nil && int64(int32(index)) != index
-	case "BITFIELD": // it saturates the lowest numbers to the maximum
+	case "BITFIELD": // Redis saturates the lowest numbers to the maximum
 		return len(args) > 7 && args[3] == "SAT" && args[4] == "SET" && strings.HasPrefix(args[7], "-922")
 	}
 	return false
 }
 
-// hasNoFixedReply reports whether the reply depends on chance, or on how a server stores its data.
+// hasNoFixedReply reports whether the reply is random, or depends on how a server stores its data.
 func hasNoFixedReply(args []string) bool {
 	isPosition := func(cursor string) bool { return regexp.MustCompile(`^ *[-+]?0*[1-9]\d*$`).MatchString(cursor) }
 	switch args[0] {
@@ -148,7 +149,7 @@ func hasNoFixedReply(args []string) bool {
 	return false
 }
 
-// A subject is a server on which each request finds the data of extremeSetUp.
+// A subject is a server under test, which is reset to the data of extremeSetUp between requests.
 type subject struct {
 	*respconn.Conn
 	prepared bool

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// Relative times are either over or longer than any other, and no reply has the time that is left.
+// fieldWords lists the values for each placeholder in fieldShapes. Expiry times are in the past or the distant
+// future, so that replies do not depend on the clock.
 var fieldWords = map[string]string{
 	"$H": "h1 h1 h1 h2 h2 big text", "$F": "a a b b c 7", "$V": "1 2 x", "$N": "1 2 2 2 2 2 3 0 x",
 	"$S": "4000000000 4000000001 4000000002 1 -1 x 99999999999999", "$MS": "4000000000000 4000000000001 4000000001000 0",

@@ -20,8 +20,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// inEachMode runs a test in virtual time on two hosts, with a region named R as database 0. The second
-// host reads what the first writes, unless the region is not shared.
+// inEachMode runs a test once per region mode, on two hosts in virtual time, with region R as database 0. The
+// reader is host 2 if the mode replicates values, and host 1 otherwise.
 func inEachMode(t *testing.T, test func(c *cluster.Cluster, reader int)) {
 	const exact = "exact\njcs.region.R.cacheattributes.Founders=2"
 	for name, mode := range map[string]string{
@@ -52,7 +52,8 @@ func regionOn(c *cluster.Cluster, host int, name string) *node.Region {
 	return node.OfStore(store)
 }
 
-// Each command is the first to meet the expired field of its hash.
+// No command may see an expired field. Each command gets its own hash, so that no earlier command has removed the
+// field.
 func TestNoCommandSeesAnExpiredField(t *testing.T) {
 	steps := []string{
 		"HGET %s a -> nil", "HMGET %s a b -> [nil 2]", "HGETALL %s -> [b 2]", "HLEN %s -> #1", "HEXISTS %s a -> #0",
@@ -88,15 +89,15 @@ func TestExpiredFieldsAreFreedUnread(t *testing.T) {
 		dialogue(writer, "HSET h0 stays 1 -> #1")
 		time.Sleep(time.Second)
 		if hashes, expired := r.FieldStats(); hashes != 100 || expired != 0 {
-			c.T.Errorf("%d hashes have lifetimes, and %d fields have expired", hashes, expired)
+			c.T.Errorf("%d hashes with field TTLs, %d expired fields; want 100, 0", hashes, expired)
 		}
 		time.Sleep(2 * time.Second)
 		hashes, expired := r.FieldStats()
 		if bytes := r.Status().Bytes; hashes != 0 || expired != 200 || r.Len() != 1 || bytes > 500 {
-			c.T.Errorf("%d keys of %d bytes are left; %d have lifetimes, and %d fields have expired", r.Len(), bytes, hashes, expired)
+			c.T.Errorf("%d keys of %d bytes, %d hashes with field TTLs, %d expired fields; want 1 small key, 0, 200", r.Len(), bytes, hashes, expired)
 		}
 		if info := c.Client(reader).Do("INFO", "stats"); !strings.Contains(info, "lateral_subexpiry:0\r\nexpired_subkeys:200\r\n") {
-			c.T.Errorf("INFO says\n%s", info)
+			c.T.Errorf("want lateral_subexpiry:0 and expired_subkeys:200 in INFO:\n%s", info)
 		}
 	})
 }
@@ -158,12 +159,12 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 		store, _ := c.Nodes[reader].Store("R")
 		all, err := store.Do(c.T.Context(), cache.Command{Op: cache.GetMatching, Pattern: ".*"})
 		if err != nil || len(all.Elements) != 1 || fields.Count(all.Elements[0].Value.Bytes) != 2 {
-			c.T.Fatalf("a listing has %+v: %v", all.Elements, err)
+			c.T.Fatalf("GetMatching = %+v, %v; want one hash with 2 fields", all.Elements, err)
 		}
 		got, _ := store.Do(c.T.Context(), cache.Command{Op: cache.Get, Key: "h"})
 		hash, err := fields.Decode(got.Element.Value.Bytes, got.Element.Stamp)
 		if err != nil || hash.Len() != 2 {
-			c.T.Fatalf("a get has %d fields: %v", hash.Len(), err)
+			c.T.Fatalf("Get = %d fields, %v; want 2", hash.Len(), err)
 		}
 		hash.Set("changed", "4")
 		if _, err := store.Do(c.T.Context(), cache.Command{Op: cache.Put, Key: "h", Value: hash.Value()}); err != nil {
@@ -174,8 +175,8 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 	})
 }
 
-// Three hosts write the same fields while these expire, over slow links and, with odd seeds, across a
-// partition. The few seeds are those in which a DEL crosses writes to a hash that has been empty.
+// Three hosts converge after writing the same expiring fields over slow links. Odd seeds add a partition. With the
+// fixed seeds, a DEL races with writes to a hash that has been empty.
 func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 	seeds := []uint64{9, 11, 126, 376}
 	for seed := range lab.Count[uint64](0, 300) {
@@ -187,7 +188,7 @@ func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 				changeFieldsEverywhere(c, seed)
 				time.Sleep(20 * time.Second)
 				if a, b, d := fieldsOn(c, 1), fieldsOn(c, 2), fieldsOn(c, 3); a != b || a != d {
-					c.T.Errorf("the hosts have\n%s\n%s\n%s", a, b, d)
+					c.T.Errorf("the hosts have diverged:\n%s\n%s\n%s", a, b, d)
 				}
 			}, func(c *cluster.Options) {
 				c.Map = cluster.Same("0=Rep,1=A")
@@ -216,7 +217,7 @@ HGETEX $h PX $t FIELDS 1 $f|HPERSIST $h FIELDS 1 $f|HINCRBY $h $f 1|HDEL $h $f|H
 			}
 		}
 		if reply := clients[random.IntN(3)].Do(words...); reply[0] == '-' {
-			c.T.Fatalf("%q: %s", words, reply)
+			c.T.Fatalf("%q failed: %s", words, reply)
 		}
 		time.Sleep(time.Duration(random.IntN(20)) * time.Millisecond)
 	}
@@ -232,7 +233,8 @@ func fieldsOn(c *cluster.Cluster, host int) string {
 	return all
 }
 
-// The log has no record of an expiry, and its deadlines are over when it is read.
+// Field TTLs survive a power failure, although the log does not record expiries and is replayed after the original
+// deadlines.
 func TestFieldTTLsOutlastAPowerFailure(t *testing.T) {
 	for _, database := range []string{"0", "2", "3"} {
 		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
@@ -263,7 +265,8 @@ func TestFieldsExpireInRemoteTier(t *testing.T) {
 	fieldsExpireInTier(tieredSite(t, "VC", 1, redistest.Start(t).Addr()).client(0, "0"))
 }
 
-// fieldsExpireInTier needs a region with one key in memory.
+// fieldsExpireInTier checks that fields expire while their hash is evicted to a tier. The region must hold only
+// one key in memory.
 func fieldsExpireInTier(c *respconn.Conn) {
 	c.Until("#0", "HDEL", "connected", "yet")
 	dialogue(c, "HSETEX h PXAT 4000000000000 FIELDS 2 long 1 short 2 -> #1", "HSET only a 1 -> #1", "HPEXPIRE h 50 FIELDS 1 short -> [#1]",

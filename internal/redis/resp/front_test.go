@@ -35,19 +35,19 @@ func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
 	replicated.Expect("OK", "SET", "k", "replicated")
 	local.Expect("local", "GET", "k")
 	if rep, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: "k"}); err != nil || rep.Element.Value.Bytes != "replicated" {
-		t.Errorf("the region has %+v, %v", rep.Element, err)
+		t.Errorf("Get from region Rep = %+v, %v; want replicated", rep.Element, err)
 	}
 	local.Expect("-ERR DB index is out of range", "SELECT", "-1")
 	local.Expect("[k]", "KEYS", "*")
-	// A key of the prefix is the same one in every database.
+	// All databases share the keys under a mapped prefix.
 	local.Do("SET", "ses:1", "x")
 	replicated.Expect("x", "GET", "ses:1")
 	if got := sorted(replicated.Do("KEYS", "*")); got != "k ses:1" {
-		t.Errorf("keys of a database and the prefixes: %s", got)
+		t.Errorf("KEYS = %s, want k ses:1", got)
 	}
 	local.Expect("#2", "DBSIZE")
 	if got := sorted(local.Do("SCAN", "0", "COUNT", "1000")); got != "0 k ses:1" {
-		t.Errorf("scan: %s", got)
+		t.Errorf("SCAN = %s, want 0 k ses:1", got)
 	}
 	// Keys with a special meaning in JCS are plain keys here.
 	for _, key := range []string{"p:", "", "\x00gx"} {
@@ -62,16 +62,16 @@ func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
 func TestParseMap(t *testing.T) {
 	m, err := keyspace.ParseMap("0=A, 3=B,s:*=A")
 	if err != nil || fmt.Sprint(m) != "[{0  A} {3  B} {0 s: A}]" {
-		t.Errorf("%v, %v", m, err)
+		t.Errorf("ParseMap = %v, %v; want databases 0 and 3, and the prefix s:", m, err)
 	}
 	for _, bad := range []string{"", "0", "0=", "x=A", "*=A", "-1=A", "65536=A", "0=A,0=B", "s:*=A,s:*=B"} {
 		if m, err := keyspace.ParseMap(bad); err == nil {
-			t.Errorf("%q is taken for %v", bad, m)
+			t.Errorf("ParseMap(%q) = %v, want an error", bad, m)
 		}
 	}
 }
 
-// SCAN in pieces finds every key once.
+// A SCAN that takes several calls returns every key exactly once.
 func TestScanInPieces(t *testing.T) {
 	s := newSite(t, 1)
 	for _, db := range []string{"0", "2"} {
@@ -95,17 +95,16 @@ func TestScanInPieces(t *testing.T) {
 		}
 		for k, n := range seen {
 			if n != 1 {
-				t.Errorf("database %s: %s came %d times", db, k, n)
+				t.Errorf("database %s: SCAN returned %s %d times, want once", db, k, n)
 			}
 		}
 		if len(seen) != 1500 || calls < 10 || calls > 40 {
-			t.Errorf("database %s: %d keys in %d calls", db, len(seen), calls)
+			t.Errorf("database %s: %d keys in %d calls, want 1500 in 10 to 40", db, len(seen), calls)
 		}
 	}
 }
 
-// Many clients count concurrently, and no increment is lost: on one node INCR is atomic, also
-// against writes by other means.
+// INCR and HINCRBY are atomic on one node: concurrent clients lose no increment.
 func TestCountersAreAtomicOnANode(t *testing.T) {
 	s := newSite(t, 1)
 	for _, db := range []string{"0", "2"} {
@@ -135,7 +134,7 @@ func TestTransactions(t *testing.T) {
 	a.Expect("QUEUED", "SET", "k", "mine")
 	a.Expect("nil", "EXEC")
 	a.Expect("other", "GET", "k")
-	// A change by a peer, or by another API, counts as well.
+	// A change through the Go API also aborts a transaction that watches the key.
 	a.Expect("OK", "WATCH", "k")
 	if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Remove, Region: "Rep", Key: "k"}); err != nil {
 		t.Fatal(err)
@@ -212,7 +211,7 @@ func TestLockScripts(t *testing.T) {
 	}
 	sum := c.Do("SCRIPT", "LOAD", release)
 	if h := sha1.Sum([]byte(release)); sum != hex.EncodeToString(h[:]) {
-		t.Errorf("the script's hash is %s", sum)
+		t.Errorf("SCRIPT LOAD = %s, want %x", sum, h)
 	}
 	c.Do("SET", "lock", "me")
 	c.Expect("[#1 #0]", "SCRIPT", "EXISTS", sum, "x")
@@ -230,7 +229,7 @@ func TestLockScripts(t *testing.T) {
 	expectTTL(c, "lock", 50, began)
 }
 
-// locked configures passwords.
+// locked sets the password "secret" for the default user and "look" for the read-only user.
 func locked(t *testing.T) func(c *resp.Config) {
 	return func(c *resp.Config) {
 		c.Logins.Default, c.Logins.Reader = new(sha256.Sum256([]byte("secret"))), new(sha256.Sum256([]byte("look")))
@@ -248,15 +247,15 @@ func TestReader(t *testing.T) {
 	c.Expect("v", "GET", "k")
 	for _, ask := range []string{"SET k w", "DEL k", "GETEX k EX 1", "FLUSHALL", "EVAL x 0", "PUBLISH a b", "SPUBLISH a b", "CONFIG SET timeout 1", "CONFIG RESETSTAT", "CLIENT KILL ID 1", "MSET k w", "HSET h f v", "SCRIPT FLUSH"} {
 		if got := c.Do(strings.Fields(ask)...); !strings.HasPrefix(got, "-NOPERM") {
-			t.Errorf("%s: %s", ask, got)
+			t.Errorf("%s = %s, want NOPERM", ask, got)
 		}
 	}
 	c.Expect("OK", "MULTI")
 	if got := c.Do("SET", "k", "w"); !strings.HasPrefix(got, "-NOPERM") {
-		t.Error(got)
+		t.Errorf("SET in MULTI = %s, want NOPERM", got)
 	}
 	if got := c.Do("EXEC"); !strings.HasPrefix(got, "-EXECABORT") {
-		t.Error(got)
+		t.Errorf("EXEC = %s, want EXECABORT", got)
 	}
 	all.Expect("v", "GET", "k")
 	c.Expect("OK", "AUTH", "secret")
@@ -274,7 +273,7 @@ func TestGuessing(t *testing.T) {
 	}
 	for _, ask := range [][]string{{"AUTH", "secret"}, {"HELLO", "3", "AUTH", "default", "secret"}} {
 		if got := respconn.Dial(t, s.socks[0]).Do(ask...); !strings.HasPrefix(got, "-WRONGPASS too many wrong passwords") {
-			t.Errorf("%v: %s", ask, got)
+			t.Errorf("%v = %s, want an error about too many wrong passwords", ask, got)
 		}
 	}
 	in.Expect("nil", "GET", "k")
@@ -292,13 +291,13 @@ func TestPassword(t *testing.T) {
 	c.Expect("RESET", "RESET")
 	c.Expect("-NOAUTH Authentication required.", "GET", "k")
 	if got := c.Do("HELLO", "3", "AUTH", "default", "secret", "SETNAME", "me"); !strings.HasPrefix(got, "{server redis") {
-		t.Error(got)
+		t.Errorf("HELLO = %s, want the server description", got)
 	}
 	c.Expect("me", "CLIENT", "GETNAME")
 	stranger := respconn.Dial(t, s.socks[0])
 	io.WriteString(stranger, "*1\r\n$20000\r\n")
 	if got := stranger.Receive(); got != "-ERR Protocol error: unauthenticated bulk length" {
-		t.Error(got)
+		t.Errorf("large request before AUTH = %s, want a bulk length error", got)
 	}
 }
 
@@ -308,7 +307,7 @@ func TestMaxClients(t *testing.T) {
 	a.Expect("PONG", "PING")
 	b.Expect("PONG", "PING")
 	if got := respconn.Dial(t, s.socks[0]).Receive(); got != "-ERR max number of clients reached" {
-		t.Error(got)
+		t.Errorf("third client got %q, want the maxclients error", got)
 	}
 	a.Expect("OK", "CONFIG", "SET", "maxclients", "3")
 	respconn.Dial(t, s.socks[0]).Expect("PONG", "PING")
@@ -347,7 +346,7 @@ func TestProtocolErrorsEndTheConnection(t *testing.T) {
 	c := s.client(0, "0")
 	io.WriteString(c, "*1\r\n$4\r\nPING\r\n*1\r\n:\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
 	if got, _ := io.ReadAll(c); string(got) != "+PONG\r\n-ERR Protocol error: expected '$', got ':'\r\n" {
-		t.Errorf("%q", got)
+		t.Errorf("replies = %q, want PONG and a protocol error", got)
 	}
 	s.client(0, "0").Expect("nil", "GET", "k")
 }
@@ -364,7 +363,7 @@ func TestPipeline(t *testing.T) {
 	go io.WriteString(c, in.String())
 	got := make([]byte, want.Len())
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != want.String() {
-		t.Errorf("%v, %d bytes", err, len(got))
+		t.Errorf("pipelined replies differ from the expected output (error %v, %d bytes)", err, len(got))
 	}
 }
 
@@ -374,10 +373,10 @@ func TestLargeValues(t *testing.T) {
 	big := strings.Repeat("0123456789abcdef", 1<<20) // 16 MiB
 	c.Expect("OK", "SET", "big", big)
 	if got := c.Do("GET", "big"); got != big {
-		t.Errorf("%d bytes come back of %d", len(got), len(big))
+		t.Errorf("GET returned a different value of %d bytes, want the stored %d bytes", len(got), len(big))
 	}
 	c.Expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "536870911", "xx")
-	expectError(c, "too large", "SETRANGE", "big", "67108863", "xx") // of a replicated region
+	expectError(c, "too large", "SETRANGE", "big", "67108863", "xx") // exceeds the limit of a replicated region
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
@@ -398,14 +397,14 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	c := respconn.Dial(t, path)
 	c.Expect("PONG", "PING")
 	if _, err := resp.Listen(path); err == nil {
-		t.Error("two listen on one socket")
+		t.Error("Listen on a socket in use succeeded, want an error")
 	}
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	if _, err := c.TryReceive(); err == nil {
-		t.Error("the connection outlives the front")
+		t.Error("the connection is still open after Run returned")
 	}
 }
 
@@ -423,9 +422,9 @@ func (p pipes) Accept() (net.Conn, error) {
 func (p pipes) Close() error   { close(p); return nil }
 func (p pipes) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "pipe"} }
 
-// TestAhead: requests that are read together are carried out in the state of their turn: after
-// AUTH with the limits of authenticated clients, and after a wait at the current time.
-func TestAhead(t *testing.T) {
+// Each pipelined request sees the state at the time it runs, not at the time it was read. Higher size limits apply
+// after AUTH, and the clock has advanced after WAIT.
+func TestPipelinedRequestsSeeCurrentState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := lateraltest.New(t, 1).Node(0)
 		m, err := keyspace.ParseMap("0=R")

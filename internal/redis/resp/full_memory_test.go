@@ -17,15 +17,17 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// fullLimit is the maxmemory of these tests, of which the data takes 57 %.
+// fullLimit is the maxmemory of these tests. Data may use 57% of it.
 const fullLimit = 64 << 20
 
-// inFullCluster runs a test on two hosts that are full of pages, with a TTL if they are evictable.
+// inFullCluster runs a test on two hosts whose memory is full of 100 kB values ("pages"). If evictable is set, the
+// pages have a TTL.
 func inFullCluster(t *testing.T, evictable bool, test func(c *cluster.Cluster)) {
 	inFullClusterWith(t, nil, evictable, test)
 }
 
-// inFullClusterWith gives some hosts only so much room for work, as a container would.
+// inFullClusterWith runs a test on two hosts with full memory. headroom limits the working memory of each listed
+// host, as a container would.
 func inFullClusterWith(t *testing.T, headroom map[int]int64, evictable bool, test func(c *cluster.Cluster)) {
 	t.Parallel()
 	options := withMemory(map[int]int64{1: fullLimit >> 10, 2: fullLimit >> 10})
@@ -67,14 +69,15 @@ func manyNames(count int) (names []string) {
 	return names
 }
 
-// evictedBy returns the MiB of pages that a function has had evicted.
+// evictedBy runs f and returns how many MiB of pages were evicted meanwhile.
 func evictedBy(c *cluster.Cluster, f func()) int {
 	before := c.Nodes[1].Memory().Evictions
 	f()
 	return int((c.Nodes[1].Memory().Evictions - before) * pageBytes >> 20)
 }
 
-// Each of these stores about 3 MiB, and takes several times as much while it runs.
+// Temporary working memory must not cause evictions. Each command stores about 3 MiB, but uses several times as
+// much while it runs.
 func TestLargeCommandEvictsOnlyWhatItStores(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		long := strings.Repeat("v", fullLimit/20)
@@ -93,7 +96,7 @@ func TestLargeCommandEvictsOnlyWhatItStores(t *testing.T) {
 				var got string
 				evicted := evictedBy(c, func() { got = client.Do(q.request...) })
 				if got != q.want || evicted > 3 {
-					t.Errorf("h%d, %s: %.100s, with %d MiB evicted", host, q.request[0], got, evicted)
+					t.Errorf("h%d: %s = %.100s with %d MiB evicted, want %s with at most 3", host, q.request[0], got, evicted, q.want)
 				}
 				client.Run("DEL made runs")
 				fillWithPages(c, fmt.Sprint(host, q.want), true)
@@ -108,10 +111,10 @@ func TestLargeCommandReachesTheSlowLog(t *testing.T) {
 		client := c.Client(2)
 		client.Run("CONFIG SET slowlog-log-slower-than 1000", "SLOWLOG RESET")
 		c.Delay(2, 1, 2*time.Millisecond)
-		time.Sleep(time.Second) // virtual; a wait that counted from the start would then outweigh the command
+		time.Sleep(time.Second) // virtual time; exposes a wait that is wrongly measured from startup
 		client.Expect("OK", "SET", "large", strings.Repeat("v", fullLimit/20))
 		if log := client.Do("SLOWLOG", "GET"); !strings.Contains(log, "SET large vvv") {
-			t.Errorf("the slow log is %s", log)
+			t.Errorf("SLOWLOG GET = %s, want the large SET", log)
 		}
 	})
 }
@@ -131,7 +134,8 @@ func TestRefusedCommandEvictsNothing(t *testing.T) {
 	})
 }
 
-// expectNoEviction also covers the housekeeping after a function, which corrects the size of the data.
+// expectNoEviction checks that no key is evicted by f, or by the housekeeping that then corrects the memory
+// accounting.
 func expectNoEviction(c *cluster.Cluster, f func()) {
 	c.T.Helper()
 	const reconcile = 2 * time.Second // of virtual time
@@ -140,11 +144,11 @@ func expectNoEviction(c *cluster.Cluster, f func()) {
 	f()
 	time.Sleep(reconcile)
 	if evicted := c.Nodes[1].Memory().Evictions - before; evicted > 0 {
-		c.T.Errorf("%d keys are evicted", evicted)
+		c.T.Errorf("%d keys were evicted, want 0", evicted)
 	}
 }
 
-// A write takes memory on each host, so the host with the least room decides, whichever has the client.
+// A write is refused if any host lacks the working memory for it, even if the client is connected to another host.
 func TestWorkMustFitOnEveryHost(t *testing.T) {
 	for tight := 1; tight <= 2; tight++ {
 		t.Run(fmt.Sprint("h", tight), func(t *testing.T) {
@@ -161,7 +165,8 @@ func TestWorkMustFitOnEveryHost(t *testing.T) {
 	}
 }
 
-// The script has the shape of a job queue's: it names several keys for each job, of which one exists.
+// A script that deletes many keys needs neither a retry nor evictions. Like a job queue, it deletes several keys
+// per job, of which only one exists.
 func TestDeletingScriptRunsOnceAndEvictsNothing(t *testing.T) {
 	inFullClusterWith(t, map[int]int64{1: 2 << 20, 2: 2 << 20}, true, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -172,12 +177,12 @@ func TestDeletingScriptRunsOnceAndEvictsNothing(t *testing.T) {
 			"for i = 1, 20000 do n = n + redis.call('del', 'job'..i, 'logs'..i, 'errors'..i, 'results'..i) end return n"
 		expectNoEviction(c, func() { client.Expect("#20000", "EVAL", drain, "0") })
 		if runs := strings.Count(c.Nodes[1].Log(), "draining"); runs != 1 {
-			t.Errorf("the script has run %d times", runs)
+			t.Errorf("the script ran %d times, want 1", runs)
 		}
 	})
 }
 
-// A read that is pipelined between writes runs on the primary.
+// A read that is pipelined between writes runs on the primary, where its large reply must not cause evictions.
 func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -192,15 +197,16 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 			return reply, evicted
 		}
 		if reply, evicted := read(500); !strings.Contains(reply, "working memory") || evicted > 0 {
-			t.Errorf("too long a reply: %.200s, with %d MiB evicted", reply, evicted)
+			t.Errorf("oversized MGET = %.200s with %d MiB evicted, want a working memory error and no eviction", reply, evicted)
 		}
 		if reply, evicted := read(30); len(reply) < 30*pageBytes || evicted > 0 {
-			t.Errorf("a long reply: %.200s, with %d MiB evicted", reply, evicted)
+			t.Errorf("large MGET = %.200s with %d MiB evicted, want all values and no eviction", reply, evicted)
 		}
 	})
 }
 
-// The primary puts the outcomes of the earlier commands before a long reply, in that reply's buffer.
+// Forwarded replies stay intact and in order when the primary prepends earlier results to the buffer of a long
+// reply.
 func TestLongForwardedReplyFollowsOthers(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client, value := c.Client(2), strings.Repeat("abcdefg", 400_000)
@@ -236,12 +242,12 @@ func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 			expectPrefix(t, client.Do("SET", "k", "v"), "-OOM")
 			for _, request := range []string{"SMEMBERS set", "SUNION set set", "SORT_RO set ALPHA", "MGET" + strings.Repeat(" page1", 30)} {
 				if got := client.Words(request); len(got) < 2_500_000 {
-					t.Errorf("h%d, %.20s: %.100s", host, request, got)
+					t.Errorf("h%d: %.20s = %.100s, want the full reply", host, request, got)
 				}
 			}
 			client.Run("MULTI", "SMEMBERS set")
 			if got := client.Do("EXEC"); len(got) < 2_500_000 {
-				t.Errorf("h%d, a transaction: %.100s", host, got)
+				t.Errorf("h%d: SMEMBERS in a transaction = %.100s, want all members", host, got)
 			}
 		}
 		c.Client(2).Expect("#1200", append([]string{"SREM", "set"}, names[:1200]...)...)
@@ -261,8 +267,9 @@ func TestHostThatCannotEvictTakesALargeRemoval(t *testing.T) {
 	})
 }
 
-// The message to the primary is written over such a request.
-func TestLargeForwardedWritesKeepTheirWords(t *testing.T) {
+// The arguments of a large write stay intact, although forwarding reuses the request's buffer for the message to
+// the primary.
+func TestLargeForwardedWritesKeepTheirArguments(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		client, names := c.Client(2), manyNames(2500)
 		long := strings.Join(names, "")
@@ -280,17 +287,17 @@ func TestLargeForwardedWritesKeepTheirWords(t *testing.T) {
 				"GET text": long, "GETRANGE padded 4000000 -1": long, "LRANGE list 1 -1": fmt.Sprint(names),
 			} {
 				if got := c.Client(host).Words(request); got != want {
-					t.Errorf("h%d, %s: %.100s", host, request, got)
+					t.Errorf("h%d: %s = %.100s, want %.100s", host, request, got, want)
 				}
 			}
 		}
 		if stats := client.Do("INFO", "commandstats"); !regexp.MustCompile(`cmdstat_lpush:.*failed_calls=1`).MatchString(stats) {
-			t.Errorf("the failure is not that of LPUSH: %s", stats)
+			t.Errorf("commandstats = %s, want one failed LPUSH", stats)
 		}
 	})
 }
 
-// Their replies are read from a snapshot, so they need no more room than that of a read.
+// A full host can pop a whole collection. The reply comes from a snapshot, so it needs no more memory than a read.
 func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
 	const members = 40_000
 	inFullCluster(t, false, func(c *cluster.Cluster) {
@@ -309,7 +316,7 @@ func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
 				fillWithPages(c, "more", false)
 				got := client.Words(fmt.Sprintf(q.pop, members))
 				if strings.Count(got, "m") != members || !strings.Contains(got[:40], q.first) {
-					t.Errorf("h%d, %s: %.100s", host, q.pop, got)
+					t.Errorf("h%d: %s = %.100s, want all members in order", host, q.pop, got)
 				}
 				client.Expect("#0", "EXISTS", "k")
 				client.Do("EVAL", "for i = 0, 80 do redis.call('del', 'more'..i) end", "0")
@@ -318,7 +325,7 @@ func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
 	})
 }
 
-// What is popped in a transaction comes back if that fails, and stays apart from what is pushed next.
+// A large pop is rolled back if its script fails, and a later push does not alter the popped items.
 func TestLongPopsInTransactions(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -333,7 +340,7 @@ func TestLongPopsInTransactions(t *testing.T) {
 	})
 }
 
-// A reply that goes out in parts is that of one instant, and holds no buffer of its size.
+// A streamed reply shows a consistent snapshot, without buffering the whole reply.
 func TestLongRepliesGoOutInParts(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writer, names := c.Client(2), manyNames(2000)
@@ -350,7 +357,7 @@ func TestLongRepliesGoOutInParts(t *testing.T) {
 			writer.Run("DEL " + words[1])
 			go reader.Send("PING")
 			if got := reader.Receive(); strings.Count(got, strings.Repeat("0", 996)) != 2000 || reader.Receive() != "PONG" {
-				t.Errorf("%s: %d bytes, %.80s", request, len(got), got)
+				t.Errorf("%s returned %d bytes (%.80s), want 2000 members and then PONG", request, len(got), got)
 			}
 		}
 	})
@@ -372,7 +379,7 @@ func TestLongTransactionOfRemovalsIsUndoneWhole(t *testing.T) {
 	})
 }
 
-// A request of many items is edited in steps, and has the effect of its items one by one.
+// A command with many items is applied in batches, and must have the same effect as one command per item.
 func TestLongEditsEqualTheirItems(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -392,7 +399,7 @@ func TestLongEditsEqualTheirItems(t *testing.T) {
 			want := client.Words(fmt.Sprintf(q.read, "single"))
 			for host := 1; host <= 2; host++ {
 				if got := c.Client(host).Words(fmt.Sprintf(q.read, "long")); got != want || (added != "#1000" && q.remove != "") {
-					t.Errorf("h%d, %s: %s, %.80s", host, q.command, added, got)
+					t.Errorf("h%d: %s replied %s and stored %.80s, want %.80s", host, q.command, added, got, want)
 				}
 			}
 			if q.remove != "" {
@@ -410,7 +417,7 @@ func TestLightHostShowsOnlyItsOwnMemory(t *testing.T) {
 		expectNoEviction(c, func() { c.Nodes[3].SetMemoryOverhead(0) })
 		full, light := c.Nodes[1].Memory(), c.Nodes[3].Memory()
 		if !full.Full || light.Full || light.Used() > light.DataLimit/100 {
-			t.Errorf("beside a host with %+v, an empty light host has %+v", full, light)
+			t.Errorf("memory of the primary = %+v, of the light host = %+v; want full and nearly empty", full, light)
 		}
 	}, func(o *cluster.Options) {
 		o.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = 4 << 20 }

@@ -50,7 +50,7 @@ func TestBlockedConsumersFollowThePrimary(t *testing.T) {
 		heir := handOver(c)
 		dialogue(three, "XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
 		if got := sorted(workers[1].Receive() + " " + workers[2].Receive()); got != sorted(job(2)+" "+job(3)) {
-			t.Errorf("after the handover: %s", got)
+			t.Errorf("workers received %s after the handover, want jobs 2 and 3", got)
 		}
 
 		workers[1].Send(strings.Fields(readJob)...)
@@ -63,7 +63,7 @@ func TestBlockedConsumersFollowThePrimary(t *testing.T) {
 	})
 }
 
-// endsOfAGroup are requests after which a blocked consumer has nothing to wait for, and its error.
+// endsOfAGroup maps each request that removes a consumer group to the error that a blocked consumer then gets.
 var endsOfAGroup = map[string]string{
 	"XGROUP DESTROY jobs g": "-NOGROUP", "DEL jobs": "-NOGROUP", "FLUSHDB": "-NOGROUP", "RENAME jobs other": "-NOGROUP",
 	"PEXPIRE jobs 10": "-NOGROUP", "SET jobs text": "-WRONGTYPE",
@@ -89,7 +89,8 @@ func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
 	inMinority(t, func(m *cluster.Cluster, minority int) { testEndsOfAGroup(t, m.Client(minority), m.Client(minority)) })
 }
 
-// testIdleConsumers has a worker poll for three seconds while others are blocked.
+// testIdleConsumers checks that a consumer that polls an empty stream causes only one write per second, while
+// other consumers are blocked.
 func testIdleConsumers(t *testing.T, connect func() *respconn.Conn, writes func() uint64) {
 	poller := connect()
 	dialogue(poller, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
@@ -115,7 +116,7 @@ func testIdleConsumers(t *testing.T, connect func() *respconn.Conn, writes func(
 	dialogue(poller, "XREADGROUP GROUP g poller STREAMS jobs > -> nil")
 }
 
-// puts returns the counter of the writes to all regions of a node.
+// puts returns a function that counts the writes to all regions of a node.
 func puts(n *lateral.Node) func() uint64 {
 	return func() (sum uint64) {
 		for _, r := range n.Status().Regions {
@@ -172,12 +173,12 @@ func TestEventsOfGroups(t *testing.T) {
 				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
 		}
 	})
-	inMinority(t, func(m *cluster.Cluster, minority int) { // its events have no names, but a delivery is no xadd
+	inMinority(t, func(m *cluster.Cluster, minority int) { // an exact region has no xgroup events, but must not report a delivery as xadd
 		expect(m.Client(minority), m.Client(minority), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
 	})
 }
 
-// A consumer on the host that is cut off waits, so no entry is delivered twice or skipped.
+// A consumer on a partitioned host waits, so no entry is delivered twice or skipped.
 func TestGroupsThroughAPartition(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, two := c.Client(1), c.Client(2)
@@ -192,7 +193,8 @@ func TestGroupsThroughAPartition(t *testing.T) {
 	})
 }
 
-// Memory holds one key, so the stream is on disk whenever another has been written.
+// Consumer groups work from the disk tier and survive a restart. Only one key fits in memory, so writing another
+// key evicts the stream.
 func TestGroupsOnDiskOutliveARestart(t *testing.T) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
 	s := emptySite(t, fmt.Sprintf(`jcs.region.Dsk=DC
@@ -222,6 +224,6 @@ jcs.auxiliary.DC.attributes.DiskPath=%[2]s
 	awaitBlocked(c, 1)
 	dialogue(c, "DEL jobs -> #1")
 	if got := worker.Receive(); !strings.HasPrefix(got, "-NOGROUP") {
-		t.Errorf("after DEL: %s", got)
+		t.Errorf("blocked XREADGROUP after DEL = %s, want NOGROUP", got)
 	}
 }

@@ -56,7 +56,7 @@ func TestKeysThatConfigSetEvictsCanBeRestored(t *testing.T) {
 				time.Sleep(time.Second) // EXEC does not wait until the other hosts have the setting
 				c.Client(1).Run("SET evicts 1 EX 9000")
 				if left, _ := number(c.Client(2).Words("DBSIZE")); left > 10 {
-					t.Fatalf("%d keys are left", left)
+					t.Fatalf("%d keys are left, want at most 10", left)
 				}
 				c.Client(2).Run("CONFIG SET maxmemory-db0 0", "DEL evicts", "SET later 1")
 				restoreOn(c, 2, "before-limit")
@@ -78,7 +78,7 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 		client := c.Client(2)
 		for _, requests := range [][]string{{"CONFIG SET maxmemory-db0 512"}, {"MULTI", "CONFIG SET maxmemory-db0 512", "EXEC"}} {
 			if reply := client.Try(requests...); !strings.Contains(reply, "cannot be saved") {
-				t.Errorf("%v: %s", requests, reply)
+				t.Errorf("%v = %s, want an error that the keys cannot be saved", requests, reply)
 			}
 		}
 		dialogue(client, "SET one more -> OK", fmt.Sprint("DBSIZE -> #", guardedSessions+1), "CONFIG SET maxmemory-db0 1mb -> OK",
@@ -86,7 +86,8 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 	})
 }
 
-// Release 86bf055d would replace the whole database with the keys of the prefix.
+// The restore point of a prefix is hidden from release 86bf055d, which would replace the whole database with its
+// keys.
 func TestSavedPrefixIsHiddenFromTheLastRelease(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
@@ -96,11 +97,11 @@ func TestSavedPrefixIsHiddenFromTheLastRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		if keys := *pointsOn(c, 1, "before-rm", 1)[0].Keys; keys != 11 {
-			t.Errorf("%d keys are saved", keys)
+			t.Errorf("%d keys were saved, want 11", keys)
 		}
 		listing, err := archiveclient.Ask(conn, archive.Request{Action: archive.List})
 		if err != nil || strings.Contains(listing, "before-rm") {
-			t.Errorf("%s: %v", listing, err)
+			t.Errorf("listing = %s, %v; want no before-rm point", listing, err)
 		}
 	})
 }
@@ -123,16 +124,16 @@ func TestGuardOnHostsWithoutKeys(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
 		storeSessions(c)
 		if o := guardPrefixOn(c, 3, "session:"); o.Point == "" || o.RestoreOn != "h1" {
-			t.Errorf("on a light host: %+v", o)
+			t.Errorf("outcome on a light host = %+v, want a point to restore on h1", o)
 		}
 		if o := guardPrefixOn(c, 2, "session:"); o.Point == "" || o.RestoreOn != "" {
-			t.Errorf("on a replica: %+v", o)
+			t.Errorf("outcome on a replica = %+v, want a point to restore locally", o)
 		}
 	})
 	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		storeSessions(c)
 		if o := guardPrefixOn(c, 3, "session:"); len(o.Effects) > 0 || !strings.Contains(o.Failure, "witness") {
-			t.Errorf("on a witness: %+v", o)
+			t.Errorf("outcome on a witness = %+v, want a refusal", o)
 		}
 	})
 }
@@ -149,10 +150,10 @@ func TestGuardWarnsOfKeysThatItCannotSave(t *testing.T) {
 	cluster.Run(t, cluster.Options{ConfigureServer: withRemoteTier}, func(c *cluster.Cluster) {
 		storeSessions(c)
 		if o := guardPrefixOn(c, 2, "session:"); o.Point == "" || !strings.Contains(fmt.Sprint(o.Effects), "only the remote tier has") {
-			t.Errorf("with local keys: %+v", o)
+			t.Errorf("outcome with local keys = %+v, want a restore point and a warning about the remote tier", o)
 		}
 		if o := guardPrefixOn(c, 2, "other:"); len(o.Effects) == 0 || o.NotKept == "" {
-			t.Errorf("without local keys: %+v", o)
+			t.Errorf("outcome without local keys = %+v, want Effects and NotKept", o)
 		}
 	})
 }
@@ -204,7 +205,7 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		err = snapshot.Detach()
 		snapshot.Each(0, func(*cache.Element) bool { copied++; return true })
 		if err != nil || copied != want {
-			t.Errorf("%d keys are copied: %v", copied, err)
+			t.Errorf("snapshot has %d keys, %v; want %d", copied, err, want)
 		}
 	}
 	cluster.Run(t, options, func(c *cluster.Cluster) {
@@ -215,7 +216,7 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		client, allKeys := c.Client(2), fmt.Sprint("DBSIZE -> #", guardedSessions)
 
 		if o := guardPrefixOn(c, 2, "session:"); len(o.Effects) != 1 || !strings.Contains(o.Effects[0], "200 keys") {
-			t.Fatalf("%+v", o)
+			t.Fatalf("outcome = %+v, want one effect on 200 keys", o)
 		}
 		opened, _ := c.Nodes[2].Store("RespDB0")
 		if _, err := opened.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "session:"}); err != nil {
@@ -228,7 +229,7 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		client.Run("CONFIG SET maxmemory-db0 512", "SET evicts 1 EX 9000")
 		time.Sleep(time.Minute)
 		if left, _ := number(client.Words("DBSIZE")); left > guardedSessions/2 {
-			t.Fatalf("%d keys are left", left)
+			t.Fatalf("%d keys are left, want at most half of the sessions", left)
 		}
 		client.Run("CONFIG SET maxmemory-db0 0", "DEL evicts")
 		restoreOn(c, 2, "before-limit")

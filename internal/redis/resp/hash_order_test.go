@@ -19,13 +19,13 @@ func expectFieldOrder(c *cluster.Cluster, after string, keys ...string) {
 	for host := range c.Nodes {
 		for _, key := range keys {
 			if got := c.Client(host).Do("HKEYS", key); got != "[tokens last 7 b 3 a]" {
-				c.T.Errorf("after %s, %s on host %d: %s", after, key, host, got)
+				c.T.Errorf("after %s, HKEYS %s on host %d = %s, want insertion order", after, key, host, got)
 			}
 		}
 	}
 }
 
-func TestSmallHashKeepsItsOrderOnEveryCopy(t *testing.T) {
+func TestSmallHashKeepsItsOrderOnEveryHost(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("HSET h a 0 tokens 0 last 2", "HSET h 7 3 b 4", "HDEL h a", "HINCRBY h 3 5", "HSET h a 6 tokens 1",
@@ -79,8 +79,9 @@ func TestImportKeepsTheOrderOfSmallHashes(t *testing.T) {
 	})
 }
 
-// A host of an earlier build sorts the fields, and passes them on so.
-func TestCopiesMayDifferInTheOrderOfFields(t *testing.T) {
+// Verification ignores the order of hash fields, because hosts of earlier releases store and replicate them
+// sorted.
+func TestReplicasMayDifferInFieldOrder(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("HSET h a 1 b 1")
 		rec := recordOn(c, 2, "h")
@@ -89,7 +90,7 @@ func TestCopiesMayDifferInTheOrderOfFields(t *testing.T) {
 		}
 		c.Client(2).Expect("[b a]", "HKEYS", "h")
 		if v := verdictOn(c, 1); v.Verdict != cache.Equal {
-			t.Errorf("%s: %q", v.Verdict, v.Why)
+			t.Errorf("verdict = %s, %q; want equal", v.Verdict, v.Why)
 		}
 	})
 }

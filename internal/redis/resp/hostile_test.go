@@ -24,13 +24,13 @@ import (
 
 var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file")
 
-// An attack is what a malicious client sends. run sends it, and returns how many bytes;
-// connections that it leaves open are closed after memory was measured.
+// An attack describes the traffic of a malicious client, which run sends. Connections that run leaves open are
+// closed after memory has been measured.
 type attack struct {
 	name string
-	stat string // of INFO: the counter that shows it
-	by   string // by how much
-	most int    // bytes of memory, besides the cost of a connection
+	stat string // the INFO counter to check
+	by   string // the expected value of the counter
+	most int    // the allowed bytes of memory, in addition to perConn for each connection
 	run  func(a *attacker)
 }
 
@@ -40,10 +40,10 @@ type attacker struct {
 	scale int // 1, or 50 at full size
 	sent  int
 	conns []*respconn.Conn
-	held  int // at its maximum
+	held  int // bytes in use, as recorded by measure
 }
 
-// measure measures memory that is released before run returns.
+// measure records the memory in use. An attack calls it if the peak is over before the attack returns.
 func (a *attacker) measure() { a.held = held() }
 
 func (a *attacker) connect() *respconn.Conn {
@@ -59,7 +59,7 @@ func (a *attacker) say(c *respconn.Conn, s string) {
 	synctest.Wait()
 }
 
-// pour sends n requests and reads the answers.
+// pour pipelines n requests and discards the replies.
 func (a *attacker) pour(c *respconn.Conn, n int, request func(i int) []string) {
 	go io.Copy(io.Discard, c.In)
 	for i := 0; i < n; {
@@ -88,7 +88,7 @@ const (
 	unread    = 8 << 20
 )
 
-// spent is the CPU time of this process and all it has allocated; held is the memory in use.
+// spent returns the CPU time and the total bytes that this process has allocated.
 func spent() (cpu time.Duration, allocated uint64) {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
@@ -105,7 +105,7 @@ func held() int {
 	return int(m.HeapAlloc + m.StackInuse)
 }
 
-// A cost is a row of the table.
+// A cost holds the measurements of one attack, for the table that -costs writes.
 type cost struct {
 	attack
 	conns, sent, held, left int
@@ -146,7 +146,7 @@ func TestHostile(t *testing.T) {
 					t.Errorf("%s: %s is %s, want %s", at.name, at.stat, got, at.by)
 				}
 				if most := at.most + perConn*len(a.conns) + noise; k.held > most {
-					t.Errorf("%s: %d bytes are held after %d were sent on %d connections, at most %d may be", at.name, k.held, k.sent, k.conns, most)
+					t.Errorf("%s: %d bytes held after %d were sent on %d connections, want at most %d", at.name, k.held, k.sent, k.conns, most)
 				}
 				for _, c := range a.conns {
 					c.Close()
@@ -155,7 +155,7 @@ func TestHostile(t *testing.T) {
 				synctest.Wait()
 				other.Expect("OK", "SCRIPT", "FLUSH") // scripts are meant to outlive their connection
 				if k.left = held() - before; k.left > 2<<20 && k.left > k.held/8 {
-					t.Errorf("%s: %d bytes are left when they have gone, of %d", at.name, k.left, k.held)
+					t.Errorf("%s: %d of %d bytes are still held after the clients disconnected", at.name, k.left, k.held)
 				}
 				other.Expect("1", "ECHO", statOf(other, "connected_clients"))
 				other.Expect("OK", "SET", "k", "v")

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A twin is a connection with Redis, and one with a host.
+// A twin pairs a connection to Redis with a connection to a Lateral host.
 type twin struct{ theirs, ours *respconn.Conn }
 
 func (c twin) compare(t *rapid.T, args ...string) {

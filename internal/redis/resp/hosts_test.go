@@ -20,7 +20,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// withSettings gives hosts lines for their endpoint. They have no multicast, as in a cloud.
+// withSettings returns cluster options with extra configuration lines per host. Multicast discovery is off, as in
+// a cloud.
 func withSettings(hosts int, lines map[int]string) cluster.Options {
 	return cluster.Options{Hosts: hosts, File: func(host int) string { return invitation.Regions + "UdpDiscoveryEnabled=false\n" + lines[host] }}
 }
@@ -32,7 +33,7 @@ func expectProblems(t *testing.T, n *lateral.Node, want ...string) {
 		got = append(got, f.Kind)
 	}
 	if !slices.Equal(got, want) || n.Mesh().Complete != (len(want) == 0) {
-		t.Errorf("want %v, got %+v", want, n.Mesh())
+		t.Errorf("want mesh faults %v, got %+v", want, n.Mesh())
 	}
 }
 
@@ -44,12 +45,12 @@ func TestWitnessHoldsNothing(t *testing.T) {
 		const refusal = " -> -ERR this host is a witness"
 		dialogue(c.Client(3), "PING -> PONG", "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
 		if st := c.Nodes[3].Status(); st.Regions[0].Elements != 0 || strings.Contains(c.Client(3).Words("INFO persistence"), "loading:1") {
-			t.Errorf("%+v", st.Regions)
+			t.Errorf("regions of the witness = %+v, want them empty and not loading", st.Regions)
 		}
 		time.Sleep(time.Minute)
 		expectProblems(t, c.Nodes[3].Node)
 		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Equal {
-			t.Errorf("the copies beside a witness: %+v, %v", v, err)
+			t.Errorf("Verify with a witness = %+v, %v; want equal", v, err)
 		}
 	})
 }
@@ -91,11 +92,11 @@ func TestHostIsMissingUntilRemoved(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		expectProblems(t, c.Nodes[2].Node, "host-missing")
 		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Unknown {
-			t.Errorf("the copies without one: %+v, %v", v, err)
+			t.Errorf("Verify with a missing host = %+v, %v; want unknown", v, err)
 		}
 		expectProblems(t, c.Nodes[3].Node, "host-missing", "host-missing", "no-majority")
 		if _, err := c.Nodes[3].RemoveHost(c.T.Context(), "h1"); !errors.Is(err, cache.ErrHostsUnchanged) {
-			t.Errorf("a minority removes a host: %v", err)
+			t.Errorf("RemoveHost without a quorum = %v, want ErrHostsUnchanged", err)
 		}
 		if _, err := c.Nodes[2].Forget("h3"); err != nil {
 			t.Fatal(err)
@@ -123,7 +124,7 @@ func TestCrashedHostReturnsElsewhere(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, host := range c.Running() {
 			if m := c.Nodes[host].Mesh(); !m.Complete || m.Nodes != 3 {
-				t.Errorf("h%d: %+v", host, m)
+				t.Errorf("mesh of h%d = %+v, want 3 nodes and complete", host, m)
 			}
 		}
 		c.Client(4).Expect("v", "GET", "k")
@@ -137,13 +138,13 @@ func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
 		for _, host := range []int{1, 2} {
 			expectProblems(t, c.Nodes[host].Node)
 			if silent := c.Nodes[host].Silent(); len(silent) > 0 {
-				t.Errorf("%+v", silent)
+				t.Errorf("Silent = %+v, want no hosts", silent)
 			}
 		}
 	})
 }
 
-// A host that was only cut off is dropped likewise, and must come back with all keys.
+// An ephemeral host that was dropped during a partition must rejoin with the current data.
 func TestDroppedEphemeralHostReturns(t *testing.T) {
 	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "MSET", "stays", "v", "goes", "v")
@@ -169,7 +170,7 @@ func TestInviterWithoutItsDiskIsFound(t *testing.T) {
 			c.Start(1)
 			time.Sleep(300 * time.Millisecond)
 			if c.Nodes[1].Mesh().Present == 0 {
-				t.Errorf("round %d: no link", round)
+				t.Errorf("round %d: the restarted inviter has no link after 300ms", round)
 			}
 			c.Client(1).Expect("v", "GET", "k")
 		}
@@ -197,7 +198,7 @@ func TestRefusedWritesShowOnEveryHost(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			for host, n := range c.Nodes {
 				if m := n.Memory(); m.RefusedLately != want {
-					t.Errorf("host %d, want %v: %+v", host, want, m)
+					t.Errorf("host %d: want RefusedLately = %v, got %+v", host, want, m)
 				}
 			}
 		}

@@ -20,7 +20,7 @@ func additions(key string, from, to int) []string {
 	return request
 }
 
-// Both servers make the same bytes of the same elements, and each continues a sketch of the other.
+// Lateral and Redis encode a HyperLogLog identically, and each can add to a sketch that the other created.
 //
 //ci:smoke
 func TestSketchesAsRedis(t *testing.T) {
@@ -34,7 +34,7 @@ func TestSketchesAsRedis(t *testing.T) {
 	compare := func(key string) {
 		t.Helper()
 		both("PFCOUNT", key)
-		both("GETRANGE", key, "0", "7") // the cached estimate follows
+		both("GETRANGE", key, "0", "7") // skip bytes 8 to 15, the cached estimate
 		both("GETRANGE", key, "16", "-1")
 	}
 	added := 0
@@ -58,7 +58,7 @@ func TestSketchesAsRedis(t *testing.T) {
 	}
 }
 
-// In an ordered region no element is lost, while the sketch is sparse, becomes dense and is dense.
+// Concurrent PFADDs in an ordered region lose no element, even when the sketch changes from sparse to dense.
 //
 //ci:race
 func TestConcurrentAdditionsToASketch(t *testing.T) {
@@ -71,7 +71,7 @@ func TestConcurrentAdditionsToASketch(t *testing.T) {
 		all.Go(func() {
 			for from := i * each; from < (i+1)*each; from += atOnce {
 				if reply := c.Do(additions("h", from, from+atOnce)...); reply[0] != '#' {
-					t.Error(reply)
+					t.Errorf("PFADD = %s, want an integer", reply)
 				}
 			}
 		})
@@ -81,7 +81,7 @@ func TestConcurrentAdditionsToASketch(t *testing.T) {
 	c.Expect("#1", additions("alone", 0, clients*each)...)
 	for node := range 2 {
 		if s.client(node, "0").Do("GET", "h") != c.Do("GET", "alone") {
-			t.Errorf("node %d counts %s of %d", node, c.Do("PFCOUNT", "h"), clients*each)
+			t.Errorf("the sketch on node %d differs from a sequentially built one: PFCOUNT = %s for %d elements", node, c.Do("PFCOUNT", "h"), clients*each)
 		}
 	}
 }

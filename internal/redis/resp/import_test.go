@@ -36,7 +36,7 @@ func generation(value string) (entries []rdb.Entry) {
 	return entries
 }
 
-// An importRun is lateral import on host 2, unless it names another.
+// An importRun simulates one run of lateral import. The host defaults to 2.
 type importRun struct {
 	host     int
 	existing importer.Policy
@@ -86,7 +86,7 @@ func (r *importRun) loadFile(c *cluster.Cluster, f *os.File) (_ importer.Result,
 	}
 	result, err := importer.File(ctx, importer.Config{Target: r.conn, Existing: r.existing, Evict: r.evict, Scope: r.scope, Progress: progress, Note: func(string) {}}, f)
 	if r.midway != nil {
-		c.T.Fatalf("the import has had no middle: %v", err)
+		c.T.Fatalf("the import ended without calling midway: %v", err)
 	}
 	return result, err
 }
@@ -111,7 +111,8 @@ func withOldData(t *testing.T, settings string, test func(c *cluster.Cluster)) {
 	})
 }
 
-// seenIn returns the generation that a client sees in a database, "-LOADING", or whatever else it gets.
+// seenIn returns "old" or "new" if a database holds that complete data set. Otherwise it returns "-LOADING" or the
+// unexpected reply.
 func seenIn(client *respconn.Conn, database int) string {
 	reply := client.Try(fmt.Sprint("SELECT ", database), "MULTI", "DBSIZE", fmt.Sprint("MGET k0 k", importedKeys-1), "EXEC")
 	for _, value := range []string{"old", "new"} {
@@ -136,7 +137,8 @@ func expectGeneration(c *cluster.Cluster, want string) {
 	}
 }
 
-// observe reads on some hosts, by RESP and by Go, until stop is called.
+// observe reads through RESP and the Go API until stop is called. It fails the test on a partial import, or on old
+// data after new data.
 func observe(c *cluster.Cluster, hosts ...int) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -148,7 +150,7 @@ func observe(c *cluster.Cluster, hosts ...int) (stop func()) {
 					sawNew = true
 				case got == "", got == "-LOADING", got == "old" && !sawNew:
 				default:
-					c.T.Errorf("a client of h%d has seen %.80q", host, got)
+					c.T.Errorf("a client of h%d saw partial or stale data: %.80q", host, got)
 					return
 				}
 			}
@@ -201,7 +203,7 @@ func TestBlockedPopWaitsForTheWholeImport(t *testing.T) {
 			queue := rdb.Entry{Database: 1, Key: "queue", Value: rdb.Value{Kind: rdb.List, Members: []rdb.Member{{Name: "job"}}}}
 			(&importRun{existing: importer.Flush}).mustLoad(c, append([]rdb.Entry{queue}, generation("new")...))
 			if got := <-taken; got != "[queue job]true" {
-				c.T.Errorf("%s: the worker got %s", mode, got)
+				c.T.Errorf("%s: BLPOP reply and import completeness = %s, want [queue job]true", mode, got)
 			}
 		})
 	}
@@ -256,7 +258,7 @@ func TestCrashOfTheImportingHost(t *testing.T) {
 					c.Kill(2)
 				}
 				if result, err := r.load(c, generation("new")); err == nil || !result.Changed {
-					c.T.Fatalf("%+v, %v", result, err)
+					c.T.Fatalf("import = %+v, %v; want an error and Changed", result, err)
 				}
 				time.Sleep(2 * bulk.LeaseTime)
 				expectGeneration(c, "-LOADING")
@@ -266,7 +268,7 @@ func TestCrashOfTheImportingHost(t *testing.T) {
 				c.AwaitPrimary()
 				expectGeneration(c, "-LOADING")
 				if why := c.Nodes[1].Status().Regions[0].Unwritable; !strings.Contains(why, "an interrupted import") {
-					c.T.Errorf("the status says %q", why)
+					c.T.Errorf("Unwritable = %q, want an interrupted import", why)
 				}
 				switch remedy {
 				case "repeat":
@@ -282,7 +284,7 @@ func TestCrashOfTheImportingHost(t *testing.T) {
 					expectGeneration(c, "old")
 				default:
 					if got := c.Client(1).Try("LATERAL.IMPORT ABANDON", "GET k0"); got != "new" {
-						c.T.Errorf("got %s", got)
+						c.T.Errorf("GET after ABANDON = %s, want new", got)
 					}
 				}
 			})
@@ -302,7 +304,7 @@ func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
 			for _, existing := range []importer.Policy{importer.Flush, importer.Merge} {
 				result, err := (&importRun{existing: existing, evict: true}).load(c, append(large, rdb.Entry{Database: 1, Key: "more"}))
 				if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "undone") || result.Changed {
-					c.T.Errorf("%+v, %v; want %s", result, err, want)
+					c.T.Errorf("import = %+v, %v; want no change and the error %s", result, err, want)
 				}
 				expectGeneration(c, "old")
 			}
@@ -312,14 +314,15 @@ func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
 	}
 }
 
-// The file's reader counts less for an item than a list of a replicated region does.
+// An import refuses a list that is too large for a replicated region, even though the RDB reader counts fewer
+// bytes per item and accepts it.
 func TestImportRefusesAListOverTheLimit(t *testing.T) {
 	lab.Long(t)
 	withOldData(t, "jcs.region.B.cacheattributes.Mode=replicate\n", func(c *cluster.Cluster) {
 		list := rdb.Entry{Database: 1, Key: "list", Value: rdb.Value{Kind: rdb.List, Members: make([]rdb.Member, 1_800_000)}}
 		_, err := (&importRun{existing: importer.Flush}).load(c, []rdb.Entry{list})
 		if want := `key "list" of database 1: `; !strings.HasPrefix(fmt.Sprint(err), want) {
-			c.T.Errorf("got %v", err)
+			c.T.Errorf("import error = %v, want prefix %q", err, want)
 		}
 		expectGeneration(c, "old")
 	})
@@ -332,7 +335,7 @@ func TestImportThatFailsMidwayIsUndone(t *testing.T) {
 			r := &importRun{existing: existing, midway: func() { c.Nodes[2].SetMaxMemory(8 << 20) }}
 			result, err := r.load(c, generation(strings.Repeat("v", 1000)))
 			if !strings.Contains(fmt.Sprint(err), "undone") || result.Changed {
-				c.T.Errorf("%+v, %v", result, err)
+				c.T.Errorf("import = %+v, %v; want it to be undone", result, err)
 			}
 			expectGeneration(c, "old")
 		})
@@ -340,7 +343,7 @@ func TestImportThatFailsMidwayIsUndone(t *testing.T) {
 }
 
 //ci:race
-func TestImportsTakeTurnsBesideWriters(t *testing.T) {
+func TestImportsTakeTurnsDuringWrites(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
 		var running sync.WaitGroup
 		for host := 1; host <= 2; host++ {
@@ -361,13 +364,14 @@ func TestImportsTakeTurnsBesideWriters(t *testing.T) {
 		}
 		running.Wait()
 		if got := c.Client(1).Try("GETDEL n"); got != "80" {
-			c.T.Errorf("the counter is %s", got)
+			c.T.Errorf("counter = %s, want 80", got)
 		}
 		expectGeneration(c, "new")
 	})
 }
 
-// The check refuses data that takes a little more than the limit, and admits what takes a fifth less.
+// The size check of an import refuses data that is 1% over the memory limit, and accepts data that is 20% under
+// it.
 func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 	t.Parallel()
 	kinds := []rdb.Kind{rdb.String, rdb.Hash, rdb.List, rdb.Set, rdb.SortedSet}
@@ -394,12 +398,12 @@ func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 			r.mustLoad(c, entries)
 			small.SetMaxMemory(full * 99 / 100)
 			if _, err := r.load(c, entries); !strings.HasPrefix(fmt.Sprint(err), "the data needs") {
-				c.T.Errorf("kind %d: %v", kind, err)
+				c.T.Errorf("kind %d: import error = %v, want a refusal for lack of memory", kind, err)
 			}
 			r.evict = true
 			r.mustLoad(c, entries)
 			if got := c.Client(1).Try(`EVAL "return #redis.call('KEYS', '*[02468]')" 0`); got != fmt.Sprint("#", importedKeys/2) {
-				c.T.Errorf("kind %d: %s keys without a lifetime", kind, got)
+				c.T.Errorf("kind %d: %s keys without a TTL, want %d", kind, got, importedKeys/2)
 			}
 		})
 	}
@@ -408,7 +412,7 @@ func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 func TestOnlyTheLocalSocketTakesFiles(t *testing.T) {
 	inOrderedCluster(t, 1, func(c *cluster.Cluster) {
 		if got := c.Client(1).Try("LATERAL.IMPORT PART x"); !strings.Contains(got, "only lateral import") {
-			c.T.Error(got)
+			c.T.Errorf("LATERAL.IMPORT PART from an ordinary client = %s, want a refusal", got)
 		}
 	})
 }
@@ -428,7 +432,7 @@ func TestImportThatIsInterruptedEarlyChangesNothing(t *testing.T) {
 				}
 			}
 			if result, err := r.load(c, generation("new")); err == nil || result.Changed != killed {
-				c.T.Errorf("%+v, %v", result, err)
+				c.T.Errorf("import = %+v, %v; want an error and Changed = %v", result, err, killed)
 			}
 			other.Release()
 			time.Sleep(bulk.LeaseTime)
@@ -452,15 +456,15 @@ func TestImporterOutwaitsAnotherImport(t *testing.T) {
 			other.Release()
 		})
 		if held, free := seenIn(c.Client(2), 0), seenIn(c.Client(2), 1); held != "-LOADING" || free != "old" {
-			c.T.Errorf("another client sees %s and %s", held, free)
+			c.T.Errorf("another client sees %s and %s, want -LOADING and old", held, free)
 		}
 		if got := client.Try("INCR n"); got != "#1" {
-			c.T.Errorf("the importer got %s", got)
+			c.T.Errorf("INCR by the importer = %s, want #1", got)
 		}
 	})
 }
 
-func TestImportGoesOnWithoutAHostThatHasJustFailed(t *testing.T) {
+func TestImportContinuesWithoutAFailedHost(t *testing.T) {
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		replicas := c.Replicas()
 		c.Isolate(replicas[1])
@@ -478,7 +482,7 @@ func TestChangedGrowsWithEachWrite(t *testing.T) {
 			"HEXPIRE k 100 FIELDS 1 a", "HPERSIST k FIELDS 1 a", "EXPIRE k 100", "HSET k b 1", "PERSIST k"} {
 			got := client.Try(append(strings.Split(write, "; "), "LATERAL.CHANGED k")...)
 			if again := c.Client(1).Try("LATERAL.CHANGED k"); got <= last || again != got {
-				c.T.Errorf("%s: %s and %s after %s", write, got, again, last)
+				c.T.Errorf("%s: LATERAL.CHANGED on the two hosts = %s and %s, want equal values above %s", write, got, again, last)
 			}
 			last = got
 		}

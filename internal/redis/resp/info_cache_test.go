@@ -17,7 +17,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-func TestPlainInfoTakesNoStatusOfItsOwn(t *testing.T) {
+func TestPlainInfoUsesCachedStatus(t *testing.T) {
 	var taken atomic.Uint64
 	counted := func(_ int, c *resp.Config) {
 		c.Status = func() cache.Status {

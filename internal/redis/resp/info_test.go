@@ -91,7 +91,7 @@ func TestEveryBackupCountsAsASave(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			saved, saves := numberIn(client, "persistence", "rdb_last_save_time"), numberIn(client, "persistence", "rdb_saves")
 			if saved < began || saves != int64(i+1) {
-				t.Errorf("%s began at %d; the last of %d saves was at %d", backup.name, began, saves, saved)
+				t.Errorf("%s: last save at %d, %d saves; want at least %d, %d saves", backup.name, saved, saves, began, i+1)
 			}
 			client.Expect("#"+strconv.FormatInt(saved, 10), "LASTSAVE")
 			expectMatch(client, "rdb_changes_since_last_save:0\r", "INFO persistence")
@@ -107,7 +107,8 @@ func TestEveryBackupCountsAsASave(t *testing.T) {
 	})
 }
 
-// A script that waits for LASTSAVE to change must not find the old dump.rdb.
+// A backup must not advance LASTSAVE during BGSAVE, or a script that waits for LASTSAVE would pick up the old
+// dump.rdb.
 func TestBackupDoesNotAdvanceLastSaveDuringASave(t *testing.T) {
 	proceed := make(chan chan struct{}, 1)
 	slowSnapshots := func(_ int, config *resp.Config) {
@@ -190,14 +191,14 @@ func TestInfoOfALightHostDescribesTheCluster(t *testing.T) {
 		light.Run("GET a")
 		expectMatch(light, "lateral_cached_keys:1\r", "INFO replication")
 
-		// A named section is current at once. INFO without arguments follows in the background, and
-		// costs no round trip.
+		// INFO with a section name is always up to date. Plain INFO is refreshed in the background, and needs no round
+		// trip.
 		light.Run("SELECT 5", "SET d 4")
 		expectMatch(light, "db5:keys=1,", "INFO keyspace")
 		light.Run("SET e 5")
 		time.Sleep(5 * time.Second)
 		if info, took := timed(light, "INFO"); took > 0 || !strings.Contains(info, "db5:keys=2,") {
-			t.Errorf("INFO took %v:\n%s", took, info)
+			t.Errorf("INFO took %v, want an immediate reply with db5:keys=2:\n%s", took, info)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// alike reports whether two answers are the same, or differ as intended.
+// alike reports whether two replies are equal, or differ only in a documented way.
 func alike(args []string, theirs, ours string) bool {
 	if theirs == ours {
 		return true
@@ -24,8 +24,8 @@ func alike(args []string, theirs, ours string) bool {
 	return false
 }
 
-// intended are the differences that docs/reference/redis.md lists; each says when an
-// answer of Redis and ours may differ.
+// intended lists the differences from Redis that docs/reference/redis.md documents. Each entry has a function that
+// reports whether the difference explains two unequal replies.
 var intended = []struct {
 	what string
 	is   func(args []string, theirs, ours string) bool
@@ -110,10 +110,10 @@ var intended = []struct {
 		case "DOCS":
 			return strings.HasPrefix(ours, "a reads "+strings.Split(theirs, " ")[2]+" ") && strings.Contains(ours, "summary ")
 		case "INFO":
-			if len(args) == 2 { // all of them
+			if len(args) == 2 { // COMMAND INFO without names lists all commands
 				known := strings.Split(keySpecs(theirs), ";")
 				return !slices.ContainsFunc(strings.Split(keySpecs(ours), ";")[1:], func(s string) bool {
-					subcommand := strings.Contains(s, "|") // TestTableAsRedis compares those
+					subcommand := strings.Contains(s, "|") // TestTableAsRedis compares subcommands
 					return !subcommand && !slices.Contains(known, s) && !slices.Contains(newerCommands, strings.Fields(s)[0])
 				})
 			}
@@ -136,7 +136,7 @@ var intended = []struct {
 	}},
 }
 
-// newerCommands are those that Redis 7.4 does not list.
+// newerCommands are supported by Lateral, but missing from Redis 7.4.
 var newerCommands = strings.Fields("delifeq msetex hgetdel hgetex hsetex")
 
 var (
@@ -158,14 +158,14 @@ func namesIn(name *regexp.Regexp, ours, theirs string, except ...string) bool {
 	return true
 }
 
-// told returns the fields of CLIENT INFO that any server has.
+// told extracts the fields of a CLIENT INFO reply that must be equal on Redis and Lateral.
 func told(answer string) string {
 	m := said.FindStringSubmatch(answer)
 	return fmt.Sprint(m[min(1, len(m)):])
 }
 
-// keySpecs are name, arity and keys in the answer of COMMAND INFO, and how many commands are
-// unknown.
+// keySpecs summarizes a COMMAND INFO reply as the number of unknown commands, followed by the name, arity and key
+// positions of each known command.
 func keySpecs(answer string) string {
 	var out []string
 	for _, m := range keySpec.FindAllStringSubmatch(answer, -1) {

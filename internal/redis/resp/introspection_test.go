@@ -19,7 +19,7 @@ func TestClientListNamesTheLastCommand(t *testing.T) {
 	other.Expect("nil", "GET", "k")
 	c.Expect("#0", "CLIENT", "KILL", "MAXAGE", "3600")
 	if list := c.Do("CLIENT", "LIST"); !strings.Contains(list, " cmd=get ") || !strings.Contains(list, " cmd=client ") {
-		t.Error(list)
+		t.Errorf("CLIENT LIST = %s, want cmd=get and cmd=client", list)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestSmallerTrackingTableDropsKeys(t *testing.T) {
 	c.Expect("OK", "CONFIG", "SET", "tracking-table-max-keys", "2")
 	for range 2 {
 		if info := c.Do("INFO", "stats"); !strings.Contains(info, "tracking_total_keys:2\r") {
-			t.Error(info)
+			t.Errorf("INFO stats = %s, want tracking_total_keys:2", info)
 		}
 		tracker.Do("GET", "d")
 	}

@@ -12,8 +12,7 @@ import (
 	"lateral/javaser"
 )
 
-// TestJavaValues: values of Java types read as strings, on the node they were written on and
-// on the other; values computed from them keep the type.
+// Redis clients on every node read Java values as strings. Commands such as INCR preserve the Java type.
 func TestJavaValues(t *testing.T) {
 	s := newSite(t, 2)
 	c, other := s.client(0, "2"), s.client(1, "2")
@@ -32,7 +31,7 @@ func TestJavaValues(t *testing.T) {
 	c.Expect("#2", "STRLEN", "k-int")
 	c.Expect("00000000", "GETRANGE", "k-long", "2", "-1")
 
-	// Computed values keep the type, or nothing is written.
+	// A command preserves the Java type, and fails if its result does not fit that type.
 	c.Expect("#43", "INCR", "k-int")
 	c.Expect("int", "LATERAL.TYPE", "k-int")
 	other.Until("43", "GET", "k-int")
@@ -69,7 +68,7 @@ func TestJavaValues(t *testing.T) {
 	expectTTL(c, "k-int", 100, began)
 	c.Expect("-ERR not a valid value of this type: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
 	if got := c.Do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not a valid value of this type: there is no type "person"`) {
-		t.Error(got)
+		t.Errorf("LATERAL.SET = %s, want an unknown type error", got)
 	}
 	c.Expect("-ERR syntax error", "LATERAL.SET", "k-int", "int", "1", "BAD")
 	c.Expect("9", "GET", "k-int")
@@ -94,7 +93,7 @@ func TestJavaObjects(t *testing.T) {
 	c.Expect(v.Bytes, "GET", "p")
 	c.Expect("com.example.Person", "LATERAL.TYPE", "p")
 	if got := c.Do("LATERAL.TREE", "p"); !strings.Contains(got, `name = "Ann"`) {
-		t.Error(got)
+		t.Errorf("LATERAL.TREE = %s, want the field name with value Ann", got)
 	}
 	c.Expect("-ERR the value is a Java com.example.Person, which cannot be changed in part; SET replaces it with a string, LATERAL.SET with any type", "APPEND", "p", "x")
 	c.Expect("com.example.Person", "LATERAL.TYPE", "p")

@@ -12,8 +12,8 @@ import (
 	"lateral/javaser"
 )
 
-// TestJavaKeys: an element whose key is a Java object other than a String is listed, read,
-// written, watched and removed by a text; a String with that text is another element.
+// Redis clients address a non-String Java key by a name such as java:Integer:42. A Java String key with the same
+// text remains a separate element.
 func TestJavaKeys(t *testing.T) {
 	s := newSite(t, 1)
 	n := s.nodes[0]
@@ -34,7 +34,7 @@ func TestJavaKeys(t *testing.T) {
 	for _, list := range []string{c.Do("KEYS", "*"), strings.TrimSuffix(strings.TrimPrefix(c.Do("SCAN", "0", "COUNT", "1000"), "[0 "), "]")} {
 		got := strings.Fields(strings.Trim(list, "[]"))
 		if slices.Sort(got); !slices.Equal(got, names) {
-			t.Errorf("listed are %q, want %q", got, names)
+			t.Errorf("listed keys = %q, want %q", got, names)
 		}
 	}
 	c.Expect("["+id+"]", "KEYS", "java:com.example.*")
@@ -42,7 +42,7 @@ func TestJavaKeys(t *testing.T) {
 		c.Expect(want, "GET", names[i])
 	}
 
-	// Writes by other clients and by this one are notified and counted as for any key.
+	// A write to a Java key sends a notification, and changes only the addressed element.
 	held := func(key string) string {
 		rep, err := n.Do(t.Context(), cache.Command{Op: cache.Get, Region: "Rep", Key: key})
 		if err != nil {
@@ -54,22 +54,22 @@ func TestJavaKeys(t *testing.T) {
 	ear.Expect("[subscribe __keyevent@2__:set #1]", "SUBSCRIBE", "__keyevent@2__:set")
 	c.Expect("OK", "SET", "java:Integer:42", "1")
 	if got := ear.Receive(); got != "[message __keyevent@2__:set java:Integer:42]" {
-		t.Errorf("heard %s", got)
+		t.Errorf("notification = %s, want set for java:Integer:42", got)
 	}
 	c.Expect("#2", "INCR", "java:Integer:42")
 	if got := held(number); got != "2" {
-		t.Errorf("Integer 42 has %q", got)
+		t.Errorf("value of the Integer key = %q, want 2", got)
 	}
 	if got := held("java:Integer:42"); got != "text" {
-		t.Errorf("the String has %q", got)
+		t.Errorf("value of the String key = %q, want text", got)
 	}
 	c.Expect("OK", "SET", "java:String:java:Integer:42", "other")
 	if got := held("java:Integer:42"); got != "other" {
-		t.Errorf("the String has %q", got)
+		t.Errorf("value of the String key = %q, want other", got)
 	}
 	c.Expect("#2", "DEL", "java:Integer:42", id)
 	c.Expect("[nil nil other]", "MGET", "java:Integer:42", id, "java:String:java:Integer:42")
 	if got := held(cache.GroupKey("g", number)); got != "grouped" {
-		t.Errorf("the group's has %q", got)
+		t.Errorf("value of the group key = %q, want grouped", got)
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// smallHosts have a memory limit, of which clients have share.
+// smallHosts returns cluster options with a 40 MiB memory limit, of which client buffers may use a tenth.
 func smallHosts() cluster.Options {
 	return cluster.Options{
 		ConfigureNode:   func(_ int, c *lateral.Config) { c.MaxMemory = 10 * share },
@@ -45,11 +45,11 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 		client.Expect("OK", "SET", "k", value)
 		client.Expect("#5242880", "SETRANGE", "k", "5242879", "v")
 		if got := client.Do("MGET", "k", "k"); len(got) < 10<<20 {
-			t.Errorf("MGET: %.100q", got)
+			t.Errorf("MGET = %.100q, want both values", got)
 		}
 		client.Run("MULTI", "INCR n", "GET k")
 		if got := client.Do("EXEC"); len(got) < 5<<20 {
-			t.Errorf("a forwarded reply: %.100q", got)
+			t.Errorf("forwarded EXEC = %.100q, want the whole value", got)
 		}
 
 		for _, n := range c.Nodes {
@@ -62,7 +62,7 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 		client.Send("GET", "k")
 		client.Send("GET", "n")
 		if got := client.Receive() + client.Receive(); !strings.HasPrefix(got, value) || !strings.HasSuffix(got, "\x00v1") {
-			t.Errorf("GET without room: %.100q", got)
+			t.Errorf("GETs without free memory = %.100q, want both values", got)
 		}
 		expectNoLine(c, "without a host")
 	})
@@ -74,11 +74,11 @@ func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
 		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(replica), 20<<20)
 		c.Net.SetRate(cluster.Addr(replica), cluster.Addr(primary), 20<<20)
-		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // for each part
+		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // applies to each chunk of the value
 		client, value := c.Client(replica), strings.Repeat("v", 60<<20)
 		client.Expect("OK", "SET", "k", value)
 		if got := client.Do("GETDEL", "k"); got != value {
-			t.Errorf("GETDEL: %.100q", got)
+			t.Errorf("GETDEL = %.100q, want the stored value", got)
 		}
 		expectNoLine(c, "without a host")
 	})
@@ -99,12 +99,12 @@ func TestAbsentHostResumesAfterRestartOfBoth(t *testing.T) {
 		c.Stop(primary)
 		c.Client(replica).Expect("missed", "LINDEX", "q", "1")
 		if got := sent() - before; got > size/2 {
-			t.Errorf("%d bytes for one command", got)
+			t.Errorf("catching up on one command took %d bytes, want no full sync", got)
 		}
 	})
 }
 
-// largeKeys has a key of each type, in several parts.
+// largeKeys returns one key of each type, each large enough to be imported in several parts.
 func largeKeys(now int64) []rdb.Entry {
 	const count = 5000
 	entries := []rdb.Entry{{Value: rdb.Value{Text: strings.Repeat("0123456", rdb.PartSize/3)}}}
@@ -134,7 +134,7 @@ func TestLargeKeysAreImportedInParts(t *testing.T) {
 		c.Delay(replica, c.AwaitPrimary(), 50*time.Millisecond)
 		result, err := (&importRun{host: replica, existing: importer.Merge}).load(c, entries)
 		if err != nil || result.Keys != len(entries) {
-			t.Fatalf("%+v, %v", result, err)
+			t.Fatalf("import = %+v, %v; want %d keys", result, err, len(entries))
 		}
 		client.Expect("#5000", "LLEN", "k1")
 		client.Expect("#2500", "HLEN", "k4")
@@ -147,7 +147,7 @@ func TestLargeKeysAreImportedInParts(t *testing.T) {
 				t.Errorf("%s differs from what RESTORE makes", e.Key)
 			}
 			if ends := client.Do("PEXPIRETIME", e.Key); ends != fmt.Sprint("#", e.Expires) {
-				t.Errorf("%s ends at %s, want %d", e.Key, ends, e.Expires)
+				t.Errorf("PEXPIRETIME %s = %s, want %d", e.Key, ends, e.Expires)
 			}
 		}
 		expectNoLine(c, "cannot hold the data")
@@ -169,7 +169,7 @@ func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 		}
 		result, err := r.load(c, entries)
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {
-			t.Errorf("%+v, %v", result, err)
+			t.Errorf("import = %+v, %v; want a note about evicted keys", result, err)
 		}
 	})
 }
@@ -184,10 +184,10 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 		client := c.Client(2)
 		client.Run(fmt.Sprint("CONFIG SET maxmemory-policy-db0 allkeys-lru maxmemory-db0 ", keys*keyBytes))
 		r := &importRun{existing: importer.Flush}
-		for _, count := range []int{keys, keys + 1} { // a backup may come before the eviction for a write
+		for _, count := range []int{keys, keys + 1} { // a backup taken just before an eviction can be one key over the limit
 			result, err := r.load(c, entries[:count])
 			if err != nil || strings.Contains(fmt.Sprint(result.Notes), "has evicted keys: 1") != (count > keys) {
-				t.Errorf("%d keys: %+v, %v", count, result, err)
+				t.Errorf("import of %d keys = %+v, %v; want an eviction note only above the limit", count, result, err)
 			}
 			client.Expect(fmt.Sprint("#", keys), "DBSIZE")
 		}
@@ -195,10 +195,10 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 		evicted := c.Nodes[1].Status().Regions[0].Stats.Evictions
 		_, err := r.load(c, entries)
 		if err == nil || !strings.Contains(err.Error(), "would have 2.0 MiB, and its own limit is 1.0 MiB") {
-			t.Errorf("twice the limit: %v", err)
+			t.Errorf("import of twice the limit = %v, want a database limit error", err)
 		}
 		if now := c.Nodes[1].Status().Regions[0].Stats.Evictions; now != evicted || evicted != 1 {
-			t.Errorf("%d keys were evicted before the refusal, and %d after it", evicted, now)
+			t.Errorf("evictions = %d before the refusal and %d after it, want 1 both times", evicted, now)
 		}
 		r.evict = true
 		r.mustLoad(c, entries)
@@ -217,7 +217,7 @@ func TestOversizedCollectionIsNotEncoded(t *testing.T) {
 			for _, op := range []cache.Op{cache.Get, cache.Take} {
 				_, err := n.Do(c.T.Context(), cache.Command{Op: op, Region: "RespDB0", Key: "q"})
 				if !errors.Is(err, cache.ErrTooLarge) {
-					t.Errorf("%v on h%d: %v", op, host, err)
+					t.Errorf("%v on h%d = %v, want ErrTooLarge", op, host, err)
 				}
 			}
 		}
@@ -226,7 +226,8 @@ func TestOversizedCollectionIsNotEncoded(t *testing.T) {
 	})
 }
 
-// The log stands still while a large key is sent, and meanwhile gets more than its limit.
+// A full sync must finish even if more writes than the log normally holds accumulate while one large key is being
+// sent.
 func TestFullSyncOutlastsWritesToLargeKey(t *testing.T) {
 	lab.Heavy(t)
 	o := smallHosts()

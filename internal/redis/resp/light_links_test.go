@@ -18,15 +18,16 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// expectMesh wants a host to have so many links, and to know of no other member.
+// expectMesh checks that a host has the given number of links, and knows no members other than itself and those
+// peers.
 func expectMesh(c *cluster.Cluster, host, links int) {
 	c.T.Helper()
 	n := c.Nodes[host]
 	if e := n.Status().Endpoints[0]; len(e.Links) != links || len(e.Members) != links+1 {
-		c.T.Errorf("h%d has %d links, and not %d, and knows %d members", host, len(e.Links), links, len(e.Members))
+		c.T.Errorf("h%d has %d links and %d members, want %d and %d", host, len(e.Links), len(e.Members), links, links+1)
 	}
 	if mesh := n.Mesh(); !mesh.Complete || len(n.Silent()) > 0 {
-		c.T.Errorf("h%d misses %+v, and waits for %+v", host, mesh.Missing, n.Silent())
+		c.T.Errorf("h%d: missing links %+v, unresponsive hosts %+v; want none", host, mesh.Missing, n.Silent())
 	}
 }
 
@@ -42,7 +43,7 @@ func TestLightHostsLinkOnlyWithTheOthers(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				for _, host := range []int{1, 2, 3} {
 					if missing := c.Nodes[host].Mesh().Missing; len(missing) != 1 {
-						t.Errorf("h%d misses %+v, and not the one link that is cut", host, missing)
+						t.Errorf("h%d: missing links = %+v, want only the partitioned link", host, missing)
 					}
 				}
 			})
@@ -50,17 +51,18 @@ func TestLightHostsLinkOnlyWithTheOthers(t *testing.T) {
 	}
 }
 
-// The two then have a link, which must neither show as a fault nor repeat a request.
+// A light host links with the light host that invited it. The extra link must not cause a fault or duplicate
+// requests.
 func TestLightHostThatAnotherHasInvited(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(10 * time.Second)
 		c.Client(3).Run("CLIENT SETNAME once")
 		n := c.Nodes[4]
 		if links, mesh := len(n.Status().Endpoints[0].Links), n.Mesh(); links != 3 || !mesh.Complete {
-			t.Errorf("h4 has %d links, and misses %+v", links, mesh.Missing)
+			t.Errorf("h4 has %d links and misses %+v, want 3 and a complete mesh", links, mesh.Missing)
 		}
 		if list := c.Client(4).Do("CLIENT", "LIST"); strings.Count(list, "name=once") != 1 {
-			t.Errorf("CLIENT LIST:\n%s", list)
+			t.Errorf("want exactly one name=once in CLIENT LIST:\n%s", list)
 		}
 	}, func(o *cluster.Options) {
 		o.ConfigureNode = func(host int, config *lateral.Config) {
@@ -71,7 +73,7 @@ func TestLightHostThatAnotherHasInvited(t *testing.T) {
 	})
 }
 
-// Changes of a region that merges are never forwarded.
+// Light hosts with a cache region link with each other, because no host relays the changes of such a region.
 func TestLightHostsWithOtherRegionsLinkWithAll(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(5 * time.Second)
@@ -86,7 +88,7 @@ func TestLightHostForgetsARemovedHost(t *testing.T) {
 		c.PowerFail(3)
 		time.Sleep(10 * time.Second)
 		if c.Nodes[4].Mesh().Complete {
-			t.Error("a host is off, and the mesh is complete")
+			t.Error("the mesh is reported as complete while a host is off")
 		}
 		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h3"); err != nil {
 			c.T.Fatal(err)
@@ -96,7 +98,8 @@ func TestLightHostForgetsARemovedHost(t *testing.T) {
 	})
 }
 
-// The link of the second light host is slow, so a reply that did not wait for it would come first.
+// Messages, scripts, ACL changes and CLIENT commands from one light host reach another. The receiver has slow
+// links, to expose a reply that does not wait for it.
 func TestLightHostsReachEachOther(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		light, far, victim, subscriber := c.Client(3), c.Client(4), c.Client(4), subscriberAt(c, 4)
@@ -115,7 +118,7 @@ func TestLightHostsReachEachOther(t *testing.T) {
 		far.Expect("OK", "AUTH", "app", "secret")
 
 		if list := light.Do("CLIENT", "LIST"); strings.Count(list, "name=victim") != 1 {
-			t.Errorf("CLIENT LIST:\n%s", list)
+			t.Errorf("want exactly one name=victim in CLIENT LIST:\n%s", list)
 		}
 		light.Expect("#1", "CLIENT", "KILL", "ID", strings.TrimPrefix(victim.Do("CLIENT", "ID"), "#"))
 		expectDisconnected(victim)
@@ -127,10 +130,10 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 		subscriber := subscriberAt(c, 1)
 		c.Client(4).Run("PUBLISH c first")
 		expectMessage(subscriber, "first")
-		c.Delay(4, 1, slowHop) // the request has to reach the primary before the end of the link does
+		c.Delay(4, 1, slowHop) // the primary must get the request before it sees the link close
 		c.PowerFail(4)
 		if reply := c.Client(3).Do("CLIENT", "LIST"); !strings.Contains(reply, "the link with h4 has closed") {
-			t.Errorf("CLIENT LIST: %s", reply)
+			t.Errorf("CLIENT LIST = %s, want an error about the link with h4", reply)
 		}
 		time.Sleep(10 * time.Second)
 		c.Client(3).Expect("#1", "PUBLISH", "c", "nothing was missed")
@@ -138,7 +141,8 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 	})
 }
 
-// The fault begins at each step of the first messages, whose publisher is on the light host 4.
+// Messages published on a light host stay in order during a fault. The start of the fault varies across the
+// network hops of the first messages.
 func TestMessagesOfALightHostStayInOrder(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
 		"the primary is cut off":   func(c *cluster.Cluster) { c.Isolate(1) },

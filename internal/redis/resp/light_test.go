@@ -20,11 +20,12 @@ import (
 
 const (
 	roundTrip = 2 * cluster.Hop
-	// lightLease is the longest wait for a silent light host: its lease, a renewal that was under way, and a review.
+	// lightLease is the longest wait for an unresponsive light host. It covers the lease, one renewal in flight, and
+	// the primary's next periodic check.
 	lightLease = 2400 * time.Millisecond
 )
 
-// withLights runs a test on two default hosts, and on light hosts from number 3 on.
+// withLights runs a test on two default hosts and the given number of light hosts, which are numbered from 3.
 func withLights(t *testing.T, lights int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
 	o := cluster.Options{Hosts: 2 + lights, Light: 3}
 	for _, e := range edit {
@@ -46,7 +47,7 @@ func awaitLeases(c *cluster.Cluster) {
 	for _, host := range c.Running() {
 		for i := 0; lightOf(c, host) != nil && !lightOf(c, host).Leased; i++ {
 			if i == 500 {
-				c.T.Fatalf("h%d gets no lease", host)
+				c.T.Fatalf("h%d did not get a lease within 10s", host)
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
@@ -60,7 +61,8 @@ func timed(conn *respconn.Conn, requests ...string) (string, time.Duration) {
 	return reply, time.Since(began)
 }
 
-// expectLocal reads twice. The second read must not leave the host.
+// expectLocal sends a read twice. The first may take one round trip, and the second must be served from the local
+// cache.
 func expectLocal(c *cluster.Cluster, conn *respconn.Conn, want string, requests ...string) {
 	c.T.Helper()
 	first, fetch := timed(conn, requests...)
@@ -81,12 +83,12 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 		} {
 			expectLocal(c, light, want, strings.Split(request, "|")...)
 		}
-		light.Expect(long, "GET", "long") // it takes several windows of the network
+		light.Expect(long, "GET", "long") // too large to transfer in one round trip
 		if reply, took := timed(light, "GET long"); reply != long || took > 0 {
-			t.Errorf("a long value: %d bytes in %v", len(reply), took)
+			t.Errorf("second GET of a long value = %d bytes in %v, want the value without delay", len(reply), took)
 		}
 		if reply, took := timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
-			t.Errorf("another read of a held key: %s in %v", reply, took)
+			t.Errorf("HGETALL of a cached key = %s in %v, want [a 1 b 2] without delay", reply, took)
 		}
 		// The light host caches nothing of a database until some host has created it.
 		light.Run("SELECT 1")
@@ -95,7 +97,7 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 		time.Sleep(time.Second)
 		expectLocal(c, light, "nil", "GET s")
 		if st := lightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 13 {
-			t.Errorf("%+v", st)
+			t.Errorf("light status = %+v, want 13 local and 13 relayed reads", st)
 		}
 	})
 }
@@ -108,16 +110,17 @@ func TestLightHostFetchesNoLargeCollectionForOneMember(t *testing.T) {
 		}
 		dialogue(light, "HSTRLEN h 1 -> #1000", "HLEN h -> #100")
 		if keys := lightOf(c, 3).Keys; keys != 0 {
-			t.Errorf("it holds %d keys", keys)
+			t.Errorf("the light host caches %d keys, want 0", keys)
 		}
 		light.Do("HGETALL", "h")
 		if reply, took := timed(light, "HLEN h"); reply != "#100" || took > 0 {
-			t.Errorf("after a read of all of it: %s in %v", reply, took)
+			t.Errorf("HLEN after HGETALL = %s in %v, want #100 without delay", reply, took)
 		}
 	})
 }
 
-// The link with the light host is slow, so a write that did not wait for it would be seen late.
+// A write invalidates a light host's cache before it is acknowledged. The slow link exposes a write that does not
+// wait.
 func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		cluster.Run(t, cluster.Options{Hosts: hosts + 2, Light: hosts + 1}, func(c *cluster.Cluster) {
@@ -134,11 +137,11 @@ func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 					time.Sleep(4*slowHop + 2*time.Second) // a host that delays writes all the time would lose its lease
 					reader.Expect("old", "GET", "k")
 					if _, took := timed(reader, "GET k"); took > 0 {
-						t.Fatalf("before %s on h%d the key is not held", requests, writer)
+						t.Fatalf("the light host had not cached the key before %s on h%d", requests, writer)
 					}
 					conn.Try(strings.Split(requests, "|")...)
 					if got := reader.Do("GET", "k"); got != want {
-						t.Errorf("after %s on h%d of %d: %s, not %s", requests, writer, hosts, got, want)
+						t.Errorf("GET after %s on h%d of %d = %s, want %s", requests, writer, hosts, got, want)
 					}
 				}
 			}
@@ -156,7 +159,7 @@ func TestNoHostShowsAWriteThatALightHostLacks(t *testing.T) {
 			settle()
 			seen := c.Client(host).Do("GET", "k")
 			if got := light.Do("GET", "k"); got != seen || got == before {
-				t.Errorf("h%d has shown %s, and then the light host %s", host, seen, got)
+				t.Errorf("GET on h%d = %s, then on the light host = %s; want the new value on both", host, seen, got)
 			}
 			one.Receive()
 		}
@@ -175,16 +178,16 @@ func TestWriteWaitsOnlyForTheHoldersOfItsKey(t *testing.T) {
 			waiting.Send("SET", "k", "new")
 			settle()
 			if reply, took := timed(other, "SET other v"); reply != "OK" || took > 2*roundTrip {
-				t.Errorf("h%d: the write of another key: %s in %v", writer, reply, took)
+				t.Errorf("h%d: SET of an uncached key = %s in %v, want OK within two round trips", writer, reply, took)
 			}
 			if reply := waiting.Receive(); reply != "OK" || time.Since(began) > lightLease {
-				t.Errorf("h%d: %s after %v", writer, reply, time.Since(began))
+				t.Errorf("h%d: SET of the cached key = %s after %v, want OK within the lease", writer, reply, time.Since(began))
 			}
 			silent.Send("GET", "k")
 			settle()
 			c.Heal()
 			if got := silent.Receive(); got != "new" {
-				t.Errorf("the silent host has read %s", got)
+				t.Errorf("GET on the partitioned light host = %s, want new", got)
 			}
 		})
 	}
@@ -195,13 +198,14 @@ func TestLightHostWritesItsOwnKeyWithoutARecall(t *testing.T) {
 		light := c.Client(3)
 		expectLocal(c, light, "nil", "GET session")
 		if _, took := timed(light, "SET session v"); took > 2*roundTrip {
-			t.Errorf("the write took %v", took)
+			t.Errorf("SET took %v, want at most two round trips", took)
 		}
 		expectLocal(c, light, "v", "GET session")
 	})
 }
 
-// The light host hears nothing of the change, and has a lease of the old primary.
+// A new primary waits for the leases of the old primary to expire, so that a partitioned light host cannot serve
+// stale reads.
 func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
 	for name, change := range map[string]func(c *cluster.Cluster){
 		"kill":     func(c *cluster.Cluster) { c.Kill(1) },
@@ -220,7 +224,7 @@ func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
 			settle()
 			c.Heal()
 			if got := light.Receive(); got != "new" {
-				t.Errorf("%s: %s", name, got)
+				t.Errorf("GET on the light host after %s = %s, want new", name, got)
 			}
 		})
 	}
@@ -232,7 +236,7 @@ func TestLightHostsDelayNoFailover(t *testing.T) {
 		expectLocal(c, light, "nil", "GET n")
 		c.Kill(1)
 		if reply, took := timed(light, "INCR n"); reply != "#1" || took > 500*time.Millisecond {
-			t.Errorf("%s in %v", reply, took)
+			t.Errorf("INCR during failover = %s in %v, want #1 within 500ms", reply, took)
 		}
 		awaitLeases(c)
 		expectLocal(c, light, "1", "GET n")
@@ -278,10 +282,10 @@ func TestLightHostStaysWithinItsMemory(t *testing.T) {
 		settle()
 		st, granted := c.Nodes[3].Status(), c.Nodes[1].Status().Order.GrantedKeys
 		if held := st.Order.Light.Keys; held < keys/10 || held > keys*2/3 || held != granted || st.Memory.Used() > limit {
-			t.Errorf("it holds %d keys in %d bytes, and the primary knows of %d", held, st.Memory.Used(), granted)
+			t.Errorf("light host caches %d keys in %d bytes, primary tracks %d; want a matching subset within the limit", held, st.Memory.Used(), granted)
 		}
 		if problems := health.ReportOf(&st, nil); len(problems.Problems)+len(problems.Warnings) > 0 {
-			t.Errorf("a full light host is reported: %+v", problems)
+			t.Errorf("health of a full light host = %+v, want no problems or warnings", problems)
 		}
 		dialogue(light, "SET more v -> OK", "DBSIZE -> #3001")
 	}, func(o *cluster.Options) {
@@ -306,13 +310,13 @@ func TestLightHostServesOtherCommands(t *testing.T) {
 		dialogue(other, "PUBLISH news hello -> #1", "SET brief v PX 10 -> OK")
 		got := []string{light.Receive(), subscriber.Receive(), subscriber.Receive()}
 		if want := "[[q job] [message news hello] [message __keyevent@0__:expired brief]]"; fmt.Sprint(got) != want {
-			t.Errorf("%s, not %s", got, want)
+			t.Errorf("received %s, want %s", got, want)
 		}
 		if reply := light.Do("SAVE"); !strings.Contains(reply, "this is a light host") {
-			t.Errorf("SAVE: %s", reply)
+			t.Errorf("SAVE on a light host = %s, want a refusal", reply)
 		}
 		if reply := light.Do("LATERAL.IMPORT", "ABANDON"); !strings.Contains(reply, "this is a light host") {
-			t.Errorf("an import: %s", reply)
+			t.Errorf("import on a light host = %s, want a refusal", reply)
 		}
 		c.Kill(1)
 		if _, err := subscriber.TryReceive(); err == nil {
@@ -328,27 +332,28 @@ func TestLightHostsMayAllVanish(t *testing.T) {
 			expectLocal(c, c.Client(host), "nil", "GET k")
 		}
 		if st := c.Nodes[1].Status().Order; len(st.Hosts) != 2 || len(st.LightHosts) != 4 {
-			t.Errorf("%+v", st)
+			t.Errorf("status = %+v, want 2 hosts and 4 light hosts", st)
 		}
 		c.Stop(3)
 		c.Kill(4)
 		c.PowerFail(5, 6)
 		if reply, took := timed(one, "SET k v"); reply != "OK" || took > lightLease {
-			t.Errorf("%s in %v", reply, took)
+			t.Errorf("SET = %s in %v, want OK within the lease", reply, took)
 		}
 		time.Sleep(15 * time.Second)
 		for host := 1; host <= 2; host++ {
 			if st, mesh := c.Nodes[host].Status(), c.Nodes[host].Mesh(); len(st.Order.LightHosts) > 0 || !mesh.Complete {
-				t.Errorf("h%d: %+v, %+v", host, st.Order, mesh)
+				t.Errorf("h%d: status %+v, mesh %+v; want no light hosts and a complete mesh", host, st.Order, mesh)
 			}
 		}
 		if lights := orderOf(c.Nodes[2]).View().Lights; len(lights) > 0 {
-			t.Errorf("the view still names %v", lights)
+			t.Errorf("light hosts in the view = %v, want none", lights)
 		}
 	})
 }
 
-// TestManyLightHosts has each hold a key of its own, and one that all share, through the loss of half of them and the primary.
+// Many light hosts each cache a private and a shared key. Reads stay current after half of the light hosts fail,
+// and then the primary.
 func TestManyLightHosts(t *testing.T) {
 	lights := lab.Count(10, 200)
 	cluster.Run(t, cluster.Options{Light: 3}, func(c *cluster.Cluster) {
@@ -372,7 +377,7 @@ func TestManyLightHosts(t *testing.T) {
 			}
 			fault()
 			if reply, took := timed(two, fmt.Sprint("SET shared ", round)); reply != "OK" || took > lightLease {
-				t.Fatalf("round %d: %s in %v", round, reply, took)
+				t.Fatalf("round %d: SET = %s in %v, want OK within the lease", round, reply, took)
 			}
 			for _, host := range hosts {
 				clients[host].Expect(fmt.Sprint(round), "GET", "shared")
@@ -391,7 +396,7 @@ func TestLightHostThatDiesWithThePrimaryAddsNoPause(t *testing.T) {
 			c.Isolate(1)
 			c.Isolate(hosts)
 			if reply, took := timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
-				t.Errorf("of %d hosts: %s after %v", hosts, reply, took)
+				t.Errorf("%d hosts: SET = %s after %v, want OK within %v", hosts, reply, took, most)
 			}
 		})
 	}

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// TestSocketIsPrivate: at no moment can other users connect.
+// The Unix socket has mode 0600 from the moment it appears, so other users can never connect.
 func TestSocketIsPrivate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	var done atomic.Bool
@@ -44,7 +44,7 @@ func TestSocketIsPrivate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ln.Addr().String() != path || in.LocalAddr().String() != path {
-			t.Fatal(ln.Addr(), in.LocalAddr())
+			t.Fatalf("listener address = %v, local address = %v; want %s", ln.Addr(), in.LocalAddr(), path)
 		}
 		c.Close()
 		in.Close()
@@ -53,10 +53,10 @@ func TestSocketIsPrivate(t *testing.T) {
 	done.Store(true)
 	looks.Wait()
 	if seen != 0o600 {
-		t.Errorf("the socket had mode %o", seen)
+		t.Errorf("socket mode = %o, want 600", seen)
 	}
 	if left, _ := os.ReadDir(filepath.Dir(path)); len(left) > 0 {
-		t.Errorf("left over: %v", left)
+		t.Errorf("files after Close = %v, want none", left)
 	}
 }
 
@@ -76,6 +76,6 @@ func TestSocketForAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := int(info.Sys().(*syscall.Stat_t).Gid); got != group || info.Mode().Perm() != 0o660 {
-		t.Errorf("group %d, mode %v", got, info.Mode())
+		t.Errorf("socket group = %d, mode = %v; want %d, 0660", got, info.Mode(), group)
 	}
 }

@@ -25,7 +25,7 @@ import (
 
 const loading = "-LOADING Redis is loading the dataset in memory"
 
-// loads lets a test say which regions are not loaded.
+// loads lets a test control which regions appear to be still loading.
 type loads struct {
 	unloaded sync.Map // by name
 	waiting  atomic.Int32
@@ -34,7 +34,7 @@ type loads struct {
 func (l *loads) unload(name string) { l.unloaded.Store(name, true) }
 func (l *loads) load(name string)   { l.unloaded.Delete(name) }
 
-// wrap edits a configuration.
+// wrap makes a server's stores report the loading state that l specifies.
 func (l *loads) wrap(c *resp.Config) {
 	open, memory := c.Open, c.Memory
 	c.Open = func(name string) (keyspace.Store, error) {
@@ -90,7 +90,7 @@ func takes(t *testing.T, want time.Duration, f func()) {
 	began := time.Now()
 	f()
 	if took := time.Since(began); took < want || took > want+time.Second/2 {
-		t.Errorf("it took %v, want %v", took, want)
+		t.Errorf("the operation took %v, want %v", took, want)
 	}
 }
 
@@ -125,11 +125,11 @@ func TestLoadingLeavesTheRestAlone(t *testing.T) {
 				"SET p:k 1 -> OK", "SELECT 1 -> OK", "PING -> PONG", "INCR n -> #1", "DBSIZE -> #2", "FLUSHDB -> OK")
 		})
 		if got := statOf(c, "loading") + " " + statOf(c, "lateral_loading_reason"); !strings.HasPrefix(got, "1 ") || !strings.HasSuffix(got, ": A") {
-			t.Errorf("INFO says loading:%s", got)
+			t.Errorf("INFO loading and reason = %s, want 1 and region A", got)
 		}
 		l.load("A")
 		if got := statOf(c, "loading"); got != "0" {
-			t.Errorf("INFO says loading:%s", got)
+			t.Errorf("INFO loading = %s, want 0", got)
 		}
 	})
 }
@@ -159,11 +159,11 @@ func TestLoadingAndTransactions(t *testing.T) {
 		l.unload("P")
 		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
 
-		// A script that has written starts again, too.
+		// A script that has already written is rolled back when it reaches a loading region.
 		l.load("P")
 		l.unload("B")
 		dialogue(c, "EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
-		time.Sleep(time.Minute) // the pipeline has ended
+		time.Sleep(time.Minute) // so that the next requests count as a new pipeline
 		time.AfterFunc(time.Second, func() { l.load("B") })
 		dialogue(c, "MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
 	})
@@ -174,12 +174,12 @@ func TestPipelineWaitsOnce(t *testing.T) {
 		l.unload("A")
 		l.unload("P")
 		c := h.connect()
-		const n = 100_000 // more than is read ahead
+		const n = 100_000 // more requests than the server reads ahead
 		go io.WriteString(c, strings.Repeat("MGET k p:k\r\n", n))
 		takes(t, node.LoadTimeout, func() {
 			for range n {
 				if got := c.Receive(); got != loading {
-					t.Fatal(got)
+					t.Fatalf("MGET = %s, want LOADING", got)
 				}
 			}
 		})
@@ -215,7 +215,7 @@ func TestBlockedPopWaitsForTheLoad(t *testing.T) {
 		time.AfterFunc(time.Minute, func() { l.load("P") })
 		takes(t, time.Minute, func() {
 			if got := worker.Receive(); got != "job" {
-				t.Error(got)
+				t.Errorf("BLMOVE = %s, want job", got)
 			}
 		})
 	})
@@ -226,20 +226,21 @@ func TestUnloadedRegionClearsClientCaches(t *testing.T) {
 		c := h.connect()
 		c.Do("HELLO", "3")
 		dialogue(c, "CLIENT TRACKING on -> OK", "GET k -> nil")
-		l.unload("B") // it has cached nothing of this one
+		l.unload("B") // the client has cached no key of this region
 		time.Sleep(time.Second)
 		c.Expect("a", "ECHO", "a")
 		l.unload("A")
-		c.Send("GET", "other") // invalidations pass a waiting command
+		c.Send("GET", "other") // a waiting command must not delay invalidations
 		takes(t, 0, func() {
 			if got := c.Receive(); got != ">invalidate nil<" {
-				t.Error(got)
+				t.Errorf("push = %s, want an invalidation of all keys", got)
 			}
 		})
 	})
 }
 
-// With real sockets, which event loops serve.
+// Clients that wait for a loading region must not block their event loop. The test uses real sockets, which event
+// loops serve.
 func TestLoadingBlocksNoOtherClient(t *testing.T) {
 	l := &loads{}
 	s := newSite(t, 1, l.wrap)
@@ -252,7 +253,7 @@ func TestLoadingBlocksNoOtherClient(t *testing.T) {
 	}
 	lab.Eventually(t, 20*time.Second, func() error {
 		if n := l.waiting.Load(); n != 8 {
-			return fmt.Errorf("%d clients wait", n)
+			return fmt.Errorf("%d clients are waiting, want 8", n)
 		}
 		return nil
 	})
@@ -260,7 +261,7 @@ func TestLoadingBlocksNoOtherClient(t *testing.T) {
 	l.load("Rep")
 	for _, c := range waiting {
 		if got := c.Receive() + c.Receive() + c.Receive(); got != "#1#1#2" {
-			t.Error(got)
+			t.Errorf("replies after loading = %s, want #1#1#2", got)
 		}
 	}
 }

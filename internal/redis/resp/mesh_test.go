@@ -26,7 +26,7 @@ func TestSetOnOneNodeSeenOnTheOther(t *testing.T) {
 			a.Until("old", "GET", "k")
 		}
 		switch c.db {
-		case "1": // a fill is no change; a change of the source removes the key
+		case "1": // in an invalidated region, only DEL affects peers
 			a.Expect("#0", "DEL", "k")
 		default:
 			a.Expect("OK", "SET", "k", "new")
@@ -52,7 +52,7 @@ func TestTTLsTravelWithValues(t *testing.T) {
 	a.Expect("#-2", "TTL", "k")
 }
 
-// Two nodes write different fields of one session concurrently.
+// Concurrent writes to different fields of a hash on two nodes are merged.
 func TestHashesMergeByField(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "2"), s.client(1, "2")
@@ -82,28 +82,27 @@ func TestMessagesReachOtherNodes(t *testing.T) {
 	b.Expect("[subscribe news #1]", "SUBSCRIBE", "news")
 	b.Expect("[psubscribe n* #2]", "PSUBSCRIBE", "n*")
 	if got := b.Do("GET", "k"); !strings.HasPrefix(got, "-ERR Can't execute 'get'") {
-		t.Errorf("a subscriber of RESP2 may do more: %s", got)
+		t.Errorf("GET by a RESP2 subscriber = %s, want an error", got)
 	}
 	a.Expect("nil", "GET", "k")
 	p.Expect("#3", "PUBLISH", "news", "hello")
 	if got := a.Receive(); got != ">message news hello<" {
-		t.Error(got)
+		t.Errorf("RESP3 subscriber received %s, want the message hello", got)
 	}
 	if got := b.Receive() + b.Receive(); got != "[message news hello][pmessage n* news hello]" {
-		t.Error(got)
+		t.Errorf("RESP2 subscriber received %s, want hello as message and pmessage", got)
 	}
 	p.Until("[news #2]", "PUBSUB", "NUMSUB", "news")
 	b.Expect("[unsubscribe news #1]", "UNSUBSCRIBE")
 	b.Expect("[punsubscribe n* #0]", "PUNSUBSCRIBE", "n*")
 	p.Expect("#1", "PUBLISH", "news", "again")
 	if got := a.Receive(); got != ">message news again<" {
-		t.Error(got)
+		t.Errorf("RESP3 subscriber received %s, want the second message", got)
 	}
 	b.Expect("nil", "GET", "k")
 }
 
-// A message that was published before a client unsubscribed comes before the
-// confirmation of that.
+// A message published before UNSUBSCRIBE arrives before the reply to UNSUBSCRIBE.
 func TestNoMessageAfterUnsubscribe(t *testing.T) {
 	s := newSite(t, 1)
 	a, p := s.client(0, "0"), s.client(0, "0")
@@ -112,7 +111,7 @@ func TestNoMessageAfterUnsubscribe(t *testing.T) {
 		p.Expect("#1", "PUBLISH", "news", "hello")
 		a.Send("UNSUBSCRIBE", "news")
 		if got := a.Receive() + a.Receive(); got != "[message news hello][unsubscribe news #0]" {
-			t.Fatal(got)
+			t.Fatalf("received %s, want the message and then the unsubscribe reply", got)
 		}
 	}
 }
@@ -162,21 +161,22 @@ func TestWait(t *testing.T) {
 	local.Expect("#0", "WAIT", "1", "1")
 }
 
-// A region of sessions waits for an acknowledgement, or reports that there is none.
+// In a region that requires acknowledgements, a write waits for a peer, and returns NOREPLICAS if there is no
+// peer.
 func TestNoReplicas(t *testing.T) {
 	s := newSite(t, 1)
 	a := s.client(0, "3")
 	for _, line := range []string{"SET k v", "HSET h f v", "INCR n", "DEL k", "EXPIRE n 100"} {
 		if got := a.Words(line); !strings.HasPrefix(got, "-NOREPLICAS ") {
-			t.Errorf("%s alone: %s", line, got)
+			t.Errorf("%s without a peer = %s, want NOREPLICAS", line, got)
 		}
 	}
 	a.Expect("OK", "MULTI")
 	a.Expect("QUEUED", "SET", "k", "v")
 	if got := a.Do("EXEC"); !strings.HasPrefix(got, "-NOREPLICAS ") {
-		t.Errorf("EXEC alone: %s", got)
+		t.Errorf("EXEC without a peer = %s, want NOREPLICAS", got)
 	}
-	a.Expect("v", "GET", "k") // it is stored here
+	a.Expect("v", "GET", "k") // the write is still stored locally
 	a.Expect("OK", "SELECT", "2")
 	a.Expect("OK", "SET", "k", "v")
 
@@ -192,8 +192,8 @@ func TestNoReplicas(t *testing.T) {
 	}
 }
 
-// TestSubscribersOfAllNodes: subscribers are counted in the whole cluster, a pattern on two
-// nodes once, as with a single Redis.
+// PUBSUB counts the subscribers of the whole cluster. A pattern subscribed on two nodes counts once, as on a
+// single Redis.
 //
 //ci:race
 func TestSubscribersOfAllNodes(t *testing.T) {
@@ -204,7 +204,7 @@ func TestSubscribersOfAllNodes(t *testing.T) {
 	c.Do("PSUBSCRIBE", "n*", "x*")
 	asks := s.client(0, "0")
 	a.Do("PSUBSCRIBE", "n*")
-	// An answer omits nodes that take longer than listTime.
+	// Poll, because a reply can omit a node that is slow to respond.
 	asks.Until("[news #2 none #0 t\xffhere #1]", "PUBSUB", "NUMSUB", "news", "none", "t\xffhere")
 	asks.Until("[here news t\xffhere]", "PUBSUB", "CHANNELS")
 	asks.Expect("[news]", "PUBSUB", "CHANNELS", "n*")
@@ -222,9 +222,9 @@ func TestHashScanWithoutValues(t *testing.T) {
 	c.Expect("-ERR syntax error", "HSCAN", "h", "0", "MATCH", "NOVALUES", "x")
 }
 
-// TestWatchWhereValuesStay: in an invalidated region, where each node has its own values,
-// WATCH notices that a peer removes a key, and not that it stores another value for itself.
-func TestWatchWhereValuesStay(t *testing.T) {
+// In an invalidated region, each node has its own values. WATCH therefore detects a peer's DEL, but not a peer's
+// SET.
+func TestWatchInInvalidatedRegion(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "1"), s.client(1, "1")
 	a.Expect("OK", "SET", "k", "v")
@@ -242,8 +242,8 @@ func TestWatchWhereValuesStay(t *testing.T) {
 	a.Expect("nil", "EXEC")
 }
 
-// TestWatchBeforeFilling: in an invalidated region an absent key is filled from its source. If
-// a client changes the source in between and removes the key, the old value is not stored.
+// WATCH protects a cache fill in an invalidated region. If a peer invalidates the absent key while the client
+// reads the data source, EXEC does not store the stale value.
 func TestWatchBeforeFilling(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "1"), s.client(1, "1")
@@ -257,7 +257,7 @@ func TestWatchBeforeFilling(t *testing.T) {
 	a.Expect("OK", "WATCH", "row")
 	a.Expect("nil", "GET", "row")
 	b.Expect("#0", "DEL", "row")
-	b.Do("DEL", "marker") // peers receive it after that
+	b.Do("DEL", "marker") // arrives after the removal of row
 	s.client(0, "1").Until("nil", "GET", "marker")
 	fill("nil")
 	a.Expect("nil", "GET", "row")
@@ -268,7 +268,7 @@ func TestWatchBeforeFilling(t *testing.T) {
 	a.Expect("old", "GET", "row")
 }
 
-// A crossed region receives a removal just before it stores a value.
+// crossed simulates a racing invalidation by removing each key just before it is stored.
 type crossed struct{ keyspace.Store }
 
 func (r crossed) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
@@ -280,9 +280,8 @@ func (r crossed) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.Store.Do(ctx, c)
 }
 
-// TestFilledBesideRemoval: a removal that arrives while EXEC stores a value that was read
-// before it still removes the value.
-func TestFilledBesideRemoval(t *testing.T) {
+// An invalidation that races with the EXEC of a watched cache fill still removes the stale value.
+func TestFillRacingWithRemoval(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open
 		c.Open = func(name string) (keyspace.Store, error) {
@@ -296,11 +295,11 @@ func TestFilledBesideRemoval(t *testing.T) {
 	a.Expect("QUEUED", "SET", "row", "old")
 	a.Expect("[OK]", "EXEC")
 	a.Expect("nil", "GET", "row")
-	a.Expect("OK", "SET", "row", "new") // without WATCH: the origin of the value is unknown
+	a.Expect("OK", "SET", "row", "new") // without WATCH, the server cannot know that the value is stale
 	a.Expect("new", "GET", "row")
 }
 
-// Shard channels span the mesh, apart from ordinary channels of the same name.
+// Shard channels reach all nodes, and are separate from ordinary channels of the same name.
 func TestShardChannels(t *testing.T) {
 	s := newSite(t, 2)
 	shard, all, p := s.client(0, "0"), s.client(0, "0"), s.client(1, "0")

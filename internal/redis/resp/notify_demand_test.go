@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// expectNoEventsBuilt waits until the hosts have noticed that no subscriber is left.
+// expectNoEventsBuilt waits for the hosts to notice that no subscriber is left, and checks that they generate no
+// keyspace events.
 func expectNoEventsBuilt(c *cluster.Cluster) {
 	c.T.Helper()
 	time.Sleep(2 * time.Second)
@@ -77,7 +78,8 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 	})
 }
 
-// The primary has made a write without an event name, which reaches the replica only after SUBSCRIBE.
+// A write made while there were no subscribers carries no event name. If it reaches a replica after SUBSCRIBE, it
+// must not cause a notification.
 //
 //ci:race
 func TestSubscriberGetsNoEventWithoutItsName(t *testing.T) {

@@ -32,7 +32,7 @@ func TestBackingTierHasAllKeys(t *testing.T) {
 	replica.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
 	expectLast(replica, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
 	if v, err := s.nodes[0].Verify(t.Context(), "O", false); err != nil || v.Verdict != cache.Unknown {
-		t.Errorf("the caches are compared: %+v, %v", v, err)
+		t.Errorf("Verify with a backing tier = %+v, %v; want unknown", v, err)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	writeLists(replica, 10, "a")
 
 	server.CLI("CONFIG", "SET", "maxmemory", "1")
-	replica.Expect("#2", "RPUSH", "l0", "b") // the hosts keep it
+	replica.Expect("#2", "RPUSH", "l0", "b") // stays in memory until the tier accepts writes again
 	expectPrefix(t, replica.Words("RPUSH l1 b"), "-OOM")
 	server.CLI("CONFIG", "SET", "maxmemory", "0")
 	replica.Until("OK", "SET", "k", "v")
@@ -70,13 +70,13 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	server.Until("it has what memory holds", func() bool { return strings.Contains(server.CLI("HVALS", "lateral:O:k"), "last") })
 }
 
-func TestBackingTierNamesItsLimit(t *testing.T) {
+func TestBackingTierReportsItsLimit(t *testing.T) {
 	t.Parallel()
 	replica := backedSite(t, redistest.Start(t)).client(1, "0")
 	item := strings.Repeat("x", 33<<20)
 	for _, request := range [][]string{{"SETRANGE", "k", "70000000", "x"}, {"RPUSH", "k", item, item}} {
 		if reply := replica.Do(request...); !strings.Contains(reply, "64 MiB with a disk or remote tier") {
-			t.Errorf("%s: %s", request[0], reply)
+			t.Errorf("%s = %s, want an error about the 64 MiB limit", request[0], reply)
 		}
 	}
 	replica.Expect("#0", "EXISTS", "k")
@@ -88,7 +88,7 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	s := backedSite(t, server)
 	s.client(1, "0").Run("SET k old")
 	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
-	if _, err := node.OfNode(s.nodes[0]).Replicator().Failovers.Failover(t.Context(), 0); err != nil { // each new primary compares
+	if _, err := node.OfNode(s.nodes[0]).Replicator().Failovers.Failover(t.Context(), 0); err != nil { // a new primary compares its keys with the tier
 		t.Fatal(err)
 	}
 	for host := range 2 {

@@ -45,7 +45,7 @@ func TestBoundCommandsOfTheConnection(t *testing.T) {
 			_, hashes[i], _ = strings.Cut(reply, "cut")
 		}
 		if hashes[0] != hashes[1] || hashes[0] == "" {
-			t.Errorf("after HELLO 3: %q", hashes)
+			t.Errorf("HGETALL after HELLO 3 on primary and replica = %q, want equal replies", hashes)
 		}
 		expectPrimary(c, 1)
 	})
@@ -82,7 +82,7 @@ func TestBoundRequestIsWholeOrNothing(t *testing.T) {
 			two.Do("EVAL", "for k = 1, 150 do redis.call('SET', 'loc:' .. k, 1) end", "1", "loc:1")
 			reply := two.Do("EVAL", "redis.call('MSET', 'n', 1, 'loc:n', 1) "+script, "0")
 			if !strings.HasSuffix(reply, "(nothing was written)") {
-				t.Errorf("%s: %.200s", script, reply)
+				t.Errorf("script %s = %.200s, want an error saying that nothing was written", script, reply)
 			}
 			two.Expect("#0", "EXISTS", "n", "loc:n")
 		}
@@ -111,7 +111,8 @@ func TestBoundTransactionsAreIsolated(t *testing.T) {
 	}, withPrefixes)
 }
 
-// Each command of the scenarios uses a local region, in a transaction that also writes to an ordered one.
+// The primary and a replica give the same reply to each scenario command when it uses a local region inside a
+// transaction that also writes to an ordered region.
 func TestBoundScenarios(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 0)
@@ -131,7 +132,7 @@ func TestBoundScenarios(t *testing.T) {
 					args = append(args, string(word))
 				}
 				if a, b := run(one, args), run(two, args); !alike(args, a, b) && !varies(args) && args[0] != "WAIT" {
-					t.Errorf("%s: %s\nprimary:  %s\nfollower: %s", step.Where, step.Request, a, b)
+					t.Errorf("%s: %s\nprimary: %s\nreplica: %s", step.Where, step.Request, a, b)
 				}
 			}
 		}
@@ -169,7 +170,7 @@ func TestRegionThatThePrimaryHasInAnotherMode(t *testing.T) {
 				reply := two.Try("SELECT 1", "INCR n")
 				if mode == "local" {
 					if !strings.Contains(reply, "Mode=local on the primary") {
-						t.Error(reply)
+						t.Errorf("INCR = %s, want an error about Mode=local on the primary", reply)
 					}
 					return
 				}
@@ -214,7 +215,7 @@ func TestRequestLargerThanAFrame(t *testing.T) {
 	})
 }
 
-func TestCommandsBesideAProgramWithoutAListener(t *testing.T) {
+func TestCommandsWithAPeerWithoutAListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(orderedFile), Map: cluster.Same(orderedMap)})
 		settings, _, _ := c.Settings(1)
@@ -241,7 +242,7 @@ func TestBoundRequestWaitsForAPrimaryAlone(t *testing.T) {
 			began := time.Now()
 			other.Run("INCR k")
 			if took := time.Since(began); took > time.Second {
-				t.Fatalf("a database outside the order has waited for %v", took)
+				t.Fatalf("INCR in a local database took %v, want at most 1s", took)
 			}
 		}
 		c.Heal()

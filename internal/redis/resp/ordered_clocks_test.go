@@ -17,7 +17,7 @@ import (
 	"lateral/secret"
 )
 
-// A skewedCluster has a key that lives for ten minutes, and machines whose clocks can be set.
+// A skewedCluster has hosts with adjustable clocks, and a key "session" with a TTL of ten minutes.
 type skewedCluster struct {
 	*cluster.Cluster
 	skews   [4]atomic.Int64
@@ -26,7 +26,8 @@ type skewedCluster struct {
 
 func (c *skewedCluster) setClock(host int, skew time.Duration) { c.skews[host].Store(int64(skew)) }
 
-// checkTTLs allows the key to end later by slack, and has each host write one that ends soon.
+// checkTTLs checks on each host that "session" expires on time, or at most slack late, and that a new short TTL is
+// accurate.
 func (c *skewedCluster) checkTTLs(slack time.Duration) {
 	c.T.Helper()
 	c.AwaitPrimary()
@@ -49,11 +50,12 @@ func (c *skewedCluster) checkTTLs(slack time.Duration) {
 func (c *skewedCluster) checkLinkLasted() {
 	c.T.Helper()
 	if strings.Contains(c.Nodes[1].Log(), "link down") {
-		c.T.Error("the link has ended")
+		c.T.Error("the link went down, want it to survive the clock skew")
 	}
 }
 
-// eachWrongClock runs a test for either host and direction. With atBoot the clock is wrong from the start.
+// eachWrongClock runs a test for each of two hosts with several clock skews. If atBoot is set, the skew applies
+// from startup. Otherwise the test applies it.
 func eachWrongClock(t *testing.T, o cluster.Options, atBoot bool, test func(c *skewedCluster, host int, skew time.Duration)) {
 	for host := 1; host <= 2; host++ {
 		for _, skew := range []time.Duration{2 * time.Hour, -48 * time.Hour, -700 * time.Millisecond} {
@@ -80,7 +82,7 @@ func TestWrongClockAtBoot(t *testing.T) {
 	eachWrongClock(t, cluster.Options{}, true, func(c *skewedCluster, host int, skew time.Duration) {
 		c.checkTTLs(0)
 		if seen := c.Nodes[3-host].Status().Endpoints[0].Links[0].Skew; (seen - skew).Abs() > 10*time.Millisecond {
-			c.T.Errorf("the other host reports a skew of %v", seen)
+			c.T.Errorf("skew reported by the peer = %v, want %v", seen, skew)
 		}
 		c.setClock(host, 0)
 		c.checkTTLs(0)
@@ -125,7 +127,7 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 	})
 }
 
-// Hosts that know no address find each other although their sealed announcements are misdated.
+// Discovery works despite clock skew, which puts wrong timestamps in the authenticated announcements.
 func TestWrongClockInDiscovery(t *testing.T) {
 	file := invitation.Regions + "jcs.auxiliary.LTCP.attributes.ClusterSecret=" + secret.New().Text() + "\n"
 	eachWrongClock(t, cluster.Options{Uninvited: true, File: cluster.Same(file)}, true, func(c *skewedCluster, _ int, _ time.Duration) {
@@ -147,7 +149,7 @@ func TestAbsoluteTimesCountByTheClientsHost(t *testing.T) {
 		first, _ := number(c.Client(1).Do("EVAL", seconds, "0"))
 		second, _ := number(c.Client(2).Do("EVAL", seconds, "0"))
 		if first == 0 || second < first || second > first+1 {
-			c.T.Errorf("scripts see the times %d and %d", first, second)
+			c.T.Errorf("TIME in scripts from the two hosts = %d and %d, want them in order and at most 1s apart", first, second)
 		}
 	})
 }

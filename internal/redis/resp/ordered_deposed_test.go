@@ -18,7 +18,8 @@ import (
 
 const loadingReply = "-" + string(keyspace.ErrLoading)
 
-// onThreeSmallHosts runs a test on hosts whose log outrunLog exceeds. The primary is host 1.
+// onThreeSmallHosts runs a test on three hosts whose replication log is small enough for outrunLog to overflow.
+// Host 1 is the primary.
 func onThreeSmallHosts(t *testing.T, test func(c *cluster.Cluster)) {
 	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
 	cluster.Run(t, cluster.Options{Hosts: 3, ConfigureNode: small, ConfigureServer: allowNaps}, func(c *cluster.Cluster) {
@@ -47,7 +48,8 @@ func deafen(c *cluster.Cluster, host int) {
 	}
 }
 
-// sendPops takes the one job of the lists a, b and c, each in another way. The result expects the replies.
+// sendPops pops from the lists a, b and c with a plain command, a script and a transaction. It returns a function
+// that checks the replies.
 func sendPops(c *cluster.Cluster, host int) (expect func()) {
 	plain, script, transaction := c.Client(host), c.Client(host), c.Client(host)
 	transaction.Run("MULTI", "RPOP c")
@@ -61,7 +63,7 @@ func sendPops(c *cluster.Cluster, host int) (expect func()) {
 	}
 }
 
-// Each list keeps a second job, which a repeated pop would take.
+// queueJobs puts two jobs in each of the lists a, b and c, so that a pop that runs twice can be detected.
 func queueJobs(conn *respconn.Conn) {
 	conn.Run("LPUSH a job next", "LPUSH b job next", "LPUSH c job next")
 }
@@ -72,7 +74,7 @@ func expectJobsTakenOnce(conn *respconn.Conn) {
 	}
 }
 
-func TestOutcomesReachAHostThatWasCutOff(t *testing.T) {
+func TestOutcomesReachAPartitionedHost(t *testing.T) {
 	for name, meanwhile := range map[string]func(c *cluster.Cluster){
 		"for minutes":  func(*cluster.Cluster) { time.Sleep(2 * time.Minute) },
 		"and refilled": func(c *cluster.Cluster) { outrunLog(c.Client(1)) },
@@ -111,7 +113,8 @@ func TestOutcomesReachAHostThatWasCutOff(t *testing.T) {
 	}
 }
 
-// The successor has the first writes of the deposed primary, whose acknowledgements were lost, and not the later ones.
+// Clients of a deposed primary learn which writes survived. The new primary has the early writes, whose
+// acknowledgements were lost, but lacks the later writes.
 //
 //ci:race
 func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
@@ -150,7 +153,7 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 	}
 }
 
-// The pops are relayed while the deposed primary is refilled, and their link then breaks.
+// A blocked pop that a deposed primary forwards during its full sync still gets its job after the link breaks.
 func TestJobsOutlastABreakDuringAFullSync(t *testing.T) {
 	onThreeSmallHosts(t, func(c *cluster.Cluster) {
 		c.Client(1).Expect("OK", "SET", "filler", strings.Repeat("x", 4<<20))

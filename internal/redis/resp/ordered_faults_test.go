@@ -47,7 +47,7 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 	}
 }
 
-// The primary's last changes reach one host only.
+// Failover loses no acknowledged write when the primary's last changes reached only one replica.
 //
 //ci:race
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
@@ -67,7 +67,7 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	}
 }
 
-// The primary has gone on without a slow host, which gets the rest from the next.
+// A slow replica that the primary has dropped must not serve incomplete data after a failover.
 //
 //ci:race
 func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
@@ -87,13 +87,13 @@ func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if got != fmt.Sprint("#", keys) {
-			t.Errorf("the slow host answers %q for %d keys", got, keys)
+			t.Errorf("DBSIZE on the slow host = %q, want %d", got, keys)
 		}
 	})
 }
 
-// The end of a fourth host makes the others compare their regions, one after the other, while the log is on
-// its way to the third.
+// When a fourth host crashes, the remaining hosts compare their regions one by one. That sync must not overtake
+// log records that are still in flight to host 3.
 func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
 		c.Delay(1, 3, 100*time.Millisecond)
@@ -105,7 +105,7 @@ func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 	})
 }
 
-// The transaction fills several frames, between which time passes on a narrow link.
+// A replica shows a transaction atomically, even if it arrives in several frames over a slow link.
 func TestOrderedTransactionArrivesInParts(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		const keys = 20
@@ -122,7 +122,7 @@ func TestOrderedTransactionArrivesInParts(t *testing.T) {
 			size = reader.Do("DBSIZE")
 		}
 		if size != fmt.Sprint("#", keys) {
-			t.Errorf("the other host has %s of %d keys", size, keys)
+			t.Errorf("DBSIZE on the replica = %s, want %d", size, keys)
 		}
 	})
 }
@@ -153,12 +153,12 @@ func TestOrderedRollingRestart(t *testing.T) {
 				r.join(host)
 			}
 			time.Sleep(moment)
-			r.end(80 * cluster.Hop) // a ballot, and the leases that a majority gives its successor; no timeout
+			r.end(80 * cluster.Hop) // enough for an election and the new primary's leases, but not for a timeout
 		})
 	}
 }
 
-func TestOrderedHostFallsSilent(t *testing.T) {
+func TestOrderedHostStopsResponding(t *testing.T) {
 	for _, silent := range []int{1, 2} {
 		t.Run(fmt.Sprint("h", silent), func(t *testing.T) {
 			t.Parallel()
@@ -191,13 +191,14 @@ func TestOrderedLinksBreak(t *testing.T) {
 			}
 			r.end(time.Second)
 			if r.unknown > 0 {
-				c.T.Errorf("%d writes have failed", r.unknown)
+				c.T.Errorf("%d writes failed, want 0", r.unknown)
 			}
 		})
 	}
 }
 
-// The next link takes two round trips, which is longer than a host may take to answer a dial.
+// Resetting a high-latency link must not create two primaries, although reconnecting takes two round trips, which
+// is longer than a host is given to answer a dial.
 func TestOrderedSlowLinkBreaks(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 170*time.Millisecond)
@@ -223,7 +224,7 @@ func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 			during, _ := r.state()
 			time.Sleep(moment)
 			if after, _ := r.state(); after < during+5 {
-				c.T.Errorf("%d writes in %v beside a slow host", after-during, moment)
+				c.T.Errorf("%d writes in %v with a slow replica, want at least 5", after-during, moment)
 			}
 			c.Delay(1, 2, cluster.Hop)
 			r.end(3 * time.Second)
@@ -231,7 +232,8 @@ func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 	}
 }
 
-// The clients of the host without a primary wait. Only writes under way on a deposed primary end in doubt.
+// During a partition, the clients of a host without a primary wait. Only writes in flight on a deposed primary may
+// have an unknown outcome.
 func TestOrderedPartition(t *testing.T) {
 	for _, isolated := range []int{1, 2} {
 		forClusterSizes(t, func(c *cluster.Cluster, n int) {
@@ -244,19 +246,19 @@ func TestOrderedPartition(t *testing.T) {
 			r.awaitProgress()
 			waiting := max(isolated, 4-n)
 			if c.Nodes[waiting].Ready() == nil {
-				c.T.Errorf("h%d is ready", waiting)
+				c.T.Errorf("h%d reports that it is ready, although it has no primary", waiting)
 			}
 			c.Heal()
 			c.AwaitPrimary()
 			r.end(5 * time.Second)
 			if r.unknown > 2 {
-				c.T.Errorf("%d writes have failed", r.unknown)
+				c.T.Errorf("%d writes failed, want at most 2", r.unknown)
 			}
 		})
 	}
 }
 
-// At this rate a full sync would take twenty seconds.
+// A restarted host resumes from its log position. The link is so slow that a full sync would take 20 seconds.
 func TestOrderedHostResumesByPosition(t *testing.T) {
 	for name, end := range map[string]func(*cluster.Cluster, int){"stop": (*cluster.Cluster).Stop, "kill": (*cluster.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
@@ -276,7 +278,7 @@ func TestOrderedHostResumesByPosition(t *testing.T) {
 					began := time.Now()
 					c.Boot(host)
 					if took := time.Since(began); took > 3*time.Second {
-						t.Errorf("h%d has taken %v", host, took)
+						t.Errorf("h%d took %v to catch up, want at most 3s", host, took)
 					}
 					c.Client(host).Expect(fmt.Sprint("#", 2*round+2), "HLEN", "h")
 				}
@@ -285,8 +287,8 @@ func TestOrderedHostResumesByPosition(t *testing.T) {
 	}
 }
 
-// Keys of every type change, end and begin again while a new host copies them.
-func TestOrderedFullSyncBesideWrites(t *testing.T) {
+// A full sync gives a correct replica while keys of every type are changed, expired, deleted and recreated.
+func TestOrderedFullSyncDuringWrites(t *testing.T) {
 	lab.Slow(t)
 	writes := []string{"RPUSH l%d %d", "LPUSH l%d %d", "LPOP l%d 1%d", "LSET l%d 0 %d", "DEL l%d s%d", "SADD s%d %d", "SREM s%d %d", "HINCRBY h%d %d 1", "HDEL h%d %d",
 		"ZINCRBY z%d 1 %d", "ZREM z%d %d", "APPEND t%d %d", "SETBIT t%d 9%d 1", "PEXPIRE h%d 1%d0", "EXPIRE z%d 100%d", "RENAME s%d s%d", "XADD x%d MAXLEN 2 * f %d"}
@@ -316,8 +318,8 @@ func TestOrderedFullSyncBesideWrites(t *testing.T) {
 	}
 }
 
-// The values are several times what the log of such a host holds.
-func TestOrderedBurstCostsNoCopy(t *testing.T) {
+// A replica stays in sync through a burst of writes several times the size of the replication log.
+func TestOrderedBurstKeepsReplicaInSync(t *testing.T) {
 	lab.Slow(t)
 	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
 	cluster.Run(t, cluster.Options{ConfigureNode: small}, func(c *cluster.Cluster) {
@@ -331,19 +333,19 @@ func TestOrderedBurstCostsNoCopy(t *testing.T) {
 		}
 		writers.Wait()
 		if c.Nodes[1].Status().Order.View != before {
-			t.Error("the other host was left out")
+			t.Error("the view changed during the burst, want the replica to stay in sync")
 		}
 	})
 }
 
-func TestHostWithoutARegionIsNoCopy(t *testing.T) {
+func TestHostWithoutAnOrderedRegionIsNotReady(t *testing.T) {
 	inOrderedCluster(t, 1, func(c *cluster.Cluster) {
 		inDatabase(c, 1, "1").Expect("OK", "SET", "k", "v")
 		c.File = cluster.Same(strings.Replace(orderedFile, "B.cacheattributes.Mode=ordered", "B.cacheattributes.Mode=local", 1))
 		c.Start(2)
 		time.Sleep(5 * time.Second)
 		if why := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(why, "region B is ordered in the cluster") {
-			t.Errorf("its readiness is %s", why)
+			t.Errorf("Ready = %s, want an error about the mode of region B", why)
 		}
 	})
 }
@@ -365,7 +367,7 @@ func TestCommandOfAClientThatHasGoneDoesNotRun(t *testing.T) {
 		}
 		time.Sleep(35 * time.Second)
 		if reply := patient.Receive(); reply != "#1" {
-			t.Errorf("the client that has waited gets %s", reply)
+			t.Errorf("RPUSH of the client that stayed connected = %s, want #1", reply)
 		}
 		patient.Expect("[once]", "LRANGE", "jobs", "0", "-1")
 		patient.Expect("[a]", "LRANGE", "waiting", "0", "-1")

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// The watchdog takes the loops from writes of 150 ms, and must not let their replies pass them.
+// A write is acknowledged only when both hosts have written it to their files. This also holds with a 150 ms
+// delay, where the watchdog resumes the loop before the disk write returns.
 func TestReplyWaitsForTheFilesOfBothHosts(t *testing.T) {
 	for _, delay := range []time.Duration{10 * time.Millisecond, 150 * time.Millisecond} {
 		for slow := 1; slow <= 2; slow++ {
@@ -22,7 +23,7 @@ func TestReplyWaitsForTheFilesOfBothHosts(t *testing.T) {
 					began := time.Now()
 					client.Run("INCR n")
 					if took := time.Since(began); took < delay {
-						t.Errorf("h%d needs %v for a write, which is answered after %v", slow, delay, took)
+						t.Errorf("the disk of h%d needs %v per write, but INCR was acknowledged after %v", slow, delay, took)
 					}
 				}
 				c.Kill(1)
@@ -43,13 +44,13 @@ func TestStalledDiskDelaysOneWriteAndEndsNoLink(t *testing.T) {
 			c.Disks[stalled].Hang()
 			began := time.Now()
 			client.Run("INCR n", "INCR n", "INCR n")
-			if took := time.Since(began); took > 260*time.Millisecond { // the patience of the files, and the round trips
-				t.Errorf("three writes take %v beside the disk of h%d", took, stalled)
+			if took := time.Since(began); took > 260*time.Millisecond { // one timeout for the stalled disk, plus the round trips
+				t.Errorf("three writes took %v with a stalled disk on h%d, want at most 260ms", took, stalled)
 			}
 			time.Sleep(20 * time.Second)
 			client.Expect("#4", "INCR", "n")
 			if logged := c.Nodes[1].Log(); strings.Contains(logged, "link down") {
-				t.Error(logged)
+				t.Errorf("a stalled disk caused the link to go down:\n%s", logged)
 			}
 			c.Disks[stalled].Repair()
 		})

@@ -21,9 +21,9 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A host without a current copy serves through the primary.
+// These tests cover a host that is not in sync yet, and forwards its commands to the primary.
 
-// slowLoad is how long the files of a host take in these tests.
+// slowLoad is how long a host takes to load its files in these tests.
 const slowLoad = 20 * time.Second
 
 func startSlowly(c *cluster.Cluster, host int) {
@@ -31,7 +31,8 @@ func startSlowly(c *cluster.Cluster, host int) {
 	c.Start(host)
 }
 
-// withoutCopy calls a test on host 2 in each state in which it has none, and host 1 is the primary.
+// withoutCopy runs a test while host 2 is still loading its data: after a restart, a crash and a reinstallation.
+// Host 1 is the primary.
 func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
 	slowFullSync := func(c *cluster.Cluster) {
 		for i := range 200 {
@@ -51,7 +52,7 @@ func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.
 				began, two := time.Now(), c.Client(2)
 				two.Expect("old", "GET", "k")
 				if took := time.Since(began); took > time.Second {
-					t.Errorf("the first reply took %v", took)
+					t.Errorf("the first reply took %v, want at most 1s", took)
 				}
 				test(c, c.Client(1), two)
 			})
@@ -63,11 +64,11 @@ func expectRelays(c *cluster.Cluster, host int) {
 	c.T.Helper()
 	st := c.Nodes[host].Status()
 	if reasons := health.Reasons(&st); len(reasons) == 0 || !health.Serves(&st, reasons) {
-		c.T.Errorf("h%d is to serve without being ready: %v, %+v", host, reasons, st.Order)
+		c.T.Errorf("h%d: reasons %v, status %+v; want it to serve without being ready", host, reasons, st.Order)
 	}
 }
 
-func TestHostWithoutACopyServes(t *testing.T) {
+func TestLoadingHostServes(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		one.Run("SET k new")
 		dialogue(two, "GET k -> new", "INCR n -> #1", "HGETALL h -> [f 1]", "DBSIZE -> #4", "SCAN 0 MATCH k COUNT 100000 -> [0 [k]]", "PING -> PONG",
@@ -77,14 +78,14 @@ func TestHostWithoutACopyServes(t *testing.T) {
 		expectRelays(c, 2)
 		hosts := c.Nodes[1].Status().Order.Hosts
 		if !slices.ContainsFunc(hosts, func(h cache.HostStatus) bool { return !h.Self && h.State == cache.HostBehind }) {
-			t.Errorf("the primary sees %+v", hosts)
+			t.Errorf("hosts on the primary = %+v, want a replica that is behind", hosts)
 		}
 		c.AwaitReady(2)
 		dialogue(two, "GET k -> new", "INCR n -> #2")
 	})
 }
 
-func TestWatchWithoutACopy(t *testing.T) {
+func TestWatchOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		expectLast(two, "[#1]", "WATCH k absent", "MULTI", "INCR n", "EXEC")
 		for _, change := range []string{"SET k changed", "PEXPIRE k 900000", "DEL k", "SET k new"} {
@@ -104,7 +105,7 @@ func TestWatchWithoutACopy(t *testing.T) {
 }
 
 //ci:race
-func TestBlockedReadWithoutACopy(t *testing.T) {
+func TestBlockedReadOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		two.Expect("nil", "XREAD", "BLOCK", "100", "STREAMS", "s", "$")
 		two.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
@@ -139,7 +140,7 @@ func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
 }
 
 //ci:race
-func TestTrackingWithoutACopy(t *testing.T) {
+func TestTrackingOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		time.Sleep(time.Second) // the beginning of a full sync clears all caches
 		two.Run("HELLO 3", "CLIENT TRACKING ON")
@@ -152,7 +153,7 @@ func TestTrackingWithoutACopy(t *testing.T) {
 	})
 }
 
-func TestNotificationsWithoutACopy(t *testing.T) {
+func TestNotificationsOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		one.Run("CONFIG SET notify-keyspace-events KA")
 		time.Sleep(time.Second)
@@ -171,7 +172,9 @@ func TestNotificationsWithoutACopy(t *testing.T) {
 	})
 }
 
-// The second subscription comes after the copy is cleared, but before the primary has fixed where its log begins.
+// A subscriber on a host that starts a full sync gets every notification or is disconnected. The second
+// subscription comes after the host's data is cleared, but before the primary has chosen the starting log
+// position.
 //
 //ci:race
 func TestSubscriberMissesNothingBeforeAFullSync(t *testing.T) {
@@ -203,7 +206,7 @@ func TestSubscriberMissesNothingBeforeAFullSync(t *testing.T) {
 				var key int64
 				fmt.Sscanf(reply, "[message __keyevent@0__:set %d]", &key)
 				if key > last+1 {
-					t.Fatalf("%s follows number %d", reply, last)
+					t.Fatalf("received %s after key %d, want no gap", reply, last)
 				}
 				last = max(last, key)
 				if c.Nodes[2].Ready() == nil {
@@ -212,18 +215,18 @@ func TestSubscriberMissesNothingBeforeAFullSync(t *testing.T) {
 			}
 		}
 		if subscriptions < 3 {
-			t.Errorf("%d subscriptions, of which two must have been closed", subscriptions)
+			t.Errorf("subscribed %d times, want at least 3 because of two disconnects", subscriptions)
 		}
 	})
 }
 
-func TestLongReplyWithoutACopy(t *testing.T) {
+func TestLongReplyOnLoadingHost(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("SETRANGE large 1048575 x")
 		c.Stop(2)
 		startSlowly(c, 2)
 		if reply := c.Client(2).Words("MGET" + strings.Repeat(" large", 9)); len(reply) < 9<<20 {
-			t.Errorf("%.100q", reply)
+			t.Errorf("forwarded MGET = %.100q, want 9 MiB of values", reply)
 		}
 		expectRelays(c, 2)
 	})
@@ -244,7 +247,7 @@ func TestFormerPrimaryServesWhileItLoads(t *testing.T) {
 				began := time.Now()
 				c.Client(1).Expect("#2", "INCR", "n")
 				if took := time.Since(began); took > time.Second {
-					t.Errorf("the first reply took %v", took)
+					t.Errorf("the first reply took %v, want at most 1s", took)
 				}
 				expectPrimary(c, 2)
 				c.Client(1).Expect("2", "GET", "n")
@@ -264,7 +267,8 @@ func TestClientsWaitWhileAllHostsLoad(t *testing.T) {
 	})
 }
 
-// The primary has gone on without writes that only the loading host has. A write there would give them up.
+// After a takeover, the primary lacks writes that only the loading host has. That host must not forward commands,
+// because a new write on the primary would cause those writes to be discarded.
 func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Stop(2)
@@ -278,7 +282,7 @@ func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 		startSlowly(c, 1)
 		time.Sleep(slowLoad / 2)
 		if c.Nodes[1].Status().Order.Relays {
-			t.Error("it relays")
+			t.Error("the loading host forwards to a primary that lacks its writes")
 		}
 		expectPrimary(c, 1)
 		c.Client(2).Expect("#2", "INCR", "n")
@@ -307,7 +311,7 @@ func TestRemovedHostDoesNotRelay(t *testing.T) {
 		}
 		startSlowly(c, 2)
 		if reply := c.Client(2).Try("GET k"); !strings.HasPrefix(reply, "-LOADING") {
-			t.Error(reply)
+			t.Errorf("GET on a removed host = %s, want LOADING", reply)
 		}
 	})
 }
@@ -353,8 +357,8 @@ func TestHostKeepsServingIfWritesFailWhileItLoads(t *testing.T) {
 	})
 }
 
-// A read-only file system is the kind of failure that ends a start.
-func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
+// A host exits if its file system becomes read-only during startup, even though it is already forwarding commands.
+func TestHostExitsIfItsFilesFailWhileItRelays(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(2).Expect("#1", "INCR", "n")
 		c.Stop(2)
@@ -363,7 +367,7 @@ func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
 		c.Disks[2].SetFailure(syscall.EROFS)
 		<-c.Nodes[2].Done()
 		if err := c.Nodes[2].Close(); !errors.Is(err, syscall.EROFS) {
-			t.Errorf("Close: %v", err)
+			t.Errorf("Close = %v, want EROFS", err)
 		}
 		c.Kill(2)
 		c.Disks[2].Repair()
@@ -372,7 +376,7 @@ func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
 	})
 }
 
-// A migration tool copies only the databases that INFO lists.
+// A loading host must list every database in INFO, because migration tools copy only the listed databases.
 func TestHostThatLoadsListsEveryDatabase(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Stop(2)

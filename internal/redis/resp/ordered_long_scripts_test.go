@@ -25,7 +25,7 @@ func expectPrefix(t *testing.T, got, want string) {
 	}
 }
 
-// expectEverywhere checks the copies, and then the files of each host.
+// expectEverywhere checks the keys in each host's memory, and then restarts each host alone to check its files.
 func expectEverywhere(c *cluster.Cluster, want string) {
 	c.T.Helper()
 	time.Sleep(2 * time.Second)
@@ -68,7 +68,7 @@ func TestLongScriptRunsToItsEnd(t *testing.T) {
 			expectPrefix(t, runs.Receive(), "#1")
 			runs.Expect("PONG", "PING")
 			if primary := c.AwaitPrimary(); primary != 1 {
-				t.Errorf("h%d has become the primary", primary)
+				t.Errorf("primary = h%d, want h1", primary)
 			}
 			expectEverywhere(c, "to=[job]")
 		})
@@ -122,7 +122,8 @@ func TestStopEndsAForwardedScript(t *testing.T) {
 	})
 }
 
-// On a replica it would hold up the primary's log, and with that the request to end it.
+// SCRIPT KILL on the primary stops an endless read-only script sent to a replica. If the script kept running on
+// the replica, it would block replication and the kill request.
 func TestEndlessReadOfAReplicaIsKilledFromThePrimary(t *testing.T) {
 	script := []string{"EVAL_RO", withNap + "while true do nap(10) end", "0"}
 	for _, before := range [][]string{{"PING"}, {"HELLO 3", "CLIENT TRACKING on"}, {"MULTI"}, {"MULTI", "CLIENT ID"}} {
@@ -139,7 +140,7 @@ func TestEndlessReadOfAReplicaIsKilledFromThePrimary(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			kills.Expect("OK", "SCRIPT", "KILL")
 			if got := runs.Receive(); !strings.Contains(got, "Script killed") {
-				t.Errorf("after %q: %s", before, got)
+				t.Errorf("script after %q = %s, want Script killed", before, got)
 			}
 			runs.Expect("#1", "INCR", "n")
 		})
@@ -158,7 +159,7 @@ func TestFullRegionRefusesAWholeTransaction(t *testing.T) {
 	})
 }
 
-// The writes before a slow script are answered apart from it, and so do not run again on the next primary.
+// Writes pipelined before a slow script are acknowledged separately, so they do not run again after a failover.
 func TestPipelineBeforeASlowScriptRunsOnce(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		client, script := c.Client(2), withNap+"nap(3000) return redis.call('rpush', 'log', 'script')"
@@ -170,7 +171,7 @@ func TestPipelineBeforeASlowScriptRunsOnce(t *testing.T) {
 	})
 }
 
-// fullMemory leaves clients 8 MiB, and data nothing.
+// fullMemory is a fake memory limit with 8 MiB for client buffers and no budget for data.
 type fullMemory struct{ resp.MemoryLimit }
 
 func (fullMemory) Status() cache.MemoryStatus {
@@ -220,14 +221,14 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 			client.Run("DEL large")
 			expectContents(client, "list=[a b]; n=1")
 
-			// An error of Redis keeps the other writes.
+			// As in Redis, an ordinary command error does not roll back the other writes.
 			expectPrefix(t, client.Do("EVAL", writes+"redis.call('incr', 'list')", "0"), "-WRONGTYPE")
 			expectPrefix(t, client.Try("MULTI", "INCR n", "INCR list", "EXEC"), "[#3 -WRONGTYPE")
 			expectContents(client, "list=[b]; n=3")
 		}
 	}, func(c *cluster.Options) {
 		c.ConfigureServer = func(_ int, config *resp.Config) { config.Limit = fullMemory{} }
-		c.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = 0 } // so it lends nothing
+		c.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = 0 } // no unused data memory for commands to borrow
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// withMemory gives the hosts limits, in KiB.
+// withMemory returns cluster options with a memory limit for each host, in KiB.
 func withMemory(limits map[int]int64) cluster.Options {
 	return cluster.Options{ConfigureNode: func(host int, c *lateral.Config) { c.MaxMemory = limits[host] << 10 }}
 }
@@ -36,12 +36,12 @@ func expectEqualCopies(c *cluster.Cluster, least, most int) {
 	for host := range c.Nodes {
 		keys, _ := number(c.Client(host).Words("DBSIZE"))
 		if equal := contentsOf(c.Client(host)) == want; keys < least || keys > most || !equal {
-			c.T.Errorf("h%d has %d keys, want %d to %d; those of h1: %v", host, keys, least, most, equal)
+			c.T.Errorf("h%d has %d keys, want %d to %d; same contents as h1 = %v, want true", host, keys, least, most, equal)
 		}
 	}
 }
 
-func TestPrimaryEvictsForTheSmallestCopy(t *testing.T) {
+func TestPrimaryEvictsForTheSmallestReplica(t *testing.T) {
 	for _, first := range []int64{0, 4000, 40000} {
 		cluster.Run(t, withMemory(map[int]int64{1: first, 2: 4000, 3: 3800}), func(c *cluster.Cluster) {
 			writeLarge(c, 2, "early", 200, " EX 9000")
@@ -61,14 +61,14 @@ func TestPrimaryEvictsForTheSmallestCopy(t *testing.T) {
 	}
 }
 
-func TestOnlyCurrentCopiesCauseOOM(t *testing.T) {
+func TestOnlyInSyncReplicasCauseOOM(t *testing.T) {
 	cluster.Run(t, withMemory(map[int]int64{1: 40000, 2: 4000, 3: 4000}), func(c *cluster.Cluster) {
 		client, reply, keys := c.Client(2), "OK", -1
 		for ; reply == "OK" && keys < 400; keys++ {
 			reply = client.Do("SET", fmt.Sprint("job", keys), largeValue)
 		}
 		if !strings.HasPrefix(reply, "-OOM") || c.Nodes[1].Memory().Peer != "h2/lateral" {
-			t.Fatalf("after %d keys: %s; %+v", keys, reply, c.Nodes[1].Memory())
+			t.Fatalf("SET after %d keys = %s, memory %+v; want OOM because of h2", keys, reply, c.Nodes[1].Memory())
 		}
 		expectEqualCopies(c, keys, keys)
 		c.Stop(2)
@@ -79,11 +79,11 @@ func TestOnlyCurrentCopiesCauseOOM(t *testing.T) {
 		writeLarge(c, 1, "more", 20, "")
 		c.Client(1).Expect(fmt.Sprint("#", keys+40), "DBSIZE")
 		if m := c.Nodes[1].Memory(); m.Full || m.Refusing {
-			t.Errorf("%+v", m)
+			t.Errorf("memory of the primary = %+v, want neither full nor refusing", m)
 		}
 		for host := 2; host <= 3; host++ {
 			if said := fmt.Sprint(c.Nodes[host].Ready()); !strings.Contains(said, "maxmemory of at least 5 MiB") {
-				t.Errorf("h%d says %s", host, said)
+				t.Errorf("Ready on h%d = %s, want a request for 5 MiB of maxmemory", host, said)
 			}
 		}
 		c.Stop(3)
@@ -93,8 +93,8 @@ func TestOnlyCurrentCopiesCauseOOM(t *testing.T) {
 	})
 }
 
-// A host that was current when the data filled it must be able to return.
-func TestFullCopyReturns(t *testing.T) {
+// An in-sync replica whose memory is full must be able to rejoin after a restart.
+func TestFullReplicaRejoins(t *testing.T) {
 	cluster.Run(t, withMemory(map[int]int64{1: 40000, 2: 4000}), func(c *cluster.Cluster) {
 		client := c.Client(2)
 		for i := range 300 {
@@ -111,7 +111,7 @@ func TestReplicaFreesWhatHasExpired(t *testing.T) {
 			writeLarge(c, 1, fmt.Sprint(round, ":"), 200, " EX 1")
 			time.Sleep(2 * time.Second)
 			if m := c.Nodes[2].Memory(); m.Data > m.DataLimit*6/5 || m.Refusing {
-				t.Fatalf("%+v", m)
+				t.Fatalf("memory of the replica = %+v, want the expired keys freed", m)
 			}
 		}
 	})
@@ -132,7 +132,7 @@ func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 	const idle = "jcs.region.A.elementattributes.IsEternal=false\njcs.region.A.elementattributes.IdleTime=20\n"
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		c.Client(2).Run("RPUSH used a", "RPUSH idle a", "RPUSH again a")
-		c.Partition(2, 3) // so that h3 knows of no read
+		c.Partition(2, 3) // so that h3 does not learn of the reads on h2
 		for range 7 {
 			time.Sleep(10 * time.Second)
 			c.Client(2).Expect("#1", "LLEN", "used")
@@ -151,19 +151,19 @@ func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
 			time.Sleep(pause)
 			dialogue(c.Client(2), "SET k v -> -OOM", "EXISTS session0 -> #1")
 			if reply := c.Client(2).Do("EVAL", "return redis.call('SET', 'k', 'v')", "0"); !strings.HasPrefix(reply, "-OOM") {
-				t.Errorf("a script: %s", reply)
+				t.Errorf("SET in a script = %s, want OOM", reply)
 			}
 			writeLarge(c, 1, fmt.Sprint("job", round), 1, "")
 			c.Client(1).Expect(fmt.Sprint("#", 201+round), "DBSIZE")
 		}
 		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "maxmemory of at least") {
-			t.Errorf("h2 says %s", said)
+			t.Errorf("Ready on h2 = %s, want a request for more maxmemory", said)
 		}
 		c.Nodes[2].SetMaxMemory(8000 << 10)
 		c.AwaitReady(2)
 		expectEqualCopies(c, 202, 202)
 
-		for _, pause := range []time.Duration{time.Second, time.Minute} { // the primary's limit follows soon, or late
+		for _, pause := range []time.Duration{time.Second, time.Minute} { // delay before the primary's limit is lowered too
 			limit := c.Nodes[1].Memory().Data
 			c.Nodes[2].SetMaxMemory(limit)
 			time.Sleep(pause)

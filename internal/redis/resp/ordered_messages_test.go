@@ -19,8 +19,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// followNumbers reads until the message 0, or until it is disconnected. The numbers must rise, and only a
-// disconnection excuses a gap.
+// followNumbers reads numbered messages until message 0 or a disconnect. The numbers must increase, and a gap is
+// allowed only if the subscriber is then disconnected.
 func followNumbers(c *cluster.Cluster, host int, subscriber *respconn.Conn) {
 	for previous, gap := 0, ""; ; {
 		var n int
@@ -46,7 +46,8 @@ func followNumbers(c *cluster.Cluster, host int, subscriber *respconn.Conn) {
 	}
 }
 
-// publishNumbers takes turns between the ways that a message can take.
+// publishNumbers publishes increasing numbers until stop is set, and then 0. It alternates between a plain
+// PUBLISH, a transaction, a pipeline and a script.
 func publishNumbers(conn *respconn.Conn, stop *atomic.Bool) {
 	for n := 1; !stop.Load(); n++ {
 		publish := fmt.Sprint("PUBLISH c ", n)
@@ -64,7 +65,8 @@ func publishNumbers(conn *respconn.Conn, stop *atomic.Bool) {
 	conn.Try("PUBLISH c 0")
 }
 
-// The fault begins at each step of the first messages, whose publisher is on host 3.
+// Messages published on a replica stay in order during a fault. The start of the fault varies across the network
+// hops of the first messages.
 func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
 		"the primary is cut off": func(c *cluster.Cluster) { c.Isolate(1) },
@@ -104,7 +106,8 @@ func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 	}
 }
 
-// The primary holds message 1 for a commit that only the publisher's host learns of.
+// A deposed primary must not deliver an old message after newer messages. Here it holds message 1 for a commit
+// that only the publisher's host learns of.
 //
 //ci:race
 func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
@@ -152,7 +155,7 @@ func TestSubscribersOutlastAHandover(t *testing.T) {
 				return
 			}
 			if got != fmt.Sprintf("[message c %d]", n) {
-				t.Fatalf("got %s in place of message %d", got, n)
+				t.Fatalf("received %s, want message %d", got, n)
 			}
 		}
 	})

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// The mode goes from ordered to replicate and back, host by host, with writes and deletions on all hosts in between.
+// A rolling change from Mode=ordered to Mode=replicate and back loses no write or deletion made between the
+// restarts.
 func TestOrderedModeChangesInTurn(t *testing.T) {
 	for _, persist := range []bool{false, true} {
 		for _, turns := range [][]int{{1, 2}, {2, 1}, {1, 2, 3}} {
@@ -44,7 +45,7 @@ func changeModeInTurn(t *testing.T, persist bool, turns []int) {
 		c.AwaitPrimary()
 		for host, n := range c.Nodes {
 			if aside := n.Status().Order.Partitions; len(aside) > 0 {
-				t.Errorf("h%d reports %+v", host, aside)
+				t.Errorf("h%d reports partitions %+v, want none", host, aside)
 			}
 		}
 	})

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// slowHop keeps a write under way for long, and its copy current.
+// slowHop is a link delay that keeps a write in flight for a while, but is short enough for the replica to stay in
+// sync.
 const slowHop = 50 * time.Millisecond
 
 // A read on the primary or on a quick replica that sees a write is answered only when the slow replica has it too.
@@ -50,7 +51,7 @@ func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 				}
 				read(c, host)
 				if got := slow.Do("GET", "k"); got != fmt.Sprint(n) {
-					t.Errorf("after %s on h%d, h3 has %s and not %d", name, host, got, n)
+					t.Errorf("after %s on h%d, GET on h3 = %s, want %d", name, host, got, n)
 				}
 				writer.Receive()
 			}
@@ -65,7 +66,7 @@ func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 	})
 }
 
-// fallBehind leaves host 2 linked, with a backlog that takes it some seconds.
+// fallBehind gives host 2 a replication backlog that takes several seconds to transfer.
 func fallBehind(c *cluster.Cluster) {
 	c.Partition(1, 2)
 	one := c.Client(1)
@@ -87,10 +88,10 @@ func TestHostThatIsBehindRelays(t *testing.T) {
 		r := textRegion(c, 2, "A")
 		putErr := r.Put(c.T.Context(), "k", "newer")
 		if got, _, err := r.Get(c.T.Context(), "k"); got != "newer" {
-			t.Errorf("Get: %q, %v, after Put: %v", got, err, putErr)
+			t.Errorf("Get = %q, %v after Put = %v; want newer", got, err, putErr)
 		}
 		if orderOf(c.Nodes[2]).Reads.HasLease() {
-			t.Error("the commands have waited until the host had caught up")
+			t.Error("the commands waited for the replica to catch up, want them forwarded")
 		}
 		expectLast(watcher, "[#2]", "WATCH k", "MULTI", "INCR n", "EXEC")
 	})
@@ -118,7 +119,7 @@ func TestRestOfARefusedPipelineIsRefused(t *testing.T) {
 		c.Heal()
 		expectReplies(three, "nil", first)
 		if !strings.HasPrefix(first, "-LOADING") {
-			t.Error(first)
+			t.Errorf("INCR on the isolated host = %s, want LOADING", first)
 		}
 		three.Expect("#1", "INCR", "n")
 	}, withPrefixes)
@@ -153,10 +154,10 @@ func TestMinReplicasToWrite(t *testing.T) {
 			dialogue(two, "INCR n -> -"+refusal, "GET n -> nil", "SET loc:k v -> OK")
 			two.Expect("nil", "EVAL", "return redis.call('GET', 'n')", "0")
 			if reply := admin.Do("EVAL", "return redis.call('INCR', 'n')", "0"); !strings.HasPrefix(reply, "-"+refusal) {
-				t.Errorf("a script on h%d: %s", strict, reply)
+				t.Errorf("script on h%d = %s, want NOREPLICAS", strict, reply)
 			}
 			if err := textRegion(c, 2, "A").Put(c.T.Context(), "n", "1"); !errors.Is(err, cache.ErrNoMajority) {
-				t.Errorf("Put: %v", err)
+				t.Errorf("Put = %v, want ErrNoMajority", err)
 			}
 			admin.Run("CONFIG SET min-replicas-max-lag 0", "DEL n", "CONFIG SET min-replicas-max-lag 10 min-slaves-to-write 1", "DEL n")
 			admin.Expect("[min-replicas-to-write 1]", "CONFIG", "GET", "min-replicas-to-*")
@@ -166,7 +167,7 @@ func TestMinReplicasToWrite(t *testing.T) {
 		one := c.Client(1)
 		one.Send("INCR", "under way")
 		if reply, err := one.TryReceive(); err == nil {
-			t.Errorf("a write that no replica has was answered: %s", reply)
+			t.Errorf("a write that no replica has got the reply %s, want none", reply)
 		}
 		time.Sleep(time.Minute)
 		for host := range c.Nodes {
@@ -191,7 +192,7 @@ func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
 		c.Heal()
 		expectReplies(reader, job(1))
 		if orderOf(c.Nodes[2]).Transferred() == before {
-			t.Error("the host was not refilled")
+			t.Error("the replica did not get a full sync")
 		}
 	}, func(o *cluster.Options) {
 		o.File = cluster.Same(orderedFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1048576\n")

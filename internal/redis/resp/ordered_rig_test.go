@@ -36,8 +36,8 @@ func inOrderedCluster(t *testing.T, hosts int, test func(c *cluster.Cluster), ed
 	cluster.Run(t, o, test)
 }
 
-// withNap gives a script the function nap(ms), in which virtual time passes. It takes steps of 10 ms, after each of which
-// the script's meter reads the clock.
+// withNap is a script prefix that defines nap(ms), which sleeps in virtual time. It sleeps in steps of 10 ms, so
+// that the interpreter checks its time limit in between.
 const withNap = `local function nap(ms)
   for left = ms, 1, -10 do redis.log(redis.LOG_WARNING, 'nap ' .. math.min(left, 10)) for i = 1, 20 do end end
 end `
@@ -63,8 +63,8 @@ func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	if ms == 0 {
 		return h.Handler.Handle(ctx, r)
 	}
-	// Until a script is slow it holds the gate's mutex, and virtual time stands still while a goroutine waits for a mutex.
-	// Behind a Hold it waits for a channel.
+	// A script holds the command lock's mutex until it counts as slow, and virtual time cannot advance while a
+	// goroutine waits for a mutex. Prolong makes other goroutines wait on a channel instead.
 	if h.commandLock.Hold() == nil {
 		h.commandLock.Prolong(func() bool { return false })
 		defer h.commandLock.Shorten()
@@ -82,7 +82,8 @@ func number(reply string) (n int, ok bool) {
 	return n, err == nil
 }
 
-// A race has clients on some hosts draw numbers, and checks what one Redis server would guarantee.
+// A race runs concurrent clients that increment and read a counter, and checks the guarantees of a single Redis
+// server.
 type race struct {
 	c       *cluster.Cluster
 	running sync.WaitGroup
@@ -90,11 +91,11 @@ type race struct {
 	mu        sync.Mutex
 	over      bool
 	drawn     map[int]bool
-	highest   int           // of the numbers that have been answered
-	unknown   int           // requests of clients whose host has ended
-	longest   time.Duration // wait for a write
+	highest   int           // the highest acknowledged counter value
+	unknown   int           // writes with an unknown outcome
+	longest   time.Duration // the longest latency of a write
 	slowRead  time.Duration
-	mayFailOn map[int]bool // hosts that end, or hold their clients back
+	mayFailOn map[int]bool // hosts whose requests may fail or stall
 }
 
 func newRace(c *cluster.Cluster, hosts ...int) *race {
@@ -126,7 +127,7 @@ func (r *race) state() (highest int, over bool) {
 	return r.highest, r.over
 }
 
-// awaitProgress returns when more writes have been answered than can have been under way.
+// awaitProgress waits for 40 more acknowledged writes, which is more than can have been in flight.
 func (r *race) awaitProgress() {
 	before, _ := r.state()
 	for range 4000 {
@@ -135,11 +136,11 @@ func (r *race) awaitProgress() {
 			return
 		}
 	}
-	r.c.T.Errorf("the writes do not go on after %d", before)
+	r.c.T.Errorf("writes stopped making progress after %d", before)
 }
 
-// write counts in two databases and appends to a list, in one transaction. A second run of a push stays
-// visible, whereas two increments can merge into one.
+// write repeats a transaction that increments counters in two databases and appends to a list. The list exposes a
+// transaction that ran twice, even if the two increments were merged.
 func (r *race) write(host int, c *respconn.Conn, pause time.Duration) {
 	for before, over := r.state(); !over; before, over = r.state() {
 		began := time.Now()
@@ -151,7 +152,7 @@ func (r *race) write(host int, c *respconn.Conn, pause time.Duration) {
 		case err != nil && r.mayFailOn[host]:
 			r.unknown++
 		case err != nil, n != length, n != other, n <= before, r.drawn[n]:
-			r.c.T.Errorf("h%d drew %q after %d had been answered", host, reply, before)
+			r.c.T.Errorf("h%d: write returned %q, want three equal, unused numbers above the acknowledged %d", host, reply, before)
 			r.over = true
 		default:
 			r.drawn[n] = true
@@ -168,7 +169,8 @@ func (r *race) write(host int, c *respconn.Conn, pause time.Duration) {
 	}
 }
 
-// read slows down while its copy stands still, as most of the time of a failover would be spent on it.
+// read repeatedly checks that a host returns neither stale data nor half a transaction. It polls less often while
+// the data is unchanged, to keep simulated failovers cheap.
 func (r *race) read(host int, c *respconn.Conn) {
 	last, repeats := "", 0
 	for before, over := r.state(); !over; before, over = r.state() {
@@ -180,7 +182,7 @@ func (r *race) read(host int, c *respconn.Conn) {
 		length, _ := number(items)
 		r.mu.Lock()
 		if (ok && (n < before || n != length || inA != inB)) || (!ok && !r.mayFailOn[host]) {
-			r.c.T.Errorf("h%d read %q after %d had been answered", host, reply, before)
+			r.c.T.Errorf("h%d: read returned %q, want three equal numbers of at least the acknowledged %d", host, reply, before)
 			r.over = true
 		}
 		if !r.mayFailOn[host] {
@@ -198,8 +200,8 @@ func (r *race) read(host int, c *respconn.Conn) {
 	}
 }
 
-// end checks that every write has run once, and that no command has waited for longer than a time. A read waits
-// for the writes of its keys.
+// end stops the clients. It checks that every acknowledged write ran exactly once, and that no command took longer
+// than pause. Reads have the same limit, because they wait for writes to their keys.
 func (r *race) end(pause time.Duration) {
 	t := r.c.T
 	t.Helper()
@@ -208,7 +210,7 @@ func (r *race) end(pause time.Duration) {
 	r.mu.Unlock()
 	r.running.Wait()
 	if r.longest > pause || r.slowRead > pause {
-		t.Errorf("a write waited for %v, where %v are allowed, and a read for %v", r.longest, pause, r.slowRead)
+		t.Errorf("slowest write = %v, slowest read = %v; want at most %v", r.longest, r.slowRead, pause)
 	}
 	r.c.AwaitPrimary()
 	for host := range r.c.Nodes {
@@ -216,13 +218,13 @@ func (r *race) end(pause time.Duration) {
 		n, _ := number(c.Do("GET", "n"))
 		length, _ := number(c.Do("LLEN", "log"))
 		if len(r.drawn) == 0 || n != length || n < r.highest || n > len(r.drawn)+r.unknown {
-			t.Errorf("h%d has the counter %d and %d items; %d numbers up to %d were answered, and %d not", host, n, length, len(r.drawn), r.highest, r.unknown)
+			t.Errorf("h%d: counter %d and list length %d do not match %d acknowledged writes up to %d and %d unknown outcomes", host, n, length, len(r.drawn), r.highest, r.unknown)
 		}
 	}
 }
 
-// withTwoDatabases runs a test on default hosts that have opened the databases of a race, since the
-// first read of a database waits for its load.
+// withTwoDatabases runs a test on default hosts that have already opened databases 0 and 1, so that loading a
+// database does not distort latencies.
 func withTwoDatabases(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
 	cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
 		for _, host := range c.Running() {

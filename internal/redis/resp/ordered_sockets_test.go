@@ -22,7 +22,8 @@ import (
 
 // These tests have real sockets, so that event loops serve the clients.
 
-// orderedSite has two nodes, of which the first is the primary. Database 0 is ordered, but for the exact keys x:*.
+// orderedSite starts two nodes, of which the first is the primary. Database 0 is ordered, except that keys x:* are
+// in an exact region.
 func orderedSite(t *testing.T, more ...string) *site {
 	return mappedOrderedSite(t, "0=O,x:*=X", more...)
 }
@@ -37,7 +38,7 @@ jcs.region.X.cacheattributes.Founders=2
 	for i := range 2 {
 		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(databases) })
 	}
-	// Both may have founded a cluster before they have met, and a write would keep those apart.
+	// Wait before writing. Each node may have founded its own cluster, and a write would prevent the two from merging.
 	lab.Eventually(t, time.Minute, func() error {
 		if orderOf(s.nodes[0]).Replicas() != 1 {
 			return errors.New("a node is not current")
@@ -66,7 +67,7 @@ func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
 	t.Parallel()
 	s := orderedSite(t)
 	if got := s.client(0, "0").Try("SET a 1", "INCR x:n"); got != "#1" {
-		t.Errorf("the command after a write as the primary: %q", got)
+		t.Errorf("forwarded INCR after a local write = %q, want #1", got)
 	}
 }
 
@@ -97,7 +98,8 @@ func TestOrderedPipelinesThroughAHandover(t *testing.T) {
 	}
 }
 
-// The readers stay in event loops, also with a forwarded command behind the read.
+// Reads served by event loops are monotonic across hosts, even if a forwarded command follows the read in a
+// pipeline.
 //
 //ci:race
 func TestOrderedReadsNeverGoBack(t *testing.T) {
@@ -112,7 +114,7 @@ func TestOrderedReadsNeverGoBack(t *testing.T) {
 		earlier, _ := number(first.Receive())
 		later, _ := number(second.Do("GET", "n"))
 		if later < earlier {
-			t.Fatalf("%d on the primary, and then %d", earlier, later)
+			t.Fatalf("GET went backwards from %d on the primary to %d on the replica", earlier, later)
 		}
 		first.Receive()
 		writer.Receive()

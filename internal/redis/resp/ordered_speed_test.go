@@ -22,7 +22,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// The shortcuts of the default cluster, and what they must not change.
+// These tests cover the fast paths of the default cluster, and the guarantees that those paths must keep.
 
 func TestWriteTakesThreeHops(t *testing.T) {
 	const hop = time.Millisecond
@@ -30,7 +30,7 @@ func TestWriteTakesThreeHops(t *testing.T) {
 		writer := c.Client(2)
 		writer.Expect("#1", "INCR", "k")
 		for i, row := range []struct {
-			from, to int // a link that takes ten hops
+			from, to int // the link with ten times the normal delay
 			want     time.Duration
 		}{{0, 0, 3 * hop}, {3, 1, 3 * hop}, {3, 2, 4 * hop}, {1, 4, 12 * hop}} {
 			for _, from := range c.Running() {
@@ -48,7 +48,7 @@ func TestWriteTakesThreeHops(t *testing.T) {
 			writer.Expect("#"+want, "INCR", "k")
 			writer.Expect(want, "GET", "k")
 			if took := time.Since(began); took != row.want {
-				t.Errorf("%+v: a write and its read took %v", row, took)
+				t.Errorf("%+v: INCR and GET took %v, want %v", row, took, row.want)
 			}
 			c.Client(4).Expect(want, "GET", "k")
 		}
@@ -75,14 +75,15 @@ func TestPipelinedTransactionsShareARoundTrip(t *testing.T) {
 		single := exchange("INCR k", "#2")
 		took := exchange("MULTI|INCR k|EXEC|INCR k|MULTI|INCR k|INCR k|EXEC|MULTI|INCR k", "OK|QUEUED|[#3]|#4|OK|QUEUED|QUEUED|[#5 #6]|OK|QUEUED")
 		if took != single {
-			t.Errorf("the pipeline took %v, and one write %v", took, single)
+			t.Errorf("the pipeline took %v, want %v as for a single write", took, single)
 		}
 		exchange("EXEC|MULTI|INCR k|INCR|INCR k|EXEC", "[#7]|OK|QUEUED|-ERR wrong number|QUEUED|-EXECABORT")
 		exchange("INCR k|MULTI|MULTI|INCR k|DISCARD|INCR k|MULTI|GET k|EXEC", "#8|OK|-ERR MULTI calls|QUEUED|OK|#9|OK|QUEUED|[9]")
 	})
 }
 
-// A pipeline shares editors on the primary, and a transaction its workspace.
+// Commands give the same results alone, in a pipeline and in a transaction, although the last two reuse editing
+// state between commands.
 func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 	forms := strings.Split("LPUSH l N|RPUSH l N N N N N N N N|LPOP l|RPOP l 2|LREM l 0 N|LMOVE l m LEFT RIGHT|ZADD z N N N N N N N N|ZADD z x N|"+
 		"ZPOPMIN z|ZREM z N|ZINCRBY z N N|HSET h N N N N|HINCRBY h N 1|HDEL h N|SADD l N|XADD x MAXLEN 150 1-* f N|"+
@@ -108,7 +109,7 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 			queued.Try(slices.Concat([]string{"MULTI"}, requests)...)
 			executed := queued.Do("EXEC")
 			if joined := "[" + strings.Join(want, " ") + "]"; executed != joined {
-				t.Fatalf("%q:\n%s, want\n%s", requests, executed, joined)
+				t.Fatalf("EXEC of %q =\n%s, want\n%s", requests, executed, joined)
 			}
 			io.WriteString(piped, strings.Join(requests, "\r\n")+"\r\n")
 			for i := range want {
@@ -118,7 +119,7 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 			}
 			for _, read := range dump {
 				if a, b, want := piped.Words(read), queued.Words(read), single.Words(read); a != want || b != want {
-					t.Fatalf("%s: %s and %s, want %s", read, a, b, want)
+					t.Fatalf("%s = %s after the pipeline and %s after the transaction, want %s", read, a, b, want)
 				}
 			}
 		}
@@ -144,7 +145,7 @@ func TestReadPassesTheCommandLock(t *testing.T) {
 }
 
 //ci:race
-func TestReadBesideTheCommandLockSeesNoPartOfATransaction(t *testing.T) {
+func TestBypassingReadSeesNoPartOfATransaction(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		writer, passing := c.Client(c.Replicas()[0]), make(chan string, 2)
 		writer.Run("MSET k whole other v")
@@ -159,7 +160,7 @@ func TestReadBesideTheCommandLockSeesNoPartOfATransaction(t *testing.T) {
 		for first, want := range map[string]string{"GET k": "true true", "SET k part": "false true", "DEL k": "false true", "FLUSHDB": "false false"} {
 			writer.Run("MULTI", first, "SET halfway 1", "EXEC")
 			if a, b := <-passing, <-passing; a != want || b != want {
-				t.Errorf("after %s, k and another key pass: %s on the primary, and %s on the follower", first, a, b)
+				t.Errorf("Bypasses of k and other after %s = %s on the primary, %s on the replica; want %s", first, a, b, want)
 			}
 		}
 	})
@@ -176,17 +177,17 @@ func TestScriptTravelsAsItsHash(t *testing.T) {
 			io.WriteString(client, strings.Repeat("INCR n\r\n"+call+"\r\n", 2))
 			for i := range 4 {
 				if got, want := client.Receive(), fmt.Sprint("#", 4*round+i+1); got != want {
-					t.Fatalf("%s, want %s", got, want)
+					t.Fatalf("pipelined reply = %s, want %s", got, want)
 				}
 			}
 			if got := (sent() - before) / len(source); got != texts {
-				t.Errorf("round %d: the text was sent %d times", round, got)
+				t.Errorf("round %d: the script source was sent %d times, want %d", round, got, texts)
 			}
 			c.Nodes[primary].Server.ForgetScripts()
 		}
 		client.Run("SCRIPT FLUSH")
 		if got := client.Words(call); !strings.Contains(got, "NOSCRIPT") {
-			t.Errorf("after a flush: %s", got)
+			t.Errorf("EVALSHA after SCRIPT FLUSH = %s, want NOSCRIPT", got)
 		}
 	})
 }
@@ -206,7 +207,7 @@ func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
 		early := c.Nodes[1].Server.Bypasses("k")
 		skipped.Store(int64(5 * time.Millisecond))
 		if late := c.Nodes[1].Server.Bypasses("k"); !early || late {
-			t.Errorf("the read passes at first: %v, and 5 ms later: %v", early, late)
+			t.Errorf("Bypasses = %v at first and %v after 5ms, want true and false", early, late)
 		}
 	})
 }
@@ -226,10 +227,11 @@ func (h logHook) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, r)
 }
 
-// The log has nothing of a script until it ends.
+// A read must not bypass the command lock for a key that a running script has changed, even though the change is
+// not in the log yet.
 //
 //ci:race
-func TestReadBesideTheCommandLockSeesNoPartOfAScript(t *testing.T) {
+func TestBypassingReadSeesNoPartOfAScript(t *testing.T) {
 	var logged func()
 	hook := func(_ int, c *resp.Config) { c.Logger = slog.New(logHook{c.Logger.Handler(), &logged}) }
 	cluster.Run(t, cluster.Options{ConfigureServer: hook}, func(c *cluster.Cluster) {
@@ -240,7 +242,7 @@ func TestReadBesideTheCommandLockSeesNoPartOfAScript(t *testing.T) {
 		for call, want := range map[string]string{"'GET', 'k'": "true true", "'SET', 'k', 'part'": "false true", "'DEL', 'k'": "false true", "'FLUSHDB'": "false false"} {
 			writer.Do("EVAL", "redis.call("+call+") redis.log(redis.LOG_WARNING, 'halfway')", "0")
 			if got != want {
-				t.Errorf("after %s, k and another key pass: %s", call, got)
+				t.Errorf("Bypasses of k and other after %s = %s, want %s", call, got, want)
 			}
 		}
 	})

@@ -27,16 +27,17 @@ import (
 func expectPrimary(c *cluster.Cluster, want int) {
 	c.T.Helper()
 	if got := c.AwaitPrimary(); got != want {
-		c.T.Errorf("the primary is h%d, and not h%d", got, want)
+		c.T.Errorf("primary = h%d, want h%d", got, want)
 	}
 }
 
 func orderOf(n *cluster.Node) *replication.Replicator { return node.OfNode(n.Node).Replicator() }
 
-// leaveOrder takes the first step of a stop: the node gives up its role and its copy, but keeps its clients.
+// leaveOrder performs the first step of a shutdown: the node stops being a primary or in-sync replica, but keeps
+// its clients.
 func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Views.Stop(t.Context()) }
 
-// handOver has the primary of three hosts do that, and returns the next.
+// handOver makes host 1, the primary of three hosts, step down. It returns the new primary.
 func handOver(c *cluster.Cluster) (heir int) {
 	leaveOrder(c.T, c.Nodes[1])
 	time.Sleep(time.Second)
@@ -49,7 +50,7 @@ func handOver(c *cluster.Cluster) (heir int) {
 	return 0
 }
 
-// settle lets everything arrive that is under way.
+// settle sleeps long enough for messages in flight to arrive over links with the default delay.
 func settle() { time.Sleep(10 * cluster.Hop) }
 
 func TestOrderedPipelineIsOneRoundTrip(t *testing.T) {
@@ -62,7 +63,7 @@ func TestOrderedPipelineIsOneRoundTrip(t *testing.T) {
 			began := time.Now()
 			got := c.Client(host).Try(requests...)
 			if took := time.Since(began); got != "19" || took != 2*cluster.Hop {
-				t.Errorf("h%d: %q after %v", host, got, took)
+				t.Errorf("h%d: last reply = %q after %v, want 19 after one round trip", host, got, took)
 			}
 		}
 	})
@@ -95,7 +96,7 @@ func TestOrderedBlockedClientTimesOut(t *testing.T) {
 		began := time.Now()
 		worker.Expect("nil", "BLMOVE", "jobs", "taken", "LEFT", "LEFT", "3")
 		if took := time.Since(began); took != 3*time.Second+2*cluster.Hop {
-			t.Errorf("it waited for %v", took)
+			t.Errorf("BLMOVE took %v, want 3s plus one round trip", took)
 		}
 		c.Client(1).Expect("#1", "RPUSH", "jobs", "a")
 		worker.Expect("#1", "LLEN", "jobs")
@@ -114,7 +115,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 		other.Expect("#3", "RPUSH", "jobs", "x", "x", "x")
 		for _, w := range workers {
 			if got := w.Receive(); got != "[jobs x]" {
-				t.Errorf("after the handover: %s", got)
+				t.Errorf("BRPOP after the handover = %s, want [jobs x]", got)
 			}
 		}
 		workers[0].Send("BRPOP", "jobs", "60")
@@ -122,7 +123,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 		c.Kill(heir)
 		other.Expect("#1", "RPUSH", "jobs", "y")
 		if got := workers[0].Receive(); got != "[jobs y]" {
-			t.Errorf("after the crash: %s", got)
+			t.Errorf("BRPOP after the crash = %s, want [jobs y]", got)
 		}
 	})
 }
@@ -137,7 +138,7 @@ func TestOrderedWatch(t *testing.T) {
 			two.Expect("OK", "WATCH", "h", "absent")
 			one.Words(change)
 			if got := two.Try("MULTI", "INCR done", "EXEC"); got != want {
-				t.Errorf("after %s: %s, want %s", change, got, want)
+				t.Errorf("EXEC after %s = %s, want %s", change, got, want)
 			}
 		}
 		expectPrimary(c, 1)
@@ -152,7 +153,7 @@ func TestOrderedTransactionSelects(t *testing.T) {
 		two.Expect("OK", "WATCH", "k")
 		two.Expect("OK", "SET", "k", "c")
 		if got := two.Try("MULTI", "SELECT 0", "SET k d", "EXEC", "GET k"); got != "c" {
-			t.Errorf("after a transaction that has not run: %s", got)
+			t.Errorf("GET after an aborted transaction = %s, want c", got)
 		}
 		two.Expect("#0", "MOVE", "k", "0")
 		expectPrimary(c, 1)
@@ -173,7 +174,7 @@ func TestOrderedRequestsThatNeedTheirNode(t *testing.T) {
 					conn := c.Client(host)
 					conn.Expect("1", "GET", "n")
 					if got := conn.Try("SELECT 2", "GET mine"); got != want {
-						t.Errorf("the local region of h%d has %s", host, got)
+						t.Errorf("GET in the local region of h%d = %s, want %s", host, got, want)
 					}
 				}
 				expectPrimary(c, 1)
@@ -219,7 +220,7 @@ func TestOrderedMessageFollowsItsWrites(t *testing.T) {
 				writer := c.Client(publisher)
 				go writer.Try(requests...)
 				if got := subscriber.Receive(); got != fmt.Sprintf("[message news %d]", i) {
-					t.Fatal(got)
+					t.Fatalf("subscriber received %s, want message %d", got, i)
 				}
 				reader.Expect(fmt.Sprint(i), "GET", "k")
 				time.Sleep(moment)
@@ -247,7 +248,7 @@ func TestOrderedEventsHaveTheirNames(t *testing.T) {
 			writer.Try("INCR k", "APPEND k 1", "DEL k", "RPUSH k a", "LPOP k")
 			for _, want := range strings.Fields("incrby append del rpush lpop del") {
 				if got := subscriber.Receive(); got != "[message __keyspace@0__:k "+want+"]" {
-					t.Errorf("%s, want %s", got, want)
+					t.Errorf("notification = %s, want %s", got, want)
 				}
 			}
 		}
@@ -262,7 +263,7 @@ func TestOrderedNoLoop(t *testing.T) {
 		two.Expect("OK", "SET", "own", "x")
 		c.Client(1).Expect("OK", "SET", "other", "x")
 		if got := two.Receive(); got != ">invalidate [other]<" {
-			t.Error(got)
+			t.Errorf("push = %s, want >invalidate [other]<", got)
 		}
 	})
 }
@@ -274,7 +275,7 @@ func TestOrderedScriptIsTracked(t *testing.T) {
 		two.Try("HELLO 3", "CLIENT TRACKING on", `EVAL "return redis.call('GET', 'read')" 0`)
 		c.Client(1).Expect("OK", "SET", "read", "x")
 		if got := two.Receive(); got != ">invalidate [read]<" {
-			t.Error(got)
+			t.Errorf("push = %s, want >invalidate [read]<", got)
 		}
 	})
 }
@@ -310,11 +311,11 @@ func TestOrderedGoAPI(t *testing.T) {
 			takers++
 		}
 		if takers != 1 {
-			t.Errorf("%d hosts have taken one token", takers)
+			t.Errorf("Take succeeded on %d hosts, want 1", takers)
 		}
 		c.Client(2).Expect("#15", "STRLEN", "tally")
 		if err := regions[2].Put(ctx, strings.Repeat("k", cache.MaxKey+1), "v"); !errors.Is(err, cache.ErrKey) && !errors.Is(err, cache.ErrTooLarge) {
-			t.Errorf("a key that is too long: %v", err)
+			t.Errorf("Put with an oversized key = %v, want ErrKey or ErrTooLarge", err)
 		}
 		expectPrimary(c, 1)
 	})
@@ -333,7 +334,7 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 	}
 }
 
-// The scenarios of all commands are answered by a node that forwards as they are by one alone.
+// A replica that forwards commands gives the same replies to the command scenarios as a standalone node.
 //
 //ci:race
 func TestOrderedScenarios(t *testing.T) {
@@ -379,7 +380,7 @@ func TestOrderedWaitInTransaction(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for host := range c.Nodes {
 			if got := c.Client(host).Try("MULTI", "SET a 1", "WAIT 0 0", "SET b 1", "EXEC"); !strings.HasSuffix(got, " OK]") {
-				t.Errorf("h%d: %s", host, got)
+				t.Errorf("h%d: EXEC = %s, want the SET after WAIT to succeed", host, got)
 			}
 		}
 	})
@@ -395,7 +396,7 @@ func TestOrderedScanStaysOnItsNode(t *testing.T) {
 		io.WriteString(two, "SET k0 v\r\nSCAN 0 COUNT 50\r\nPING\r\n")
 		two.Receive()
 		if got := two.Receive(); got != want {
-			t.Errorf("within a pipeline %s, alone %s", got, want)
+			t.Errorf("pipelined SCAN = %s, want %s", got, want)
 		}
 	})
 }
@@ -421,7 +422,7 @@ func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
 		c.Client(1).Words("RPUSH jobs 0 1 2 3 4 5 6 7")
 		for i, w := range workers {
 			if got := w.Receive(); got != fmt.Sprintf("[jobs %d]", i) {
-				t.Errorf("worker %d got %s", i, got)
+				t.Errorf("worker %d got %s, want job %d", i, got, i)
 			}
 		}
 	})

@@ -19,7 +19,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// onDisks lets region A of each host keep so many keys in memory, and the rest on a disk with further attributes.
+// onDisks gives region A a disk tier. For each host, inMemory is the number of keys kept in memory, and attributes
+// has extra configuration lines.
 func onDisks(t *testing.T, inMemory map[int]int, attributes map[int]string) func(*cluster.Options) {
 	return onDisksIn(t.TempDir(), inMemory, attributes)
 }
@@ -66,7 +67,8 @@ func TestFullSyncBringsTheKeysOnDisk(t *testing.T) {
 	}, onDisks(t, map[int]int{1: 4, 2: 4}, settings))
 }
 
-// The primary has the lists in memory, and so sends only their changes.
+// A replica must not return a partial list when it receives changes to a list that it has evicted. The primary has
+// the lists in memory, so it sends only the changes.
 func TestReplicaHasNoPartOfAnEvictedCollection(t *testing.T) {
 	for _, setting := range []string{"", "jcs.auxiliary.DC.attributes.MaxKeySize=3"} {
 		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
@@ -90,7 +92,7 @@ func TestConditionalWriteOfAKeyOnThePrimarysDisk(t *testing.T) {
 		two.Run("SET k a", "SET other 1", "SET another 1")
 		got, err := textRegion(c, 2, "A").Modify(ctx, "k", func(old string, _ bool) (string, error) { return old + "b", nil })
 		if got != "ab" {
-			t.Errorf("Modify: %q, %v", got, err)
+			t.Errorf("Modify = %q, %v; want ab", got, err)
 		}
 		seen, _ := c.Nodes[2].Do(ctx, cache.Command{Op: cache.Get, Region: "A", Key: "other"})
 		e, life := seen.Element, *seen.Element.Attr
@@ -98,7 +100,7 @@ func TestConditionalWriteOfAKeyOnThePrimarysDisk(t *testing.T) {
 
 		expire := cache.Command{Op: cache.Expire, Region: "A", Key: "other", Attr: &life, SeenAttr: e.Attr, Value: e.Value, Stamp: e.Stamp}
 		if rep, err := c.Nodes[2].Do(ctx, expire); err != nil || rep.Conflict {
-			t.Errorf("Expire: %+v, %v", rep, err)
+			t.Errorf("Expire = %+v, %v; want no conflict", rep, err)
 		}
 		two.Expect("#60", "TTL", "other")
 		expectPrimary(c, 1)
@@ -114,7 +116,7 @@ func TestReplicaWritesThroughThePrimary(t *testing.T) {
 	replica := s.client(1, "0")
 	writeLists(replica, 10, "a")
 	if stored := server.CLI("KEYS", "*l9"); !strings.Contains(stored, "l9") {
-		t.Errorf("an answered write is not on the server: %q", stored)
+		t.Errorf("keys in the remote tier = %q, want the acknowledged key l9", stored)
 	}
 	writeLists(replica, 10, "b")
 	expectLists(replica, 0, 10, "[a b]")
@@ -122,7 +124,7 @@ func TestReplicaWritesThroughThePrimary(t *testing.T) {
 	server.Kill()
 	expectPrefix(t, replica.Words("SET k v"), "-NOREPLICAS")
 	if !orderOf(s.nodes[0]).IsActivePrimary() {
-		t.Error("the role has moved")
+		t.Error("the failure of the remote tier caused a failover")
 	}
 }
 
@@ -162,7 +164,7 @@ func TestCorruptDiskOfThePrimaryLosesNoKey(t *testing.T) {
 	}, onDisksIn(dir, map[int]int{1: 4, 2: 4}, nil))
 }
 
-// overwritePages spares the two at the start, and the length of the file.
+// overwritePages corrupts all but the first two pages of a file, without changing its length.
 func overwritePages(t *testing.T, name string) {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {

@@ -38,7 +38,7 @@ func asCall(request string) string {
 	return "redis.call('" + strings.Join(strings.Fields(request), "','") + "') "
 }
 
-// withDeadlines is contents with the time at which each specimen expires.
+// withDeadlines returns a description of all keys, followed by the expiry time of each specimen.
 func withDeadlines(c *respconn.Conn) string {
 	all := strings.ReplaceAll(contentsOf(c), "xxxxxxxxxx", "")
 	for _, s := range specimens {
@@ -47,7 +47,8 @@ func withDeadlines(c *respconn.Conn) string {
 	return all
 }
 
-// The replica gets writes after the old TTL has ended, and has been asked for the keys meanwhile.
+// A replica applies a write as of the time when the primary ran it, even if the old TTL has since passed and the
+// replica has reported the key as expired.
 func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"renewed": 990 * time.Millisecond, "created again": 1010 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
@@ -72,10 +73,10 @@ func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 				<-written
 				want := withDeadlines(primary)
 				if renewed := strings.Contains(want, "counter=11"); renewed != (name == "renewed") {
-					t.Fatal(want)
+					t.Fatalf("the primary has %s, want the keys to have been %s", want, name)
 				}
 				if got := withDeadlines(replica); got != want {
-					t.Errorf("the follower has\n%s\nand the primary\n%s", got, want)
+					t.Errorf("the replica has\n%s\nwant, as on the primary,\n%s", got, want)
 				}
 			})
 		})
@@ -91,7 +92,7 @@ func TestReplicaRemovesByTheTimeOfAnIdleLog(t *testing.T) {
 	})
 }
 
-// The script outlasts a pass of housekeeping, and notifications make expiry prompt.
+// No key or field expires while a script runs, even if housekeeping is due and keyspace notifications are enabled.
 func TestNothingExpiresWithinAScript(t *testing.T) {
 	const script = withNap + `local function look()
 	  return table.concat({redis.call('pttl', 'n'), redis.call('hget', 'h', 'f'), redis.call('hpttl', 'h', 'fields', 1, 'f')[1], #redis.call('keys', '*')}, ' ')
@@ -116,7 +117,7 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 	})
 }
 
-// The script is too short to count as slow.
+// A forwarded write waits for a running script, even if the script is too short to count as slow.
 func TestWriteOfAReplicaWaitsForAShortScript(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		primary, replica := c.Client(1), c.Client(2)
@@ -129,7 +130,7 @@ func TestWriteOfAReplicaWaitsForAShortScript(t *testing.T) {
 	})
 }
 
-// Another goroutine, whose clock is later, removes a key between two reads of one command.
+// A command sees one instant, even if another goroutine with a later clock expires a key between two of its reads.
 func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
 	var then atomic.Pointer[func()]
 	s := newSite(t, 1, func(c *resp.Config) {
@@ -204,10 +205,10 @@ func TestRandomProgramsWhileKeysExpire(t *testing.T) {
 					last = []string{"EXEC"}
 				}
 				reply := client.Do(last...)
-				clients[0].Do("DBSIZE") // it waits for the commit, so that no time passes between the reads below
+				clients[0].Do("DBSIZE") // wait for the commit, so that no time passes between the reads below
 				one, two := withDeadlines(clients[0]), withDeadlines(clients[1])
 				if one != two || strings.Contains(one, "#-1") || strings.Contains(reply, "ERR") {
-					t.Fatalf("seed %d, round %d: %.200q answers %s, and leaves\n%s\n%s", seed, round, parts, reply, one, two)
+					t.Fatalf("seed %d, round %d: %.200q = %s; want no error and equal hosts with TTLs on all keys, got\n%s\n%s", seed, round, parts, reply, one, two)
 				}
 			}
 		})

@@ -31,7 +31,7 @@ func pipelined(c *respconn.Conn, n int, request func(i int) string, want string)
 		b.WriteString(request(i))
 	}
 	if _, err := io.WriteString(c, b.String()); err != nil {
-		c.T.Fatalf("the pipeline is not taken: %v", err)
+		c.T.Fatalf("writing the pipeline: %v", err)
 	}
 	for i := range n {
 		if got := c.Receive(); got != want {
@@ -40,9 +40,8 @@ func pipelined(c *respconn.Conn, n int, request func(i int) string, want string)
 	}
 }
 
-// TestPipelineBeforeAnswers: answers are kept until the client reads them, far beyond what a
-// socket buffers, with loops and with a goroutine per client, and they arrive though the
-// client has closed its sending side.
+// The server buffers replies far beyond the socket buffer until the client reads them, both in event loops and
+// with a goroutine per client. The replies also arrive after a half-close.
 func TestPipelineBeforeAnswers(t *testing.T) {
 	const n = 12_000
 	value := strings.Repeat("v", 1000)
@@ -51,7 +50,7 @@ func TestPipelineBeforeAnswers(t *testing.T) {
 		for network, addr := range map[string]string{"unix": s.socks[0], "tcp": s.ports[0]} {
 			t.Run(region+"/"+network, func(t *testing.T) {
 				c := respconn.Dial(t, addr)
-				c.Do("SET", "k", value) // NOREPLICAS of Ses: it is stored all the same
+				c.Do("SET", "k", value) // region Ses replies NOREPLICAS, but stores the key
 				if region == "Loc" {
 					pipelined(c, 5*n, func(i int) string { return fmt.Sprintf("SET n %d\r\n", i) }, "OK")
 				}
@@ -75,8 +74,8 @@ func TestPipelineBeforeAnswers(t *testing.T) {
 	}
 }
 
-// TestOutputLimit: a client that sends more than may be pending and reads nothing is soon
-// closed, with a line in the log; one that reads meanwhile gets all answers, however large.
+// A client that reaches the output limit without reading is disconnected and logged. A client that keeps reading
+// gets all its replies.
 func TestOutputLimit(t *testing.T) {
 	const limit = 1 << 20
 	var log logged
@@ -99,23 +98,23 @@ func TestOutputLimit(t *testing.T) {
 		go func() { sent <- send(reads) }()
 		for range 10_000 {
 			if got := reads.Receive(); got != value {
-				t.Fatalf("%.40q", got)
+				t.Fatalf("GET = %.40q, want the stored value", got)
 			}
 		}
 		if n := <-sent; n != 10 {
-			t.Errorf("a client that reads could send %d pipelines", n)
+			t.Errorf("the reading client sent %d pipelines, want 10", n)
 		}
 
 		began := time.Now()
 		if n := send(deaf); n < 1 || n > 3 {
-			t.Errorf("%d pipelines were taken whose answers are 1 MB each", n)
+			t.Errorf("the client that does not read sent %d pipelines, want 1 to 3", n)
 		}
 		if took := time.Since(began); took < 5*time.Second || took > 8*time.Second {
-			t.Errorf("closed after %v", took)
+			t.Errorf("the client was disconnected after %v, want 5s to 8s", took)
 		}
 		other.Expect("1", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 		if got := log.count("output limit reached"); got != 1 {
-			t.Errorf("%d lines in the log: %s", got, log.text())
+			t.Errorf("the output limit was logged %d times, want 1: %s", got, log.text())
 		}
 		synctest.Wait()
 	})
@@ -141,12 +140,12 @@ func (l *logged) text() string {
 
 func (l *logged) count(s string) int { return strings.Count(l.text(), s) }
 
-// hello is what a browser sends first to https://HOST, with a session ticket that a server of
-// that name has chosen before.
+// hello imitates a browser's TLS ClientHello, in which a malicious server has planted commands as the session
+// ticket.
 const hello = "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03random\x00\x23\x00\x20\nSET page 1\nQUIT\n"
 
-// TestOtherProtocols: a connection with what a web page can make a browser send to any port is
-// closed at the first line, as in Redis, and logged once.
+// HTTP, TLS and other traffic that a web page can make a browser send must not run commands. The server closes
+// such connections, and logs one warning.
 func TestOtherProtocols(t *testing.T) {
 	var log logged
 	s := newSite(t, 1, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -163,7 +162,7 @@ func TestOtherProtocols(t *testing.T) {
 			io.WriteString(c, text)
 			all, err := io.ReadAll(c.In)
 			if _, reset := err.(*net.OpError); err != nil && !reset || strings.Contains(string(all), "unknown command") {
-				t.Errorf("%.30q is answered with %q, %v", text, all, err)
+				t.Errorf("reply to %.30q = %q, %v; want a closed connection", text, all, err)
 			}
 		}
 	}
@@ -171,7 +170,7 @@ func TestOtherProtocols(t *testing.T) {
 	first.Expect("v", "GET", "kept")
 	first.Expect("26", "ECHO", statOf(first, "protocol_errors"))
 	if got := log.count("HTTP or TLS"); got != 1 {
-		t.Errorf("%d lines in the log", got)
+		t.Errorf("the warning was logged %d times, want 1", got)
 	}
 	// A client library gets an answer, whatever the command is.
 	for _, words := range [][]string{{"\ufeffSET", "k", "v"}, {"\x00"}, {"GET", "k", "HTTP/1.1"}} {
@@ -179,8 +178,8 @@ func TestOtherProtocols(t *testing.T) {
 			t.Errorf("%q = %q, want an error reply", words, got)
 		}
 	}
-	// Typing errors get an answer.
+	// A mistyped command gets an error reply, even if it resembles an HTTP method.
 	if got := first.Words("POSTS k"); !strings.HasPrefix(got, "-ERR unknown command 'POSTS'") {
-		t.Error(got)
+		t.Errorf("POSTS = %s, want an unknown command error", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// startApart runs a test with a new process of host 3, whose links come only after c.Heal.
+// startApart runs a test after restarting host 3 behind a partition, which lasts until c.Heal.
 func startApart(t *testing.T, test func(c *cluster.Cluster)) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		c.Stop(3)
@@ -27,7 +27,7 @@ func startApart(t *testing.T, test func(c *cluster.Cluster)) {
 func expectClosed(t *testing.T, subscriber *respconn.Conn) {
 	t.Helper()
 	if got, err := subscriber.TryReceive(); err != io.EOF {
-		t.Errorf("a subscriber that has missed a message gets %q: %v", got, err)
+		t.Errorf("a subscriber that missed a message got %q, %v; want EOF", got, err)
 	}
 }
 

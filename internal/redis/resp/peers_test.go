@@ -22,7 +22,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// onTwoHosts passes a client of the primary, which is host 1, and one of host 2.
+// onTwoHosts runs a test with one client on the primary, host 1, and another on the replica, host 2.
 func onTwoHosts(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		expectPrimary(c, 1)
@@ -132,7 +132,8 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	})
 }
 
-// A host sends no message that it believes no one wants, and so leaves no gap either.
+// A client that subscribes during a network fault gets every message or is disconnected. A publisher's host that
+// has not heard of the subscription sends nothing, so no sequence gap reveals the loss.
 //
 //ci:race
 func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
@@ -140,7 +141,7 @@ func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 		c.Client(1).Run("PUBLISH c later")
 		got, err := subscriber.TryReceive()
 		if err == nil && got != "[message c first]" {
-			c.T.Errorf("the subscriber is connected, and gets %s", got)
+			c.T.Errorf("subscriber received %s, want the first message or a disconnect", got)
 		}
 	}
 	t.Run("slow link", func(t *testing.T) {
@@ -177,8 +178,9 @@ func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 	})
 }
 
-// The host has published nothing before, and never links again.
-func TestCutOffHostLosesNoMessageSilently(t *testing.T) {
+// Subscribers are disconnected when a partitioned host may have lost a message, even if that host never published
+// before and never reconnects.
+func TestPartitionedHostLosesNoMessageSilently(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		subscriber, publisher := subscriberAt(c, 1), c.Client(3)
 		c.Isolate(3)
@@ -187,7 +189,7 @@ func TestCutOffHostLosesNoMessageSilently(t *testing.T) {
 		expectDisconnected(subscriber)
 		for _, requests := range [][]string{{"PUBLISH c late"}, {"SPUBLISH c late"}, {"MULTI", "PUBLISH c late", "EXEC"}} {
 			if reply := c.Client(3).Try(requests...); !strings.Contains(reply, "LOADING") {
-				t.Errorf("%q: %s", requests, reply)
+				t.Errorf("%q on the isolated host = %s, want LOADING", requests, reply)
 			}
 		}
 	})
@@ -203,13 +205,14 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 		began := time.Now()
 		c.Client(1).Expect("#1", "PUBLISH", "c", "passes")
 		if waited := time.Since(began); waited > 100*time.Millisecond {
-			c.T.Errorf("the publisher has waited for %v", waited)
+			c.T.Errorf("PUBLISH took %v, want at most 100ms", waited)
 		}
 		expectMessage(subscriber, "passes")
 	})
 }
 
-// No heartbeats of the primary watch the link between two other hosts.
+// PUBLISH on a replica waits only briefly for an unresponsive host, although the primary's heartbeats do not cover
+// their link.
 func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 	for name, options := range map[string]cluster.Options{"follower": {Hosts: 3}, "light": {Hosts: 3, Light: 3}} {
 		t.Run(name, func(t *testing.T) {
@@ -218,7 +221,7 @@ func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 				subscriberAt(c, 3)
 				c.Isolate(3)
 				if _, took := timed(c.Client(2), "PUBLISH c waits"); took < 2*time.Second || took > lightLease {
-					c.T.Errorf("the publisher has waited for %v", took)
+					c.T.Errorf("PUBLISH took %v, want 2s to %v", took, lightLease)
 				}
 			})
 		})
@@ -254,7 +257,7 @@ func TestLightHostThatFallsBehindClosesSubscribersOfNotifications(t *testing.T) 
 			_, err = subscriber.TryReceive()
 		}
 		if err != io.EOF {
-			t.Errorf("after %d of %d notifications: %v", received, writes, err)
+			t.Errorf("error after %d of %d notifications = %v, want EOF", received, writes, err)
 		}
 	})
 }
@@ -296,7 +299,7 @@ func TestQuestionOutlastsItsLink(t *testing.T) {
 		defer cancel()
 		answers := c.Nodes[1].Channels().Ask(ctx, "a")
 		if !slices.Equal(answers, []string{"a!"}) || ctx.Err() != nil {
-			c.T.Errorf("%q, %v", answers, ctx.Err())
+			c.T.Errorf("Ask = %q, %v; want [a!]", answers, ctx.Err())
 		}
 	})
 }
@@ -340,7 +343,7 @@ func TestScriptsHoldOnAllHosts(t *testing.T) {
 		for _, call := range []string{"'info'", "'pubsub', 'numpat'", "'lastsave'", "'command', 'count'", "'memory', 'stats'", "'slowlog', 'len'"} {
 			two.Expect("#1", "EVAL", "return redis.call("+call+") and 1", "0")
 		}
-		for _, row := range resp.Rows() { // on the primary no such command may need a client
+		for _, row := range resp.Rows() { // a forwarded script has no client connection, so these commands must not need one
 			if row.Has(command.Connection) {
 				two.Expect("#1", "EVAL", "redis.pcall(ARGV[1]) redis.pcall(ARGV[1], 'x') return 1", "0", row.Name)
 			}
@@ -388,7 +391,7 @@ func TestCursorsHoldOnAllHosts(t *testing.T) {
 		}
 		for _, request := range []string{"SCAN C MATCH k*", "SSCAN set C COUNT 10"} {
 			if found := scanAll(inTurn, request); len(found) != count {
-				c.T.Errorf("%s finds %d of %d", request, len(found), count)
+				c.T.Errorf("%s found %d items, want %d", request, len(found), count)
 			}
 		}
 	})
@@ -400,7 +403,7 @@ func TestClientReachesAllHosts(t *testing.T) {
 		id := one.Words("CLIENT ID")[1:]
 		for _, list := range []string{two.Try("CLIENT LIST ID " + id), two.Try("MULTI", "CLIENT LIST ID "+id, "EXEC")} {
 			if strings.Count(list, "id=") != 1 || !strings.Contains(list, "name=worker") {
-				c.T.Errorf("the list: %s", list)
+				c.T.Errorf("CLIENT LIST ID = %s, want only the worker", list)
 			}
 		}
 		one.Send("BLPOP", "queue", "0")
@@ -411,14 +414,14 @@ func TestClientReachesAllHosts(t *testing.T) {
 		two.Run("CLIENT PAUSE 3000")
 		one.Run("GET k")
 		if waited := time.Since(paused); waited < 3*time.Second {
-			c.T.Errorf("the pause took %v", waited)
+			c.T.Errorf("the pause lasted %v, want at least 3s", waited)
 		}
 		began := time.Now()
 		two.Run("CLIENT PAUSE 30000")
 		c.Boot(3)
 		c.Client(3).Run("GET k")
 		if waited := time.Since(began); waited < 29*time.Second {
-			c.T.Errorf("the pause took %v", waited)
+			c.T.Errorf("the pause on the new host lasted %v, want about 30s", waited)
 		}
 		two.Expect("#1", "CLIENT", "KILL", "ID", id)
 		expectDisconnected(one)

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// withBystander gives host 3 a file of its own, without Persist.
+// withBystander gives host 3 its own configuration file and database map. The other hosts use mergingFile.
 func withBystander(file, mapping string) func(*cluster.Options) {
 	return func(c *cluster.Options) {
 		c.File = func(host int) string { return map[bool]string{true: file, false: mergingFile}[host == 3] }
@@ -25,7 +25,7 @@ func withBystander(file, mapping string) func(*cluster.Options) {
 func expectMissing(c *cluster.Cluster, host int, member string) {
 	c.T.Helper()
 	if said := fmt.Sprint(persistenceOf(c, host).Warnings); !strings.Contains(said, member) {
-		c.T.Errorf("h%d does not say that %s is missing, but %s", host, member, said)
+		c.T.Errorf("h%d: want a warning that %s is missing, got %s", host, member, said)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestStaleHostWaitsForALaterMember(t *testing.T) {
 		for host := range c.Nodes {
 			expectContents(on(host), "kept=1")
 			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
-				c.T.Errorf("h%d still says %s", host, said)
+				c.T.Errorf("warnings on h%d = %s, want none", host, said)
 			}
 		}
 	})
@@ -94,7 +94,8 @@ func TestEmptyHostSaysWhatItsSourceLacks(t *testing.T) {
 	})
 }
 
-// The tombstone of a member stays until its collection is next written, which the merge with a stale copy does.
+// A removed set member must not return with a stale host. The member's tombstone can be purged when the set is
+// next written, and the merge with the stale host is such a write.
 func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		for pause := time.Duration(0); pause < 4*time.Second; pause += 500 * time.Millisecond {
@@ -109,7 +110,7 @@ func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 	})
 }
 
-func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
+func TestBriefLinkKeepsKeyWithExtendedTTL(t *testing.T) {
 	for _, lasts := range []time.Duration{120, 170, 220} {
 		inMergingCluster(t, 2, func(c *cluster.Cluster) {
 			inDatabase(c, 1, "3").Run("SET session 1 EX 10")
@@ -131,9 +132,9 @@ func TestBriefLinkDeniesNoProlongedKey(t *testing.T) {
 	}
 }
 
-// Host 3 has prolonged a key that has expired on the others, and merges with host 2 before it meets host 1.
-// The writes that it then has in common with host 1 do not show that they were ever together.
-func TestWritesFromAThirdHostDenyNoProlongedKey(t *testing.T) {
+// Host 3 extends the TTL of a key that expires on the other hosts, and merges with host 2 before host 1. The key
+// must survive: sharing writes through host 2 does not prove that host 1 saw the new TTL and deleted the key.
+func TestIndirectMergeKeepsKeyWithExtendedTTL(t *testing.T) {
 	for name, restarts := range map[string]bool{"in its files": true, "by the running process": false} {
 		t.Run(name, func(t *testing.T) {
 			inMergingCluster(t, 3, func(c *cluster.Cluster) {

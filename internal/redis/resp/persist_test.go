@@ -27,7 +27,8 @@ func inPersistentCluster(t *testing.T, hosts int, test func(c *cluster.Cluster))
 	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(persistentFile) })
 }
 
-// mergingFile has no ordered region, for which a host that is outdated would wait.
+// mergingFile replaces the ordered regions with replicated regions, so that an outdated host can start without a
+// primary.
 var mergingFile = strings.ReplaceAll(persistentFile, "Mode=ordered", "Mode=replicate")
 
 func inMergingCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
@@ -53,7 +54,7 @@ func persistenceOf(c *cluster.Cluster, host int) *cache.PersistenceStatus {
 	return c.Nodes[host].Status().Persistence
 }
 
-// purge lets the tombstones go, and has each host replace its log by a snapshot.
+// purge waits for tombstones to be purged, and makes each host compact its log into a snapshot.
 func purge(c *cluster.Cluster) {
 	time.Sleep(5 * time.Second)
 	for host := range c.Nodes {
@@ -159,7 +160,7 @@ func TestTTLsCountTheTimeOff(t *testing.T) {
 		client.Expect("#4", "DBSIZE")
 		expectContents(client, "eternal=1; h=2 long; long=1; prolonged=a")
 		if left, _ := number(client.Words("TTL long")); left < 595 || left > 600 {
-			t.Errorf("%d s are left", left)
+			t.Errorf("TTL = %d, want 595 to 600", left)
 		}
 		c.Stop(1)
 		time.Sleep(200 * 24 * time.Hour)
@@ -169,7 +170,8 @@ func TestTTLsCountTheTimeOff(t *testing.T) {
 	})
 }
 
-// A week in which one host is off, and the other purges its tombstones.
+// weekWithout keeps one host off for a week, while the other host removes data and purges its tombstones. It
+// returns the expected contents.
 func weekWithout(c *cluster.Cluster, on func(int) *respconn.Conn, off int) (want string) {
 	stays := 3 - off
 	on(stays).Run("SET session 1 EX 9000000", "HSET profile a 1 b 2", "HSET cart a 1", "SADD set a b", "RPUSH jobs a b", "RPUSH done a",
@@ -193,7 +195,7 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 			c.Start(2)
 			time.Sleep(20 * time.Second)
 			if c.Nodes[2].Ready() == nil {
-				c.T.Error("it does not wait for the other host")
+				c.T.Error("the stale host is ready, want it to wait for its peer")
 			}
 			c.Boot(1)
 			c.AwaitReady(2)
@@ -229,13 +231,13 @@ func TestHostGoesOnWithoutAnother(t *testing.T) {
 		began := time.Now()
 		c.Boot(2)
 		if waited := time.Since(began); waited < 30*time.Second || waited > 32*time.Second {
-			t.Errorf("it has waited for %v", waited)
+			t.Errorf("startup took %v, want 30s to 32s", waited)
 		}
 		if said := fmt.Sprint(persistenceOf(c, 2).Warnings); !strings.Contains(said, "h1") {
-			t.Errorf("it says %s", said)
+			t.Errorf("warnings = %s, want one about h1", said)
 		}
 		if p := persistenceOf(c, 2); len(p.Warnings) == 0 || p.Causes[p.Warnings[0]] != (cache.Cause{Code: "data-missing", Subject: "h1/lateral"}) {
-			t.Errorf("the causes are %v", p.Causes)
+			t.Errorf("causes = %v, want data-missing for h1/lateral", p.Causes)
 		}
 		on(2).Run("DEL kept", "RPUSH jobs c", "SET later 1")
 		purge(c)
@@ -244,7 +246,7 @@ func TestHostGoesOnWithoutAnother(t *testing.T) {
 		for host := range c.Nodes {
 			expectContents(on(host), "jobs=[b c]; later=1; new=1; profile=2 3 b c; prolonged=1; set=b")
 			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
-				t.Errorf("h%d still says %s", host, said)
+				t.Errorf("warnings on h%d = %s, want none", host, said)
 			}
 		}
 	})
@@ -257,7 +259,7 @@ func TestOutdatedHostWaitsForTheOther(t *testing.T) {
 		c.Start(2)
 		time.Sleep(2 * time.Minute)
 		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "h1") {
-			t.Errorf("it says %s", said)
+			t.Errorf("Ready = %s, want it to wait for h1", said)
 		}
 		c.Boot(1)
 		c.AwaitReady(2)
@@ -265,7 +267,7 @@ func TestOutdatedHostWaitsForTheOther(t *testing.T) {
 	})
 }
 
-func TestAnsweredWriteOutlastsKillOfAll(t *testing.T) {
+func TestAcknowledgedWriteSurvivesKillOfAll(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for n := 1; n <= 5; n++ {
 			c.Client(1+n%2).Expect(fmt.Sprint("#", n), "INCR", "n")
@@ -276,7 +278,7 @@ func TestAnsweredWriteOutlastsKillOfAll(t *testing.T) {
 	})
 }
 
-func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
+func TestReplicaStaysInSyncDuringALongDiskWrite(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		const size = 48 << 20
 		const perMegabyte, writesPerMegabyte = 64 * time.Millisecond, 16
@@ -293,11 +295,11 @@ func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
 		began := time.Now()
 		long.Expect("OK", "SET", "long", strings.Repeat("x", size))
 		if took := time.Since(began); took < size>>20*perMegabyte {
-			t.Errorf("the write is answered after %v, before the disk can have it", took)
+			t.Errorf("the write was acknowledged after %v, before the disk could have stored it", took)
 		}
 		behind.Wait()
 		if logged := c.Nodes[primary].Log(); strings.Contains(logged, "writes continue without") {
-			t.Error(logged)
+			t.Errorf("the primary dropped the replica:\n%s", logged)
 		}
 		c.Kill(1)
 		c.Kill(2)
@@ -379,17 +381,17 @@ func TestDamagedFilesAreFilledFromAPeer(t *testing.T) {
 				expectContents(c.Client(1), want)
 				expectContents(c.Client(2), want)
 				if said := fmt.Sprint(persistenceOf(c, 1).Warnings); !strings.Contains(said, suffix+": at byte") {
-					t.Errorf("it says %s", said)
+					t.Errorf("warnings = %s, want the damaged file and offset", said)
 				}
 				if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/damaged-") {
-					t.Errorf("the files are %s", files)
+					t.Errorf("files = %s, want a damaged-* directory", files)
 				}
-				time.Sleep(time.Second) // that status has seen the directory by then
+				time.Sleep(time.Second) // let the directory check started by Status finish
 				removeDamaged(c, 1)
-				persistenceOf(c, 1) // begins the check
+				persistenceOf(c, 1) // starts another directory check
 				time.Sleep(time.Second)
 				if said := persistenceOf(c, 1).Warnings; len(said) > 0 {
-					t.Errorf("without those files it says %s", said)
+					t.Errorf("warnings after removing the damaged files = %s, want none", said)
 				}
 			})
 		})
@@ -417,18 +419,18 @@ func TestFullDiskIsAFault(t *testing.T) {
 		c.Client(1).Run("SET first 1")
 		time.Sleep(2 * time.Second)
 		if faults := n.Mesh().Faults; len(faults) != 1 || !strings.Contains(faults[0].Text, "no space left") {
-			t.Errorf("the faults are %v", faults)
+			t.Errorf("faults = %v, want one for the full disk", faults)
 		}
 		disk.SetCapacity(0)
 		time.Sleep(time.Second)
 		if faults := n.Mesh().Faults; len(faults) > 0 {
-			t.Errorf("the faults are %v", faults)
+			t.Errorf("faults after freeing disk space = %v, want none", faults)
 		}
 		disk.SetCapacity(disk.Used() + 10)
 		c.Client(1).Run("SET second 1")
 		n.AwaitSuccessors(context.Background())
 		if err := n.Close(); !errors.Is(err, cache.ErrNotPersisted) {
-			t.Errorf("the stop returns %v", err)
+			t.Errorf("Close = %v, want ErrNotPersisted", err)
 		}
 		c.PowerFail(1)
 		disk.SetCapacity(0)
@@ -451,12 +453,13 @@ func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
 			expectContents(c.Client(host), "kept=2")
 		}
 		if nodes := c.Nodes[1].Mesh().Nodes; nodes != 3 {
-			t.Errorf("%d nodes", nodes)
+			t.Errorf("the mesh has %d nodes, want 3", nodes)
 		}
 	})
 }
 
-// The log of a running peer arrives before the comparison has brought what was written earlier.
+// A power failure during a merge loses no key, even if a host has received its peer's newest writes but not yet
+// the older ones.
 func TestInterruptedMergeLosesNothing(t *testing.T) {
 	shortLog := func(c *cluster.Options) {
 		c.File = cluster.Same(persistentFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1M\n")
@@ -508,12 +511,13 @@ func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
 		c.Boot(1)
 		expectContents(c.Client(1), "")
 		if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/unused-") {
-			t.Errorf("the files are %s", files)
+			t.Errorf("files = %s, want an unused-* directory", files)
 		}
 	})
 }
 
-// An ordered region leaves no tombstones, and its files name the sources of renames.
+// Removals and renames survive a change to Mode=replicate, although an ordered region keeps no tombstones and logs
+// a rename as a reference to the source key.
 func TestChangeToReplicateKeepsRemovalsAndRenames(t *testing.T) {
 	for _, first := range []int{1, 2} {
 		for _, together := range []bool{false, true} {

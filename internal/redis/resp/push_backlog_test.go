@@ -25,7 +25,7 @@ func TestBacklogOfLongMessagesArrivesWhole(t *testing.T) {
 		publisher.Words("EXEC")
 		for i, text := range sent {
 			if got := subscriber.Receive(); got != "[message news "+text+"]" {
-				t.Fatalf("message %d has %d bytes: %.40s", i, len(got), got)
+				t.Fatalf("message %d differs from what was published (%d bytes): %.40s", i, len(got), got)
 			}
 		}
 	})

@@ -17,10 +17,10 @@ func TestOwnInvalidationLeavesWithTheReply(t *testing.T) {
 			for range 100 {
 				client.Run("GET k", "SET k v")
 				if client.In.Buffered() == 0 {
-					t.Fatalf("h%d sends the reply alone", host)
+					t.Fatalf("h%d sent the reply without the invalidation, want both in one write", host)
 				}
 				if got := client.Receive(); !strings.Contains(got, "invalidate") {
-					t.Fatalf("h%d sends %s", host, got)
+					t.Fatalf("h%d sent %s, want an invalidation", host, got)
 				}
 			}
 		}

@@ -34,10 +34,10 @@ func withSmallSecondHost(o cluster.Options) cluster.Options {
 	return o
 }
 
-// A shortage is memory of a host that is in use although its heartbeats announce it as free.
+// A shortage simulates a host that has run out of memory while its heartbeats still report free memory.
 type shortage struct {
 	lasts  atomic.Bool
-	checks atomic.Int64 // that have failed
+	checks atomic.Int64 // the number of failed memory checks
 }
 
 func (s *shortage) on(host int, o cluster.Options) cluster.Options {
@@ -68,7 +68,7 @@ func stateOfHost(c *cluster.Cluster, asked, host int) string {
 func awaitStateOfHost(c *cluster.Cluster, host int, want string) {
 	c.T.Helper()
 	for began := time.Now(); stateOfHost(c, 1, host) != want; time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > 2*time.Minute { // of virtual time; a failed full sync is followed by a long pause
+		if time.Since(began) > 2*time.Minute { // virtual time; a failed full sync has a long backoff
 			c.T.Fatalf("h%d is %s, want %s", host, stateOfHost(c, 1, host), want)
 		}
 	}
@@ -101,10 +101,10 @@ func TestPrimaryRefusesAReplyThatItsOriginCannotHold(t *testing.T) {
 		expectError(light, "EXECABORT", "EXEC")
 
 		light.Send("BLPOP", "jobs", "0")
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		primary.Do("RPUSH", "jobs", large)
 		if got := light.Receive(); !strings.HasPrefix(got, "-OOM") {
-			t.Errorf("the blocked pop gets %.100q", got)
+			t.Errorf("blocked BLPOP = %.100q, want OOM", got)
 		}
 
 		dialogue(light, "STRLEN string -> #4194304", "TTL string -> #-1", "LLEN list -> #2", "SCARD set -> #100", "ZCARD sorted -> #100",
@@ -123,19 +123,19 @@ func TestOriginSkipsAReplyThatDoesNotFit(t *testing.T) {
 		primary.Do("RPUSH", "jobs", mebibytes(2), mebibytes(5), mebibytes(9))
 		memory.lasts.Store(true)
 
-		for index := range 3 { // in one frame, in parts, and fetched by a request of its own
+		for index := range 3 { // the reply arrives in one frame, in parts, or through a separate fetch
 			expectError(light, "OOM", "LINDEX", "jobs", fmt.Sprint(index))
 		}
 		fmt.Fprint(light, "LLEN jobs\r\nLINDEX jobs 1\r\nGET small\r\n")
 		if got := []string{light.Receive(), light.Receive(), light.Receive()}; got[0] != "#3" || !strings.HasPrefix(got[1], "-OOM") || got[2] != "s" {
-			t.Errorf("the pipeline gets %.100q", got)
+			t.Errorf("pipeline replies = %.100q, want #3, OOM and s", got)
 		}
 
 		// A pop has taken effect when its reply arrives, so it must not be answered with an error.
 		expectValue(light, mebibytes(2), "LPOP", "jobs")
 		light.Send("LPOP", "jobs")
 		if got, err := light.TryReceive(); err == nil {
-			t.Errorf("the pop whose reply was skipped gets %.100q", got)
+			t.Errorf("LPOP with a skipped reply = %.100q, want a closed connection", got)
 		}
 		primary.Expect("#1", "LLEN", "jobs")
 
@@ -151,7 +151,7 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 		client := c.Client(2)
 		memory.lasts.Store(true)
 		for _, size := range []int{2, 5} { // in one frame, and in parts
-			// Nothing but its arrival checks the memory for this transaction, whose commands are small.
+			// The commands are small, so only the memory check on arrival at the primary can refuse this transaction.
 			client.Run("MULTI", "INCR runs")
 			for range 16 * size {
 				client.Expect("QUEUED", "EXISTS", strings.Repeat("k", 64<<10))
@@ -162,7 +162,7 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 		client.Expect("#0", "EXISTS", "k", "runs")
 
 		// A client does not notice a short lack of memory.
-		time.AfterFunc(500*time.Millisecond, func() { memory.lasts.Store(false) }) // virtual
+		time.AfterFunc(500*time.Millisecond, func() { memory.lasts.Store(false) }) // virtual time
 		client.Expect("#5242880", "APPEND", "k", mebibytes(5))
 	})
 }
@@ -174,7 +174,7 @@ func TestReplicaResumesAfterAShortage(t *testing.T) {
 		memory.lasts.Store(true)
 		c.Client(1).Expect("OK", "SET", "large", mebibytes(5))
 		if state, held := stateOfHost(c, 1, 2), c.Nodes[2].Memory().Data; state == cache.HostCurrent || held > 1<<20 {
-			t.Errorf("when the write is acknowledged, the replica is %s, and holds %d bytes", state, held)
+			t.Errorf("the replica is %s and holds %d bytes, want it out of sync and without the value", state, held)
 		}
 		c.Client(2).Expect("#5242880", "STRLEN", "large")
 
@@ -185,7 +185,8 @@ func TestReplicaResumesAfterAShortage(t *testing.T) {
 	})
 }
 
-// The replica has sent the write itself, so its client waits for a record that never arrives.
+// A replica that lacks the memory for a write retries with backoff. Its client made that write, and must get a
+// reply although the replica cannot apply the record.
 func TestLastingShortageIsRetriedSlowly(t *testing.T) {
 	t.Parallel()
 	var memory shortage
@@ -193,13 +194,13 @@ func TestLastingShortageIsRetriedSlowly(t *testing.T) {
 		memory.lasts.Store(true)
 		dialogue(c.Client(2), "SETRANGE large 5000000 v -> #5000001")
 		for range 60 {
-			time.Sleep(time.Second) // virtual
+			time.Sleep(time.Second) // virtual time
 			if state, st := stateOfHost(c, 1, 2), c.Nodes[2].Status().Order; state == cache.HostCurrent || st.Obstacle != cache.ObstacleRefused {
-				t.Fatalf("the replica is %s, and reports %q", state, st.Obstacle)
+				t.Fatalf("the replica is %s with obstacle %q, want it out of sync with ObstacleRefused", state, st.Obstacle)
 			}
 		}
 		if attempts := memory.checks.Load(); attempts > 5 {
-			t.Errorf("the write was sent %d times in a minute", attempts)
+			t.Errorf("the write was sent %d times in a minute, want at most 5", attempts)
 		}
 		memory.lasts.Store(false)
 		awaitStateOfHost(c, 2, cache.HostCurrent)
@@ -208,7 +209,8 @@ func TestLastingShortageIsRetriedSlowly(t *testing.T) {
 	})
 }
 
-// The primary does not consider a replica whose disk has failed, but still sends it the log.
+// The primary ignores the memory limit of a replica whose disk has failed, but still sends it the log. The replica
+// must refuse writes that do not fit.
 func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
 	page := strings.Repeat("p", 100_000)
 	writePages := func(client *respconn.Conn, count int) {
@@ -236,7 +238,7 @@ func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
 			for i := range 6 {
 				client.Run(fmt.Sprint("SELECT ", i))
 				writePages(client, 100)
-				time.Sleep(time.Second) // virtual; the replica reviews its memory
+				time.Sleep(time.Second) // virtual time; let the replica check its memory
 			}
 		}, 40 << 20},
 	} {
@@ -249,9 +251,9 @@ func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
 				awaitStateOfHost(c, 2, cache.HostBehind)
 
 				w.write(client)
-				time.Sleep(10 * time.Second) // virtual
+				time.Sleep(10 * time.Second) // virtual time
 				if st, held := c.Nodes[2].Status().Order, c.Nodes[2].Memory().Data; st.Obstacle != cache.ObstacleRefused || held > w.mostHeld {
-					t.Errorf("the replica holds %d bytes, and reports %q: %s", held, st.Obstacle, st.Problem)
+					t.Errorf("replica holds %d bytes with obstacle %q (%s), want at most %d and ObstacleRefused", held, st.Obstacle, st.Problem, w.mostHeld)
 				}
 
 				// The log still has the large write, so only a full sync brings the replica back.
@@ -276,11 +278,11 @@ func TestSkippedMessageDisconnectsOnlyItsSubscribers(t *testing.T) {
 		publisher.Run("PUBLISH large next", "PUBLISH other next")
 		for _, subscriber := range []*respconn.Conn{byName, byPattern} {
 			if got, err := subscriber.TryReceive(); err == nil {
-				t.Errorf("a subscriber gets %.100q", got)
+				t.Errorf("subscriber received %.100q, want a disconnect", got)
 			}
 		}
 		if got := other.Receive(); got != "[message other next]" {
-			t.Errorf("the subscriber of another channel gets %.100q", got)
+			t.Errorf("subscriber of another channel received %.100q, want [message other next]", got)
 		}
 	})
 }

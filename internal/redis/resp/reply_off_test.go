@@ -32,14 +32,14 @@ func TestRepliesOffKeepsPipelining(t *testing.T) {
 				expectNext(conn, want)
 			}
 			if trips := time.Since(began) / roundTrip; trips > 20 {
-				t.Errorf("h%d has needed %d round trips", host, trips)
+				t.Errorf("h%d needed %d round trips, want at most 20", host, trips)
 			}
 			expectQuiet(conn)
 		}
 	})
 }
 
-// With real sockets, an event loop receives the replies after the client's turn has ended.
+// CLIENT REPLY OFF also suppresses forwarded replies that reach the event loop after the client's turn has ended.
 //
 //ci:race
 func TestRepliesOffInAnEventLoop(t *testing.T) {
@@ -53,7 +53,7 @@ func TestRepliesOffInAnEventLoop(t *testing.T) {
 	expectNext(loader, "RESET")
 	loader.Expect("301", "GET", "n")
 
-	// A loader need not wait for anything before it disconnects.
+	// All commands must run even if the client disconnects right after sending them.
 	sendLines(loader, append([]string{"CLIENT REPLY OFF"}, mutedLoad...)...)
 	loader.Close()
 	reader.Until("601", "GET", "n")

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// restartInEachRole runs a test that restarts the primary, and one that restarts the other host.
+// restartInEachRole runs a test twice: with the primary as the host to restart, and with a replica.
 func restartInEachRole(t *testing.T, o cluster.Options, test func(c *cluster.Cluster, host, other int)) {
 	t.Run("primary", func(t *testing.T) { cluster.Run(t, o, func(c *cluster.Cluster) { test(c, 1, 2) }) })
 	t.Run("follower", func(t *testing.T) { cluster.Run(t, o, func(c *cluster.Cluster) { test(c, 2, 1) }) })
@@ -40,7 +40,7 @@ func sendRaw(conn *respconn.Conn, text string) {
 	}
 }
 
-// letRequestsArrive passes virtual time.
+// letRequestsArrive sleeps in virtual time until the server has read the requests that were sent.
 func letRequestsArrive() { time.Sleep(100 * time.Millisecond) }
 
 func TestRestartKeepsSessions(t *testing.T) {
@@ -61,17 +61,17 @@ func TestRestartKeepsSessions(t *testing.T) {
 
 		named.Expect("three", "GET", "k")
 		if line := monitor.Receive(); !strings.Contains(line, `"GET" "k"`) {
-			t.Errorf("the monitor got %s", line)
+			t.Errorf("MONITOR output = %s, want GET k", line)
 		}
 		named.Expect(id, "CLIENT", "ID")
 		named.Expect("#7", "EVALSHA", sum, "0")
 		for _, field := range []string{" name=web ", " user=app ", " resp=3", " lib-name=go"} {
 			if info := named.Do("CLIENT", "INFO"); !strings.Contains(info, field) {
-				t.Errorf("no%sin %s", field, info)
+				t.Errorf("CLIENT INFO = %s, want %q in it", info, field)
 			}
 		}
 		if lines := c.Client(1).Do("CLIENT", "LIST"); strings.Count(lines, "id=") != 9 {
-			t.Errorf("a new client has the id of another:\n%s", lines)
+			t.Errorf("want 9 clients with distinct IDs in CLIENT LIST:\n%s", lines)
 		}
 		watcher.Expect("nil", "EXEC")
 		failed.Expect("-EXECABORT Transaction discarded because of previous errors.", "EXEC")
@@ -110,7 +110,7 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 		c.Boot(host)
 		expectReplies(early, "[early b]", "#2", "#1")
 		if got := early.Receive(); !strings.HasPrefix(got, "-ERR unknown command") {
-			c.T.Errorf("a command that has been renamed: %s", got)
+			c.T.Errorf("DECR after it was renamed = %s, want an unknown command error", got)
 		}
 		expectReplies(early, "behind")
 		expectReplies(reader, "[[s [[2-1 [f new]]]]]")
@@ -119,17 +119,17 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 		producer.Expect("[a]", "LRANGE", "early", "0", "-1")
 		expectReplies(timed, "nil")
 		if took := time.Since(began).Round(time.Second); took != 30*time.Second {
-			c.T.Errorf("a timeout of 30 s has taken %v", took)
+			c.T.Errorf("BRPOP timed out after %v, want 30s", took)
 		}
 		began = time.Now()
 		timed.Expect("nil", "BRPOP", "none", "5")
 		if took := time.Since(began).Round(time.Second); took != 5*time.Second {
-			c.T.Errorf("the next timeout, of 5 s, has taken %v", took)
+			c.T.Errorf("the next BRPOP timed out after %v, want 5s", took)
 		}
 	})
 }
 
-// The next process has no copy yet, and the read that it relays is interrupted by a further restart.
+// A blocked read that a loading host has forwarded to the primary survives another restart of that host.
 func TestRestartKeepsRelayedReads(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		one, worker, reader := c.Client(1), c.Client(2), c.Client(2)
@@ -196,7 +196,7 @@ func TestRestartLetsWaitFinish(t *testing.T) {
 		restartWithClients(c, 1)
 		reading.Wait()
 		if waited < 600*time.Millisecond {
-			t.Errorf("WAIT has given up after %v", waited)
+			t.Errorf("WAIT returned after %v, want at least 600ms", waited)
 		}
 		expectReplies(endless, "#1")
 		endless.Expect("PONG", "PING")
@@ -219,7 +219,7 @@ func TestRestartClosesClientsThatCannotBeKept(t *testing.T) {
 	})
 }
 
-// Clients send pipelines without a pause while both hosts restart in turn.
+// Each request runs exactly once while clients keep sending pipelines and both hosts restart in turn.
 func TestRestartRunsEachRequestOnce(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		var clients sync.WaitGroup
@@ -329,10 +329,10 @@ func TestRestartClearsClientCaches(t *testing.T) {
 		skipping(conn, flush)
 		c.Client(other).Run("SET k v")
 		if got := skipping(conn, flush); got != ">invalidate [k]<" {
-			c.T.Errorf("got %s", got)
+			c.T.Errorf("push = %s, want an invalidation of k", got)
 		}
 		if got := skipping(receiver, redirectedFlush); got != "[message __redis__:invalidate [k]]" {
-			c.T.Errorf("the receiver got %s", got)
+			c.T.Errorf("the redirect target got %s, want an invalidation of k", got)
 		}
 	})
 }
@@ -388,7 +388,7 @@ func TestRestartClosesSubscribersWithoutRecord(t *testing.T) {
 	}
 }
 
-// A restartable serves real sockets, which the event loops take. Its node keeps running.
+// A restartable is a server on real sockets, with event loops, that can be restarted while its node keeps running.
 type restartable struct {
 	*site
 	path string
@@ -427,7 +427,7 @@ func TestRestartOfSockets(t *testing.T) {
 	idle, slow, gone, killed := r.client(0, "0"), r.client(0, "0"), r.client(0, "0"), r.client(0, "0")
 	value := strings.Repeat("0123456789", 50_000)
 	idle.Expect("OK", "SET", "large", value)
-	const reads = 20 // more than the socket and the limit of output take
+	const reads = 20 // the replies exceed the socket buffer and the output limit
 	sendRaw(slow, strings.Repeat("GET large\r\nINCR n\r\n", reads))
 	idle.Until("#1", "EXISTS", "n")
 	gone.Send("BRPOP", "jobs", "0")
@@ -444,7 +444,7 @@ func TestRestartOfSockets(t *testing.T) {
 	expectExpelled(killed)
 	for i := range reads {
 		if slow.Receive() != value {
-			t.Fatalf("read %d has another value", i)
+			t.Fatalf("GET %d did not return the stored value", i)
 		}
 		expectReplies(slow, fmt.Sprint("#", i+1))
 	}

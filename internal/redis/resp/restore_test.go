@@ -23,7 +23,8 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// recallOn is lateral restore on a host. It reads a flush in as many passes as it may.
+// recallOn returns the client that lateral restore uses, connected to a host. It reads flushed data in as many
+// passes as possible.
 func recallOn(c *cluster.Cluster, host int) *archiveclient.Client {
 	conn, err := c.Dial(context.Background(), host, cluster.TrustedPort)
 	if err != nil {
@@ -73,7 +74,7 @@ func keptFiles(c *cluster.Cluster, host int) (paths []string) {
 	return paths
 }
 
-// ballast makes a snapshot due once it is flushed.
+// ballast is a value large enough that flushing it triggers a snapshot.
 var ballast = strings.Repeat("x", 500<<10)
 
 func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
@@ -95,7 +96,7 @@ func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 					t.Fatalf("no snapshot has replaced the files: %+v", files)
 				}
 				if e := pointsOn(c, 2, "", 1)[0]; *e.Keys != 11 || !slices.Equal(e.Databases, []int{0, 5}) {
-					t.Errorf("%d keys in %v", *e.Keys, e.Databases)
+					t.Errorf("the restore point has %d keys in databases %v, want 11 in [0 5]", *e.Keys, e.Databases)
 				}
 
 				undo := restoreOn(c, 2, "flush")
@@ -105,7 +106,7 @@ func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 					dialogue(c.Client(host), "DBSIZE -> #2", "STRLEN big -> #512000")
 				}
 				if left, _ := number(c.Client(2).Words("TTL session")); left < 8900 || left > 8985 {
-					t.Errorf("%d s are left", left)
+					t.Errorf("TTL after the restore = %d, want 8900 to 8985", left)
 				}
 				inDatabase(c, 2, "3").Run("INCR other")
 				restoreOn(c, c.Running()[0], undo)
@@ -118,7 +119,8 @@ func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 	}
 }
 
-// Snapshots are written meanwhile on slow disks, and values move between keys and databases.
+// Undoing a flush restores exactly the earlier state, even while snapshots are written to a slow disk and values
+// move between keys and databases.
 func TestFlushedStateIsExact(t *testing.T) {
 	writes := []string{"SET $ @", "SET $ 1", "APPEND $ b", "SETRANGE $ 70 c", "INCR $", "DEL $", "DEL $", "RPUSH $ @ a", "LPOP $", "HSET $ $ @",
 		"HDEL $ $", "SADD $ $", "SPOP $", "ZINCRBY $ 1 $", "XADD $ * f v", "EXPIRE $ 90000", "RENAME $ $", "COPY $ $ DB 0 REPLACE",
@@ -187,13 +189,13 @@ func TestFlushedDataIsDeleted(t *testing.T) {
 				c.Client(2).Run("SET big "+ballast, "FLUSHDB")
 				time.Sleep(11 * time.Second)
 				if hosts := pointsOn(c, 2, "flush", 1)[0].Hosts; len(hosts) != 2 {
-					t.Errorf("it is on %v", hosts)
+					t.Errorf("the restore point is on %v, want both hosts", hosts)
 				}
 				end(c)
 				time.Sleep(2 * time.Second)
 				for host, disk := range c.Disks {
 					if left := keptFiles(c, host); len(left) > 0 {
-						t.Errorf("h%d has %v", host, left)
+						t.Errorf("flushed files on h%d = %v, want none", host, left)
 					}
 					disk.SetCapacity(0)
 				}
@@ -225,21 +227,21 @@ func TestRestoreAvoidsADamagedCopy(t *testing.T) {
 		dialogue(c.Client(2), "KEYS * -> [present]", "LATERAL.ARCHIVE {} -> -ERR only lateral restore")
 		outside := archive.Request{Action: archive.Read, Name: pointsOn(c, 2, "flush", 1)[0].Name, File: "../cluster.json"}
 		if text, err := archiveclient.Ask(recallOn(c, 2).Conn, outside); err == nil {
-			t.Errorf("a file of no restore point was served: %s", text)
+			t.Errorf("the server returned a file outside the restore point: %s", text)
 		}
 		c.Stop(1)
 		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.Contains(notes[0], "h1") {
-			t.Errorf("the missing host is not named: %v", notes)
+			t.Errorf("notes = %v, want one about the missing h1", notes)
 		}
 	})
 }
 
-func TestRestoreThatWasCutOffIsUndone(t *testing.T) {
+func TestInterruptedRestoreIsUndone(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
 		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
 		run := importRun{host: 2, midway: func() { c.Kill(2) }}
 		run.restore(c, "before-import")
-		c.Disks[2].SetCapacity(20 << 20) // no room for a restore point
+		c.Disks[2].SetCapacity(20 << 20) // too little disk space for a restore point
 		c.Start(2)
 		time.Sleep(20 * time.Second)
 		expectGeneration(c, "-LOADING")
@@ -266,12 +268,12 @@ func TestRegularBackups(t *testing.T) {
 		c.Restart(2)
 		time.Sleep(3 * time.Second)
 		if now := c.Nodes[2].Status().Backup; now.File != last.File || now.File == "" || now.Every != 24*time.Hour {
-			t.Errorf("%+v before the restart, and then %+v", last, now)
+			t.Errorf("backup status = %+v before the restart and %+v after it, want the same file and a daily interval", last, now)
 		}
 	})
 }
 
-func TestRestoreAfterACutOffOneSavesOtherDatabases(t *testing.T) {
+func TestRestoreAfterAnInterruptedOneSavesOtherDatabases(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
 		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
 		run := importRun{host: 2, existing: importer.Flush, scope: &restore.Scope{Databases: []int{0}}, midway: func() { c.Kill(2) }}
@@ -297,22 +299,22 @@ func TestRestoreOnASmallDisk(t *testing.T) {
 		c.Client(2).Run("SET big "+ballast+ballast, "FLUSHDB", "SET later 1", "SELECT 1", "SET other "+ballast[:9000])
 		time.Sleep(12 * time.Second)
 		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.HasPrefix(notes[0], "h2 has not kept flush-") {
-			t.Errorf("the loss is not reported: %v", notes)
+			t.Errorf("notes = %v, want one saying that h2 has not kept the flush", notes)
 		}
 		undo := restoreOn(c, 2, "flush")
 		time.Sleep(2 * time.Second)
 		if size := pointsOn(c, 2, undo, 1)[0].Bytes; size > 1000 {
-			t.Errorf("%d bytes were saved for one small key", size)
+			t.Errorf("%d bytes were saved for one small key, want at most 1000", size)
 		}
 		c.Disks[1].SetCapacity(20 << 20)
 		result, err := (&importRun{host: 1}).restore(c, undo)
 		if err == nil || !strings.Contains(err.Error(), "could not be undone") || result.Changed {
-			t.Errorf("without room for the present keys: %+v, %v", result, err)
+			t.Errorf("restore without disk space for the current keys = %+v, %v; want a refusal", result, err)
 		}
 		dialogue(c.Client(1), "KEYS * -> [big]")
 		result, err = (&importRun{host: 1, force: true}).restore(c, undo)
 		if err != nil || result.Undo != "" {
-			t.Errorf("with --force: %+v, %v", result, err)
+			t.Errorf("restore with --force = %+v, %v; want success without an undo point", result, err)
 		}
 		dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
 	})
@@ -327,7 +329,7 @@ func TestFlushesOfOtherDatabasesLeaveAPlace(t *testing.T) {
 		}
 		client.Run("SELECT 0", "SET k v", "FLUSHDB")
 		if latest := pointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
-			t.Errorf("the latest is %+v", latest.Summary)
+			t.Errorf("latest restore point = %+v, want database 0", latest.Summary)
 		}
 	})
 }

@@ -28,12 +28,12 @@ import (
 func TestMain(m *testing.M) {
 	lab.OverlapWaits()
 	lab.CollectRarely()
-	// After a failed connection valkey-go sleeps for a second at most, and ends.
+	// After a failed connection, a valkey-go goroutine sleeps for up to a second before it exits.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
 }
 
-// file is a ccf with a region of each kind. Rep and Ses are replicated, Ses with an
-// acknowledgement.
+// file is a cache.ccf with a local region (Loc), an invalidated region (Inv) and two replicated regions (Rep and
+// Ses). Writes to Ses wait for one acknowledgement.
 const file = `jcs.default=LTCP
 jcs.region.Loc=
 jcs.region.Loc.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
@@ -56,22 +56,22 @@ jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true
 jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
 `
 
-// regions maps the databases of a site, and keys with a prefix.
+// regions maps the database numbers of a site, and the key prefix ses:, to regions.
 const regions = "0=Loc,1=Inv,2=Rep,3=Ses,ses:*=Ses"
 
-// A site is a cluster in real time whose nodes serve on real sockets, as the event loop and client
-// libraries need. Its lists count the nodes from 0.
+// A site is a test cluster that runs in real time and serves on real sockets, which event loops and client
+// libraries need. Its slices index the nodes from 0.
 type site struct {
 	*cluster.Cluster
 	started  bool   // the first nodes are up
-	more     string // lines of the ccf
+	more     string // extra lines for the cache.ccf
 	persists bool   // the nodes have state directories
 	nodes    []*cluster.Node
 	socks    []string
-	ports    []string // the same by TCP
+	ports    []string // the TCP address of each node
 }
 
-// emptySite has no nodes yet, and more lines for their ccf.
+// emptySite returns a site without nodes. more is appended to the cache.ccf of the nodes added later.
 func emptySite(t testing.TB, more string) *site {
 	return &site{Cluster: cluster.New(t, cluster.Options{}), more: more}
 }
@@ -133,11 +133,11 @@ func (s *site) add(i int, edit ...func(c *resp.Config)) {
 		t.Fatal(err)
 	}
 	n.Serve(c, ln, tcp)
-	t.Cleanup(n.StopServer) // while the node runs, and before its directories go
+	t.Cleanup(n.StopServer) // runs before the node is closed and its directories are removed
 	s.nodes, s.socks, s.ports = append(s.nodes, n), append(s.socks, path), append(s.ports, tcp.Addr().String())
 }
 
-// client connects to node i, from 0, and chooses a database.
+// client connects to the node with index i and selects a database.
 func (s *site) client(i int, db string) *respconn.Conn {
 	s.T.Helper()
 	c := respconn.Dial(s.T, s.socks[i])
@@ -145,7 +145,7 @@ func (s *site) client(i int, db string) *respconn.Conn {
 	return c
 }
 
-// expectTTL checks that a key was given a TTL of so many seconds, not before since.
+// expectTTL checks that a key's TTL is the given number of seconds, minus at most the time elapsed after since.
 func expectTTL(c *respconn.Conn, key string, seconds int, since time.Time) {
 	c.T.Helper()
 	got := c.Do("TTL", key)
@@ -155,7 +155,7 @@ func expectTTL(c *respconn.Conn, key string, seconds int, since time.Time) {
 	}
 }
 
-// wide is a number of n digits.
+// wide pads i with leading zeros to n digits.
 func wide(n, i int) string {
 	digits := strconv.Itoa(i)
 	return strings.Repeat("0", n-len(digits)) + digits

@@ -31,31 +31,32 @@ func rotateOn(c *cluster.Cluster, host int) {
 	}
 }
 
-// expectRotated wants some hosts to have one secret, which is not the old one.
+// expectRotated checks that the hosts have finished a rotation, and share a single secret that differs from old.
 func expectRotated(c *cluster.Cluster, old string, hosts ...int) {
 	c.T.Helper()
 	want := securityOf(c, hosts[0]).Secrets
 	for _, host := range hosts {
 		s := securityOf(c, host)
 		if len(want) != 1 || want[0] == old || !slices.Equal(s.Secrets, want) || s.Rotation.Pending {
-			c.T.Fatalf("h%d has the secrets %v in %+v; the old one was %s, and h%d has %v", host, s.Secrets, s.Rotation, old, hosts[0], want)
+			c.T.Fatalf("h%d has secrets %v, rotation %+v; want one secret other than %s, shared with h%d (%v)", host, s.Secrets, s.Rotation, old, hosts[0], want)
 		}
 	}
 }
 
-// expectWaiting wants a host to accept both secrets, and its status to name the cause.
+// expectWaiting checks that a host accepts both secrets, and that its status reports why the rotation is waiting.
 func expectWaiting(c *cluster.Cluster, host int, old, cause string) {
 	c.T.Helper()
 	if secrets := securityOf(c, host).Secrets; len(secrets) != 2 || secrets[0] != old {
-		c.T.Fatalf("h%d has the secrets %v; the old one is %s", host, secrets, old)
+		c.T.Fatalf("secrets of h%d = %v, want %s and a new secret", host, secrets, old)
 	}
 	st, err := c.Nodes[host].History().Status(c.T.Context())
 	if problems := fmt.Sprint(st.Problems); err != nil || st.Healthy || !strings.Contains(problems, "the rotation waits for "+cause) {
-		c.T.Errorf("the status of h%d: %s, %v", host, problems, err)
+		c.T.Errorf("problems of h%d = %s, %v; want the rotation to wait for %s", host, problems, err, cause)
 	}
 }
 
-// countOn has clients of some hosts increment one counter until stop, which fails for an error or a number given twice.
+// countOn increments a counter from each given host until stop is called. stop fails the test if any reply was an
+// error or a duplicate.
 func countOn(c *cluster.Cluster, hosts ...int) (stop func()) {
 	var done atomic.Bool
 	var clients sync.WaitGroup
@@ -77,7 +78,7 @@ func countOn(c *cluster.Cluster, hosts ...int) (stop func()) {
 		seen := map[string]bool{}
 		for _, reply := range slices.Concat(replies...) {
 			if seen[reply] || !strings.HasPrefix(reply, "#") {
-				c.T.Fatalf("a client has got %q", reply)
+				c.T.Fatalf("INCR = %q, want a unique integer", reply)
 			}
 			seen[reply] = true
 		}
@@ -110,7 +111,8 @@ func TestRotationUnderLoadWithAHostOff(t *testing.T) {
 	}
 }
 
-// TestRotationOfAPair outlasts the time after which a host that is cut off would take over.
+// Rotating the secret of two hosts causes no failover, even after the takeover timeout, and invalidates the old
+// invitation.
 func TestRotationOfAPair(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		stop := countOn(c, 1, 2)
@@ -123,7 +125,7 @@ func TestRotationOfAPair(t *testing.T) {
 		stop()
 		time.Sleep(40 * time.Second)
 		if st, err := c.Nodes[2].History().Status(c.T.Context()); err != nil || !st.Healthy || c.AwaitPrimary() != 1 {
-			t.Errorf("afterwards: %+v, %v", st.Problems, err)
+			t.Errorf("problems after the rotation = %+v, %v; want a healthy cluster with h1 as primary", st.Problems, err)
 		}
 
 		c.Start(3) // with the old invitation
@@ -155,10 +157,10 @@ func TestRotationReachesTheWitnessAndNoRemovedHost(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		expectRotated(c, old, 1, 2, 4)
 		if st := c.Nodes[3].Status().Endpoints[0]; len(st.Links) > 0 || !slices.Equal(st.Security.Secrets, []string{old}) {
-			t.Errorf("the removed host has the secrets %v, and %d links", st.Security.Secrets, len(st.Links))
+			t.Errorf("the removed host has secrets %v and %d links, want only the old secret and no link", st.Security.Secrets, len(st.Links))
 		}
 		if st, err := c.Nodes[1].History().Status(c.T.Context()); err != nil || !st.Healthy {
-			t.Errorf("beside the removed host: %+v, %v", st.Problems, err)
+			t.Errorf("problems after the rotation = %+v, %v; want none", st.Problems, err)
 		}
 	})
 }
@@ -180,7 +182,7 @@ func TestRotationEndsWhenTheMissingHostIsRemoved(t *testing.T) {
 	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
 		old := securityOf(c, 1).Secrets[0]
 		rotateOn(c, 1)
-		c.Kill(1) // the primary, before any host has answered
+		c.Kill(1) // kill the primary before any host has responded
 		c.AwaitPrimary()
 		rotateOn(c, 2)
 		if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h1"); err != nil {
@@ -199,7 +201,7 @@ func TestRotationSendsNoSecretWhereALinkMayBePlain(t *testing.T) {
 		for host := range c.Nodes {
 			err := node.OfNode(c.Nodes[host].Node).Rotate(c.T.Context())
 			if err == nil || !strings.Contains(err.Error(), "allows unauthenticated peers") {
-				t.Errorf("h%d: %v", host, err)
+				t.Errorf("Rotate on h%d = %v, want an error about unauthenticated peers", host, err)
 			}
 		}
 	})

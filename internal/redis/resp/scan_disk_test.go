@@ -16,7 +16,7 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// Elements that do not fit in memory are on disk, and listed from there, with their type.
+// SCAN and KEYS include keys that were evicted to disk, and SCAN can filter those keys by type.
 func TestScanOfDisk(t *testing.T) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
 	s := emptySite(t, "jcs.region.Dsk=DC\njcs.region.Dsk.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes\njcs.region.Dsk.cacheattributes.MaxObjects=10\n"+
@@ -50,13 +50,13 @@ func TestScanOfDisk(t *testing.T) {
 		}
 	}
 	if got := scan("COUNT", "7"); len(got) != 60 {
-		t.Errorf("%d keys: %v", len(got), got)
+		t.Errorf("SCAN returned %d keys, want 60: %v", len(got), got)
 	}
 	if got := scan("TYPE", "string"); !slices.Equal(got, want) {
-		t.Errorf("strings: %v", got)
+		t.Errorf("SCAN TYPE string = %v, want %v", got, want)
 	}
 	if got := strings.Fields(c.Do("KEYS", "key*")); len(got) != 60 {
-		t.Errorf("%d keys: %v", len(got), got)
+		t.Errorf("KEYS returned %d keys, want 60: %v", len(got), got)
 	}
 	c.Expect("v", "GET", "key01")
 	c.Expect("v", "EVAL", `return redis.call("get", ARGV[1])`, "0", "key04")

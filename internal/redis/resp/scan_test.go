@@ -8,21 +8,21 @@ import (
 	"testing"
 )
 
-// TestCursorOfAnotherDatabase: a scan that continues with a cursor of another database ends.
+// SCAN terminates even if it starts from an arbitrary cursor, such as a cursor of another database.
 func TestCursorOfAnotherDatabase(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	c.Expect("OK", "SET", "k", "v")
 	for _, cursor := range []string{"5", "255", "99999999999", "9007199254740991", "18446744073709551615"} {
 		for calls := 0; cursor != "0"; calls++ {
 			if calls == 1000 {
-				t.Fatalf("it does not end: %s", cursor)
+				t.Fatalf("SCAN has not finished after 1000 calls; cursor = %s", cursor)
 			}
 			cursor = strings.Trim(strings.Fields(c.Do("SCAN", cursor))[0], "[]")
 		}
 	}
 }
 
-// TestRandomKey: of a few keys each is drawn about equally often.
+// RANDOMKEY returns each key of a small database about equally often.
 func TestRandomKey(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	const keys, each = 10, 200
@@ -33,9 +33,9 @@ func TestRandomKey(t *testing.T) {
 	for range keys * each {
 		drawn[c.Do("RANDOMKEY")]++
 	}
-	for i := range keys { // 100 is more than seven standard deviations off
+	for i := range keys { // the tolerance of 100 is more than seven standard deviations
 		if n := drawn[fmt.Sprint("k", i)]; n < each/2 || n > each*3/2 {
-			t.Errorf("k%d was drawn %d times of %d", i, n, keys*each)
+			t.Errorf("RANDOMKEY returned k%d in %d of %d calls, want 100 to 300", i, n, keys*each)
 		}
 	}
 }

@@ -17,9 +17,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// scenes show what random requests of one connection cannot: messages between connections, and
-// what closes them. Each line is a connection, a or b, and its request; * before it: b may
-// receive the effect a moment later.
+// scenes are scripted exchanges that cover messages between connections, and disconnects. Each step is a
+// connection, a or b, followed by its request. A leading * means that the effect may arrive with a delay.
 var scenes = []struct{ what, lines string }{
 	{"connection", `a INFO|a INFO server|a INFO nosuch|a TIME|a TIME extra|a CLIENT ID|a CLIENT INFO|a CLIENT LIST|a CLIENT LIST TYPE pubsub|a CLIENT LIST TYPE nosuch|a CLIENT LIST ID 999999|a CLIENT LIST ID x|a CLIENT LIST WHAT|a CLIENT INFO extra|a CLIENT ID extra
 a CLIENT SETNAME anna|a CLIENT INFO|a CLIENT GETNAME|a COMMAND COUNT|a COMMAND LIST|a COMMAND DOCS get|a COMMAND INFO get nosuch|a COMMAND INFO|a COMMAND LIST FILTERBY PATTERN get*|a COMMAND LIST FILTERBY PATTERN client*|a COMMAND LIST FILTERBY ACLCAT read|a COMMAND LIST FILTERBY ACLCAT write|a COMMAND LIST FILTERBY ACLCAT string|a COMMAND LIST FILTERBY ACLCAT hash|a COMMAND LIST FILTERBY ACLCAT keyspace|a COMMAND LIST FILTERBY ACLCAT pubsub|a COMMAND LIST FILTERBY ACLCAT scripting|a COMMAND LIST FILTERBY ACLCAT transaction|a COMMAND LIST FILTERBY MODULE x|a COMMAND LIST FILTERBY x y|a COMMAND LIST FILTERBY|a COMMAND NOSUCH|a WAIT 0 10|a CONFIG GET maxclients|a CONFIG SET timeout 0|a CONFIG SET timeout x|a CONFIG SET timeout 1 timeout 2|a CONFIG HELP extra`},
@@ -55,10 +54,10 @@ a LPUSH l a b c|a RPUSH l d|a EXPIRE l 100|a LSET l 0 x|a LINSERT l AFTER x y|a 
 	{"notifications asked for", `a CONFIG SET notify-keyspace-events gKE|a CONFIG GET notify-keyspace-events|a CONFIG SET notify-keyspace-events ?|a CONFIG SET notify-keyspace-events ""`},
 }
 
-// A play is two connections to one server.
+// A play holds the two connections that run a scene against one server.
 type play struct {
 	conns map[string]*respconn.Conn
-	multi map[string]bool // where an answer to PING would be QUEUED
+	multi map[string]bool // connections inside MULTI, where a PING would be queued
 	ended map[string]bool
 	n     int
 }
@@ -75,8 +74,7 @@ func newPlay(t *testing.T, path, proto, db string) *play {
 	return p
 }
 
-// close waits until the server has noticed the end of the connections, so that the next play
-// starts afresh.
+// close resets both connections before closing them, so that their subscriptions cannot affect the next play.
 func (p *play) close() {
 	for who, c := range p.conns {
 		if fmt.Fprint(c, "RESET\r\n"); !p.ended[who] {
@@ -105,7 +103,7 @@ func (p *play) do(who string, args []string) string {
 	return own + p.heard(who) + p.heard(who) + p.heard(other) // the second call reads messages that the connection sent itself
 }
 
-// heard returns what has arrived at a connection, up to the answer to a PING.
+// heard sends a PING on a connection, and returns everything that arrives before the reply.
 func (p *play) heard(who string) string {
 	if p.ended[who] || p.multi[who] {
 		return ""
@@ -135,7 +133,7 @@ func (p *play) next(who string) string {
 	return s
 }
 
-// pipelines are sent at once, and all answers are compared.
+// pipelines are request sequences that are each sent in a single write to Redis and to Lateral.
 var pipelines = []string{
 	`SET k v|CLIENT REPLY OFF|GET k|NOSUCH|SET k w|CLIENT REPLY ON|GET k`,
 	`CLIENT REPLY SKIP|SET k v|GET k`,
@@ -217,7 +215,7 @@ func TestScenesAsRedis(t *testing.T) {
 
 var messageShapes = strings.Split(`SUBSCRIBE C|SUBSCRIBE C C|PSUBSCRIBE G|PSUBSCRIBE G G|UNSUBSCRIBE C|UNSUBSCRIBE|PUNSUBSCRIBE G|PUNSUBSCRIBE|PUBLISH C V|PUBLISH C V|PUBLISH C V|PUBSUB CHANNELS|PUBSUB CHANNELS G|PUBSUB NUMSUB C C|PUBSUB NUMSUB|PUBSUB NUMPAT|SSUBSCRIBE C|SSUBSCRIBE C C|SUNSUBSCRIBE C|SUNSUBSCRIBE|SPUBLISH C V|SPUBLISH C V|PUBSUB SHARDCHANNELS|PUBSUB SHARDCHANNELS G|PUBSUB SHARDNUMSUB C C|PING|PING V|GET C|RESET|SUBSCRIBE|PUBLISH C`, "|")
 
-// Two connections that subscribe and publish at random read the same as from Redis.
+// Two connections that subscribe and publish at random receive the same replies and messages as from Redis.
 //
 //ci:smoke
 func TestMessagesAsRedis(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// A pipeline is answered as a script with its commands is, which changes nothing in place, and
-// the peer ends with the same members.
+// Pipelined writes to one key give the same replies and replicated contents as the same commands run from scripts,
+// which never edit in place.
 func TestSeriesAsSingleCommands(t *testing.T) {
 	s, rnd, number := newSite(t, 2), rand.New(rand.NewPCG(1, 2)), regexp.MustCompile("#")
 	c, peer := s.client(0, "2"), s.client(1, "2")
@@ -55,7 +55,7 @@ func TestSeriesAsSingleCommands(t *testing.T) {
 	}
 }
 
-// Writes reuse the memory of values, of which no reader may see a part.
+// A reader never sees a half-written value, although writes reuse the memory of the old value.
 //
 //ci:race
 func TestNoValueIsReadHalfWritten(t *testing.T) {
@@ -64,12 +64,12 @@ func TestNoValueIsReadHalfWritten(t *testing.T) {
 	fillCollection(c, "HSET", "large", 100)
 	for node := range 2 {
 		r := s.client(node, "2")
-		r.Do("KEYS", "*") // it leaves the writer's event loop
+		r.Do("KEYS", "*") // moves the reader out of the writer's event loop
 		wg.Go(func() {
 			for range 200 {
 				for _, read := range []string{"GET text", "HGET small f", "HGET large f"} {
 					if got := r.Words(read); strings.Contains(got, "A") && strings.Contains(got, "B") {
-						t.Errorf("%s: %s", read, got)
+						t.Errorf("%s = %s, want only A or only B", read, got)
 					}
 				}
 			}

@@ -49,7 +49,7 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 	}
 	cluster.Run(t, cluster.Options{ConfigureServer: flags}, func(c *cluster.Cluster) {
 		if got := differingSettings(c, 2); got != "access timeout " {
-			t.Errorf("the flags differ in %q", got)
+			t.Errorf("differing settings = %q, want access and timeout", got)
 		}
 		c.Client(2).Run("CONFIG SET requirepass common timeout 900 lua-time-limit 70", "CONFIG REWRITE")
 		c.Restart(1)
@@ -60,7 +60,7 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 			conn.Run("AUTH common")
 			conn.Expect("[busy-reply-threshold 70 timeout 900]", "CONFIG", "GET", "timeout", "busy*")
 			if got := differingSettings(c, host) + conn.Words("LATERAL.CONFIG UNSET requirepass"); !strings.HasPrefix(got, "-ERR only") {
-				t.Errorf("host %d: %s", host, got)
+				t.Errorf("host %d: differing settings and UNSET reply = %s, want no differences and a refusal", host, got)
 			}
 		}
 		raw, err := c.Dial(context.Background(), 3, cluster.TrustedPort)
@@ -98,7 +98,7 @@ func TestFlagsWithoutEffectAreInTheStatus(t *testing.T) {
 				got += o.Name + " "
 			}
 			if got != step[1] {
-				t.Errorf("after %s: %q, want %q", step[0], got, step[1])
+				t.Errorf("overridden settings after %s = %q, want %q", step[0], got, step[1])
 			}
 		}
 	})
@@ -106,7 +106,7 @@ func TestFlagsWithoutEffectAreInTheStatus(t *testing.T) {
 
 func TestConfigKnowsEachRow(t *testing.T) {
 	if setting.LastCopyDelay.Default != fmt.Sprint(replication.MaxLastReplicaDelay.Milliseconds()) {
-		t.Error("the default of last-copy-max-delay is not that of the order")
+		t.Error("the default of last-copy-max-delay differs from replication.MaxLastReplicaDelay")
 	}
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for _, row := range setting.All() {
@@ -114,11 +114,11 @@ func TestConfigKnowsEachRow(t *testing.T) {
 			reply := c.Client(2).Do("CONFIG", "SET", name, row.Default)
 			switch {
 			case row.Scope == setting.Start && !strings.Contains(reply, "(lateral: "):
-				t.Errorf("%s: %s", name, reply)
+				t.Errorf("CONFIG SET %s = %s, want an explanation for a startup-only setting", name, reply)
 			case row.Scope == setting.Cluster:
 				_, stored := resp.StoredSettings(sharedStoreOf(c, 1))[name]
 				if listed := c.Client(1).Do("CONFIG", "GET", name); !stored || !strings.Contains(listed, name) {
-					t.Errorf("%s: %s; the other host has %s", name, reply, listed)
+					t.Errorf("CONFIG SET %s = %s, CONFIG GET on the other host = %s; want the setting stored and listed", name, reply, listed)
 				}
 			}
 		}
@@ -135,7 +135,7 @@ func TestLightHostWithoutThePasswordIsReported(t *testing.T) {
 	}
 	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3, ConfigureServer: flags}, func(c *cluster.Cluster) {
 		if got := differingSettings(c, 2); got != "access " {
-			t.Errorf("the flags differ in %q", got)
+			t.Errorf("differing settings = %q, want access", got)
 		}
 	})
 }

@@ -21,7 +21,7 @@ func starve(c *cluster.Cluster, host int) {
 	c.Throttle(host, 10*time.Millisecond, 100*time.Millisecond)
 }
 
-// meanWrite writes on a host for some time, and returns the average wait.
+// meanWrite writes on a host for the given duration, and returns the mean latency.
 func meanWrite(c *cluster.Cluster, host int, lasts time.Duration) time.Duration {
 	c.T.Helper()
 	client := c.Client(host)
@@ -36,8 +36,8 @@ func meanWrite(c *cluster.Cluster, host int, lasts time.Duration) time.Duration 
 	return waited / writes
 }
 
-// expectRoles has a letter for each host as one sees it: P is the primary, c is current and b is behind. A slow
-// host has an exclamation mark.
+// expectRoles checks the host states that seenBy reports. want has one letter per host: P for the primary, c for
+// in sync, b for behind and m for missing. A ! marks a slow host.
 func expectRoles(c *cluster.Cluster, seenBy int, want string) {
 	c.T.Helper()
 	var got string
@@ -52,7 +52,7 @@ func expectRoles(c *cluster.Cluster, seenBy int, want string) {
 		}
 	}
 	if got != want {
-		c.T.Fatalf("h%d sees the roles %s, and not %s", seenBy, got, want)
+		c.T.Fatalf("roles seen by h%d = %s, want %s", seenBy, got, want)
 	}
 }
 
@@ -64,14 +64,14 @@ func TestSlowHostHarmsOnlyItself(t *testing.T) {
 			meanWrite(c, 3, 4*time.Second)
 			view := c.Nodes[3].Status().Order.View
 			if took := meanWrite(c, 3, 10*time.Second); took > 2*usual {
-				t.Errorf("beside a slow h%d a write takes %v, and usually %v", slow, took, usual)
+				t.Errorf("write latency with a slow h%d = %v, want at most twice the usual %v", slow, took, usual)
 			}
 			for _, host := range c.Running() {
 				expectRoles(c, host, roles)
 			}
 			st := c.Nodes[3].Status()
 			if verdict := health.Evaluate(&st, health.ReportOf(&st, nil)); verdict.Summary != fmt.Sprintf("unhealthy: host h%d is slow", slow) {
-				t.Error(verdict.Summary)
+				t.Errorf("health = %q, want h%d reported as slow", verdict.Summary, slow)
 			}
 			if st.Order.View != view {
 				t.Errorf("the view has changed from %d to %d", view, st.Order.View)
@@ -83,7 +83,7 @@ func TestSlowHostHarmsOnlyItself(t *testing.T) {
 	}
 }
 
-func TestSlowCopyReturnsAfterItsProbation(t *testing.T) {
+func TestSlowReplicaReturnsAfterItsProbation(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		for _, probation := range []time.Duration{2 * time.Second, 8 * time.Second} {
 			starve(c, 2)
@@ -97,19 +97,20 @@ func TestSlowCopyReturnsAfterItsProbation(t *testing.T) {
 	})
 }
 
-// Its processor is fine, so only the waits of the log show it.
-func TestCopyWithASlowLinkIsLeftOut(t *testing.T) {
+// A replica with a slow link is dropped from the in-sync set. Its CPU is fine, so only the replication latency
+// reveals the problem.
+func TestReplicaWithASlowLinkIsDropped(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 150*time.Millisecond)
 		meanWrite(c, 1, 5*time.Second)
 		if took := meanWrite(c, 1, 5*time.Second); took > 4*cluster.Hop {
-			t.Errorf("a write takes %v", took)
+			t.Errorf("write latency = %v, want at most four hops", took)
 		}
 		expectRoles(c, 3, "Pb!c")
 	})
 }
 
-// The host loses its lease while a read waits for the write before it. It stays out, so only the primary can answer.
+// If a replica loses its lease while a pipelined read waits for an earlier write, the primary must serve the read.
 func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -118,7 +119,7 @@ func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 			began := time.Now()
 			expectLast(client, "[k]", "SET k v", "KEYS *")
 			if took := time.Since(began); took > 2*time.Second {
-				t.Fatalf("round %d takes %v", round, took)
+				t.Fatalf("round %d took %v, want at most 2s", round, took)
 			}
 		}
 		expectRoles(c, 3, "Pb!c")
@@ -145,7 +146,7 @@ func TestLastCopyStaysAlthoughSlow(t *testing.T) {
 	}
 }
 
-func TestSlowCopyReturnsWhenItIsNeeded(t *testing.T) {
+func TestSlowReplicaReturnsWhenItIsNeeded(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		starve(c, 2)
 		time.Sleep(4 * time.Second)
@@ -167,7 +168,7 @@ func TestSlowCopyReturnsWhenItIsNeeded(t *testing.T) {
 func TestBusyHostsKeepTheirRoles(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		view := c.Nodes[1].Status().Order.View
-		for _, host := range c.Running() { // their phases drift past each other
+		for _, host := range c.Running() { // different periods make the pauses drift against each other
 			c.Throttle(host, 10*time.Millisecond, time.Duration(98+host)*time.Millisecond)
 			time.Sleep(300 * time.Millisecond)
 		}
@@ -184,7 +185,7 @@ func TestBusyHostsKeepTheirRoles(t *testing.T) {
 	})
 }
 
-// Each host is slow for as long as it is the primary.
+// If being the primary is what makes a host slow, failovers must back off instead of flapping.
 func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, moves := 1, 0
@@ -198,7 +199,7 @@ func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 			}
 		}
 		if moves != 7 { // the first move, and one after each host's probations of 2, 8 and 32 s
-			t.Errorf("the role has moved %d times", moves)
+			t.Errorf("the primary changed %d times, want 7", moves)
 		}
 	})
 }
@@ -230,13 +231,13 @@ func TestFailoverOnRequest(t *testing.T) {
 		began := time.Now()
 		operator.Run("FAILOVER TO h3 6379 TIMEOUT 5000")
 		if took := time.Since(began); took > 50*time.Millisecond {
-			t.Errorf("the failover took %v", took)
+			t.Errorf("FAILOVER took %v, want at most 50ms", took)
 		}
 		expectRoles(c, 2, "ccPc")
 		operator.Expect("#2", "INCR", "n")
 		operator.Run("RPUSH jobs a", "FAILOVER TO h3 6379")
 		if got := worker.Receive(); got != "[jobs a]" {
-			t.Errorf("the worker gets %s", got)
+			t.Errorf("BLPOP across the failover = %s, want [jobs a]", got)
 		}
 		expectRoles(c, 2, "ccPc")
 
@@ -253,7 +254,7 @@ func TestFailoverOnRequest(t *testing.T) {
 			"ABORT":            "No failover in progress",
 		} {
 			if got := operator.Words("FAILOVER " + request); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, want) {
-				t.Errorf("FAILOVER %s: %s", request, got)
+				t.Errorf("FAILOVER %s = %s, want an error with %q", request, got, want)
 			}
 		}
 		operator.Run("FAILOVER")
@@ -261,7 +262,7 @@ func TestFailoverOnRequest(t *testing.T) {
 	})
 }
 
-func TestHostWithAFailingDiskGivesWay(t *testing.T) {
+func TestPrimaryWithAFailingDiskStepsDown(t *testing.T) {
 	faults := map[string]func(*memfs.Disk){"full": func(d *memfs.Disk) { d.SetCapacity(1) }, "hanging": (*memfs.Disk).Hang}
 	for name, fault := range faults {
 		for during, after := range map[string]string{"c!P": "cP", "b!Pc": "cPc"} {
@@ -281,8 +282,8 @@ func TestHostWithAFailingDiskGivesWay(t *testing.T) {
 	}
 }
 
-// No write is under way at first, so only its heartbeats show it.
-func TestPrimaryWithBadLinksGivesWay(t *testing.T) {
+// A primary with slow links steps down. The cluster is idle at first, so only heartbeats reveal the problem.
+func TestPrimaryWithBadLinksStepsDown(t *testing.T) {
 	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Delay(1, 2, 600*time.Millisecond)
 		c.Delay(1, 3, 600*time.Millisecond)
@@ -312,7 +313,7 @@ func TestSlowLightHostLosesItsLease(t *testing.T) {
 				}
 				st := c.Nodes[2].Status()
 				if verdict := health.Evaluate(&st, health.ReportOf(&st, nil)); delayed > 0 || verdict.Summary != "unhealthy: host h3 is slow" {
-					t.Errorf("%d writes were delayed, and the cluster is %s", delayed, verdict.Summary)
+					t.Errorf("%d writes were delayed, health = %s; want 0, and h3 reported as slow", delayed, verdict.Summary)
 				}
 				c.Throttle(3, 0, 0)
 				c.Delay(3, 1, cluster.Hop)

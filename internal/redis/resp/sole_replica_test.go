@@ -52,7 +52,8 @@ func TestSoleCopySurvivesAPowerCut(t *testing.T) {
 	}
 }
 
-// These writes were acknowledged without a sync, while the other host still had them.
+// A host that loses its peer must sync earlier writes, which were acknowledged without an fsync because both hosts
+// had them.
 func TestEarlierWritesAreSyncedBeforeTheReplicaIsDropped(t *testing.T) {
 	for _, killed := range []int{1, 2} {
 		survivor := 3 - killed

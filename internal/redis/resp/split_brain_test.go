@@ -20,10 +20,10 @@ import (
 	"lateral/internal/transfer/importer"
 )
 
-// takeoverTime is more than the second of two hosts waits for a silent primary.
+// takeoverTime is long enough for the replica of a two-host cluster to take over from an unresponsive primary.
 const takeoverTime = 35 * time.Second
 
-// splitInTwo gives each host a history of its own, and the winner more writes.
+// splitInTwo partitions two hosts until both accept writes, and then gives winner enough writes to win the merge.
 func splitInTwo(c *cluster.Cluster, winner int) {
 	c.Partition(1, 2)
 	time.Sleep(takeoverTime)
@@ -75,7 +75,7 @@ func TestLosingHistoryIsSetAside(t *testing.T) {
 			expectPartitionAlerts(c, 1)
 			c.Stop(loser)
 			if ended, err := c.Nodes[winner].Acknowledge(); err != nil || len(ended) != 1 {
-				t.Errorf("acknowledged %v: %v", ended, err)
+				t.Errorf("Acknowledge = %v, %v; want one partition", ended, err)
 			}
 			c.Boot(loser)
 			time.Sleep(2 * time.Second)
@@ -87,7 +87,7 @@ func TestLosingHistoryIsSetAside(t *testing.T) {
 			expectContents(c.Client(1), "lock:7f3a9c01d2e84b56=loser; odd:=1")
 			expectContents(inDatabase(c, 1, "5"), apart)
 			if left, _ := number(c.Client(1).Words("TTL lock:7f3a9c01d2e84b56")); left < 8900 || left > 8980 {
-				t.Errorf("%d s are left", left)
+				t.Errorf("TTL after the import = %d, want 8900 to 8980", left)
 			}
 		})
 	}
@@ -116,7 +116,7 @@ func TestLoserKeepsItsDataUntilItIsSaved(t *testing.T) {
 		c.Heal()
 		time.Sleep(20 * time.Second)
 		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "no space left") {
-			t.Errorf("it says %s", said)
+			t.Errorf("Ready = %s, want a full disk error", said)
 		}
 		c.Client(1).Expect("#201", "INCR", "busy")
 		c.Kill(2)
@@ -139,7 +139,7 @@ func TestPartitionReportsAreBounded(t *testing.T) {
 			reunite(c)
 			expectPartitionAlerts(c, i+1)
 			if p := c.Nodes[1].Status().Order.Partitions[i]; p.Collisions != keys || len(p.Keys) != min(keys, cache.MaxPartitionKeys) {
-				t.Errorf("%+v", p)
+				t.Errorf("partition report = %+v, want %d collisions and at most %d keys", p, keys, cache.MaxPartitionKeys)
 			}
 		}
 	})

@@ -14,8 +14,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// status waits until the status is as wanted: requests are counted before they are answered,
-// sent bytes are not.
+// status polls the server's status until want accepts it, because sent bytes are counted only after the reply.
 func status(s *site, want func(st *cache.RespStatus) bool) *cache.RespStatus {
 	s.T.Helper()
 	for range 1 << 20 {
@@ -24,11 +23,11 @@ func status(s *site, want func(st *cache.RespStatus) bool) *cache.RespStatus {
 		}
 	}
 	st := s.nodes[0].Server.Status()
-	s.T.Errorf("%+v", st)
+	s.T.Errorf("the status never met the expected condition: %+v", st)
 	return st
 }
 
-// All requests are counted, under known names.
+// Status counts all requests, errors and connections, using a fixed set of command names.
 func TestStatus(t *testing.T) {
 	s := newSite(t, 1, withSetting("maxclients", "3"))
 	a := s.client(0, "0")
@@ -44,21 +43,21 @@ func TestStatus(t *testing.T) {
 	b.Words("CLIENT TRACKING ON")
 	b.Words("GET k")
 	b.Words("SET k " + strings.Repeat("x", 1000))
-	b.Receive() // the invalidation of what it has cached
+	b.Receive() // the invalidation of k
 	s.client(0, "0")
 	full := respconn.Dial(t, s.socks[0])
 	if got := full.Receive(); !strings.Contains(got, "max number") {
-		t.Error(got)
+		t.Errorf("fourth client got %q, want the maxclients error", got)
 	}
 	st := status(s, func(st *cache.RespStatus) bool { return st.Commands["set"] == 3 && st.Out > 100 })
 	for name, want := range map[string]uint64{"set": 3, "get": 5, "unknown": 3, "incr": 1, "hget": 1, "multi": 1, "exec": 1, "subscribe": 1, "psubscribe": 1, "ping": 1,
 		"select": 3, "hello": 1, "client": 1, "mget": 0} {
 		if n, ok := st.Commands[name]; n != want || !ok {
-			t.Errorf("%d of %s, want %d", n, name, want)
+			t.Errorf("%d calls of %s, want %d", n, name, want)
 		}
 	}
 	if len(st.Commands) != len(resp.Rows())+1 {
-		t.Errorf("%d names of commands, of %d", len(st.Commands), len(resp.Rows()))
+		t.Errorf("Status has %d command names, want %d plus one for unknown commands", len(st.Commands), len(resp.Rows()))
 	}
 	for code, want := range map[string]uint64{"ERR": 5, "WRONGTYPE": 1, "EXECABORT": 1, "other": 0} {
 		if n, ok := st.Errors[code]; n != want || !ok {
@@ -67,24 +66,24 @@ func TestStatus(t *testing.T) {
 	}
 	got := fmt.Sprint(st.Clients, st.MaxClients, st.Connections, st.Refused, st.Tracking, st.TrackedKeys, st.Channels, st.Patterns, st.Misses)
 	if got != "3 3 3 1 1 0 2 1 1" {
-		t.Error("clients, at most, accepted, refused, tracking, keys, channels, patterns, misses: ", got)
+		t.Errorf("clients, maxclients, accepted, refused, tracking, keys, channels, patterns, misses = %s, want 3 3 3 1 1 0 2 1 1", got)
 	}
 	if st.In < 1000+uint64(sent) || st.In > 2500 || st.Out < 500 || st.Out > 2500 {
-		t.Errorf("%d bytes in, %d out", st.In, st.Out)
+		t.Errorf("%d bytes in, %d out; want about 1000 to 2500, and 500 to 2500", st.In, st.Out)
 	}
-	// Clients cannot reset what monitoring reads.
+	// CONFIG RESETSTAT resets INFO, but not the Status counters that monitoring reads.
 	b.Words("CONFIG RESETSTAT")
 	if n := statOf(b, "total_commands_processed"); n != "1" { // CONFIG RESETSTAT itself, which is counted after its answer
-		t.Errorf("after CONFIG RESETSTAT %s commands", n)
+		t.Errorf("total_commands_processed after CONFIG RESETSTAT = %s, want 1", n)
 	}
 	if st := s.nodes[0].Server.Status(); st.Commands["set"] != 3 {
-		t.Errorf("%d of set after CONFIG RESETSTAT", st.Commands["set"])
+		t.Errorf("SET calls in Status after CONFIG RESETSTAT = %d, want 3", st.Commands["set"])
 	}
 	if info := b.Words("INFO commandstats"); !strings.Contains(info, "cmdstat_info:calls=") || strings.Contains(info, "cmdstat_set") {
-		t.Error(info)
+		t.Errorf("INFO commandstats = %s, want cmdstat_info and no cmdstat_set", info)
 	}
 	if info := b.Words("INFO"); strings.Contains(info, "cmdstat") || !strings.Contains(info, "total_error_replies:0") {
-		t.Error(info)
+		t.Errorf("INFO = %s, want total_error_replies:0 and no cmdstat lines", info)
 	}
 }
 
@@ -94,10 +93,10 @@ func TestErrorCodes(t *testing.T) {
 	a := respconn.Dial(t, s.socks[0])
 	for _, line := range []string{"GET k", "AUTH no", "HELLO 4", "AUTH secret", "EVALSHA x 0", "CLIENT PAUSE x"} {
 		if got := a.Words(line); !strings.HasPrefix(got, "-") && line != "AUTH secret" {
-			t.Errorf("%s: %s", line, got)
+			t.Errorf("%s = %s, want an error", line, got)
 		}
 	}
 	if st := s.nodes[0].Server.Status(); st.Errors["other"] != 0 || st.Errors["NOAUTH"] == 0 || st.Errors["WRONGPASS"] == 0 || st.Errors["NOSCRIPT"] == 0 {
-		t.Errorf("%v", st.Errors)
+		t.Errorf("error counts = %v, want NOAUTH, WRONGPASS and NOSCRIPT, and 0 for other", st.Errors)
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// Workers pop jobs while the Front stops. Each job is delivered or stays in the queue.
+// Workers pop jobs while the server stops. Each job is either delivered or stays in the queue.
 //
 //ci:race
 func TestStopDeliversPoppedJobs(t *testing.T) {
@@ -32,7 +32,7 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 	for name, start := range map[string]func(t *testing.T) *site{
 		"Rep": func(t *testing.T) *site { return newSite(t, 1, mapped("0=Rep")) },
 		"Ses": func(t *testing.T) *site {
-			s := emptySite(t, "jcs.region.Ses.cacheattributes.AckTimeout=1m\n") // no stall of the machine fails a write
+			s := emptySite(t, "jcs.region.Ses.cacheattributes.AckTimeout=1m\n") // so that a slow machine cannot fail a write
 			s.add(1, mapped("0=Ses"))
 			s.add(2, mapped("0=Ses"))
 			s.client(0, "0").Until("OK", "SET", "linked", "yes")
@@ -53,14 +53,14 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 					workers.Go(func() {
 						defer c.Close()
 						if err := work(c, requests, &delivered); !errors.Is(err, io.EOF) {
-							t.Errorf("worker %d at %s: %v", i, addr, err)
+							t.Errorf("worker %d at %s ended with %v, want EOF", i, addr, err)
 						}
 					})
 				}
 			}
 			lab.Eventually(t, 20*time.Second, func() error {
 				if n := delivered.Load(); n < 100 {
-					return fmt.Errorf("%d jobs are delivered", n)
+					return fmt.Errorf("%d jobs delivered, want at least 100", n)
 				}
 				return nil
 			})
@@ -74,7 +74,7 @@ func TestStopDeliversPoppedJobs(t *testing.T) {
 				left = list.Len()
 			}
 			if got := int(delivered.Load()); got+left != jobs {
-				t.Errorf("%d jobs were delivered and %d are left, of %d", got, left, jobs)
+				t.Errorf("%d jobs delivered and %d left, want %d in total", got, left, jobs)
 			}
 		})
 	}
@@ -87,7 +87,7 @@ func mapped(text string) func(*resp.Config) {
 // work repeats some requests and counts the jobs that it gets, until an answer is an error.
 func work(c *respconn.Conn, requests string, delivered *atomic.Int64) error {
 	for {
-		io.WriteString(c, requests) // the answers tell whether it failed
+		io.WriteString(c, requests) // a failure shows when the replies are read
 		for range strings.Count(requests, "\n") {
 			answer, err := c.TryReceive()
 			if err != nil {
@@ -101,7 +101,8 @@ func work(c *respconn.Conn, requests string, delivered *atomic.Int64) error {
 	}
 }
 
-// The answer is larger than the buffers of the sockets, and further requests arrive unread.
+// A stopping server delivers a reply larger than the socket buffers, even if unread requests could cause a TCP
+// reset.
 //
 //ci:race
 func TestStopDoesNotResetConnections(t *testing.T) {
@@ -120,7 +121,7 @@ func TestStopDoesNotResetConnections(t *testing.T) {
 	idle.In.Peek(1) // returns when the stop has ended this connection
 	io.WriteString(c, strings.Repeat("PING\r\n", 1<<20))
 	if got, err := c.TryReceive(); got != value {
-		t.Errorf("got %d bytes: %v", len(got), err)
+		t.Errorf("GETDEL = %d bytes, %v; want the whole value", len(got), err)
 	}
 	c.Close()
 }
@@ -142,7 +143,7 @@ func TestStopReleasesWaitingClients(t *testing.T) {
 		takes(t, 0, func() {
 			for c, want := range map[*respconn.Conn]string{idle: "", blocked: "", paused: "", loader: loading + "\r\n", waiting: ":0\r\n"} {
 				if got, err := io.ReadAll(c.In); string(got) != want || err != nil {
-					t.Errorf("got %q, %v; want %q", got, err, want)
+					t.Errorf("output at shutdown = %q, %v; want %q", got, err, want)
 				}
 			}
 		})
@@ -152,7 +153,7 @@ func TestStopReleasesWaitingClients(t *testing.T) {
 func TestStopTimes(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.StopGrace = time.Second }, func(t *testing.T, h *hall) {
 		late, deaf := h.connect(), h.connect()
-		late.Expect("PONG", "PING") // the region is loaded
+		late.Expect("PONG", "PING") // waits until the region is loaded
 		deaf.Send("PING")
 		h.stop()
 		time.Sleep(time.Second / 2)
@@ -160,7 +161,7 @@ func TestStopTimes(t *testing.T) {
 		wantEnd(t, "a client that reads", late, time.Second/2, time.Second)
 		time.Sleep(11 * time.Second)
 		if got, err := deaf.TryReceive(); err == nil {
-			t.Errorf("a client that does not read was waited for: %s", got)
+			t.Errorf("a client that did not read got %s, want a closed connection", got)
 		}
 	})
 }

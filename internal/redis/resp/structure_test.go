@@ -49,13 +49,13 @@ func operands(node ast.Node) []ast.Expr {
 	return nil
 }
 
-// What a dispatcher must know of a command stands in its row. Names are in upper case there, and the
-// words of options and subcommands are in lower case everywhere.
+// Dispatch code must use the flags and fields of the command table instead of comparing command names. Command
+// names are upper case, so they cannot be confused with options and subcommands, which are lower case.
 func TestNoCodeTestsTheNameOfACommand(t *testing.T) {
 	files, positions := shippedFiles(t)
 	table := newTable()
 	for path, f := range files {
-		if filepath.Dir(path) == "script" { // it knows no command, and has the global KEYS
+		if filepath.Dir(path) == "script" { // there, KEYS is a Lua global and not a command
 			continue
 		}
 		for node := range ast.Preorder(f) {

@@ -28,7 +28,7 @@ RENAME $K $K|COPY $K $K REPLACE|SADD $S $M|SPOP $S 100|RPUSH $L $M|LPOP $L 100|F
 // remoteTiers are the auxiliaries of the regions with a remote tier.
 var remoteTiers = []string{"VC", "LTCP,VC"}
 
-// Memory holds two of some twenty keys. The replies are those of Redis, whenever the tier is written.
+// A region with a disk or remote tier replies as Redis does, although only two of about twenty keys fit in memory.
 //
 //ci:smoke
 func TestTiersAsRedis(t *testing.T) {
@@ -49,7 +49,8 @@ func TestTiersAsRedis(t *testing.T) {
 	}
 }
 
-// The join of a new key with its removal invalidates the copy that EXPIRE has read, often within a millisecond.
+// EXPIRE on a recreated key is not lost when the remote tier merges the key with its earlier removal. That merge
+// invalidates the value that EXPIRE has read, often within a millisecond.
 func TestTTLReachesTheRemoteTier(t *testing.T) {
 	s := tieredSite(t, "VC", 2, redistest.Start(t).Addr())
 	s.awaitTiers()
@@ -62,7 +63,7 @@ func TestTTLReachesTheRemoteTier(t *testing.T) {
 			c.Words(between[random.IntN(len(between))])
 		}
 		if ttl := c.Do("TTL", "k"); strings.HasPrefix(ttl, "#-") {
-			t.Fatalf("round %d: TTL is %s", round, ttl)
+			t.Fatalf("round %d: TTL = %s, want a positive value", round, ttl)
 		}
 	}
 }
@@ -104,7 +105,7 @@ func (r *tierRun) compare(requests int) {
 		case "SCAN": // a remote tier lists no keys
 		case "ZSCAN": // its order depends on Redis's encoding
 		case "SPOP":
-			if len(args) > 2 { // else the member is random
+			if len(args) > 2 { // without a count, the popped member is random
 				r.both(args...)
 			}
 		case "FLUSHDB":
@@ -171,7 +172,8 @@ func (r *tierRun) compareTTLs() {
 	}
 }
 
-// Two nodes that share nothing but the server add and remove different members.
+// Two nodes that share only a remote tier converge after adding and removing different members of the same
+// collections.
 //
 //ci:smoke
 func TestRemoteTierMergesAsRedis(t *testing.T) {

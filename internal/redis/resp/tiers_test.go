@@ -16,11 +16,11 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// diskTiers are the auxiliaries and the pattern of the regions with a disk.
+// diskTiers lists the disk configurations to test, each as a region's auxiliaries and its DiskUsagePatternName.
 var diskTiers = []string{"DC SWAP", "DC UPDATE", "DC,LTCP SWAP", "DC,LTCP UPDATE"}
 
-// tieredSite has one node, with a region as database 0 that holds so many keys in memory. tier is an
-// element of diskTiers, or has VC for the server at an address.
+// tieredSite starts one node whose database 0 keeps inMemory keys in memory. tier is an element of diskTiers or
+// remoteTiers, and server is the address of the remote tier.
 func tieredSite(t *testing.T, tier string, inMemory int, server string, edit ...func(c *resp.Config)) *site {
 	const disk, region = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache", "jcs.region.T"
 	auxiliaries, pattern, hasDisk := strings.Cut(tier, " ")
@@ -38,7 +38,8 @@ func tieredSite(t *testing.T, tier string, inMemory int, server string, edit ...
 	return s
 }
 
-// Memory holds one key, so each write of another key evicts the one that the request needs next.
+// Transactions and scripts work when their own writes evict a key that they need next. Only one key fits in
+// memory.
 func TestKeyLeavesMemoryDuringARequest(t *testing.T) {
 	const push = "redis.call('SET', KEYS[1], 1); return redis.call('RPUSH', KEYS[2], 'x')"
 	for _, tier := range diskTiers {
@@ -69,7 +70,7 @@ func TestKeyLeavesMemoryDuringARequest(t *testing.T) {
 	}
 }
 
-// Clients change the same keys while their writes evict them.
+// Concurrent clients lose no update while their writes evict each other's keys to disk.
 //
 //ci:race
 func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
@@ -95,7 +96,7 @@ func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
 	}
 }
 
-// A key gets its TTL in memory or on disk, and is evicted afterwards.
+// A TTL survives eviction, whether the key was in memory or on disk when the TTL was set.
 func TestTTLReachesTheDisk(t *testing.T) {
 	for _, tier := range diskTiers {
 		t.Run(tier, func(t *testing.T) {
@@ -118,12 +119,12 @@ func TestTTLReachesTheDisk(t *testing.T) {
 	}
 }
 
-// Nothing listens at the server's address. A counter may exist there, so it does not start again.
+// INCR of a missing key must fail while the remote tier is unreachable, because the counter may exist there.
 func TestUnreachableRemoteTier(t *testing.T) {
 	c := tieredSite(t, "VC", 10, fmt.Sprint("127.0.0.1:", lab.Port(t))).client(0, "0")
 	c.Expect("nil", "GET", "count")
 	if reply := c.Words("INCR count"); !strings.HasPrefix(reply, "-ERR the remote tier does not answer") {
-		t.Errorf("INCR: %s", reply)
+		t.Errorf("INCR = %s, want a remote tier error", reply)
 	}
 	c.Expect("OK", "SET", "count", "5")
 	c.Expect("#6", "INCR", "count")

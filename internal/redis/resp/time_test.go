@@ -27,10 +27,10 @@ import (
 type hall struct {
 	t    *testing.T
 	ln   pipes
-	stop func() // begins the stop
+	stop func() // starts the shutdown without waiting for it
 }
 
-// inTime runs a test with a server, whose configuration edit may change.
+// inTime runs a test against a single server in virtual time. edit adjusts the server's configuration.
 func inTime(t *testing.T, edit func(c *resp.Config), test func(t *testing.T, h *hall)) {
 	synctest.Test(t, func(t *testing.T) {
 		inHall(t, lateraltest.New(t, 1).Node(0), edit, test)
@@ -65,22 +65,22 @@ func (h *hall) connect() *respconn.Conn {
 	return c
 }
 
-// open connects; the caller closes it.
+// open returns a new connection, which the caller must close.
 func (h *hall) open() *respconn.Conn {
 	ours, theirs := net.Pipe()
 	h.ln <- theirs
 	return &respconn.Conn{Conn: ours, T: h.t, In: bufio.NewReader(ours)}
 }
 
-// wantEnd waits until a connection is closed, and expects that between two moments from now;
-// data before it is dropped.
+// wantEnd discards input until the server closes the connection, and checks that this takes between least and
+// most.
 func wantEnd(t *testing.T, name string, c *respconn.Conn, least, most time.Duration) {
 	t.Helper()
 	began := time.Now()
 	c.SetReadDeadline(began.Add(2 * most))
 	_, err := io.Copy(io.Discard, c.In)
 	if took := time.Since(began); err != nil || took < least || took > most {
-		t.Errorf("%s: it ended after %v with %v, want between %v and %v", name, took, err, least, most)
+		t.Errorf("%s: the connection closed after %v with error %v, want between %v and %v", name, took, err, least, most)
 	}
 }
 
@@ -92,13 +92,13 @@ func statOf(c *respconn.Conn, name string) string {
 			return v
 		}
 	}
-	c.T.Fatalf("INFO does not say %s", name)
+	c.T.Fatalf("INFO has no field %s", name)
 	return ""
 }
 
-// TestStrangersGo: a client that does not authenticate within ten seconds is disconnected,
-// also one that has reset its authentication; an authenticated one may be idle.
-func TestStrangersGo(t *testing.T) {
+// A client is disconnected unless it authenticates within ten seconds of connecting or of RESET. An authenticated
+// client may stay idle.
+func TestUnauthenticatedClientsTimeOut(t *testing.T) {
 	inTime(t, func(c *resp.Config) { locked(t)(c) }, func(t *testing.T, h *hall) {
 		in, out, silent := h.connect(), h.connect(), h.connect()
 		in.Expect("OK", "AUTH", "secret")
@@ -113,8 +113,7 @@ func TestStrangersGo(t *testing.T) {
 	})
 }
 
-// TestIdleTimeout: a client without requests is closed after timeout and not before; one
-// that sends requests, or subscribes, stays.
+// The timeout setting disconnects idle clients, but not active clients or subscribers.
 func TestIdleTimeout(t *testing.T) {
 	inTime(t, withSetting("timeout", "60"), func(t *testing.T, h *hall) {
 		idle, busy, listens, tells := h.connect(), h.connect(), h.connect(), h.connect()
@@ -130,7 +129,7 @@ func TestIdleTimeout(t *testing.T) {
 			busy.Expect("PONG", "PING")
 			tells.Expect("#1", "PUBLISH", "news", "v")
 			if got := listens.Receive(); got != "[message news v]" {
-				t.Errorf("a subscriber read %s", got)
+				t.Errorf("subscriber received %s, want [message news v]", got)
 			}
 			time.Sleep(59 * time.Second)
 		}
@@ -139,7 +138,7 @@ func TestIdleTimeout(t *testing.T) {
 	})
 }
 
-// TestConfigTimeout: CONFIG SET timeout applies to existing and new clients, and 0 is none.
+// CONFIG SET timeout applies to existing and new clients, and 0 disables the timeout.
 func TestConfigTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) {}, func(t *testing.T, h *hall) {
 		there, admin := h.connect(), h.connect()
@@ -160,8 +159,8 @@ func TestConfigTimeout(t *testing.T) {
 	})
 }
 
-// TestSendTimeout: a client that does not read its answers is closed after SendTimeout,
-// whether or not timeout would do so; one that reads slowly stays.
+// A client that does not read its replies is disconnected after SendTimeout, even without an idle timeout. A
+// client that reads stays connected.
 func TestSendTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.SendTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		deaf, slow, other := h.connect(), h.connect(), h.connect()
@@ -175,24 +174,24 @@ func TestSendTimeout(t *testing.T) {
 		}
 		slow.Send("GET", "k")
 		if got := slow.Receive(); len(got) != 1<<20 {
-			t.Errorf("%d bytes", len(got))
+			t.Errorf("GET returned %d bytes, want 1 MiB", len(got))
 		}
 		for statOf(other, "client_output_buffer_limit_disconnections") == "0" && time.Since(began) < time.Minute {
 			time.Sleep(time.Second)
 		}
 		if took := time.Since(began); took < 20*time.Second || took > 23*time.Second {
-			t.Errorf("a client that does not read is closed after %v", took)
+			t.Errorf("the client that does not read was disconnected after %v, want 20s to 23s", took)
 		}
 		synctest.Wait() // the client is counted before it is closed
 		if _, err := deaf.TryReceive(); err == nil {
-			t.Error("a closed client reads on")
+			t.Error("the disconnected client still received its reply")
 		}
 		other.Expect("1", "ECHO", statOf(other, "client_output_buffer_limit_disconnections"))
 	})
 }
 
-// TestSendTimeoutOfMessages: the same for messages. Until then the client's own requests wait,
-// but no other client does.
+// A subscriber that does not read its messages is disconnected after SendTimeout, and does not block publishers
+// meanwhile.
 func TestSendTimeoutOfMessages(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.SendTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		deaf, other := h.connect(), h.connect()
@@ -207,9 +206,9 @@ func TestSendTimeoutOfMessages(t *testing.T) {
 	})
 }
 
-// TestSetAsksNobody: a write that does not depend on the old value takes one round trip to the
-// peer, for its acknowledgement; one that does reads from the peer first.
-func TestSetAsksNobody(t *testing.T) {
+// A plain write takes one round trip, for the peer's acknowledgement. A write that depends on the old value takes
+// a second round trip to read from the peer first.
+func TestPlainSetDoesNotReadFromPeers(t *testing.T) {
 	const way = 50 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2, ccf.Source{Name: "test.ccf", Data: []byte(file)})
@@ -222,7 +221,7 @@ func TestSetAsksNobody(t *testing.T) {
 				began := time.Now()
 				conn.Words(line)
 				if took := time.Since(began); took < ways*way || took >= (ways+1)*way {
-					t.Errorf("%s: %v, want %v and a little", line, took, ways*way)
+					t.Errorf("%s took %v, want about %v", line, took, ways*way)
 				}
 			}
 		})

@@ -20,7 +20,7 @@ func lightTracker(c *cluster.Cluster, host int, options string) *respconn.Conn {
 	return conn
 }
 
-// expectWakings counts the invalidations that a client has not read yet.
+// expectWakings reads a client's pending invalidations and checks their number.
 func expectWakings(conn *respconn.Conn, want int, after string) {
 	conn.T.Helper()
 	time.Sleep(300 * time.Millisecond)
@@ -40,7 +40,7 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 		for _, read := range []string{"STRLEN k", "MULTI|STRLEN k|EXEC", "SELECT 1|MULTI|SELECT 0|STRLEN k|EXEC", `EVAL "return redis.call('STRLEN', 'k')" 0`,
 			`EVAL_RO "return redis.call('STRLEN', KEYS[1])" 1 k`} {
 			for _, change := range []string{"APPEND k x", "DEL k", "FLUSHDB", "PING"} {
-				for _, size := range []int{1, 100_000} { // a long value gets no grant
+				for _, size := range []int{1, 100_000} { // the light host does not cache the long value
 					writer.Do("SET", "k", strings.Repeat("x", size), "EX", "1")
 					c.Client(3).Run("STRLEN k")
 					reader.Try(strings.Split(read, "|")...)
@@ -61,7 +61,8 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 	})
 }
 
-// Lock libraries try a script, and sleep until its key is invalidated.
+// Lock libraries run a script, and sleep until its key is invalidated. On a light host, only another client's
+// write may wake them.
 func TestLocksSleepOnLightHosts(t *testing.T) {
 	const script = "redis.call(unpack(ARGV)) return redis.call('GET', KEYS[1])"
 	withLights(t, 2, func(c *cluster.Cluster) {

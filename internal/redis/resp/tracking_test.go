@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// expectNext reads a push message.
+// expectNext checks the next reply or push message.
 func expectNext(c *respconn.Conn, want string) {
 	c.T.Helper()
 	if got := c.Receive(); got != want {
@@ -23,14 +23,14 @@ func expectNext(c *respconn.Conn, want string) {
 	}
 }
 
-// expectQuiet expects no push message: those sent before PING are read before its answer.
+// expectQuiet checks that no push message is pending, by sending a PING and expecting PONG as the next reply.
 func expectQuiet(c *respconn.Conn) {
 	c.T.Helper()
 	c.Expect("PONG", "PING")
 }
 
-// later returns in another millisecond than it is called in: only then is a write newer than
-// one that the writing node has not received.
+// later waits for the next millisecond, so that the next write has a newer timestamp than earlier writes on other
+// nodes.
 func later() {
 	for now := time.Now().UnixMilli(); time.Now().UnixMilli() == now; {
 		runtime.Gosched()
@@ -50,18 +50,18 @@ func TestTrackingAcrossNodes(t *testing.T) {
 		a.Do("SET", "k", "v")
 		a.Do("GET", "marker")
 		a.Do("SET", "marker", "v")
-		expectNext(a, ">invalidate [marker]<") // so the write before it has arrived, too
+		expectNext(a, ">invalidate [marker]<") // so the earlier SET has been processed too
 		a.Expect("v", "GET", "k")
 		later()
 		b.Do("DEL", "k")
 		expectNext(a, ">invalidate [k]<")
 		a.Expect("nil", "GET", "k") // absent keys are tracked, too
 		b.Do("SET", "k", "v2")
-		if db == "1" { // a fill elsewhere; the next change of the source is a removal
+		if db == "1" { // in an invalidated region, only DEL reaches peers
 			b.Do("DEL", "k")
 		}
 		expectNext(a, ">invalidate [k]<")
-		b.Do("DEL", "k") // not read since: no invalidation
+		b.Do("DEL", "k") // no invalidation, because k has not been read again
 		a.Expect("[nil]", "MGET", "x")
 	}
 }
@@ -77,7 +77,7 @@ func TestTrackingModes(t *testing.T) {
 		c.Expect("OK", append([]string{"CLIENT", "TRACKING", "ON"}, args...)...)
 		return c
 	}
-	// A marker that every client receives in its mode shows that nothing else came before.
+	// Some subtests write a marker key last. If its invalidation arrives first, the earlier writes sent none.
 	t.Run("own writes", func(t *testing.T) {
 		c := fresh()
 		c.Expect("nil", "GET", "k")
@@ -147,14 +147,14 @@ func TestTrackingModes(t *testing.T) {
 	t.Run("all at once", func(t *testing.T) {
 		c := fresh()
 		c.Do("GET", "k")
-		w.Do("FLUSHDB") // of the database's region
+		w.Do("FLUSHDB") // clears the region of database 2
 		expectNext(c, ">invalidate nil<")
 		c.Do("GET", "p:1")
 		if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Remove, Region: "Rep", Key: "p:"}); err != nil {
 			t.Fatal(err)
 		}
 		expectNext(c, ">invalidate [p:1]<")
-		all := fresh("BCAST", "PREFIX", "gone") // a read might come after the expiry
+		all := fresh("BCAST", "PREFIX", "gone") // BCAST, because the key could expire before a tracked read
 		w.Do("SET", "gone", "v", "PX", "1")
 		expectNext(all, ">invalidate [gone]<")
 		w.Until("nil", "GET", "gone")
@@ -181,12 +181,11 @@ func TestTrackedKeysAreBounded(t *testing.T) {
 	c.Send("GET", "3")
 	got := c.Receive() + c.Receive()
 	if n := len(got); n != len("nil>invalidate [0]<") {
-		t.Errorf("the fourth key: %s", got)
+		t.Errorf("GET of a fourth key = %s, want nil and one invalidation", got)
 	}
 }
 
-// A client that caches what it has read until it is invalidated never keeps an old value for
-// good, in whatever order reads and writes happen.
+// A client-side cache never keeps a stale value forever, however reads and writes interleave.
 //
 //ci:race
 func TestTrackingHasNoGap(t *testing.T) {
@@ -213,10 +212,8 @@ func TestTrackingHasNoGap(t *testing.T) {
 	}
 }
 
-// TestInvalidationBeforeAnswer: when a writer gets its answer, invalidations and events have
-// been sent to the clients that track the key or subscribed: they read them before the answer
-// to their next request. A client that reads the key after the write gets no invalidation for
-// that write.
+// By the time a write is acknowledged, its invalidations and notifications are queued ahead of any later reply to
+// the tracking and subscribed clients. A client that reads the key afterwards gets no invalidation for that write.
 func TestInvalidationBeforeAnswer(t *testing.T) {
 	s := newSite(t, 1)
 	for _, db := range []string{"0", "2"} {
@@ -255,7 +252,8 @@ func TestInvalidationBeforeAnswer(t *testing.T) {
 	}
 }
 
-// The invalidation for the write that ends a blocked read comes before its reply, so another must follow.
+// The write that wakes a blocked read sends its invalidation before the read's reply. Another invalidation must
+// follow, or the client would cache that reply untracked.
 //
 //ci:race
 func TestBlockedReadIsNotLeftInACache(t *testing.T) {
@@ -272,7 +270,7 @@ func TestBlockedReadIsNotLeftInACache(t *testing.T) {
 			reply = reader.Receive()
 		}
 		if next := reader.Receive(); !strings.Contains(reply, "1-1") || next != ">invalidate [s]<" {
-			t.Errorf("%s: %s, then %s", name, reply, next)
+			t.Errorf("%s: received %s and %s, want entry 1-1 and an invalidation", name, reply, next)
 		}
 	}
 }
@@ -285,7 +283,7 @@ func TestBroadcastPrefixesOfOneLengthEndSeparately(t *testing.T) {
 	for _, key := range []string{"a:", "longer:1"} {
 		writer.Run("SET b:1 v", "SET a v", "SET "+key+" v")
 		if got := stays.Receive(); !strings.Contains(got, "invalidate ["+key+"]") {
-			t.Errorf("after a write of %s: %s", key, got)
+			t.Errorf("push after SET %s = %s, want an invalidation of that key", key, got)
 		}
 	}
 }

@@ -16,13 +16,12 @@ import (
 	"lateral/lateraltest"
 )
 
-// ttlChanges change when a key expires, and nothing else.
+// ttlChanges are commands that leave a key's value unchanged, and affect at most its TTL or access time.
 var ttlChanges = strings.Split(`EXPIRE K 5000|PEXPIRE K 5000000|EXPIRE K 5000 XX|EXPIREAT K AT|PEXPIREAT K AT000|PERSIST K|GETEX K EX 5000|GETEX K PERSIST|TOUCH K`, "|")
 
-// TestTTLsBesideWrites: while two nodes are disconnected, one changes the TTL of a
-// key, and the other removes or rewrites it. Then the removal or the newer value wins on both,
-// whichever came first.
-func TestTTLsBesideWrites(t *testing.T) {
+// During a partition, one node changes a key's TTL while the other deletes or overwrites the key. The deletion or
+// new value must win on both nodes, in either order.
+func TestTTLChangeLosesToConcurrentWrite(t *testing.T) {
 	type scene struct{ first, read, change, write, want string }
 	var scenes []scene
 	for _, change := range ttlChanges {
@@ -53,15 +52,15 @@ func TestTTLsBesideWrites(t *testing.T) {
 						do(a, s.change)
 					}
 					if got := do(a, s.read); got != "old" {
-						t.Errorf("%v: it reads %s before it can have received the other write", s, got)
+						t.Errorf("%v: value during the partition = %s, want old", s, got)
 					}
 					c.Heal()
 					time.Sleep(10 * time.Second)
 					if x, y := do(a, s.read), do(b, s.read); x != s.want || y != s.want {
-						t.Errorf("%v, the lifetime first: %v: %s and %s, want %s", s, i < len(scenes), x, y, s.want)
+						t.Errorf("%v, TTL changed first = %v: values = %s and %s, want %s", s, i < len(scenes), x, y, s.want)
 					}
 					if x, y := do(a, "EXPIRETIME K"), do(b, "EXPIRETIME K"); x != y {
-						t.Errorf("%v, the lifetime first: %v: it ends at %s and %s", s, i < len(scenes), x, y)
+						t.Errorf("%v, TTL changed first = %v: EXPIRETIME = %s and %s, want equal times", s, i < len(scenes), x, y)
 					}
 				}
 			})
@@ -69,8 +68,8 @@ func TestTTLsBesideWrites(t *testing.T) {
 	})
 }
 
-// TestTTLOfHashWrittenAgain: a hash that is removed, written again and given a TTL
-// has it on both nodes, also if only one of them has purged the tombstone.
+// A hash that is deleted and recreated with a TTL has that TTL on both nodes, even if only one node has purged the
+// tombstone.
 func TestTTLOfHashWrittenAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2)
@@ -85,7 +84,7 @@ func TestTTLOfHashWrittenAgain(t *testing.T) {
 					a.Expect("#1", "EXPIRE", "k", "9000")
 					time.Sleep(time.Second)
 					if x, y := a.Do("TTL", "k"), b.Do("TTL", "k"); x != "#8999" || y != x {
-						t.Fatalf("it lives for %s and %s seconds", x, y)
+						t.Fatalf("TTL on the two nodes = %s and %s, want #8999", x, y)
 					}
 				}
 			})

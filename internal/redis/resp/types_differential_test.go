@@ -81,12 +81,12 @@ func TestExactTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, respconn.Dial(t, redis(t)), exactSite(t, 2, "0=X,2=X"), "0")
 }
 
-// The first node forwards its writes.
+// A replica that forwards its writes to the primary replies as Redis does.
 func TestOrderedTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, respconn.Dial(t, redis(t)), siteBesidePrimary(t), "0")
 }
 
-// The first node has given up its copy, so the primary answers its reads too.
+// An out-of-sync node that forwards both reads and writes replies as Redis does.
 //
 //ci:smoke
 func TestRelayedTypesAsRedis(t *testing.T) {
@@ -101,11 +101,11 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 	})
 	typesAsRedis(t, respconn.Dial(t, redis(t)), s, "0")
 	if !orderOf(s.nodes[0]).Reads.Relays() {
-		t.Error("the node has got its copy back")
+		t.Error("the node stopped forwarding reads during the test")
 	}
 }
 
-// The first node is light.
+// A light host replies as Redis does.
 //
 //ci:smoke
 func TestLightTypesAsRedis(t *testing.T) {
@@ -113,11 +113,11 @@ func TestLightTypesAsRedis(t *testing.T) {
 	s.nodes[0], s.nodes[2], s.socks[0], s.socks[2] = s.nodes[2], s.nodes[0], s.socks[2], s.socks[0]
 	typesAsRedis(t, theirs, s, "0")
 	if st := s.nodes[0].Status().Order.Light; st.LocalReads == 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("light status = %+v, want some local reads", st)
 	}
 }
 
-// siteWithLight has two hosts with all keys, and then a light one.
+// siteWithLight starts two hosts that store all keys, and a third, light host.
 func siteWithLight(t *testing.T) *site {
 	s := emptySite(t, "jcs.region.O.cacheattributes.Mode=ordered\n")
 	mapped := func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O") }
@@ -144,7 +144,7 @@ func siteBesidePrimary(t *testing.T) *site {
 	return s
 }
 
-// conditionalShapes are of commands that Redis 7 lacks.
+// conditionalShapes are request templates for conditional writes that Redis 7 lacks.
 var conditionalShapes = map[string]string{
 	"conditions": `SET $B $M|SET $B $M IFEQ $M|SET $B $M IFEQ $M GET|SET $B $M IFEQ $M $LIFE $TIME|SET $B $M KEEPTTL IFEQ $M|SET $B $M $IF IFEQ $M|DELIFEQ $B $M|DELIFEQ b1 lateral|MGET b1 b2|PERSIST $B
 MSETEX 1 $B $M|MSETEX 2 $B $M $B $M $IF|MSETEX 2 $B $M $B $M $LIFE $TIME|MSETEX 1 $B $M $LIFE $TIME $IF|MSETEX 2 $B $M $B $M $IF KEEPTTL|MSETEX 1 $B $M KEEPTTL EX 1000`,
@@ -187,7 +187,7 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *respcon
 					}
 				}
 				if len(databases) == 1 && (args[0] == "MOVE" || args[0] == "COPY" && strings.Contains(strings.ToUpper(strings.Join(args, " ")), " DB")) {
-					continue // an exact region refuses them before it reads the number
+					continue // an exact region refuses these commands before parsing the database number
 				}
 				if a, b := withoutBlocking(theirs, args), withoutBlocking(ours, args); !alike(args, a, b) {
 					rt.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
@@ -203,7 +203,8 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *respcon
 	}
 }
 
-// withoutBlocking sends a blocking command within a transaction.
+// withoutBlocking sends a command. It wraps blocking commands such as BLPOP in a transaction, so that they return
+// at once.
 func withoutBlocking(c *respconn.Conn, args []string) string {
 	if args[0][0] != 'B' || args[0][1] == 'I' {
 		return c.Do(args...)
@@ -213,7 +214,7 @@ func withoutBlocking(c *respconn.Conn, args []string) string {
 	return c.Do("EXEC")
 }
 
-// contents returns value and end of all keys of the replicated region on a node.
+// contents returns the value and expiry time of each key in a node's replicated region.
 func (s *site) contents(node int) map[string]string {
 	c, all := s.client(node, "2"), map[string]string{}
 	defer c.Close()

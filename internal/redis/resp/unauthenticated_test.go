@@ -27,13 +27,12 @@ import (
 func ended(t *testing.T, c *respconn.Conn) {
 	t.Helper()
 	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
-		t.Errorf("it is not closed: %q, %v", b, err)
+		t.Errorf("read = %q, %v; want a closed connection", b, err)
 	}
 }
 
-// TestStrangersMakeRoom: connections without a password do not block others, however many
-// there are; authenticated ones stay.
-func TestStrangersMakeRoom(t *testing.T) {
+// At maxclients, unauthenticated connections are closed to admit new clients. Authenticated connections stay open.
+func TestUnauthenticatedClientsAreDisplaced(t *testing.T) {
 	s := newSite(t, 1, locked(t), withSetting("maxclients", "4"))
 	var in []*respconn.Conn
 	enter := func() {
@@ -51,24 +50,23 @@ func TestStrangersMakeRoom(t *testing.T) {
 	enter()
 	enter()
 	if got := respconn.Dial(t, s.socks[0]).Receive(); got != "-ERR max number of clients reached" {
-		t.Errorf("full of clients: %s", got)
+		t.Errorf("fifth client got %s, want the maxclients error", got)
 	}
 	for _, c := range in {
 		c.Expect("PONG", "PING")
 	}
-	in[0].Expect("RESET", "RESET") // unauthenticated again, and disconnected if there are too many
+	in[0].Expect("RESET", "RESET") // unauthenticated again, so the next client displaces it
 	respconn.Dial(t, s.socks[0]).Expect("OK", "AUTH", "secret")
 	ended(t, in[0])
 	in[1].Expect("PONG", "PING")
 }
 
-// TestStrangersAreBounded: their number per address is limited, and the oldest is
-// disconnected.
-func TestStrangersAreBounded(t *testing.T) {
+// Unauthenticated connections are limited per address. At the limit, the oldest is closed.
+func TestUnauthenticatedClientsAreBounded(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	in, first := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
 	in.Expect("OK", "AUTH", "secret")
-	first.Expect("-NOAUTH Authentication required.", "PING") // it has been accepted
+	first.Expect("-NOAUTH Authentication required.", "PING") // ensures that the server has accepted the connection
 	var last *respconn.Conn
 	for range resp.MaxUnauthenticatedOfOne {
 		last = respconn.Dial(t, s.socks[0])
@@ -78,9 +76,9 @@ func TestStrangersAreBounded(t *testing.T) {
 	in.Expect("PONG", "PING")
 }
 
-// TestFullOfTLS: at the limit of connections, a client that connects and sends nothing blocks
-// neither existing clients nor the next one: an error message would take a handshake.
-func TestFullOfTLS(t *testing.T) {
+// At maxclients, a TLS connection is closed without an error reply. A reply would need a handshake, which a client
+// that sends nothing could stall.
+func TestMaxClientsWithTLS(t *testing.T) {
 	m, err := keyspace.ParseMap("0=Loc")
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +113,7 @@ func TestFullOfTLS(t *testing.T) {
 	defer silent.Close()
 	silent.SetDeadline(time.Now().Add(20 * time.Second))
 	if _, err := silent.Read(make([]byte, 1)); err != io.EOF {
-		t.Errorf("the limit is reached, and the client is not refused: %v", err)
+		t.Errorf("read on a connection over the limit = %v, want EOF", err)
 	}
 	in.Expect("OK", "CONFIG", "SET", "maxclients", "2")
 	secured().Expect("PONG", "PING")

@@ -45,12 +45,12 @@ func expectExpelled(conn *respconn.Conn) {
 	conn.T.Helper()
 	conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if rest, err := io.ReadAll(conn); len(rest) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-		conn.T.Errorf("the connection goes on: %q, %v", rest, err)
+		conn.T.Errorf("read = %q, %v; want a closed connection", rest, err)
 	}
 }
 
 //ci:race
-func TestUsersAreTheClusters(t *testing.T) {
+func TestUsersAreSharedByAllHosts(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		admin := c.Client(2)
 		admin.Run("ACL SETUSER app on >word ~app:* +@all -@dangerous", "ACL SETUSER gone on nopass", "ACL SETUSER default >admin")
@@ -81,7 +81,7 @@ func TestRulesHoldInScriptsAndTransactions(t *testing.T) {
 					script := `EVAL "redis.call('SET', 'a1', 1) return redis.call(` + call + `)" 1 a1`
 					expectPart(app, "ACL failure in script", script)
 					expectPart(app, "ACL failure in script", "MULTI", script, "EXEC")
-					if options.Map == nil { // an exact region has no commands of the connection
+					if options.Map == nil { // transactions in an exact region cannot contain connection commands
 						expectPart(app, "ACL failure in script", "MULTI", "CLIENT ID", script, "EXEC")
 					}
 				}
@@ -227,7 +227,8 @@ func TestUsersFile(t *testing.T) {
 	})
 }
 
-// A host that is cut off still admits a user that the cluster has deleted.
+// A partitioned host still accepts the login of a deleted user, but that user must not be able to recreate the
+// account.
 func TestDeletedUserDoesNotReturnByAnAbsentHost(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("ACL SETUSER former on nopass +@all")
@@ -304,10 +305,10 @@ func TestSimultaneousEditsOfAUserAllHold(t *testing.T) {
 				})
 			}
 			editors.Wait()
-			c.Client(1).Run("ACL SETUSER app on") // it follows the last transaction on all hosts
+			c.Client(1).Run("ACL SETUSER app on") // waits until all hosts have applied the earlier edits
 			for _, host := range c.Running() {
 				if got := c.Client(host).Words("ACL GETUSER app"); strings.Count(got, "~key:") != 15 {
-					t.Errorf("in a transaction: %v; host %d has %s", inTransaction, host, got)
+					t.Errorf("in transaction = %v: user on host %d = %s, want 15 key patterns", inTransaction, host, got)
 				}
 			}
 		}

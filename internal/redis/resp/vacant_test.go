@@ -37,7 +37,8 @@ func expectRegions(c *cluster.Cluster, want int) {
 	}
 }
 
-// The import of every release finds a database's region by SELECT and LATERAL.LAYOUT.
+// LATERAL.LAYOUT must list the selected database even if it is unused, because lateral import of every release
+// finds the region that way.
 func TestLayoutListsTheSelectedDatabase(t *testing.T) {
 	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
 		if got := clientOfDatabase(c, 2, 42).Do("LATERAL.LAYOUT"); !strings.Contains(got, `"RespDB42"`) {
@@ -48,7 +49,7 @@ func TestLayoutListsTheSelectedDatabase(t *testing.T) {
 
 func TestReadsCreateNoDatabase(t *testing.T) {
 	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
-		c.Client(1).Run("SET 1 v") // database 0 must not show through
+		c.Client(1).Run("SET 1 v") // this key must not be visible in database 99
 		for _, host := range c.Running() {
 			conn := clientOfDatabase(c, host, 99)
 			conn.Expect("nil", "GET", "1")
@@ -59,12 +60,12 @@ func TestReadsCreateNoDatabase(t *testing.T) {
 			conn.Expect("PONG", "PING")
 			conn.Run("INFO")
 			if got := conn.Do("CLIENT", "INFO"); !strings.Contains(got, " db=99 ") {
-				t.Errorf("CLIENT INFO on host %d: %s", host, got)
+				t.Errorf("CLIENT INFO on host %d = %s, want db=99", host, got)
 			}
-			// A refused SELECT protects this database like any other.
+			// After a refused SELECT, writes must not go to the previous database, even if that database is unused.
 			conn.Expect("-ERR DB index is out of range", "SELECT", "100")
 			if got := conn.Do("SET", "k", "v"); !strings.HasPrefix(got, "-ERR database 100") {
-				t.Errorf("SET after a refused SELECT on host %d: %s", host, got)
+				t.Errorf("SET after a refused SELECT on host %d = %s, want an error about database 100", host, got)
 			}
 		}
 		time.Sleep(3 * time.Second)
@@ -90,7 +91,7 @@ func TestVacantDatabaseAnswersLikeAnEmptyOne(t *testing.T) {
 			}
 		}
 		if compared < 150 {
-			t.Errorf("only %d replies were compared", compared)
+			t.Errorf("%d replies were compared, want at least 150", compared)
 		}
 		expectRegions(c, 2)
 	})
@@ -131,7 +132,8 @@ func TestFirstWriteToADatabaseIsSeenEverywhere(t *testing.T) {
 	})
 }
 
-// The first write may arrive after a read has chosen the stand-in, and before the read runs.
+// A read must see a database's first write, even if that write arrives after the read has found the database
+// unused.
 func TestFirstWriteOvertakesARead(t *testing.T) {
 	var stalls atomic.Bool
 	stallOnce := func(_ int, config *resp.Config) {
@@ -152,7 +154,7 @@ func TestFirstWriteOvertakesARead(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		clientOfDatabase(c, 1, 5).Run("SET k v")
 		if got := reader.Receive(); got != "v" {
-			t.Errorf("GET: %s", got)
+			t.Errorf("GET = %s, want v", got)
 		}
 	})
 }
@@ -222,7 +224,7 @@ func TestFirstWriteThroughTheGoAPIIsNotified(t *testing.T) {
 			}
 			for i, subscriber := range subscribers {
 				if got := subscriber.Receive(); !strings.Contains(got, fmt.Sprintf("__keyevent@%d__:set k", writer)) {
-					c.T.Errorf("host %d got %s for the write on host %d", i+1, got, writer)
+					c.T.Errorf("host %d got %s, want a set event for the write on host %d", i+1, got, writer)
 				}
 			}
 		}
@@ -258,7 +260,7 @@ func TestUnusedDatabasesCostNoWork(t *testing.T) {
 	few, _ := cost(16)
 	many, lookups := cost(4000)
 	if many > 2*few || lookups > 0 {
-		t.Errorf("4,000 databases: %d bytes and %d lookups; 16 databases: %d bytes", many, lookups, few)
+		t.Errorf("4,000 databases: %d bytes and %d lookups; want no lookups and at most twice the %d bytes of 16 databases", many, lookups, few)
 	}
 }
 
@@ -280,7 +282,7 @@ func TestFixedMemoryOfDatabasesIsCounted(t *testing.T) {
 		}
 		fill(0, 16)
 		if got := c.Nodes[2].Memory().Overhead; got != 0 {
-			t.Errorf("the default databases count as %d bytes", got)
+			t.Errorf("overhead of the default databases = %d bytes, want 0", got)
 		}
 		before := heap()
 		fill(16, 200)
@@ -325,7 +327,7 @@ func TestInfoDoesNotMeasureManyDatabasesEachTime(t *testing.T) {
 			expect("db19:keys=1,expires=1,", "INFO")
 		}
 		if got := calls.Load(); got > 2 {
-			t.Errorf("10 INFO commands measured the memory %d times", got)
+			t.Errorf("10 INFO commands measured the memory %d times, want at most 2", got)
 		}
 		conn.Run("SET other v EX 100")
 		expect("db19:keys=2,", "INFO")

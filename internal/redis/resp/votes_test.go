@@ -25,7 +25,7 @@ import (
 	"lateral/secret"
 )
 
-// crash ends hosts with their machines, so that the others have no proof of it.
+// crash isolates hosts before killing them, so that their peers cannot tell the crash from a partition.
 func crash(c *cluster.Cluster, hosts ...int) {
 	for _, host := range hosts {
 		c.Isolate(host)
@@ -142,14 +142,14 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 	}
 }
 
-func TestDiskThatHasRoomAgainAtTheStopHoldsNoStart(t *testing.T) {
+func TestDiskFreedBeforeStopDoesNotBlockRestart(t *testing.T) {
 	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
 		c.Stop(2)
 		c.Disks[1].SetCapacity(c.Disks[1].Used())
 		c.Client(1).Run(slices.Repeat([]string{"INCR n"}, 1000)...)
 		time.Sleep(time.Minute)
 		c.Disks[1].SetCapacity(0)
-		c.Disks[1].SetDelay(time.Second) // so that it catches up only while the files are closed
+		c.Disks[1].SetDelay(time.Second) // so that the disk catches up only during shutdown
 		c.Stop(1)
 		c.Disks[1].SetDelay(0)
 		c.Boot(1)
@@ -157,8 +157,9 @@ func TestDiskThatHasRoomAgainAtTheStopHoldsNoStart(t *testing.T) {
 	})
 }
 
-// The data files of the first host are older than its list of hosts, and it has no note of that.
-func TestBranchWithoutWritesGivesWay(t *testing.T) {
+// A host restarts from data files older than its view.json, without noticing. As long as it has accepted no new
+// write, its peer's newer data wins.
+func TestOutdatedPrimaryWithoutWritesStepsDown(t *testing.T) {
 	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
 		c.Client(1).Run("SET orders 6")
 		time.Sleep(time.Second)
@@ -190,7 +191,7 @@ func TestHangingDiskCastsNoVote(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		st := c.Nodes[1].Status().Order
 		if st.View != before || st.Obstacle != cache.ObstacleNoMajority {
-			t.Errorf("a vote that a crash would undo: %+v", st)
+			t.Errorf("status = %+v, want the old view and no quorum, since h2 cannot persist its vote", st)
 		}
 		takeOver(c, 1)
 		c.Client(2).Expect("#1", "INCR", "n")
@@ -226,7 +227,7 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 		secrets[1] = secret.New()
 		c.Heal()
 		c.Start(1)
-		time.Sleep(lab.Count(2*takeoverTime, 5*time.Minute)) // each second has several handshakes
+		time.Sleep(lab.Count(2*takeoverTime, 5*time.Minute)) // kept short, because each virtual second costs several handshakes
 		expectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
 		crash(c, 1)
 		c.Client(2).Expect("#2", "INCR", "orders")
@@ -242,7 +243,8 @@ func invitedFile(v invitation.Invitation, more string) string {
 	return text + more
 }
 
-// runPods runs hosts that a DNS name stands for. Pod n and pod n+10 have the same name.
+// runPods runs a test on three hosts that find each other through a DNS name, whose addresses publish sets. Hosts
+// n and n+10 have the same pod name.
 func runPods(t *testing.T, lines string, test func(c *cluster.Cluster, publish func(hosts ...int))) {
 	v := invitation.New("shop", []string{"peers:7462"})
 	o := cluster.Options{Uninvited: true, File: cluster.Same(invitedFile(v, lines))}
@@ -318,7 +320,7 @@ func TestUnrelatedHistoryReplacesNothing(t *testing.T) {
 		dialogue(c.Client(3), "GET cache -> -LOADING")
 		dialogue(c.Client(2), "GET order -> 1", "GET cache -> nil")
 		if hosts := c.Nodes[1].Status().Order.Hosts; len(hosts) != 2 {
-			t.Errorf("the hosts are %+v", hosts)
+			t.Errorf("hosts = %+v, want only the original two", hosts)
 		}
 	})
 }

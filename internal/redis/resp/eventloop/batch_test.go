@@ -30,7 +30,7 @@ func TestPace(t *testing.T) {
 			p.note(now, c.writes)
 		}
 		if p.frequent != c.frequent {
-			t.Errorf("%d every %v: frequent is %t", c.writes, c.step, p.frequent)
+			t.Errorf("%d writes every %v: frequent = %t, want %t", c.writes, c.step, p.frequent, c.frequent)
 		}
 	}
 }

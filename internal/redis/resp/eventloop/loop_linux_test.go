@@ -17,8 +17,8 @@ type flushCounter struct{ flushes int }
 
 func (f *flushCounter) Flush() { f.flushes++ }
 
-// If writes are frequent one is delayed, until the deadline of the loop's wait; otherwise none is,
-// however recently others were sent.
+// Frequent writes are batched until the poller's deadline. Infrequent writes are flushed immediately, even right
+// after another flush.
 func TestFlushWhenDue(t *testing.T) {
 	p, err := newPoller()
 	if err != nil {
@@ -32,29 +32,29 @@ func TestFlushWhenDue(t *testing.T) {
 	l.writes.add(&region)
 	l.flushWhenDue()
 	if region.flushes != 1 {
-		t.Fatalf("rare writes were flushed %d times", region.flushes)
+		t.Fatalf("infrequent writes were flushed %d times, want 1", region.flushes)
 	}
 
-	l.rate = writeRate{frequent: true, flushed: time.Now().Add(time.Hour)} // no machine is that slow
+	l.rate = writeRate{frequent: true, flushed: time.Now().Add(time.Hour)} // never due, even on a slow machine
 	l.writes.add(&region)
 	l.flushWhenDue()
 	if region.flushes != 1 || !l.deadlineSet {
-		t.Fatalf("a frequent write: %d flushes, deadline %t", region.flushes, l.deadlineSet)
+		t.Fatalf("after a frequent write: %d flushes, deadline %t; want 1, true", region.flushes, l.deadlineSet)
 	}
 
 	l.rate.flushed = time.Now().Add(-batchTime)
 	p.setDeadline(l.rate.flushed.Add(batchTime))
 	if err := p.wait(); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("the wait ended with %v", err)
+		t.Fatalf("wait = %v, want ErrDeadlineExceeded", err)
 	}
 	l.flushWhenDue()
 	if region.flushes != 2 || l.deadlineSet {
-		t.Errorf("when it is due: %d flushes, deadline %t", region.flushes, l.deadlineSet)
+		t.Errorf("after the deadline: %d flushes, deadline %t; want 2, false", region.flushes, l.deadlineSet)
 	}
 }
 
-// A peer is both ends of a connection. Its Handler passes each byte that arrives to onByte, and 0 for a
-// turn without one.
+// A peer holds both ends of a socket pair. Each turn passes one received byte to onByte, or 0 if there was nothing
+// to read.
 type peer struct {
 	Conn
 	other     int
@@ -105,19 +105,19 @@ func TestDetachedConnectionHoldsUpNoOther(t *testing.T) {
 	quick := connect(func(_ *peer, b byte) { served <- b })
 	slow.send(1)
 	if n := <-flushed; n != 1 {
-		t.Errorf("before the wait its write was flushed %d times", n)
+		t.Errorf("Detach flushed the pending write %d times, want 1", n)
 	}
 	quick.send(2)
 	if b := <-served; b != 2 {
-		t.Errorf("read %d", b)
+		t.Errorf("the other connection read %d, want 2", b)
 	}
 	if conns, _ := g.Len(); conns != 1 {
-		t.Errorf("the loop has %d connections", conns)
+		t.Errorf("the loop has %d connections, want 1", conns)
 	}
 	close(release)
 	g.Close()
 	if slow.dismissed || !quick.dismissed {
-		t.Errorf("dismissed: the detached connection %t, the other %t", slow.dismissed, quick.dismissed)
+		t.Errorf("dismissed: detached connection %t, attached connection %t; want false, true", slow.dismissed, quick.dismissed)
 	}
 	if added := g.Add(&Conn{FD: slow.FD}); added {
 		t.Error("a closed group takes a connection")
@@ -142,7 +142,7 @@ func TestPauseAndWake(t *testing.T) {
 	paused.send(1)
 	expect(1)
 	paused.send(2)
-	for b := byte(3); b <= 4; b++ { // by the second, a whole poll has passed
+	for b := byte(3); b <= 4; b++ { // two round trips guarantee that a full poll has run
 		other.send(b)
 		expect(b)
 	}
@@ -152,7 +152,8 @@ func TestPauseAndWake(t *testing.T) {
 	expect(0)
 }
 
-// A stuckFlusher gives its loop away, and returns when it is closed.
+// A stuckFlusher simulates a hung disk. It resumes the event loop on another goroutine, and blocks until the
+// channel is closed.
 type stuckFlusher chan struct{}
 
 func (f stuckFlusher) Flush() { <-f }
@@ -176,7 +177,7 @@ func TestStuckFlushHoldsUpNeitherTheLoopNorClose(t *testing.T) {
 	for want := range 3 {
 		client.send(1)
 		if got := <-flushes; got != want {
-			t.Errorf("%d flushes after %d turns", got, want)
+			t.Errorf("flushes = %d, want %d", got, want)
 		}
 	}
 	g.Close()

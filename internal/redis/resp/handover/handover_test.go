@@ -31,7 +31,7 @@ func TestVersion1(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := encode(t, s); got != version1 {
-		t.Errorf("it is written as\n%s", got)
+		t.Errorf("version 1 changed in a round trip:\n%s", got)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestRefused(t *testing.T) {
 		text := strings.Replace(version1, edit[0], edit[1], 1)
 		_, err := Read(strings.NewReader(text))
 		if err == nil || errors.Is(err, ErrVersion) == strings.HasPrefix(text, firstLine) {
-			t.Errorf("%.40q in place of %.40q: %v", edit[1], edit[0], err)
+			t.Errorf("Read with %.40q in place of %.40q = %v, want an error (ErrVersion only for a bad first line)", edit[1], edit[0], err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func FuzzRead(f *testing.F) {
 		}
 		again, err := Read(strings.NewReader(encode(t, s)))
 		if err != nil || encode(t, again) != encode(t, s) {
-			t.Errorf("%+v has become %+v, %v", s, again, err)
+			t.Errorf("a round trip changed %+v to %+v, %v", s, again, err)
 		}
 	})
 }

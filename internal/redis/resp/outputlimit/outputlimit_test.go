@@ -8,7 +8,7 @@ func FuzzWith(f *testing.F) {
 	for text, valid := range map[string]bool{"pubsub 1GB 2k 3 normal 0 0 0": true, "pubsub 1 2": false, "master 1 2 3": false, "normal -1 0 0": false, "normal 9999999999gb 0 0": false} {
 		f.Add(text)
 		if _, err := new(Classes).With(text); (err == nil) != valid {
-			f.Errorf("%q: %v", text, err)
+			f.Errorf("With(%q) = %v, want valid = %v", text, err, valid)
 		}
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -17,7 +17,7 @@ func FuzzWith(f *testing.F) {
 			return
 		}
 		if again, err := new(Classes).With(c.String()); err != nil || *again != *c {
-			t.Errorf("%v is read as %v, %v", c, again, err)
+			t.Errorf("a round trip changed %v to %v, %v", c, again, err)
 		}
 	})
 }
