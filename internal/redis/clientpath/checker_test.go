@@ -17,11 +17,11 @@ import (
 	"lateral/internal/redis/topology"
 )
 
-// A pair is a cluster as host 1 sees it. Host 2 has the link address 10.0.0.2.
+// A pair is a fake two-host cluster, as seen by host 1. Host 2 has the link address 10.0.0.2.
 type pair struct {
 	announced string
-	report    string // of host 2
-	reply     string // at the announced address; "" refuses the connection
+	report    string // the path report that host 2 sends
+	reply     string // the reply from the announced address; "" refuses the connection
 	down      bool
 }
 
@@ -50,7 +50,7 @@ func (p pair) dial(context.Context, string) (net.Conn, error) {
 	return client, nil
 }
 
-// Clients avoid a host only if it fails while another host passes.
+// Clients are steered away from a host only if its address fails the check while another host's address passes.
 func TestVerdicts(t *testing.T) {
 	type result struct{ reported, behindNAT, avoided bool }
 	identity := func(host view.HostID) string { return "+" + topology.IDOf(host) + "\r\n" }

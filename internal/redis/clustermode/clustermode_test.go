@@ -66,7 +66,7 @@ func FuzzReply(f *testing.F) {
 		args := append([][]byte{[]byte("CLUSTER")}, bytes.Split(request, []byte(" "))...)
 		err := Reply(&w, hosts(topology.Service(first%3), topology.Service(second%3)), onSecondHost, args)
 		if (err == nil) == (len(w.B) == 0) {
-			t.Fatalf("the reply is %q, and the error %v", w.B, err)
+			t.Fatalf("Reply wrote %q and returned %v, want either a reply or an error", w.B, err)
 		}
 	})
 }

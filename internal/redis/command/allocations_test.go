@@ -10,8 +10,8 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// The frequent commands allocate nothing on a key that exists. A callback or a Value that escapes to
-// the heap would.
+// Frequent commands must not allocate on an existing key. This catches callbacks and Values that escape to the
+// heap.
 func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 	if borrow.Checked {
 		t.Skip("this build copies what it lends")
@@ -38,7 +38,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 			c.Run(cmd, &c.Out, args)
 		})
 		if allocations > 0 || c.Out.B[0] == '-' {
-			t.Errorf("%s: %v allocations, reply %q", request, allocations, c.Out.B)
+			t.Errorf("%s: %v allocations, reply %q; want 0 and no error", request, allocations, c.Out.B)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestRepliesKeepTheirText(t *testing.T) {
 		"ERR host is stopping: put in database 3":                         fmt.Errorf("%w: put in database 3", cache.ErrStopping),
 	} {
 		if got := ReplyOf(err); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("ReplyOf = %q, want %q", got, want)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestAppendDecimalsAsStrconv(t *testing.T) {
 	for _, f := range numbers {
 		for _, decimals := range []int{4, 17} {
 			if got, want := string(appendDecimals(nil, f, decimals)), strconv.FormatFloat(f, 'f', decimals, 64); got != want {
-				t.Fatalf("got %s, want %s", got, want)
+				t.Fatalf("appendDecimals = %s, want %s", got, want)
 			}
 		}
 	}

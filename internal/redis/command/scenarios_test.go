@@ -25,7 +25,8 @@ func newClient(t testing.TB, region string, inPlace bool) *resptest.Client {
 	return resptest.NewClient(resptest.Keyspace(t, "0="+region+",1=Other", func(name string) keyspace.Backend { return n.Backend(name, inPlace) }))
 }
 
-// Each command is written once, so each scenario must hold on every path to the data. Time stands still.
+// Every scenario passes in local and replicated regions, on both the in-place and the general access path. Virtual
+// time does not advance.
 func TestScenarios(t *testing.T) {
 	scenarios := resptest.ReadScenarios(t, scenarioFiles)
 	for _, region := range []string{"Local", "Replicated"} {
@@ -46,8 +47,8 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// A transaction answers as its commands would one by one, and its commit leaves what they would. The steps
-// after it show that.
+// The scenarios give the same replies when their steps are grouped into transactions. Later steps verify what each
+// transaction committed.
 func TestScenariosInTransactions(t *testing.T) {
 	scenarios := resptest.ReadScenarios(t, scenarioFiles)
 	for _, region := range []string{"Local", "Replicated"} {
@@ -66,7 +67,8 @@ func TestScenariosInTransactions(t *testing.T) {
 	}
 }
 
-// playTransaction plays up to size steps, and returns the rest. A step that fails or waits is played alone.
+// playTransaction runs up to size steps in one transaction, and returns the remaining steps. A step that fails or
+// blocks runs outside a transaction.
 func playTransaction(t *testing.T, c *resptest.Client, steps resptest.Scenario, size int) (rest resptest.Scenario) {
 	n := 0
 	for n < min(size, len(steps)) && steps[n].Reply != "blocked" && !strings.HasPrefix(steps[n].Reply, "-") {
@@ -159,7 +161,7 @@ func FuzzCommands(f *testing.F) {
 			reply := c.Do(args)
 			first, err := resptest.ReadReply(bufio.NewReader(strings.NewReader(string(c.Out.B))))
 			if err != nil || first != reply {
-				t.Fatalf("%q: %q, %v", request, c.Out.B, err)
+				t.Fatalf("output of %q = %q, %v; want exactly one reply", request, c.Out.B, err)
 			}
 		}
 	})

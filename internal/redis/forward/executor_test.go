@@ -21,10 +21,10 @@ func TestLongReplyBecomesTheMessage(t *testing.T) {
 		c.Runner.Session.Hits = 7
 		got := c.appendOutcome([]byte(earlier))
 		if !bytes.Equal(got, want) {
-			t.Errorf("with %d spare bytes the message is wrong", spare)
+			t.Errorf("appendOutcome with %d spare bytes differs from unitOutcome.append", spare)
 		}
 		if inPlace := &got[0] == &reply[0]; inPlace != (spare > 0) {
-			t.Errorf("with %d spare bytes it is in the reply's buffer: %v", spare, inPlace)
+			t.Errorf("with %d spare bytes: buffer reused = %v, want %v", spare, inPlace, spare > 0)
 		}
 	}
 }

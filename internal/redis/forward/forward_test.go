@@ -22,12 +22,12 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// A direct is a Route to an Executor in the same process, over a local region: no Raft.
+// A direct is a Route that calls an Executor in the same process, using a local region instead of Raft.
 type direct struct {
 	handle  func(forward.Tx, []byte) []byte
 	tx      resptest.Tx
 	calls   int
-	failure error // of every call, if not nil
+	failure error // if not nil, every call returns this error
 	changed chan struct{}
 }
 
@@ -50,14 +50,14 @@ func (d *direct) ReadsLocally() bool                           { return false }
 func (d *direct) Changes(...string) (<-chan struct{}, func())  { return d.changed, func() {} }
 func (d *direct) Count(uint64, uint64)                         {}
 
-// An origin is a client that forwards database 0. Database 1 and the keys other:* are not.
+// An origin is a client that forwards the commands for database 0. Database 1 and the keys other:* stay local.
 type origin struct {
 	*resptest.Client
 	route   *direct
 	sender  *forward.Sender
 	closing bool
 	delayed int
-	onIdle  func() // is called once, when a read is blocked; nil: the read gives up at once
+	onIdle  func() // called once when a read blocks; if nil, the read is canceled at once
 	giveUp  context.CancelFunc
 }
 
@@ -158,13 +158,13 @@ func expect(t *testing.T, got, want string) {
 	resptest.Step{Where: t.Name(), Reply: want}.Check(t, got)
 }
 
-// inVirtualTime keeps a slow machine from interrupting a pipeline.
+// inVirtualTime runs f with a new origin in virtual time, so that a slow machine cannot interrupt a pipeline.
 func inVirtualTime(t *testing.T, f func(t *testing.T, o *origin)) {
 	synctest.Test(t, func(t *testing.T) { f(t, newOrigin(t)) })
 }
 
-// The scenarios of package command hold when their commands are forwarded, but for those that need a
-// second database, or only what this member has.
+// The scenarios of package command pass when forwarded. Scenarios that need a second database or local connection
+// state are skipped.
 func TestScenarios(t *testing.T) {
 	scenarios := resptest.ReadScenarios(t, "../command/testdata/*.txt")
 	inVirtualTime(t, func(t *testing.T, o *origin) {
@@ -187,7 +187,7 @@ func TestScenarios(t *testing.T) {
 			}
 		}
 		if o.route.calls < len(scenarios) {
-			t.Errorf("only %d requests were forwarded", o.route.calls)
+			t.Errorf("%d requests were forwarded, want at least %d", o.route.calls, len(scenarios))
 		}
 	})
 }
@@ -219,7 +219,7 @@ func TestWatchUsesTheOtherMembersVersions(t *testing.T) {
 		expect(t, o.exec("INCR k"), "[2]")
 		expect(t, o.watch("WATCH k"), "OK")
 		o.pipeline("INCR k")
-		expect(t, o.watch("WATCH k"), "OK") // it keeps the older version
+		expect(t, o.watch("WATCH k"), "OK") // a second WATCH keeps the version from the first
 		expect(t, o.exec("INCR k"), "nil")
 
 		o.route.failure = cache.ErrNoMajority
@@ -248,7 +248,7 @@ func TestBlockedReadWaitsAtTheOrigin(t *testing.T) {
 		o.onIdle = write("RPUSH q job")
 		expect(t, o.pipeline("SET before 1", "BLPOP q 0", "LLEN q"), `OK ["q" "job"] 0`)
 		o.pipeline("XADD s 1-1 f old")
-		o.onIdle = write("XADD s 2-1 f new") // a repetition with $ would miss it
+		o.onIdle = write("XADD s 2-1 f new") // a retry that evaluated $ again would miss this entry
 		expect(t, o.pipeline("XREAD BLOCK 0 STREAMS s $"), `[["s" [["2-1" ["f" "new"]]]]]`)
 	})
 }
@@ -299,7 +299,7 @@ func (r *recorder) Call(ctx context.Context, request []byte, slow bool) ([]byte,
 	return r.Route.Call(ctx, request, slow)
 }
 
-// Any request gets at least one outcome.
+// The handler returns at least one outcome for any request, however malformed.
 func FuzzRequest(f *testing.F) {
 	o := newOrigin(f)
 	seeds := &recorder{Route: o.route}

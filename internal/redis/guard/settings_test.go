@@ -87,13 +87,13 @@ func TestAssess(t *testing.T) {
 		impact := Assess(h, pairs(c.change))
 		effects := strings.Join(impact.Effects, " ")
 		if !strings.Contains(effects, c.effect) || (effects == "") != (c.effect == "") {
-			t.Errorf("%s after %q: %q, want %q", c.change, c.before, effects, c.effect)
+			t.Errorf("effects of %s after %q = %q, want %q", c.change, c.before, effects, c.effect)
 		}
 		if slices.Equal(impact.Regions, []string{"RespDB0"}) != c.dropsKeys {
-			t.Errorf("%s after %q: saves %v", c.change, c.before, impact.Regions)
+			t.Errorf("%s after %q saves %v, want RespDB0 saved = %v", c.change, c.before, impact.Regions, c.dropsKeys)
 		}
 		if name := strings.Fields(c.change)[0]; !Watches(name) || (c.dropsKeys && !MayEvict(name)) {
-			t.Errorf("%s would not be assessed", name)
+			t.Errorf("Watches or MayEvict is false for %s, want true", name)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 const largeSize = 3 * collection.ManyChanges
 
-// fill adds largeSize members; format makes the arguments of one from its number.
+// fill adds largeSize members to a collection. format turns each member's number into command arguments.
 func fill(c *resptest.Client, command, format string) {
 	var request strings.Builder
 	request.WriteString(command)
@@ -29,7 +29,7 @@ func fill(c *resptest.Client, command, format string) {
 	do(c, request.String())
 }
 
-// gated runs a request under the gate that a connection would take.
+// gated runs a request under the shared or exclusive command lock, as a connection would.
 func gated(c *resptest.Client, exclusive bool, request string) string {
 	if exclusive {
 		c.Session.Lock()
@@ -49,7 +49,8 @@ func allocated(f func()) (objects, bytes uint64) {
 	return after.Mallocs - before.Mallocs, after.TotalAlloc - before.TotalAlloc
 }
 
-// metered counts the writes on the general path, which hold the gate and a shard, and their allocations.
+// metered counts the writes on the general path and their allocations. These writes hold the command lock and a
+// shard lock.
 type metered struct {
 	keyspace.Store
 	writes, objects, bytes uint64
@@ -72,7 +73,8 @@ func newMeteredClient(t *testing.T) (*resptest.Client, *metered) {
 	})), store
 }
 
-// The step of a large change that excludes others builds no tree, which would take 400 objects or more.
+// A large change must not build its tree while it blocks other clients. Building the tree would allocate at least
+// 400 objects.
 func TestLargeChangeIsStoredInOneShortStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, store := newMeteredClient(t)
@@ -96,7 +98,7 @@ func TestLargeChangeIsStoredInOneShortStep(t *testing.T) {
 			store.writes, store.objects = 0, 0
 			gated(c, step.exclusive, step.request)
 			if store.writes == 0 || store.objects > 200 {
-				t.Errorf("%s: %d writes allocate %d objects", step.request, store.writes, store.objects)
+				t.Errorf("%s: %d writes allocated %d objects, want some writes and at most 200 objects", step.request, store.writes, store.objects)
 			}
 			if got := do(c, step.check); got != step.want {
 				t.Errorf("%s: %s is %s, want %s", step.request, step.check, got, step.want)
@@ -105,7 +107,8 @@ func TestLargeChangeIsStoredInOneShortStep(t *testing.T) {
 	})
 }
 
-// removeAllBut runs a large edit of the set s, and calls meanwhile while that is computed.
+// removeAllBut shrinks the set s to left members. It calls meanwhile while the edit is computed outside the
+// command lock.
 func removeAllBut(c *resptest.Client, left int, meanwhile func()) error {
 	c.Session.Share()
 	defer c.Session.Release()
@@ -118,14 +121,14 @@ func removeAllBut(c *resptest.Client, left int, meanwhile func()) error {
 	})
 }
 
-// Nor does that step allocate the change's room in the log.
-func TestLogHasRoomForALargeChange(t *testing.T) {
+// A large change must not allocate its log buffer while it blocks other clients.
+func TestLogBufferOfALargeChangeIsPreallocated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, store := newMeteredClient(t)
 		fill(c, "SADD s", "%0200d")
 		store.bytes = 0
 		if reply := gated(c, true, "COPY s t"); reply != "1" || store.bytes > 100*largeSize {
-			t.Errorf("COPY answers %s, and its write allocates %d bytes", reply, store.bytes)
+			t.Errorf("COPY = %s and its write allocated %d bytes, want 1 and at most %d", reply, store.bytes, 100*largeSize)
 		}
 	})
 }
@@ -142,14 +145,14 @@ func TestOthersDuringALargeEdit(t *testing.T) {
 			go func() { added <- gated(writer, false, "SADD s new") }()
 			synctest.Wait()
 			if len(added) > 0 {
-				t.Error("an edit of the same key has not waited")
+				t.Error("SADD did not wait for the large edit of the same key")
 			}
 		})
 		if err != nil || read != fmt.Sprint(largeSize) {
-			t.Fatalf("error %v; the reader got %q", err, read)
+			t.Fatalf("edit error = %v, SCARD during the edit = %q; want nil, %d", err, read, largeSize)
 		}
 		if reply, size := <-added, do(c, "SCARD s"); reply != "1" || size != "11" {
-			t.Errorf("SADD answered %s, and %s members are left", reply, size)
+			t.Errorf("SADD = %s, SCARD = %s; want 1, 11", reply, size)
 		}
 	})
 }
@@ -160,10 +163,10 @@ func TestLargeEditIsRepeatedAfterAnotherWrite(t *testing.T) {
 		c, other := resptest.NewClient(k), resptest.NewClient(k)
 		fill(c, "SADD s", "m%d")
 		err := removeAllBut(c, 10, func() {
-			other.Session.Transaction().Run(true, func() { do(other, "SADD s a b c") }) // a transaction does not wait
+			other.Session.Transaction().Run(true, func() { do(other, "SADD s a b c") }) // a transaction does not wait for the large edit
 		})
 		if size := do(c, "SCARD s"); err != nil || size != "10" {
-			t.Errorf("error %v, %s members", err, size)
+			t.Errorf("edit error = %v, SCARD = %s; want nil, 10", err, size)
 		}
 	})
 }
@@ -185,7 +188,7 @@ func TestPatchesDoNotCopyTheString(t *testing.T) {
 		} {
 			var reply string
 			if _, bytes := allocated(func() { reply = do(c, request) }); bytes > size/8 || strings.HasPrefix(reply, "-ERR") {
-				t.Errorf("%s allocates %d bytes, and answers %s", request, bytes, reply)
+				t.Errorf("%s allocated %d bytes and replied %s, want no copy of the string and no error", request, bytes, reply)
 			}
 		}
 	})

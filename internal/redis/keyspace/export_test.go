@@ -9,7 +9,7 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// FuzzExport passes arbitrary bytes for each of the three things that an Export and its OriginKeyspace exchange.
+// FuzzExport feeds arbitrary bytes to the decoders for an export, its list of missing keys and its writes.
 func FuzzExport(f *testing.F) {
 	n := resptest.NewNode(f)
 	k := resptest.Keyspace(f, "0=Local,r:*=Replicated", func(name string) keyspace.Backend {
@@ -40,7 +40,7 @@ func FuzzExport(f *testing.F) {
 		}
 		run(g)
 		if g.Incomplete() != (round == 0) {
-			f.Fatalf("round %d misses %q", round, g.Missing())
+			f.Fatalf("round %d: missing keys = %q, want some only in round 0", round, g.Missing())
 		}
 		f.Add(string(encoded), string(g.Missing()), string(g.Writes()))
 		missing = string(g.Missing())

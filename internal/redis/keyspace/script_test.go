@@ -10,7 +10,7 @@ type cancellations int
 
 func (c *cancellations) Cancel(error) { *c++ }
 
-// One interpreter serves many runs, so a kill that comes after its run must reach no other.
+// The interpreter is reused, so a kill that arrives after its script has finished must not cancel the next script.
 func TestLateKillSparesTheNextScript(t *testing.T) {
 	var running runningScript
 	var cancelled cancellations

@@ -74,7 +74,7 @@ func TestPathOfAnAccess(t *testing.T) {
 			*general = 0
 			reply := do(c, step.request)
 			if inPlace := *general == 0; inPlace != step.inPlace || strings.HasPrefix(reply, "-") {
-				t.Errorf("%s in %s: in place is %t, reply %s", step.request, region, inPlace, reply)
+				t.Errorf("%s in %s: in place = %t, reply %s; want %t and no error", step.request, region, inPlace, reply, step.inPlace)
 			}
 		}
 	}
@@ -96,16 +96,17 @@ func TestUpdateStartsAgainAfterAnotherWrite(t *testing.T) {
 	}
 	err := appendX(2)
 	if got := strings.Join(seen, ",") + " " + do(c, "GETDEL k"); err != nil || got != `,1,2 "2x"` {
-		t.Errorf("%s, %v", got, err)
+		t.Errorf("values seen and result = %s, %v; want three attempts and 2x", got, err)
 	}
 	seen = nil
 	err = appendX(keyspace.MaxTries)
 	if !errors.Is(err, keyspace.ErrBusy) {
-		t.Errorf("a key that is written all the time: %v", err)
+		t.Errorf("Update under constant contention = %v, want ErrBusy", err)
 	}
 }
 
-// A command that keeps what it was lent reads poison under the race detector, on either path.
+// In race builds, a borrowed string is overwritten with poison bytes when the callback returns, on both access
+// paths.
 func TestLentStringsAreRevoked(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
@@ -119,10 +120,10 @@ func TestLentStringsAreRevoked(t *testing.T) {
 		c.Session.ReadText([]byte("k"), func(lent string) { text = lent })
 		c.Session.Field([]byte("h"), []byte("f"), func(lent string) { field = lent })
 		if poison := strings.Repeat("\xdb", len("value")); text != poison || field != poison {
-			t.Errorf("in place %t: kept %q and %q", inPlace, text, field)
+			t.Errorf("in place %t: retained strings = %q and %q, want poison bytes", inPlace, text, field)
 		}
 		if got := do(c, "GET k") + do(c, "HGET h f"); got != `"value""value"` {
-			t.Errorf("in place %t: the region has %s", inPlace, got)
+			t.Errorf("in place %t: stored values = %s, want them unchanged", inPlace, got)
 		}
 	}
 }
@@ -140,7 +141,7 @@ func TestSeriesStopsAtARequestThatItCannotRun(t *testing.T) {
 		return true
 	})
 	if left := do(c, "LLEN l"); done != 2 || last != keyspace.ErrDeclined || left != "2" {
-		t.Errorf("%d done, then %v; %s left", done, last, left)
+		t.Errorf("RunSeries = %d, last error %v, LLEN %s; want 2, ErrDeclined, 2", done, last, left)
 	}
 }
 
@@ -162,12 +163,12 @@ func TestBlockedReadsAreServedInOrder(t *testing.T) {
 		served := waiters[i].Wait(ctx)
 		reply, err := blocked[i].Session.Resume(waiters[i])
 		if got := resptest.Show(reply); got != want || served != (want != "") || err != nil {
-			t.Errorf("client %d: served %t with %s, %v", i, served, got, err)
+			t.Errorf("client %d: served = %t, reply %q, %v; want %q", i, served, got, err, want)
 		}
 	}
 	do(writer, "RPUSH q c")
 	writer.Session.ServeWaiters()
 	if got := do(writer, "LLEN q"); got != "1" {
-		t.Errorf("a read that was withdrawn has taken the item: length %s", got)
+		t.Errorf("LLEN = %s, want 1: a canceled BLPOP must not take the item", got)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// costlyScripts are within MaxText. Each has the beginning of its reply, or a part of its error.
+// costlyScripts returns scripts that fit in MaxText but are expensive to compile, each with part of its expected
+// reply or error.
 func costlyScripts() map[string]struct{ text, want string } {
 	const levels, unknown = "too many syntax levels", "nonexistent global"
 	locals := "local " + series(150, "v#", ",") + " "
@@ -47,8 +48,8 @@ func costlyScripts() map[string]struct{ text, want string } {
 	}
 }
 
-// TestCompileBudget: large ordinary scripts run, and no text takes much memory to compile or to
-// refuse. BenchmarkCompile has the times.
+// Large ordinary scripts run, and compiling or rejecting a script allocates a bounded amount of memory.
+// BenchmarkCompile measures the time.
 func TestCompileBudget(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -58,10 +59,10 @@ func TestCompileBudget(t *testing.T) {
 		got := run(t, c.text, "+OK\r\n")
 		runtime.ReadMemStats(&after)
 		if !strings.Contains(got, c.want) {
-			t.Errorf("%s: %.200q, want %q", name, got, c.want)
+			t.Errorf("%s: reply = %.200q, want %q", name, got, c.want)
 		}
 		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 200<<20 {
-			t.Errorf("%s: %d MiB allocated", name, allocated>>20)
+			t.Errorf("%s: %d MiB allocated, want at most 200", name, allocated>>20)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// series joins n texts made from a format with the numbers from 1 on.
+// series joins n copies of format, replacing # with the numbers 1 to n.
 func series(n int, format, separator string) string {
 	parts := make([]string, n)
 	for i := range parts {
@@ -24,7 +24,7 @@ func series(n int, format, separator string) string {
 // A luaCase is a chunk and its results in redis-server, separated by blanks.
 type luaCase struct{ code, want string }
 
-// script returns the chunk's results as one string. The chunk's lines keep their numbers.
+// script wraps the chunk in a script that returns its results as one string, without changing line numbers.
 func (c luaCase) script() string {
 	return `local function join(...) local t = {} for i = 1, select('#', ...) do t[i] = tostring((select(i, ...))) end ` +
 		`return table.concat(t, ' ') end return join((function(...) ` + c.code + ` end)())`
@@ -194,7 +194,7 @@ func TestLua51(t *testing.T) {
 	checkCases(t, func(script string) string { return run(t, script, "", argument) })
 }
 
-// TestErrorReplies: an error names the line that raised it, whatever its value is.
+// An error reply reports the line that raised the error, whatever the type of the error value.
 func TestErrorReplies(t *testing.T) {
 	const compiling = "-ERR Error compiling script (new function): "
 	for _, c := range []struct{ script, want string }{
@@ -219,8 +219,8 @@ func TestErrorReplies(t *testing.T) {
 	}
 }
 
-// TestRunsShareNothing: what one script changes, by any route, is not seen by others, which use
-// the same states and library tables at the same time.
+// A script's changes to globals, libraries or metatables are invisible to other scripts, although they share
+// pooled interpreters and library tables.
 func TestRunsShareNothing(t *testing.T) {
 	const probe = `return ('a'):upper() .. string.upper('b') .. ('1' + 1) ..
 		type(redis.call) .. type(table.x or KEYS.x or table[1]) .. #KEYS .. type(pcall(type, 1))`
@@ -248,21 +248,21 @@ func TestRunsShareNothing(t *testing.T) {
 		group.Go(func() {
 			for range 3 {
 				if got := run(t, script, ""); got != ":1\r\n" {
-					t.Errorf("%s: %q", script, got)
+					t.Errorf("%s = %q, want :1", script, got)
 				}
 				if got := run(t, probe, ""); got != want {
-					t.Errorf("after %s: %q", script, got)
+					t.Errorf("probe after %s = %q, want %q", script, got, want)
 				}
 			}
 		})
 	}
 	group.Wait()
 	if got := run(t, `return unknown`, ""); !strings.Contains(got, "nonexistent global") {
-		t.Errorf("the globals are not sealed: %q", got)
+		t.Errorf("reading an undefined global = %q, want an error", got)
 	}
 }
 
-// TestDeepCalls: recursion by any route ends in an error, and leaves usable states behind.
+// Every kind of unbounded recursion results in an error, and leaves the interpreter usable.
 func TestDeepCalls(t *testing.T) {
 	for script, want := range map[string]string{
 		`local function f() return f() + 1 end return f()`:                                  "stack overflow",
@@ -278,7 +278,7 @@ func TestDeepCalls(t *testing.T) {
 			t.Errorf("%s: %.200q, want %s", script, got, want)
 		}
 		if got := run(t, `return select(2, pcall(tonumber, '7'))`, ""); got != ":7\r\n" {
-			t.Errorf("after %s: %q", script, got)
+			t.Errorf("probe after %s = %q, want :7", script, got)
 		}
 	}
 }
@@ -307,7 +307,7 @@ func BenchmarkLibraries(b *testing.B) {
 				new(Run).Prepare(s, host("$2\r\n60\r\n"), keys, args).Do(&w, time.Minute)
 			}
 			if w.B[0] == '-' {
-				b.Errorf("%s", w.B)
+				b.Errorf("the script failed: %s", w.B)
 			}
 		})
 	}

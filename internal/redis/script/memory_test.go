@@ -11,7 +11,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A heapLimit is a Heap that lets the heap and the stacks of the test reach so many bytes.
+// A heapLimit is a Heap that limits the heap and stacks of the test process to a number of bytes.
 type heapLimit uint64
 
 func (limit heapLimit) Reserve(bytes int) error {
@@ -24,7 +24,7 @@ func (limit heapLimit) Reserve(bytes int) error {
 	return ErrMemory
 }
 
-// runCounted also returns the MiB that a script has allocated.
+// runCounted runs a script under a memory limit, and returns its reply and the MiB that it allocated.
 func runCounted(t *testing.T, limit heapLimit, text string) (reply string, allocated uint64) {
 	s, err := Compile([]byte(text))
 	if err != nil {
@@ -41,7 +41,7 @@ func runCounted(t *testing.T, limit heapLimit, text string) (reply string, alloc
 	return string(w.B), (after.TotalAlloc - before.TotalAlloc) >> 20
 }
 
-// TestFreeMemoryIsUsable: a script may keep half of the limit, whatever garbage it makes.
+// A script can keep live data of half the memory limit, however much garbage it creates.
 func TestFreeMemoryIsUsable(t *testing.T) {
 	for _, text := range []string{
 		`local t = {} for i = 1, 750000 do t[i] = i end for i = 1, 200 do ('x'):rep(2^18) end return #t > 0`,
@@ -49,12 +49,12 @@ func TestFreeMemoryIsUsable(t *testing.T) {
 		`local t = {} for i = 1, 250000 do t[-i] = i end return t[-1]`,
 	} {
 		if got, _ := runCounted(t, 38<<20, text); got != ":1\r\n" {
-			t.Errorf("%s: %q", text, got)
+			t.Errorf("%s = %q, want :1", text, got)
 		}
 	}
 }
 
-// TestOneCallStaysWithinMemory: no operation multiplies its arguments unchecked.
+// A single library call cannot bypass the memory limit by producing a result much larger than its arguments.
 func TestOneCallStaysWithinMemory(t *testing.T) {
 	const setup = `local s, many = ('\0'):rep(2^20), {} for i = 1, 60 do many[i] = s end `
 	const short = "not enough memory"
@@ -76,12 +76,12 @@ func TestOneCallStaysWithinMemory(t *testing.T) {
 	} {
 		got, allocated := runCounted(t, 19<<20, setup+c.text)
 		if !strings.Contains(got, c.want) || allocated > c.most {
-			t.Errorf("%s: %.120q after %d MiB", c.text, got, allocated)
+			t.Errorf("%s = %.120q with %d MiB allocated, want %q with at most %d", c.text, got, allocated, c.want, c.most)
 		}
 	}
 }
 
-// TestPartsDoNotRetainWholes: a script can collect a field from each of many large values.
+// A substring or decoded field does not keep its large source string alive.
 func TestPartsDoNotRetainWholes(t *testing.T) {
 	for _, part := range []string{`cjson.decode(s).id`, `(next(cjson.decode(s)))`, `s:sub(1, 5)`, `s:match('%a+')`} {
 		s, err := Compile([]byte(`redis.call('x') local kept = {}
@@ -93,14 +93,14 @@ func TestPartsDoNotRetainWholes(t *testing.T) {
 		var h heapHost
 		new(Run).Prepare(s, &h, nil, nil).Do(new(wire.Writer), 0)
 		if len(h.live) != 2 || h.live[1] > h.live[0]+2<<20 {
-			t.Errorf("%s: live heap at each command: %d", part, h.live)
+			t.Errorf("%s: live heap before and after = %d, want at most 2 MiB of growth", part, h.live)
 		}
 	}
 }
 
-// TestResultCanBeCancelled: writing a result may take far longer than making it.
+// A script can be canceled while its result is encoded, which may take far longer than computing the result.
 func TestResultCanBeCancelled(t *testing.T) {
-	s, err := Compile([]byte(`local t = {} t = {t, t, t, t, t, t} t = {t, t, t, t, t, t} return t`)) // too few steps for a check
+	s, err := Compile([]byte(`local t = {} t = {t, t, t, t, t, t} t = {t, t, t, t, t, t} return t`)) // finishes before the first cancellation check
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestResultCanBeCancelled(t *testing.T) {
 	r.Cancel(ErrTime)
 	r.Do(&w, 0)
 	if !strings.HasPrefix(string(w.B), "-ERR") || r.Refusal() != ErrTime {
-		t.Errorf("%.80q, refused for %v", w.B, r.Refusal())
+		t.Errorf("reply = %.80q, Refusal = %v; want an error and ErrTime", w.B, r.Refusal())
 	}
 }
 
@@ -117,6 +117,6 @@ func TestScriptWithoutAHeapKeepsToTheRuntimeLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(24 << 20))
 	runtime.GC()
 	if got := run(t, `local t = {} for i = 1, 100 do t[i] = ('x'):rep(2^20) end return #t`, ""); !strings.HasPrefix(got, "-OOM") {
-		t.Errorf("100 MiB under a limit of 24: %q", got)
+		t.Errorf("allocating 100 MiB under a 24 MiB limit = %q, want OOM", got)
 	}
 }

@@ -58,8 +58,8 @@ local function object(v) return setmetatable({v = v}, meta) end
 //	<=>                      the variable last declared on this line
 //	<body> <loop> <function> a block; within a loop; of a function without ...; <vararg> with it
 //
-// Programs avoid what Lua leaves open: the order of pairs, the length of a table that has grown
-// with holes, and operands that a call in the same expression changes.
+// The programs avoid behaviour that Lua leaves unspecified: the order of pairs, the length of a table that has
+// grown with holes, and operands changed by a call in the same expression.
 var grammar = map[string][]string{
 	"statement": {
 		"emit(<values>)", "emit(<any>)", "emit(<library>)", "emit(<a>, <n>, <s>)",
@@ -193,9 +193,9 @@ var symbol = regexp.MustCompile(`<(\+?[a-z]+|=|\.\.\.)>`)
 type author struct {
 	random    *rand.Rand
 	variables []string // in scope; the first letter is the kind
-	declared  []string // on the current line
-	count     int      // of variables
-	depth     int      // of blocks
+	declared  []string // variables declared on the current line
+	count     int      // number of variables generated so far
+	depth     int      // nesting depth of blocks
 	inLoop    bool
 	inVararg  bool
 	canReturn bool
@@ -212,7 +212,7 @@ func randomProgram(seed uint64) string {
 	return start + a.statements(8) + state + "return table.concat(out, ' ')"
 }
 
-// manyConstants are more than an instruction of Redis's Lua can address.
+// manyConstants is Lua code with more constants than an instruction operand in Redis's Lua can address.
 var manyConstants = func() string {
 	var b strings.Builder
 	for i := range 256 {

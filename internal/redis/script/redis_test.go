@@ -24,7 +24,7 @@ var (
 // argument is ARGV[1] of the programs.
 const argument = "0755"
 
-// startReference starts redis-server. The function returns the bytes of its reply to a request.
+// startReference starts redis-server. It returns a function that sends a request and returns the raw reply.
 func startReference(t *testing.T) (ask func(args ...string) string) {
 	t.Setenv("LC_ALL", "C") // Redis compares strings by its locale
 	conn := respconn.Dial(t, redistest.Redis74.Start(t).Addr())
@@ -45,7 +45,7 @@ func withoutWording(reply string) string {
 	return reply
 }
 
-// firstDifference shows the first line in which two replies differ, other than their lengths.
+// firstDifference shows the first line in which two replies differ, skipping the length header.
 func firstDifference(got, want string) string {
 	a, b := strings.Split(got, "\n"), strings.Split(want, "\n")
 	for i := 1; i < min(len(a), len(b)); i++ {
@@ -83,7 +83,7 @@ func TestProgramsAsRedis(t *testing.T) {
 	}
 }
 
-// holes lists the lengths of tables that have grown with holes, in and out of order.
+// holes is a script that returns the lengths of sparse tables, filled in ascending and in shuffled order.
 const holes = `local lengths = {}
 for set = 0, 1023 do
   local ascending, shuffled = {}, {}
@@ -94,7 +94,8 @@ for set = 0, 1023 do
 end
 return lengths`
 
-// TestCasesAsRedis: the results that TestLua51 and TestNumbersInCommands expect are those of redis-server, as are those of holes.
+// redis-server confirms the results that TestLua51 and TestNumbersInCommands expect, and agrees on the lengths of
+// sparse tables.
 //
 //ci:smoke
 func TestCasesAsRedis(t *testing.T) {
@@ -107,7 +108,7 @@ func TestCasesAsRedis(t *testing.T) {
 	}
 }
 
-// An echo answers a call with its last word.
+// An echo is a Host that replies to each command with its last argument.
 type echo struct{ host }
 
 func (echo) Call(args [][]byte) []byte {
@@ -116,7 +117,7 @@ func (echo) Call(args [][]byte) []byte {
 	return w.B
 }
 
-// numberWords are expressions, and the words that a command gets for them.
+// numberWords maps Lua expressions to the argument strings that redis.call passes to a command.
 var numberWords = map[string]string{
 	"19.99": "19.99", "0.1": "0.1", "0.1 + 0.2": "0.30000000000000004", "-tonumber('0')": "0", "-7": "-7", "1/0": "inf", "-1/0": "-inf",
 	"1e15": "1000000000000000", "1800000000 * 1e9": "1800000000000000000", "-2^62": "-4611686018427387904",

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A host gives the same answer to every call.
+// A host is a fake Host that returns the same raw reply to every command.
 type host string
 
 func (h host) Call([][]byte) []byte                { return []byte(h) }
@@ -67,7 +67,7 @@ func TestLimits(t *testing.T) {
 		`local function f(...) return f(unpack({}, 1, 9), ...) .. 1 end f()`: "stack overflow|not enough memory",
 		`return #string.format("%999999999d", 1)`:                            "",
 	} {
-		runtime.GC() // the limit is above the goal of the next collection
+		runtime.GC() // the memory limit is relative to the heap goal of the next collection
 		got := run(t, text, "")
 		ok := false
 		for part := range strings.SplitSeq(want, "|") {
@@ -79,7 +79,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestGarbageIsNotCounted: tables, closures and strings that a script has dropped retain nothing.
+// The interpreter does not retain tables, closures and strings that a script no longer references.
 func TestGarbageIsNotCounted(t *testing.T) {
 	s, err := Compile([]byte(`redis.call('x') local kept = {}
 		for i = 1, 32 do local t = {('x'):rep(2^19)} local function f() return t end end
@@ -91,7 +91,7 @@ func TestGarbageIsNotCounted(t *testing.T) {
 	var h heapHost
 	new(Run).Prepare(s, &h, nil, [][]byte{make([]byte, 200)}).Do(new(wire.Writer), 0)
 	if len(h.live) != 2 || h.live[1] > h.live[0]+4<<20 {
-		t.Errorf("live heap at each command: %d", h.live)
+		t.Errorf("live heap before and after = %d, want at most 4 MiB of growth", h.live)
 	}
 }
 
@@ -109,7 +109,7 @@ func (h *heapHost) Call([][]byte) []byte {
 	return []byte(":1\r\n")
 }
 
-// TestRunsReuseMemory: closures, tables, short strings and conversions allocate nothing in a used state.
+// In a reused interpreter, closures, tables, short strings and conversions do not allocate.
 func TestRunsReuseMemory(t *testing.T) {
 	s, err := Compile([]byte(`local job = cjson.decode(ARGV[1])
 		local function key(id) return KEYS[1] .. job.name .. id end
@@ -121,18 +121,19 @@ func TestRunsReuseMemory(t *testing.T) {
 	args := [][]byte{[]byte(`{"name":"mail","tries":[1,2]}`)}
 	var w wire.Writer
 	least := math.Inf(1)
-	for range 50 { // the pool may drop a state, and a run that is descheduled gives up its own
+	for range 50 { // take the best run, since the pool or a descheduled run may discard the interpreter
 		least = min(least, testing.AllocsPerRun(1, func() {
 			w.B = w.B[:0]
 			new(Run).Prepare(s, host(answer), args, args).Do(&w, 0)
 		}))
 	}
-	if string(w.B) != answer || least > 2 { // the Run, and the host's answer
-		t.Errorf("%q after %v allocations", w.B, least)
+	if string(w.B) != answer || least > 2 { // one allocation for the Run, and one for the host's reply
+		t.Errorf("reply = %q with %v allocations, want %q with at most 2", w.B, least, answer)
 	}
 }
 
-// TestDecodersAreMetered: a text that decodes to many times its size is refused within the call.
+// The JSON and MessagePack decoders enforce the memory limit while they decode input that expands to many times
+// its size.
 func TestDecodersAreMetered(t *testing.T) {
 	lab.Slow(t)
 	defer func(n uint64) { maxMemory = n }(maxMemory)
@@ -143,15 +144,15 @@ func TestDecodersAreMetered(t *testing.T) {
 		{"packed arrays", "cmsgpack.unpack", strings.Repeat("\x91\x01", 1<<20) + "\xc1"},
 		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x3f\x00\x00\x01", 1<<19) + "\xc1"},
 	} {
-		runtime.GC() // the limit is above the goal of the next collection
-		// Each text ends in a syntax error, which only a decoder without a meter reaches.
+		runtime.GC() // the memory limit is relative to the heap goal of the next collection
+		// Each input ends with a syntax error, which the decoder reaches only if it ignores the memory limit.
 		if got := run(t, "return "+c.call+"(ARGV[1])", "", c.in); !strings.Contains(got, "not enough memory") {
-			t.Errorf("%s: %.200q", c.name, got)
+			t.Errorf("%s: reply = %.200q, want a memory error", c.name, got)
 		}
 	}
 }
 
-// TestEnds: what would take long within one call is ended by the clock.
+// The time limit stops endless loops, and also single library calls that run for a long time.
 func TestEnds(t *testing.T) {
 	for _, text := range []string{
 		`return string.find(("a"):rep(1500), ("a*"):rep(5) .. "b")`,
@@ -178,7 +179,7 @@ func TestEnds(t *testing.T) {
 		var w wire.Writer
 		new(Run).Prepare(s, host(""), nil, nil).Do(&w, time.Millisecond)
 		if !strings.Contains(string(w.B), "it ran for too long") {
-			t.Errorf("%s: %q", text, w.B)
+			t.Errorf("%s = %q, want a timeout error", text, w.B)
 		}
 	}
 }
@@ -225,7 +226,7 @@ func BenchmarkRun(b *testing.B) {
 				r.Do(&w, time.Minute)
 			}
 			if string(w.B) != c.want {
-				b.Errorf("%q, want %q", w.B, c.want)
+				b.Errorf("reply = %q, want %q", w.B, c.want)
 			}
 		})
 	}

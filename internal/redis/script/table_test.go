@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// TestTableAsMap: after random writes, a table has the entries of a map, and its length is a border.
+// After random writes, a table has the same entries as a Go map. Its length n is a Lua border: t[n+1] is nil, and
+// t[n] is not, unless n is 0.
 func TestTableAsMap(t *testing.T) {
 	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -20,13 +21,13 @@ func TestTableAsMap(t *testing.T) {
 			keys := []value{number(n), number(subject.length() + 1), number(subject.length()), str(strconv.Itoa(n)), number(-float64(n) / 2), boolean(n > 3)}
 			key, v := keys[random.IntN(len(keys))], number(step)
 			model[key] = v
-			if random.IntN(4) < step/100%4 { // it grows and shrinks in turns
+			if random.IntN(4) < step/100%4 { // the table alternately grows and shrinks
 				v = value{}
 				delete(model, key)
 			}
 			subject.set(key, v)
 			if seed%2 == 0 {
-				subject.next(keys[random.IntN(len(keys))]) // a traversal that is abandoned
+				subject.next(keys[random.IntN(len(keys))]) // start a traversal and abandon it
 			}
 			for _, k := range keys {
 				if subject.get(k) != model[k] {
@@ -34,11 +35,11 @@ func TestTableAsMap(t *testing.T) {
 				}
 			}
 			if last := subject.length(); (last > 0 && model[number(last)].isNil()) || !model[number(last+1)].isNil() {
-				t.Fatalf("seed %d, step %d: %d is no border", seed, step, last)
+				t.Fatalf("seed %d, step %d: length = %d, which is not a border", seed, step, last)
 			}
 		}
 		if !maps.Equal(maps.Collect(subject.all), model) {
-			t.Fatalf("seed %d: all yields other entries", seed)
+			t.Fatalf("seed %d: the entries from all differ from the model", seed)
 		}
 		drained := map[value]value{}
 		for e, _ := subject.next(value{}); !e.key.isNil(); e, _ = subject.next(e.key) {
@@ -46,12 +47,12 @@ func TestTableAsMap(t *testing.T) {
 			subject.set(e.key, value{})
 		}
 		if !maps.Equal(drained, model) {
-			t.Fatalf("seed %d: next yields other entries while they are removed", seed)
+			t.Fatalf("seed %d: the entries from next, with deletion during traversal, differ from the model", seed)
 		}
 	}
 }
 
-// TestQueueStaysSmall: a table whose keys come and go does not keep the removed ones.
+// A table that is used as a queue frees the slots of removed keys.
 func TestQueueStaysSmall(t *testing.T) {
 	const waiting = 63
 	queue := new(table).init(0, 0)
@@ -60,7 +61,7 @@ func TestQueueStaysSmall(t *testing.T) {
 		queue.setItem(i-waiting, value{})
 	}
 	if slots := cap(queue.array.head) + cap(queue.entries.head); slots > 4*waiting {
-		t.Errorf("%d slots for %d items", slots, waiting)
+		t.Errorf("%d slots for %d items, want at most 4 per item", slots, waiting)
 	}
 }
 
@@ -110,7 +111,7 @@ func TestRenamingDuringTraversal(t *testing.T) {
 			if visits ~= size then return size end
 		end return 0`, "")
 		if got != ":0\r\n" {
-			t.Errorf("keys %s: %q", key, got)
+			t.Errorf("keys %s: first size with a wrong visit count = %q, want :0 for none", key, got)
 		}
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// startedState returns a state as library functions find it.
+// startedState returns an interpreter state that is ready for calls to library functions.
 func startedState() *state {
 	l := new(Run).Prepare(new(Script), host(""), nil, nil).state
 	l.meter.start(0)
 	return l
 }
 
-// TestDecodeAsCJSON: where cjson departs from JSON, values are those of Redis.
+// decodeJSON matches Redis's cjson where cjson deviates from the JSON standard.
 func TestDecodeAsCJSON(t *testing.T) {
 	const refused = "refused"
 	l := startedState()
@@ -36,7 +36,7 @@ func TestDecodeAsCJSON(t *testing.T) {
 			got, _ = textOf(v)
 		}
 		if got != want {
-			t.Errorf("%.20q: %s, want %s", in, got, want)
+			t.Errorf("decodeJSON(%.20q) = %s, want %s", in, got, want)
 		}
 	}
 }
@@ -54,17 +54,17 @@ func TestJSONNesting(t *testing.T) {
 			t.Errorf("1,000 levels are not encoded as they were decoded: %v", err)
 		}
 		if _, err := decodeJSON(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
-			t.Errorf("decoding 1,001 levels: %v", err)
+			t.Errorf("decoding 1,001 levels = %v, want a nesting error", err)
 		}
 		outer := l.newTable(1, 0)
 		outer.setItem(1, v)
 		if _, err := encodeJSON(l, nil, outer.value(), 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
-			t.Errorf("encoding 1,001 levels: %v", err)
+			t.Errorf("encoding 1,001 levels = %v, want a nesting error", err)
 		}
 	}
 }
 
-// escapes matches each escape sequence, with an unpaired surrogate in its group.
+// escapes matches JSON escape sequences. Its capture group matches only unpaired surrogates.
 var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
 
 // beyondCJSON reports whether valid JSON may have what cjson refuses: an unpaired surrogate, or
@@ -86,8 +86,8 @@ func levels(v value) (n int) {
 	return n + 1
 }
 
-// FuzzValues: what the decoders accept is accepted again after encoding, and what the standard
-// library takes for JSON is decoded.
+// A decoded JSON or MessagePack value can be encoded and decoded again. JSON that encoding/json accepts is decoded
+// too, within cjson's limits.
 func FuzzValues(f *testing.F) {
 	for _, s := range []string{
 		`{"a":[1,2.5,"x\u00e9"],"b":{}}`, `"\ud83d\ude00"`, `["\ud800"]`, `"\\ud800\udc00"`, `[]`, `-1e5`, `1e999`, strings.Repeat("9", 400),
@@ -106,7 +106,7 @@ func FuzzValues(f *testing.F) {
 				}
 			}
 		} else if json.Valid(in) && !beyondCJSON(in) {
-			t.Errorf("%q is JSON: %v", in, err)
+			t.Errorf("decodeJSON rejected the valid JSON %q: %v", in, err)
 		}
 		u := unpacker{l: l, b: string(in)}
 		if v, err := u.value(0); err == nil {

@@ -127,7 +127,7 @@ func TestCommands(t *testing.T) {
 			expectPrefix(t, c, step[0], step[1])
 		}
 		if info := c.Do("INFO"); !strings.Contains(info, "redis_mode:sentinel") || !strings.Contains(info, "status=ok,address=10.0.0.2:6380") {
-			t.Errorf("INFO: %s", info)
+			t.Errorf("INFO = %s, want sentinel mode and the master 10.0.0.2:6380", info)
 		}
 
 		// A handshake is refused only after an outage that is longer than an election.
@@ -170,7 +170,7 @@ func TestEventsCarryTheNamesOfTheSubscriber(t *testing.T) {
 }
 
 func TestSwitchTracker(t *testing.T) {
-	// Each step is a second, and lists the serving hosts, best first. A switch follows after "=".
+	// Each step lasts a second, and lists the serving hosts, best first. "=ab" expects a switch from a to b.
 	for name, steps := range map[string]string{
 		"a failure is announced at once":        "ab b=ab b",
 		"a return is announced once stable":     "b ab ab ab ab=ba ab",
@@ -200,7 +200,8 @@ func TestSwitchTracker(t *testing.T) {
 
 func isClosed(c *respconn.Conn) bool { return c.Try("PING") == "" }
 
-// One address may use all connections. The next one is refused, and displaces no other.
+// One address may use all connection slots. A connection over the limit is refused, and existing connections stay
+// open.
 func TestConnectionsAreLimited(t *testing.T) {
 	runServer(t, func(t *testing.T, d *twoHosts, dial func(int) *respconn.Conn) {
 		var open []*respconn.Conn
@@ -209,7 +210,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			open[i].Expect("PONG", "PING")
 		}
 		if got := dial(2).Receive(); got != "-ERR max number of clients reached" || d.refusals.Load() != 1 {
-			t.Errorf("a connection beyond the limit got %q, and %d refusals were counted", got, d.refusals.Load())
+			t.Errorf("a connection over the limit got %q, refusals = %d; want the maxclients error and 1", got, d.refusals.Load())
 		}
 		for _, c := range open {
 			c.Expect("PONG", "PING")
@@ -256,7 +257,7 @@ func TestNameBookIsBounded(t *testing.T) {
 		b.add(machine(1+n), "flood")
 	}
 	if got := strings.Join(b.namesOf(subscriber), " "); got != "92 93 94 95 96 97 98 99" || len(b.addresses) != maxNamedAddresses {
-		t.Errorf("the subscriber has the names %q, and the book %d addresses", got, len(b.addresses))
+		t.Errorf("names = %q, addresses = %d; want 92 to 99 and %d", got, len(b.addresses), maxNamedAddresses)
 	}
 }
 
@@ -298,8 +299,8 @@ func FuzzSession(f *testing.F) {
 		cancel()
 		s.notifying.Wait()
 		if conn.longestWrite > 4*maxRequestSize || s.subscriptions() > maxSubscriptions {
-			t.Fatalf("the session buffered %d bytes, and has %d subscriptions", conn.longestWrite, s.subscriptions())
+			t.Fatalf("the session exceeded a limit: %d bytes buffered, %d subscriptions", conn.longestWrite, s.subscriptions())
 		}
-		s.announce(news{switched: &masterSwitch{failed: true}}) // matches the patterns
+		s.announce(news{switched: &masterSwitch{failed: true}}) // exercises matching against the fuzzed patterns
 	})
 }

@@ -38,7 +38,7 @@ func TestManualListsEachSetting(t *testing.T) {
 	}
 }
 
-// FuzzParse: what CONFIG GET shows can be set again, and means the same.
+// Each value that CONFIG GET shows parses back to the same value.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{"", "KEA", "Exgn", "m", "+07", "1GB", "770", "ALWAYS", "1d,keep=3", "allkeys-LRU", "pubsub 1mb 0 0"} {
 		f.Add(seed)
@@ -50,7 +50,7 @@ func FuzzParse(f *testing.F) {
 				continue
 			}
 			if again, err := s.Parse(value.Text, Value{}); err != nil || again != value {
-				t.Errorf("%s %q is %v, and then %v, %v", s.Name, text, value, again, err)
+				t.Errorf("%s %q parsed as %v, but as %v, %v after a round trip", s.Name, text, value, again, err)
 			}
 		}
 		chosen, err := Classes(text)
@@ -82,7 +82,7 @@ func TestOverridden(t *testing.T) {
 			chosen[c.name] = cache.Setting{Value: c.chosen}
 		}
 		if got := Overridden(map[string]cache.Setting{c.name: {Value: c.own, Where: c.where}}, chosen); (len(got) > 0) != c.want {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("Overridden(%+v) = %v, want overridden = %v", c, got, c.want)
 		}
 	}
 }

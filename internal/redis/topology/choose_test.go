@@ -55,7 +55,7 @@ func TestChooseProperties(t *testing.T) {
 		chosen, found := seenFrom(r, hosts, 0).Choose(client)
 		fail := func(why string) { t.Fatalf("seed %d: %s: machine %d gets %+v of %+v", seed, why, from, chosen, hosts) }
 
-		// The choice is a usable host, and no usable host serves better.
+		// The chosen host is usable, and no usable host has a higher Service level.
 		isUsable := func(h Host) bool {
 			return h.Service != None && (h.Cluster || client.Protocol == Sentinel) && (!h.Private || h.LinkIP == client.IP)
 		}
@@ -101,15 +101,16 @@ func TestChooseSpreadsOutsideClients(t *testing.T) {
 	}
 	for _, h := range m {
 		if clients[h.ID] < 900 {
-			t.Errorf("clients by host: %v", clients)
+			t.Errorf("clients by host = %v, want at least 900 each", clients)
 		}
 	}
 }
 
-// Hosts of different releases run together during an upgrade, and must agree.
+// The weight function must never change, because hosts of different releases must choose the same host during an
+// upgrade.
 func TestWeightNeverChanges(t *testing.T) {
 	if got := weight(Host{ID: "a"}, netip.MustParseAddr("10.0.0.1")); got != 0x6a3598866d2ddf53 {
-		t.Errorf("got %#x", got)
+		t.Errorf("weight = %#x, want 0x6a3598866d2ddf53", got)
 	}
 }
 
@@ -118,7 +119,7 @@ func TestClientGetsAPortOfItsOwnKind(t *testing.T) {
 	both.TLSPort = 6380
 	client := Client{IP: machine(0), TLS: true}
 	if h, _ := (Map{plain, both}).Choose(client); h.DataAddress(client).String() != "10.0.0.1:6380" {
-		t.Errorf("a TLS client gets %v", h.DataAddress(client))
+		t.Errorf("address for a TLS client = %v, want 10.0.0.1:6380", h.DataAddress(client))
 	}
 }
 
@@ -145,11 +146,11 @@ func TestOwnContact(t *testing.T) {
 	}
 	remote = false
 	if c := announce(); c.Host != "127.0.0.1" || !c.LocalOnly || c.LinkIP != "10.0.0.5" {
-		t.Errorf("a host that refuses remote clients announces %+v", c)
+		t.Errorf("a host that refuses remote clients announces %+v, want LocalOnly on loopback", c)
 	}
 	accepts = false
 	if c := announce(); c.Port != 0 {
-		t.Errorf("a host that accepts no clients announces %+v", c)
+		t.Errorf("a host that accepts no clients announces %+v, want port 0", c)
 	}
 }
 

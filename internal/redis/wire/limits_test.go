@@ -48,15 +48,15 @@ func TestRequestOverLimitIsSkipped(t *testing.T) {
 	for _, piece := range []int{1, 7, 5000, 1 << 20} {
 		names, largest, err := namesOf(stream, limit, piece)
 		if got := fmt.Sprint(names, err); got != "[a skipped c skipped skipped f] <nil>" {
-			t.Errorf("in pieces of %d: %s", piece, got)
+			t.Errorf("requests read in pieces of %d = %s, want [a skipped c skipped skipped f]", piece, got)
 		}
 		if largest > limit+initialBufferSize {
-			t.Errorf("in pieces of %d the reader held %d bytes", piece, largest)
+			t.Errorf("pieces of %d: the reader held %d bytes, want at most %d", piece, largest, limit+initialBufferSize)
 		}
 	}
 }
 
-// FuzzSkip: a limit replaces requests by errors, and never changes where they end.
+// A size limit turns oversized requests into errors, but never changes the boundaries between requests.
 func FuzzSkip(f *testing.F) {
 	f.Add(request("a", strings.Repeat("v", 100), "x")+request("b"), uint8(60), uint8(3))
 	f.Fuzz(func(t *testing.T, stream string, limit, piece uint8) {
@@ -64,7 +64,7 @@ func FuzzSkip(f *testing.F) {
 		limited, _, _ := namesOf(stream, int(limit), int(piece)+1)
 		same := func(a, b string) bool { return a == b || b == "skipped" }
 		if err == nil && !slices.EqualFunc(all, limited, same) {
-			t.Errorf("%q without a limit, %q with one", all, limited)
+			t.Errorf("requests = %q without a limit and %q with it, want the same apart from skips", all, limited)
 		}
 	})
 }
@@ -93,11 +93,11 @@ func TestReplyIsRefusedBeforeItGrows(t *testing.T) {
 		err := w.EndReply()
 		switch {
 		case !strings.HasPrefix(fmt.Sprint(err), c.want):
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: EndReply = %v, want %s", name, err, c.want)
 		case err == nil && len(w.B) < c.values*c.size:
-			t.Errorf("%s: only %d bytes", name, len(w.B))
+			t.Errorf("%s: the reply has %d bytes, want at least %d", name, len(w.B), c.values*c.size)
 		case err != nil && cap(w.B) > limit+FlushSize:
-			t.Errorf("%s: the buffer grew to %d bytes", name, cap(w.B))
+			t.Errorf("%s: the buffer grew to %d bytes, want at most %d", name, cap(w.B), limit+FlushSize)
 		}
 	}
 }
@@ -116,12 +116,12 @@ func TestBufferFollowsWhatHasArrived(t *testing.T) {
 				allocated += p.Size()
 			}
 			if p.Size() > 2*(p.Buffered()+initialBufferSize) {
-				t.Fatalf("%d bytes are held for %d of %d", p.Size(), p.Buffered(), size)
+				t.Fatalf("buffer size = %d after %d of %d bytes, want at most about twice the received bytes", p.Size(), p.Buffered(), size)
 			}
 			_, complete, _ = p.Next()
 		}
 		if allocated > 2*size+4*initialBufferSize {
-			t.Errorf("%d bytes were allocated for %d", allocated, size)
+			t.Errorf("%d bytes allocated for a value of %d, want at most about twice its size", allocated, size)
 		}
 	}
 }
@@ -145,12 +145,12 @@ func TestRefusedReplyIsOnlyMeasured(t *testing.T) {
 	write(&w)
 	err := w.EndReply()
 	if err != ErrNoBufferMemory || cap(w.B) > FlushSize || w.Wanted < len(whole.B) || w.Wanted > 2*len(whole.B) {
-		t.Errorf("%v, with a buffer of %d; %d bytes are wanted for %d", err, cap(w.B), w.Wanted, len(whole.B))
+		t.Errorf("EndReply = %v, buffer %d, Wanted %d; want ErrNoBufferMemory, a small buffer, and 1 to 2 times %d", err, cap(w.B), w.Wanted, len(whole.B))
 	}
 }
 
 func TestRequestWithoutMemoryIsSkipped(t *testing.T) {
-	for _, length := range []int{0, 1, 2, 3, 50, 1000, 300_000, 2 << 20} { // so the buffer ends at each place of a word
+	for _, length := range []int{0, 1, 2, 3, 50, 1000, 300_000, 2 << 20} { // varies where in an argument the buffer ends
 		count := max(2<<20/(length+8), 1)
 		word := fmt.Sprintf("$%d\r\n%s\r\n", length, strings.Repeat("v", length))
 		in := strings.NewReader(fmt.Sprintf("*%d\r\n%sPING\r\n", count, strings.Repeat(word, count)))
@@ -160,12 +160,12 @@ func TestRequestWithoutMemoryIsSkipped(t *testing.T) {
 			for args, ok, err := p.Next(); ok || err != nil; args, ok, err = p.Next() {
 				got = append(got, fmt.Sprintf("%.4s %v", args, err))
 				if len(got) > 2 {
-					t.Fatalf("words of %d bytes: %.50q", length, got)
+					t.Fatalf("arguments of %d bytes: results = %.50q, want only two", length, got)
 				}
 			}
 		}
 		if !slices.Equal(got, []string{"[] refused", "[PING] <nil>"}) {
-			t.Errorf("words of %d bytes: %.50q", length, got)
+			t.Errorf("arguments of %d bytes: results = %.50q, want a refusal and PING", length, got)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestSurrenderedMemoryIsApartFromLaterRequests(t *testing.T) {
 		for p.Fill(&stream) != io.EOF {
 			for args, ok, _ := p.Next(); ok; args, ok, _ = p.Next() {
 				if string(args[1]) != values[0] || p.CanSurrender(args) != (len(values[0]) > maxKeptSize) {
-					t.Fatalf("%.9q of %d bytes in place of %.9q; surrender: %v", args[1], len(args[1]), values[0], p.CanSurrender(args))
+					t.Fatalf("argument = %.9q (%d bytes), want %.9q; CanSurrender = %v, want true only above maxKeptSize", args[1], len(args[1]), values[0], p.CanSurrender(args))
 				}
 				values = values[1:]
 				if p.CanSurrender(args) {

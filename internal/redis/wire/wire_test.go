@@ -16,7 +16,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// read reads all requests of a stream, as "[a b] [c]" with an error at the end.
+// read formats all requests of a stream, followed by any protocol error, or by "cut off" if the last request is
+// incomplete.
 func read(p *Reader, in io.Reader) string {
 	var out []string
 	for {
@@ -71,14 +72,14 @@ func TestReader(t *testing.T) {
 	part := "$16000\r\n" + strings.Repeat("x", 16000) + "\r\n"
 	for _, in := range []string{"*11\r\n", "*1\r\n$16385\r\n", "*3\r\n" + part + part + "$1000\r\n"} {
 		if got := read(&Reader{Unauthenticated: true}, strings.NewReader(in)); !strings.Contains(got, "unauthenticated") {
-			t.Errorf("%.40q of a stranger: %s", in, got)
+			t.Errorf("%.40q before AUTH = %s, want an unauthenticated length error", in, got)
 		}
 		if got := read(new(Reader), strings.NewReader(in)); got != "cut off" {
-			t.Errorf("%.40q of a user: %s", in, got)
+			t.Errorf("%.40q after AUTH = %s, want an incomplete request", in, got)
 		}
 	}
 	if got := read(&Reader{Unauthenticated: true}, strings.NewReader(long[:UnauthenticatedBulk+2])); !strings.Contains(got, "too big inline") {
-		t.Errorf("a long line of a stranger: %s", got)
+		t.Errorf("long line before AUTH = %s, want an inline length error", got)
 	}
 }
 
@@ -105,11 +106,11 @@ func TestReaderAhead(t *testing.T) {
 	}
 	for i, args := range all {
 		if got, want := fmt.Sprintf("%s", args), fmt.Sprintf("[GET %02d]", i); got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("request = %s, want %s", got, want)
 		}
 	}
 	if len(all) != 50 {
-		t.Errorf("%d requests", len(all))
+		t.Errorf("read %d requests, want 50", len(all))
 	}
 }
 
@@ -118,21 +119,21 @@ func TestDeclaredLengthCostsNothing(t *testing.T) {
 	for _, in := range []string{"*1\r\n$67108864\r\nx", "*1048576\r\n$1\r\nx\r\n", "*1048576\r\n"} {
 		p := new(Reader)
 		if got := read(p, strings.NewReader(in)); got != "cut off" && got != "" {
-			t.Fatal(got)
+			t.Fatalf("read = %q, want an incomplete request", got)
 		}
 		if n := cap(p.buf) + 24*cap(p.args); n > 64<<10 {
-			t.Errorf("%.20q: %d bytes are held for %d that came", in, n, len(in))
+			t.Errorf("%.20q: %d bytes held for %d received, want at most 64 KiB", in, n, len(in))
 		}
 	}
 }
 
 // A large buffer is released when it has been read.
-func TestReaderGivesRoomBack(t *testing.T) {
+func TestReaderReleasesLargeBuffer(t *testing.T) {
 	p := new(Reader)
 	in := "*1\r\n$1000000\r\n" + strings.Repeat("x", 1000000) + "\r\n"
 	read(p, strings.NewReader(in))
 	if cap(p.buf) > maxKeptSize {
-		t.Errorf("%d bytes are kept", cap(p.buf))
+		t.Errorf("buffer capacity = %d, want at most %d", cap(p.buf), maxKeptSize)
 	}
 }
 
@@ -168,18 +169,18 @@ func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 func TestParseInt(t *testing.T) {
 	for s, want := range map[string]int64{"0": 0, "-1": -1, "9223372036854775807": math.MaxInt64, "-9223372036854775808": math.MinInt64} {
 		if n, ok := ParseInt([]byte(s)); !ok || n != want {
-			t.Errorf("%s: %d, %v", s, n, ok)
+			t.Errorf("ParseInt(%q) = %d, %v; want %d", s, n, ok, want)
 		}
 	}
 	for _, s := range []string{"", "-", "+1", "01", "-0", " 1", "1 ", "1.0", "9223372036854775808", "-9223372036854775809", "18446744073709551616", "99999999999999999999", "0x1"} {
 		if n, ok := ParseInt([]byte(s)); ok {
-			t.Errorf("%q: %d", s, n)
+			t.Errorf("ParseInt(%q) = %d, want it rejected", s, n)
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Int64().Draw(t, "n")
 		if got, ok := ParseInt(strconv.AppendInt(nil, n, 10)); !ok || got != n {
-			t.Fatalf("%d, %v", got, ok)
+			t.Fatalf("ParseInt = %d, %v; want %d", got, ok, n)
 		}
 	})
 }
@@ -203,7 +204,7 @@ func TestWriter(t *testing.T) {
 		c.write(&two)
 		c.write(&three)
 		if string(two.B) != c.two || string(three.B) != c.three {
-			t.Errorf("%q and %q, want %q and %q", two.B, three.B, c.two, c.three)
+			t.Errorf("RESP2 and RESP3 output = %q and %q, want %q and %q", two.B, three.B, c.two, c.three)
 		}
 	}
 }
@@ -241,10 +242,10 @@ func FuzzReader(f *testing.F) {
 				total += len(a)
 			}
 			if total > len(in) {
-				t.Fatalf("%d bytes of arguments from %d", total, len(in))
+				t.Fatalf("%d bytes of arguments from only %d bytes of input", total, len(in))
 			}
 			if n := cap(p.buf); n > 4*len(in)+2*initialBufferSize {
-				t.Fatalf("%d bytes of room for %d", n, len(in))
+				t.Fatalf("buffer capacity = %d for %d bytes of input, want at most about 4 times the input", n, len(in))
 			}
 			if !ok && p.Fill(arrived) != nil {
 				return

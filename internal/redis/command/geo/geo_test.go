@@ -10,33 +10,33 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// The values are redis-server's.
+// Scores, positions, geohashes and distances match the values that redis-server returns.
 func TestKnownPlaces(t *testing.T) {
 	palermo, catania := Point{13.361389, 38.115556}, Point{15.087269, 37.502669}
 	if got := palermo.Score(); got != 3479099956230698 {
-		t.Errorf("score %f", got)
+		t.Errorf("Score = %f, want 3479099956230698", got)
 	}
 	palermo, catania = PointOf(palermo.Score()), PointOf(catania.Score())
 	if palermo != (Point{13.36138933897018433, 38.11555639549629859}) {
-		t.Errorf("position %v", palermo)
+		t.Errorf("PointOf = %v, want about {13.3613893 38.1155564}", palermo)
 	}
 	if got := palermo.Geohash(); string(got[:]) != "sqc8b49rny0" {
-		t.Errorf("geohash %s", got)
+		t.Errorf("Geohash = %s, want sqc8b49rny0", got)
 	}
 	if got := Distance(palermo, catania); math.Abs(got-166274.1516) > 1e-4 {
-		t.Errorf("distance %f", got)
+		t.Errorf("Distance = %f, want 166274.1516", got)
 	}
 }
 
 func TestAnyScoreIsAValidPoint(t *testing.T) {
 	for _, score := range []float64{0, -1, 0.5, 1 << 52, 1 << 63, 1e300, math.Inf(1), math.Inf(-1)} {
 		if p := PointOf(score); !p.Valid() {
-			t.Errorf("%g: %v", score, p)
+			t.Errorf("PointOf(%g) = %v, want a valid point", score, p)
 		}
 	}
 }
 
-// coordinate is often at or near an end of its axis.
+// coordinate returns a random value between -limit and limit, biased towards the limits.
 func coordinate(random *rand.Rand, limit float64) float64 {
 	sign := float64(1 - 2*random.IntN(2))
 	switch random.IntN(5) {
@@ -48,7 +48,7 @@ func coordinate(random *rand.Rand, limit float64) float64 {
 	return sign * limit * random.Float64()
 }
 
-// near returns a stored point that differs from another by up to so many degrees.
+// near returns a random point around p, rounded to the stored precision, and its score. degrees sets the spread.
 func near(random *rand.Rand, p Point, degrees float64) (_ Point, score float64) {
 	p.Longitude = math.Remainder(p.Longitude+degrees*random.NormFloat64(), 360)
 	p.Latitude = max(min(p.Latitude+degrees*random.NormFloat64()/4, maxLatitude), -maxLatitude)
@@ -58,7 +58,8 @@ func near(random *rand.Rand, p Point, degrees float64) (_ Point, score float64) 
 	return PointOf(p.Score()), p.Score()
 }
 
-// An area has the points that its definition names, each in exactly one of its ranges.
+// Contains agrees with the geometric definition of an area, and each point inside is in exactly one of the area's
+// score ranges.
 func TestRangesCoverTheArea(t *testing.T) {
 	lab.Sequential(t)
 	random := rand.New(rand.NewPCG(1, 2))
@@ -80,7 +81,7 @@ func TestRangesCoverTheArea(t *testing.T) {
 		for range 40 {
 			p, score := near(random, center, min(width, 3e7)/1e5*math.Pow(10, 2*random.Float64()-1))
 			if _, got := area.Contains(p); got != defined(p) {
-				t.Fatalf("%+v contains %v: %v", area, p, got)
+				t.Fatalf("%+v.Contains(%v) = %v, want %v", area, p, got, !got)
 			}
 			covering := 0
 			for _, r := range ranges {
@@ -89,7 +90,7 @@ func TestRangesCoverTheArea(t *testing.T) {
 				}
 			}
 			if covering > 1 || (covering == 0 && defined(p)) {
-				t.Fatalf("%+v: %v is in %d of %v", area, p, covering, ranges)
+				t.Fatalf("%+v: %v is in %d of the ranges %v, want 1", area, p, covering, ranges)
 			}
 			if defined(p) {
 				inside++
@@ -97,6 +98,6 @@ func TestRangesCoverTheArea(t *testing.T) {
 		}
 	}
 	if inside < 20_000 {
-		t.Errorf("only %d points were in their area", inside)
+		t.Errorf("%d points were inside their area, want at least 20000", inside)
 	}
 }

@@ -45,13 +45,13 @@ func TestEstimateIsWithinThreeStandardErrors(t *testing.T) {
 		sketch := sketchOf(t, 0, n)
 		got, err := Estimate(sketch)
 		if err != nil || math.Abs(float64(got)-float64(n)) > 3*0.0081*float64(n) {
-			t.Errorf("%d elements: %d, %v", n, got, err)
+			t.Errorf("Estimate of %d elements = %d, %v; want within three standard errors", n, got, err)
 		}
 		if again, _ := Estimate(sketch); again != got || unionOf(t, sketch).Estimate() != got {
 			t.Errorf("%d elements: the estimates differ", n)
 		}
 		if IsDense(sketch) != (n > 1000) {
-			t.Errorf("%d elements: %d bytes", n, len(sketch))
+			t.Errorf("sketch of %d elements has %d bytes, want the dense encoding only above 1000 elements", n, len(sketch))
 		}
 	}
 }
@@ -61,12 +61,13 @@ func TestUnionEqualsTheSketchOfAllElements(t *testing.T) {
 	for _, n := range []int{10, 500, 1200, 20_000} {
 		merged := string(unionOf(t, sketchOf(t, 0, n), sketchOf(t, n/2, 2*n), Empty).Sketch())
 		if want := sketchOf(t, 0, 2*n); merged != want {
-			t.Errorf("%d elements: %d bytes differ from %d", 2*n, len(merged), len(want))
+			t.Errorf("union of %d elements (%d bytes) differs from the directly built sketch (%d bytes)", 2*n, len(merged), len(want))
 		}
 	}
 }
 
-// Few registers and ranks make runs that are split and joined. Some ranks need the dense encoding.
+// Each register keeps its highest rank. Using few registers and ranks makes sparse runs split and merge, and
+// occasional high ranks force the dense encoding.
 func TestRegistersKeepTheHighestRank(t *testing.T) {
 	lab.Sequential(t)
 	random := rand.New(rand.NewPCG(1, 2))
@@ -80,7 +81,7 @@ func TestRegistersKeepTheHighestRank(t *testing.T) {
 			}
 			next, raised, err := raise(sketch, index, rank)
 			if err != nil || raised != (rank > want[index]) {
-				t.Fatalf("raising %d from %d to %d: %v, %v", index, want[index], rank, raised, err)
+				t.Fatalf("raising register %d from %d to %d = %v, %v; want true only for a higher rank", index, want[index], rank, raised, err)
 			}
 			sketch, want[index] = next, max(want[index], rank)
 		}
@@ -89,12 +90,12 @@ func TestRegistersKeepTheHighestRank(t *testing.T) {
 			raiseDense(model.body[:], index, rank)
 		}
 		if unionOf(t, string(sketch)).body != model.body {
-			t.Fatalf("%.80q does not have %v", sketch, want)
+			t.Fatalf("sketch = %.80q, want the registers %v", sketch, want)
 		}
 	}
 }
 
-// Every pair of values meets at every position of a block.
+// Merge keeps the larger register, for every pair of values at every position in a block.
 func TestMergeTakesTheLargerRegister(t *testing.T) {
 	lab.Sequential(t)
 	const values, positions = registerMask + 1, 32
@@ -112,7 +113,7 @@ func TestMergeTakesTheLargerRegister(t *testing.T) {
 		for _, order := range [][2]*Union{{&a, &b}, {&b, &a}} {
 			merged, other := order[0].encodeDense(), string(order[1].encodeDense())
 			if !Merge(merged, other) || Merge(merged, other) || string(merged) != string(want.encodeDense()) {
-				t.Fatalf("round %d", round)
+				t.Fatalf("round %d: want Merge to keep the larger registers, and to report a change only the first time", round)
 			}
 		}
 	}
@@ -133,7 +134,7 @@ func TestInvalidStrings(t *testing.T) {
 	} {
 		_, err := Estimate(sketch)
 		if merged := new(Union).Add(sketch); err != want || merged != want {
-			t.Errorf("%q: %v and %v, want %v", sketch, err, merged, want)
+			t.Errorf("%q: Estimate and Union.Add returned %v and %v, want %v", sketch, err, merged, want)
 		}
 	}
 }
@@ -144,11 +145,11 @@ func TestSaturatedSketch(t *testing.T) {
 		raiseDense(u.body[:], index, maxRank)
 	}
 	if got := u.Estimate(); got != math.MaxInt64 {
-		t.Errorf("estimate %d", got)
+		t.Errorf("Estimate = %d, want MaxInt64", got)
 	}
 }
 
-// Any string is refused or read. A valid sketch stays valid, and has the elements that were added.
+// No input causes a panic. After Add, a valid sketch is still valid and contains the added elements.
 func FuzzSketch(f *testing.F) {
 	for _, n := range []int{0, 3, 1650, 3000} {
 		f.Add(sketchOf(f, 0, n), "a b c")
@@ -162,7 +163,7 @@ func FuzzSketch(f *testing.F) {
 		var before Union
 		invalid := before.Add(sketch)
 		if err := Validate(sketch); err != invalid {
-			t.Fatalf("%v, but %v", err, invalid)
+			t.Fatalf("Validate = %v, want %v as from Union.Add", err, invalid)
 		}
 		had := Has(sketch, elements)
 		_, uncounted := Estimate(sketch)
@@ -171,11 +172,11 @@ func FuzzSketch(f *testing.F) {
 			return
 		}
 		if uncounted != nil || err != nil || changed == had || !Has(string(next), elements) {
-			t.Fatalf("errors %v, %v; changed %v, had %v", uncounted, err, changed, had)
+			t.Fatalf("Estimate error %v, Add error %v, changed %v, had %v; want no errors, changed != had, and the elements present", uncounted, err, changed, had)
 		}
 		after := unionOf(t, string(next))
 		if unionOf(t, string(after.Sketch()), sketch).body != after.body {
-			t.Fatal("a register has fallen")
+			t.Fatal("Add decreased a register")
 		}
 	})
 }

@@ -13,12 +13,12 @@ func FuzzBound(f *testing.F) {
 	f.Fuzz(func(t *testing.T, encoded string) {
 		if a, err := decodeAnnex(encoded); err == nil {
 			if again, _ := decodeAnnex(string(a.append(nil))); again != a {
-				t.Errorf("%+v has become %+v", a, again)
+				t.Errorf("a round trip changed %+v to %+v", a, again)
 			}
 		}
 		r, err := decodeResult(encoded, 2)
 		if err == nil && len(r.parts) > 0 && !strings.HasSuffix(r.reply, r.replyOf(0)+r.replyOf(1)) {
-			t.Errorf("the parts of %+v are not its reply", r)
+			t.Errorf("the parts of %+v do not add up to the end of its reply", r)
 		}
 	})
 }

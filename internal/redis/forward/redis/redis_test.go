@@ -21,7 +21,7 @@ import (
 	"lateral/internal/testutil/replicationtest"
 )
 
-// A mapStore is a region of strings, whose name is its mode.
+// A mapStore is a fake region that keeps strings in a map. Its mode also serves as its name.
 type mapStore struct {
 	keyspace.Store
 	mode     string
@@ -58,12 +58,12 @@ func (s *mapStore) Do(_ context.Context, c cache.Command) (cache.Reply, error) {
 	return cache.Reply{}, nil
 }
 
-// An origin is a client that forwards to its own member, which is alone and so the primary.
+// An origin is a client that forwards commands to its own host, which is the primary of a single-host cluster.
 type origin struct {
 	forward.Client
 	t        *testing.T
 	order    *replication.Replicator
-	store    *mapStore // the ordered one
+	store    *mapStore // the ordered region
 	runner   command.Runner
 	out      wire.Writer
 	watched  keyspace.Watchlist
@@ -149,7 +149,7 @@ func (o *origin) expect(want string) {
 	o.t.Helper()
 	o.sender.Flush()
 	if got := strings.Join(strings.Fields(string(o.out.B)), " "); got != want {
-		o.t.Errorf("got %q, want %q", got, want)
+		o.t.Errorf("replies = %q, want %q", got, want)
 	}
 	o.out.Truncate(0)
 }
@@ -183,7 +183,7 @@ func TestPipelineIsOneRequest(t *testing.T) {
 		o.sender.AddTransaction(o.target, &o.watched, o.parse("INCR n; INCR n"))
 		o.expect(":1 $1 1 *2 :2 :3")
 		if o.requests != 1 {
-			o.t.Errorf("%d requests", o.requests)
+			o.t.Errorf("the pipeline took %d requests, want 1", o.requests)
 		}
 	})
 }
@@ -204,7 +204,7 @@ func TestRequestIsRepeatedUntilItsRegionIsLoaded(t *testing.T) {
 		o.add("PING; INCR n")
 		o.expect("+PONG :1")
 		if !o.store.Loaded(0) {
-			o.t.Error("it ran before the load had ended")
+			o.t.Error("INCR ran before its region was loaded")
 		}
 	})
 }
@@ -215,7 +215,7 @@ func TestAnotherMapOfDatabasesReturnsTheUnit(t *testing.T) {
 		o.add("INCR n")
 		o.expect("")
 		if o.returned != 1 || o.store.writes != 0 {
-			o.t.Errorf("%d units are returned, after %d writes", o.returned, o.store.writes)
+			o.t.Errorf("%d units returned, %d writes; want 1, 0", o.returned, o.store.writes)
 		}
 	})
 }
@@ -226,7 +226,7 @@ func TestUnknownOutcomeClosesTheConnection(t *testing.T) {
 		o.sender.Answer(nil, cache.ErrInDoubt)
 		o.expect("")
 		if !o.closing {
-			o.t.Error("it stays open")
+			o.t.Error("the connection stayed open after an unknown outcome")
 		}
 	})
 }
