@@ -90,7 +90,7 @@ func TestCheck(t *testing.T) {
 func TestPasswords(t *testing.T) {
 	for rules, want := range map[string]bool{"on >a >b": true, ">a": false, "on": false, "on nopass": true, "on nopass >b": false, "on >a >b <a": false} {
 		if u, _ := parser.New("u", words(rules)...); u.AcceptsPassword(sha256.Sum256([]byte("a"))) != want {
-			t.Errorf("%s: want %v", rules, want)
+			t.Errorf("rules %q: AcceptsPassword = %v, want %v", rules, !want, want)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestPasswords(t *testing.T) {
 func TestFileRefusesWhatItCannotExpress(t *testing.T) {
 	u, _ := parser.New("u", "(~a) +get)")
 	if text, err := (Users{"u": u}).File(); err == nil {
-		t.Errorf("%s", text)
+		t.Errorf("File = %s, want an error", text)
 	}
 }
 
@@ -107,11 +107,12 @@ func TestAllowedRequestAllocatesNothing(t *testing.T) {
 	args := bytes.Fields([]byte("SET app:1 v EX 10"))
 	cmd := table.LookupValid(args)
 	if n := testing.AllocsPerRun(10, func() { u.Check(0, cmd, args) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Check made %v allocations, want 0", n)
 	}
 }
 
-// FuzzRules demands that another host makes the same user of what this one sends, and that rules change no earlier user.
+// FuzzRules checks that a user survives being encoded for another host, and that Apply does not modify the
+// original user.
 func FuzzRules(f *testing.F) {
 	f.Add("on,>a,~a*,%R~b,&c,+@all,-@hash,+select|0,(+get,~x)", "MSET a 1 b 2")
 	f.Add("(~a) +get),clearselectors,(+sort %R~*),+debug|x,-xinfo|help,<a", "SORT a BY * STORE b")
@@ -120,18 +121,18 @@ func FuzzRules(f *testing.F) {
 	f.Fuzz(func(t *testing.T, rules, request string) {
 		u, err := parser.Apply(base, strings.Split(rules, ",")...)
 		if base.String() != before {
-			t.Fatalf("the earlier user has become %s", base)
+			t.Fatalf("Apply changed the original user to %s, want %s", base, before)
 		}
 		if err != nil {
 			return
 		}
 		again, err := Parser{parser.Catalog, true}.New("u", Decode(Encode(u.Rules()))...)
 		if err != nil || again.String() != u.String() {
-			t.Fatalf("%q becomes %q, %v", u, again, err)
+			t.Fatalf("a round trip changed %q to %q, %v", u, again, err)
 		}
 		args := bytes.Fields([]byte(request))
 		if cmd := table.LookupValid(args); cmd != nil && !reflect.DeepEqual(u.Check(0, cmd, args), again.Check(0, cmd, args)) {
-			t.Errorf("%q decides otherwise when it is read again", u)
+			t.Errorf("Check for user %q gives a different result after a round trip", u)
 		}
 	})
 }
@@ -147,7 +148,7 @@ func FuzzFile(f *testing.F) {
 		}
 		again, err := parser.ReadFile(bytes.NewReader(saved))
 		if err != nil || fmt.Sprint(again) != fmt.Sprint(users) {
-			t.Errorf("%q becomes %q, %v", users, again, err)
+			t.Errorf("a round trip changed %q to %q, %v", users, again, err)
 		}
 	})
 }

@@ -20,15 +20,15 @@ import (
 	"lateral/internal/transfer/archive/archiveclient"
 )
 
-// keylessCommands name no key, so the key patterns of a user do not limit them. Each either gives and changes no key,
-// or has that power under the same name in Redis, where rules that were written for Redis forbid it.
+// keylessCommands have no key arguments, so ACL key patterns do not restrict them. Each either accesses no keys,
+// or has the same name and access in Redis, so that ACL rules written for Redis already cover it.
 var keylessCommands = strings.Fields(`ACL AUTH BGREWRITEAOF BGSAVE CLIENT COMMAND CONFIG DBSIZE DISCARD ECHO EXEC FAILOVER FLUSHALL FLUSHDB FUNCTION HELLO INFO KEYS
 	LASTSAVE LATENCY LATERAL.CHECK LATERAL.LAYOUT LOLWUT MODULE MONITOR MULTI PING PUBSUB PUNSUBSCRIBE QUIT RANDOMKEY READONLY READWRITE REPLCONF RESET ROLE
 	SAVE SCAN SCRIPT SELECT SLOWLOG SUNSUBSCRIBE SWAPDB SYNC TIME UNSUBSCRIBE UNWATCH WAIT WAITAOF`)
 
 const privateKey, privateValue = "private", "classified"
 
-// requestFor returns a request of a row in which all keys are privateKey.
+// requestFor builds a request for a command, using privateKey for every key argument.
 func requestFor(cmd *command.Command) string {
 	words := slices.Repeat([]string{privateKey}, max(cmd.Arity, -cmd.Arity))
 	words[0] = cmd.Name
@@ -49,7 +49,7 @@ func requestFor(cmd *command.Command) string {
 	return strings.Join(words, " ")
 }
 
-// tryAll sends each row's request on a connection of its own, after some others, and returns the replies.
+// tryAll runs each command on its own connection, after the requests in first, and returns the replies.
 func tryAll(c *cluster.Cluster, host int, rows []*command.Command, first ...string) []string {
 	replies := make([]string, len(rows))
 	var all sync.WaitGroup
@@ -64,7 +64,8 @@ func tryAll(c *cluster.Cluster, host int, rows []*command.Command, first ...stri
 	return replies
 }
 
-// withWitnessAndRemovedHost has the copies 1 and 2, the removed host 3, which still runs, and the witness 4.
+// withWitnessAndRemovedHost runs a test on data hosts 1 and 2, a removed but running host 3, and the witness 4. It
+// calls before while host 3 is still a member.
 func withWitnessAndRemovedHost(t *testing.T, before, test func(c *cluster.Cluster)) {
 	cluster.Run(t, withSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
 		before(c)
@@ -84,7 +85,7 @@ func TestAccessToEveryCommand(t *testing.T) {
 				cmd := rows[i]
 				givesData := cmd.TouchesData() || cmd.Reserved != nil || slices.Contains(strings.Fields("SYNC PUBLISH SPUBLISH SUBSCRIBE SSUBSCRIBE PSUBSCRIBE"), cmd.Name)
 				if strings.Contains(reply, privateValue) || (givesData && !strings.HasPrefix(reply, "-")) {
-					t.Errorf("%s on h%d: %.100q", requestFor(cmd), host, reply)
+					t.Errorf("%s on h%d = %.100q, want no access to data", requestFor(cmd), host, reply)
 				}
 			}
 		}
@@ -94,7 +95,7 @@ func TestAccessToEveryCommand(t *testing.T) {
 		for i, reply := range tryAll(c, 2, rows) {
 			open := slices.Contains(strings.Fields("AUTH HELLO LATERAL.CHECK QUIT RESET"), rows[i].Name)
 			if strings.HasPrefix(reply, "-NOAUTH Authentication") == open {
-				t.Errorf("%s as a stranger: %.100q", requestFor(rows[i]), reply)
+				t.Errorf("%s before AUTH = %.100q, want allowed = %v", requestFor(rows[i]), reply, open)
 			}
 		}
 
@@ -108,7 +109,7 @@ func TestAccessToEveryCommand(t *testing.T) {
 	})
 }
 
-// TestWitnessAndRemovedHostGetNoKeys uses what these hosts can ask of their peers, before and after they link anew.
+// A witness or removed host cannot read data or disrupt clients through its peers, before or after it restarts.
 func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 	var subscriber *respconn.Conn
 	subscribe := func(c *cluster.Cluster) {
@@ -120,7 +121,7 @@ func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 		client.Run("SET big "+ballast, "FLUSHDB", "SET "+privateKey+" "+privateValue, "CONFIG SET timeout 77")
 		client.Expect("#0", "PUBLISH", "news", privateValue)
 		if message, err := subscriber.TryReceive(); err == nil {
-			t.Errorf("a subscriber of the removed host has got %s", message)
+			t.Errorf("a subscriber on the removed host received %s, want a disconnect", message)
 		}
 		time.Sleep(11 * time.Second)
 		point := pointsOn(c, 1, "flush", 1)[0]
@@ -142,22 +143,22 @@ func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 			c.Client(3).Expect("[timeout 0]", "CONFIG", "GET", "timeout")
 			c.Client(4).Expect("[timeout 77]", "CONFIG", "GET", "timeout")
 			if st, err := c.Nodes[1].History().Status(c.T.Context()); err != nil || !st.Healthy {
-				t.Errorf("beside a removed host: %+v, %v", st.Problems, err)
+				t.Errorf("problems with a removed host running = %+v, %v; want none", st.Problems, err)
 			}
 		}
 	})
 }
 
-// expectNoHolder wants no peer to tell a node about privateKey.
+// expectNoHolder checks that every peer refuses a node's query about privateKey.
 func expectNoHolder(t testing.TB, n *lateral.Node) {
 	t.Helper()
 	why, err := n.Explain(t.Context(), "RespDB0", privateKey)
 	if err != nil || len(why.Held) < 2 {
-		t.Fatalf("%+v, %v", why, err)
+		t.Fatalf("Explain = %+v, %v; want an entry for at least one peer", why, err)
 	}
 	for _, h := range why.Held[1:] {
 		if h.Err == "" {
-			t.Errorf("%s has answered: %+v", h.Member, h)
+			t.Errorf("%s replied %+v, want an error", h.Member, h)
 		}
 	}
 }

@@ -53,7 +53,7 @@ var auditData = map[string]string{
 	"stream":      "XADD k 1 f v|XGROUP CREATE k 1 0",
 }
 
-// notAudited are the commands of those groups to which the audit sends no requests.
+// notAudited maps the data commands that the audit skips to the reason for skipping them.
 var notAudited = map[string]string{
 	"pfdebug":     "internal to Redis, and refused",
 	"pfselftest":  "internal to Redis, and refused",
@@ -63,7 +63,7 @@ var notAudited = map[string]string{
 	"restore":     "it needs a payload, and has tests of its own",
 }
 
-// value returns a valid word for an argument of the command with a name.
+// value returns a valid value for this argument of the named command.
 func (a *argumentDoc) value(name string) string {
 	switch {
 	case a.Type == "key" && slices.Contains([]string{"newkey", "destination"}, a.Name):
@@ -71,7 +71,7 @@ func (a *argumentDoc) value(name string) string {
 	case a.Type == "key":
 		return "k"
 	case a.Type == "unix-time":
-		return "4000000000" // over if it is in ms, which is valid too
+		return "4000000000" // in the past if read as milliseconds, which is also valid
 	case a.Name == "encoding":
 		return "u8"
 	case strings.Contains(name, "lex") && (a.Name == "min" || a.Name == "max"):
@@ -121,7 +121,7 @@ func allForms(name string, arguments []argumentDoc) []string {
 	return all
 }
 
-// furtherForms have the options that are valid only with other values than argumentDoc.value gives.
+// furtherForms lists extra requests for options that need values other than those from argumentDoc.value.
 var furtherForms = map[string][]string{
 	"zrange":      {"k - + BYLEX"},
 	"zrangestore": {"j k - + BYLEX"},
@@ -143,13 +143,13 @@ func refusalOf(c *respconn.Conn, data string, request []string) string {
 	return ""
 }
 
-// Every data command of the reported version takes each combination of its options, as that Redis
-// documents them, if Redis does, and has the same error otherwise.
+// For every data command of Redis 7.4 and each documented combination of options, Lateral accepts the request if
+// Redis does, and otherwise returns the same error.
 func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 	server := redistest.Redis74.Start(t)
 	minor := script.RedisVersion[:strings.LastIndex(script.RedisVersion, ".")+1]
 	if !strings.Contains(server.CLI("INFO", "server"), "redis_version:"+minor) {
-		t.Fatalf("the server is no Redis %s", minor)
+		t.Fatalf("the reference server is not Redis %s", minor)
 	}
 	theirs, ours := respconn.Dial(t, server.Addr()), newSite(t, 1).client(0, "0")
 	docs := commandDocs(t, server)
@@ -163,7 +163,7 @@ func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 			continue
 		}
 		commands++
-		accepted := map[string]bool{} // by word; true if Redis has run a request with it
+		accepted := map[string]bool{} // for each argument, whether Redis accepted a request containing it
 		for _, form := range append(allForms(name, doc.Arguments), furtherForms[name]...) {
 			request := strings.Fields(strings.ToUpper(strings.Replace(name, "|", " ", 1)) + " " + form)
 			want, got := refusalOf(theirs, auditData[doc.Group], request), refusalOf(ours, auditData[doc.Group], request)
@@ -182,11 +182,11 @@ func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 	}
 	t.Logf("%d commands, %d requests", commands, requests)
 	if commands < 150 {
-		t.Errorf("only %d commands were audited", commands)
+		t.Errorf("%d commands were audited, want at least 150", commands)
 	}
 }
 
-// A rule allows and forbids the same requests as in the reported version.
+// ACL categories and key patterns allow the same requests as in Redis 7.4, the version that Lateral reports.
 func TestPermissionsOfTheReportedVersion(t *testing.T) {
 	server := redistest.Redis74.Start(t)
 	theirs, ours := respconn.Dial(t, server.Addr()), newSite(t, 1).client(0, "0")
@@ -198,13 +198,13 @@ func TestPermissionsOfTheReportedVersion(t *testing.T) {
 		return !slices.Contains(served, name)
 	})
 	if len(common) < 250 {
-		t.Fatalf("only %d commands are compared", len(common))
+		t.Fatalf("%d commands are compared, want at least 250", len(common))
 	}
 	for _, category := range acl.Categories {
 		want, got := namesIn(theirs, category), namesIn(ours, category)
 		for _, name := range common {
 			if belongs := slices.Contains(want, name); belongs != slices.Contains(got, name) {
-				t.Errorf("%s in @%s: want %v", name, category, belongs)
+				t.Errorf("%s in @%s = %v, want %v", name, category, !belongs, belongs)
 			}
 		}
 	}
@@ -222,7 +222,7 @@ func TestPermissionsOfTheReportedVersion(t *testing.T) {
 			for _, form := range append(allForms(name, doc.Arguments), furtherForms[name]...) {
 				request := strings.Fields("ACL DRYRUN u " + strings.Replace(name, "|", " ", 1) + " " + form)
 				want, got := theirs.Do(request...), ours.Do(request...)
-				ofPattern := strings.HasPrefix(name, "sort") && strings.Contains(got, "*") // Redis refuses that when it runs
+				ofPattern := strings.HasPrefix(name, "sort") && strings.Contains(got, "*") // Redis checks SORT patterns only at execution
 				overlooked := name == "pfmerge" && len(request) == 5                       // without a source, Redis does not check the destination
 				if got != want && !ofPattern && !overlooked {
 					t.Errorf("%s %s:\nRedis says   %s\nlateral says %s", keys, request[3:], want, got)
@@ -233,7 +233,7 @@ func TestPermissionsOfTheReportedVersion(t *testing.T) {
 	}
 }
 
-// A file of Redis or Valkey may name each of their commands and categories.
+// ACL rules accept every command and category of Redis and Valkey, so that existing ACL files load.
 func TestEveryCommandIsValidInARule(t *testing.T) {
 	ours := newSite(t, 1).client(0, "0")
 	for _, newer := range []redistest.Newer{redistest.Redis74, redistest.Redis8, redistest.Valkey9} {
@@ -260,7 +260,7 @@ func TestEveryCommandIsServedOrExplained(t *testing.T) {
 			}
 			reply := ours.Do(name)
 			if !strings.Contains(reply, "(lateral: ") && !strings.Contains(reply, "cluster support disabled") {
-				t.Errorf("%s of %s: %s", name, newer, reply)
+				t.Errorf("%s (from %s) = %s, want a refusal with advice", name, newer, reply)
 			}
 		}
 	}
@@ -274,13 +274,13 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		"MODULE LOAD x": "EVAL",
 	} {
 		if got := c.Words(request); !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, want) {
-			t.Errorf("%s: %s", request, got)
+			t.Errorf("%s = %s, want an error with %q", request, got, want)
 		}
 	}
 	c.Expect("-ERR unknown command 'JSONS.SET', with args beginning with: ", "JSONS.SET")
 }
 
-// The manual has the refusals, and none of them is of a command that is served.
+// The manual lists the unsupported commands, and no supported command is in that list.
 func TestRefusalsInDocs(t *testing.T) {
 	var refused []string
 	for _, r := range command.Refusals {

@@ -40,7 +40,7 @@ var notCompared = []struct{ name, why string }{
 	{"LATERAL.TIER", "it is not Redis's"},
 }
 
-// requests are the fixed parts of what the comparison sends.
+// requests returns the request templates of the differential tests, split into arguments.
 func requests(t *testing.T) (out [][]string) {
 	for _, shape := range append(slices.Clone(shapes), messageShapes...) {
 		out = append(out, strings.Fields(shape))
@@ -75,7 +75,7 @@ func scenarioSteps(t *testing.T) []resptest.Step {
 	return slices.Concat(resptest.ReadScenarios(t, "../command/testdata/*.txt")...)
 }
 
-// unknownToRedis returns the commands with no step in their scenarios that Redis 7.4 answers alike.
+// unknownToRedis returns the commands that have no scenario step marked for comparison with Redis 7.4.
 func unknownToRedis(t *testing.T) (names []string) {
 	asRedis := map[string]bool{}
 	for _, step := range scenarioSteps(t) {
@@ -93,7 +93,7 @@ func unknownToRedis(t *testing.T) (names []string) {
 	return names
 }
 
-// names are the names by which a row of the table must be compared: a command, or each of its
+// names returns the names that the differential tests must cover for a command: the command itself, or each of its
 // subcommands.
 func names(row *command.Command) (out []string) {
 	switch row.Name {
@@ -135,12 +135,12 @@ func TestEveryCommandIsCompared(t *testing.T) {
 		}
 	}
 	for name := range left {
-		t.Errorf("notCompared has %s, which the table has not", name)
+		t.Errorf("notCompared lists %s, which is not in the command table", name)
 	}
 }
 
-// Commands that Redis has too have the same arity and keys as there: clients that ask COMMAND
-// send keys to the right node, and proxies know what they forward.
+// COMMAND INFO reports the same arity, key positions and flags as Redis, because clients and proxies route
+// requests by them.
 func TestTableAsRedis(t *testing.T) {
 	c := respconn.Dial(t, redis(t))
 	ours := respconn.Dial(t, newSite(t, 1).socks[0])

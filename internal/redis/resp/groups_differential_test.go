@@ -14,7 +14,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// groupWords are the placeholders of groupShapes. An idle time is either none or far longer than a check.
+// groupWords lists the values for each placeholder in groupShapes. Idle times are either not positive or far
+// longer than the test.
 var groupWords = map[string]string{
 	"$X": "x1 x1 x1 x1 x1 x2 x2 l1 none", "$G": "g g g g g h h streams", "$C": "ann ann bob cy", "$N": "0 1 1 2 3 -1 100 x",
 	"$ID": "0 1 2 2-1 3 4 5 9 9-1 9-2 9-3 x", "$AT": "0 0 2 4 9-1 $ - + 99", "$NEW": "> > > > > 0 2 9-1 x",
@@ -58,8 +59,8 @@ func stable(reply string) string {
 	return reply
 }
 
-// Random requests of consumer groups are answered as Redis answers them. With two nodes they go to both in turn,
-// and both then hold the same.
+// Random consumer group commands get the same replies as from Redis. With two nodes, the requests alternate
+// between the nodes, which must end up with the same stream.
 func TestGroupsAsRedis(t *testing.T) {
 	theirs, shapes := respconn.Dial(t, redis(t)), splitShapes(groupShapes)
 	exact := exactSite(t, 2, "0=X,2=X")

@@ -77,7 +77,7 @@ var conditionalRequests = [][2]string{
 	{"FCALL pop 1 none", "FCALL pop 1 l"},
 }
 
-// expectAnsweredBy checks a reply, and whether the request has left the client's host.
+// expectAnsweredBy checks the prefix of a reply, and whether the request was forwarded to the primary.
 func expectAnsweredBy(conn *respconn.Conn, primary bool, want string, requests ...string) {
 	conn.T.Helper()
 	got, took := timed(conn, requests...)
@@ -104,7 +104,8 @@ func describeKeys(conn *respconn.Conn) (all string) {
 	return all + conn.Words("XLEN x") + conn.Words("XPENDING x g")
 }
 
-// The primary runs each request in database 1, for comparison.
+// A replica serves a conditional write locally if it changes nothing, and forwards it otherwise. For comparison,
+// the primary runs each request in database 1.
 func TestReplicaForwardsOnlyWhatChangesKeys(t *testing.T) {
 	withTwoDatabases(t, 2, func(c *cluster.Cluster) {
 		primary, replica, control := c.Client(1), c.Client(2), inDatabase(c, 1, "1")
@@ -161,8 +162,8 @@ func TestReplicaForwardsWhatThePrimaryMayAnswerDifferently(t *testing.T) {
 	})
 }
 
-// The primary would draw again after an abandoned attempt, so a script that decides by chance
-// whether to write would write too seldom.
+// A script that uses randomness or time is always forwarded. Otherwise the primary would draw again after the
+// replica's attempt, and a script that writes at random would write too rarely.
 func TestAttemptEndsAtAnUndeterminedInput(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)
@@ -180,7 +181,7 @@ func TestAttemptEndsAtAnUndeterminedInput(t *testing.T) {
 	})
 }
 
-// The replica hides a key whose TTL has run out, while the renewal of that TTL is in transit.
+// DEL on a replica must remove a key that looks expired there while a renewal of its TTL is still in transit.
 func TestAttemptSeesARenewalInTransit(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, replica := c.Client(1), c.Client(2)
@@ -235,20 +236,20 @@ func TestAbandonedAttemptLeavesNoTrace(t *testing.T) {
 			client.Do("EVAL", script, "0")
 			got := fmt.Sprint(infoField(admin, "keyspace_hits"), infoField(admin, "keyspace_misses"), infoField(admin, "total_error_replies"), "/", regionReads()-before)
 			if got != "110/2" {
-				t.Errorf("%s: hits, misses, errors and reads of regions are %s", script, got)
+				t.Errorf("%s: hits, misses, errors/region reads = %s, want 110/2", script, got)
 			}
 		}
 
 		expectError(client, "WRONGTYPE", "LPOP", "s")
 		expectError(client, "hget", "EVAL", "return redis.call('hget', 'h', 'f')", "0")
 		if errors := infoField(admin, "total_error_replies"); errors != "2" {
-			t.Errorf("%s errors were counted for two", errors)
+			t.Errorf("total_error_replies = %s, want 2", errors)
 		}
 		expectPart(admin, "count #1 ", "ACL LOG")
 
 		client.Expect("#2", "EVAL", "redis.log(redis.LOG_WARNING, 'just once') return redis.call('incr', 'n')", "0")
 		if lines := strings.Count(c.Nodes[1].Log()+c.Nodes[2].Log(), "just once"); lines != 1 {
-			t.Errorf("the script has logged %d lines", lines)
+			t.Errorf("the script logged %d lines, want 1", lines)
 		}
 
 		monitor.Run("MONITOR")
@@ -262,13 +263,13 @@ func TestAbandonedAttemptLeavesNoTrace(t *testing.T) {
 	})
 }
 
-// Redis refuses or delays these requests although they would change nothing.
+// As in Redis, CLIENT PAUSE and min-replicas-to-write apply even to writes that would change nothing.
 func TestAttemptObeysWhatStopsWrites(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)
 		replica.Run("CLIENT PAUSE 500 WRITE")
 		if _, took := timed(replica, "DEL none"); took < 400*time.Millisecond {
-			t.Errorf("DEL has waited for %v of the pause", took)
+			t.Errorf("DEL during the pause took %v, want at least 400ms", took)
 		}
 		replica.Run("CONFIG SET min-replicas-to-write 2")
 		expectError(replica, "NOREPLICAS", "DEL", "none")
@@ -296,8 +297,7 @@ func TestAttemptInFullMemory(t *testing.T) {
 	})
 }
 
-// A script that always writes is attempted only now and then. That changes back when it stops
-// writing.
+// A replica rarely attempts a script that keeps writing, and resumes its attempts when the script stops writing.
 func TestAttemptsBackOffAndResume(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)
@@ -312,7 +312,7 @@ func TestAttemptsBackOffAndResume(t *testing.T) {
 			}
 		}
 		if forwarded == 0 || forwarded >= 32 {
-			t.Errorf("%d of 40 requests were forwarded", forwarded)
+			t.Errorf("%d of 40 requests were forwarded, want 1 to 31", forwarded)
 		}
 	})
 }

@@ -169,7 +169,7 @@ func TestScriptsAsRedis(t *testing.T) {
 	}
 }
 
-// A disturbed region calls a function after a key was read.
+// disturbed wraps a store, and calls the function in then once, after the next read.
 type disturbed struct {
 	keyspace.Store
 	then *atomic.Pointer[func()]
@@ -183,10 +183,9 @@ func (d disturbed) Get(now int64, key string) (cache.Element, bool) {
 	return e, ok
 }
 
-// TestScriptAndPeer: a lock that another node takes after a script has read its owner and
-// before it removes it is not removed: the script starts again. So do scripts that extend,
-// write or count.
-func TestScriptAndPeer(t *testing.T) {
+// If another writer changes a key between a script's read and its write, the script is retried. An unlock script
+// therefore cannot remove a lock that another owner has just taken.
+func TestScriptRetriesAfterConcurrentWrite(t *testing.T) {
 	var then atomic.Pointer[func()]
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open
@@ -220,26 +219,25 @@ func TestScriptAndPeer(t *testing.T) {
 	}
 }
 
-// TestScriptEnds: an endless script is ended by SCRIPT KILL, and other
-// clients are served then.
+// SCRIPT KILL stops an endless script, and waiting clients are then served.
 func TestScriptEnds(t *testing.T) {
 	const forever = `while true do pcall(function() end) end`
 	s := newSite(t, 1, withSetting("busy-reply-threshold", "0"))
 	runs, waits, kills := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
 	kills.Expect("-NOTBUSY No scripts in execution right now.", "SCRIPT", "KILL")
 	runs.Send("EVAL", forever, "0")
-	waits.Send("GET", "k") // it may share a goroutine with the one that kills
+	waits.Send("GET", "k") // may share an event loop with the client that sends SCRIPT KILL
 	kills.Until("OK", "SCRIPT", "KILL")
 	if got := runs.Receive(); !strings.Contains(got, "Script killed by user with SCRIPT KILL") {
-		t.Error(got)
+		t.Errorf("EVAL = %s, want Script killed", got)
 	}
 	if got := waits.Receive(); got != "nil" {
-		t.Error(got)
+		t.Errorf("GET = %s, want nil", got)
 	}
 }
 
-// TestScriptsWithin: a script has the same restrictions as its client.
-func TestScriptsWithin(t *testing.T) {
+// Scripts respect EVAL_RO, run inside transactions, and can select a database without affecting their client.
+func TestScriptsRunInTheClientContext(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
 	c.Expect("-ERR Write commands are not allowed from read-only scripts. script: "+c.Do("SCRIPT", "LOAD", `return redis.call("set", "k", 1)`)+", on @user_script:1.", "EVAL_RO", `return redis.call("set", "k", 1)`, "0")
@@ -252,15 +250,14 @@ func TestScriptsWithin(t *testing.T) {
 	s.client(0, "2").Expect("there", "GET", "k")
 	c.Expect("[#0 #0]", "SCRIPT", "EXISTS", "x", "y")
 	if got := c.Do("EVAL", `return redis.call("JSON.GET", "k")`, "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: 'JSON.GET' (lateral: modules") {
-		t.Error(got)
+		t.Errorf("JSON.GET in a script = %s, want an error that mentions modules", got)
 	}
 	if got := c.Do("EVAL", `return redis.call("get", KEYS[1])`, "1"); !strings.HasPrefix(got, "-ERR Number of keys") {
-		t.Error(got)
+		t.Errorf("EVAL with a missing key = %s, want an error about the number of keys", got)
 	}
 }
 
-// TestLoadedScriptsStay: clients that make a new script for each call do not push out a script
-// that another one has loaded.
+// A script from SCRIPT LOAD is not evicted by many different EVAL scripts.
 func TestLoadedScriptsStay(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	sum := c.Do("SCRIPT", "LOAD", "return 'loaded'")
