@@ -44,8 +44,9 @@ type client struct {
 	attempt attemptPath
 	commit  commitWait
 
-	onClusterPort bool      // the client has connected to Config.ClusterPort; it never changes
-	placement     placement // used only by returnSubscribers
+	onClusterPort bool        // the client has connected to Config.ClusterPort; it never changes
+	placement     placement   // used only by returnSubscribers
+	usedAsMaster  atomic.Bool // see noteIfMaster
 
 	// Other goroutines read these fields while the client runs.
 	access                    clientAccess

@@ -17,11 +17,11 @@ import (
 // outsiders are machines with clients but without a node.
 var outsiders = []int{101, 102, 103, 104, 105, 106, 107, 108, 109, 110, 111, 112}
 
-// runWithDiscovery runs a test once the hosts have exchanged their addresses.
+// runWithDiscovery runs a test once the hosts have exchanged their addresses, and count as stable.
 func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Cluster)) {
 	o.ClientFailover = true
 	cluster.Run(t, o, func(c *cluster.Cluster) {
-		time.Sleep(time.Second)
+		time.Sleep(10 * time.Second)
 		test(c)
 	})
 }
@@ -135,7 +135,9 @@ func TestClientsFailOverAndReturn(t *testing.T) {
 					time.Sleep(time.Second)
 					expectOffer(c, lost, lost, 1, 2)
 					expectNoSwitch(c, moved)
+					late := subscribeToSwitches(c, lost, other)
 					expectSwitch(c, moved, other, lost, 3*time.Second)
+					expectSwitch(c, late, other, lost, 3*time.Second)
 					expectNoSwitch(c, unmoved)
 				})
 			})
@@ -300,6 +302,22 @@ func TestClusterClientsCountEachSubscriberOnce(t *testing.T) {
 	})
 }
 
+// A client with an outdated slot map must not be told that there are no subscribers.
+func TestFormerMasterDoesNotCountZeroSubscribers(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SUBSCRIBE news")
+		c.Kill(2)
+		conn := c.ClientFrom(2, 1, cluster.ClusterPort)
+		time.Sleep(3 * time.Second)
+		c.Boot(2)
+		time.Sleep(time.Second)
+		conn.Run("SET k v")
+		if got := conn.Try("PUBSUB NUMSUB news"); got != "" {
+			t.Errorf("PUBSUB NUMSUB on the former master = %s, want a closed connection", got)
+		}
+	})
+}
+
 // Lettuce reads from no replica at offset 0, and prefers the node with the fewest clients.
 func TestLettuceClusterStaysOnItsOwnHost(t *testing.T) {
 	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
@@ -361,7 +379,6 @@ func TestSubscriberReturnsToItsOwnHost(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				return conn
 			}
-			time.Sleep(10 * time.Second)
 			staying := map[string]*respconn.Conn{"a subscriber from before the outage": subscribe(2)}
 			c.Kill(2)
 			staying["a client without subscriptions"] = c.ClientFrom(2, 1, port)

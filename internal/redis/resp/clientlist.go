@@ -138,6 +138,10 @@ func runClientList(c *client, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	closed := closeIfMasterMoved(c)
+	if closed {
+		return nil
+	}
 	if leavesTotalsToMaster(c) {
 		c.out.Verbatim("")
 		return nil

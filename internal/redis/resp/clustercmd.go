@@ -105,6 +105,31 @@ func hasOtherMaster(c *client) bool {
 // the master reports the whole cluster, and the other hosts report nothing. c may be nil.
 func leavesTotalsToMaster(c *client) bool { return c != nil && c.onClusterPort && hasOtherMaster(c) }
 
+// noteIfMaster records that a client of the Cluster port has this host as its master. Any goroutine may
+// call it.
+func noteIfMaster(c *client) {
+	if !c.onClusterPort {
+		return
+	}
+	hosts, _ := c.server.config.Hosts.Map()
+	if master, _ := hosts.Choose(topologyClient(c)); master.Self {
+		c.usedAsMaster.Store(true)
+	}
+}
+
+// closeIfMasterMoved closes a connection that asks its former master for totals, and reports whether it
+// did. The client may still take this host for its master, and would believe an empty reply. Losing the
+// connection makes it reload the slot map. c may be nil.
+func closeIfMasterMoved(c *client) bool {
+	if c == nil || c.session.Transaction().Active() {
+		return false
+	}
+	noteIfMaster(c)
+	moved := c.usedAsMaster.Load() && hasOtherMaster(c)
+	c.closing = c.closing || moved
+	return moved
+}
+
 // connectedClientsFor returns the connected_clients that INFO reports to a client, which may be nil.
 //
 // Lettuce's Cluster client sends subscriptions and commands without a key to the node with the fewest

@@ -34,6 +34,10 @@ type listingQuery struct {
 }
 
 func runPubSub(r *command.Runner, w *wire.Writer, args [][]byte) (err error) {
+	closed := closeIfMasterMoved(localClientOf(r))
+	if closed {
+		return nil
+	}
 	var all listing
 	switch what, rest := strings.ToLower(string(args[1])), args[2:]; {
 	case (what == "channels" || what == "shardchannels") && len(rest) <= 1:

@@ -33,6 +33,9 @@ func returnSubscribers(s *Server, clients []*client) {
 		if c.placement != placementUnknown && !mayReturn {
 			continue
 		}
+		if c.placement == placementUnknown {
+			noteIfMaster(c)
+		}
 		home, stable := hosts.StableHome(topologyClient(c))
 		if !stable {
 			c.placement = placedForLackOfHome

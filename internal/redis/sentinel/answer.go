@@ -34,11 +34,12 @@ func (i instance) name() string {
 
 // An answer is what this Sentinel tells one client at one moment.
 type answer struct {
-	self      topology.Host
-	serving   []topology.Address // the data ports that are up, best first
-	master    instance           // valid if hasMaster
-	replicas  []instance
-	sentinels []instance // without this Sentinel
+	self              topology.Host
+	serving           []topology.Address // the data ports that are up, best first
+	master            instance           // valid if hasMaster
+	masterIsReturning bool
+	replicas          []instance
+	sentinels         []instance // without this Sentinel
 }
 
 func answerFor(hosts topology.Map, c topology.Client) answer {
@@ -46,6 +47,7 @@ func answerFor(hosts topology.Map, c topology.Client) answer {
 	for i, h := range hosts.Rank(c) {
 		a.serving = append(a.serving, h.DataAddress(c))
 		if i == 0 {
+			a.masterIsReturning = h.Returning
 			a.master = instance{role: roleMaster, id: h.ID, addr: h.DataAddress(c)}
 		} else {
 			a.replicas = append(a.replicas, instance{role: roleReplica, id: h.ID, addr: h.DataAddress(c)})

@@ -108,6 +108,11 @@ func (s *session) startEvents(ctx context.Context) {
 		if !a.hasMaster() { // This host may be the one that is partitioned, so it reports no failures.
 			return news{}, 0, changed
 		}
+		// Clients ask first and subscribe afterwards, so a new subscriber may have missed that its master
+		// has just returned. Assume that it still uses the next best host.
+		if tracker == (switchTracker{}) && a.masterIsReturning && len(a.serving) > 1 {
+			tracker.observe(time.Now(), a.serving[1:])
+		}
 		switched, wait := tracker.observe(time.Now(), a.serving)
 		before := known
 		known = a.instancesUnder(tracker.told)
