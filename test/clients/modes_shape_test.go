@@ -56,7 +56,8 @@ func (s shape) add(path string, r respconn.Reply) {
 		for i := 0; i < len(r.Items); i += 2 {
 			name, value := r.Items[i].Text, r.Items[i+1]
 			if slices.Contains(comparedValues, name) {
-				s[path+name+"="+value.String()] = true
+				// After a failover, Valkey keeps this vote of another Sentinel for an unpredictable time.
+				s[path+name+"="+strings.TrimSuffix(value.String(), ",master_down")] = true
 			} else {
 				s.add(path+name, value)
 			}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -72,7 +73,7 @@ func (s *Server) Start() {
 	}
 	s.cmd = exec.Command(bin, args...)
 	s.cmd.SysProcAttr = sysProcAttr()
-	if err := s.cmd.Start(); err != nil {
+	if err := startOnOwnThread(s.t, s.cmd); err != nil {
 		s.t.Fatal(err)
 	}
 	cmd := s.cmd
@@ -81,6 +82,20 @@ func (s *Server) Start() {
 		out, err := s.cli("PING")
 		return err == nil && (strings.Contains(out, "PONG") || strings.Contains(out, "NOAUTH"))
 	})
+}
+
+// startOnOwnThread starts a command from a thread that lives until the test ends. Linux kills the server
+// when that thread exits, and an ordinary thread exits if a test with network namespaces has locked it.
+func startOnOwnThread(t testing.TB, cmd *exec.Cmd) error {
+	started, ended := make(chan error), make(chan struct{})
+	t.Cleanup(func() { close(ended) })
+	go func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		started <- cmd.Start()
+		<-ended
+	}()
+	return <-started
 }
 
 // Kill sends the server SIGKILL and waits until it has exited.

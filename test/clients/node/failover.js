@@ -42,7 +42,8 @@ const connectors = {
     return {
       add: client.add,
       has: async (v) => {
-        const answers = await asking.serverSideEmitWithAck('has', v);
+        // The adapter never settles the promise if counting fails.
+        const answers = await Promise.race([asking.serverSideEmitWithAck('has', v), sleep(6000, [])]);
         if (answers.length !== 1) throw new Error(`${answers.length} servers answered`);
         return answers[0];
       },

@@ -73,6 +73,9 @@ def run_celery() -> None:
 if mode == "celery":
     run_celery()
 else:
-    shared = connect()
-    threading.Thread(target=listen, args=[shared], daemon=True).start()
-    write(lambda command, n: shared.execute_command(command, key, n))
+    writer = connect()
+    # Threads that share a Sentinel object can corrupt its list of addresses. A Cluster client must be
+    # shared, because only ordinary commands make it reload the slot map.
+    listener = connect() if mode == "sentinel" else writer
+    threading.Thread(target=listen, args=[listener], daemon=True).start()
+    write(lambda command, n: writer.execute_command(command, key, n))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -56,7 +57,10 @@ func goRedis() setCommand {
 		// go-redis does not reload the slots after a connection error, and by default only once a minute.
 		client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses, Password: password, ClusterStateReloadInterval: 2 * time.Second})
 	} else {
-		client = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "shop", SentinelAddrs: addresses, Password: password})
+		// By default, the retries at a dead Sentinel use up the dial timeout, and no other Sentinel is asked.
+		dialer := net.Dialer{Timeout: 300 * time.Millisecond}
+		client = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "shop", SentinelAddrs: addresses, Password: password,
+			Dialer: dialer.DialContext, DialerRetries: 1})
 	}
 	go func() {
 		for m := range client.Subscribe(ctx, key).Channel() {
