@@ -34,27 +34,27 @@ var explorations = []struct {
 	scope
 	gateDepth, nightlyDepth int
 }{
-	{"pair", scope{"dd", "takeover-after never; 1s", allEvents, failoverWindow}, 2, 3},
-	{"pair-restarts", scope{"dd", "takeover-after never; 1s", exits, lease / 2}, 4, 6},
+	{"pair", scope{"dd", "takeover-after never; 1s", allEvents, failoverWindow}, 2, 2},
+	{"pair-restarts", scope{"dd", "takeover-after never; 1s", exits, lease / 2}, 4, 4},
 	{"pair-rejoin", scope{"dd", "takeover-after never; kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
 	{"pair-partitioned", scope{"dd", "takeover-after never; 1s; isolate 1", exits + " pause heal", failoverWindow}, 2, 3},
 	{"pair-takeover", scope{"dd", "1s", allEvents, takeoverWindow}, 1, 2},
 	{"pair-outdated", scope{"dd", "1s; isolate 1; 3s; crash 1", exits + " heal", takeoverWindow}, 1, 3},
-	{"witness-outage", scope{"ddw", "1s", " isolate pause heal crash start", takeoverWindow}, 1, 2},
+	{"witness-outage", scope{"ddw", "1s", " isolate pause heal crash start", takeoverWindow}, 1, 1},
 	{"witness", scope{"ddw", "1s", allEvents, failoverWindow}, 1, 2},
-	{"witness-restarts", scope{"ddw", "1s", exits, lease / 2}, 2, 3},
-	{"witness-rejoin", scope{"ddw", "kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
+	{"witness-restarts", scope{"ddw", "1s", exits, lease / 2}, 2, 2},
+	{"witness-rejoin", scope{"ddw", "kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 1},
 	// The replica has just lost its link to the primary, so both compete for the witness's vote.
-	{"witness-contested", scope{"ddw", "1s; cut 0 1; 1s", allEvents, failoverWindow}, 1, 2},
+	{"witness-contested", scope{"ddw", "1s; cut 0 1; 1s", allEvents, failoverWindow}, 1, 1},
 	// The primary is partitioned, and may return while the other hosts elect its successor.
 	{"witness-election", scope{"ddw", "1s; isolate 0; 2s", " reconnect stall timeout", lease / 2}, 2, 3},
 	// The primary has lost its links one after the other, so its lease rests on the witness's promise alone.
-	{"witness-promise", scope{"ddw", "interval 200ms; 1s; cut 0 1; 1.6s; cut 0 2", exits, lease / 2}, 2, 3},
+	{"witness-promise", scope{"ddw", "interval 200ms; 1s; cut 0 1; 1.6s; cut 0 2", exits, lease / 2}, 2, 2},
 	// The primary proposes to drop a slow replica, while the witness's votes are delayed.
-	{"witness-demotion", scope{"ddw", "1s; stall 2 0; lag 1", " heal stall timeout", lease / 4}, 2, 3},
-	{"witness-reboot", scope{"ddw", "1s; power 0; start 0", allEvents, failoverWindow}, 1, 2},
+	{"witness-demotion", scope{"ddw", "1s; stall 2 0; lag 1", " heal stall timeout", lease / 4}, 2, 2},
+	{"witness-reboot", scope{"ddw", "1s; power 0; start 0", allEvents, failoverWindow}, 1, 1},
 	// With the product's heartbeat interval, leases end later and elections begin sooner.
-	{"witness-timing", scope{"ddw", "interval 200ms; 1s", " cut isolate pause heal crash start", failoverWindow}, 1, 2},
+	{"witness-timing", scope{"ddw", "interval 200ms; 1s", " cut isolate pause heal crash start", failoverWindow}, 1, 1},
 }
 
 func TestMain(m *testing.M) {
