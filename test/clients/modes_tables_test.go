@@ -17,6 +17,9 @@ type difference struct{ pattern, reason string }
 var reportsRedis = difference{`^hello.*has .(modules|server)|^info.*Lateral has .redis_mode=sentinel|^cluster shards: only Valkey has ..id|Valkey has .cluster_(voting_)?nodes_`,
 	"Lateral answers as Redis 7.4, without Valkey's new names and fields"}
 
+// Which differences with this reason occur depends on which of Valkey's Sentinels leads the failover.
+const noElection = "Lateral's Sentinels elect no leader, and neither poll nor reconfigure the hosts; each reports the whole failover"
+
 var sentinelMode = mode{
 	requests: `ping, ping text, hello, hello 4, auth default word, auth word, role, info, info sentinel, info server, get key, select 0,
 		acl whoami, acl users, acl help, command, command count, command list, command info ping, command docs, command help,
@@ -45,8 +48,9 @@ var sentinelMode = mode{
 		{`^sentinel (replicas|slaves) .*(Valkey has .*(link-status=ok|master-host.\?)|Lateral has .*(link-status=err|master-host.ADDRESS|runid.ID))`,
 			"Valkey describes a failed replica by its last INFO, or not at all; Lateral knows its present state"},
 		{`^events: only Valkey has .(reboot|new-epoch|vote-for-leader|try-failover|elected-leader|failover-(state|abort)|selected-slave|promoted-slave|config-update-from|role-change|convert-to-slave|odown master mymaster ADDRESS$)`,
-			"Sentinels neither poll nor reconfigure the hosts, and hold no election"},
-		{`^events: only Lateral has \+(odown|failover-end) master mymaster`, "in Valkey, only the Sentinels that take part in a failover send these events"},
+			noElection},
+		{`^sentinel sentinels .*voted-leader\$.`, noElection},
+		{`^events: only Lateral has \+(odown|failover-end) master mymaster`, noElection},
 		{`^auth word:`, "any password is accepted, so that clients keep their Sentinel password"},
 		{`^sentinel get-master-addr-by-name other:|^events: only Lateral .* other `, "any master name is accepted"},
 		{`^sentinel slaves mymaster: .*flags=slave(,disconnected)?$`, "the flag keeps the reads of Redisson and Predis local"},
