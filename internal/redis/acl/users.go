@@ -38,7 +38,10 @@ func (c *Catalog) Disabled(name string) *User {
 const Reader = "reader"
 
 const readerRules = "~* &* +@all -@write -@admin -eval -evalsha -script -publish -spublish -memory|purge +acl|users +client|list " +
-	"+client|no-evict +config|get +lastsave +latency -latency|reset +module|list +role +slowlog -slowlog|reset"
+	"+client|no-evict +config|get +lastsave +latency -latency|reset +module|list +role +slowlog -slowlog|reset " + ReaderFunctionRules
+
+// ReaderFunctionRules are the last rules of the reader. FCALL can write, but is not in @write.
+const ReaderFunctionRules = "-fcall -function|kill"
 
 func (c *Catalog) builtIn(name, rules string) *User {
 	u, err := Parser{Catalog: c}.New(name, words(rules)...)

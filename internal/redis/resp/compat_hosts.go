@@ -4,6 +4,7 @@ package resp
 
 import (
 	"slices"
+	"strings"
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/acl"
@@ -28,4 +29,14 @@ func (s *Server) checkDatabaseRules(users ...*acl.User) error {
 		return nil
 	}
 	return s.checkUpgraded("ACL rules for databases")
+}
+
+// comparedPermissions returns the permissions that hosts compare. The built-in reader of release
+// ac8f50ed has no rules for functions, which must not count as a difference during an upgrade.
+func comparedPermissions(u *acl.User) string {
+	if u.Permissions() != builtIn().reader.Permissions() {
+		return u.Permissions()
+	}
+	rules := acl.Decode(u.Permissions())
+	return acl.Encode(rules[:len(rules)-len(strings.Fields(acl.ReaderFunctionRules))])
 }

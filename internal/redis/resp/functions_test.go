@@ -5,11 +5,13 @@
 package resp_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 )
@@ -140,4 +142,17 @@ func TestLibraryChangesNeedReplicas(t *testing.T) {
 		expectReplyStart(replica, "-NOREPLICAS", "FCALL", "store", "1", "k")
 		replica.Expect("#1", "FCALL", "version", "0")
 	})
+}
+
+// The reader's scripts run on the primary without its rules, so it must not start any that can write.
+func TestReaderRunsNothingThatMayWrite(t *testing.T) {
+	reader := resp.Catalog().Reader()
+	for _, cmd := range resp.Rows() {
+		for _, first := range append(cmd.Subcommands(), "0") {
+			args := bytes.Fields([]byte(cmd.Name + " " + first + " 0 0 0 0 0 0 0"))
+			if (cmd.Replicates() || cmd.ChangesLibraries(args)) && reader.Check(0, cmd, args) == nil {
+				t.Errorf("the reader may run %s %s", cmd.Name, first)
+			}
+		}
+	}
 }

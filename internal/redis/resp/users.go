@@ -376,7 +376,7 @@ func digestOf(users acl.Users, renames acl.Renames) string {
 	}
 	sum := sha256.New()
 	for _, u := range users.Sorted() {
-		fmt.Fprintf(sum, "%q %v %v %q %q", u.Name, u.On, u.NoPassword, slices.Sorted(slices.Values(u.Hashes(""))), u.Permissions())
+		fmt.Fprintf(sum, "%q %v %v %q %q", u.Name, u.On, u.NoPassword, slices.Sorted(slices.Values(u.Hashes(""))), comparedPermissions(u))
 	}
 	fmt.Fprintf(sum, "%q", renames)
 	return fmt.Sprintf("%x", sum.Sum(nil)[:2])
