@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"lateral/cache"
+	"lateral/internal/redis/wire"
 )
 
 // swapEvent marks the writes of SWAPDB. Redis reports no keyspace events for them, so its class is
@@ -24,6 +26,9 @@ func (k *Keyspace) IsSwap(change *cache.Event) bool { return k.eventOf(change.Ca
 func SwapDatabases(s *Session, first, second *Database) (err error) {
 	discarded := s.Transaction().Run(false, func() {
 		err = cmp.Or(checkSwappable(s, first), checkSwappable(s, second))
+		if err == nil {
+			err = cmp.Or(checkFits(first, second), checkFits(second, first))
+		}
 		if err == nil && first.Base != second.Base {
 			err = swapRegions(s, first.Base, second.Base)
 		}
@@ -46,6 +51,20 @@ func checkSwappable(s *Session, d *Database) error {
 	return nil
 }
 
+// checkFits refuses to move keys into a database whose own limit would evict them. A full cache may
+// be slightly above its limit, so it always fits a limit that is at least as high.
+func checkFits(from, to *Database) error {
+	source, limit := from.Base.memory.Region.Table(), to.Base.memory.Region.Table().Rule().Limit
+	bytes := source.Counted()
+	if own := source.Rule().Limit; own > 0 {
+		bytes = min(bytes, own)
+	}
+	if limit > 0 && bytes > limit {
+		return wire.LimitError(fmt.Sprintf("OOM the keys of database %d exceed maxmemory-db%d: raise that limit first", from.Index, to.Index))
+	}
+	return nil
+}
+
 func swapRegions(s *Session, first, second *Region) error {
 	const bytesPerName = 64
 	if err := s.Reserve(bytesPerName * (first.Len() + second.Len())); err != nil {
@@ -58,12 +77,16 @@ func swapRegions(s *Session, first, second *Region) error {
 	names := joinKeys(keyLister{s}.matching(first, isClientKey), keyLister{s}.matching(second, isClientKey))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if err := swapKey(s, Key{first, name}.Clone(), Key{second, name}.Clone()); err != nil {
+		name = strings.Clone(name) // The original may share its memory with a value.
+		if err := swapKey(s, Key{first, name}, Key{second, name}); err != nil {
 			return err
 		}
 		if err := s.Transaction().DiscardReason(); err != nil {
 			return err
 		}
+	}
+	if first.memory.Region.Table().Overfull() || second.memory.Region.Table().Overfull() {
+		return wire.LimitError("OOM the keys would exceed MaxObjects or MaxBytes of their new region")
 	}
 	return nil
 }

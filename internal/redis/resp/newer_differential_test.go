@@ -95,7 +95,7 @@ func TestConfigKnowsEverySettingOfRedis(t *testing.T) {
 			t.Errorf("CONFIG SET %s = %s, want OK or a reason", name, reply)
 		}
 	}
-	ours.Run("CONFIG SET hash-max-ziplist-value 1kb stop-writes-on-bgsave-error no")
+	ours.Run("CONFIG SET hash-max-ziplist-value 1kb stop-writes-on-bgsave-error no appendonly no loglevel NOTICE", "CLIENT CAPA redirect", "BGREWRITEAOF")
 	for _, refused := range []string{"stop-writes-on-bgsave-error yes", "timeout x", "hz x", "hash-max-listpack-value 2"} {
 		expectReplyStart(ours, "-ERR CONFIG SET failed", strings.Fields("CONFIG SET hash-max-ziplist-value 1 "+refused)...)
 	}

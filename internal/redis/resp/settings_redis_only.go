@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -28,7 +29,23 @@ func (s *Server) allOptions() map[string]string {
 			all[row.Name] = s.settings.Get(row).Text
 		}
 	}
+	level := cmp.Or(s.hostSettings()["log-level"].Value, all[setting.LogLevel.Name], "info")
+	all[setting.LogLevel.Name] = cmp.Or(redisLogLevels[level], level)
 	return all
+}
+
+var redisLogLevels = map[string]string{"info": "notice", "warn": "warning", "error": "warning"}
+
+// isUnchanged reports whether a request sets appendonly or loglevel to its current value, as setup
+// scripts do. Other startup-only settings are always refused, because Redis may act on an unchanged
+// value, for example by reloading a certificate.
+func isUnchanged(name, wanted, current string) bool {
+	row := setting.Lookup(name)
+	if row != setting.AppendOnly && row != setting.LogLevel {
+		return false
+	}
+	value, err := row.Type.Parse(wanted)
+	return err == nil && value.Text == current
 }
 
 // runConfigSet implements CONFIG SET. It changes all the options or none.
@@ -42,6 +59,7 @@ func runConfigSet(c *client, pairs [][]byte) (err error) {
 		name := settingName(pair[0])
 		row := setting.RedisOnlySettings[name]
 		switch _, repeated := values[row]; {
+		case isUnchanged(name, string(pair[1]), current[name]):
 		case row == nil:
 			own = append(own, pair...)
 		case repeated:

@@ -76,3 +76,14 @@ func TestSwapDBReachesWaitingClients(t *testing.T) {
 func TestSwapDBRefusesCacheRegions(t *testing.T) {
 	expectReplyStart(newSite(t, 1).client(0, "0"), "-ERR SWAPDB is not supported", "SWAPDB", "0", "2")
 }
+
+func TestSwapDBRefusesKeysThatALimitWouldEvict(t *testing.T) {
+	withTwoDatabases(t, 2, func(c *cluster.Cluster) {
+		replica := c.Client(2)
+		replica.Run("CONFIG SET maxmemory-db1 10kb maxmemory-policy-db1 allkeys-lru", "SETRANGE k 20000 v")
+		expectReplyStart(replica, "-OOM", "SWAPDB", "0", "1")
+		expectReplyStart(replica, "-OOM", "SWAPDB", "1", "0")
+		replica.Run("CONFIG SET maxmemory-db1 1mb", "SWAPDB 0 1", "SELECT 1")
+		replica.Expect("#20001", "STRLEN", "k")
+	})
+}

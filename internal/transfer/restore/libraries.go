@@ -53,6 +53,7 @@ func (j *Job) planLibraries() error {
 	if err != nil {
 		return libraryError(err, remedy)
 	}
+	j.note("function libraries to load: %d", len(added))
 	for _, lib := range present.All() {
 		if next.Library(lib.Name) != lib {
 			p.replaced = append(p.replaced, lib.Source)
