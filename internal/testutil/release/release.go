@@ -43,6 +43,8 @@ const (
 	// SharedDatabases means that the working tree can replicate ordered regions with the release.
 	// The latest release must have it.
 	SharedDatabases
+	// Functions covers function libraries, and ACL rules for databases.
+	Functions
 )
 
 // A Release is a commit with which later builds stay compatible.

@@ -81,6 +81,9 @@ func (c *cluster) readAll(l *incarnation) {
 	for _, f := range c.ordered.facts {
 		a.verify(f)
 	}
+	for _, load := range c.latestLoads() {
+		a.callFunction(load, &call{object: "library", kind: read}, "FCALL_RO %s_version 0")
+	}
 	a.finalRead("count", "GET count")
 	a.finalRead("ledger", ledgerReads...)
 	a.finalRead("lock", "GET lock")

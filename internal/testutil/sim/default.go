@@ -126,6 +126,7 @@ func (m *maker) defaultSettings() Settings {
 		Always:     m.chance(25),
 		Compares:   m.chance(30),
 		Load:       m.loadTime(),
+		Functions:  m.p.Seed%2 == 0,
 		FullMemory: m.chance(20),
 		Timeout:    []time.Duration{0, 300 * time.Millisecond, time.Second}[m.pick(50, 25, 25)],
 	}

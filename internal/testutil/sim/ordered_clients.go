@@ -140,6 +140,9 @@ func (c *cluster) startClients(l *incarnation) {
 	if c.p.Set.Timeout > 0 {
 		jobs = append(jobs, (*application).writeImpatiently)
 	}
+	if c.p.Set.Functions && c.p.isDefault() {
+		jobs = append(jobs, (*application).useFunctions)
+	}
 	for i, job := range jobs {
 		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
 		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}

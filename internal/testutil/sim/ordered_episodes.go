@@ -64,6 +64,7 @@ type orderedRun struct {
 	calls      []*call
 	sessions   []string // keys that have been written, and that no client has tried to remove
 	facts      []expectedReply
+	libraries  []libraryLoad             // the latest version of each library
 	backups    [MaxNodes + 1]*memfs.Disk // per host, a copy of its disk from the end of its first episode
 
 	striking sync.WaitGroup         // fault steps in progress

@@ -82,6 +82,7 @@ type Settings struct {
 	Load       time.Duration `json:",omitempty"`
 	Password   bool          `json:",omitempty"`
 	FullMemory bool          `json:",omitempty"` // keys with a TTL are evicted for each write
+	Functions  bool          `json:",omitempty"` // clients load and call functions
 }
 
 // DefaultSettings are what a story starts from.
