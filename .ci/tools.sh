@@ -124,7 +124,7 @@ step_checkouts() {
   local name repository dir
   for name in "${!checkout_@}"; do
     repository=${!name%@*}
-    dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}${name//[!0-9]/} # digits name a second version
+    dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}
     git init -q "$dir"
     # The tests take a directory for a whole checkout.
     git -C "$dir" fetch -q --depth 1 "https://github.com/$repository" "${!name#*@}" || { rm -rf "$dir"; return 1; }

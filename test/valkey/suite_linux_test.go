@@ -20,15 +20,17 @@ import (
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
+	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
 	type/stream type/stream-cgroups
-	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2 maxmemory`)
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2 maxmemory
+	functions introspection-2 pause pubsubshard quit`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.
-const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save"
+const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -ipv6"
 
 // outcome matches the line that the suite prints for a test, and the explanation of a failure.
 var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ ms\)| in tests/\S+\n(.*))?$`)
@@ -43,7 +45,7 @@ func TestSuiteBesidePrimary(t *testing.T) { runSuite(t, true) }
 
 func runSuite(t *testing.T, paired bool) {
 	lab.Long(t)
-	suiteOf(t, units[0])
+	suite := findSuite(t)
 	start := func(t *testing.T) (port string) { return startService(t, "testdata/cache.ccf") }
 	if paired {
 		start = startReplica
@@ -54,7 +56,7 @@ func runSuite(t *testing.T, paired bool) {
 		t.Run(filepath.Base(unit), func(t *testing.T) {
 			t.Parallel()
 			listed := differences.of(filepath.Base(unit))
-			out := runUnit(t, suiteOf(t, unit), i, start(t), listed)
+			out := runUnit(t, suite, i, start(t), listed)
 			for _, m := range outcome.FindAllStringSubmatch(out, -1) {
 				switch status, name, d := m[1], m[2], listed.find(m[2]); {
 				case status == "ignore":
@@ -82,15 +84,11 @@ func runSuite(t *testing.T, paired bool) {
 	}
 }
 
-// suiteOf returns the checkout that a unit is run from, or skips the test.
-func suiteOf(t *testing.T, unit string) string {
-	name := "valkey"
-	if unit == "hashexpire" {
-		name = "valkey9"
-	}
-	suite := filepath.Join(lab.Checkouts(t), name)
+// findSuite returns the checkout of Valkey, or skips the test.
+func findSuite(t *testing.T) string {
+	suite := filepath.Join(lab.Checkouts(t), "valkey")
 	if _, err := os.Stat(filepath.Join(suite, "runtest")); err != nil {
-		t.Skipf("needs a checkout of %s: run .ci/run checkouts", name)
+		t.Skip("needs a checkout of Valkey: run .ci/run checkouts")
 	}
 	return suite
 }
@@ -111,6 +109,8 @@ func runUnit(t *testing.T, suite string, i int, port string, listed differences)
 		}
 	}
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = suite, append(os.Environ(), "TERM=dumb", "SHIM_PROGRAM="+program.Build(t), "SHIM_DIR="+t.TempDir()), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// The suite insists on finding a server, although it starts none.
+	cmd.Env = append(cmd.Env, "VALKEY_BIN_DIR="+filepath.Dir(redistest.Valkey9.Program(t)))
 	out, err := cmd.CombinedOutput()
 	if len(out) == 0 { // listed failures make it exit with 1
 		t.Fatalf("runtest printed nothing: %v", err)
