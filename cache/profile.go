@@ -45,3 +45,10 @@ type PathFailure struct {
 	// connect to the announced address of any other host.
 	BehindNAT bool `json:"behind_nat,omitempty"`
 }
+
+// A BlockedPeer is a linked peer to which this node can no longer open a new connection.
+type BlockedPeer struct {
+	From    string `json:"from"` // the ID of this node's endpoint
+	To      string `json:"to"`   // the ID of the peer's endpoint
+	Address string `json:"address"`
+}

@@ -49,6 +49,7 @@ type ClientAccess struct {
 	FailoverObstacle string `json:"failover_obstacle,omitempty"`
 	// PathFailures lists the announced addresses of other hosts that this host has tried in vain.
 	PathFailures []PathFailure `json:"path_failures,omitempty"`
+	BlockedPeers []BlockedPeer `json:"blocked_peers,omitempty"`
 }
 
 // EndpointStatus describes one endpoint of a node. An endpoint is what a lateral auxiliary in the

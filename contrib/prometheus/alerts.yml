@@ -173,7 +173,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Host syncing"
-          description: "lateral status has the details. Why it matters: the host does not have the latest writes, so it cannot become the primary until it has caught up. What to do: wait; if the host does not catch up, run lateral doctor on NAME, and check its CPU, memory and network."
+          description: "lateral status has the details. Why it matters: the host does not have the latest writes, so it cannot become the primary until it has caught up. What to do: wait; if the host does not catch up, run lateral doctor on NAME, and check its CPU, memory and network; lateral doctor --cluster finds an MTU that drops large packets."
 
       - alert: LateralHostLacksWrites
         expr: lateral_health_problems{code="host-lacks-writes"} > 0

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"maps"
 	"math/big"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -137,6 +138,17 @@ func TestNetworkOfRedis(t *testing.T) {
 	try("cloned name", warned("same-identity"), func(s *redisSite) { s.flags[1]["host"] = "oxgw01" })
 	try("cloned address", reported("same-identity"), func(s *redisSite) { s.setOnBoth(flags{"announce-ip": "10.77.0.1"}) })
 	try("only clients are blocked", undetectable("", "the hosts can try a port only from their own addresses"), func(s *redisSite) { s.Block(s.Hosts[2], s.Hosts[1]) })
+	try("another authority for clients", reported("tls-ca-cert-file"), func(s *redisSite) {
+		s.useTLS()
+		certificate, err := tls.LoadX509KeyPair(s.Hosts[0].Dir+"/redis.pem", s.Hosts[0].Dir+"/redis.key")
+		s.check(err)
+		s.clientTLS.Certificates = []tls.Certificate{certificate}
+		s.setOnBoth(flags{"tls-auth-clients": "yes"})
+		s.flags[1]["tls-ca-cert-file"] = "foreign.pem"
+	})
+	try("private addresses", undetectable("client-path-unknown", "to the hosts, this looks like NAT"), func(s *redisSite) {
+		s.flags[0]["announce-ip"], s.flags[1]["announce-ip"] = "10.77.0.101", "10.77.0.102"
+	})
 	try("NAT", warned("client-path-unknown"), func(s *redisSite) {
 		for host := range 2 {
 			outside := fmt.Sprint("10.77.0.", 101+host)
@@ -181,8 +193,34 @@ func TestClientsAvoidABlockedHost(t *testing.T) {
 	awaitMaster("10.77.0.2")
 	s.block(1, port{Protocol: "tcp", Port: 6379})
 	awaitMaster("10.77.0.1")
+	lab.Eventually(t, lab.MaxWait, func() error {
+		if found := s.doctor(); !regexp.MustCompile(`packet-filter .*6379`).MatchString(found) {
+			return fmt.Errorf("the doctor of the blocked host found %q, want the packet filter", found)
+		}
+		return nil
+	})
 	s.Hosts[1].Run("iptables", "-w", "-F", "INPUT")
 	awaitMaster("10.77.0.2")
 	_, err := s.lateral(1, "status", "--wait", "1m")
 	s.check(err)
+}
+
+// A restartingSite restarts its second host, instead of stopping the first.
+type restartingSite struct{ *redisSite }
+
+func (s restartingSite) stopFirstHost() {
+	s.services[1][0].Kill()
+	s.run(1, "lateral", s.flags[1].args()...)
+}
+
+// A firewall rule that spares the existing link is reported before a restart makes clients suffer.
+func TestPeerPortIsBlockedLater(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	s := newRedisSite(t).start()
+	lab.Eventually(t, lab.MaxWait, s.use)
+	for _, h := range s.Hosts[:2] {
+		h.Run("iptables", "-w", "-A", "INPUT", "-p", "tcp", "--syn", "--dport", "7462", "-j", "DROP")
+	}
+	judge(t, restartingSite{s}, reported("link-blocked"))
 }

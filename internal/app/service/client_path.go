@@ -21,3 +21,13 @@ func (v *service) checkClientPaths(ctx context.Context) {
 	v.paths.Run(ctx, clientpath.Config{Cluster: replicator, Dial: local.Machine{}.Dial, ServerTLS: v.clientTLS,
 		Passive: v.options.redis.Get(setting.AnnounceCheck).Text == "no"})
 }
+
+// checkPeerPorts starts to try the ports of the linked peers, until the node has stopped.
+func (v *service) checkPeerPorts() {
+	ctx, stop := context.WithCancel(context.Background())
+	go v.peerPorts.Run(ctx, v.node.Status, local.Machine{}.Dial)
+	go func() {
+		<-v.node.Done()
+		stop()
+	}()
+}

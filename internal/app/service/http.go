@@ -47,6 +47,7 @@ func (v *service) closeHTTP() {
 
 // access reports which credentials the service's client ports require.
 func (v *service) access() (a cache.ClientAccess) {
+	a.BlockedPeers = v.peerPorts.Blocked()
 	if server := v.resp.Load(); server != nil {
 		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
 		a.PathFailures = v.paths.Failures()

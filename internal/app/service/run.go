@@ -217,6 +217,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 	}()
 	v.recordHistory()
 	node.OfNode(v.node).ReportAccess(v.access)
+	v.checkPeerPorts()
 	return v, lns, nil
 }
 

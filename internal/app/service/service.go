@@ -14,6 +14,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/ops/redial"
 	"lateral/internal/redis/clientpath"
 	"lateral/internal/redis/resp"
 	"lateral/metrics"
@@ -121,6 +122,7 @@ type service struct {
 	clientTLS   *tls.Config  // nil without a certificate
 	databases   databases.Plan
 	paths       clientpath.Checker
+	peerPorts   redial.Checker
 	resp        atomic.Pointer[resp.Server]
 	// restarts is set if the service is stopping in order to restart with new configuration files.
 	restarts       bool

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -202,12 +203,18 @@ func (m *Mesh) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
+func (m *Mesh) hasLinkWith(ip netip.Addr) bool {
+	return slices.ContainsFunc(m.memberList.Links(), func(l *Link) bool { return netconn.RemoteIP(l.conn) == ip })
+}
+
 // recordRefusal counts a refused connection, and logs it at a limited rate. Duplicate links and
 // dials from this node itself are ignored.
 func (m *Mesh) recordRefusal(conn net.Conn, err error) {
 	switch {
 	case errors.Is(err, errDuplicate), errors.Is(err, errSelf):
 		return
+	case errors.Is(err, errPortCheck) && m.hasLinkWith(netconn.RemoteIP(conn)):
+		return // a peer checks that it could open its link again
 	case errors.Is(err, errPortCheck), errors.Is(err, errHTTPCheck):
 		m.counters.refused.Add(1)
 		m.c.Logger.Debug("port check", "from", conn.RemoteAddr().String(), "error", err)

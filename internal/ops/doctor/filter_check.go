@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"lateral/internal/ops/sysinfo"
 )
 
 // checkPacketFilter checks whether this host's packet filter lets other hosts connect to its
@@ -38,6 +40,13 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 // range.
 func (s *hostChecker) checkFilterOfPort(ctx context.Context, fs packetFilters, p Port) Finding {
 	dev, sources := s.inboundInterface(p.Service), s.peerSources(ctx, p.Service)
+	// Clients can only arrive on the main interface if the host has no other.
+	isOther := func(i sysinfo.Interface) bool {
+		return i.Up && !i.Loopback && len(i.Addrs) > 0 && i.Name != s.mainInterface()
+	}
+	if p.Announced && !slices.ContainsFunc(s.ifs, isOther) {
+		dev = s.mainInterface()
+	}
 	where, v, blocked := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: p.Port}, p.Addr, sources)
 	for port := p.Last; port > p.Port && v != verdictDrop; port-- {
 		chain, verdict, networks := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: port}, p.Addr, sources)

@@ -41,8 +41,8 @@ func linkIPs(l cache.LinkStatus) (local, remote netip.Addr) {
 	return here.Addr(), there.Addr()
 }
 
-// memberOf returns the member with the given ID, or the zero Member.
-func memberOf(e *cache.EndpointStatus, id string) cache.Member {
+// MemberOf returns the member with the given ID, or the zero Member.
+func MemberOf(e *cache.EndpointStatus, id string) cache.Member {
 	for i := range e.Members {
 		if e.Members[i].ID == id {
 			return e.Members[i]

@@ -169,7 +169,7 @@ func (p nodePair) machines() string {
 	for i := range p.status.Endpoints {
 		e := &p.status.Endpoints[i]
 		for _, l := range e.Links {
-			if LeavesHost(l) && memberOf(e, l.PeerID).Node == p.there.Node {
+			if LeavesHost(l) && MemberOf(e, l.PeerID).Node == p.there.Node {
 				local, remote := linkIPs(l)
 				return bothNames(local.String(), remote.String())
 			}

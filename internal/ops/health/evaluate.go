@@ -25,6 +25,7 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 		seen.Add(p, 0)
 	}
 	seen.addMissingLinks(cluster.Links(), nodeName(n))
+	seen.addBlockedLinks(reports)
 	for _, r := range append([]Report{seen}, reports...) {
 		s.Problems = mergeProblems(s.Problems, reportedBy(r.Host.Name, r.Problems))
 		s.Warnings = mergeProblems(s.Warnings, reportedBy(r.Host.Name, r.Warnings))
@@ -73,6 +74,19 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 		}
 	}
 	r.Problems = append(r.Problems, down...)
+}
+
+// addBlockedLinks adds the links that neither end could open again. One direction is enough for a link.
+func (r *Report) addBlockedLinks(reports []Report) {
+	addresses := map[[2]string]string{}
+	for _, report := range reports {
+		for _, p := range report.BlockedPeers {
+			addresses[[2]string{p.From, p.To}] = p.Address
+			if back, both := addresses[[2]string{p.To, p.From}]; both {
+				r.Add(Lookup(linkBlocked).Describe(Problem{Subject: bothNames(p.Address, back)}), 0)
+			}
+		}
+	}
 }
 
 func (p *Problem) isAbout(end cache.Party) bool {

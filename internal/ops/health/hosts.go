@@ -41,7 +41,7 @@ var hostConditions = []*Condition{
 		Code: HostBehind, Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "Host syncing", Unsettled: true, Delay: 10 * time.Minute,
 		Sentence: "host {subject} is {value}",
 		Why:      "the host does not have the latest writes, so it cannot become the primary until it has caught up",
-		Remedy:   "wait; if the host does not catch up, run lateral doctor on {subject}, and check its CPU, memory and network",
+		Remedy:   "wait; if the host does not catch up, run lateral doctor on {subject}, and check its CPU, memory and network; lateral doctor --cluster finds an MTU that drops large packets",
 		Find:     hostsMatching(func(h cache.HostStatus) bool { return h.State == cache.HostBehind }),
 	},
 	{

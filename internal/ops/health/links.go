@@ -21,6 +21,7 @@ const (
 	Slow        = "slow"
 	Excluded    = "excluded"
 	NoOtherHost = "no-other-host"
+	linkBlocked = "link-blocked"
 )
 
 const linkWhy = "changes are not delivered between the ends of a missing link"
@@ -59,6 +60,12 @@ var linkConditions = []*Condition{
 		Why:      "if there are other hosts, it exchanges no changes with them",
 		Remedy:   "if there should be others, find the cause:\n    lateral doctor",
 		Find:     EachNode(findAlone),
+	},
+	{
+		Code: linkBlocked, Level: Failure, Topic: TopicMesh, Headline: "Peer port blocked", Sampled: true, Only: InOverview,
+		Sentence: "no new connection is possible between {subject}",
+		Why:      "their link still works, but will not return after a restart",
+		Remedy:   "allow these ports between the hosts; lateral doctor checks the firewall",
 	},
 	{
 		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,

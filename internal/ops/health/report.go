@@ -14,11 +14,12 @@ import (
 // A Report is one host's contribution to a Status: what only that host knows about itself. Peers
 // exchange reports as JSON.
 type Report struct {
-	Host     Host                     `json:"host"`
-	Backup   *Backup                  `json:"backup,omitempty"`
-	Delays   map[string]time.Duration `json:"delays,omitempty"` // the delay of its link to each peer
-	Problems []Problem                `json:"problems,omitempty"`
-	Warnings []Problem                `json:"warnings,omitempty"`
+	Host         Host                     `json:"host"`
+	Backup       *Backup                  `json:"backup,omitempty"`
+	Delays       map[string]time.Duration `json:"delays,omitempty"` // the delay of its link to each peer
+	Problems     []Problem                `json:"problems,omitempty"`
+	Warnings     []Problem                `json:"warnings,omitempty"`
+	BlockedPeers []cache.BlockedPeer      `json:"blocked_peers,omitempty"`
 	// AnnouncesWait is false for a release up to 86bf055d, which does not tell its peers for how long
 	// it waits before a takeover.
 	AnnouncesWait bool `json:"announces_wait,omitempty"`
@@ -27,7 +28,7 @@ type Report struct {
 // ReportOf builds a node's report from its status. reasons says why the node is unready. It is a
 // parameter because a service may know more reasons than Reasons returns.
 func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
-	r := Report{AnnouncesWait: true, Host: Host{Name: nodeName(n), State: StateReady, Phase: ownPhase(n), Reported: true, Version: n.Version,
+	r := Report{AnnouncesWait: true, BlockedPeers: n.Access.BlockedPeers, Host: Host{Name: nodeName(n), State: StateReady, Phase: ownPhase(n), Reported: true, Version: n.Version,
 		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
 	if n.Order != nil {
 		r.Host.Light = n.Order.Light

@@ -81,7 +81,7 @@ func linkedHosts(n *cache.Status) (hosts []Host) {
 	for i := range n.Endpoints {
 		for _, l := range n.Endpoints[i].Links {
 			// The link's own address has a random port if the peer has dialled.
-			m := memberOf(&n.Endpoints[i], l.PeerID)
+			m := MemberOf(&n.Endpoints[i], l.PeerID)
 			if l.Protocol != "mesh" {
 				m = cache.Member{}
 			}

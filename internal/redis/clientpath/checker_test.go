@@ -66,7 +66,7 @@ func TestVerdicts(t *testing.T) {
 		"wrong host":      {pair{"10.0.0.1", "1 +1", identity(1), false}, result{reported: true, avoided: true}},
 		"a Redis answers": {pair{"10.0.0.2", "1 +1", "-ERR unknown command\r\n", false}, result{reported: true, avoided: true}},
 		"full":            {pair{"10.0.0.2", "1 +1", "-ERR max number of clients reached\r\n", false}, result{}},
-		"slow":            {pair{"10.0.0.2", "1 +1", "+", false}, result{}},
+		"silent":          {pair{"10.0.0.2", "1 +1", "+", false}, result{reported: true, avoided: true}},
 		"down":            {pair{"10.0.0.2", "1 +1", "", true}, result{}},
 		"earlier release": {pair{"10.0.0.2", "", "-ERR unknown command\r\n", false}, result{}},
 	} {

@@ -56,8 +56,10 @@ func (c Config) probe(ctx context.Context, t target) error {
 	}
 	reply, err := askIdentity(conn, t.kind)
 	switch {
-	case ctx.Err() != nil, errors.Is(err, os.ErrDeadlineExceeded), strings.HasPrefix(reply, "-ERR max number of clients"):
+	case ctx.Err() != nil, strings.HasPrefix(reply, "-ERR max number of clients"):
 		return errInconclusive
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return errors.New("a new connection gets no reply; the host may be out of file descriptors, or overloaded")
 	case err != nil && askedForCertificate:
 		return nil // the port works, and admits only the certificates of real clients
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):

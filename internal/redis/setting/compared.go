@@ -4,7 +4,11 @@ package setting
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/pem"
+	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -53,6 +57,8 @@ func (h hostSettings) compares(s *Setting, takesClients bool) bool {
 		return false
 	case s == TLSAuthClients:
 		return OffersFailover(h) && h.isOn(TLSPort)
+	case s == TLSCAFile:
+		return h.compares(TLSAuthClients, takesClients) && h.isOn(TLSAuthClients) && !h.isOn(TLSCADir) && h.comparedValue(s).Value != ""
 	case s == Port, s == TLSPort, s == AnnounceIP:
 		return OffersFailover(h)
 	}
@@ -65,6 +71,8 @@ func (h hostSettings) comparedValue(s *Setting) cache.Setting {
 	switch {
 	case s == SentinelMasterName:
 		v.Value = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(v.Value))), " ")
+	case s == TLSCAFile:
+		v.Value = describeCertificates(v.Value)
 	// Hosts behind one NAT gateway announce the same address with different ports.
 	case s == AnnounceIP && v.Value != "":
 		ports := []*Setting{AnnouncePort, Port, AnnounceTLSPort, TLSPort}
@@ -73,4 +81,21 @@ func (h hostSettings) comparedValue(s *Setting) cache.Setting {
 		}
 	}
 	return v
+}
+
+// describeCertificates identifies the certificates in a PEM file, regardless of their order and of the
+// file's name. It returns "" if it finds none.
+func describeCertificates(path string) string {
+	text, _ := os.ReadFile(path) // the TLS listener reports an unreadable file
+	var all []string
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			all = append(all, string(block.Bytes))
+		}
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	slices.Sort(all)
+	return fmt.Sprintf("certificates with the checksum %.4x", sha256.Sum256([]byte(strings.Join(slices.Compact(all), ""))))
 }

@@ -113,9 +113,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 	if err != nil {
 		return err
 	}
-	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(Sentinel, o.SentinelAddresses(), s.origin),
-		listeners(Cluster, o.ClusterAddresses(), s.origin),
-		listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
+	v.Listeners = s.listenersOf(o)
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
 			Why: "this host would put the keys in a different region than hosts with the correct name", Do: "correct the name, or declare the region"})
@@ -128,6 +126,13 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 		return nil // the file of --log-level may exist on that host
 	}
 	return err
+}
+
+// listenersOf returns the client listeners of resolved options.
+func (s launchSpec) listenersOf(o *service.Options) []Listener {
+	return slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(Sentinel, o.SentinelAddresses(), s.origin),
+		listeners(Cluster, o.ClusterAddresses(), s.origin),
+		listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
 }
 
 // findings converts a startup error to findings. An error without a position is attributed to the

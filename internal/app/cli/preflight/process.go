@@ -14,6 +14,7 @@ import (
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
 	"lateral/internal/ops/sysinfo"
+	"lateral/internal/redis/setting"
 	"lateral/web"
 )
 
@@ -148,6 +149,9 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 	_ = s.runAs(func() { // errors in the files end up in Config's findings
 		if plan, _ := o.Resolve(); plan != nil {
 			found.Config, found.Settings = plan.Config, o.Settings(plan)
+		}
+		if setting.OffersFailover(found.Settings) { // the firewall must admit clients from other hosts
+			found.Listeners = s.listenersOf(o)
 		}
 	})
 	if found.Config == nil {
