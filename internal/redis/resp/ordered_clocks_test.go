@@ -22,6 +22,9 @@ type skewedCluster struct {
 	*cluster.Cluster
 	skews   [4]atomic.Int64
 	written time.Time
+	// startupLog is the length of host 1's log when the cluster had formed. Until then, both hosts may
+	// dial each other, and close one of the two links.
+	startupLog int
 }
 
 func (c *skewedCluster) setClock(host int, skew time.Duration) { c.skews[host].Store(int64(skew)) }
@@ -49,7 +52,7 @@ func (c *skewedCluster) checkTTLs(slack time.Duration) {
 
 func (c *skewedCluster) checkLinkLasted() {
 	c.T.Helper()
-	if strings.Contains(c.Nodes[1].Log(), "link down") {
+	if strings.Contains(c.Nodes[1].Log()[c.startupLog:], "link down") {
 		c.T.Error("the link went down, want it to survive the clock skew")
 	}
 }
@@ -68,7 +71,7 @@ func eachWrongClock(t *testing.T, o cluster.Options, atBoot bool, test func(c *s
 					config.Now = func() time.Time { return time.Now().Add(time.Duration(c.skews[host].Load())) }
 				}
 				cluster.Run(t, o, func(started *cluster.Cluster) {
-					c.Cluster, c.written = started, time.Now()
+					c.Cluster, c.written, c.startupLog = started, time.Now(), len(started.Nodes[1].Log())
 					c.Client(2).Run("SET session 1 EX 600")
 					time.Sleep(3 * time.Second)
 					test(c, host, skew)
