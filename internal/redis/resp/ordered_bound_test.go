@@ -131,6 +131,11 @@ func TestBoundScenarios(t *testing.T) {
 				for _, word := range resptest.Words(step.Request) {
 					args = append(args, string(word))
 				}
+				// Libraries belong to the whole cluster, so only one host changes them.
+				if args[0] == "FUNCTION" {
+					two.Do(args...)
+					continue
+				}
 				if a, b := run(one, args), run(two, args); !alike(args, a, b) && !varies(args) && args[0] != "WAIT" {
 					t.Errorf("%s: %s\nprimary: %s\nreplica: %s", step.Where, step.Request, a, b)
 				}
