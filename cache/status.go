@@ -456,6 +456,9 @@ type RemoteStatus struct {
 	// LacksReplica lists the masters of a backing tier that have a replica which is down or stuck.
 	// It is set only on the primary.
 	LacksReplica []string `json:"lacks_replica,omitempty"`
+	// RejectedMaster says why a backing tier does not use the master that the Sentinels or the Cluster
+	// report. The tier stays with the master that it knows, and Works describes that master.
+	RejectedMaster string `json:"rejected_master,omitempty"`
 
 	Queued int           `json:"queued"`           // changes waiting to be written
 	Lag    time.Duration `json:"lag_ns,omitempty"` // age of the oldest queued change

@@ -598,6 +598,14 @@ groups:
           summary: "{{ $labels.instance }}: Tier has lost keys"
           description: "lateral status has the details. Why it matters: the hosts have written the keys in their memory to Valkey again, but other keys may be missing or have older values. What to do: restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. To clear this alert, on any host: lateral acknowledge."
 
+      - alert: LateralTierMaster
+        expr: lateral_health_problems{code="tier-master"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier master disputed"
+          description: "lateral status has the details. Why it matters: the reported master may lack keys, and Valkey will not fail over from the known master. What to do: if the known master still has its keys, point the Sentinels at it or reconnect it to its Cluster, and make the other server its replica. If it is gone for good, lateral tier accept continues with the keys of the reported master."
+
       - alert: LateralTierReplica
         expr: lateral_health_problems{code="tier-replica"} > 0
         labels: {severity: warning}

@@ -5,6 +5,7 @@ package backing
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote/epochs"
@@ -39,13 +40,18 @@ func (l *link) followEpochs(logged *watermarks) {
 
 // hasWatermarks reports whether the masters of a layout have every batch of writes that a checkpoint
 // covers. The hosts still have all later writes in memory, so a switch to those masters loses nothing.
-func (l *link) hasWatermarks(ctx context.Context, layout *masters.Layout, logged *watermarks) bool {
-	for _, b := range logged.All {
+func (l *link) hasWatermarks(ctx context.Context, layout *masters.Layout, latest *atomic.Pointer[watermarks]) bool {
+	heads := map[int]uint64{}
+	for _, b := range latest.Load().All {
 		reply := l.Send(ctx, layout.Master(b.Slot), masters.Command{"HGETALL", l.KeyInSlot(b.Slot)})[0]
-		fields, _ := reply.AsStrMap()
-		if head, _ := headOf(fields); reply.Err != nil || head < b.Time {
+		if reply.Err != nil {
 			return false
 		}
+		fields, _ := reply.AsStrMap()
+		heads[b.Slot], _ = headOf(fields)
 	}
-	return len(logged.All) > 0 && logged.Owner == l.owner
+	// Another checkpoint may have been logged during the requests.
+	logged := latest.Load()
+	lacksBatch := slices.ContainsFunc(logged.All, func(b watermark) bool { return heads[b.Slot] < b.Time })
+	return len(logged.All) > 0 && logged.Owner == l.owner && !lacksBatch
 }

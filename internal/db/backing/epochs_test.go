@@ -155,7 +155,7 @@ func TestRebuiltValkeyWaitsForTheOperator(t *testing.T) {
 		for _, event := range []func(){func() {}, r.crashBoth} {
 			event()
 			time.Sleep(10 * time.Second)
-			r.expectProblems(1, "run lateral tier accept")
+			r.expectProblems(1, "stays with the known master", "cannot use the tier")
 			if got := r.Client(2).Do("GET", key); !strings.Contains(got, "remote tier") {
 				r.T.Errorf("GET before the master is accepted = %q, want an error of the tier", got)
 			}
@@ -172,6 +172,48 @@ func TestRebuiltValkeyWaitsForTheOperator(t *testing.T) {
 			event()
 			r.expectInValkey(key, "new")
 		}
+	})
+}
+
+// Sentinels that an operator points at an outdated server are not followed, even if the known master has epoch 0 too.
+// The report does not claim an outage, and ends when the Sentinels are corrected.
+func TestSentinelsAreGivenAnOutdatedMaster(t *testing.T) {
+	for _, equalEpochs := range []bool{false, true} {
+		runUnderSentinel(t, func(r rig) {
+			r.storeOnlyInValkey("old")
+			old := r.valkey.Crash(0)
+			key := r.storeOnlyInValkey("new")
+			if equalEpochs {
+				r.valkey.ResetEpochs()
+				time.Sleep(3 * time.Second)
+			}
+			old.Boot()
+			old.Reinstate()
+			for _, event := range []func(){func() {}, r.handOver, r.crashBoth} {
+				event()
+				r.expectInValkey(key, "new")
+				time.Sleep(7 * time.Second)
+				r.expectInValkey(key, "new")
+				r.expectProblems(1, "stays with the known master")
+				r.expectProblems(2, "stays with the known master")
+			}
+			old.Rejoin()
+			time.Sleep(2 * time.Second)
+			r.expectProblems(1)
+		})
+	}
+}
+
+// A master with the same epoch and all keys is followed, even while a Sentinel is down.
+func TestSentinelsAreGivenACompleteMaster(t *testing.T) {
+	runUnderSentinel(t, func(r rig) {
+		key := r.storeOnlyInValkey("v")
+		r.valkey.Crash(0)
+		r.valkey.ResetEpochs()
+		r.expectInValkey(key, "v")
+		r.handOver()
+		r.expectInValkey(key, "v")
+		r.expectProblems(2)
 	})
 }
 

@@ -92,7 +92,7 @@ func (t *Tier) Use(s Setting, client *masters.Client) {
 		}
 	}
 	client.SetDataCheck(func(ctx context.Context, layout *masters.Layout) bool {
-		return next.hasWatermarks(ctx, layout, t.watermarks.Load())
+		return next.hasWatermarks(ctx, layout, &t.watermarks)
 	})
 	next.followEpochs(t.watermarks.Load())
 	t.link.Store(next)

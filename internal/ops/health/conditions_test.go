@@ -129,6 +129,7 @@ var examples = map[string]struct {
 	"unwritable":       {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R refuses writes on a/s: {node}"},
 	"region-full":      {ofRegion(cache.RegionStatus{Full: "x"}), "region R is full: x"},
 	"backing-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Missing: time.Minute, Why: "x"}}}), "a/s cannot use the tier that has the keys: x"},
+	"tier-master":      {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Works: true, RejectedMaster: "x"}}}), "a/s stays with the known master of the tier: x"},
 	"tier-loss":        {cache.Status{Order: &cache.OrderStatus{TierLoss: "x"}}, "Valkey has lost keys: x"},
 	"tier-evicts":      {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Evicts: "x"}}}), "the Valkey at x"},
 	"tier-replica":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", LacksReplica: []string{"v:7"}}}}), "a replica of the Valkey at v:7 is down or stuck"},

@@ -31,6 +31,14 @@ var tierConditions = []*Condition{
 			"The region continues in memory. lateral stats says why: full, read-only, in use by another process."},
 	},
 	{
+		Code: "tier-master", Level: Failure, Topic: TopicLoss, Headline: "Tier master disputed", Delay: time.Minute,
+		Sentence: "{node} stays with the known master of the tier: {value}",
+		Why:      "the reported master may lack keys, and Valkey will not fail over from the known master",
+		Remedy: "if the known master still has its keys, point the Sentinels at it or reconnect it to its Cluster, and make the other server its replica. " +
+			"If it is gone for good, lateral tier accept continues with the keys of the reported master",
+		Find: findInBacking(func(t *cache.RemoteStatus) string { return t.RejectedMaster }),
+	},
+	{
 		Code: "backing-tier", Level: Failure, Topic: TopicLoss, Headline: "Tier unavailable", Delay: time.Minute,
 		Sentence: "{node} cannot use the tier that has the keys: {value}",
 		Why:      "while that host is the primary, the keys of that Valkey master cannot be written, and can be read only if they are in memory",

@@ -93,6 +93,10 @@ func (s *Server) followSentinels(ctx context.Context) ([]string, error) {
 // can follow without an operator, provided that it ignores the data of the new masters.
 func (s *Server) resolveMasters(reports []epochs.Report, complete bool) {
 	verdict := epochs.Resolve(s.claims, reports)
+	// A cache cannot check which server has its writes, so it follows a master that an operator has assigned.
+	if verdict.IsTie {
+		verdict.Newest, verdict.Conflict = verdict.Reported, nil
+	}
 	s.claims, s.conflict = verdict.Newest, verdict.Conflict
 	switch {
 	case !complete:

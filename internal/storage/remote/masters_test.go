@@ -114,7 +114,7 @@ func TestOutdatedClusterNode(t *testing.T) {
 			t.Fatalf("a read returns %q from the old master, want an error", e.Value.Bytes)
 		}
 	})
-	if st := r.Status(); st.Works || !strings.Contains(st.Why, "older than the known master") {
+	if st := r.Status(); st.Works || !strings.Contains(st.Why, "not newer than the known master") {
 		t.Errorf("status = %+v, want a failure that explains the epochs", st)
 	}
 }

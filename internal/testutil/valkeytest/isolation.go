@@ -92,6 +92,11 @@ func (v *Valkey) isolate(n int, off bool) *OldMachine {
 // Replace makes the other machines report the promoted replica as the master.
 func (m *OldMachine) Replace() { m.v.locked(func() { m.shard.announced = true }) }
 
+// Reinstate makes all Sentinels report the old master with epoch 0, as after SENTINEL REMOVE and SENTINEL MONITOR.
+func (m *OldMachine) Reinstate() {
+	m.v.locked(func() { m.shard.announced, m.shard.promotion.previousEpoch = false, 0 })
+}
+
 // Boot starts a crashed machine with the keys and the configuration that it had.
 func (m *OldMachine) Boot() { m.v.locked(func() { m.shard.isolation.off = false }) }
 

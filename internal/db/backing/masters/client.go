@@ -194,7 +194,8 @@ func (c *Client) failureOf(addr string) Failure {
 // Status describes the connections.
 func (c *Client) Status() cache.RemoteStatus {
 	st := cache.RemoteStatus{Servers: strings.Join(c.Addrs, ","), Mode: c.Layout().Mode, Works: true, Through: true}
-	if f := cmp.Or(c.lastingConflict(), c.Failure()); f.Err != nil {
+	st.RejectedMaster = c.lastingConflict()
+	if f := c.Failure(); f.Err != nil {
 		st.Works, st.Why, st.Missing = false, f.Err.Error(), time.Since(f.Since)
 	}
 	c.mu.Lock()

@@ -56,12 +56,15 @@ func (c *Client) discoverBySentinels(ctx context.Context) error {
 	// Never leave a working master for a lower epoch. Even a complete survey can be outdated, if its
 	// address is a load balancer in front of the Sentinels.
 	mayLower := complete && (verdict.Conflict == nil || err != nil)
-	f := c.decide(ctx, "sentinel", verdict, mayLower, reports, len(c.Addrs))
+	// With equal epochs, an operator has given the Sentinels another master, or an ACL hides the epochs.
+	agreeing := slices.DeleteFunc(slices.Clone(reports), func(r epochs.Report) bool { return !slices.Equal(r.Claims, verdict.Reported) })
+	reassigned := verdict.IsTie && 2*len(agreeing) > len(c.Addrs)
+	f := c.decide(ctx, "sentinel", verdict, mayLower || reassigned, reports, len(c.Addrs))
 	if f.claims[0].Addr != verdict.Newest[0].Addr {
 		_, err = c.layoutAt(ctx, f.claims[0].Addr)
 	}
 	// Outdated Sentinels need no operator while the master works, and an absent Sentinel may know it.
-	if err == nil && !complete {
+	if err == nil && !complete && !reassigned {
 		f.conflict = nil
 	}
 	// Do not start with a server that is unusable. But do leave a replaced master for a server that

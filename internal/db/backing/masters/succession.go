@@ -5,7 +5,6 @@ package masters
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -16,11 +15,12 @@ import (
 // succession is the state that keeps the client from returning to a master that has been replaced.
 //
 // Epochs start again when Valkey is rebuilt, and some Kubernetes operators reset them routinely. So
-// the client accepts lower epochs in three cases:
+// the client accepts epochs that are not higher in these cases:
 //
 //   - All Sentinels or nodes answer, and report the masters that are already in use.
 //   - They all answer, the known master is gone, and the reported masters have all the data that
 //     Lateral's log says is in Valkey.
+//   - Most Sentinels report a master with the same epoch, and that master has all such data.
 //   - The operator has said so; see AcceptReported.
 type succession struct {
 	claims  epochs.Claims                       // the masters with the highest epochs so far; nil for a standalone server
@@ -132,7 +132,7 @@ func (c *Client) FollowLog(logged epochs.Claims) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.succession
-	if len(logged) > 0 && !slices.Equal(logged, s.logged) {
+	if len(logged) > 0 {
 		c.replaceClaimsLocked(s.claims.Follow(s.logged, logged))
 		s.logged = logged
 	}
@@ -164,7 +164,7 @@ func (c *Client) hasLoggedData(ctx context.Context, l *Layout) bool {
 	return hasData != nil && hasData(ctx, l)
 }
 
-// AcceptReported switches to the masters that the last lookup has rejected for their lower epochs.
+// AcceptReported switches to the masters that the last lookup has rejected for their epochs.
 // It returns false if there are none.
 func (c *Client) AcceptReported() bool {
 	c.mu.Lock()
@@ -178,16 +178,16 @@ func (c *Client) AcceptReported() bool {
 	return true
 }
 
-// lastingConflict returns a failure once the reported masters have been rejected for Config.Silent.
+// lastingConflict says why the reported masters have been rejected for Config.Silent, or returns "".
 // A shorter conflict is normal while the news of a failover spreads.
-func (c *Client) lastingConflict() Failure {
+func (c *Client) lastingConflict() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.succession.conflict
 	if !f.Exceeds(c.Silent) {
-		return Failure{}
+		return ""
 	}
-	return Failure{f.Since, fmt.Errorf("%w; if Valkey was set up again, run lateral tier accept", f.Err)}
+	return f.Err.Error()
 }
 
 // sentinelCount returns how many Sentinels monitor the master, including those that are not configured.

@@ -27,6 +27,12 @@ type Master struct {
 	Epoch uint64 `json:"epoch"`
 }
 
+// isOtherServer reports whether both masters exist and are different servers. A Cluster node may change its address.
+func (m Master) isOtherServer(other Master) bool {
+	sameNode := m.Node != "" && m.Node == other.Node
+	return m.Addr != "" && other.Addr != "" && m.Addr != other.Addr && !sameNode
+}
+
 // A Claim assigns a range of slots, including both ends, to a master.
 type Claim struct {
 	First, Last int
@@ -107,14 +113,15 @@ func eachSegment(lists []Claims, visit func(first, last int)) {
 	}
 }
 
-// Follow returns a host's claims after the claims in Lateral's log have changed from before to
-// after. The higher epoch wins, except in slots whose logged epoch has decreased. That happens only
-// when the primary has accepted a lower epoch, and all hosts must then accept it too.
+// Follow returns a host's claims after it has read a checkpoint with the claims "after", whose
+// predecessor had "before". The log decides, unless the host knows a higher epoch. It decides even
+// then if the logged epoch has decreased, because the primary has accepted a lower epoch.
 func (c Claims) Follow(before, after Claims) (next Claims) {
 	eachSegment([]Claims{c, before, after}, func(first, last int) {
 		own, previous, logged := c.At(first), before.At(first), after.At(first)
-		isNews := logged.Addr != "" && logged != previous
-		if own.Addr == "" || (isNews && (logged.Epoch > own.Epoch || logged.Epoch < previous.Epoch)) {
+		winsTie := logged.Epoch == own.Epoch && logged.isOtherServer(own)
+		wasLowered := logged.Addr != "" && logged.Epoch < previous.Epoch
+		if own.Addr == "" || logged.Epoch > own.Epoch || winsTie || wasLowered {
 			own = logged
 		}
 		next = next.extend(first, last, own)

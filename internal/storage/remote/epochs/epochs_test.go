@@ -34,7 +34,9 @@ func TestResolve(t *testing.T) {
 		"the highest epoch beats a majority":   {nil, []Report{sentinel("a", 0), sentinel("a", 0), sentinel("b", 1)}, sentinel("b", 1).Claims, false},
 		"all reports are outdated":             {sentinel("b", 1).Claims, []Report{sentinel("a", 0)}, sentinel("b", 1).Claims, true},
 		"the same master with a lower epoch":   {sentinel("a", 2).Claims, []Report{sentinel("a", 0)}, sentinel("a", 2).Claims, false},
-		"a majority decides equal epochs":      {sentinel("a", 0).Claims, []Report{sentinel("a", 0), sentinel("b", 0), sentinel("b", 0)}, sentinel("b", 0).Claims, false},
+		"a majority decides equal epochs":      {nil, []Report{sentinel("a", 0), sentinel("b", 0), sentinel("b", 0)}, sentinel("b", 0).Claims, false},
+		"an equal epoch replaces no master":    {sentinel("a", 0).Claims, []Report{sentinel("b", 0)}, sentinel("a", 0).Claims, true},
+		"another Cluster has the same epoch":   {AllSlots(a), []Report{{Claims: AllSlots(node("x", 1))}}, AllSlots(a), true},
 		"a tie keeps the master":               {sentinel("b", 0).Claims, []Report{sentinel("a", 0), sentinel("b", 0)}, sentinel("b", 0).Claims, false},
 		"each node knows one failover":         {halves(a, b), []Report{reportOf(c, halves(c, b)), reportOf(d, halves(a, d))}, halves(c, d), false},
 		"slots move to a lower epoch":          {halves(a, b), []Report{reportOf(b, AllSlots(a)), reportOf(c, halves(a, b))}, AllSlots(a), false},
@@ -76,6 +78,8 @@ func TestResolveNeverGoesBack(t *testing.T) {
 func TestFollow(t *testing.T) {
 	a, b, c := AllSlots(node("a", 1)), AllSlots(node("b", 2)), AllSlots(node("c", 3))
 	for name, test := range map[string]struct{ own, before, after, want Claims }{
+		"the log decides a tie":                      {AllSlots(node("x", 1)), a, a, a},
+		"the primary has not accepted a lower epoch": {a, b, b, b},
 		"a start":                                {nil, nil, b, b},
 		"the log is ahead":                       {a, a, b, b},
 		"the host is ahead":                      {c, a, b, c},

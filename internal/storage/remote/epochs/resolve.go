@@ -36,9 +36,12 @@ func (r *Report) Knows(masters Claims) bool {
 type Verdict struct {
 	Newest   Claims // the masters with the highest epochs
 	Reported Claims // the masters according to the reports alone
-	// Conflict is not nil if Reported would replace a known master by a server with a lower epoch.
+	// Conflict is not nil if Reported would replace a known master by a server without a higher epoch.
 	// Either all reports are outdated, or Valkey has been set up again.
 	Conflict error
+	// IsTie means that there is a conflict, but only between equal epochs. They say nothing about
+	// which server is newer: SENTINEL MONITOR, for example, always starts at 0.
+	IsTie bool
 }
 
 // Resolve chooses the master of each slot. A slot that is in no report keeps its known master.
@@ -54,11 +57,13 @@ func Resolve(known Claims, reports []Report) (v Verdict) {
 		previous := known.At(first)
 		reported := cmp.Or(elect(first, previous, reports, byNode), previous)
 		newest := reported
-		if previous.Epoch > reported.Epoch && !hasDisclaimed(previous, first, byNode) {
+		isTie := previous.Epoch == reported.Epoch && previous.isOtherServer(reported)
+		if (previous.Epoch > reported.Epoch || isTie) && !hasDisclaimed(previous, first, byNode) {
 			newest = previous
 		}
-		if newest.Addr != reported.Addr && v.Conflict == nil {
-			v.Conflict = fmt.Errorf("the reported master %s (epoch %d) is older than the known master %s (epoch %d)",
+		if newest.Addr != reported.Addr {
+			v.IsTie = isTie && (v.IsTie || v.Conflict == nil)
+			v.Conflict = fmt.Errorf("the reported master %s (epoch %d) is not newer than the known master %s (epoch %d)",
 				reported.Addr, reported.Epoch, newest.Addr, newest.Epoch)
 		}
 		v.Newest, v.Reported = v.Newest.extend(first, last, newest), v.Reported.extend(first, last, reported)
