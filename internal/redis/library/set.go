@@ -13,10 +13,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The limits of all libraries together. The other half of the shared settings is left for users.
+// The limits of all libraries together.
 const (
-	MaxBytes     = shared.MaxBytes / 2
-	maxLibraries = 1000
+	MaxBytes     = shared.MaxBytes / 2 // leaves half of the shared settings for users
+	maxLibraries = 1000                // each change indexes all libraries again
 )
 
 var errFull = wire.OverLimit("function libraries are limited to %d, with %d MiB in total; FUNCTION DELETE removes one", maxLibraries, MaxBytes>>20)
