@@ -43,10 +43,10 @@ func TestDatabaseRegion(t *testing.T) {
 			r := c.DatabaseRegion()
 			life := max(r.Attr.MaxLife, r.Attr.MaxIdle)
 			if got := fmt.Sprintf("%s %v %d %d %v %d", r.Mode, r.Auxiliaries, r.MaxObjects, r.MaxBytes, life, r.Acks); got != x.want {
-				t.Errorf("%s, want %s", got, x.want)
+				t.Errorf("region settings = %s, want %s", got, x.want)
 			}
 			if r.Attr.Eternal != (life == 0) || r.UseShrinker || len(c.errs) > 0 {
-				t.Errorf("%+v, %v", r, c.errs)
+				t.Errorf("region = %+v, errors = %v; want Eternal only without a TTL, no shrinker and no errors", r, c.errs)
 			}
 			said := ""
 			c.Databases = append(c.databaseMap(), Database{Name: "9", Region: DatabasePrefix + "9"}) // as in a service with Redis clients
@@ -58,7 +58,7 @@ func TestDatabaseRegion(t *testing.T) {
 			}
 			lacks := func(part string) bool { return !strings.Contains(said, part) }
 			if (said == "") != (x.finding == "") || slices.ContainsFunc(strings.Split(x.finding, "|"), lacks) {
-				t.Errorf("said %q, want %q", said, x.finding)
+				t.Errorf("findings = %q, want %q", said, x.finding)
 			}
 		})
 	}
@@ -67,7 +67,7 @@ func TestDatabaseRegion(t *testing.T) {
 func TestPositionOfDatabase(t *testing.T) {
 	c := parseIn(nil, replicate+ofDefault+"MaxObjects=5\nMaxBytes=1M")
 	if left, taken := c.Position("RespDB3", "MaxObjects"), c.Position("RespDB3", "MaxBytes"); left != (Pos{}) || taken != (Pos{"f", 3}) {
-		t.Errorf("MaxObjects is at %s, and MaxBytes at %s", left, taken)
+		t.Errorf("positions of MaxObjects and MaxBytes = %s and %s, want none and f:3", left, taken)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestDeclaredDatabaseHasNoLimitOfKeys(t *testing.T) {
 		}
 		for _, name := range []string{"RespDB2", "R"} {
 			if r, _ := c.Region(name); r.MaxObjects != -1 {
-				t.Errorf("%s, %s: MaxObjects is %d", name, mode, r.MaxObjects)
+				t.Errorf("%s, %s: MaxObjects = %d, want -1", name, mode, r.MaxObjects)
 			}
 		}
 	}

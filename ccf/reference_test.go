@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write testdata/reference.ccf anew")
+var update = flag.Bool("update", false, "regenerate testdata/reference.ccf")
 
 func TestWriteReference(t *testing.T) {
 	var b bytes.Buffer

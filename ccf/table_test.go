@@ -23,7 +23,7 @@ func base(g gen) string {
 		"jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462\n"
 }
 
-// parse reads one file called f and fails on nothing.
+// parse parses text as a file named f, and tolerates errors.
 func parse(text string) *Config {
 	c, _ := Parse(Source{Name: "f", Data: []byte(text)})
 	return c
@@ -78,9 +78,8 @@ func other(k *key, sp spelling, g gen) string {
 // prefixes are where the attributes of each scope stand in base.
 var prefixes = map[scope]string{scopeCache: "jcs.region.r.cacheattributes.", scopeElement: "jcs.region.r.elementattributes.", scopeLateral: "jcs.auxiliary.LTCP.attributes."}
 
-// TestEveryAttribute writes each attribute in each generation: what is
-// honoured changes the Config, what is not needed changes nothing and is
-// noted, what the generation does not know changes nothing and is warned of.
+// TestEveryAttribute sets each attribute in each JCS generation. A supported attribute must change the Config.
+// An unnecessary attribute must only cause a note, and an unknown attribute only a warning.
 func TestEveryAttribute(t *testing.T) {
 	for _, v := range generations {
 		plain := parse(base(v.gen))
@@ -133,7 +132,7 @@ func checkAttribute(t *testing.T, g gen, k *key, sp spelling, plain, c *Config, 
 	}
 }
 
-// values is what a Config means, without places.
+// values returns the settings of a Config without their source positions.
 func values(c *Config) []any {
 	r, _ := c.Region("r")
 	r.Where = Pos{}
@@ -181,7 +180,7 @@ func TestOtherScopes(t *testing.T) {
 				}
 				c := parse(base(v.gen) + prefix + sp.name + "=" + other(k, *sp, v.gen) + "\n")
 				if told := said(c, prefix+sp.name); len(told) > 0 || !written(c, prefix+sp.name) {
-					t.Errorf("JCS %s %s%s: said %q", v.text, prefix, sp.name, told)
+					t.Errorf("JCS %s %s%s: findings = %q, want the attribute kept without findings", v.text, prefix, sp.name, told)
 				}
 			}
 		}
@@ -268,12 +267,12 @@ func TestDefaults(t *testing.T) {
 			t.Errorf("JCS %s has other defaults: %+v", v.text, d)
 		}
 		if l := c.Auxiliaries[0]; l.Generation != v.text || l.Lateral.SocketTimeOut != 1e9 || l.Lateral.OpenTimeOut != 2e9 || l.Lateral.PutOnlyMode != (v.gen != g4) {
-			t.Errorf("JCS %s: %+v", v.text, l.Lateral)
+			t.Errorf("JCS %s: lateral settings = %+v, want the generation's defaults", v.text, l.Lateral)
 		}
 	}
 }
 
-// TestTable holds the table itself to its rules.
+// TestTable checks that the attribute table is consistent.
 func TestTable(t *testing.T) {
 	for _, k := range keys {
 		var all gen
@@ -299,7 +298,7 @@ func TestTable(t *testing.T) {
 		}
 		if k.scope == scopeTop {
 			if p := classifyKey(strings.ReplaceAll(k.name(), "NAME", "x")).part; p == partOther || p == partHidden {
-				t.Errorf("place does not know %s", k.name())
+				t.Errorf("classifyKey does not recognize %s", k.name())
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write testdata/trees.txt anew")
+var update = flag.Bool("update", false, "regenerate testdata/trees.txt")
 
 // Tree's output for streams written by Java matches testdata/trees.txt.
 func TestTree(t *testing.T) {

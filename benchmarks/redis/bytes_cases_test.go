@@ -69,7 +69,7 @@ func (c writeCase) requests(size int, dump string) (all [][]string) {
 	return all
 }
 
-// builders are Lua that adds number i, whose member is m, to key k.
+// builders holds Lua snippets that add element number i, with the member name m, to key k.
 var builders = map[string]string{
 	"string": "call('APPEND', k, redis.sha1hex(m))",
 	"sketch": "call('PFADD', k, m)",
@@ -84,7 +84,7 @@ var builders = map[string]string{
 func must(c *respconn.Conn, request ...string) string {
 	reply := c.Do(request...)
 	if strings.HasPrefix(reply, "-") || strings.HasPrefix(reply, "[-") {
-		c.T.Fatalf("%.60q: %.200s", request, reply)
+		c.T.Fatalf("%.60q = %.200s, want no error", request, reply)
 	}
 	return reply
 }

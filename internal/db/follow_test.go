@@ -45,7 +45,7 @@ func (h *host) mustMatch(name string, other *host, err error, withAccounts bool)
 
 // The primary's data can be rebuilt from its log, from its files, from a replica's files, and from a snapshot or full
 // sync taken during writes.
-func TestEffectsGiveEqualCopies(t *testing.T) {
+func TestEffectsGiveEqualReplicas(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
 		p.countDigests()

@@ -236,7 +236,7 @@ func TestPartitionUnderLoad(t *testing.T) {
 }
 
 var (
-	faultDuration = flag.Duration("duration", 0, "how long faults go on (default: about a minute)")
+	faultDuration = flag.Duration("duration", 0, "how long to inject faults (default: about a minute)")
 	faultSeed     = flag.Uint64("seed", 1, "the seed from which faults are drawn")
 )
 

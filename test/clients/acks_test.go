@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// While packets to the other host are dropped and that is not noticed yet, a write is answered
-// by NOREPLICAS; whatever was answered by OK is there, at any moment. When packets pass again
-// what was refused arrives as well: it was on its way. Acks=linked would go on without that host.
+// During an undetected partition, writes must fail with NOREPLICAS, and every acknowledged write must be on
+// the other host. The refused writes are already queued, so they also arrive once the network recovers.
+// Acks=linked would continue without the other host.
 func TestAcknowledged(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "acks")
 	s := newSite(t, region("One", 4, ".cacheattributes.Acks=1"), region("All", 5, ".cacheattributes.Acks=all"),
 		"jcs.region.All.cacheattributes.AckTimeout=250ms", // a stall outlasts it, so writes that must succeed are repeated
-		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")    // it is not noticed for as long as this takes
+		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")    // the partition stays undetected throughout the test
 	began := time.Now()
 	say := func(what string) { t.Logf("%5.1f s: %s", time.Since(began).Seconds(), what) }
 	var ds []*driver
@@ -50,7 +50,7 @@ func TestAcknowledged(t *testing.T) {
 	for _, d := range ds {
 		eventually(t, func() error {
 			if n := d.ask("late"); n != "0" {
-				return fmt.Errorf("of what was refused %s are still not there", n)
+				return fmt.Errorf("%s refused writes are missing on the other host, want 0", n)
 			}
 			return nil
 		})
@@ -60,5 +60,5 @@ func TestAcknowledged(t *testing.T) {
 	say("all of it is there")
 }
 
-// enough is what test/clients/go/acks calls so.
+// enough must match the constant of the same name in test/clients/go/acks.
 const enough = 20

@@ -16,8 +16,9 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// appSuiteSteps are "HOST OPERATION -> ANSWER" for java/lettuce/AppSuite.java. An answer after ~> may come late,
-// since it takes a message or a lifetime. Any other holds at once, although the step before was on the other host.
+// appSuiteSteps are "HOST OPERATION -> ANSWER" for java/lettuce/AppSuite.java. An answer after ~> may be
+// delayed, because it depends on a message or a TTL. All other answers must be correct immediately, on either
+// host.
 var appSuiteSteps = []struct{ part, steps string }{
 	{"connector", `
 		a ping -> PONG Open-Xchange-Redis-Connector-v8.19.0

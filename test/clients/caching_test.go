@@ -14,8 +14,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// cachers are clients that cache by themselves: programs that answer lines.
-// need builds one and returns its command for a database.
+// cachers lists the drivers of clients with client-side caching. The field need builds a driver and returns
+// its command for a database.
 var cachers = []struct {
 	name string
 	dbs  []string
@@ -34,8 +34,8 @@ func goDriver(client string) func(t *testing.T) func(db string) *exec.Cmd {
 	}
 }
 
-// A client keeps a value on one host, and drops it when it is written on the
-// other: in database 0 by a write there, in 1 by a removal.
+// A value that a client has cached on one host must be invalidated by a write on the other host. Database 0
+// replicates the write, and database 1 sends a removal.
 func TestCaching(t *testing.T) {
 	lab.Long(t)
 	for _, c := range cachers {
@@ -44,7 +44,7 @@ func TestCaching(t *testing.T) {
 			command := c.need(t)
 			s := newSite(t)
 			if c.name == "lettuce" && !lab.Exhaustive() {
-				c.dbs = c.dbs[:1] // two machines of Java are enough for each run
+				c.dbs = c.dbs[:1] // limit the number of JVMs that a run starts
 			}
 			for _, db := range c.dbs {
 				a, b := s.drive(s.a, command(db)), s.drive(s.b, command(db))
@@ -80,7 +80,7 @@ func TestCaching(t *testing.T) {
 	}
 }
 
-// until asks again until the answer begins so.
+// until repeats a request until the reply starts with begin.
 func (d *driver) until(begin, line string) {
 	d.t.Helper()
 	eventually(d.t, func() error {

@@ -15,13 +15,13 @@ import (
 
 const installCLI = "apt-get install redis-tools"
 
-// cli is redis-cli on a host, with what it says.
+// cli runs redis-cli on a host and returns its output.
 func (s *site) cli(h *lab.Host, args ...string) string {
 	s.t.Helper()
 	return strings.TrimSuffix(s.output(h.Command("redis-cli", args...)), "\n")
 }
 
-// until asks again on a host until it is as wanted.
+// until repeats a redis-cli command on a host until it prints want.
 func (s *site) until(h *lab.Host, want string, args ...string) {
 	s.t.Helper()
 	eventually(s.t, func() error {
@@ -39,7 +39,7 @@ func (s *site) want(h *lab.Host, want string, args ...string) {
 	}
 }
 
-// redis-cli: each operation on one host, its effect on the other.
+// Each redis-cli operation on one host must take effect on the other host.
 func TestRedisCLI(t *testing.T) {
 	t.Parallel()
 	tool(t, "redis-cli", installCLI)

@@ -13,13 +13,13 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// programs are those of the module test/clients/go.
+// programs holds the binaries built from the module test/clients/go.
 var programs struct {
 	once
 	dir string
 }
 
-// needGo builds them, once.
+// needGo builds the Go client programs once per run.
 func needGo(t *testing.T) (dir string) {
 	t.Helper()
 	lab.Long(t)
@@ -40,7 +40,8 @@ func needGo(t *testing.T) (dir string) {
 	return programs.dir
 }
 
-// go-redis: values, hashes, transactions, messages, locks, in both protocols.
+// go-redis must work across two hosts in RESP2 and RESP3, with strings, hashes, transactions, Pub/Sub and
+// locks.
 func TestGoRedis(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "goredis")

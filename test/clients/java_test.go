@@ -17,7 +17,7 @@ import (
 	"lateral/test/interop/jdk"
 )
 
-// A profile is one of java/pom.xml, and the folder with its programs.
+// A profile is a Maven profile of java/pom.xml, together with the directory of its programs.
 type profile struct {
 	once
 	name string
@@ -55,7 +55,7 @@ func (p *profile) command(class string, args ...string) *exec.Cmd {
 	return jdk.Java(append([]string{"-cp", p.path, class}, args...)...)
 }
 
-// javaWeb is Spring's sessions: 17 MB of jars, so only where all is asked for.
+// javaWeb builds the Spring Session application. It needs 17 MB of jars, so ordinary runs skip it.
 func javaWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	lab.Heavy(t)
 	spring.need(t)
@@ -63,7 +63,7 @@ func javaWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	return func(h *lab.Host) *exec.Cmd { return spring.command("Web", h.Addr.String(), webPort) }
 }
 
-// A driver is a program that answers each line "#N …" with one that begins alike.
+// A driver is a client program that answers each request line "#N …" with a line that has the same number.
 type driver struct {
 	t  *testing.T
 	in io.Writer
@@ -71,7 +71,7 @@ type driver struct {
 	n  int
 }
 
-// drive starts one on a host.
+// drive starts a driver on a host.
 func (s *site) drive(h *lab.Host, cmd *exec.Cmd) *driver {
 	s.t.Helper()
 	in, err := cmd.StdinPipe()

@@ -20,7 +20,7 @@ import (
 
 var browserCount = flag.Int("browsers", lab.Count(80, 200), "how many browsers a test of overlapping requests has")
 
-// patient keeps the link to a host that stalls.
+// patient is the setting that keeps the link to a stalled host open.
 const patient = "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m"
 
 // The modes of region Sessions. In a replicated one, overlapping writes meet the rules for merging.
@@ -100,11 +100,10 @@ func TestOverlappingRequests(t *testing.T) {
 	}
 }
 
-// A log-out on one host crosses the end of a request on the other, which looks
-// for the session, writes one field of its hash and prolongs it. Nothing is left
-// of the session: a hash with that field alone would break each further request
-// with the cookie. Only where the log-out arrives between the look and the write
-// such a hash comes into being, as on a single Redis.
+// A log-out on one host races with a request on the other host, which checks that the session exists, writes
+// one hash field and extends the TTL. The session must disappear completely, because a hash with only that
+// field would break later requests. As on a single Redis, such a hash may remain only if the log-out arrives
+// between the check and the write.
 func TestSessionHashEndedDuringSave(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -173,7 +172,7 @@ func (b *browser) overlap(write *lab.Host, path, answer string, read *lab.Host) 
 	return <-status == http.StatusOK
 }
 
-// everywhere reports whether both hosts answer a request that reads as wanted.
+// everywhere reports whether both hosts give the expected response to a read-only request.
 func (b *browser) everywhere(status int, body string) bool {
 	for _, h := range []*lab.Host{b.s.a, b.s.b} {
 		got, text, err := b.get(h, "/read")

@@ -19,8 +19,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// phpLeft are the tests of phpredis' class Redis that do not pass, by what they
-// use.
+// phpLeft lists the expected failures in phpredis' test class Redis, by the feature that they need.
 var phpLeft = []struct{ why, tests string }{
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 }
@@ -47,8 +46,8 @@ func phpSuite(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	// The machine's own sources, in both forms that there are, as sources of sources, with lists
-	// and a cache of their own: nothing of the machine is changed.
+	// Derive deb-src entries from the machine's APT sources, in both file formats. Use separate lists and a
+	// separate cache, so that the machine stays unchanged.
 	script := `cd parts
 for f in /etc/apt/sources.list.d/debian.sources; do [ ! -e $f ] || sed 's/^Types: *deb\( deb-src\)\? *$/Types: deb-src/' $f > debian.sources; done
 for f in /etc/apt/sources.list; do [ ! -e $f ] || sed -n 's/^deb /deb-src /p' $f > debian.list; done
@@ -65,7 +64,7 @@ apt-get $o update && apt-get $o source --download-only php-redis && tar xf php-r
 	return filepath.Join(dir, "redis-"+string(version), "tests")
 }
 
-// A phpRun is what has become of the tests.
+// A phpRun collects the results of phpredis' tests.
 type phpRun struct {
 	s       *site
 	program string
@@ -79,12 +78,11 @@ func (r *phpRun) names() []string {
 	return strings.Fields(r.s.output(exec.Command("php", r.program, r.dir)))
 }
 
-// try runs one test on the first host, in a process of its own: some wait for
-// ever.
+// try runs one test on the first host. Each test gets its own process, because some tests hang.
 func (r *phpRun) try(name string) {
 	cmd := r.s.a.Command("timeout", "20", "php", r.program, r.dir, "127.0.0.1", "6379", name)
 	cmd.Env = append(os.Environ(), "TEST_PHP_ARGS=-d error_reporting=1")
-	out, _ := cmd.CombinedOutput() // what has failed, it says
+	out, _ := cmd.CombinedOutput() // the output reports failures
 	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 	word, why, _ := strings.Cut(lines[len(lines)-1], " ")
 	if word != "passed" && word != "skipped" {
@@ -98,8 +96,8 @@ func (r *phpRun) try(name string) {
 	}
 }
 
-// phpredis' own tests: those of sessions and their locks all pass, and of its
-// class Redis those that are not of what is not here.
+// phpredis' own tests of sessions and session locks must all pass. In its class Redis, only the tests in
+// phpLeft may fail.
 func TestSuitePHPRedis(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

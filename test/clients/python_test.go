@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// redis-py: strings, hashes, transactions, messages, locks, invalidations.
+// redis-py must work across two hosts, with strings, hashes, transactions, Pub/Sub, locks and invalidations.
 func TestRedisPy(t *testing.T) {
 	t.Parallel()
 	py, program := python(t, "redis"), source(t, "python/client.py")

@@ -38,9 +38,9 @@ var webs = []struct {
 	{"go", goWeb},
 }
 
-// A session that began on one host is known on the other, outlives the death
-// of the first, web server and Lateral both, ends everywhere at once, and is
-// known to the first again when it is back.
+// A session created on one host must be valid on the other host, and survive a crash of the first host's web
+// server and service. The first host must have the session again after its restart, and a log-out must apply
+// to both hosts immediately.
 func TestSessions(t *testing.T) {
 	lab.Long(t)
 	for _, w := range webs {
@@ -103,7 +103,7 @@ func (s *site) kill(p *lab.Proc) {
 	if err := syscall.Kill(-p.PID, syscall.SIGKILL); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := p.Wait(20 * time.Second); errors.Is(err, lab.ErrRunning) { // all of them: its output has ended
+	if err := p.Wait(20 * time.Second); errors.Is(err, lab.ErrRunning) { // the output closes only after all workers have exited
 		s.t.Fatal(err)
 	}
 }
@@ -219,8 +219,7 @@ func goWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	return func(h *lab.Host) *exec.Cmd { return exec.Command(bin, listen(h)) }
 }
 
-// inSource wants a block of docs/guide/frameworks.md in a program, but for the spaces
-// before its lines.
+// inSource checks that a program contains a code block of docs/guide/frameworks.md, ignoring indentation.
 func inSource(t *testing.T, mark, path string) {
 	t.Helper()
 	text, err := os.ReadFile(source(t, path))
@@ -240,9 +239,8 @@ func flat(text string) string {
 	return b.String()
 }
 
-// Requests of one session on one host come one after another, though eight
-// workers take them: phpredis locks it, and none of the counts is lost. A host
-// that dies in the middle of a request keeps the lock for lock_expire at most.
+// phpredis' session lock must serialize a session's requests across eight workers on one host, so that no
+// increment is lost. A host that crashes during a request holds the lock for at most lock_expire.
 func TestPHPLocking(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

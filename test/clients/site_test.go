@@ -61,7 +61,7 @@ jcs.region.Cache.cacheattributes.MaxObjects=1000000
 jcs.region.Cache.cacheattributes.RespMap=1
 `
 
-// lateAcks has no write refused because a busy machine answers late.
+// lateAcks prevents writes from failing when a busy machine acknowledges them late.
 const lateAcks = "jcs.region.Sessions.cacheattributes.AckTimeout=20s\n"
 
 // newSite starts both services and waits until they are linked. Lines are
@@ -84,8 +84,8 @@ func newHosts(t *testing.T) *site {
 	return &site{Lab: l, t: t, a: l.Hosts[0], b: l.Hosts[1], browser: l.Hosts[2], services: map[*lab.Host]*lab.Proc{}}
 }
 
-// start starts the service of a host by the page's command, with the host's file, and with a socket
-// file besides, by which a program on the other host reaches it as well.
+// start starts a host's service with the guide's command and the host's configuration. It adds a Unix socket,
+// so that programs on the other host can also reach the service.
 func (s *site) start(h *lab.Host) {
 	s.t.Helper()
 	words := strings.Fields(strings.TrimSuffix(strings.TrimSpace(snippet(s.t, "run")), "&"))
@@ -96,7 +96,7 @@ func (s *site) start(h *lab.Host) {
 	s.services[h] = h.Start(binary, append(words[1:], "--runtime-dir", filepath.Join(h.Dir, "run"), "--resp", socket(h))...)
 }
 
-// complete waits until both say that nothing is missing.
+// complete waits until both hosts report a complete mesh.
 func (s *site) complete() {
 	s.t.Helper()
 	for _, h := range []*lab.Host{s.a, s.b} {
@@ -119,8 +119,8 @@ func (s *site) output(cmd *exec.Cmd) string {
 	return string(out)
 }
 
-// socket is the file by which any process of the machine reaches the service
-// of a host: network namespaces do not part files.
+// socket returns the path of a host's Unix socket. Any process can reach it, because network namespaces share
+// the file system.
 func socket(h *lab.Host) string { return filepath.Join(h.Dir, "resp.sock") }
 
 // snippet is the block of docs/guide/frameworks.md behind a mark.
@@ -161,8 +161,8 @@ func tool(t *testing.T, name, install string) string {
 	return path
 }
 
-// source is the path of one of this room's programs. That it is read here
-// tells go test that a result depends on it.
+// source returns the path of a client program in this directory. It reads the file, so that a change
+// invalidates go test's cached results.
 func source(t *testing.T, path string) string {
 	t.Helper()
 	abs, err := filepath.Abs(path)
@@ -175,7 +175,7 @@ func source(t *testing.T, path string) string {
 	return abs
 }
 
-// once does what several tests need, and has them fail alike.
+// once runs a set-up step that several tests share, and fails each of them if the step failed.
 type once struct {
 	sync.Once
 	err error
@@ -188,5 +188,5 @@ func (o *once) do(t *testing.T, f func() error) {
 	}
 }
 
-// eventually is for what one host does and the other sees soon after.
+// eventually retries a check until it passes, for changes that reach the other host asynchronously.
 func eventually(t *testing.T, f func() error) { t.Helper(); lab.Eventually(t, time.Minute, f) }

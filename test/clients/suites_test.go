@@ -38,8 +38,7 @@ func (s *site) suite(module, add string) (bin, dir string) {
 	return bin, dir
 }
 
-// A spec of go-redis that fails is either of a command that is not there, or
-// one of these.
+// These specs of go-redis are expected to fail, in addition to the specs of unsupported commands.
 var intended = []struct{ spec, why string }{
 	{"should Wait$", "expects that there are no replicas; peers are some"},
 	{"ConfigRewrite", "expects CONFIG REWRITE to succeed"},
@@ -53,8 +52,7 @@ const racySpec = "publishes before its subscription is confirmed: a server with 
 
 var notThere = regexp.MustCompile(`unknown (sub)?command`)
 
-// go-redis's own specs: what is not of a missing command or an intended
-// difference passes.
+// go-redis's own specs must pass, except for unsupported commands and intended differences.
 func TestSuiteGoRedis(t *testing.T) {
 	lab.Long(t)
 	lab.Heavy(t)
@@ -67,7 +65,7 @@ func TestSuiteGoRedis(t *testing.T) {
 	}
 	cmd := s.a.Command("env", args...)
 	cmd.Dir = dir
-	out, _ := cmd.CombinedOutput() // some fail; which, the report says
+	out, _ := cmd.CombinedOutput() // some specs fail, and the report lists them
 	text, err := os.ReadFile(report)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -124,8 +122,8 @@ func reason(spec, message string) string {
 	return ""
 }
 
-// valkeyTests has its end-to-end functions, which are one test, be tests of
-// their own: the others are of sorted sets, streams and sharded channels.
+// valkeyTests runs valkey-go's end-to-end functions as separate tests. It omits the functions for sorted sets,
+// streams and sharded channels.
 const valkeyTests = `package valkey
 
 import (

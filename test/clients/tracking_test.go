@@ -38,14 +38,14 @@ var kinds = []struct {
 	{"removals travel", "3", []string{"-source"}},
 }
 
-// staleMax is for how long a region may serve what may be stale when a link is
-// known to be down; that it is takes linkTimeout at most.
+// staleMax is how long a region may serve possibly stale values after it detects a broken link. Detection
+// takes at most linkTimeout.
 const staleMax, linkTimeout = 2 * time.Second, 5 * time.Second
 
 var tracked = []string{
 	region("Travels", 2),
 	region("Removed", 3, ".elementattributes.IsLateral=false", ".cacheattributes.StaleMax="+staleMax.String()),
-	"jcs.auxiliary.LTCP.attributes.LogBytes=64K", // an outage is soon a gap
+	"jcs.auxiliary.LTCP.attributes.LogBytes=64K", // a short outage overflows the log
 }
 
 // A client on one host is notified of each change on the other. The delays in
@@ -72,10 +72,9 @@ func TestInvalidations(t *testing.T) {
 	}
 }
 
-// None is missed, whatever happens between the hosts: after each flap, when the
-// hosts are linked again, a client's cache has nothing that is older than what
-// was written last. Where removals travel, no value that a client serves is
-// stale for longer than StaleMax and the time in which a dead link is noticed.
+// Network faults must not lose invalidations: once the hosts have reconnected, a client's cache holds no
+// outdated value. In regions that send removals, no value is stale for longer than StaleMax plus the time to
+// detect a broken link.
 func TestInvalidationsWithFlaps(t *testing.T) {
 	lab.Long(t)
 	for _, k := range kinds {
@@ -117,7 +116,7 @@ func TestInvalidationsWithFlaps(t *testing.T) {
 			if k.args == nil {
 				return
 			}
-			// Cut off for as long as it takes: the client is told to forget all.
+			// During a long partition, the client must be told to flush its cache.
 			s.Partition(s.a, s.b)
 			d.want("ok", "flushed")
 			d.want("ok", "hold")
@@ -127,7 +126,7 @@ func TestInvalidationsWithFlaps(t *testing.T) {
 	}
 }
 
-// A flap is what happens between the hosts until Heal.
+// A flap is a network fault between the hosts that lasts until Heal.
 type flap struct {
 	name         string
 	begin, until func()

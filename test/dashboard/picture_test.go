@@ -65,7 +65,7 @@ func small(t *testing.T, from []byte) []byte {
 	return b.Bytes()
 }
 
-var pictures = flag.Bool("pictures", false, "let TestPictures write those of the manual to docs/dashboard")
+var pictures = flag.Bool("pictures", false, "let TestPictures write the manual's screenshots to docs/dashboard")
 
 // save writes a screenshot for the manual.
 func (p *tab) save(name string) {

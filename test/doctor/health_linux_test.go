@@ -22,7 +22,7 @@ import (
 )
 
 // A region that keeps evicting is reported, with the setting to raise.
-func TestLastingEviction(t *testing.T) {
+func TestSustainedEviction(t *testing.T) {
 	t.Parallel()
 	h := lab.New(t, lab.Options{Hosts: 1}).Hosts[0]
 	file, dir := filepath.Join(h.Dir, "cache.ccf"), filepath.Join(h.Dir, "run")

@@ -191,7 +191,7 @@ func (p *patient) named(bin string) (run []string) {
 	p.t.Helper()
 	var said []doctor.Finding
 	lab.Eventually(p.t, lab.MaxWait, func() (err error) {
-		run, said, err = p.judge(bin, p.look(bin, p.trap.env))
+		run, said, err = p.checkReport(bin, p.look(bin, p.trap.env))
 		if err != nil || p.page == nil {
 			return err
 		}
@@ -200,8 +200,8 @@ func (p *patient) named(bin string) (run []string) {
 	return run
 }
 
-// judge checks a report. It returns the suggested commands and the findings that identify the cause.
-func (p *patient) judge(bin string, r doctor.Report) (run []string, said []doctor.Finding, err error) {
+// checkReport checks a report. It returns the suggested commands and the findings that identify the cause.
+func (p *patient) checkReport(bin string, r doctor.Report) (run []string, said []doctor.Finding, err error) {
 	p.t.Helper()
 	x := p.trap
 	var wrong []error
@@ -241,7 +241,7 @@ func (p *patient) remedy(bin string, f doctor.Finding) (run []string, err error)
 	case x.user && len(f.Run) == 0 && strings.Contains(f.Do, "as root, lateral doctor"):
 		p.trap.user, p.trap.texts, p.trap.also = false, nil, []string{"security"} // the files belong to another user
 		defer func() { p.trap = x }()
-		run, _, more := p.judge(bin, p.look(bin, ""))
+		run, _, more := p.checkReport(bin, p.look(bin, ""))
 		return run, errors.Join(err, more)
 	}
 	return f.Run, err

@@ -23,7 +23,7 @@ import (
 	"lateral/test/interop/jdk"
 )
 
-var update = flag.Bool("update", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
+var update = flag.Bool("update", false, "regenerate the golden files of jcs and javaser, from what real Java nodes send")
 
 // TestGoldens captures the traffic of real nodes with java/Capture.java, and compares it with
 // internal/cluster/jcs/testdata/golden, ignoring IDs, times and ports.

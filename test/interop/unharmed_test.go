@@ -67,7 +67,7 @@ func TestNoConfigurationBreaksAJavaListener(t *testing.T) {
 				t.Run("Lateral of "+file.name+", "+k.name, func(t *testing.T) {
 					l := nodes[file.name+k.name]
 					known := file.profile != "jcs3" || g.profile == "jcs3" // otherwise Lateral sends the wrong class names
-					judged(t, l, k.spoken, known)
+					awaitClassified(t, l, k.spoken, known)
 					if k.spoken && known {
 						heard++
 						reaches(t, "Lateral to Java", heard, lateralPuts(t, l), javaHas(first))
@@ -85,8 +85,8 @@ func TestNoConfigurationBreaksAJavaListener(t *testing.T) {
 	})
 }
 
-// judged waits until Lateral has classified its Java peer as expected: linked, not allowed, or of another generation.
-func judged(t *testing.T, l *lateral.Node, spoken, known bool) {
+// awaitClassified waits until Lateral has classified its Java peer as expected: linked, not allowed, or of another generation.
+func awaitClassified(t *testing.T, l *lateral.Node, spoken, known bool) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("the Java node is recognized; spoken to: %v, its generation known: %v", spoken, known), func() bool {
 		st := l.Status().Endpoints[0]

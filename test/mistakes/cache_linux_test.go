@@ -52,7 +52,7 @@ func TestFiles(t *testing.T) {
 			t.Parallel()
 			second := stockFiles()
 			c.edit(second)
-			judge(t, startCaches(newRealHosts(t), second), c.want)
+			checkOutcome(t, startCaches(newRealHosts(t), second), c.want)
 		})
 	}
 }
@@ -66,7 +66,7 @@ func TestNetworkOfCaches(t *testing.T) {
 			t.Parallel()
 			r := newRealHosts(t)
 			mistake(r)
-			judge(t, startCaches(r, stockFiles()), want)
+			checkOutcome(t, startCaches(r, stockFiles()), want)
 		})
 	}
 	try("no route", reported("no-multicast-route"), shell("ip route del 224.0.0.0/8"))

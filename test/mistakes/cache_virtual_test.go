@@ -32,7 +32,7 @@ func TestFilesInVirtualTime(t *testing.T) {
 				c.edit(second)
 				s.start(1, stockFiles())
 				s.start(2, second)
-				judge(t, s, c.want)
+				checkOutcome(t, s, c.want)
 			})
 		})
 	}

@@ -115,7 +115,7 @@ func TestSettings(t *testing.T) {
 					s.setOnBoth(flags{name: "yes", "cluster-client-port": absent})
 				}
 				s.flags[1][name] = wrong.value
-				judge(t, s.start(), wrong.want)
+				checkOutcome(t, s.start(), wrong.want)
 			})
 		}
 	}
@@ -130,7 +130,7 @@ func TestNetworkOfRedis(t *testing.T) {
 			t.Parallel()
 			s := newRedisSite(t)
 			mistake(s)
-			judge(t, s.start(), want)
+			checkOutcome(t, s.start(), want)
 		})
 	}
 	try("no mistake", harmless, func(*redisSite) {})
@@ -222,5 +222,5 @@ func TestPeerPortIsBlockedLater(t *testing.T) {
 	for _, h := range s.Hosts[:2] {
 		h.Run("iptables", "-w", "-A", "INPUT", "-p", "tcp", "--syn", "--dport", "7462", "-j", "DROP")
 	}
-	judge(t, restartingSite{s}, reported("link-blocked"))
+	checkOutcome(t, restartingSite{s}, reported("link-blocked"))
 }

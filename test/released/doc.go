@@ -50,7 +50,7 @@
 //   - TestCommandLine: each build's command-line tool operates the other build's service.
 //   - TestPublicAPI: apidiff finds no incompatible change in the public packages.
 //
-// TestPersistBesideRelease restarts a node with Persist after a peer that runs a release has
+// TestPersistAlongsideRelease restarts a node with Persist after a peer that runs a release has
 // removed keys in its absence. TestPersistFormat opens a snapshot and a log of format version 1
 // from testdata.
 //

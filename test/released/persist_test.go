@@ -19,7 +19,7 @@ import (
 
 // A node that restarts from its files does not resurrect keys that a peer running a release has
 // removed meanwhile.
-func TestPersistBesideRelease(t *testing.T) {
+func TestPersistAlongsideRelease(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		kept := region{plain.name, plain.auxiliaries, []string{persist}}
 		c := newCluster(t, layout{hosts: 2, regions: []region{kept}})

@@ -95,7 +95,7 @@ func TestBusyServerIsFollowed(t *testing.T) {
 				t.Error("the import applied 0 commands after the snapshot, want some")
 			}
 			if full := watcher.do("INFO", "stats").Field("sync_full"); full != "1" {
-				t.Errorf("%s snapshots", full)
+				t.Errorf("the source's sync_full = %s, want 1", full)
 			}
 			expectEverywhere(t, s, nodes, contents(c, s))
 		})
@@ -248,7 +248,7 @@ func TestPasswordAndTLS(t *testing.T) {
 	importing.interrupt().expect(0, "imported 1 key")
 }
 
-func TestReaderTakesNoCopy(t *testing.T) {
+func TestReaderCannotTakeASnapshot(t *testing.T) {
 	dir := t.TempDir()
 	node := startService(t, "", "--resp-password-file", writeFile(t, filepath.Join(dir, "all"), "writing-secret\n"),
 		"--resp-read-password-file", writeFile(t, filepath.Join(dir, "read"), "reading-secret\n"))
@@ -257,7 +257,7 @@ func TestReaderTakesNoCopy(t *testing.T) {
 	host, port, _ := net.SplitHostPort(node.addr)
 	for _, line := range []string{"SAVE", "BGSAVE", "SYNC", "LATERAL.BACKUP {}", "RESTORE k 0 x", "MIGRATE " + host + " " + port + " k 0 1 COPY"} {
 		if _, err := c.Do(strings.Fields(line)...); !respclient.Is(err, "NOPERM") {
-			t.Errorf("%s: %v", line, err)
+			t.Errorf("%s: got %v, want NOPERM", line, err)
 		}
 	}
 }
@@ -279,7 +279,7 @@ func TestReplicaAsTheSource(t *testing.T) {
 	own.until("EXISTS before after", "2")
 }
 
-// There are many more keys than memory and the disk's queue hold.
+// Import and backup must preserve a data set that is much larger than memory and the disk's write queue.
 func TestRegionWithADisk(t *testing.T) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
 	source := redis7.startSource(t)
@@ -363,7 +363,7 @@ func TestMigrateInAndOut(t *testing.T) {
 	}
 }
 
-// The default backup loads everywhere, whichever tool has asked for it.
+// A default backup must load in every server, whichever tool requested it.
 func TestToolsOfRedis(t *testing.T) {
 	node := startService(t, mixed)
 	own := dial(t, node.addr)

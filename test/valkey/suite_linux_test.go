@@ -40,8 +40,8 @@ func TestSuite(t *testing.T) {
 	runSuite(t, false)
 }
 
-// TestSuiteBesidePrimary runs them against a node that forwards its writes.
-func TestSuiteBesidePrimary(t *testing.T) { runSuite(t, true) }
+// TestSuiteOnReplica runs each unit against a replica, which forwards its writes.
+func TestSuiteOnReplica(t *testing.T) { runSuite(t, true) }
 
 func runSuite(t *testing.T, paired bool) {
 	lab.Long(t)

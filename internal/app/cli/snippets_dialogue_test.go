@@ -58,8 +58,8 @@ func (b block) turns() (list []turn) {
 	return list
 }
 
-// judgeDialogue checks the form of each line, and the calls of lateral.
-func (b block) judgeDialogue() error {
+// checkDialogue checks the form of each line, and the calls of lateral.
+func (b block) checkDialogue() error {
 	for _, turn := range b.turns() {
 		if turn.host == "" && !strings.HasPrefix(turn.command, "(") {
 			return fmt.Errorf("%q is neither a command on a host nor an event in parentheses", turn.command)
@@ -106,7 +106,7 @@ func TestDialogue(t *testing.T) {
 	if got := b.turns(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("the turns are %v, want %v", got, want)
 	}
-	if err := b.judge(); err != nil {
+	if err := b.checkSnippet(); err != nil {
 		t.Error(err)
 	}
 	if want[0].console(b).compare(prompt+"(nil)\n") == nil {
@@ -114,7 +114,7 @@ func TestDialogue(t *testing.T) {
 	}
 	for _, text := range []string{"web1 crashes\n", "web1$ lateral mush\n"} {
 		b.text = text
-		if b.judge() == nil {
+		if b.checkSnippet() == nil {
 			t.Errorf("%q is accepted", text)
 		}
 	}

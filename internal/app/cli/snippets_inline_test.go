@@ -47,9 +47,9 @@ func spans(page, text string) (list []span) {
 	return list
 }
 
-// judge checks a span that is a call of lateral, or the beginning of one, or a
+// checkSnippet checks a span that is a call of lateral, or the beginning of one, or a
 // flag.
-func (s span) judge(app *kong.Node) error {
+func (s span) checkSnippet(app *kong.Node) error {
 	words := strings.Fields(s.text)
 	if strings.HasPrefix(s.text, "--") && !foreign[flagOf(words[0])] {
 		if !anyHas(app, flagOf(words[0])) {
@@ -180,7 +180,7 @@ func TestInline(t *testing.T) {
 			if strings.HasPrefix(s.text, "lateral ") || strings.HasPrefix(s.text, "--") {
 				seen++
 			}
-			if err := s.judge(parser.Model.Node); err != nil {
+			if err := s.checkSnippet(parser.Model.Node); err != nil {
 				t.Errorf("%s:%d: `%s`: %v", s.page, s.line, s.text, err)
 			}
 		}
@@ -203,7 +203,7 @@ func TestInlineCheckerRejectsMistakes(t *testing.T) {
 		"lateral mush": false, "lateral mesh --wate": false, "lateral config chek": false, "lateral config check|shaw": false, "lateral put --tree": false, "--ready-node": false, "lateral mesh|stat": false,
 	} {
 		list := spans("page", "A line with `"+text+"` in it.\n```sh\n`lateral no`\n```\n<!--\n`lateral no`\n-->\n")
-		if len(list) != 1 || (list[0].judge(parser.Model.Node) == nil) != good {
+		if len(list) != 1 || (list[0].checkSnippet(parser.Model.Node) == nil) != good {
 			t.Errorf("%s: want %v, got %v", text, good, list)
 		}
 	}

@@ -287,7 +287,7 @@ func TestBlockCheckerRejectsMistakes(t *testing.T) {
 		for _, text := range []string{c.good, c.bad} {
 			list, complaints := parseBlocks("page", text)
 			for _, b := range list {
-				if err := b.judge(); err != nil {
+				if err := b.checkSnippet(); err != nil {
 					complaints = append(complaints, err.Error())
 				}
 			}

@@ -78,8 +78,8 @@ var guideTasks = []guideTask{
 // taskCommand matches the commands that a task's pipeline may use. None of them edits a file.
 var taskCommand = regexp.MustCompile(`^(ssh \w+ )?(sudo )?(lateral|echo) [^;&>]+$`)
 
-// judgeTask accepts a dialogue of one or two commands that edit no file.
-func (b block) judgeTask() error {
+// checkTask accepts a dialogue of one or two commands that edit no file.
+func (b block) checkTask() error {
 	turns := b.turns()
 	if len(turns) > 2 {
 		return fmt.Errorf("the task takes %d commands, and may take two", len(turns))
@@ -91,7 +91,7 @@ func (b block) judgeTask() error {
 			}
 		}
 	}
-	return b.judgeDialogue()
+	return b.checkDialogue()
 }
 
 // TestGuideTasks carries out the tasks on real processes, with the commands that the guide prints.

@@ -160,7 +160,7 @@ func TestSnippets(t *testing.T) {
 					t.Errorf("%v: no script of internal/app/cli/testdata has: snippet %s %s", b, page, b.says)
 				}
 			}
-			if err := b.judge(); err != nil {
+			if err := b.checkSnippet(); err != nil {
 				t.Errorf("%v: %v", b, err)
 			}
 		}
@@ -186,15 +186,15 @@ func scripted(t *testing.T) map[string]bool {
 	return used
 }
 
-// judge checks a block without running it.
-func (b block) judge() error {
+// checkSnippet checks a block without running it.
+func (b block) checkSnippet() error {
 	switch b.mark {
 	case "", "run", "session", "script", "given", "client":
 	case "task":
 		if !slices.ContainsFunc(guideTasks, func(k guideTask) bool { return k.name == b.says }) {
 			return fmt.Errorf("guideTasks has no task %q", b.says)
 		}
-		return b.judgeTask()
+		return b.checkTask()
 	case "doctor":
 		if b.lang != "text" {
 			return fmt.Errorf("what the doctor says is text, not %s", b.lang)
@@ -207,7 +207,7 @@ func (b block) judge() error {
 		return fmt.Errorf("the comment above says %q; write one of: run, session, task: NAME, script: NAME, not run: why, given, doctor: TRAP, client: NAME", b.mark)
 	}
 	if b.isDialogue() {
-		return b.judgeDialogue()
+		return b.checkDialogue()
 	}
 	if (b.mark == "run" || b.mark == "session") && b.lang != "sh" && b.lang != "console" {
 		return fmt.Errorf("only sh and console run by themselves")
@@ -219,7 +219,7 @@ func (b block) judge() error {
 	case "go", "text":
 		return nil
 	case "properties":
-		return judgeCCF(b.text)
+		return checkCCFSnippet(b.text)
 	case "json":
 		return json.Unmarshal([]byte(b.text), new(any))
 	case "":
@@ -238,9 +238,9 @@ func (b block) judge() error {
 	return nil
 }
 
-// judgeCCF accepts a ccf without errors and warnings. It adds the declarations
+// checkCCFSnippet accepts a ccf without errors and warnings. It adds the declarations
 // that a part of a file lacks.
-func judgeCCF(text string) error {
+func checkCCFSnippet(text string) error {
 	whole, err := ccf.Parse(ccf.Source{Name: "block", Data: []byte(text)})
 	if err == nil && len(whole.Findings) == 0 {
 		return nil

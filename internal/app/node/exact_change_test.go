@@ -235,7 +235,7 @@ func TestModeChangeIsTakenBack(t *testing.T) {
 	})
 }
 
-func TestModeChangeWaitsForNodeThatIsCutOff(t *testing.T) {
+func TestModeChangeWaitsForPartitionedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
 		check := c.fillR(c.startAll(3, replicatedR)[0], 10)

@@ -190,7 +190,7 @@ func TestOnlyCopyWaitsForSuccessor(t *testing.T) {
 
 // Two in-sync nodes that stop together wait for a new node's full sync instead of relying on each
 // other.
-func TestBothCopiesWaitForSuccessor(t *testing.T) {
+func TestBothReplicasWaitForSuccessor(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2)
 		c.fill("1", "Rep", 3000)
@@ -258,7 +258,7 @@ func TestUnfinishedSuccessorFailsTheStop(t *testing.T) {
 
 // A partitioned peer is not mistaken for a stopped peer just because its port refused a connection
 // before it started.
-func TestCutOffPeerIsNotTakenForEnded(t *testing.T) {
+func TestPartitionedPeerIsNotConsideredExited(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.Net.Host(hostAddr(2))
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")

@@ -32,7 +32,7 @@ func (c *services) secretLine() string {
 	return endpointLines("ClusterSecretFile=" + secretFile(c.T, secret.New()))
 }
 
-func TestStartBesideRejectedMembers(t *testing.T) {
+func TestStartWithRejectedMembers(t *testing.T) {
 	for way, discovery := range discoveries {
 		for _, secrets := range []string{"one,another", "one,none", "none,one"} {
 			t.Run(way+"/"+secrets, func(t *testing.T) {

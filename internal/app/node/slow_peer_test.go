@@ -297,7 +297,7 @@ func TestErrorNamesTheLatePeer(t *testing.T) {
 }
 
 // A slow member, whichever id it has, does not keep the others from taking a session.
-func TestTakeBesideASlowPeer(t *testing.T) {
+func TestTakeWithASlowPeer(t *testing.T) {
 	for slow := 1; slow <= 3; slow++ {
 		inBubble(t, func(c *services) {
 			c.linkedNodes(3)

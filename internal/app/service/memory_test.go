@@ -152,7 +152,7 @@ func TestOnlyATightLimitCollectsEarly(t *testing.T) {
 	}
 }
 
-func TestOnlyATightBoundTakesRoomFromKeys(t *testing.T) {
+func TestOnlyATightBoundTakesMemoryFromKeys(t *testing.T) {
 	for _, c := range []struct{ most, lasting, headroom, overhead int64 }{{640, 20, 108, 0}, {640, 100, 40, 10}, {1280, 100, 640, 0}} {
 		p := heapPlan{limit: 640 * mib, data: 500 * mib, ceiling: c.most * mib}
 		if headroom, overhead := p.headroom(c.lasting * mib); headroom/mib != c.headroom || overhead/mib != c.overhead {

@@ -20,7 +20,7 @@ import (
 	"lateral/javaser"
 )
 
-var update = flag.Bool("update", false, "write testdata/messages.txt anew")
+var update = flag.Bool("update", false, "regenerate testdata/messages.txt")
 
 // versions are the directories of the captures, with the generation that wrote them.
 var versions = map[string]*Generation{"jcs-1.3": JCS13, "jcs-1.3.3.5": JCS133, "jcs-2.2.1": JCS2, "jcs-3.2.1": JCS3, "jcs-4-head": JCS4}

@@ -51,7 +51,7 @@ func TestRebootedMasterIsNotUsed(t *testing.T) {
 			func() { r.valkey.SetSentinels(valkeytest.SentinelDown, 1, 2) },
 			r.crashBoth,
 			func() { r.Stop(1); r.Stop(2); r.Boot(1, 2) },
-			func() { r.refillReplica(); r.handOver() },
+			func() { r.fullSyncReplica(); r.handOver() },
 			old.Rejoin,
 		} {
 			event()

@@ -35,7 +35,7 @@ func TestListingWaitsForALoadingMaster(t *testing.T) {
 	})
 }
 
-func TestLastingRedirectionIsAnOutage(t *testing.T) {
+func TestSustainedRedirectionIsAnOutage(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		key := r.keysAt(0, 1)[0]
 		r.Client(2).Expect("OK", "SET", key, "v")

@@ -68,7 +68,7 @@ func (r rig) crashReplica() {
 	r.AwaitPrimary()
 }
 
-func (r rig) refillReplica() {
+func (r rig) fullSyncReplica() {
 	r.Kill(2)
 	r.Reinstall(2)
 	r.Boot(2)
@@ -94,13 +94,13 @@ func (r rig) losePrimary() { r.Kill(1) }
 
 var mishaps = map[string][]func(rig){
 	"new connections":                    {rig.reconnect, rig.losePrimary},
-	"refill in a long outage":            {rig.forgetRemovals, rig.refillReplica, rig.losePrimary},
+	"refill in a long outage":            {rig.forgetRemovals, rig.fullSyncReplica, rig.losePrimary},
 	"both crash":                         {rig.crashBoth},
 	"both crash after snapshots":         {rig.compact, rig.crashBoth},
 	"restarted follower":                 {rig.crashReplica, rig.losePrimary},
 	"follower restarted from a snapshot": {rig.compact, rig.crashReplica, rig.crashReplica, rig.losePrimary},
-	"refilled follower":                  {rig.refillReplica, rig.losePrimary},
-	"refilled and restarted follower":    {rig.refillReplica, rig.crashReplica, rig.losePrimary},
+	"refilled follower":                  {rig.fullSyncReplica, rig.losePrimary},
+	"refilled and restarted follower":    {rig.fullSyncReplica, rig.crashReplica, rig.losePrimary},
 }
 
 // A transaction that has not reached the tier stays atomic through crashes and failovers. The replica has the source

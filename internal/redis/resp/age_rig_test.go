@@ -83,8 +83,8 @@ func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Ke
 // expiry.
 func untilNoon(days int) string { return fmt.Sprint(days*86400 - 43200) }
 
-// writeLasting writes keys of each type, and with each kind of TTL, on day 0.
-func (c *agingCluster) writeLasting(host int) {
+// writeLongLivedKeys writes keys of each type, and with each kind of TTL, on day 0.
+func (c *agingCluster) writeLongLivedKeys(host int) {
 	year := untilNoon(365)
 	c.run(host, "SET plain 1", "SET ex 1 EX "+year, "SETEX setex "+year+" 1", "SET expire 1", "EXPIRE expire "+year, "SET persisted 1 EX 60",
 		"PERSIST persisted", "SET decade 1 EX "+untilNoon(3650), "HSET hash a 1 b 2", "HSET field a 1", "HEXPIRE field "+year+" FIELDS 1 a",
@@ -95,7 +95,7 @@ func (c *agingCluster) writeLasting(host int) {
 	time.Sleep(3 * time.Second)
 }
 
-// removeSome removes some of the keys and members that writeLasting wrote, and adds the key "later".
+// removeSome removes some of the keys and members that writeLongLivedKeys wrote, and adds the key "later".
 func (c *agingCluster) removeSome(host int) {
 	c.run(host, "DEL session lease zset", "HDEL hash a", "SREM set a", "LPOP list", "SET later 1")
 	for _, key := range []string{"session", "lease", "zset"} {

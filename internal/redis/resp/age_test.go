@@ -71,7 +71,7 @@ func TestFourHundredDays(t *testing.T) {
 			}
 			t.Parallel()
 			inAgingCluster(t, story.hosts, invited, func(c *agingCluster) {
-				c.writeLasting(c.lastHost())
+				c.writeLongLivedKeys(c.lastHost())
 				var early, late footprint
 				for ; c.day() <= 400; c.today.Add(1) {
 					if c.day()%5 == 0 {
@@ -135,7 +135,7 @@ func TestAgeRemovesNoKey(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inAgingCluster(t, 3, file, func(c *agingCluster) {
-				c.writeLasting(2)
+				c.writeLongLivedKeys(2)
 				c.skip(360)
 				time.Sleep(20 * time.Second) // an invalidated region is bypassed after a step of the clock
 				c.check(2)
@@ -173,7 +173,7 @@ func TestOutdatedHostGetsAFullSync(t *testing.T) {
 		"two of three":   {3, func(c *agingCluster) { c.Stop(2); c.Stop(3) }, func(*agingCluster) {}, []int{2, 3}},
 	} {
 		comeBack := func(c *agingCluster) {
-			c.writeLasting(2)
+			c.writeLongLivedKeys(2)
 			story.leave(c)
 			c.removeSome(c.lastHost())
 			c.skip(10)
@@ -268,7 +268,7 @@ func TestOldFilesThatAreKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inAgingCluster(t, 2, mergingOnDisk, func(c *agingCluster) {
-				c.writeLasting(2)
+				c.writeLongLivedKeys(2)
 				story(c)
 				time.Sleep(30 * time.Second)
 				c.check()
@@ -308,7 +308,7 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 			for hosts := 2; hosts <= 3; hosts++ {
 				t.Run(fmt.Sprint(mode, "/", name, "/", hosts), func(t *testing.T) {
 					inAgingCluster(t, hosts, file, func(c *agingCluster) {
-						c.writeLasting(1)
+						c.writeLongLivedKeys(1)
 						c.Isolate(hosts)
 						time.Sleep(12 * time.Second)
 						c.removeSome(1)

@@ -99,7 +99,7 @@ func TestAlwaysSharesSyncs(t *testing.T) {
 	})
 }
 
-func TestAlwaysGoesOnWithOneGoodDisk(t *testing.T) {
+func TestAlwaysKeepsServingWithOneGoodDisk(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster, host int){
 		"hangs": func(c *cluster.Cluster, host int) { c.Disks[host].Hang() },
 		"fails": func(c *cluster.Cluster, host int) { c.Disks[host].SetFailure(syscall.EIO) },

@@ -71,7 +71,7 @@ func expectNeverOffered(c *cluster.Cluster, host int, asked ...int) {
 	c.T.Helper()
 	for _, from := range outsiders {
 		if got := agreedHost(c, from, asked...); got == host || got == 0 {
-			c.T.Fatalf("a client on h%d gets h%d", from, got)
+			c.T.Fatalf("a client on h%d gets h%d, want a host other than the excluded host", from, got)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func TestClientsGetTheirOwnHost(t *testing.T) {
 			used[agreedHost(c, from, 1, 2, 3)] = true
 		}
 		if used[0] || len(used) < 2 {
-			t.Errorf("clients on other machines get the hosts %v", used)
+			t.Errorf("clients on other machines get the hosts %v, want at least two hosts and never 0", used)
 		}
 	})
 }
@@ -161,7 +161,7 @@ func TestUnresponsiveHostsAreNotOffered(t *testing.T) {
 					expectOffer(c, 0, lost, lost)
 					time.Sleep(3 * time.Second)
 					if got := c.ClientFrom(lost, lost, cluster.SentinelPort).Do("HELLO", "3"); !strings.HasPrefix(got, "-LOADING") {
-						t.Errorf("the handshake with a Sentinel that has no answer: %s", got)
+						t.Errorf("HELLO on a Sentinel with no host to offer = %s, want LOADING", got)
 					}
 
 					c.Throttle(lost, 0, 0)
@@ -207,7 +207,7 @@ func TestWitnessIsNeverOffered(t *testing.T) {
 	runWithDiscovery(t, cluster.Options{Hosts: 3, File: file}, func(c *cluster.Cluster) {
 		expectNeverOffered(c, 3, 1, 2, 3)
 		if got := agreedHost(c, 3, 1, 2, 3); got != 1 && got != 2 {
-			t.Errorf("a client on the witness gets h%d", got)
+			t.Errorf("a client on the witness gets h%d, want h1 or h2", got)
 		}
 		if nodes := c.ClientFrom(3, 3, cluster.ClusterPort).Do("CLUSTER", "NODES"); strings.Contains(nodes, cluster.Addr(3).String()) {
 			t.Errorf("CLUSTER NODES has the address of the witness:\n%s", nodes)
@@ -225,7 +225,7 @@ func TestLightHostIsOfferedToItsOwnClients(t *testing.T) {
 		c.Kill(3)
 		time.Sleep(time.Second)
 		if got := agreedHost(c, 3, 1, 2); got != 1 && got != 2 {
-			t.Errorf("a client of the dead light host gets h%d", got)
+			t.Errorf("a client of the dead light host gets h%d, want h1 or h2", got)
 		}
 	})
 }
@@ -246,7 +246,7 @@ func TestClusterModeKeepsOrdinaryClientsWorking(t *testing.T) {
 		client.Run("SELECT 3", "MSET a 1 b 2", "ASKING", "ACL SETUSER app on >secret ~* +get")
 		client.Expect("[cluster-enabled yes]", "CONFIG", "GET", "cluster-enabled")
 		if info := client.Do("INFO", "cluster"); !strings.Contains(info, "cluster_enabled:1") {
-			t.Errorf("INFO cluster: %s", info)
+			t.Errorf("INFO cluster = %s, want cluster_enabled:1", info)
 		}
 		expectInReply(client, "CLUSTER NODES", cluster.Addr(1).String()+":6379@")
 		expectInReply(client, "INFO server", "redis_mode:standalone")
@@ -255,7 +255,7 @@ func TestClusterModeKeepsOrdinaryClientsWorking(t *testing.T) {
 
 		c.Client(1).Run("CONFIG SET requirepass secret")
 		if got := c.Client(2).Do("CLUSTER", "SLOTS"); !strings.HasPrefix(got, "-NOAUTH") {
-			t.Errorf("CLUSTER SLOTS without a login: %s", got)
+			t.Errorf("CLUSTER SLOTS without a login = %s, want NOAUTH", got)
 		}
 	})
 }

@@ -138,7 +138,7 @@ func TestFlippedByteIsRepairedAutomatically(t *testing.T) {
 
 // Hosts compare as equal whether their data came from the replication log, a full sync or their own files, even
 // while keys and fields expire.
-func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
+func TestReplicasOfAnyOriginAreEqual(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		writes := slices.Concat(samples, []string{"SET counter 5 EX 1000", "SETBIT bits 99999 1", "PFADD hll a b", "XADD stream * f v", "XGROUP CREATE stream g 0",
 			"XREADGROUP GROUP g c STREAMS stream >", "HEXPIRE hash 5000 FIELDS 1 f", "GEOADD geo 1 1 a", "COPY large copied"})

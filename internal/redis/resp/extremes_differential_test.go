@@ -65,7 +65,7 @@ func TestExtremesAsRedis(t *testing.T) {
 	for _, server := range []redistest.Newer{redistest.Redis74, redistest.Redis8, redistest.Valkey9} {
 		servers = append(servers, respconn.Dial(t, server.Start(t, "--proto-max-bulk-len", "64mb").Addr()))
 	}
-	for name, ours := range map[string]*respconn.Conn{"local": newSite(t, 1).client(0, "0"), "ordered": siteBesidePrimary(t).client(0, "0")} {
+	for name, ours := range map[string]*respconn.Conn{"local": newSite(t, 1).client(0, "0"), "ordered": siteOnReplica(t).client(0, "0")} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, uint64(len(name))))
 			first, own := &subject{Conn: servers[0]}, &subject{Conn: ours}

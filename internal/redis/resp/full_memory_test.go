@@ -102,7 +102,7 @@ func TestLargeCommandEvictsOnlyWhatItStores(t *testing.T) {
 				fillWithPages(c, fmt.Sprint(host, q.want), true)
 			}
 		}
-		expectEqualCopies(c, 1, 1000)
+		expectEqualReplicas(c, 1, 1000)
 	})
 }
 
@@ -253,7 +253,7 @@ func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 		c.Client(2).Expect("#1200", append([]string{"SREM", "set"}, names[:1200]...)...)
 		const clear = "local all = redis.call('keys', 'page*') for _, k in ipairs(all) do redis.call('del', k) end return redis.call('dbsize')"
 		c.Client(2).Expect("#1", "EVAL", clear, "0")
-		expectEqualCopies(c, 1, 1)
+		expectEqualReplicas(c, 1, 1)
 	})
 }
 

@@ -59,7 +59,7 @@ func TestMovesInAFullExactRegion(t *testing.T) {
 	)
 }
 
-func TestNoRoomAmongKeysWithoutTTL(t *testing.T) {
+func TestOutOfMemoryAmongKeysWithoutTTL(t *testing.T) {
 	inTime(t, func(*resp.Config) {}, func(t *testing.T, h *hall) {
 		c := h.connect()
 		const maxObjects = 100

@@ -29,7 +29,7 @@ func writeLarge(c *cluster.Cluster, host int, prefix string, count int, options 
 	}
 }
 
-func expectEqualCopies(c *cluster.Cluster, least, most int) {
+func expectEqualReplicas(c *cluster.Cluster, least, most int) {
 	c.T.Helper()
 	time.Sleep(2 * time.Second)
 	want := contentsOf(c.Client(1))
@@ -50,13 +50,13 @@ func TestPrimaryEvictsForTheSmallestReplica(t *testing.T) {
 			time.Sleep(time.Second)
 			writeLarge(c, 2, "flood", 600, " EX 9000")
 			c.Client(1).Expect("#1", "EXISTS", "early0")
-			expectEqualCopies(c, 260, 285)
+			expectEqualReplicas(c, 260, 285)
 			c.Boot(3)
-			expectEqualCopies(c, 245, 271)
+			expectEqualReplicas(c, 245, 271)
 			c.Restart(2)
 			c.Restart(1)
 			writeLarge(c, 3, "later", 100, " EX 9000")
-			expectEqualCopies(c, 245, 271)
+			expectEqualReplicas(c, 245, 271)
 		})
 	}
 }
@@ -70,7 +70,7 @@ func TestOnlyInSyncReplicasCauseOOM(t *testing.T) {
 		if !strings.HasPrefix(reply, "-OOM") || c.Nodes[1].Memory().Peer != "h2/lateral" {
 			t.Fatalf("SET after %d keys = %s, memory %+v; want OOM because of h2", keys, reply, c.Nodes[1].Memory())
 		}
-		expectEqualCopies(c, keys, keys)
+		expectEqualReplicas(c, keys, keys)
 		c.Stop(2)
 		writeLarge(c, 1, "session", 20, " EX 9000")
 		c.Start(2)
@@ -89,7 +89,7 @@ func TestOnlyInSyncReplicasCauseOOM(t *testing.T) {
 		c.Stop(3)
 		c.Nodes[2].SetMaxMemory(5 << 20)
 		c.AwaitReady(2)
-		expectEqualCopies(c, keys+40, keys+40)
+		expectEqualReplicas(c, keys+40, keys+40)
 	})
 }
 
@@ -101,7 +101,7 @@ func TestFullReplicaRejoins(t *testing.T) {
 			client.Do("SET", fmt.Sprint("job", i), largeValue)
 		}
 		c.Restart(2)
-		expectEqualCopies(c, 270, 290)
+		expectEqualReplicas(c, 270, 290)
 	})
 }
 
@@ -120,7 +120,7 @@ func TestReplicaFreesWhatHasExpired(t *testing.T) {
 func TestBoundsOfThePrimaryDecide(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writeLarge(c, 2, "key", 30, " EX 9000")
-		expectEqualCopies(c, 10, 10)
+		expectEqualReplicas(c, 10, 10)
 	}, func(o *cluster.Options) {
 		o.File = func(host int) string {
 			return fmt.Sprintln(orderedFile+"jcs.region.A.cacheattributes.MaxObjects=", 10/host)
@@ -139,7 +139,7 @@ func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 		}
 		c.Client(2).Run("RPUSH used b", "RPUSH again b")
 		expectContents(c.Client(3), "again=[b]; used=[a b]")
-		expectEqualCopies(c, 2, 2)
+		expectEqualReplicas(c, 2, 2)
 	}, func(o *cluster.Options) { o.File = cluster.Same(orderedFile + idle) })
 }
 
@@ -161,7 +161,7 @@ func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
 		}
 		c.Nodes[2].SetMaxMemory(8000 << 10)
 		c.AwaitReady(2)
-		expectEqualCopies(c, 202, 202)
+		expectEqualReplicas(c, 202, 202)
 
 		for _, pause := range []time.Duration{time.Second, time.Minute} { // delay before the primary's limit is lowered too
 			limit := c.Nodes[1].Memory().Data
@@ -171,7 +171,7 @@ func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
 			time.Sleep(time.Minute)
 			c.AwaitReady(2)
 			c.Client(2).Run("SET k v")
-			expectEqualCopies(c, 20, 180)
+			expectEqualReplicas(c, 20, 180)
 		}
 	})
 }

@@ -223,7 +223,7 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 	}
 }
 
-func TestHostGoesOnWithoutAnother(t *testing.T) {
+func TestHostKeepsServingWithoutAnother(t *testing.T) {
 	inMergingCluster(t, 2, func(c *cluster.Cluster) {
 		on := c.Client
 		weekWithout(c, on, 2)

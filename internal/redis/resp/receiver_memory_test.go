@@ -187,7 +187,7 @@ func TestReplicaResumesAfterAShortage(t *testing.T) {
 
 // A replica that lacks the memory for a write retries with backoff. Its client made that write, and must get a
 // reply although the replica cannot apply the record.
-func TestLastingShortageIsRetriedSlowly(t *testing.T) {
+func TestSustainedShortageIsRetriedSlowly(t *testing.T) {
 	t.Parallel()
 	var memory shortage
 	cluster.Run(t, memory.on(2, cluster.Options{}), func(c *cluster.Cluster) {

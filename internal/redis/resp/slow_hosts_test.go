@@ -126,7 +126,7 @@ func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 	})
 }
 
-func TestLastCopyStaysAlthoughSlow(t *testing.T) {
+func TestLastReplicaStaysAlthoughSlow(t *testing.T) {
 	for name, lines := range map[string]string{"witness": "Witness=true", "ephemeral": "Ephemeral=true"} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, withSettings(3, map[int]string{3: lines}), func(c *cluster.Cluster) {

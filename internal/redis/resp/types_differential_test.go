@@ -83,7 +83,7 @@ func TestExactTypesAsRedis(t *testing.T) {
 
 // A replica that forwards its writes to the primary replies as Redis does.
 func TestOrderedTypesAsRedis(t *testing.T) {
-	typesAsRedis(t, respconn.Dial(t, redis(t)), siteBesidePrimary(t), "0")
+	typesAsRedis(t, respconn.Dial(t, redis(t)), siteOnReplica(t), "0")
 }
 
 // An out-of-sync node that forwards both reads and writes replies as Redis does.
@@ -138,7 +138,7 @@ func siteWithLight(t *testing.T) *site {
 	return s
 }
 
-func siteBesidePrimary(t *testing.T) *site {
+func siteOnReplica(t *testing.T) *site {
 	s := orderedSite(t)
 	s.swap()
 	return s
@@ -153,7 +153,7 @@ MSETEX 1 $B $M|MSETEX 2 $B $M $B $M $IF|MSETEX 2 $B $M $B $M $LIFE $TIME|MSETEX 
 func TestConditionsAsValkey(t *testing.T) {
 	theirs := respconn.Dial(t, redistest.Valkey9.Start(t).Addr())
 	shapesAsRedis(t, conditionalShapes, theirs, newSite(t, 2), "0", "2")
-	shapesAsRedis(t, conditionalShapes, theirs, siteBesidePrimary(t), "0")
+	shapesAsRedis(t, conditionalShapes, theirs, siteOnReplica(t), "0")
 	shapesAsRedis(t, conditionalShapes, theirs, exactSite(t, 2, "0=X,2=X"), "0")
 }
 

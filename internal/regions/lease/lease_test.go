@@ -51,7 +51,7 @@ func (s *station) serves() bool {
 
 // A peer is sent this node's member set before it is granted a lease. Otherwise it could serve
 // elements that a member unknown to it has removed.
-func TestLeaseBehindReckon(t *testing.T) {
+func TestLeaseFollowsMembershipFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := started(t, n, 1)[0]
@@ -83,23 +83,23 @@ func TestReportedMembersMustGrantLeases(t *testing.T) {
 		n := memnet.New()
 		s := started(t, n, 1)[0]
 		p := meshtest.Greet(t, n, 2, s, meshtest.Current)
-		reckon := func(third ...any) {
+		sendMembership := func(third ...any) {
 			counting := []byte{byte(converge.Counting), 1}
 			p.Write(meshtest.Frame(meshtest.Reckon, append([]any{uint64(1), counting, uint64(102), counting}, third...)...))
 		}
-		reckon()
+		sendMembership()
 		p.Write(meshtest.Frame(frameLease, p.Await(t, frameAsk)))
 		if !s.serves() {
 			t.Fatal("not served with a lease from the only member")
 		}
-		reckon(uint64(9), []byte{byte(converge.Counting), 0})
+		sendMembership(uint64(9), []byte{byte(converge.Counting), 0})
 		if s.serves() {
 			t.Fatal("served without a lease from a member that the peer counts")
 		}
 		if silent := s.Silent(); len(silent) != 1 || silent[0].ID != cache.NodeID(9).String() || !silent[0].Strict {
 			t.Fatalf("Silent = %+v, want only member 9, marked strict", silent)
 		}
-		reckon(uint64(9), []byte{byte(converge.Dead), 0})
+		sendMembership(uint64(9), []byte{byte(converge.Dead), 0})
 		if !s.serves() || s.User.Gaps != 1 {
 			t.Fatalf("after the member exited: served %v, emptied %d times; want true and 1", s.serves(), s.User.Gaps)
 		}

@@ -85,7 +85,7 @@ func TestBoundsSpareKeysWithoutTTL(t *testing.T) {
 	}
 }
 
-func TestNoRoomAmongKeysWithoutTTL(t *testing.T) {
+func TestOutOfMemoryAmongKeysWithoutTTL(t *testing.T) {
 	g := bare(t, Replicate, Settings{MaxObjects: 10})
 	g.putMany("job", 10, 1, nil)
 	if g.PutBytes(g.now, "page", "v", forAnHour, false) {

@@ -56,7 +56,7 @@ func TestClaimsAddUp(t *testing.T) {
 	}
 }
 
-func TestCanStoreWhatEvictionsMakeRoomFor(t *testing.T) {
+func TestCanStoreWhatEvictionsFreeMemoryFor(t *testing.T) {
 	for percent, most := range map[int]int64{0: minSyncHeadroom, 50: workLimit / 2, 100: workLimit} {
 		b, g := fullBudget(t, percent)
 		if !b.CanStore(most/10*9) || b.CanStore(most/10*11) {
@@ -70,7 +70,7 @@ func TestCanStoreWhatEvictionsMakeRoomFor(t *testing.T) {
 	}
 }
 
-func TestTransactionGainsNoRoomByItsRemovals(t *testing.T) {
+func TestTransactionGainsNoMemoryByItsRemovals(t *testing.T) {
 	b, _ := fullBudget(t, 100)
 	before := b.WorkMemory()
 	const removed = workLimit / 2

@@ -26,7 +26,7 @@ var (
 	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as survival")
 	fromFlag     = flag.String("from", "1", "with -rounds: the first seed, or new to draw one")
 	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
-	goOnFlag     = flag.Bool("go-on", false, "with -rounds: go on after a schedule that fails")
+	goOnFlag     = flag.Bool("go-on", false, "with -rounds: continue after a schedule fails")
 	durationFlag = flag.Duration("duration", 0, "the time of TestNewSeeds and TestPlansWithNewSeeds; with -rounds: stop after this time")
 )
 

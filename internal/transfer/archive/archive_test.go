@@ -156,7 +156,7 @@ func TestOnlyDirectoriesWithDataAreListed(t *testing.T) {
 	}
 }
 
-func TestFewerBackupsMakeRoom(t *testing.T) {
+func TestFewerBackupsFreeDiskSpace(t *testing.T) {
 	run(t, func(a *Archive, outcomes chan<- error, data *atomic.Int64) {
 		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 3})
 		for range 3 {

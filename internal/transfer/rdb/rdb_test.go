@@ -84,7 +84,7 @@ func readAll(from io.Reader) (all []Entry, r *Reader, err error) {
 	}
 }
 
-// show leaves out the times of consumers, which are those of the run.
+// show formats a value. It omits the timestamps of stream consumers, which vary between runs.
 func show(v Value) string {
 	if v.Stream != nil {
 		g := v.Stream.Groups[0]
@@ -127,7 +127,7 @@ func TestFilesOfRealServers(t *testing.T) {
 			for _, e := range entries {
 				key := fmt.Sprint(e.Database, " ", e.Key, " ", e.Expires)
 				if got := show(e.Value); got != want[key] {
-					t.Errorf("%s: %.300s", key, got)
+					t.Errorf("key %s has the unexpected value %.300s", key, got)
 				}
 			}
 			if len(entries) != len(want) || len(r.Notes()) > 0 || len(r.Libraries()) != libraries {
@@ -184,11 +184,11 @@ func TestPayloads(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if grown := after.TotalAlloc - before.TotalAlloc; grown > 1<<20 {
-		t.Errorf("declared lengths have taken %d bytes", grown)
+		t.Errorf("decoding allocated %d bytes, want at most 1 MiB", grown)
 	}
 }
 
-// The names of a node's head count for each entry that refers to them.
+// The field names in a stream node's header count towards the size limit once for each entry that uses them.
 func TestSmallStreamCannotGrowWithoutBound(t *testing.T) {
 	s := &StreamValue{LastID: ID{1, nodeEntries}}
 	name := strings.Repeat("n", 1<<20)
@@ -199,7 +199,7 @@ func TestSmallStreamCannotGrowWithoutBound(t *testing.T) {
 	o.rawID(s.Entries[0].ID)
 	o.text(string(packNode(new(listpackWriter), s.Entries)))
 	if _, err := DecodePayload(sealed(string(o.b), Redis6), MaxWhole); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("a payload of %d bytes: %v", len(o.b), err)
+		t.Errorf("decoding a payload of %d bytes: %v, want ErrTooLarge", len(o.b), err)
 	}
 }
 
@@ -228,7 +228,7 @@ func TestWrittenFileIsReadAsItWas(t *testing.T) {
 	stream := &StreamValue{LastID: ID{math.MaxUint64, 5}, MaxDeleted: ID{3, 3}, Added: 999, Groups: []Group{{
 		Name: "g", Read: UnknownRead, Pending: []Pending{{ID{1, 2}, "c", 7, 2}}, Consumers: []Consumer{{"c", 8, 6}, {"idle", 9, -1}},
 	}}}
-	for i := range 350 { // with the lengths at which that of a listpack's element takes another byte
+	for i := range 350 { // includes the sizes at which a listpack element's length needs another byte
 		size := []int{0, 63, 64, 125, 126, 4095, 4096, 16377, 16378, 16379}[max(i-340, 0)]
 		stream.Entries = append(stream.Entries, StreamEntry{ID{uint64(1 + i*i*i), uint64(900 - i)}, []string{fmt.Sprint(i / 3), long[:size]}})
 	}
@@ -251,7 +251,7 @@ func TestWrittenFileIsReadAsItWas(t *testing.T) {
 		}
 	}
 	if err := NewWriter(io.Discard, Valkey8, 0).Write(&entries[1]); !errors.Is(err, ErrFieldTTLs) {
-		t.Errorf("field lifetimes in version 11: %v", err)
+		t.Errorf("writing field TTLs in version 11: %v, want ErrFieldTTLs", err)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestVersionOf(t *testing.T) {
 		{"7.2.4", "8.1.0"}: Valkey8, {"7.2.4", "9.0.0"}: Valkey9,
 	} {
 		if got := VersionOf(versions[0], versions[1]); got != want {
-			t.Errorf("%q: %d", versions, got)
+			t.Errorf("VersionOf(%q) = %d, want %d", versions, got, want)
 		}
 	}
 }

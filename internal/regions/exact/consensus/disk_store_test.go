@@ -70,7 +70,7 @@ func TestRestartedMembersKeepTheirIdentity(t *testing.T) {
 	}
 }
 
-func TestMajorityGoesOnAfterAJointStop(t *testing.T) {
+func TestMajorityContinuesAfterAJointStop(t *testing.T) {
 	for off := range 3 {
 		w := onDisks(t, 1, 3, 3)
 		w.stopAll([]int{0, 1, 2}, 30*time.Millisecond)

@@ -19,7 +19,7 @@ func TestPartitionAtStart(t *testing.T) {
 	w.expect(t, 4, opIncr, 2)
 }
 
-func TestNoFoundingBesideAnUnlinkedMember(t *testing.T) {
+func TestNoFoundingWithAnUnlinkedMember(t *testing.T) {
 	w := newWorld(1, 1, 1)
 	w.startAll()
 	w.procs[0].Peers = func() ([]Addr, string) { return nil, "10.0.0.9:57462" }

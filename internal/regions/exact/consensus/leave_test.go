@@ -97,7 +97,7 @@ func TestLeaverGetsItsAnswers(t *testing.T) {
 	}
 }
 
-func TestCleanRestartBesideALostHost(t *testing.T) {
+func TestCleanRestartWithALostHost(t *testing.T) {
 	for _, witnesses := range []int{0, 1} {
 		for _, gap := range []time.Duration{time.Millisecond, 1500 * time.Millisecond, time.Minute} {
 			for slot := range 2 {

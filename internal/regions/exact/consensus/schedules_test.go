@@ -15,7 +15,7 @@ import (
 
 var (
 	rounds    = flag.Uint64("rounds", lab.Count[uint64](100, 200), "number of simulated schedules")
-	firstSeed = flag.Uint64("seed", 0, "seed of the first")
+	firstSeed = flag.Uint64("seed", 0, "seed of the first schedule")
 )
 
 func TestMain(m *testing.M) {

@@ -34,7 +34,7 @@ const (
 	enough  = 20
 )
 
-// A tester knows what it was answered.
+// A tester records the replies to its writes.
 type tester struct {
 	here, there     *redis.Client
 	mu              sync.Mutex

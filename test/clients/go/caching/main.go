@@ -28,7 +28,7 @@ import (
 // addr is the service of this host.
 const addr = "127.0.0.1:6379"
 
-// A cacher is a client, whichever.
+// A cacher is a client library with client-side caching.
 type cacher interface {
 	get(key string) (value string, hits uint64, err error)
 	set(key, value string) error

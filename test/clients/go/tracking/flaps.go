@@ -40,7 +40,7 @@ type flaps struct {
 	stalest                             atomic.Int64 // µs, since the last settle
 }
 
-// A versions is what one key has been.
+// A versions is the write history of one key.
 type versions struct {
 	mu   sync.Mutex
 	last int
@@ -109,7 +109,7 @@ func (f *flaps) serve(in io.Reader) {
 	}
 }
 
-// write makes the next version of a key, and knows when it had been made.
+// write stores the next version of a key and records the time.
 func (f *flaps) write(i int) {
 	v := &f.keys[i]
 	v.mu.Lock()
@@ -137,8 +137,8 @@ func (f *flaps) write(i int) {
 	f.writes.Add(1)
 }
 
-// read reads a key and notes how stale it was: since when a newer version had
-// been written. It reports whether it was the last one, out of the cache.
+// read reads a key and records how long its value has been outdated. It reports whether the client's cache
+// returned the latest version.
 func (f *flaps) read(i int) (current bool) {
 	began := time.Now()
 	text, hit, err := get(f.reader, name(i))
@@ -148,7 +148,7 @@ func (f *flaps) read(i int) (current bool) {
 	if !hit {
 		f.misses.Add(1)
 	}
-	if text == "" && *source { // a client keeps also that there is nothing
+	if text == "" && *source { // clients also cache missing keys
 		f.load(i)
 		return false
 	}
@@ -174,8 +174,8 @@ func (f *flaps) note(stale time.Duration) {
 	}
 }
 
-// load fills the cache from the source. What has changed meanwhile is removed again: the
-// removal by the one that changed it may have come before the fill.
+// load fills the cache from the source. If the source changed meanwhile, load removes the key again, because
+// the writer's removal may have preceded the fill.
 func (f *flaps) load(i int) {
 	v := &f.keys[i]
 	version := func() int { v.mu.Lock(); defer v.mu.Unlock(); return v.last }

@@ -81,7 +81,7 @@ func open(addr string, db int, told func(keys []string)) valkey.Client {
 	return c
 }
 
-const kept = time.Hour // by the client: nothing of what is judged here goes by itself
+const kept = time.Hour // the client-side TTL, long enough that nothing expires during a test
 
 // get reads as an application does: from the client's cache, else from the
 // service; hit says which.

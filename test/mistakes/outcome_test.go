@@ -66,8 +66,8 @@ func retry(limit time.Duration, f func() error) error {
 	}
 }
 
-// judge compares what Lateral says about a site with what the clients experience.
-func judge(t *testing.T, s site, want outcome) {
+// checkOutcome compares what Lateral says about a site with what the clients experience.
+func checkOutcome(t *testing.T, s site, want outcome) {
 	started := time.Now()
 	verdictIsRight := func() error {
 		healthy, text := s.status()
