@@ -89,8 +89,8 @@ func streams(name string, b []byte) (out [][]byte) {
 	return out
 }
 
-// Streams captured from real JCS nodes decode, also one byte at a time, and encode back to the same
-// bytes.
+// Streams captured from real JCS nodes can be decoded, even with one-byte reads, and encode back to the
+// same bytes.
 func TestCaptures(t *testing.T) {
 	read := 0
 	for _, path := range append(files(t, "../internal/cluster/jcs/testdata/wire/*/*.hex"), files(t, "../internal/cluster/jcs/testdata/golden/*/*.hex")...) {

@@ -49,8 +49,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzString checks that every representable string survives a round trip through Java's modified
-// UTF-8.
+// FuzzString checks that Representable agrees with the encoder for Java's modified UTF-8, and that decoding
+// and re-encoding gives the same bytes.
 func FuzzString(f *testing.F) {
 	for _, s := range []string{"", "a", "\x00", "é漢😀", "\xed\xa0\xbd", "\xed\xb8\x80\xed\xa0\xbd", "\xed\xa0\xbd\xed\xb8\x80", "\xff", "\xef\xbf\xbd", "\xc0\x80"} {
 		f.Add(s)

@@ -32,8 +32,8 @@ func read(t testing.TB, path string) string {
 	return string(b)
 }
 
-// promtool runs Prometheus' own tool. Without it the test is skipped, or fails if it is
-// required.
+// promtool runs promtool with args, and fails the test on a non-zero exit status. lab.Missing handles a
+// machine without it.
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	tool, err := exec.LookPath("promtool")
@@ -86,7 +86,8 @@ func alertNames(t *testing.T) (names []string) {
 	return names
 }
 
-// The alert rules are valid and pass their promtool tests, which must mention every alert.
+// The alert rules are valid and pass their promtool tests, which must mention every alert that has its own
+// PromQL expression.
 func TestAlarms(t *testing.T) {
 	lab.Long(t)
 	text := read(t, alarmsTest)

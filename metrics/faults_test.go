@@ -35,7 +35,7 @@ type watch struct {
 	collectors []*Collector
 	disks      map[byte]*memfs.Disk // by host
 	gone       map[int]bool         // indexes of the nodes that have stopped
-	observes   bool                 // pass sends no background traffic
+	observes   bool                 // if set, watch.pass sends no background traffic
 	each       func()               // called between two scrapes
 	scrapes    int
 	series     map[string][]string
@@ -121,7 +121,8 @@ func (w *watch) note(name string, instance int, value string) {
 	w.series[name] = append(w.series[name], value)
 }
 
-// alarms records exactly which alerts must be firing, across all nodes, at the latest scrape.
+// alarms records which alerts must be firing, across all nodes, at the latest scrape. No others may fire,
+// except that LateralUnhealthy may accompany a listed alert.
 func (w *watch) alarms(names ...string) {
 	samples := []any{}
 	for _, n := range names {

@@ -188,7 +188,8 @@ func TestBounded(t *testing.T) {
 	}
 }
 
-// A labelLimiter gives the slot of a vanished name to a new name when it runs out of slots.
+// At its limit, a labelLimiter admits a new label value only in place of one that is no longer present.
+// Further values become "other".
 func TestLabelLimiterReusesSlots(t *testing.T) {
 	s := labelLimiter{limit: 2}
 	for _, c := range []struct{ present, want string }{{"b a", "b a"}, {"c a b", "other a b"}, {"a", "a"}, {"b a", "b a"}, {"c a", "c a"}, {"b c a d", "other c a other"}} {

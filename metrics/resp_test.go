@@ -9,14 +9,14 @@ import (
 	"lateral/cache"
 )
 
-// fullResp is a status with all fields.
+// fullResp returns a RespStatus that produces every lateral_resp metric.
 func fullResp() *cache.RespStatus {
 	return &cache.RespStatus{Clients: 3, MaxClients: 10, Tracking: 1, TrackedKeys: 7, Channels: 2, Patterns: 4, Connections: 11, Refused: 12, Slow: 13,
 		Protocol: 14, Over: 15, Hits: 16, Misses: 17, In: 18, Out: 19,
 		Commands: map[string]uint64{"get": 20, "set": 0, "unknown": 21}, Errors: map[string]uint64{"ERR": 22, "other": 0}}
 }
 
-// Each field of the status has its metric.
+// The Resp collector exports exactly the expected series, with the values of the RespStatus.
 func TestResp(t *testing.T) {
 	got := gather(t, Resp{fullResp})
 	want := map[string]float64{"resp_clients{}": 3, "resp_max_clients{}": 10, "resp_tracking_clients{}": 1, "resp_tracked_keys{}": 7, "resp_channels{}": 2, "resp_patterns{}": 4,
@@ -34,7 +34,7 @@ func TestResp(t *testing.T) {
 	}
 }
 
-// Without a RESP API there are no series.
+// A node that does not serve Redis clients exports no lateral_resp metrics.
 func TestNoResp(t *testing.T) {
 	for _, r := range []Resp{{}, {func() *cache.RespStatus { return nil }}} {
 		if text := scrape(r); strings.Contains(text, "lateral_resp") {

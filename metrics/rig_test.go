@@ -93,7 +93,7 @@ func value(m *dto.Metric) float64 {
 	return m.GetGauge().GetValue()
 }
 
-// scrape returns the answer to a scrape.
+// scrape returns the body of GET /metrics for the given collectors.
 func scrape(all ...prometheus.Collector) string {
 	w := httptest.NewRecorder()
 	Handler(slog.New(slog.DiscardHandler), all...).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

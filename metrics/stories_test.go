@@ -348,7 +348,8 @@ func TestAlarmsOnMoreFaults(t *testing.T) {
 	}
 }
 
-// Every alert is expected by at least one fault scenario, and every expected alert exists.
+// Every alert with its own PromQL expression is expected by a fault scenario, and every expected alert
+// exists.
 func TestEachAlarmIsRaised(t *testing.T) {
 	raised := map[string]bool{}
 	for _, file := range []string{"faults_test.go", "stories_test.go", "java_stories_test.go"} {

@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/packagetest"
 )
 
-// TestClone builds the last commit from a git URL in both ways of the README, and deletes the clone. One host
-// then follows the README with the installed program, and one with that of the package.
+// TestClone clones the last commit, builds it with go install and as a .deb, and deletes the clone. The two
+// binaries must then form a cluster that survives the loss of a host.
 func TestClone(t *testing.T) {
 	t.Parallel()
 	c := process.New(t, process.Options{Program: "lateral"})

@@ -34,8 +34,8 @@ func expectOutput(m *process.Machine, line, want string) {
 	}
 }
 
-// TestWayBackToRedis moves a Redis with a password, a user and appendonly to Lateral, changes all of them there,
-// and moves back by the commands of the guide.
+// TestWayBackToRedis migrates from Redis to Lateral, changes keys, ACL users and the password, and migrates
+// back with the guide's commands. Redis must keep the changes after a restart, with AOF still enabled.
 func TestWayBackToRedis(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/guide/moving.md")

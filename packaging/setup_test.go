@@ -33,9 +33,10 @@ type setupHost struct {
 
 func (h *setupHost) isBlocked() bool { return h.hasRedis && h.port == 6379 }
 
-// TestSetUpInAnyOrder types each set-up command twice on each of two hosts, in a random order. Among them are
-// invitations with a typo, and one host has a Redis at Lateral's port. No step may lose a password or disturb that
-// Redis, and a command that is refused must change nothing. At the end, the right invitation must give one cluster.
+// TestSetUpInAnyOrder runs each set-up command twice on each of two hosts, in random order. Some
+// invitations have a wrong address, and one host runs Redis on Lateral's port. No step may lose a password
+// or disturb Redis, and a refused command must change nothing. Finally, the correct invitation must form
+// one cluster.
 func TestSetUpInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for i := range uint64(lab.Count(2, 6)) {
@@ -79,7 +80,7 @@ func setUpInOrder(t *testing.T, rnd *rand.Rand) {
 		step()
 	}
 
-	// A host may be told that the other one has to go first.
+	// The first attempt may fail, because a host can be told that the other host must join first.
 	for _, h := range hosts {
 		h.step("join " + right)
 	}
@@ -100,7 +101,8 @@ func (h *setupHost) takeOtherPort() {
 	h.Type("echo LATERAL_PORT=6380 >> /etc/lateral/flags")
 }
 
-// state returns the files of the host, and the state and the process of its unit.
+// state returns the checksums of the files in /etc/lateral, the service's PID, and whether its unit is
+// enabled.
 func (h *setupHost) state() string {
 	return h.Type("find /etc/lateral -type f | sort | xargs cksum; systemctl show lateral -p MainPID,UnitFileState")
 }
@@ -147,8 +149,8 @@ func TestFailedStartIsUndone(t *testing.T) {
 	expectOutput(h.Machine, "systemctl show lateral --value -p ActiveState,UnitFileState", "inactive\ndisabled")
 }
 
-// A host that joins a running cluster, as a light or a full host, does not override the cluster's
-// settings with its own.
+// A host that joins a running cluster does not override the cluster's settings with its own, with either
+// --light or --full.
 func TestLaterHostChangesNoSetting(t *testing.T) {
 	t.Parallel()
 	list, deb := machines(t, 2)

@@ -22,7 +22,7 @@ import (
 	"lateral/web"
 )
 
-// A station is a host with one service, whose program is replaced.
+// A station is one host in the rolling upgrade test, with its service and its acknowledged writes.
 type station struct {
 	t      *testing.T
 	host   *lab.Host
@@ -87,8 +87,8 @@ func (s *station) count() int {
 	return len(s.acked)
 }
 
-// releasedPackage returns a .deb with the program of a release. The other files are the working
-// tree's, since the release's own recipe would need the toolchain that it was pinned to.
+// releasedPackage builds a .deb with the binary of release r, and returns its path. The other files come
+// from the working tree, because the release's packaging code needs its own pinned toolchain.
 func releasedPackage(t *testing.T, r release.Release) string {
 	t.Helper()
 	stage := t.TempDir()

@@ -144,7 +144,7 @@ func TestSessions(t *testing.T) {
 		s.c.AssertConverged()
 		b.expect(s, 0, "/", "cart=book user=anna")
 		old := *b
-		b.expect(s, 1, "/login?user=berta", "") // a new token, and the old one is invalid
+		b.expect(s, 1, "/login?user=berta", "") // logging in again invalidates the old session cookie
 		s.c.AssertConverged()
 		old.expect(s, 2, "/", "")
 		b.expect(s, 2, "/", "cart=book user=berta")

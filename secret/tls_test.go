@@ -69,7 +69,7 @@ func tryHandshake(t *testing.T, dialler, listener guard) (c, s net.Conn, cerr, s
 	return c, s, cerr, serr
 }
 
-// Two nodes with the same secret can link, in both directions.
+// A handshake succeeds between nodes with the same secret, and at every stage of a secret rotation.
 func TestLink(t *testing.T) {
 	old, next := New(), New()
 	for _, lists := range [][2][]Secret{{{old}, {old}}, {{old, next}, {old}}, {{old}, {old, next}}, {{next, old}, {old, next}}, {{old, next}, {next, old}}, {{next}, {next, old}}, {{next, old}, {next}}} {
@@ -112,7 +112,8 @@ func BenchmarkLink(b *testing.B) {
 	}
 }
 
-// When a handshake fails, the errors on both sides explain why.
+// Handshakes with a wrong secret, certificate or protocol fail with an error that gives the cause. A clock
+// difference does not fail a handshake.
 func TestRefusals(t *testing.T) {
 	ours, theirs := New(), New()
 	late := func() time.Time { return time.Now().Add(72 * time.Hour) }

@@ -106,7 +106,7 @@ func TestOutsideTheCheckout(t *testing.T) {
 	t.Setenv("GOPROXY", fileURL(modules+"/cache/download"))
 	t.Setenv("GOSUMDB", "off")
 	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -trimpath -modcacherw")
-	t.Setenv("GIT_ALLOW_PROTOCOL", "file:https") // go asks for https, which the configuration turns into the tree
+	t.Setenv("GIT_ALLOW_PROTOCOL", "file:https") // go requests an https URL, which the git configuration redirects to the local repository
 	t.Setenv("GIT_CONFIG_GLOBAL", filepath.Join(dir, "gitconfig"))
 	must(t, source{"gitconfig": fmt.Appendf(nil, "[user]\nname=test\nemail=test@git.invalid\n[url %q]\ninsteadOf=https://%s\ninsteadOf=https://%s\n",
 		tree, path, strings.TrimSuffix(path, ".git"))}.write(dir))

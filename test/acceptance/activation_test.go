@@ -19,8 +19,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestSocketActivation holds a service's sockets as systemd does. Clients that connect for each
-// request see no error through its restarts.
+// TestSocketActivation passes listening sockets to the service, as systemd does. Clients that connect for
+// each request must see no error while the service restarts.
 func TestSocketActivation(t *testing.T) {
 	t.Parallel()
 	u := newUnit(process.New(t, process.Options{Program: binary, Hosts: 1}).Hosts[0])

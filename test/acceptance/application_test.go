@@ -34,7 +34,8 @@ type application struct {
 	slowest             time.Duration
 }
 
-// run works until ctx ends or the test has failed, and reconnects at once.
+// run sends commands until ctx is cancelled. It reconnects after errors caused by a restart of its own
+// host, and fails the test on any other error.
 func (a *application) run(ctx context.Context) {
 	a.rnd = rand.New(rand.NewPCG(1, uint64(a.unit.Addr.As4()[3])))
 	for ctx.Err() == nil {
@@ -53,7 +54,7 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// work uses one set of connections, until ctx ends or a command fails.
+// work connects to each database and sends commands until ctx is cancelled or a command fails.
 func (a *application) work(ctx context.Context) error {
 	dbs := a.unit.connect()
 	defer dbs.close()
@@ -116,7 +117,8 @@ func lockIsHeld(ctx context.Context, c *redis.Client) error {
 	return err
 }
 
-// useExact pushes a job before it pops one, so no pop finds the queue empty.
+// useExact exercises a shared counter, a job queue and a lock in the database with Mode=exact. It pushes a
+// job before each pop, so a pop must never find the queue empty.
 func (a *application) useExact(ctx context.Context, c *redis.Client) error {
 	n, err := c.Incr(ctx, "counter").Result()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"lateral/cache"
 )
 
-// held is what a host holds of a region: key → element.
+// held maps keys to elements for one region on one host.
 type held map[string]cache.Element
 
 // contents returns all elements of a region in one host's memory.

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// places are the four services of the two-host cluster.
+// places returns every combination of host and service in the cluster.
 func (s *site) places() (out []place) {
 	for _, h := range s.Hosts {
 		for _, svc := range services {

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A process that resumes after SIGSTOP must apply the changes that it missed before it answers a
-// waiting client.
+// A process that resumes after SIGSTOP must not give a waiting client a stale value. It must catch up
+// first, or reply LOADING.
 func TestStoppedHostAnswersNothingOld(t *testing.T) {
 	units := startUnits(t, 3)
 	healthy, sick := units[0].connect(), units[2]

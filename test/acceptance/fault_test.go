@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// eventually polls a host's mesh until it is as wanted.
+// eventually polls lateral mesh on h until ok accepts the status.
 func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bool) {
 	s.t.Helper()
 	began := time.Now()
@@ -34,7 +34,7 @@ func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bo
 	s.t.Logf("%s: %s after %v", h.Name, what, time.Since(began).Round(10*time.Millisecond))
 }
 
-// awaitStatus waits until lateral status has an exit status, and a line that matches a pattern.
+// awaitStatus repeats lateral status until it exits with the given status and its output matches pattern.
 func (s *site) awaitStatus(h *lab.Host, status int, pattern string) {
 	s.t.Helper()
 	lab.Eventually(s.t, lab.MaxWait, func() error {
@@ -174,7 +174,7 @@ func TestInterfaceFlap(t *testing.T) {
 // Hosts link through eth0 even if their host names resolve to 127.0.1.1.
 func TestHostnameLoopback(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
-	// The hosts of a lab share the file.
+	// All hosts of the test share /etc/hosts, so one write is enough.
 	s.Hosts[0].Run("sh", "-c", `printf '127.0.0.1 localhost\n127.0.1.1 oxgw01\n127.0.1.1 oxgw02\n' > /etc/hosts`)
 	s.runAll()
 	s.complete(4, 7)
@@ -263,7 +263,8 @@ func TestPortConflict(t *testing.T) {
 // when it restarts.
 func TestKill(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
-	// Longer than the test waits: peers must notice the closed connections, not the silence.
+	// Make LinkTimeout longer than the test waits, so that peers can detect the crash only from the closed
+	// connections.
 	s.edit = func(_, text string) string { return text + perAuxiliary(text, "LinkTimeout=2m") }
 	procs := s.runAll()
 	s.complete(4, 7)

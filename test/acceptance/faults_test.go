@@ -57,8 +57,8 @@ jcs.auxiliary.L.attributes.Receive=true
 jcs.auxiliary.L.attributes.IssueRemoveOnPut=false
 `
 
-// hasty makes links and members time out, and the log overflow, within seconds. It also tolerates the
-// last host's clock offset.
+// hasty is extra configuration with short link and member timeouts, and a replication log that overflows
+// within seconds. It also allows a minute of clock skew.
 const hasty = `jcs.auxiliary.L.attributes.HeartbeatInterval=300ms
 jcs.auxiliary.L.attributes.LinkTimeout=2s
 jcs.auxiliary.L.attributes.AnnounceInterval=1s
@@ -71,7 +71,7 @@ jcs.auxiliary.L.attributes.MaxClockSkew=1m
 // be offset.
 type faults struct {
 	*site
-	text  string // of the ccf
+	text  string // the contents of cache.ccf
 	off   time.Duration
 	procs []*lab.Proc
 	load  *load

@@ -25,7 +25,7 @@ func TestFrozenDisk(t *testing.T) {
 		frozen, client int
 	}{{"event loop of the primary", 0, 0}, {"link of the primary", 0, 1}, {"link of the follower", 1, 1}} {
 		t.Run(x.name, func(t *testing.T) {
-			state := mountImage(t) // first, since a host does not see later mounts
+			state := mountImage(t) // mount before creating the hosts, whose namespaces do not see later mounts
 			c := process.New(t, process.Options{Program: binary})
 			c.Hosts[x.frozen].Env = append(c.Hosts[x.frozen].Env, "STATE_DIRECTORY="+state)
 			c.Hosts[1].Type(c.Hosts[0].Invite())
@@ -51,7 +51,7 @@ func TestFrozenDisk(t *testing.T) {
 	}
 }
 
-// mountImage returns the root of a new file system.
+// mountImage mounts a new ext4 image on a loop device, and returns the mount point.
 func mountImage(t *testing.T) (dir string) {
 	dir = t.TempDir()
 	image := filepath.Join(t.TempDir(), "image")

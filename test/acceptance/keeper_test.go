@@ -32,13 +32,14 @@ jcs.auxiliary.LTCP.attributes.LinkTimeout=2m
 jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
 `
 
-// A keeper is a host that keeps its data on disk, with clients of the process that was started last.
+// A keeper is a host with persistence enabled, together with Redis clients for its current process.
 type keeper struct {
 	*process.Host
 	dbs [keptDatabases]*redis.Client
 }
 
-// newKeepers configures hosts, with more lines for their files, but starts no service.
+// newKeepers creates hosts with persistence enabled, and appends more to each cache.ccf. It starts no
+// service.
 func newKeepers(t *testing.T, hosts int, more string) (all []*keeper) {
 	for _, h := range process.New(t, process.Options{Program: binary, Hosts: hosts}).Hosts {
 		h.Write("cache.ccf", h.Run(binary, "init", "-")+keepersCCF+more)
@@ -48,7 +49,7 @@ func newKeepers(t *testing.T, hosts int, more string) (all []*keeper) {
 	return all
 }
 
-// start returns when the service has read its files.
+// start launches the service, waits until it has started, and creates a Redis client for each database.
 func (n *keeper) start() {
 	n.Launch()
 	n.AwaitStarted()
@@ -59,7 +60,8 @@ func (n *keeper) start() {
 	}
 }
 
-// awaitWaiting waits until a service that is alone says that it waits for the files of the others.
+// awaitWaiting waits until the service reports that it is not ready because another host may have newer
+// data on disk. It fails the test if the service becomes ready.
 func (n *keeper) awaitWaiting() {
 	n.T.Helper()
 	lab.Eventually(n.T, lab.MaxWait, func() error {

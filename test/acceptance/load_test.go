@@ -29,13 +29,12 @@ const (
 	pace     = 12 * time.Millisecond // interval per writer, for several hundred writes a second in total
 )
 
-// padding makes values as large as small sessions, so that seconds of writes
-// fill the smallest log.
+// padding enlarges each value, so that a few seconds of writes overflow a 64 KiB replication log.
 var padding = strings.Repeat(".", 500)
 
 // A write is a put or a removal, with its result.
 type write struct {
-	key, value string // without its padding; "": a removal
+	key, value string // value excludes the padding, and is empty for a removal
 	stamp      cache.Stamp
 	err        error // a failed write may still have taken effect
 	life       *life
@@ -47,8 +46,7 @@ type life struct {
 	ended bool // guarded by load.mu
 }
 
-// A load writes, removes and reads on all hosts at once, through their own
-// services, and remembers everything that it did.
+// A load runs concurrent puts, removals and reads on all hosts, and records the writes for later checks.
 type load struct {
 	clients []*web.Client // by host
 	pacer   sync.RWMutex  // held for reading while an operation is under way; pause holds it

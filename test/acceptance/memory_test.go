@@ -30,15 +30,16 @@ const (
 	inUse     = 200  // sessions
 )
 
-// The databases that the test uses. None has Acks, so sessions stay only because they are few, and in use.
+// The databases that the memory tests use. Sessions must escape eviction because they are few and
+// frequently read.
 const (
 	sessionDB = 0
 	pageDB    = 1
 	jobDB     = 3
 )
 
-// TestMemoryCap gives three services with the file of lateral init ten times their cap in cache
-// entries. The cap is RLIMIT_DATA, so a service that exceeds it dies.
+// TestMemoryCap writes ten times the memory limit in cache entries to a cluster of three hosts. Jobs and
+// active sessions must survive. The limit is RLIMIT_DATA, so a service that exceeds it crashes.
 func TestMemoryCap(t *testing.T) {
 	lab.SkipUnderRace(t)
 	l := lab.New(t, lab.Options{Hosts: 3, Route: netip.MustParsePrefix("224.0.0.0/4")})

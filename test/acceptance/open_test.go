@@ -59,7 +59,7 @@ func TestWithoutSecret(t *testing.T) {
 	p.WaitLine("a hello frame declares", lab.MaxWait)
 }
 
-// shows waits for a text among the events of a dashboard.
+// shows reads the dashboard's event stream from socket until a line contains text.
 func shows(t *testing.T, socket, text string) error {
 	c := &http.Client{Timeout: lab.MaxWait, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)

@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// A site is some hosts, each with its configuration directory.
+// A site is a group of test hosts that run services with the stock Open-Xchange configuration.
 type site struct {
 	*lab.Lab
 	t    *testing.T
@@ -60,8 +60,7 @@ func newSite(t *testing.T, o lab.Options) *site {
 
 var services = stock.Services
 
-// files writes the files of a service on a host and returns the flags that
-// name them.
+// files writes a service's configuration files on h, and returns the --config flags for them.
 func (s *site) files(h *lab.Host, service string) (flags []string) {
 	s.t.Helper()
 	for _, f := range stock.Files(service) {
@@ -124,8 +123,8 @@ func (s *site) must(h *lab.Host, args ...string) string {
 	return out
 }
 
-// doctor repeats lateral doctor until its verdict is right: its checks have
-// timeouts, which a busy machine may exceed.
+// doctor repeats lateral doctor until right accepts its output and exit status. Retries are needed because
+// its checks can time out on a busy machine.
 func (s *site) doctor(h *lab.Host, flags []string, right func(out string, code int) bool) {
 	s.t.Helper()
 	lab.Eventually(s.t, lab.MaxWait, func() error {
@@ -136,7 +135,7 @@ func (s *site) doctor(h *lab.Host, flags []string, right func(out string, code i
 	})
 }
 
-// mesh asks a host for its view of the mesh.
+// mesh runs lateral mesh --json on h, and returns the parsed output and the exit status.
 func (s *site) mesh(h *lab.Host, args ...string) (cache.MeshStatus, int) {
 	s.t.Helper()
 	out, code := s.lateral(h, append([]string{"mesh", "--json"}, args...)...)
@@ -147,8 +146,7 @@ func (s *site) mesh(h *lab.Host, args ...string) (cache.MeshStatus, int) {
 	return st, code
 }
 
-// complete waits until every host calls the mesh complete with that many
-// nodes and links.
+// complete waits until every host reports a complete mesh with the given numbers of nodes and links.
 func (s *site) complete(nodes, links int) {
 	s.t.Helper()
 	for _, h := range s.Hosts {

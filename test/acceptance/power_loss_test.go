@@ -82,7 +82,7 @@ func (p *diskPair) powerOn(h *process.Host) {
 	h.Launch()
 }
 
-// expectOrders requires that each host has at least the acknowledged increments.
+// expectOrders checks that the counter "orders" is at least acknowledged on every host.
 func (p *diskPair) expectOrders(acknowledged int64) {
 	p.T.Helper()
 	for _, h := range p.Hosts {
@@ -93,7 +93,8 @@ func (p *diskPair) expectOrders(acknowledged int64) {
 	}
 }
 
-// An incrementer sends INCR without a pause, so that a power cut always meets writes that were acknowledged just before.
+// An incrementer sends INCR continuously, so that some writes are acknowledged just before any simulated
+// power failure.
 type incrementer struct {
 	t            testing.TB
 	client       *respconn.Conn

@@ -48,7 +48,7 @@ func TestKillOfAll(t *testing.T) {
 
 type keySet = map[string]bool
 
-// powerCuts is a cluster with what is known of its data.
+// powerCuts holds the hosts of TestKillOfAll, and the record of writes against which their data is checked.
 type powerCuts struct {
 	t       *testing.T
 	random  *rand.Rand
@@ -174,7 +174,7 @@ func (c *powerCuts) startAll() {
 	}
 }
 
-// contents are those of a database on one host.
+// contents is the data read from one database on one host.
 type contents struct {
 	keys         keySet
 	transactions map[string]int // by writer
@@ -236,7 +236,7 @@ func (c *powerCuts) check(db int, got contents) error {
 	return errors.Join(beyond("are lost", required, got.keys), beyond("have come back, or are a part of a transaction", got.keys, allowed))
 }
 
-// beyond returns an error that names the keys of a that are not in b.
+// beyond returns an error if a has keys that b lacks. The error lists up to ten of them.
 func beyond(what string, a, b keySet) error {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(a)), func(key string) bool { return b[key] })
 	if len(keys) == 0 {

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// sidecarMiB is the limit of contrib/container/light-sidecar.yaml.
+// sidecarMiB is the memory limit in contrib/container/light-sidecar.yaml.
 const sidecarMiB = 128
 
 // imitateCgroup creates fake cgroup files with a memory limit in a host's mount namespace. Nothing
@@ -112,7 +112,8 @@ func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
 	replica.Boot()
 	client, large := primary.Client(), strings.Repeat("v", 150_000_000)
 
-	// Once the disk of the replica is full, the primary no longer refuses a write for the replica's sake.
+	// The primary refuses writes that are too large for an in-sync replica. Fill the replica's disk, so
+	// that it drops out of sync and the large write is accepted.
 	replica.Run("sh", "-c", `head -c 64M /dev/zero > "$1/filler"; true`, "sh", disk)
 	lab.Eventually(t, lab.MaxWait, func() error {
 		client.Do("SET", "small", large[:1<<20])
@@ -140,7 +141,7 @@ func TestCommandLeavesTheApplicationItsMemory(t *testing.T) {
 	const script = "local t = {} for i = 1, 2000 do t[i] = string.rep('x', 100000) .. i end return #t"
 	h := process.New(t, process.Options{Hosts: 1}).Hosts[0]
 	imitateCgroup(h, limitMiB)
-	// The figure of a real cgroup would grow with Lateral, so this one includes about what Lateral starts with.
+	// A real cgroup's usage would include Lateral itself, so add 20 MiB for its memory at startup.
 	writeCgroupFile(h, "memory.stat", fmt.Sprint("anon ", (applicationMiB+20)<<20))
 	h.Flags = []string{"--maxmemory", "128M"}
 	h.Boot()

@@ -45,7 +45,7 @@ jcs.region.Jobs.cacheattributes.Mode=exact
 jcs.region.Jobs.cacheattributes.RespMap=2
 `
 
-// firstSessions are written before the first restart, half of them to each replicated region.
+// firstSessions is the number of sessions written before the first restart, half to each replicated region.
 const firstSessions = 100_000
 
 // TestRestartsInTurn restarts one host after the other as a configuration tool does: it waits for

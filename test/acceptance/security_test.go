@@ -36,7 +36,7 @@ func (s *site) withSecret() {
 	s.edit = func(_, text string) string { return text + perAuxiliary(text, strings.TrimSpace(secretLine)) }
 }
 
-// perAuxiliary returns lines of attributes for each auxiliary of a ccf.
+// perAuxiliary returns configuration lines that set the given attributes on every jcs.auxiliary in text.
 func perAuxiliary(text string, lines ...string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
@@ -65,7 +65,7 @@ func (s *site) give(h *lab.Host, list ...secret.Secret) string {
 	return path
 }
 
-// whole waits until some hosts call their mesh complete.
+// whole waits until each of the hosts reports a complete mesh with the given number of nodes.
 func (s *site) whole(nodes int, hosts ...*lab.Host) (st cache.MeshStatus) {
 	s.t.Helper()
 	for _, h := range hosts {
@@ -275,7 +275,7 @@ func TestFlood(t *testing.T) {
 		}
 	}
 	drip := dial()
-	drip.Write([]byte{0x16, 3, 1, 0x10, 0}) // more than the test will send
+	drip.Write([]byte{0x16, 3, 1, 0x10, 0}) // a TLS record header that announces more bytes than the test will send
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if _, err := drip.Write([]byte{1}); err == nil {
 			return errors.New("a byte at a time goes on")
@@ -302,7 +302,7 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 	var all sync.WaitGroup
 	var begun, denied atomic.Int64
 	ring := secret.NewRing(nil, secret.New())
-	const enough = 1000 // denials
+	const enough = 1000 // the number of rate-limited handshakes to wait for
 	tick := time.Tick(5 * time.Millisecond)
 	for range 8 {
 		all.Go(func() {

@@ -31,7 +31,8 @@ const tierValue = 64<<10 - 256
 
 func tierKeys() int { return 10 * *tierMemory << 20 / tierValue }
 
-// A tierType has the requests for one type. K stands for the key, V for a text, and N for its number.
+// A tierType holds command templates that add to and read one Redis data type. K stands for the key, V for
+// the added value, and N for that value's sequence number.
 type tierType struct{ add, read string }
 
 var tierTypes = []tierType{
@@ -43,7 +44,7 @@ var tierTypes = []tierType{
 	{"XADD K N-0 f V", "XRANGE K - +"},
 }
 
-// tierData counts the texts added to each key.
+// tierData holds, by key number, how many values the test has added to each key.
 type tierData []int
 
 func tierText(key, n int) string {
@@ -81,7 +82,8 @@ func (d tierData) check(conn *respconn.Conn, key int) {
 	}
 }
 
-// eachKey visits every step-th key, with clients of two hosts in either order.
+// eachKey calls visit for every step-th key, from several goroutines. Each goroutine has a connection to a
+// and one to b, and they alternate in which is passed first.
 func eachKey(a, b *process.Host, step int, visit func(one, other *respconn.Conn, key int)) {
 	const clients = 5
 	var all sync.WaitGroup
@@ -125,7 +127,8 @@ func (d tierData) checkScan(conns ...*respconn.Conn) {
 	}
 }
 
-// checkCount repeats DBSIZE, which fails while a host connects with a new master.
+// checkCount waits until DBSIZE on each host returns the expected number of keys. It retries because DBSIZE
+// fails while a host connects to a new Valkey master.
 func (d tierData) checkCount(hosts ...*process.Host) {
 	keys := 0
 	for _, texts := range d {
@@ -136,8 +139,8 @@ func (d tierData) checkCount(hosts ...*process.Host) {
 	}
 }
 
-// A default cluster with a Valkey tier holds ten times its memory, and loses no key through failures
-// and the operator tasks of the guide.
+// A cluster backed by a Valkey Cluster stores ten times its memory limit. It loses no key during failovers,
+// restarts and maintenance.
 func TestBeyondMemory(t *testing.T) {
 	lab.SkipUnderRace(t)
 	redistest.Valkey9.Program(t)
@@ -149,7 +152,7 @@ func TestBeyondMemory(t *testing.T) {
 			"--cluster-announce-ip", machine.Addr.String(), "--cluster-node-timeout", "8000")
 	})
 	d := make(tierData, tierKeys())
-	eachKey(a, b, 499, d.change) // keys that predate the tier
+	eachKey(a, b, 499, d.change) // write some keys before Valkey is configured as the backing tier
 	for _, h := range c.Hosts {
 		h.Stop()
 		h.Flags = []string{"--maxmemory", fmt.Sprint(*tierMemory << 20)}
@@ -217,7 +220,7 @@ func isReplicated(master *redistest.Server) bool {
 	return offset != nil && strings.Contains(info, "state=online,offset="+offset[1]+",")
 }
 
-// tierWorks fails unless the hosts reach every master.
+// tierWorks returns an error if DBSIZE, which needs every Valkey master, fails on any of the hosts.
 func tierWorks(hosts ...*process.Host) error {
 	for _, h := range hosts {
 		conn := h.Client()
@@ -230,7 +233,8 @@ func tierWorks(hosts ...*process.Host) error {
 	return nil
 }
 
-// followGuide carries out the tasks of the guide, and returns the two hosts that are left.
+// followGuide adds, restarts, replaces and removes hosts, rotates the secret and restores a backup. It
+// checks the data after each task, and returns the two remaining hosts.
 func (d tierData) followGuide(c *process.Cluster, a, b *process.Host) (third, fourth *process.Host) {
 	verify := func(task string, one, other *process.Host) {
 		c.T.Log(task)

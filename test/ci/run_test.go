@@ -28,7 +28,7 @@ func TestRun(t *testing.T) {
 	}})
 }
 
-// install copies the runner without its steps and tools, which come from testdata/steps.
+// install copies .ci/run and its helper scripts, and adds the fake CI steps from testdata/steps.
 func install(from, to string) error {
 	err := os.CopyFS(to, os.DirFS(filepath.Join("testdata", "steps")))
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/testutil/packagetest"
 )
 
-// outputWords runs a script with the functions of the real steps, and returns the words that it prints.
+// outputWords runs a bash script after sourcing .ci/gotest.sh and .ci/long.sh, and returns the words that
+// it prints.
 func outputWords(t *testing.T, script string) []string {
 	t.Helper()
 	lab.DependOnSource(t)

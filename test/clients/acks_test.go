@@ -18,7 +18,7 @@ func TestAcknowledged(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(needGo(t), "acks")
 	s := newSite(t, region("One", 4, ".cacheattributes.Acks=1"), region("All", 5, ".cacheattributes.Acks=all"),
-		"jcs.region.All.cacheattributes.AckTimeout=250ms", // a stall outlasts it, so writes that must succeed are repeated
+		"jcs.region.All.cacheattributes.AckTimeout=250ms", // a busy machine can exceed this, so writes that must succeed are retried
 		"jcs.auxiliary.LTCP.attributes.LinkTimeout=5m")    // the partition stays undetected throughout the test
 	began := time.Now()
 	say := func(what string) { t.Logf("%5.1f s: %s", time.Since(began).Seconds(), what) }
@@ -44,7 +44,7 @@ func TestAcknowledged(t *testing.T) {
 		d.want("0 stored, 8 refused", "set cut 8")
 		d.want("0", "missing")
 	}
-	s.lateral(s.a, "mesh", "--nodes", "2", "--wait", "1ms") // the link is up, as far as is known
+	s.lateral(s.a, "mesh", "--nodes", "2", "--wait", "1ms") // the host must not have detected the partition yet
 	s.Heal()
 	say("packets pass")
 	for _, d := range ds {

@@ -94,7 +94,7 @@ const appSuiteAfterRace = `
 	a keys ox-cache* ~> []
 	b keys ox-cache* ~> []`
 
-// A middleware is the program AppSuite on hosts a and b, with one of its servers.
+// A middleware drives AppSuite.java on hosts a and b. The field server selects Lateral (0) or Redis (1).
 type middleware struct {
 	t      *testing.T
 	hosts  map[string]*driver
@@ -123,7 +123,7 @@ func (m middleware) play(steps string) {
 	}
 }
 
-// newAppSuiteSite is newSite with the file of docs/jcs/migration.md.
+// newAppSuiteSite starts two linked services with the App Suite configuration from docs/jcs/migration.md.
 func newAppSuiteSite(t *testing.T) *site {
 	s := newHosts(t)
 	for _, h := range []*lab.Host{s.a, s.b} {
@@ -134,8 +134,8 @@ func newAppSuiteSite(t *testing.T) *site {
 	return s
 }
 
-// The requests of Open-Xchange App Suite 8 get the same answers from a service on each host as from one Redis 8,
-// and its sessions outlive either service.
+// Two Lateral hosts give the same replies to Open-Xchange App Suite 8's requests as a single Redis 8.
+// Sessions survive a crash of either host.
 func TestAppSuite(t *testing.T) {
 	control := redistest.Redis8.Program(t)
 	t.Parallel()

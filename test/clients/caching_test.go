@@ -34,8 +34,8 @@ func goDriver(client string) func(t *testing.T) func(db string) *exec.Cmd {
 	}
 }
 
-// A value that a client has cached on one host must be invalidated by a write on the other host. Database 0
-// replicates the write, and database 1 sends a removal.
+// A value in a client-side cache on one host must be invalidated by a write on the other host. The test
+// uses SET in database 0 and DEL in database 1.
 func TestCaching(t *testing.T) {
 	lab.Long(t)
 	for _, c := range cachers {
@@ -56,7 +56,7 @@ func TestCaching(t *testing.T) {
 					if db == "0" {
 						b.want("OK", "set k "+value)
 					} else {
-						b.until(fmt.Sprint(i-1)+" ", "get k") // a DEL on a host that has not heard of a write removes nothing
+						b.until(fmt.Sprint(i-1)+" ", "get k") // wait until b has the value that it is about to delete
 						b.ask("del k")
 						a.until("null ", "get k")
 						a.want("OK", "set k "+value)

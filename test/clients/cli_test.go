@@ -45,7 +45,7 @@ func TestRedisCLI(t *testing.T) {
 	tool(t, "redis-cli", installCLI)
 	s := newSite(t)
 	for _, proto := range []string{"-2", "-3"} {
-		s.want(s.a, "OK", proto, "set", "k", "v", "ex", "1000") // Sessions: acknowledged by the other host
+		s.want(s.a, "OK", proto, "set", "k", "v", "ex", "1000") // returns only after the other host has the write
 		s.want(s.b, "v", proto, "get", "k")
 		s.want(s.b, "1", proto, "del", "k")
 		s.want(s.a, "", proto, "get", "k")
@@ -58,7 +58,7 @@ func TestRedisCLI(t *testing.T) {
 		s.want(s.a, "OK", proto, "flushdb")
 		s.want(s.b, "0", proto, "dbsize")
 	}
-	// Database 1 is the cache of a framework: a new value is new on every host.
+	// Overwrites and deletions in database 1 also reach the other host.
 	s.want(s.a, "OK", "-n", "1", "set", "7", "old")
 	s.until(s.b, "old", "-n", "1", "get", "7")
 	s.want(s.b, "OK", "-n", "1", "set", "7", "new")
@@ -83,7 +83,7 @@ func TestRedisCLI(t *testing.T) {
 	}
 }
 
-// redis-benchmark runs its whole default list.
+// redis-benchmark's default tests run to completion, and both hosts end up with the same number of keys.
 func TestRedisBenchmark(t *testing.T) {
 	t.Parallel()
 	tool(t, "redis-benchmark", installCLI)

@@ -44,8 +44,8 @@ const (
 	oldestSave = `min(redis_rdb_last_save_timestamp_seconds)`
 )
 
-// The cluster has two hosts and a light host, each with an exporter and a few clients. It has a
-// password and regular backups, as the guide recommends.
+// Common redis_exporter alerts stay quiet on a healthy cluster, except those that the manual says to
+// remove. The cluster has three hosts, one with Light=true, and uses a password and regular backups.
 func TestCommonRedisAlerts(t *testing.T) {
 	t.Parallel()
 	exporter := tool(t, "prometheus-redis-exporter", "apt-get install prometheus-redis-exporter")

@@ -16,8 +16,8 @@ const scrapeExporter = `global: {scrape_interval: 1s}
 scrape_configs: [{job_name: redis, static_configs: [{targets: ["127.0.0.1:9121"]}]}]
 `
 
-// panels are what the Grafana board of redis_exporter computes, each as a condition that has a result
-// only if the panel shows the right figure.
+// panels has a PromQL query for each tested panel of redis_exporter's Grafana dashboard. A query returns a
+// sample only if the panel's value is as expected.
 var panels = map[string]string{
 	"up":              `redis_up == 1 and redis_exporter_last_scrape_error == 0`,
 	"uptime":          `max(max_over_time(redis_uptime_in_seconds[1m])) > 0`,
@@ -37,7 +37,7 @@ var panels = map[string]string{
 	"processor":       `redis_cpu_user_seconds_total > 0`,
 }
 
-// redis_exporter and Prometheus, unmodified and with their defaults, on one of two hosts.
+// An unmodified redis_exporter can scrape Lateral, and its dashboard queries give the expected values.
 func TestRedisExporter(t *testing.T) {
 	t.Parallel()
 	exporter := tool(t, "prometheus-redis-exporter", "apt-get install prometheus-redis-exporter")

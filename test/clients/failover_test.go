@@ -68,7 +68,8 @@ func TestClientFailover(t *testing.T) {
 			c.AwaitPrimary()
 			r.awaitService("partition", own, 0)
 
-			// This order leaves clients on the other host, whose death must not silence them.
+			// Stopping the clients' own host last moves them to the other host. They must recover when that
+			// host then loses power.
 			outage("stop of the other host", other, (*process.Host).Stop, 0)
 			outage("stop of the own host", own, (*process.Host).Stop, 0)
 			r.awaitNoSentinelSubscriber(other)
@@ -82,7 +83,7 @@ func TestClientFailover(t *testing.T) {
 // startFailoverCluster starts two hosts with the settings of the guide.
 func startFailoverCluster(t *testing.T, witness bool) *process.Cluster {
 	c := process.Start(t, process.Options{Program: binary, Env: strings.Fields(snippetOf(t, "guide/failover.md", "flags"))})
-	// Without a password no host is of use to the clients of another host, and status must say so.
+	// Without a password, clients cannot fail over to another host, and lateral status must report that.
 	c.Hosts[0].AwaitOutput("status", 1, "because it has no password")
 	c.Hosts[0].Type("echo " + failoverPassword + " | lateral config set requirepass -")
 	if witness {
@@ -98,7 +99,7 @@ func login(h *process.Host) *respconn.Conn {
 	return conn
 }
 
-// awaitCheck waits until a host gives an answer to LATERAL.CHECK.
+// awaitCheck waits until h replies to LATERAL.CHECK with want.
 func awaitCheck(t *testing.T, h *process.Host, want string) {
 	eventually(t, func() error {
 		conn := h.Client()
@@ -195,8 +196,8 @@ func (r *failoverRun) awaitService(event string, serving *process.Host, except t
 	})
 }
 
-// awaitLocalReads waits until a host has answered a whole series of reads of each application that
-// has the given traits.
+// awaitLocalReads waits until MONITOR on own shows the last eight reads of each application that has the
+// given traits.
 func (r *failoverRun) awaitLocalReads(own *process.Host, traits trait) {
 	monitor := own.Start("redis-cli", "--no-auth-warning", "-a", failoverPassword, "monitor")
 	defer monitor.Kill()
@@ -212,7 +213,8 @@ func (r *failoverRun) awaitLocalReads(own *process.Host, traits trait) {
 	})
 }
 
-// awaitNoSentinelSubscriber waits until no subscriber is left on a host's ordinary port.
+// awaitNoSentinelSubscriber waits until h has no Pub/Sub client on port 6379 of its network address, where
+// Sentinel sends clients.
 func (r *failoverRun) awaitNoSentinelSubscriber(h *process.Host) {
 	conn := login(h)
 	eventually(r.t, func() error {
@@ -225,7 +227,8 @@ func (r *failoverRun) awaitNoSentinelSubscriber(h *process.Host) {
 	})
 }
 
-// checkRecords checks everything that the applications have printed.
+// checkRecords checks that no application lost an acknowledged write, failed to read its own write, or
+// received a message twice.
 func (r *failoverRun) checkRecords(h *process.Host) {
 	conn := login(h)
 	for _, a := range r.apps {

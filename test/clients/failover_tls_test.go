@@ -52,7 +52,8 @@ func TestDiscoveryWithTLSAndNAT(t *testing.T) {
 	expect(behindNAT, secure+login+"-p 7379 cluster slots", "0 16383 web2.example 17379")
 	expect(behindNAT, login+"cluster slots", "0 16383 web2.example 6379")
 
-	// A host that listens only on loopback is of no use to the clients of other hosts.
+	// Clients cannot fail over to a host that listens only on loopback, and lateral status must report
+	// that.
 	asked.AwaitHealthy()
 	behindNAT.Flags = []string{"--requirepass", failoverPassword, "--bind", "127.0.0.1", "--sentinel-port", viaSentinel}
 	behindNAT.Restart()

@@ -45,7 +45,8 @@ func dialFrom(t *testing.T, from *process.Host, addr string) *respconn.Conn {
 	return respconn.New(t, conn)
 }
 
-// One connection through HAProxy must survive every event in which no other host would serve it better.
+// A connection through HAProxy survives a password change, CLIENT PAUSE, a long script, the loss of the
+// other host, and a brief freeze of the local primary.
 func TestHAProxyKeepsConnections(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

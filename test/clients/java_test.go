@@ -103,7 +103,8 @@ func (d *driver) want(answer, line string) {
 	}
 }
 
-// driver is the program Driver for a database.
+// driver compiles the profile's Java programs, and returns a function that builds the command to run Driver
+// on a database.
 func (p *profile) driver(t *testing.T) func(db string) *exec.Cmd {
 	p.need(t)
 	return func(db string) *exec.Cmd { return p.command("Driver", db) }

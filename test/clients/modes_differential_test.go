@@ -25,7 +25,8 @@ type comparison struct {
 	seen                    map[string]bool // the reasons of the differences that have occurred
 }
 
-// unexplained returns the differences between two shapes that the mode does not list.
+// unexplained returns the differences between Valkey's and Lateral's replies that c.differences does not
+// list as deliberate.
 func (c *comparison) unexplained(request string, valkey, lateral shape) (found []string) {
 	for server, facts := range map[string][]string{"Valkey": valkey.without(lateral), "Lateral": lateral.without(valkey)} {
 		for _, fact := range facts {
@@ -82,7 +83,7 @@ func askForShape(conn *respconn.Conn, request string) shape {
 	}
 	words := strings.Fields(request)
 	conn.Send(words...)
-	if strings.HasSuffix(words[0], "subscribe") { // Each channel is confirmed.
+	if strings.HasSuffix(words[0], "subscribe") { // The server sends one confirmation per channel. Skip all but the last.
 		for range len(words) - 2 {
 			conn.Reply()
 		}
@@ -139,8 +140,9 @@ func (c *comparison) checkCoverage(prefix string) {
 
 func splitList(text string) []string { return regexp.MustCompile(`,\s+`).Split(text, -1) }
 
-// Two hosts and a witness are compared with a master, a replica and three Sentinels. The client runs on
-// the master's machine, and asks the Sentinel that has no data.
+// Lateral's Sentinel port must match Valkey's replies and events, apart from the listed differences. Two
+// hosts and a witness stand in for a master, a replica and three Sentinels. The client runs on the first
+// host and queries the witness.
 func TestSentinelMatchesValkey(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -183,8 +185,8 @@ func TestSentinelMatchesValkey(t *testing.T) {
 	c.checkCoverage("")
 }
 
-// Two hosts are compared with a Cluster of one master and one replica. Such a Cluster cannot replace its
-// master, so only the replica fails.
+// Lateral's Cluster port must reply like a Valkey Cluster of one master and one replica, apart from the
+// listed differences. Such a Cluster cannot replace its master, so the test kills only the replica.
 func TestClusterMatchesValkey(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

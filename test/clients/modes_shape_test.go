@@ -17,7 +17,7 @@ import (
 // A shape is a set of facts about a reply: its types, field names and flags, without addresses, IDs and times.
 type shape map[string]bool
 
-// comparedValues are the fields whose values are part of a shape.
+// comparedValues lists the reply fields whose exact values are compared between Valkey and Lateral.
 var comparedValues = strings.Fields(`flags role role-reported health mode proto num-slaves num-other-sentinels master-link-status redirect
 	redis_mode master0 sentinel_masters cluster_enabled cluster-enabled cluster_state cluster_known_nodes cluster_size cluster_slots_assigned cluster_slots_ok`)
 
@@ -33,10 +33,10 @@ func withoutAddresses(text string) string {
 
 func generalize(text string) string { return number.ReplaceAllString(withoutAddresses(text), "N") }
 
-// shapeOf returns the shape of the reply to a request.
+// shapeOf reduces a reply to its types, field names and flags, so that different servers can be compared.
 func shapeOf(request string, r respconn.Reply) shape {
 	s := shape{}
-	if strings.HasSuffix(request, " help") || strings.HasPrefix(request, "command") { // lists of what the server has
+	if strings.HasSuffix(request, " help") || strings.HasPrefix(request, "command") { // the servers support different commands, so compare only the reply type
 		r.Items = nil
 	}
 	s.add("", r)
@@ -56,7 +56,8 @@ func (s shape) add(path string, r respconn.Reply) {
 		for i := 0; i < len(r.Items); i += 2 {
 			name, value := r.Items[i].Text, r.Items[i+1]
 			if slices.Contains(comparedValues, name) {
-				// After a failover, Valkey keeps this vote of another Sentinel for an unpredictable time.
+				// Ignore the master_down flag, which Valkey keeps for an unpredictable time after a
+				// failover.
 				s[path+name+"="+strings.TrimSuffix(value.String(), ",master_down")] = true
 			} else {
 				s.add(path+name, value)

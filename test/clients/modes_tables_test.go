@@ -4,20 +4,22 @@
 
 package clients
 
-// A mode defines how a port of Lateral relates to the same port of Valkey.
+// A mode lists the requests to compare with Valkey on the Sentinel or Cluster port, and the expected
+// differences.
 type mode struct {
 	requests    string            // sent to both servers, on one connection
 	refused     map[string]string // requests that only Valkey accepts, by the reason
 	differences []difference
 }
 
-// A difference is deliberate. Its pattern matches "REQUEST: only SERVER has FACT".
+// A difference is a deliberate deviation from Valkey. Its pattern matches "REQUEST: only SERVER has FACT".
 type difference struct{ pattern, reason string }
 
 var reportsRedis = difference{`^hello.*has .(modules|server)|^info.*Lateral has .redis_mode=sentinel|^cluster shards: only Valkey has ..id|Valkey has .cluster_(voting_)?nodes_`,
 	"Lateral answers as Redis 7.4, without Valkey's new names and fields"}
 
-// Which differences with this reason occur depends on which of Valkey's Sentinels leads the failover.
+// noElection is the shared reason for several differences from Valkey. Only one of them has to occur,
+// because they depend on which Valkey Sentinel leads the failover.
 const noElection = "Lateral's Sentinels elect no leader, and neither poll nor reconfigure the hosts; each reports the whole failover"
 
 var sentinelMode = mode{

@@ -15,13 +15,13 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// node is where test/clients/node is, with its modules.
+// node holds the temporary copy of test/clients/node in which the npm modules are installed.
 var node struct {
 	once
 	dir string
 }
 
-// needNode installs the modules, once.
+// needNode installs the Node.js clients and their npm modules once per run, and returns their directory.
 func needNode(t *testing.T) (dir string) {
 	t.Helper()
 	tool(t, "node", "apt-get install nodejs npm")
@@ -50,7 +50,7 @@ func needNode(t *testing.T) (dir string) {
 	return node.dir
 }
 
-// node-redis, in both protocols, with client-side caching in RESP3.
+// node-redis must work across two hosts in RESP2 and RESP3, including client-side caching in RESP3.
 func TestNodeRedis(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -23,13 +23,14 @@ var browserCount = flag.Int("browsers", lab.Count(80, 200), "how many browsers a
 // patient is the setting that keeps the link to a stalled host open.
 const patient = "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m"
 
-// The modes of region Sessions. In a replicated one, overlapping writes meet the rules for merging.
+// Settings for the two tested modes of the Sessions region. With Mode=replicate, concurrent writes are
+// merged instead of ordered by a primary.
 const (
 	ordered    = "jcs.region.Sessions.cacheattributes.Mode=ordered"
 	replicated = "jcs.region.Sessions.cacheattributes.Mode=replicate\njcs.region.Sessions.cacheattributes.Acks=linked"
 )
 
-// distances are the networks between the two hosts.
+// distances lists the tested combinations of replication mode and network delay between the hosts.
 var distances = []struct {
 	name, mode string
 	delay      time.Duration
@@ -39,11 +40,9 @@ var distances = []struct {
 	{"ordered, 5 ms apart", ordered, 5 * time.Millisecond},
 }
 
-// A browser has two requests under way at once, as behind a load balancer: one
-// host saves or ends the session, while the other answers a request that only
-// reads it. express-session prolongs the session with EXPIRE at the end of such
-// a request. That must neither replace what was saved by the older value, nor
-// bring back a session that was ended.
+// One host saves or deletes a session while the other serves a read-only request for it, after which
+// express-session sends EXPIRE. That EXPIRE must neither restore the old value nor revive a deleted
+// session.
 func TestOverlappingRequests(t *testing.T) {
 	lab.Long(t)
 	for _, d := range distances {
@@ -55,7 +54,7 @@ func TestOverlappingRequests(t *testing.T) {
 			ways := map[*lab.Host]*http.Transport{}
 			for _, h := range []*lab.Host{s.a, s.b} {
 				s.serve(h, command(h))
-				ways[h] = connect(h, h) // past the network between the hosts, as a proxy on each
+				ways[h] = connect(h, h) // connect locally, so that the network delay does not affect HTTP requests
 				ways[h].MaxIdleConnsPerHost = atOnce
 				defer ways[h].CloseIdleConnections()
 			}
@@ -139,11 +138,11 @@ func TestSessionHashEndedDuringSave(t *testing.T) {
 	}
 }
 
-// atOnce is how many browsers send requests at a time. With more of them the two
-// requests of each wait in queues, and their writes meet less often.
+// atOnce is the number of concurrent browsers. With more, requests would queue, and a browser's two
+// requests would overlap less often.
 const atOnce = 4
 
-// each calls f for 0 to n-1, some at a time.
+// each calls f(0) to f(n-1), with at most atOnce calls running concurrently.
 func each(n int, f func(i int)) {
 	var group errgroup.Group
 	group.SetLimit(atOnce)

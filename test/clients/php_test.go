@@ -24,12 +24,12 @@ var phpLeft = []struct{ why, tests string }{
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 }
 
-// phpSuite has the source of the php-redis that is installed, from Debian, and
-// returns the folder of its tests. By hand it is
+// phpSuite returns the directory of phpredis' own tests. It uses $LATERAL_CHECKOUTS/phpredis if that
+// exists, and otherwise downloads Debian's source package. To create the checkout, run
 //
 //	apt-get source php-redis
 //
-// with deb-src among the sources, and redis-VERSION moved to $LATERAL_CHECKOUTS/phpredis.
+// with deb-src enabled, and move redis-VERSION to $LATERAL_CHECKOUTS/phpredis.
 func phpSuite(t *testing.T) string {
 	t.Helper()
 	checkout := filepath.Join(lab.Checkouts(t), "phpredis", "tests")
@@ -71,7 +71,7 @@ type phpRun struct {
 	dir     string
 
 	mu sync.Mutex
-	of map[string][]string // by passed, skipped, failed
+	of map[string][]string // test names by result: "passed", "skipped" or "failed"
 }
 
 func (r *phpRun) names() []string {
@@ -118,7 +118,7 @@ func TestSuitePHPRedis(t *testing.T) {
 		}
 	}
 	group.Wait()
-	for range 3 { // they measure how long a lock was waited for, and the machine may be busy
+	for range 3 { // retry failures, because these tests time lock waits and the machine may be busy
 		late := r.of["failed"]
 		r.of["failed"] = nil
 		for _, name := range late {

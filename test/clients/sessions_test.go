@@ -81,7 +81,7 @@ func TestSessions(t *testing.T) {
 // serve starts a web server and waits until it answers.
 func (s *site) serve(h *lab.Host, cmd *exec.Cmd) *lab.Proc {
 	s.t.Helper()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // PHP has workers
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a process group lets the test kill PHP's workers too
 	p, err := h.StartCmd(cmd)
 	if err != nil {
 		s.t.Fatal(err)
@@ -97,7 +97,7 @@ func (s *site) serve(h *lab.Host, cmd *exec.Cmd) *lab.Proc {
 	return p
 }
 
-// kill is kill -9 of a web server with its workers.
+// kill sends SIGKILL to a web server's process group, and waits for it to exit.
 func (s *site) kill(p *lab.Proc) {
 	s.t.Helper()
 	if err := syscall.Kill(-p.PID, syscall.SIGKILL); err != nil {
@@ -108,8 +108,8 @@ func (s *site) kill(p *lab.Proc) {
 	}
 }
 
-// A browser is on the third host and keeps its cookies, whichever host it is
-// sent to: as behind a load balancer.
+// A browser is an HTTP client that sends the same cookies to both web servers, as if they were behind a
+// load balancer.
 type browser struct {
 	s      *site
 	jar    http.CookieJar
@@ -131,7 +131,7 @@ func (b *browser) get(h *lab.Host, path string) (status int, body string, err er
 		way.DisableKeepAlives = true
 	}
 	c := http.Client{Jar: b.jar, Timeout: time.Minute, Transport: way}
-	r, err := c.Get("http://shop.test" + path) // one name for both hosts: the cookies are those of the shop
+	r, err := c.Get("http://shop.test" + path) // use one host name for both servers, so that they share cookies
 	if err != nil {
 		return 0, "", err
 	}
@@ -157,7 +157,6 @@ func (b *browser) want(h *lab.Host, path string, status int, body string) {
 	}
 }
 
-// listen is where the web server of a host listens.
 func listen(h *lab.Host) string { return net.JoinHostPort(h.Addr.String(), webPort) }
 
 func phpWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
@@ -240,7 +239,8 @@ func flat(text string) string {
 }
 
 // phpredis' session lock must serialize a session's requests across eight workers on one host, so that no
-// increment is lost. A host that crashes during a request holds the lock for at most lock_expire.
+// increment is lost. If that host crashes while holding the lock, the session must become usable on the
+// other host.
 func TestPHPLocking(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -42,8 +42,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// A site is two hosts with a service each, as docs/guide/frameworks.md has them, and a
-// third without one, from which browsers come.
+// A site has two hosts that run Lateral, and a third host from which browsers connect.
 type site struct {
 	*lab.Lab
 	t        *testing.T
@@ -104,7 +103,7 @@ func (s *site) complete() {
 	}
 }
 
-// lateral runs a command of the program, which must succeed.
+// lateral runs a lateral subcommand on h and returns its output. A non-zero exit status fails the test.
 func (s *site) lateral(h *lab.Host, args ...string) string {
 	s.t.Helper()
 	return s.output(h.Command(binary, append(args, "--runtime-dir", filepath.Join(h.Dir, "run"))...))
@@ -123,7 +122,7 @@ func (s *site) output(cmd *exec.Cmd) string {
 // the file system.
 func socket(h *lab.Host) string { return filepath.Join(h.Dir, "resp.sock") }
 
-// snippet is the block of docs/guide/frameworks.md behind a mark.
+// snippet returns the code block that follows "<!-- client: MARK -->" in docs/guide/frameworks.md.
 func snippet(t *testing.T, mark string) string {
 	t.Helper()
 	return snippetOf(t, "guide/frameworks.md", mark)

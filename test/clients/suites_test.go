@@ -17,8 +17,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A suite is a client's own tests, run from a copy of its module against a
-// service: go-redis's specs of a single server, valkey-go's end-to-end tests.
+// suite copies a Go client's module, adds add as a test file unless it is empty, and compiles the module's
+// tests. It returns the test binary and the copy's directory.
 func (s *site) suite(module, add string) (bin, dir string) {
 	s.t.Helper()
 	list := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module)
@@ -47,7 +47,7 @@ var intended = []struct{ spec, why string }{
 	{"should fail module loadex", "expects the error of a server that has modules"},
 }
 
-// racySpec is the only reason with which a listed spec may also pass.
+// racySpec marks an expected failure that depends on timing, so the spec is also allowed to pass.
 const racySpec = "publishes before its subscription is confirmed: a server with one thread forgives it"
 
 var notThere = regexp.MustCompile(`unknown (sub)?command`)
@@ -148,7 +148,8 @@ func TestOnLateral(t *testing.T) {
 }
 `
 
-// valkey-go's own end-to-end tests, with some thousand keys cached each.
+// A selection of valkey-go's own end-to-end tests, including those of client-side caching, must pass
+// against Lateral.
 func TestSuiteValkeyGo(t *testing.T) {
 	lab.Long(t)
 	lab.Heavy(t)

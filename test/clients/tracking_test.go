@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// region is a block of ccf for one more region with a database.
+// region returns the configuration of a region that is served as Redis database db. Each of lines is
+// prefixed with "jcs.region.NAME".
 func region(name string, db int, lines ...string) string {
 	all := []string{
 		"=LTCP", fmt.Sprintf(".cacheattributes.RespMap=%d", db), ".cacheattributes.MaxObjects=100000",
@@ -27,8 +28,8 @@ func region(name string, db int, lines ...string) string {
 	return strings.Join(all, "\n")
 }
 
-// kinds are the two ways in which a change reaches another host, without
-// acknowledgements: as a value, or as a removal after which it is loaded anew.
+// kinds lists the two ways in which a write reaches another host asynchronously: as the new value, or as a
+// removal that makes the application reload the value.
 var kinds = []struct {
 	name string
 	db   string
@@ -92,7 +93,7 @@ func TestInvalidationsWithFlaps(t *testing.T) {
 				if n, _ := fmt.Sscanf(figures, "ok after %d ms, stalest %d ms", &ms, &stalest); n != 2 {
 					t.Fatalf("%s: a client's cache is stale though the hosts are linked: %s", after, figures)
 				}
-				// The slack is for a machine with much else to do.
+				// Allow five extra seconds for a busy test machine.
 				if most := staleMax + linkTimeout; k.args != nil && time.Duration(stalest)*time.Millisecond > most+5*time.Second {
 					t.Errorf("%s: a client served what had been stale for %d ms; %v is the most", after, stalest, most)
 				}
@@ -108,7 +109,7 @@ func TestInvalidationsWithFlaps(t *testing.T) {
 				for _, f := range flaps {
 					f.begin()
 					f.until()
-					d.want("ok", "hold") // what is missed now is not written again
+					d.want("ok", "hold") // stop writing, so that no later write hides a lost invalidation
 					s.Heal()
 					settle(f.name)
 				}
@@ -132,8 +133,8 @@ type flap struct {
 	begin, until func()
 }
 
-// flaps are those of a round, the first of which are always tried: each lasts
-// for some thousand writes, which is more than the log holds, but the short one.
+// flaps returns the network faults to inject. Each lasts for a number of writes, in most cases enough to
+// overflow the replication log. Ordinary runs use only the first three.
 func (s *site) flaps(d *driver) []flap {
 	writes := func(n int) func() {
 		return func() { d.want("ok", fmt.Sprint("write ", n)) }

@@ -21,15 +21,15 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestChartTakesReleasedValues upgrades each released chart to the present one, with all its values. The pod must start,
-// with the new image and with a pinned old one, and its port for HTTP must answer as it did.
+// TestChartTakesReleasedValues upgrades released Helm charts to the current chart, keeping their values.
+// The pod must start with both the old and the new binary, and still serve the listed HTTP paths.
 func TestChartTakesReleasedValues(t *testing.T) {
 	t.Parallel()
 	needHelm(t)
 	const ownHTTP = "extraEnv[0].name=LATERAL_HTTP,extraEnv[0].value=127.0.0.1:8080"
 	for _, c := range []struct {
 		release, name, set string
-		open, forToken     string // paths at port 8080
+		open, forToken     string // HTTP paths served without and with the bearer token
 	}{
 		{"7ef80dee", "dashboard", ownHTTP, "/v1/status", ""},
 		{"7ef80dee", "metrics", "metrics.enabled=true", "/healthz", "/v1/status"},
@@ -69,7 +69,8 @@ func TestChartTakesReleasedValues(t *testing.T) {
 	}
 }
 
-// serveObjects answers the lookups of a chart with rendered objects, as an API server would. It returns a kubeconfig.
+// serveObjects starts a fake Kubernetes API server that serves the rendered objects to Helm's lookup
+// function. It returns the path of a kubeconfig for that server.
 func serveObjects(t *testing.T, rendered string) string {
 	type object = map[string]any
 	answers := map[string]object{

@@ -102,7 +102,7 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 	dist := packagetest.Dist(in.t, "1.0.0")
 	p := newPod(in.t, nil, imageOf(in.t), dist, in.client.Addr.String())
 	spec.checkFits(in.t, p.im)
-	spec.Args = append(slices.Clone(spec.Args), "--maxmemory", strings.TrimSuffix(spec.Resources.Limits.Memory, "i")) // in place of the control group
+	spec.Args = append(slices.Clone(spec.Args), "--maxmemory", strings.TrimSuffix(spec.Resources.Limits.Memory, "i")) // stands in for the pod's cgroup memory limit
 	for _, v := range spec.Env {
 		if from := v.From.Secret; from.Name != "" {
 			v.Value = in.secret(from.Name, from.Key)
@@ -214,7 +214,8 @@ func (in *installation) primary() *statefulPod {
 	return in.pods[i]
 }
 
-// TestChart runs the pods of both layouts through the loss of the primary's machine, an upgrade, and a stop of all.
+// The Helm chart's cluster keeps its data through the loss of the primary's machine, pod replacement and a
+// full restart. It is tested with three data pods, and with two plus a witness.
 func TestChart(t *testing.T) {
 	t.Parallel()
 	needHelm(t)
@@ -242,14 +243,16 @@ func TestChart(t *testing.T) {
 			in.increment(lost)
 			in.start(lost)
 
-			// Both StatefulSets begin an upgrade at once.
+			// Replace the primary and any witness together, because Kubernetes upgrades their StatefulSets
+			// concurrently.
 			replaced := in.primary()
 			both := append(slices.Clone(witnesses), replaced)
 			in.delete(both...)
 			in.increment(replaced)
 			in.start(both...)
 
-			// The pods start again with the old invitation in their variable.
+			// After a secret rotation, the pods must restart although LATERAL_JOIN still holds the old
+			// invitation.
 			if printed := in.pods[0].exec("rotate"); !strings.Contains(printed, "@"+chartName+"-peers:7462") || strings.Contains(printed, in.secret(chartName, "invitation")) {
 				t.Errorf("rotate has printed no new invitation: %q", printed)
 			}
@@ -260,7 +263,8 @@ func TestChart(t *testing.T) {
 	}
 }
 
-// TestChartAfterTheLossOfAllPods brings back a pod without its volume first, and then only a majority.
+// After all pods have stopped, a pod that restarts first with an empty volume must wait for the others.
+// After all pods have crashed, two of the three must be enough to serve the data.
 func TestChartAfterTheLossOfAllPods(t *testing.T) {
 	t.Parallel()
 	needHelm(t)

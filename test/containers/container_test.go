@@ -149,8 +149,8 @@ type probe struct {
 	Exec struct{ Command []string }
 }
 
-// sidecar returns the Deployment's Lateral. Only an init container that is restarted always
-// starts before the application and is stopped after it.
+// sidecar returns the Deployment's Lateral container. It must be an init container with restartPolicy
+// Always, so that it starts before the application and stops after it.
 func sidecar(t *testing.T, k map[string]manifest) container {
 	t.Helper()
 	pod := k["Deployment"].Spec.Template.Spec
@@ -269,7 +269,7 @@ func TestImage(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	run("build", "--layers", "--isolation", "chroot", "-f", "../../contrib/container/Containerfile", "-t", "lateral", dist) // as podman does
+	run("build", "--layers", "--isolation", "chroot", "-f", "../../contrib/container/Containerfile", "-t", "lateral", dist) // --layers is podman's default
 	says := run("inspect", "--type", "image", "--format", "{{.OCIv1.Config.User}} {{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Cmd}} {{.OCIv1.Config.Volumes}}", "localhost/lateral")
 	if want := "65532:65532 [/usr/bin/lateral] [run --image-defaults] map[/var/lib/lateral:{}]"; says != want {
 		t.Errorf("the image has %q, want %q", says, want)

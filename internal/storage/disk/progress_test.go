@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// A put is stored even if a RemoveAll in the same batch has just emptied every leaf of both buckets.
+// A put is stored even if a RemoveAll in the same batch has just emptied the bbolt buckets.
 func TestWriteAfterRemovalOfEverything(t *testing.T) {
 	t.Parallel()
 	for _, byStamp := range []bool{false, true} {

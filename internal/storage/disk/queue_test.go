@@ -20,7 +20,7 @@ func TestQueueIsFull(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	c.MaxQueued, c.unsynced = 10, true
-	d := Open(c) // Run is not called
+	d := Open(c) // without Run, nothing drains the queue
 	for i := range 100 {
 		d.Note(putOf(fmt.Sprint("k", i), "v", i))
 	}
@@ -144,8 +144,8 @@ func TestTTLs(t *testing.T) {
 	}
 }
 
-// The Trust setting decides whether the data of a previous run is used. A second Open of a locked file
-// never changes that data.
+// The Trust setting decides whether the data of a previous run is used. Opening a file that is already in
+// use never clears it, whatever the settings.
 func TestTrust(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

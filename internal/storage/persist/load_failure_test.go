@@ -56,8 +56,8 @@ func (f failingFile) Truncate(size int64) error {
 	return f.fs.do("truncate", func() error { return f.File.Truncate(size) })
 }
 
-// Whichever write fails during a start, the node starts with all its data, also repeatedly, and its
-// files catch up once the disk works.
+// If a sync, truncation or removal fails with ENOSPC at startup, the store still loads all its data, even
+// over several restarts. Once the disk works again, new writes are durable.
 func TestNoFailedWritePreventsAStart(t *testing.T) {
 	for _, operation := range []string{"sync", "syncdir", "truncate", "remove"} {
 		t.Run(operation, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestNoFailedWritePreventsAStart(t *testing.T) {
 				g := open(t, memfs.New())
 				g.writeMany(3)
 				g.write(0)
-				g.WriteOut() // the last write is only in the tail files
+				g.WriteOut() // the last write reaches the unsynced .tail files, but not the log
 				disk, want := g.disk, g.last
 				if _, err := createFile(disk.Mount(), dir+"/00000002.log", firstVersion, followsBreak); err != nil {
 					t.Fatal(err)

@@ -69,7 +69,7 @@ func (g *rig) expectWriteOut(lasting time.Duration) {
 	}
 }
 
-// slowTail is a file system on which writes to the tail take a while.
+// slowTail is a file system that delays each write to a .tail file.
 type slowTail struct {
 	vfs.FS
 	delay *atomic.Int64
@@ -318,8 +318,8 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 	})
 }
 
-// A large tail file is removed rather than truncated, so that it is freed gradually. Later writes
-// must survive a crash all the same.
+// An idle store removes a large .tail file instead of truncating it, so that its space can be freed
+// gradually. Later writes must still survive a process crash.
 func TestLargeTailIsRemovedWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())

@@ -37,7 +37,8 @@ func killProcess(g *rig) {
 	g.Close()
 }
 
-// expectKeptByReboot writes more, stops cleanly, and requires all writes after a reboot.
+// expectKeptByReboot makes three more writes, closes the store and simulates a reboot. It checks that every
+// write is loaded again.
 func (g *rig) expectKeptByReboot() {
 	g.t.Helper()
 	g.writeMany(3)
@@ -74,7 +75,8 @@ func TestRunningWriterRepeatsABlockWhoseSyncHasFailed(t *testing.T) {
 	})
 }
 
-// The block whose sync has failed can be the one that marks a clean stop.
+// After a failed fsync, the clean-shutdown marker may exist only in the page cache. Writes made after
+// loading that marker must still survive a reboot.
 func TestCleanStopIsNoProofOfASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())

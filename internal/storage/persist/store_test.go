@@ -34,8 +34,8 @@ const (
 	accessKind = 2
 )
 
-// A rig wraps a Store with one region. Write number n sets the keys n and n+1, modulo keys, to n in
-// one transaction.
+// A rig is a Store with one small test region. Its nth write is a transaction that sets two keys, n%keys
+// and (n+1)%keys, to the value n.
 type rig struct {
 	*Store
 	t       *testing.T
@@ -159,8 +159,8 @@ func (g *rig) writeMany(count int) {
 	}
 }
 
-// expectConsistent checks that the loaded data and mark are exactly the state after write g.last, and
-// that the notes are no newer.
+// expectConsistent checks that the loaded keys and the position saved by Mark match the state after write
+// g.last. The write number saved through Config.Notes must not be newer.
 func (g *rig) expectConsistent() {
 	g.t.Helper()
 	want, got := map[string]int{}, map[string]int{}
@@ -388,7 +388,7 @@ func TestEveryWrongByteIsFound(t *testing.T) {
 				found := g.loaded
 				g.close()
 				if len(found.Damage) == 0 && found.TornBytes > 0 && g.last == whole.last {
-					continue // the empty block at the end
+					continue // damage in the final, empty block looks like a torn write and loses nothing
 				}
 				if len(found.Damage) == 0 || !strings.HasSuffix(path, strings.Split(found.Damage[0], ":")[0]) {
 					t.Fatalf("corrupt byte %d of %s: loaded %+v, want damage reported for that file", offset, path, found)

@@ -10,8 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// An excerpt stays valid after the queue has recycled its chunks for new records, because the tail
-// writer may still be using it.
+// The bytes that queue.excerpt returns stay valid after the queue has reused its buffers for new records,
+// because they may still be being written to a .tail file.
 func TestExcerptOutlastsItsRecords(t *testing.T) {
 	for _, size := range []int{tailKept / 4, 2 * tailKept} {
 		q := &queue{limit: 64 * tailKept, wake: make(chan struct{}, 1)}

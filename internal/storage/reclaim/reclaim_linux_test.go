@@ -74,7 +74,8 @@ func (f testFile) expectLength(want int64) {
 	}
 }
 
-// removeInto removes the file, and adds it to a queue whose rounds the test runs itself.
+// removeInto unlinks the file and adds it to q. No goroutine is started, so the test calls q.round to free
+// the space.
 func (f testFile) removeInto(q *queue) *removedFile {
 	dir, err := openParent(f.path)
 	must(f.t, err)
@@ -315,7 +316,7 @@ func TestSpaceIsPendingUntilItIsFreed(t *testing.T) {
 	f := newTestFile(t, dir, "log")
 	var stat unix.Stat_t
 	must(t, unix.Stat(f.path, &stat))
-	// Hold the queue's goroutine in the sync of the directory.
+	// Block the directory sync, so that the queue cannot start to free the file.
 	resume := make(chan error)
 	removed := f.removeInto(newTestQueue())
 	removed.dir.Close()

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// The tier follows a failover in a Redis Cluster with three masters. It tracks the promoted replica,
-// reports a gap in invalidations, and can read and write all keys again.
+// When one of three masters of a Redis Cluster fails, the remote tier moves client tracking to the promoted
+// replica and reports that it may have missed invalidations. Reads and writes then work again.
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.Cluster(t, 3, true)
@@ -71,7 +71,7 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// The tier follows a Sentinel failover, both without passwords and with different passwords for
+// The remote tier follows a Sentinel failover, both without passwords and with different passwords for
 // Sentinels and servers.
 func TestSentinel(t *testing.T) {
 	t.Run("open", func(t *testing.T) { t.Parallel(); failover(t, "", "") })
@@ -149,7 +149,7 @@ func says(password string) func() (string, error) {
 	return func() (string, error) { return password, nil }
 }
 
-// The tier works with mutual TLS and an ACL user that has only the documented permissions.
+// The remote tier can read, write and receive invalidations over mutual TLS, as a restricted ACL user.
 func TestMutualTLSAndACL(t *testing.T) {
 	t.Parallel()
 	ca, cert, key, pool := redistest.Certificate(t)

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// restartSentinel starts a Sentinel from a file that has only a master and an epoch. Its quorum prevents failovers.
+// restartSentinel restarts a Sentinel with a new configuration that has the given master and config epoch.
+// The quorum is unreachably high, so that the Sentinel starts no failover.
 func restartSentinel(t *testing.T, sentinel, master *redistest.Server, epoch int) {
 	sentinel.Kill()
 	config := fmt.Sprintf("port %d\nbind 127.0.0.1\nsentinel monitor mymaster 127.0.0.1 %d 9\nsentinel config-epoch mymaster %d\n", sentinel.Port, master.Port, epoch)
@@ -27,7 +28,7 @@ func restartSentinel(t *testing.T, sentinel, master *redistest.Server, epoch int
 	sentinel.Start()
 }
 
-// awaitConnections calls check until a server has accepted some more connections, not counting those of this function.
+// awaitConnections calls check repeatedly until s has accepted count more connections from other clients.
 func awaitConnections(s *redistest.Server, count int, check func()) {
 	lastID := func() int {
 		id, _ := strconv.Atoi(s.CLI("CLIENT", "ID"))
@@ -41,8 +42,9 @@ func awaitConnections(s *redistest.Server, count int, check func()) {
 	})
 }
 
-// A cache follows the highest epoch, and stays there when only an outdated Sentinel answers. It goes back only when all
-// Sentinels have been set up again, and then ignores the old master's data.
+// The remote tier uses the master with the highest config epoch, even while only an outdated Sentinel
+// answers. It returns to the old master once all Sentinels report that master, and then ignores the stale
+// data there.
 func TestOutdatedSentinel(t *testing.T) {
 	t.Parallel()
 	old, _, sentinels := redistest.Sentinel(t, 2, "", "")
@@ -76,13 +78,14 @@ func TestOutdatedSentinel(t *testing.T) {
 	}
 }
 
-// A Cluster's old master that returns without contact to the other nodes serves no read.
+// After a Redis Cluster failover, the remote tier does not read from an old master that restarts in
+// isolation and still claims its slots.
 func TestOutdatedClusterNode(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "60000")
 	old, promoted := nodes[0], nodes[3]
 	r := run(t, quick(old.Addr(), nodes[1].Addr()), false).works()
-	const key = "{b}" // in slot 3300
+	const key = "{b}" // hash slot 3300, which the first master owns
 	r.put(key, "old")
 	r.flush()
 	old.CLI("SAVE")
@@ -92,7 +95,7 @@ func TestOutdatedClusterNode(t *testing.T) {
 	r.put(key, "new")
 	r.flush()
 
-	// Give the old master wrong ports of the cluster bus, for itself and for the other nodes.
+	// Isolate the old master by giving it wrong cluster bus ports, so that it cannot learn of the failover.
 	file := filepath.Join(old.Dir, "nodes.conf")
 	text, err := os.ReadFile(file)
 	if err == nil {

@@ -85,8 +85,8 @@ func TestTooManyRemovals(t *testing.T) {
 	}
 }
 
-// The tier remembers a limited number of its peers' range tombstones, but each stays in effect until
-// the server has it. At the limit, a RemoveAll replaces the older half.
+// The remote tier keeps at most MaxFloors prefix removals from peers, yet never serves a key that any of
+// them removed. It falls back to RemoveAll only for removals that the server does not have yet.
 func TestPeerRangeTombstonesAreBounded(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }

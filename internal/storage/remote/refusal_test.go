@@ -30,7 +30,8 @@ func newAddress(t *testing.T, to string) *address {
 	return newFilter(t, to, func(server io.Writer) io.Writer { return server })
 }
 
-// newFilter passes the requests of each connection through a writer.
+// newFilter starts a TCP proxy to the address to. Client requests pass through the writer that filter
+// returns, which may modify them.
 func newFilter(t *testing.T, to string, filter func(server io.Writer) io.Writer) *address {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -175,7 +176,8 @@ func (r *rig) removeMany(op cache.Op, name string) {
 	r.Note(cache.Change{Op: op, Region: auxtest.Region, Element: cache.Element{Key: name, Stamp: r.m.Stamp(), State: cache.Tombstone}})
 }
 
-// Range removals also work on a full server, and other nodes receive them.
+// Removals by prefix, group or tag, and RemoveAll, take effect for other nodes even if the server has
+// reached maxmemory.
 func TestRemovalsOnFullServer(t *testing.T) {
 	t.Parallel()
 	for name, many := range map[string]struct {
@@ -257,7 +259,7 @@ func TestStringsAreRemoved(t *testing.T) {
 	}
 }
 
-// The tier notices SWAPDB, although the server sends no invalidation for it.
+// The remote tier notices SWAPDB, although the server sends no invalidation for it.
 func TestSwapDB(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

@@ -34,7 +34,7 @@ type memory struct {
 	inUse  string // a key that is always reported as just read
 	clock  cache.Clock
 
-	meanwhile func() // is called before Replace
+	meanwhile func() // called at the start of Replace, to simulate a concurrent write
 }
 
 func (m *memory) Look(key string) (e cache.Element, ok bool) {
@@ -121,7 +121,8 @@ type rig struct {
 	stop func()
 }
 
-// run runs a tier on a server until the test ends, or stop is called.
+// run starts a remote tier for the Redis servers in c. The tier runs until the test ends or rig.stop is
+// called.
 func run(t testing.TB, c Config, byStamp bool) *rig {
 	t.Helper()
 	c.Log = slog.New(slog.NewTextHandler(testLog{t}, nil))
@@ -162,7 +163,8 @@ func (r *rig) flush() {
 	}
 }
 
-// put writes as a node does: into memory, and to the tier. It returns the stamp.
+// put stores a value in the fake memory and queues it for the Redis server. It returns the write's
+// timestamp.
 func (r *rig) put(key, value string) cache.Stamp {
 	e := cache.Element{Key: key, Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: r.m.Stamp()}
 	r.m.mu.Lock()

@@ -249,7 +249,7 @@ func TestTimeoutAfterReturn(t *testing.T) {
 	}
 }
 
-// trackers returns the commands that kill the connections on which a server reports changes.
+// trackers returns a CLIENT KILL command for each connection that uses client tracking in BCAST mode.
 func trackers(srv *redistest.Server) (kill []string) {
 	for line := range strings.Lines(srv.CLI("CLIENT", "LIST")) {
 		if m := regexp.MustCompile(`^id=(\d+) .* flags=\S*B`).FindStringSubmatch(line); m != nil {
@@ -271,7 +271,8 @@ func TestTrackingLost(t *testing.T) {
 		r.flush()
 		gaps, losses := at(r.m, func(m *memory) int { return m.gaps }), r.s.Losses()
 		newer := cache.Element{Key: "k", Value: cache.Value{Bytes: "2"}, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: s.Time + 1, Node: 3}}
-		// In one transaction: the change is made while there is no connection to report it.
+		// Kill the tracking connections and change the key in one transaction, so that no invalidation is
+		// delivered.
 		srv.Pipe(append(append([]string{"MULTI"}, trackers(srv)...), fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, format.Field(&newer)), "EXEC")...)
 		r.until("the loss is noticed", func() bool { return r.s.Losses() > losses })
 		if byStamp { // the tier compares stamps and merges the newer version

@@ -39,7 +39,8 @@ func TestSpoolIsSyncedAndFreedGradually(t *testing.T) {
 	if s.unsynced >= spoolSync {
 		t.Errorf("%d bytes were written without a sync", s.unsynced)
 	}
-	// An O_PATH descriptor shows the file's last length, and does not count as a reader.
+	// An O_PATH descriptor lets the test read the file's size after Close. An ordinary descriptor would
+	// count as a reader and prevent truncation.
 	handle, err := os.OpenFile(fmt.Sprint("/proc/self/fd/", s.file.Fd()), unix.O_PATH, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +53,7 @@ func TestSpoolIsSyncedAndFreedGradually(t *testing.T) {
 	}
 }
 
-// After a failed sync, the kernel may drop a page, which then reads as zeros.
+// Reading a spool fails if a page of its file has become zeros, as can happen after a failed fsync.
 func TestLostPageFailsTheSpool(t *testing.T) {
 	s := filledSpool(t, t.TempDir(), 2)
 	defer s.Close()

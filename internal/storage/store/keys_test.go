@@ -34,8 +34,8 @@ func TestKeysAllocatesOnlyForMatches(t *testing.T) {
 	}
 }
 
-// Keys lists a key only once, even if it moves to a later slot during the walk. The match function
-// writes to the table to simulate a concurrent client.
+// Keys lists a key only once, even if the key is deleted and reinserted further on in the table during the
+// iteration. The match function simulates that concurrent write.
 func TestKeysListsAMovedKeyOnce(t *testing.T) {
 	const size = 2 * walkSlots
 	g := open(t, Config{Policy: ByFrequency, MaxObjects: -1, Shards: 1})

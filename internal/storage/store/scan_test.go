@@ -67,8 +67,8 @@ func (g *fixture) cells() (n int) {
 	return n
 }
 
-// Scan returns each permanent key exactly once, even if the index grows and shrinks by large factors
-// between calls.
+// Scan returns each key that exists throughout the scan exactly once, even if the hash index grows and
+// shrinks between calls.
 func TestScanWhileIndexIsResized(t *testing.T) {
 	var grown, shrunk int
 	for seed := range lab.Count[uint64](4, 100) {

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A pass over a shard releases the lock regularly, because a pass over millions of keys would
-// otherwise block writers for too long.
+// Reap releases the shard lock regularly, because purging millions of tombstones would otherwise block
+// writers for too long.
 func TestPassesLetWritersIn(t *testing.T) {
 	const keys = 3 * walkSlots
 	for name, pass := range map[string]func(g *fixture, visit func()){

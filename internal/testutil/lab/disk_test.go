@@ -18,7 +18,7 @@ func newDisk(t *testing.T) *Disk {
 	return h.MountDisk(h.Dir + "/disk")
 }
 
-// writeSynced returns the error of the sync.
+// writeSynced writes diskContent to a new file, calls fsync, and returns the result of the fsync.
 func writeSynced(t *testing.T, path string) error {
 	t.Helper()
 	f, err := os.Create(path)

@@ -78,7 +78,8 @@ func (e ear) hears(wait time.Duration) string {
 	return fmt.Sprintf("%s@%s", b[:n], from.Addr())
 }
 
-// hearsUpTo has another host repeat a mark until it arrives, and returns the packets before it.
+// hearsUpTo makes from send mark repeatedly until e receives it, and returns the packets that e received
+// before the mark.
 func (e ear) hearsUpTo(t *testing.T, from ear, mark string) (heard []string) {
 	t.Helper()
 	Eventually(t, soon, func() error {
@@ -94,7 +95,7 @@ func (e ear) hearsUpTo(t *testing.T, from ear, mark string) (heard []string) {
 	return heard
 }
 
-// healed sends one packet and checks that it arrives, skipping any leftover end marks.
+// healed checks that a packet sent by from reaches e. It skips the "end" markers left over from hearsUpTo.
 func (e ear) healed(t *testing.T, from ear) {
 	t.Helper()
 	from.say("healed")

@@ -134,7 +134,7 @@ func TestNothingIsLeftOfAKilledTest(t *testing.T) {
 		p.Wait(time.Minute)
 		return
 	}
-	h := New(t, Options{Hosts: 1}).Hosts[0] // only for its Proc
+	h := New(t, Options{Hosts: 1}).Hosts[0] // needed only to start and kill the inner test process
 	cmd := exec.Command(os.Args[0], "-test.run=^TestNothingIsLeftOfAKilledTest$")
 	cmd.Env = append(os.Environ(), "LAB_CHILD=1", "TMPDIR="+t.TempDir())
 	p, err := h.StartCmd(cmd)

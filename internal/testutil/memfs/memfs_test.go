@@ -128,7 +128,7 @@ func TestRebootKeepsUnsyncedWrites(t *testing.T) {
 }
 
 func TestRewriteSavesTheBytesOfAFailedSync(t *testing.T) {
-	for _, size := range []int{0, 10, 64 << 10, 4<<20 + 10} { // the last takes two steps
+	for _, size := range []int{0, 10, 64 << 10, 4<<20 + 10} { // the largest file is rewritten in two chunks
 		disk := New()
 		disk.Mount().MkdirAll("/state")
 		f, _ := disk.Mount().OpenFile("/state/file", os.O_RDWR|os.O_CREATE)

@@ -85,7 +85,7 @@ func TestNettest(t *testing.T) {
 type lingerer interface{ SetLinger(sec int) error }
 type halfCloser interface{ CloseWrite() error }
 
-// suite covers the ways to close a connection, in which memnet must behave like TCP.
+// suite lists the cases in which memnet must behave like TCP: closing, resets, full buffers and addresses.
 var suite = []struct {
 	name string
 	run  func(t *testing.T, c, d net.Conn)

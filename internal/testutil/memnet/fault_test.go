@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// reader collects what arrives; it ends with the connection.
+// reader reads from c in the background. got returns the data so far, and end receives the error that
+// stopped the reading.
 func reader(c net.Conn) (got func() string, end <-chan error) {
 	data := make(chan string, 1)
 	data <- ""

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Every patch still applies to the source. This test reports an outdated patch long before the mutation tests run.
+// Each mutation patch still applies to the source, and contains the switch that disables its safety rule.
+// This finds an outdated patch without running the slow mutation tests.
 func TestEachRuleHasItsSwitch(t *testing.T) {
 	var all strings.Builder
 	for path, text := range Sources(t) {

@@ -38,7 +38,7 @@ func TestMalformedReplies(t *testing.T) {
 	}
 }
 
-// FuzzRead checks that a reply has all the bytes that were consumed for it.
+// FuzzRead checks that Reply.Wire returns exactly the bytes that Read consumed.
 func FuzzRead(f *testing.F) {
 	for _, s := range samples {
 		f.Add(s.wire + "+next\r\n")

@@ -72,8 +72,9 @@ func TestServiceIsChecked(t *testing.T) {
 	}
 }
 
-// A fault that can make a host slow allows one late handover and a probation. It does not lift the limit on waits, even
-// if the next fault follows at once. Other faults allow neither.
+// After a fault that can slow a host, the checker tolerates a short pause for a change of primary and, for
+// a limited time, reads that are forwarded instead of served locally. It still rejects longer stalls, and
+// tolerates neither after a plain crash.
 func TestOnlyInjectedFaultsExcuseASlowHost(t *testing.T) {
 	const s = time.Second
 	for name, x := range map[string]struct {
@@ -147,7 +148,8 @@ func TestJobsAreChecked(t *testing.T) {
 	}
 }
 
-// maxExceptions only goes down. If a schedule fails in a new way, fix the product instead of excusing it.
+// maxExceptions is the number of exceptions to the simulator's checks that doc.go lists. Never raise it: if
+// a simulation fails in a new way, fix the product.
 const maxExceptions = 12
 
 func TestExceptions(t *testing.T) {

@@ -22,17 +22,17 @@ import (
 	"lateral/internal/testutil/mutant"
 )
 
-// orders specifies which schedules a child process runs, and how.
+// orders tells a child test process which simulations to run, and how.
 type orders struct {
 	From, Step, Count uint64
 	Until             time.Time // the deadline; zero means none
 	Stop              bool      // stop at the first failing schedule
 	Traces            bool      // report successful runs too
 	Logs              bool      // print what the nodes log
-	Flavour           string    // if set, run only this flavour
+	Flavour           string    // if set, run only this kind of scenario
 	Weights           weights   // if not nil, seeds are skipped so that each flavour gets this share of the time
 	Without           string    // the rule to disable in a mutant binary
-	Saved             *Plan     // if not nil, seeds draw only the order of goroutines and what clients send
+	Saved             *Plan     // if not nil, rerun this plan; the seed varies only goroutine order and client requests
 	Listed            []*Plan   // if not nil, run these plans with their own seeds; From and Step index the list
 }
 
@@ -48,7 +48,7 @@ func (o *orders) plan(seed uint64) *Plan {
 	return &p
 }
 
-// flavour returns the flavour of a seed's plan, without drawing its steps.
+// flavour returns the kind of scenario that a seed selects, without generating the scenario's steps.
 func (o *orders) flavour(seed uint64) string {
 	if o.Listed != nil || o.Saved != nil {
 		return o.plan(seed).Flavour
@@ -60,7 +60,7 @@ func (o *orders) flavour(seed uint64) string {
 // A report is one JSON line of a child process's output.
 type report struct {
 	Starts  uint64         `json:",omitempty"` // the seed of the next run, so that the parent can name it if the child crashes
-	Clean   map[string]int `json:",omitempty"` // runs without a fault since the last report, by flavour
+	Clean   map[string]int `json:",omitempty"` // runs without a violation since the last report, by kind of scenario
 	Ran     int            `json:",omitempty"` // since the last report
 	Ops     int            `json:",omitempty"`
 	Faults  map[string]int `json:",omitempty"`
@@ -77,7 +77,8 @@ func reportOf(p *Plan, r Result) report {
 	return report{Seed: p.Seed, Flavour: p.Flavour, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History}
 }
 
-// childEnv marks a child, which reads its orders from standard input.
+// childEnv is the environment variable that makes TestChild run the simulations requested on standard
+// input.
 const childEnv = "LAB_TEST_CHILD"
 
 // The number of schedules between garbage collections and between summary reports. Counts are used instead of times,
@@ -147,8 +148,8 @@ func TestChild(t *testing.T) {
 	tell()
 }
 
-// awaitIdle yields until no other goroutine is runnable, so that the sweeper and the finalizers
-// that a collection has woken do not run amid the next schedule.
+// awaitIdle yields until no other goroutine is runnable. Otherwise the garbage collector's sweeper and
+// finalizers could change the goroutine order of the next simulation.
 func awaitIdle() {
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	for {
@@ -172,9 +173,10 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(disks) // a child that is stopped leaves its files
+	defer os.RemoveAll(disks) // a killed child process cannot remove its own files
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
-	// A collection during a run would reorder goroutines, so only TestChild starts one.
+	// Disable automatic garbage collection, which would reorder goroutines. TestChild collects between
+	// simulations.
 	cmd.Env = append(os.Environ(), childEnv+"=1", mutant.Env+"="+o.Without,
 		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1,tlsmlkem=0", "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
@@ -203,7 +205,8 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	return nil
 }
 
-// children distributes schedules over one process per core.
+// children runs the requested simulations in up to one child process per core, and passes each report to
+// take.
 func children(t testing.TB, binary string, o orders, take func(report)) {
 	var g sync.WaitGroup
 	var mu sync.Mutex

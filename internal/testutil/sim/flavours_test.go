@@ -29,7 +29,7 @@ func logWriter(wanted bool) io.Writer {
 	return nil
 }
 
-// plansOf returns the first plans of a flavour.
+// plansOf returns the first count plans for one kind of scenario, searching from seed 1.
 func plansOf(flavour string, count int) (plans []*Plan) {
 	for seed := uint64(1); len(plans) < count; seed++ {
 		if p := Make(seed); p.Flavour == flavour {
@@ -39,7 +39,7 @@ func plansOf(flavour string, count int) (plans []*Plan) {
 	return plans
 }
 
-// bySeed names plans for runPlans.
+// bySeed keys plans by their decimal seed, which runPlans uses as the subtest name.
 func bySeed(plans []*Plan) map[string]*Plan {
 	named := map[string]*Plan{}
 	for _, p := range plans {
@@ -79,7 +79,7 @@ func checkReport(t *testing.T, r report) {
 	}
 }
 
-// runListed returns a report for each plan.
+// runListed runs the plans in one child process, and returns their reports in order.
 func runListed(ctx context.Context, binary string, plans []*Plan) (reports []report, err error) {
 	o := orders{Listed: plans, Step: 1, Count: uint64(len(plans)), Traces: true, Logs: *logsFlag}
 	err = child(ctx, binary, o, func(r report) {
@@ -96,8 +96,8 @@ func TestPersistence(t *testing.T) {
 	runPlans(t, bySeed(slices.Concat(plansOf(powerFlavour, count), plansOf(orderedPowerFlavour, count))))
 }
 
-// TestGateRunsDefaultCluster checks that the CI gate's schedules cover every flavour and favour the clusters that
-// users typically run.
+// TestGateRunsDefaultCluster checks that the seeds run by .ci/gate.sh cover every kind of scenario, and
+// favour the clusters that users typically run.
 func TestGateRunsDefaultCluster(t *testing.T) {
 	lab.Sequential(t)
 	script, err := os.ReadFile(filepath.Join(lab.Root(t), ".ci", "gate.sh"))

@@ -17,11 +17,13 @@ const (
 	// replays limits how often a saved plan is retried with other seeds. Retries are needed because any code change can
 	// alter the goroutine order that the saved seed produces.
 	replays = 200
-	// searchSeeds bounds the search for a new plan. Seeds of another flavour count, but are not run.
+	// searchSeeds limits how many seeds are searched for a failing plan. Seeds that are skipped for their
+	// kind of scenario count too.
 	searchSeeds = 400_000
 )
 
-// TestMutants disables each rule in turn, and requires a schedule that passes with the rule and fails without it.
+// TestMutants disables, one at a time, the safety rules that have no dedicated test. For each, some
+// simulation must pass with the rule and fail without it.
 func TestMutants(t *testing.T) {
 	lab.Long(t)
 	binary := "" // built by the first subtest, since -run may select none

@@ -4,5 +4,6 @@
 
 package sim
 
-// few is how many schedules an exhaustive run has without -rounds.
+// few is the number of simulations that TestSchedules runs with LATERAL_EXHAUSTIVE, unless -rounds is
+// given.
 const few = 26

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// weights divide the time of a search among the flavours.
+// weights maps each kind of scenario (flavour) to its share of the time spent searching for bugs.
 type weights map[string]int
 
-// weightsOf gives each flavour one share of the search time, plus one for each of its saved regressions. The search
-// thus favours the flavours that have found bugs.
+// weightsOf gives each kind of scenario one share of the search time, plus one for each of its saved
+// regressions. This favours the scenarios that have found bugs.
 func weightsOf(regressions map[string]*Plan) weights {
 	w := weights{}
 	for _, f := range flavours {
@@ -28,7 +28,8 @@ func weightsOf(regressions map[string]*Plan) weights {
 	return w
 }
 
-// furthestBehind returns the flavour that has had the least time for its weight, or "" if none has a weight.
+// furthestBehind returns the kind of scenario that has had the least run time relative to its weight, or ""
+// if there are no weights.
 func (w weights) furthestBehind(spent map[string]time.Duration) string {
 	behind, least := "", time.Duration(math.MaxInt64)
 	for _, f := range flavours {

@@ -31,7 +31,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(childEnv) == "" { // a child collects only between schedules
+	if os.Getenv(childEnv) == "" { // child processes collect garbage explicitly, between simulations
 		lab.CollectRarely()
 	}
 	m.Run()
@@ -40,7 +40,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// knownFlavour fails the test for an unknown flavour, which would otherwise silently select no schedules.
+// knownFlavour fails the test unless name is empty or a known kind of scenario. A typo would otherwise
+// silently select no simulations.
 func knownFlavour(t *testing.T, name string) {
 	t.Helper()
 	var names []string
@@ -52,7 +53,7 @@ func knownFlavour(t *testing.T, name string) {
 	}
 }
 
-// TestSchedules runs clusters through faults drawn from seeds.
+// TestSchedules simulates clusters under random faults. Each seed determines one schedule of faults.
 func TestSchedules(t *testing.T) {
 	knownFlavour(t, *flavourFlag)
 	if text := *seedFlag; text != "" {
@@ -105,7 +106,8 @@ func howToRepeat(t *testing.T, seed uint64) string {
 	return fmt.Sprintf("to repeat it on this commit: %sTestSchedules -seed %d -logs; with -save NAME its plan becomes a regression test", command, seed)
 }
 
-// newSeed draws from so large a range that no two series overlap.
+// newSeed returns a random first seed. The range is so large that separate runs are unlikely to try the
+// same seeds.
 func newSeed() uint64 { return 1e6 + rand.Uint64N(1e15) }
 
 // firstSeed returns the seed selected by -from.

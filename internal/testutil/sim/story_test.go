@@ -50,7 +50,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// A teller executes a story line by line.
+// A teller runs a .story script line by line against a simulated cluster.
 type teller struct {
 	t       *testing.T
 	c       *cluster
@@ -162,7 +162,7 @@ func answer(o *Op) string {
 	return "done"
 }
 
-// show prints what every node holds.
+// show returns one line per running node, with that node's keys and values in the region.
 func (s *teller) show(region string) (out []string) {
 	for _, l := range s.c.alive() {
 		var held []string

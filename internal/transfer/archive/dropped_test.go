@@ -42,7 +42,7 @@ func TestSavingKeysDisplacesNoOlderPoint(t *testing.T) {
 			return err
 		})
 	}
-	// The only point may use a part of the reserve.
+	// The first restore point may use the reserved free disk space, but a second may not.
 	first, err := save()
 	if err != nil {
 		t.Fatal(err)

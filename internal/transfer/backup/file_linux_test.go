@@ -17,8 +17,9 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A file that was freed gradually has been shortened before it was closed. The test sees that
-// through an O_PATH descriptor, which does not count as a reader.
+// A large file that is replaced or removed must be truncated before its last close, so that its space is
+// not freed all at once. The test reads the size through an O_PATH descriptor, because an ordinary reader
+// would prevent truncation.
 func TestOldFilesAreFreedGradually(t *testing.T) {
 	writeNothing := func(io.Writer) error { return nil }
 	for name, remove := range map[string]func(path string) error{

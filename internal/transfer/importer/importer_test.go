@@ -15,7 +15,7 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// encode writes commands that are separated by semicolons.
+// encode converts semicolon-separated commands to RESP.
 func encode(lines string) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(lines, ";") {

@@ -60,8 +60,8 @@ func FuzzDatabaseMap(f *testing.F) {
 	})
 }
 
-// followingJob returns an import that has loaded keys into the first of two empty regions. From
-// then on, the service describes its regions as given.
+// followingJob returns an import job that has written to database 0 but not to database 1. Its fake target
+// server reports first and second as the current state of those databases.
 func followingJob(t *testing.T, existing Policy, first, second backup.Region) *importJob {
 	near, far := net.Pipe()
 	t.Cleanup(func() { near.Close() })

@@ -86,7 +86,7 @@ func FuzzUsers(f *testing.F) {
 	f.Add("user")
 	f.Fuzz(func(t *testing.T, line string) {
 		p, err := ReadServer(serverWith("7.4.0", line))
-		if err != nil || len(p.Users)+len(p.Unread) != 2 { // CONFIG is always unread
+		if err != nil || len(p.Users)+len(p.Unread) != 2 { // one entry is for CONFIG, which the fake server refuses
 			t.Errorf("the line is neither read nor reported: %+v, %v", p, err)
 		}
 	})

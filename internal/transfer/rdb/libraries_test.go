@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// The fuzzer's input gets a valid trailer, which it would otherwise never find.
+// FuzzLibraryPayload checks that accepted FUNCTION DUMP payloads survive a round trip. It appends a valid
+// version and checksum, which the fuzzer would not find by itself.
 func FuzzLibraryPayload(f *testing.F) {
 	valid := LibraryPayload([]string{"#!lua name=a\n", ""})
 	f.Add(valid[:len(valid)-trailerSize])

@@ -24,7 +24,8 @@ import (
 
 var update = flag.Bool("update", false, "have real servers write the files in testdata")
 
-// fixtures are files of the commands below, by the server that wrote them. Those with "plain" have no compact encodings.
+// fixtures maps each RDB file in testdata to the server that produced it from fixtureCommands. The "plain"
+// file was written with compact encodings disabled for hashes, sets and sorted sets.
 var fixtures = map[string]func(testing.TB, ...string) *redistest.Server{
 	"redis6": redistest.Redis6.Start, "redis7": redistest.Start, "redis74": redistest.Redis74.Start, "redis8": redistest.Redis8.Start,
 	"valkey9": redistest.Valkey9.Start, "redis8plain": redistest.Redis8.Start,
@@ -142,7 +143,8 @@ func sealed(body string, version Version) []byte {
 	return binary.LittleEndian.AppendUint64(b, updateSum(0, b))
 }
 
-// payloads have the encodings that only older or later servers write, and what must be refused.
+// payloads lists DUMP payloads with uncommon encodings or invalid contents, each with its expected value or
+// error.
 var payloads = []struct {
 	body    string
 	version Version

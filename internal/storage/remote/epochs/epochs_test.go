@@ -53,7 +53,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// Whichever moments of a Cluster's history are reported, in whatever order, the result is the latest moment so far.
+// Given old and new slot assignments of a Redis Cluster in random order, Resolve always returns the newest
+// assignment that it has seen.
 func TestResolveNeverGoesBack(t *testing.T) {
 	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -47,7 +47,7 @@ func TestRoutineFlushesAreDiscardedFirst(t *testing.T) {
 		{3, []string{sessions, cache, cache, cache, cache}, "sessions0 cache4 cache3"},
 		{1, []string{cache, cache, sessions, cache}, "sessions2"},
 		{2, []string{sessions, fewSessions, cache, cache, cache}, "sessions0 cache4"},
-		{1, []string{cache, sessions}, "cache0"}, // neither is routine, so the larger loss counts
+		{1, []string{cache, sessions}, "cache0"}, // each region was flushed only once, so the larger flush is kept
 	} {
 		if got := namesInRank(t, c.room, c.flushes...); got != c.want {
 			t.Errorf("%q with room for %d: %s, want %s", c.flushes, c.room, got, c.want)
