@@ -23,7 +23,8 @@ type exactCluster struct {
 	t *testing.T
 }
 
-// inExactCluster runs a test on three nodes and simulated time.
+// inExactCluster runs test in virtual time on three nodes that share the region X with Mode=exact. more holds extra
+// ccf lines.
 func inExactCluster(t *testing.T, more string, test func(t *testing.T, c exactCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := exactCluster{lateraltest.New(t, 3, ccf.Source{Name: "x.ccf", Data: []byte("jcs.region.X.cacheattributes.Mode=exact\n" + more)}), t}
@@ -126,7 +127,7 @@ func TestExactPairRestartsBehindAPartition(t *testing.T) {
 
 func TestExactRestartsAndRecovery(t *testing.T) {
 	inExactCluster(t, "jcs.region.X.cacheattributes.LocalReads=true", func(t *testing.T, c exactCluster) {
-		ctx, value := t.Context(), strings.Repeat("0123456789", 150_000) // several frames
+		ctx, value := t.Context(), strings.Repeat("0123456789", 150_000) // large enough to span several network frames
 		c.is(c.at(0).Put(ctx, "k", value), nil)
 		for i := range 3 {
 			c.is(c.Stop(i), nil)

@@ -61,7 +61,7 @@ func group(addr string, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(addr), port)
 }
 
-// hear reads one packet, or fails.
+// hear returns the next packet that b receives, and its source. It fails the test after maxWait.
 func hear(t *testing.T, b *Beacon) (string, Source) {
 	t.Helper()
 	b.recv.SetReadDeadline(time.Now().Add(maxWait))

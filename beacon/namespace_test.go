@@ -27,11 +27,10 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// These tests need interfaces of their own. Each runs again in a child process of the test
-// binary with its own network namespace; a second child, the speaker, has another namespace
-// and the far end of a cable (veth) between the two.
+// These tests create network interfaces, so each reruns itself in a child process with its own network namespace. A
+// second child process, the speaker, sends packets from another namespace over a veth pair.
 const (
-	asNamespace = "namespace" // values of lab.Child
+	asNamespace = "namespace" // roles of child processes, passed in the environment variable lab.Child
 	asSpeaker   = "speaker"
 	noWait      = "GORACE=atexit_sleep_ms=0" // otherwise a child built with -race waits a second before it exits
 )
@@ -106,7 +105,7 @@ func startSpeaker(t *testing.T) *speaker {
 	return &speaker{t: t, in: in, out: bufio.NewScanner(out), pid: c.Process.Pid}
 }
 
-// do makes the speaker execute one line.
+// do sends one command to the speaker process, and fails the test unless the reply is "ok".
 func (s *speaker) do(format string, args ...any) {
 	s.t.Helper()
 	fmt.Fprintf(s.in, format+"\n", args...)
@@ -151,8 +150,8 @@ func (s *speaker) settle() {
 	s.do("settle")
 }
 
-// speak is the speaker's main function; it reads "ip …", "settle" and "send SOURCE GROUP
-// TEXT".
+// speak is the main function of the child process that sends packets. It executes the commands "ip …", "settle" and
+// "send SOURCE GROUP TEXT" from stdin, and replies to each with "ok" or an error.
 func speak() {
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
@@ -191,7 +190,8 @@ func sendOnce(from netip.Addr, to netip.AddrPort, text string) error {
 	return err
 }
 
-// kernelRoute finds the kernel's route by connecting a socket, which sends nothing.
+// kernelRoute returns the interface through which the kernel routes group. It connects a UDP socket to find out,
+// which sends no packet.
 func kernelRoute(group netip.Addr) (string, error) {
 	c, err := net.Dial("udp", netip.AddrPortFrom(group, 9).String())
 	if err != nil {
@@ -316,7 +316,7 @@ func TestMoreInterfacesThanMemberships(t *testing.T) {
 	if text, from := hear(t, b); text != "far-host" || from.Interface != "near" {
 		t.Fatalf("heard %q from %+v, want far-host on near", text, from)
 	}
-	b.leaveLocked(b.ports[3]) // as for an interface that is down for a moment
+	b.leaveLocked(b.ports[3]) // leave the group, as if the interface had been down briefly
 	b.updatePorts(time.Now())
 	joined("br-a", "near")
 	ip(t, "link set near down")
@@ -404,7 +404,7 @@ func TestInterfaceComesAndGoes(t *testing.T) {
 	if a := b.Status()[0].Addr; a != netip.MustParseAddr("10.9.0.7") {
 		t.Errorf("sends from %v, want the new address", a)
 	}
-	for range 30 { // more often than net.ipv4.igmp_max_memberships
+	for range 30 { // enough to exceed net.ipv4.igmp_max_memberships if memberships leak
 		ip(t, "link set near down")
 		look()
 		ip(t, "link set near up")

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 )
 
-// Settled stays below the stamps of unfinished writes, and never moves backwards.
+// Clock.Settled stays below the timestamps of unfinished writes, and never moves backwards.
 func TestSettled(t *testing.T) {
 	c := &cache.Clock{Node: 7}
 	if got := c.Settled(5); got != cache.StampAt(5, 0).Time {
@@ -33,7 +33,7 @@ func TestSettled(t *testing.T) {
 	}
 }
 
-// With concurrent writers, every stamp up to the time that Settled returns has been logged.
+// With concurrent writers, every write with a timestamp up to Clock.Settled has already been logged.
 func TestSettledIsLogged(t *testing.T) {
 	c := &cache.Clock{Node: 7}
 	var logged [4]atomic.Uint64 // the last stamp that each writer has logged
@@ -59,7 +59,7 @@ func TestSettledIsLogged(t *testing.T) {
 	for range 50_000 {
 		settled := c.Settled(1)
 		for w := range logged {
-			// Stamps that are taken now and not logged must be later than the settled time.
+			// A timestamp that a writer has taken but not logged yet must be later than the settled time.
 			if l, s := logged[w].Load(), taken[w].Load(); s <= settled && s > l && logged[w].Load() < s {
 				t.Fatalf("%x is settled, writer %d has not logged %x", settled, w, s)
 			}

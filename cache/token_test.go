@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// Tokens survive a round trip through text that is safe in URLs and cookies. Malformed tokens are
+// Read-your-writes tokens survive a round trip through text that is safe in URLs and cookies. Malformed tokens are
 // rejected.
 func TestToken(t *testing.T) {
 	for _, x := range []Token{{}, {Stamp: Stamp{1, 0}}, {Stamp: Stamp{0, 1}, Removed: true}, {Stamp: Stamp{math.MaxUint64, math.MaxUint64}},

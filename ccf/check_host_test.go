@@ -33,7 +33,7 @@ func host(t *testing.T, edit func(service, text string) string) []ccf.Service {
 
 func same(_, text string) string { return text }
 
-// inAdmin replaces old by new in the admindaemon's file.
+// inAdmin returns an edit function that replaces old with new in the files of the admindaemon service only.
 func inAdmin(old, new string) func(string, string) string {
 	return func(service, text string) string {
 		if service == "admindaemon" {

@@ -234,7 +234,7 @@ func TestServers(t *testing.T) {
 		gens gen
 		raw  string
 		want string
-		said string // the severities
+		said string // the expected severities of the findings; "*" accepts any
 	}{
 		{gAll, "a:1,b:2", "a:1 b:2", ""}, {gAll, "", "", ""}, {gAll, " ", "", ""}, {gAll, "a:1,", "a:1", ""},
 		{g13to2, "a:1, b:2,c:3", "a:1 c:3", w}, {g3to4, "a:1 , b:2,c:3", "a:1 b:2 c:3", ""},

@@ -12,7 +12,7 @@ import (
 
 func TestDatabaseRegion(t *testing.T) {
 	const (
-		released = replicate + ofDefault + "MaxObjects=100000\n" // as lateral init of 513e499 has it
+		released = replicate + ofDefault + "MaxObjects=100000\n" // as an earlier release of lateral init wrote it
 		limits   = ofDefault + "MaxBytes=1M\njcs.default.elementattributes.MaxLifeSeconds=60\n"
 		remote   = "jcs.default=VC\njcs.auxiliary.VC=" + valkeyFactory + "\njcs.auxiliary.VC.attributes.FailoverServers=localhost:1\n"
 	)

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// entriesOf lexes a text; bad says whether a line was refused.
+// entriesOf returns the key-value entries in text, and whether the lexer rejected any line.
 func entriesOf(text string) (list []entry, bad bool) {
 	l := lexer{data: []byte(text), line: 1, bad: func(int, string, string, string) { bad = true }}
 	for {

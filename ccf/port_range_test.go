@@ -15,7 +15,7 @@ func TestReconnectPorts(t *testing.T) {
 	}
 }
 
-// A Config that was never read says nothing about what the service would share.
+// CheckHost reports nothing for a zero Config, not even that no region is shared.
 func TestUnreadConfigHasNoFindings(t *testing.T) {
 	if got := CheckHost(Service{Config: &Config{}}); len(got) > 0 {
 		t.Errorf("findings = %v, want none", got)

@@ -11,8 +11,8 @@ import (
 
 const valkeyAttr = "jcs.auxiliary.A.attributes."
 
-// valkeyFile returns a configuration with a remote tier for JCS version g. more holds the tier's
-// attributes.
+// valkeyFile returns a configuration for JCS version g that uses a Valkey server as a remote cache. more holds the
+// remote cache's attributes.
 func valkeyFile(g gen, more ...string) string {
 	text := "jcs.default=A,B\njcs.auxiliary.A=" + valkeyFactory + "\njcs.auxiliary.B=" + g.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\n" +
 		"jcs.auxiliary.B.attributes=" + g.root() + "auxiliary." + findFactory(g, "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory").attrs +
@@ -23,7 +23,7 @@ func valkeyFile(g gen, more ...string) string {
 	return text
 }
 
-// Every attribute of a remote tier changes the parsed Config.
+// Every attribute of the Valkey auxiliary changes the parsed Config.
 func TestRemote(t *testing.T) {
 	for _, v := range generations {
 		plain := parse(valkeyFile(v.gen, "FailoverServers=127.0.0.1:6379"))

@@ -77,8 +77,7 @@ func TestShortKeys(t *testing.T) {
 	}
 }
 
-// Overrides, such as the endpoint settings from an invitation, combine with short keys and take
-// precedence.
+// Options.Overrides can be combined with unprefixed keys such as MaxBytes, and take precedence over them.
 func TestOverridesCombineWithShortKeys(t *testing.T) {
 	o := Options{Overrides: map[string]string{ofPeers + "ClusterName": "shop", ofDefault + "MaxBytes": "2M"}}
 	c, _ := o.Parse(Source{Name: "f", Data: []byte("MaxBytes=1M\nMaxObjects=5")})

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// base returns a small complete file of one generation.
+// base returns a minimal valid cache.ccf for JCS version g, with the region r and the lateral auxiliary LTCP.
 func base(g gen) string {
 	p := g.root()
 	attrs := "TCPLateralCacheAttributes"
@@ -29,7 +29,7 @@ func parse(text string) *Config {
 	return c
 }
 
-// said returns what a Config's findings say about a key, as "severity: text".
+// said returns the errors, warnings and notes about key, each formatted as "severity: text".
 func said(c *Config, key string) []string {
 	var list []string
 	for _, f := range slices.Concat(c.errs, c.Findings) {
@@ -40,7 +40,7 @@ func said(c *Config, key string) []string {
 	return list
 }
 
-// other returns a value of the type that is not the default.
+// other returns a non-default value for the attribute k.
 func other(k *key, sp spelling, g gen) string {
 	switch sp.typ {
 	case tBool:
@@ -75,7 +75,7 @@ func other(k *key, sp spelling, g gen) string {
 	return "7"
 }
 
-// prefixes are where the attributes of each scope stand in base.
+// prefixes maps each attribute scope to its key prefix in the test configuration.
 var prefixes = map[scope]string{scopeCache: "jcs.region.r.cacheattributes.", scopeElement: "jcs.region.r.elementattributes.", scopeLateral: "jcs.auxiliary.LTCP.attributes."}
 
 // TestEveryAttribute sets each attribute in each JCS generation. A supported attribute must change the Config.
@@ -93,7 +93,7 @@ func TestEveryAttribute(t *testing.T) {
 			}
 			for _, sp := range k.spell {
 				if slices.ContainsFunc(k.aliases, func(a spelling) bool { return a.name == sp.name && a.gens&v.gen != 0 }) {
-					continue // TestRealFiles
+					continue // aliases are covered by TestRealFiles
 				}
 				text := prefix + sp.name + "=" + other(k, sp, v.gen) + "\n"
 				if k.onlyMode != "" {
@@ -145,13 +145,13 @@ func values(c *Config) []any {
 	return v
 }
 
-// TestOtherScopes: attributes of disk and remote auxiliaries, pools, serializers
-// and the remote server are known by name and checked, each in its scope.
+// Attributes of unsupported auxiliaries, thread pools, schedulers and the remote server are accepted without findings
+// in the JCS versions that define them.
 func TestOtherScopes(t *testing.T) {
 	for _, v := range generations {
 		p := v.root
 		for _, m := range jcsFactories {
-			if m.gens&v.gen == 0 || m.scopes[0] == scopeLateral || m.isSupportedDisk() { // TestDisk
+			if m.gens&v.gen == 0 || m.scopes[0] == scopeLateral || m.isSupportedDisk() { // covered by TestEveryAttribute and TestDisk
 				continue
 			}
 			head := "jcs.default=A\njcs.auxiliary.A=" + p + "auxiliary." + m.class + "\njcs.auxiliary.A.attributes=" + p + "auxiliary." + m.attrs + "\n"

@@ -33,7 +33,7 @@ func lives(t *rapid.T) (all []life) {
 				l.begins.State, l.begins.Value.Bytes = cache.Live, fmt.Sprint("text ", i)
 			}
 			joined, _ := Merge(l.begins, l.hash)
-			l.hash.Value = joined.Value // as region.joinOwn
+			l.hash.Value = joined.Value // a region merges a new hash with the key's previous state in the same way
 		}
 		all = append(all, l)
 	}
@@ -91,7 +91,7 @@ func TestMergeLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := lives(t)
 		var versions, hashes []cache.Element
-		last := -1 // 2 × life, + 1 for its hash
+		last := -1 // rank of the winning version: 2 × its generation, plus 1 for a hash
 		var want cache.Element
 		for i := range rapid.IntRange(1, 6).Draw(t, "versions") {
 			n := rapid.IntRange(0, len(all)-1).Draw(t, "life")

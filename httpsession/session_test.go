@@ -72,7 +72,7 @@ func pages(w http.ResponseWriter, r *http.Request) {
 
 func first(v string, _ bool) string { return v }
 
-// ask sends a request to the program on a node.
+// ask sends a GET request with the current session cookie to the web application on a node.
 func (s *site) ask(node int, path string) *httptest.ResponseRecorder {
 	s.t.Helper()
 	return s.send(node, path, s.cookie)
@@ -215,7 +215,7 @@ func TestFixation(t *testing.T) {
 // A session expires after the idle time unless it is used on some node, and always expires after its
 // maximum lifetime.
 func TestTTLs(t *testing.T) {
-	lab.Heavy(t) // thirteen hours of heartbeats
+	lab.Heavy(t) // simulates thirteen hours of heartbeats
 	run(t, 2, func(s *site) {
 		s.expect(0, "/login?user=anna", "")
 		for i := range 35 { // 11 h 40 min
@@ -231,7 +231,7 @@ func TestTTLs(t *testing.T) {
 
 		s.expect(0, "/login?user=carl", "")
 		time.Sleep(20 * time.Minute)
-		s.config.Life = 15 * time.Minute // as configured in a new release
+		s.config.Life = 15 * time.Minute // a shortened lifetime applies to existing sessions, too
 		s.expect(0, "/", "user= ")
 		s.config.Life = 0
 
@@ -281,7 +281,7 @@ func TestConcurrent(t *testing.T) {
 	})
 }
 
-// A change that could be lost is not reported to the browser as done.
+// If a session change cannot be replicated, the response is a 503 without a cookie or the handler's output.
 func TestNotReplicated(t *testing.T) {
 	run(t, 2, func(s *site) {
 		s.expect(0, "/set?name=a&value=1", "a=1")
@@ -347,7 +347,8 @@ func TestChangesAfterResponseStartFail(t *testing.T) {
 	})
 }
 
-// Shared caches must not show one user's page to another.
+// Responses carry Vary and Cache-Control headers that keep shared HTTP caches from showing one user's page to
+// another.
 func TestSharedCaches(t *testing.T) {
 	run(t, 1, func(s *site) {
 		s.config.Fail = func(http.ResponseWriter, *http.Request, error) {} // a single node has no peer to acknowledge writes

@@ -22,8 +22,8 @@ const (
 	quotaPeriod = 100 * time.Millisecond
 	adaptation  = 5 * time.Second      // time from the start of a slowdown until it is measured
 	briskPace   = 5 * time.Millisecond // pause between timed writes
-	// lossAllowance is the most that packet loss may add to the 99th percentile of write latency.
-	// Writes on the primary exceed it unless Lateral sends probes.
+	// lossAllowance is the most that packet loss may add to the 99th percentile of write latency. Writes that wait
+	// for a TCP retransmission timeout exceed it.
 	lossAllowance = 30 * time.Millisecond
 )
 
@@ -105,7 +105,7 @@ func measureSlowdown(s *site, d slowdown) (r slowdownResult) {
 	defer running.Wait()
 	defer stop()
 	for _, h := range d.starved(s) {
-		if h.Proc != nil { // the third host of Redis has only a Sentinel
+		if h.Proc != nil { // in the Redis setup, the third host runs only a Sentinel
 			running.Go(func() { starve(ctx, h.Proc) })
 		}
 		time.Sleep(quotaPeriod / 3)

@@ -42,7 +42,7 @@ func TestFailoverOfStarts(t *testing.T) {
 	fmt.Print("\n", harness.Table(rows))
 }
 
-// fillSite writes keys of 100 bytes with a TTL, and waits until the other server has them.
+// fillSite writes keys with 100-byte values and a TTL, and waits until the replica has them.
 func fillSite(s *site, keys int) {
 	const batch = 1000
 	const script = "for i = ARGV[1], ARGV[1] + ARGV[2] - 1 do redis.call('set', 'key:' .. i, string.rep('v', 100), 'ex', 86400) end return 1"

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A site is a running system, with a server and an application on each of two hosts.
+// A site is a running Lateral or Redis deployment under test, with a primary and a replica.
 type site struct {
 	*process.Cluster
 	primary, replica *process.Host

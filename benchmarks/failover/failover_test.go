@@ -23,7 +23,7 @@ import (
 
 const (
 	blip   = 10 * time.Second
-	outage = 45 * time.Second // longer than any of the systems waits for a primary
+	outage = 45 * time.Second // longer than the failover timeout of every system
 
 	pace         = 50 * time.Millisecond // pause between each application's writes
 	dialTimeout  = 250 * time.Millisecond
@@ -118,8 +118,8 @@ func (k siteKind) runFault(t *testing.T, f fault) faultResult {
 	}
 	mustServe := k.promised(f)
 	r := measureFault(k.start(t), f, mustServe)
-	// After a partition, the host with more writes keeps its data. That is the primary, which has a
-	// lead of 30 seconds.
+	// The primary must lose nothing. Even if both hosts accept writes during a partition, the host with more writes
+	// keeps its data, and the replica accepts none for the first 30 seconds.
 	if r.primary.lost > 0 {
 		t.Errorf("lost %d writes that the primary acknowledged, want 0", r.primary.lost)
 	}
@@ -219,7 +219,8 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// try returns the reply to a request, or "".
+// try sends a request, connecting first if necessary. It returns the reply, or "" after a network error or an error
+// reply.
 func (a *application) try(request string) string {
 	if a.conn == nil {
 		ctx, cancel := context.WithTimeout(a.T.Context(), dialTimeout)

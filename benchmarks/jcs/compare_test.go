@@ -17,7 +17,7 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// lastOf computes the number of the last write to each key.
+// lastOf must return the sequence number of the last write to a key, or -1 if the key was never written.
 func TestLastOf(t *testing.T) {
 	// Compute the expected results by replaying the order in which fill writes.
 	for _, c := range []struct{ writers, keys, n int }{{1, 4, 0}, {1, 4, 3}, {1, 4, 9}, {2, 4, 1}, {2, 7, 5}, {3, 10, 100}} {

@@ -15,8 +15,8 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// startTestDriver runs a driver in this process. The returned function sends the driver a request and
-// returns its reply.
+// startTestDriver runs a benchmark driver, which operates one cache node, in this process. The returned function
+// sends the driver a request and returns its reply.
 func startTestDriver(t *testing.T, args ...string) func(question string) string {
 	qr, qw := io.Pipe()
 	ar, aw := io.Pipe()
@@ -96,7 +96,8 @@ func TestDriverProtocol(t *testing.T) {
 	}
 }
 
-// Every configuration sets TcpListenerHost, except for JCS 1.3, which lacks that attribute.
+// The benchmark's configurations for Lateral and JCS set TcpListenerHost, except for JCS 1.3, which lacks that
+// attribute.
 func TestListenerIsBound(t *testing.T) {
 	for _, e := range append(enginesOf([]string{"lateral"}), generations...) {
 		text := e.setup(full, 1, 2).String()

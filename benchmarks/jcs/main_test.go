@@ -92,7 +92,7 @@ func TestSmoke(t *testing.T) {
 	}
 	r.wants(t, "lateral", map[string]float64{"acklost": 0, "lacks": 0})
 	r.wants(t, "lateral-strict", map[string]float64{"stale": 0})
-	// While B is partitioned, its reads and writes fail with Redis but succeed with Lateral.
+	// During a partition, clients on the disconnected host are served by Lateral, but not by Redis.
 	r.wants(t, "redis", map[string]float64{"splitserved": 0})
 	r.wants(t, "lateral", map[string]float64{"splitserved": 1, "spliterrors": 0})
 }

@@ -23,8 +23,8 @@ func TestMixedRow(t *testing.T) {
 	}
 }
 
-// Each JCS version has a memory cache class that counts arrivals. The default setup and Lateral do not
-// use one.
+// For JCS 1.3, 2 and 3, the benchmark has a Java class that counts incoming updates. The default configurations and
+// Lateral do not use such a class.
 func TestCountingMemory(t *testing.T) {
 	for e, want := range map[*engine]string{engineOf("jcs13"): "Counting13", jcs2: "Counting2", engineOf("jcs3"): "Counting3"} {
 		_, err := os.Stat(filepath.Join("java", "src", "peers", want+".java"))
@@ -37,7 +37,8 @@ func TestCountingMemory(t *testing.T) {
 	}
 }
 
-// A note on lost updates quotes the cause, not what JCS says at every start.
+// When updates are lost, the report quotes the JCS log line with the cause, and skips the error that JCS logs at
+// every start.
 func TestLostUpdatesNoteQuotesTheCause(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	text := "SEVERE: Could not create sender\nINFO: fine\nSEVERE: Disabling lateral cache\nException in thread \"x\"\n"

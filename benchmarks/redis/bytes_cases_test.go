@@ -19,7 +19,7 @@ import (
 //go:embed bytes.txt
 var bytesCases string
 
-// A writeCase is a line of bytes.txt.
+// A writeCase is a line of bytes.txt: write commands whose network and disk bytes are measured.
 type writeCase struct {
 	data, text      string
 	computes, alone bool
@@ -89,7 +89,8 @@ func must(c *respconn.Conn, request ...string) string {
 	return reply
 }
 
-// prepare gives key k its data, from a pattern in database 1.
+// prepare creates key k in database 0 with size members. It copies a template from database 1, which it builds on
+// first use.
 func (c writeCase) prepare(conn *respconn.Conn, size int) {
 	pattern := fmt.Sprint(c.data, size)
 	conn.Run("SELECT 2", "FLUSHDB", "SELECT 0", "FLUSHDB", "SELECT 1")

@@ -67,7 +67,7 @@ func measureValkey(t *testing.T, trials []*trial) {
 	for _, x := range trials {
 		for i := 0; i < len(sizes) && !x.alone; i++ {
 			run := x.send(c, sizes[i])
-			c.Run("SET selected 1") // or the stream would begin with SELECT
+			c.Run("SET selected 1") // keeps a SELECT out of the measured part of the replication stream
 			link, disk := read("master_repl_offset"), read("aof_current_size")
 			run()
 			x.valkey[i] = cost{read("master_repl_offset") - link, read("aof_current_size") - disk}
@@ -84,9 +84,9 @@ func traffic(c *cluster.Cluster) int {
 
 // syncedLog waits for pending log writes, and returns the path and size of the host's newest log file.
 func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
-	time.Sleep(637 * time.Millisecond) // long enough for a block and its sealing block, and out of step with heartbeats
+	time.Sleep(637 * time.Millisecond) // long enough to flush the log, and out of step with heartbeats
 	for path, bytes := range c.Disks[host].Files() {
-		kept := strings.Contains(path, "/flushed/") // a link to the log before a flush
+		kept := strings.Contains(path, "/flushed/") // an old log, kept so that a FLUSHDB can be undone
 		if strings.HasSuffix(path, ".log") && !kept && path > name {
 			name, size = path, int(bytes)
 		}

@@ -31,7 +31,8 @@ func TestOnlyNewAlarmsFailAPhase(t *testing.T) {
 	}
 }
 
-// If a message is reworded, the benchmark must not silently stop noticing the alarm.
+// The benchmark detects problems by searching logs for alarmMessages, so each message must still appear in Lateral's
+// source.
 func TestAlarmMessagesAreStillLogged(t *testing.T) {
 	var source strings.Builder
 	for _, dir := range []string{"storage/persist", "db/replication"} {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// withoutCase finds commands that have no growth case. The benchmark applies it to the server's
-// COMMAND LIST, so that a new command cannot go unmeasured.
+// withoutCase must report the commands that the growth benchmark does not measure, so that a new command cannot be
+// overlooked.
 func TestCommandWithoutAGrowthCaseIsFound(t *testing.T) {
 	if missing := withoutCase([]string{"GET", "NEWCOMMAND", "ZADD"}); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
 		t.Errorf("commands without a case = %v, want [NEWCOMMAND]", missing)

@@ -18,7 +18,8 @@ import (
 	"lateral/internal/testutil/memlimit"
 )
 
-// The cases of a run share one pair of full hosts, because filling takes longer than most cases.
+// largeRuns are the memory configurations to test. All cases of a run share one pair of hosts that is filled to its
+// memory limit, because filling takes longer than most cases.
 var largeRuns = []struct {
 	largeRun
 	usual string // a pattern for the cases that also run without LATERAL_EXHAUSTIVE
@@ -33,7 +34,8 @@ var largeRuns = []struct {
 
 const oneOfEachKind = `^(SET own long$|GET |MGET src|SADD|ZREM |SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`
 
-// TestLargeCommands checks each case of the "large" scenario against the manual's memory guarantees.
+// TestLargeCommands runs commands with large arguments or results on hosts at their memory limit, and checks the
+// manual's memory guarantees.
 func TestLargeCommands(t *testing.T) {
 	lab.Long(t)
 	execute(t, &largeCheck{t: t})

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// execute runs a job as the program would, and fails if a figure is out of its bounds.
+// execute runs a benchmark job with the given flags, and fails the test if the job returns an error.
 func execute(t *testing.T, job harness.Job, flags ...string) {
 	t.Helper()
 	lab.DependOnSource(t)

@@ -61,8 +61,8 @@ func TestPagesArePublished(t *testing.T) {
 	}
 }
 
-// runPages runs the pages benchmark and checks the number of setups. Each setup must have two timings:
-// one on loopback and one through the relays.
+// runPages runs the web page benchmark and checks how many setups it measured. Each setup must have two timings: one
+// on loopback and one with added network latency.
 func runPages(t *testing.T, setups int, flags ...string) {
 	t.Helper()
 	job := new(pagesJob)

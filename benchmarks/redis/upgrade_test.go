@@ -17,8 +17,8 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// A rolling upgrade from the latest release, with full hosts and unchanged settings, neither loses
-// keys nor lowers the dataset limit.
+// A rolling upgrade from the latest release, with hosts at their memory limit and unchanged settings, does not lower
+// the dataset limit. No key is lost, except through evictions by the old release.
 func TestUpgradeOfFullHosts(t *testing.T) {
 	lab.Long(t)
 	execute(t, &upgradeCheck{largeCheck{t: t}})
@@ -86,7 +86,7 @@ var noOwnEvictions = regexp.MustCompile(`"evictions": *0,\s*"session_evictions"`
 
 type keyCount struct{ held, evicted int }
 
-// countKeys returns zeros if the host does not answer.
+// countKeys returns the number of keys in database 0 and the number of evicted keys, or zeros if INFO fails.
 func countKeys(h *host) (n keyCount) {
 	info, _ := h.do("INFO")
 	fmt.Sscanf(info.Field("db0"), "keys=%d", &n.held)

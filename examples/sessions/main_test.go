@@ -29,7 +29,6 @@ one is killed
 	}
 }
 
-// free finds a free port.
 func free(t *testing.T) string {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -69,7 +69,7 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-// A sleeper is a job that leaves a process running.
+// A sleeper is a benchmark job that starts a sleep process and never stops it.
 type sleeper struct {
 	dir     string
 	process *Process

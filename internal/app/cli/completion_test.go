@@ -48,7 +48,7 @@ func TestCompletionCandidates(t *testing.T) {
 		"top -n ":                           "",
 		"completion ":                       "bash zsh fish",
 		"comp":                              "completion",
-		"complete":                          "", // hidden
+		"complete":                          "", // hidden commands are not offered
 		"keygen ":                           ":files",
 		"version ":                          "",
 	} {
@@ -77,8 +77,7 @@ words=(${=2}); [[ $2 == *" " ]] && words+=(""); CURRENT=${#words}; _lateral`},
 	"fish": {"fish", `source $argv[1]; complete -C "$argv[2]" | string replace -r '\t.*' ''; true`},
 }
 
-// TestShells: each shell loads its script and offers the candidates of the
-// program.
+// The completion scripts work in real bash, zsh and fish shells.
 func TestShells(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

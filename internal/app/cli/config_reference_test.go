@@ -10,8 +10,7 @@ import (
 	"lateral/ccf"
 )
 
-// TestConfiguration: docs/jcs/configuration.md is what the program prints. With
-// -update it is written.
+// docs/jcs/configuration.md must match the generated configuration reference. The -update flag rewrites the page.
 func TestConfiguration(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(root, "docs", "jcs", "configuration.md")

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Each case is typed into a real shell at a terminal. $ASK is a destructive command, for which the
-// test starts its own executable again.
+// A destructive command asks for confirmation when it is typed at a terminal, but not when a script runs it. Each
+// case uses a real shell, in which $ASK reruns this test binary as that command.
 func TestOnlyTypedCommandsAsk(t *testing.T) {
 	if os.Getenv("ASK") != "" {
 		// With a cancelled context, the question is printed and declined at once.

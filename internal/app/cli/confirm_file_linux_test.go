@@ -14,8 +14,8 @@ import (
 	"lateral/internal/storage/reclaim"
 )
 
-// A container may have the old backup mounted. An O_PATH descriptor stands in for that mount: it
-// keeps the file alive, and counts neither as a link nor as a reader.
+// Overwriting a backup must not truncate the old file, which a container may have bind-mounted. An O_PATH descriptor
+// simulates the mount: it keeps the file alive without being a hard link or a reader.
 func TestReplacedOutputFileIsNotTruncated(t *testing.T) {
 	const size = reclaim.Large + 1
 	path := filepath.Join(t.TempDir(), "dump.rdb")

@@ -20,7 +20,8 @@ import (
 	"lateral/web"
 )
 
-// serveDashboards serves an empty dashboard on the sockets of some services.
+// serveDashboards serves an empty dashboard on a Unix socket for each service, and returns the directory of the
+// sockets.
 func serveDashboards(t *testing.T, services ...string) (dir string) {
 	dir, err := os.MkdirTemp(loopback.ShortTemp(), "d")
 	if err != nil {
@@ -45,7 +46,8 @@ func serveDashboards(t *testing.T, services ...string) (dir string) {
 	return dir
 }
 
-// TestDashboardCommand: the printed token opens the dashboard of the default service, until the command ends.
+// lateral dashboard prints a URL for the default service. The access token in the URL is accepted, and a wrong token
+// gets a 401.
 func TestDashboardCommand(t *testing.T) {
 	c := dashboardCmd{Port: new(uint16), Locator: inspect.Locator{RuntimeDir: serveDashboards(t, "admin", "lateral")}}
 	printed, ended := make(chan string, 16), make(chan error, 1)

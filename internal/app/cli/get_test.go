@@ -11,8 +11,7 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// TestGetOfAMissingKey: a missing key is reported in words at a terminal only.
-// Programs read the exit status.
+// lateral get prints a message for a missing key only on a terminal. Scripts rely on the exit status.
 func TestGetOfAMissingKey(t *testing.T) {
 	for _, terminal := range []bool{true, false} {
 		var out, errs bytes.Buffer

@@ -66,8 +66,8 @@ var guesses = []guess{
 	{"echo jcs.region.RespDB2.cacheattributes.Mode=exact > cache.ccf; lateral run", "redis-cli -n 2 SET lock mine NX", "set Founders"},
 }
 
-// TestGuesses checks that commands a Redis user would guess either work or give useful advice. Each runs on its own
-// lab host, where port 6379 is free.
+// TestGuesses checks that commands a Redis user would guess either work or give useful advice. Each runs in its own
+// network namespace, where port 6379 is free.
 func TestGuesses(t *testing.T) {
 	lab.Long(t)
 	for _, tool := range []string{"redis-cli", "redis-server", "ss"} {
@@ -85,7 +85,7 @@ func (g guess) try(t *testing.T) {
 	env := append(os.Environ(), "HOME="+h.Dir, "TMPDIR="+h.Dir, "XDG_CONFIG_HOME=", "XDG_STATE_HOME=",
 		"LATERAL_RUNTIME_DIR="+filepath.Join(h.Dir, "run"))
 	if g.start != "" {
-		// The last command takes the place of the shell, so that it ends with the test.
+		// Run the last command with exec, so that the test's cleanup kills the server and not just the shell.
 		last := strings.LastIndex(g.start, "; ") + 1
 		cmd := exec.Command("sh", "-c", g.start[:last]+" exec env "+g.start[last:])
 		cmd.Dir, cmd.Env = h.Dir, env

@@ -10,7 +10,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// No help text may change without a diff of the golden file for a reviewer to read.
+// Every visible command must have a golden file in testdata/help.txtar, so that changes to its help show up in
+// review.
 func TestEveryCommandHasGoldenHelp(t *testing.T) {
 	script, err := os.ReadFile("testdata/help.txtar")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestManual: mandoc accepts the page, and it has every command and flag.
+// The man page passes mandoc's lint, and documents every visible command and its flags.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	m := newParser(&commands{}).Model
@@ -38,7 +38,7 @@ func TestManual(t *testing.T) {
 	}
 	mandoc("-T", "lint", "-W", "warning")
 	shown := mandoc("-T", "ascii", "-O", "width=400")
-	shown = regexp.MustCompile(".\b").ReplaceAllString(shown, "") // bold and underlined
+	shown = regexp.MustCompile(".\b").ReplaceAllString(shown, "") // strip the overstrikes for bold and underlined text
 	shown = strings.Join(strings.Fields(shown), " ")
 	has := func(what string) {
 		if what = strings.Join(strings.Fields(strings.ReplaceAll(strings.ReplaceAll(what, "…", "..."), "–", "-")), " "); !strings.Contains(shown, what) {
@@ -68,7 +68,7 @@ func TestExamples(t *testing.T) {
 		}
 		own := false
 		for line := range strings.SplitSeq(list, "\n") {
-			line, _, _ = strings.Cut(strings.TrimSpace(line), "   ") // a remark
+			line, _, _ = strings.Cut(strings.TrimSpace(line), "   ") // drop the explanation after the command
 			words := split(line)
 			if len(words) == 0 || words[0] != "lateral" {
 				t.Errorf("lateral %s: %q is no example", c.Path(), line)

@@ -21,8 +21,8 @@ import (
 	"lateral/internal/testutil/sim"
 )
 
-// TestTestClustersHaveTheDefaults compares the simulator and package cluster with
-// what lateral run makes of the files of invite and join.
+// The simulator and the test package cluster must use the same settings as real hosts that were set up with lateral
+// invite and lateral join.
 func TestTestClustersHaveTheDefaults(t *testing.T) {
 	unused := net.JoinHostPort("127.0.0.1", fmt.Sprint(lab.Port(t)))
 	var line strings.Builder
@@ -57,8 +57,8 @@ func TestTestClustersHaveTheDefaults(t *testing.T) {
 	}
 }
 
-// portableSettings leaves out the positions in files, the text of the secret, the inviter's address, and what
-// join adds because no host answers.
+// portableSettings returns c as JSON, without the values that differ between equivalent hosts: source positions, the
+// secret, the inviter's address and FoundingHosts.
 func portableSettings(t *testing.T, c *ccf.Config) string {
 	regions := append([]ccf.Region{c.Default, c.OnDemand[0]}, c.Regions...)
 	for i := range regions {

@@ -12,7 +12,8 @@ import (
 	"lateral/web"
 )
 
-// The mesh is reported as complete only after querying any service that started during the survey.
+// If a local service starts while lateral mesh queries the others, it is queried too before the mesh is reported as
+// complete.
 func TestSurveyIncludesNewServices(t *testing.T) {
 	gone := errors.New("all have stopped")
 	for _, c := range []struct {

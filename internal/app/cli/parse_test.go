@@ -32,7 +32,7 @@ type trial struct {
 	out    strings.Builder
 }
 
-// exit is the panic that stands for the end of the process.
+// exit is the panic value that replaces os.Exit in the parser under test.
 type exit struct{}
 
 func newTrial(parse func(*kong.Kong, []string) (*kong.Context, error)) *trial {
@@ -96,7 +96,8 @@ func allCommands(node *kong.Node) []*kong.Node {
 	return all
 }
 
-// randomLine returns a command with its required arguments or without, and n more words.
+// randomLine returns a command line for node with n random flags or stray words. A third of the lines omit the
+// required arguments.
 func randomLine(random *rand.Rand, node *kong.Node, n int) []string {
 	args := strings.Fields(node.Path())
 	pick := func(words ...string) string { return words[random.IntN(len(words))] }
@@ -125,7 +126,8 @@ func randomLine(random *rand.Rand, node *kong.Node, n int) []string {
 	return args
 }
 
-// TestCommandsNeedOnlyWhatParseDoes finds features of kong that parse would silently ignore.
+// Our parse function implements only a subset of the kong library. No command may use a kong feature that parse would
+// silently ignore.
 func TestCommandsNeedOnlyWhatParseDoes(t *testing.T) {
 	t.Parallel()
 	for _, node := range allCommands(newParser(&commands{}).Model.Node) {

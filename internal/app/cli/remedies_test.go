@@ -13,8 +13,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// Every command in a remedy parses and has no placeholder, and config set is suggested only for settings that it can
-// change.
+// Every lateral command that a health warning suggests must parse and have no placeholder. config set is suggested
+// only for settings that it can change.
 func TestRemediesCanBePasted(t *testing.T) {
 	t.Parallel()
 	ofCluster, compared := []string{"users"}, []string{setting.Access, setting.Databases.Name, setting.ProtectedMode.Name}

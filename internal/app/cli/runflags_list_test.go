@@ -31,7 +31,7 @@ func nextStartWith(t *testing.T, flags ...string) []preflight.Service {
 	return preflight.Finder{Parse: parse, Locator: inspect.Locator{RuntimeDir: filepath.Join(dir, "run")}}.Default()
 }
 
-// settingNames returns the settings in the help of lateral run.
+// settingNames returns the flag names of lateral run, with database 1 for per-database flags.
 func settingNames() (names []string) {
 	for _, f := range commandNamed(newParser(&commands{}), "run").Flags {
 		names = append(names, strings.Replace(f.Name, "-dbN", "-db1", 1))
@@ -55,9 +55,9 @@ func TestConfigShowKnowsEachSettingOfTheHelp(t *testing.T) {
 }
 
 func TestConfigCheckRejectsABadValueOfEachSetting(t *testing.T) {
-	// Neither a number nor a word, and a path that not even root can create.
+	// This value is invalid for nearly every setting, and not even root can create it as a path.
 	const bad = "/dev/null/no such"
-	// unchecked lists the settings that may accept that value, each with the reason.
+	// unchecked lists the settings for which config check accepts the bad value, each with the reason.
 	unchecked := map[string]string{
 		"host":                 "any name is valid",
 		"runtime-dir":          "lateral doctor checks the directory",

@@ -15,8 +15,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// logged FILE REGEXP [N] waits until a log has N lines that match, one if N is
-// not given.
+// logged implements the script command "logged FILE REGEXP [N]". It waits until at least N lines of FILE match. N
+// defaults to 1.
 func logged(ts *testscript.TestScript, neg bool, args []string) {
 	re := regexp.MustCompile(args[1])
 	want := 1
@@ -85,7 +85,7 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// logKeys has the sorted keys of each change of state. Programs that read the log rely on them.
+// logKeys maps log messages to their sorted attribute names. Programs that parse the log rely on these names.
 var logKeys = map[string][]string{
 	"starting":             {"pid", "service", "version"},
 	"memory limit":         {"for_data", "from", "maxmemory"},

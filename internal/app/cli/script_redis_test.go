@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// redis NAME starts a redis-server on a free port of loopback; $NAME is its port. It ends
-// with the script.
+// redisServer implements the script command "redis NAME". It runs redis-server on a free loopback port until the
+// script finishes, and sets $NAME to the port.
 func redisServer(ts *testscript.TestScript, neg bool, args []string) {
 	release, n, err := lab.Reserve(0)
 	ts.Check(err)

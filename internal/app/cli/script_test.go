@@ -63,7 +63,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("CONFIGURATION_DIRECTORY", filepath.Join(e.WorkDir, "system"))
 			e.Setenv("ROOT", repository)
 			e.Setenv("NOTIFY_SOCKET", "")
-			e.Setenv("GORACE", "atexit_sleep_ms=0") // else each command takes a second to end
+			e.Setenv("GORACE", "atexit_sleep_ms=0") // otherwise each command built with -race waits a second before it exits
 			return lockScript(e)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -72,12 +72,12 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// lockScript waits until no other test run on this machine is in the same script,
-// whose addresses and cluster name are fixed. The lock is an abstract socket: like
-// the addresses it belongs to the network namespace, and it ends with the process.
+// lockScript keeps concurrent test processes from running the same script, whose addresses and cluster name are
+// fixed. The lock is an abstract Unix socket, so it applies per network namespace and is released when the process
+// exits.
 func lockScript(e *testscript.Env) error {
 	if runtime.GOOS != "linux" {
-		return nil // those scripts are skipped
+		return nil // only Linux has abstract sockets
 	}
 	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		lock, err := net.Listen("unix", "@lateral-test-"+filepath.Base(e.WorkDir))
@@ -90,8 +90,7 @@ func lockScript(e *testscript.Env) error {
 	}
 }
 
-// TestScriptsApart: scripts run in parallel with the ports of the stock files,
-// so each must have its own addresses.
+// The test scripts run in parallel on the same ports, so no two may use the same 127.78.x.0/24 subnet.
 func TestScriptsApart(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txtar")
 	if len(files) == 0 {
@@ -114,7 +113,7 @@ func TestScriptsApart(t *testing.T) {
 
 var scriptNet = regexp.MustCompile(`127\.78\.[0-9]+\.`)
 
-// status N COMMAND ARGS… checks the exit status of a command.
+// status implements the script command "status N COMMAND ARGS…". It runs the command and expects exit status N.
 func status(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -131,8 +130,8 @@ func status(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// await PATTERN COMMAND ARGS… repeats a command until its output matches, whatever its
-// exit status; with ! until it does not.
+// await implements the script command "await PATTERN COMMAND ARGS…". It reruns the command until its stdout matches,
+// ignoring the exit status. "! await" waits until stdout does not match.
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
@@ -144,8 +143,8 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// bench ARGS… runs lateral bench briefly, and again for longer if a stall took all the time
-// of a part.
+// runBench implements the script command "bench ARGS…". It runs lateral bench briefly, and retries with longer
+// durations if the machine was too busy to measure anything.
 func runBench(ts *testscript.TestScript, neg bool, args []string) {
 	for _, duration := range []string{"300ms", "2s", "8s"} {
 		err := ts.Exec("lateral", append([]string{"bench", "--duration", duration}, args...)...)
@@ -159,7 +158,8 @@ func runBench(ts *testscript.TestScript, neg bool, args []string) {
 
 var unmeasured = regexp.MustCompile(`raise --duration|"throughput": \{[^}]*"puts": 0\b`)
 
-// answers FILE compares the last output with the comments in a file.
+// answers implements the script command "answers FILE". It checks that the previous command's stdout equals the text
+// of the "# " comments in FILE.
 func answers(ts *testscript.TestScript, neg bool, args []string) {
 	var want strings.Builder
 	for line := range strings.Lines(ts.ReadFile(args[0])) {
@@ -172,8 +172,8 @@ func answers(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// stock HOST ADDR writes the stock files of both services, for a loopback
-// address and a cluster of this script.
+// stockFiles implements the script command "stock HOST ADDR". It writes the stock Open-Xchange configuration into the
+// directory HOST, using ADDR and a cluster name that is unique to the script.
 func stockFiles(ts *testscript.TestScript, neg bool, args []string) {
 	s := &loopback.Site{Cluster: filepath.Base(ts.Getenv("WORK"))}
 	for _, service := range stock.Services {
@@ -181,7 +181,8 @@ func stockFiles(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// signal NAME SERVICE [RUNTIME-DIR] signals a running service.
+// signalTo implements the script command "signal NAME SERVICE [RUNTIME-DIR]". It sends a signal such as TERM to a
+// running service.
 func signalTo(ts *testscript.TestScript, neg bool, args []string) {
 	dir := ts.Getenv("LATERAL_RUNTIME_DIR")
 	if len(args) > 2 {
@@ -205,8 +206,8 @@ type notifySocket struct {
 
 var managers sync.Map // path of the socket → *notifySocket
 
-// systemd listen | systemd wait TEXT: receives notifications in place of
-// systemd.
+// systemd implements two script commands that imitate systemd. "systemd listen" opens $NOTIFY_SOCKET, and "systemd
+// wait TEXT" waits for a notification that contains TEXT.
 func systemd(ts *testscript.TestScript, neg bool, args []string) {
 	key := ts.MkAbs("notify")
 	if args[0] == "listen" {
@@ -234,8 +235,8 @@ func systemd(ts *testscript.TestScript, neg bool, args []string) {
 	w.text.Reset()
 }
 
-// json PATH VALUE checks a value in the JSON on standard output. PATH is like
-// links.0.from.service; "len" is the length of a list.
+// jsonHas implements the script command "json PATH VALUE". It checks one value in the previous command's JSON output.
+// PATH looks like links.0.from.service, and "len" selects the length of a list.
 func jsonHas(ts *testscript.TestScript, neg bool, args []string) {
 	var v any
 	if err := json.Unmarshal([]byte(ts.ReadFile("stdout")), &v); err != nil {

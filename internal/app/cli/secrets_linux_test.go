@@ -29,9 +29,8 @@ import (
 	"lateral/web"
 )
 
-// TestNoSecretShown: a service with a cluster secret, tokens and passwords
-// shows none of them in its log, status, metrics, dashboard, configuration and
-// command line.
+// A service must not reveal its cluster secret, HTTP tokens, passwords or TLS key in its log, status, metrics,
+// dashboard, configuration output or command line.
 func TestNoSecretShown(t *testing.T) {
 	dir, err := os.MkdirTemp("", "ll")
 	if err != nil {
@@ -99,7 +98,7 @@ func TestNoSecretShown(t *testing.T) {
 			t.Fatalf("not ready: %s", ask("/readyz", words["http-read"]))
 		}
 	}
-	// Send correct and wrong credentials, so that any logging of them would show.
+	// Log in with each password, so that a leak into the log or into a reply would show.
 	for user, word := range map[string]string{"default": words["resp"], "reader": words["resp-read"]} {
 		cl := redis.NewClient(&redis.Options{Addr: respAddr, Username: user, Password: word, TLSConfig: trust})
 		if err := cl.Get(t.Context(), "k").Err(); err != redis.Nil {
@@ -158,8 +157,8 @@ func TestNoSecretShown(t *testing.T) {
 	}
 }
 
-// certify writes a certificate for example.com and its key. It returns a client
-// configuration that trusts it, and a line of the key.
+// certify writes a certificate for example.com and its private key. It returns a client configuration that trusts the
+// certificate, and one PEM line of the key to search for in leaks.
 func certify(t *testing.T, certFile, keyFile string) (trust *tls.Config, line string) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)

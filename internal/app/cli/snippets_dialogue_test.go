@@ -19,7 +19,8 @@ import (
 	"testing"
 )
 
-// A turn is one line of a dialogue.
+// A turn is one step of a multi-host example in the manual: a command with its expected output, or an event such as a
+// crash.
 type turn struct {
 	host    string // empty for an event
 	redis   bool
@@ -33,7 +34,8 @@ const failed = "(exit status "
 
 var turnForm = regexp.MustCompile(`^(\w+)([>$]) (.+?)(?: {2,}(.+))?$`)
 
-// placeholders have the sed expression that finds each in a command's output.
+// placeholders maps each placeholder in the manual's examples to a sed expression that extracts its value from a
+// command's output.
 var placeholders = map[string]string{
 	"INVITATION": `s#.*\(lateral://[^ \x27]*\).*#\1#p`,
 	"TOKEN":      `s/.*"token": *"\([^"]*\)".*/\1/p`,
@@ -58,7 +60,8 @@ func (b block) turns() (list []turn) {
 	return list
 }
 
-// checkDialogue checks the form of each line, and the calls of lateral.
+// checkDialogue checks that each step of a multi-host example is a command or an event, and that its lateral commands
+// parse.
 func (b block) checkDialogue() error {
 	for _, turn := range b.turns() {
 		if turn.host == "" && !strings.HasPrefix(turn.command, "(") {
@@ -73,7 +76,7 @@ func (b block) checkDialogue() error {
 	return nil
 }
 
-// shell returns the line of a session's script that plays the turn.
+// shell returns the shell code that runs this step's command on its host, or triggers its event.
 func (u turn) shell() string {
 	if u.host == "" {
 		return "event " + strings.Trim(u.command, "()")
@@ -91,7 +94,8 @@ func (u turn) shell() string {
 	return fmt.Sprintf(`ssh %s "%s" > /run/said 2>&1 || echo "%s$?)" >> /run/said; cat /run/said%s`, u.host, command, failed, then)
 }
 
-// console returns the turn as a block that can compare its output.
+// console converts the step to a console block, so that block.compare can check its output. Placeholders become
+// wildcards.
 func (u turn) console(in block) block {
 	answer := u.answer
 	for word := range placeholders {

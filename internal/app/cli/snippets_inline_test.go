@@ -19,7 +19,7 @@ import (
 // Inline code in the manual often shows a partial command, such as `lateral put --tag` or `lateral config check|show`.
 // These tests therefore check only that the command exists and has the flags shown.
 
-// span is code within a line.
+// A span is a piece of inline code in a Markdown page.
 type span struct {
 	page string
 	line int
@@ -47,8 +47,7 @@ func spans(page, text string) (list []span) {
 	return list
 }
 
-// checkSnippet checks a span that is a call of lateral, or the beginning of one, or a
-// flag.
+// checkSnippet returns an error if the inline code mentions a lateral command or flag that does not exist.
 func (s span) checkSnippet(app *kong.Node) error {
 	words := strings.Fields(s.text)
 	if strings.HasPrefix(s.text, "--") && !foreign[flagOf(words[0])] {
@@ -74,10 +73,10 @@ func (s span) checkSnippet(app *kong.Node) error {
 	return nil
 }
 
-// foreign are flags of other programs.
+// foreign lists flags that the manual mentions but that belong to other programs.
 var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true, "--set": true} // of redis-cli and helm
 
-// call checks a command and its flags.
+// call checks that words start with an existing subcommand of node, and use only that subcommand's flags.
 func (s span) call(node *kong.Node, words []string) error {
 	path := "lateral"
 	if len(words) > 0 && (words[0] == "COMMAND" || words[0] == "…") { // a placeholder for any command
@@ -163,8 +162,7 @@ func anyHas(node *kong.Node, flag string) bool {
 	return false
 }
 
-// TestInline checks each call of lateral, and each flag, in running text and
-// tables.
+// Every lateral command and flag in the manual's inline code must exist.
 func TestInline(t *testing.T) {
 	parser, err := kong.New(new(commands), kong.Name("lateral"))
 	if err != nil {

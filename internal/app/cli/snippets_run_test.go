@@ -33,8 +33,8 @@ func find(page, name string) (block, error) {
 	return block{}, fmt.Errorf("%s has no block marked <!-- script: %s -->", page, name)
 }
 
-// snippet PAGE NAME FILE [OLD=NEW]… writes a block to a file. A shell script
-// gets a final wait for its background processes.
+// snippet implements the script command "snippet PAGE NAME FILE [OLD=NEW]…". It writes a code block of the manual to
+// FILE, with the given replacements. A .sh file gets a final wait for its background processes.
 func snippet(ts *testscript.TestScript, neg bool, args []string) {
 	b, err := find(args[0], args[1])
 	ts.Check(err)
@@ -45,8 +45,8 @@ func snippet(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[2]), []byte(text), 0o600))
 }
 
-// console PAGE NAME [OLD=NEW]… runs the commands of a block and compares their
-// output.
+// consoleBlock implements the script command "console PAGE NAME [OLD=NEW]…". It runs the commands in a code block of
+// the manual, and expects the output that the block shows.
 func consoleBlock(ts *testscript.TestScript, neg bool, args []string) {
 	b, err := find(args[0], args[1])
 	ts.Check(err)
@@ -64,7 +64,7 @@ func instead(text string, pairs []string) string {
 	return strings.NewReplacer(words...).Replace(text)
 }
 
-// TestSnippetsRun runs each block marked <!-- run --> in its own empty directory.
+// TestSnippetsRun runs each code block of the manual that is marked <!-- run --> in its own empty directory.
 func TestSnippetsRun(t *testing.T) {
 	for _, page := range pages() {
 		list, _ := blocks(page)
@@ -101,8 +101,7 @@ func TestSnippetsRun(t *testing.T) {
 
 const prompt = "\x01" // separates the outputs of commands
 
-// script makes a shell script of a console block. It ends the processes that
-// the block leaves in the background.
+// script returns a shell script that runs the "$ " lines of a console block, and kills their background jobs on exit.
 func (b block) script() string {
 	var s strings.Builder
 	s.WriteString("trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\nexec 2>&1\n")
@@ -114,7 +113,8 @@ func (b block) script() string {
 	return s.String()
 }
 
-// compare compares the output of commands with that in the block.
+// compare checks the actual output of each command against the output that the code block shows, in which … is a
+// wildcard.
 func (b block) compare(out string) error {
 	got := strings.Split(out, prompt)[1:]
 	said := regexp.MustCompile(`(?m)^\$ `).Split(b.text, -1)[1:]
@@ -131,7 +131,7 @@ func (b block) compare(out string) error {
 	return nil
 }
 
-// TestGoSnippets compiles and vets the blocks of Go.
+// TestGoSnippets runs go vet on the manual's Go code blocks, except those that the client tests run.
 func TestGoSnippets(t *testing.T) {
 	lab.Long(t)
 	dir := t.TempDir()
@@ -161,7 +161,7 @@ func TestGoSnippets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In a workspace, unlike behind a replace directive, the library comes from the build cache.
+	// Use a go.work file instead of a replace directive, so that the library's cached build is reused.
 	version := string(regexp.MustCompile(`(?m)^go .*\n`).Find(mod))
 	for name, data := range map[string]string{"go.mod": "module snippets\n" + version, "go.work": fmt.Sprintf("%suse .\nuse %q\n", version, root)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(data), 0o600); err != nil {
@@ -176,14 +176,15 @@ func TestGoSnippets(t *testing.T) {
 	}
 }
 
-// imported are the packages that a block need not import itself.
+// imported lists the packages that are imported automatically for the manual's Go code blocks.
 var imported = []string{
 	"context", "database/sql", "encoding/json", "errors", "fmt", "io", "iter", "log", "log/slog", "maps", "net", "net/http", "net/http/httptest", "os", "slices", "strings", "sync", "testing", "testing/synctest", "time",
 	"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest", "lateral/scsstore", "lateral/web",
 	"github.com/redis/go-redis/v9", "github.com/alexedwards/scs/v2",
 }
 
-// goFile makes a Go file of a block, with the line numbers of the page.
+// goFile turns a code block into a complete Go source file. Line directives make compiler errors point to the
+// Markdown page.
 func (b block) goFile() (string, error) {
 	origin := fmt.Sprintf("//line %s:%d\n", b.page, b.line)
 	given := ""
@@ -207,7 +208,7 @@ func (b block) goFile() (string, error) {
 			return "", err
 		}
 	}
-	own := "" // a block's own imports come first in a file
+	own := "" // the block's own imports, which must not be added twice
 	for _, im := range f.Imports {
 		own += im.Path.Value
 	}
@@ -266,8 +267,7 @@ func discard(f *ast.File) string {
 	return text
 }
 
-// TestBlockCheckerRejectsMistakes: each kind of invalid block is refused, and a similar valid one is
-// not.
+// The checker for the manual's code blocks rejects each invalid block, and accepts a nearly identical valid block.
 func TestBlockCheckerRejectsMistakes(t *testing.T) {
 	for _, c := range []struct{ name, good, bad string }{
 		{"language", "```text\nx\n```", "```\nx\n```"},

@@ -72,7 +72,7 @@ func runSession(t *testing.T, session []block) {
 	}
 	var script strings.Builder
 	script.WriteString("exec 2>&1\nfor dir in /run /opt; do mount -t tmpfs tmpfs $dir || exit 9; done\n")
-	var steps []block // a command each
+	var steps []block // one for each separator that the script prints
 	for _, b := range session {
 		if b.says != "" {
 			script.WriteString("set -e\n" + b.says + "\nset +e\n")
@@ -103,7 +103,7 @@ func runSession(t *testing.T, session []block) {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8", "GO_TELEMETRY_CHILD=2",
 		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "XDG_STATE_HOME=", "STATE_DIRECTORY=", "CHECKOUT="+root,
-		"XDG_CONFIG_HOME=", "CONFIGURATION_DIRECTORY="+filepath.Join(dir, "etc")) // not the files of an installed node
+		"XDG_CONFIG_HOME=", "CONFIGURATION_DIRECTORY="+filepath.Join(dir, "etc")) // keeps the machine's own configuration out of the test
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
 	if exit := cmd.ProcessState; exit != nil && (exit.ExitCode() == 9 || strings.HasPrefix(string(out), "unshare:")) {

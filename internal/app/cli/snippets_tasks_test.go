@@ -13,10 +13,11 @@ import (
 type guideTask struct {
 	name   string
 	before string // shell lines that create the situation
-	after  string // a dialogue that checks the effect
+	after  string // commands with expected output that verify the result
 }
 
-// guideTasks follow each other on one cluster, which loses both of its first hosts and keeps its first key.
+// guideTasks run in order on one cluster. Both original hosts are removed along the way, and the key "first" must
+// survive.
 var guideTasks = []guideTask{
 	{
 		name: "add a witness",
@@ -68,7 +69,8 @@ var guideTasks = []guideTask{
 			web4$ REDISCLI_AUTH=NEWPASSWORD redis-cli GET first  3`,
 	},
 	{
-		// Just after its lease expires, a host cannot distinguish a partition from a slow primary.
+		// Wait until web4 reports the partition. Just after its lease expires, it cannot tell a partition from a slow
+		// primary.
 		name:   "find out why a host is unready",
 		before: "ip link set port4 nomaster; until ssh web4 lateral status | grep 'host small is unreachable'; do sleep 0.2; done",
 		after:  `web3$ REDISCLI_AUTH=NEWPASSWORD redis-cli INCR first  4`,
@@ -78,7 +80,7 @@ var guideTasks = []guideTask{
 // taskCommand matches the commands that a task's pipeline may use. None of them edits a file.
 var taskCommand = regexp.MustCompile(`^(ssh \w+ )?(sudo )?(lateral|echo) [^;&>]+$`)
 
-// checkTask accepts a dialogue of one or two commands that edit no file.
+// checkTask checks that an operator task in the guide takes at most two commands and edits no file.
 func (b block) checkTask() error {
 	turns := b.turns()
 	if len(turns) > 2 {
@@ -94,7 +96,8 @@ func (b block) checkTask() error {
 	return b.checkDialogue()
 }
 
-// TestGuideTasks carries out the tasks on real processes, with the commands that the guide prints.
+// TestGuideTasks runs the guide's commands for routine operator tasks against real processes, and checks their
+// effects.
 func TestGuideTasks(t *testing.T) {
 	t.Parallel()
 	printed := map[string]block{}

@@ -50,22 +50,22 @@ import (
 	"lateral/ccf"
 )
 
-// A block is one fenced block of a page.
+// A block is a fenced code block in a Markdown page.
 type block struct {
-	page string // README.md, docs/reference/redis.md
+	page string // path relative to the module root, such as docs/reference/redis.md
 	line int    // the line number of the block's first content line
 	lang string
 	text string
-	mark string // "run", "script", "not run", "given" or ""
+	mark string // the keyword of the HTML comment above the block, such as "run", or ""
 	says string // the text after the mark
 }
 
 func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
 
-// root is the top of the module. Tests start in the folder of their package.
+// root is the absolute path of the module root.
 var root, _ = filepath.Abs("../../..")
 
-// pages lists the files of the documentation, by their path from the top.
+// pages returns the documentation files to check, relative to the module root.
 func pages() (list []string) {
 	for _, pattern := range []string{"README.md", "SECURITY.md", "docs/*.md", "docs/*/*.md"} {
 		found, _ := filepath.Glob(filepath.Join(root, pattern))
@@ -80,7 +80,7 @@ func pages() (list []string) {
 	})
 }
 
-// blocks returns the blocks of a page, and errors in their form.
+// blocks returns the fenced code blocks of a Markdown page, and any formatting errors.
 func blocks(page string) (list []block, complaints []string) {
 	data, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(page)))
 	if err != nil {
@@ -129,7 +129,7 @@ func parseBlocks(page, text string) (list []block, complaints []string) {
 
 var bullet = regexp.MustCompile(`^([-*]|\d+\.) `)
 
-// marked parses the comment above a block.
+// marked splits the HTML comment above a code block into its keyword, such as "script", and the remaining text.
 func marked(comment string) (mark, says string) {
 	comment = strings.TrimSuffix(strings.TrimPrefix(comment, "<!--"), "-->")
 	for _, m := range []string{"given", "run", "session", "task:", "script:", "not run:", "doctor:", "client:"} {
@@ -167,7 +167,7 @@ func TestSnippets(t *testing.T) {
 	}
 }
 
-// scripted lists the blocks that scripts use, as "docs/reference/redis.md ask".
+// scripted returns the set of the manual's code blocks that testdata/*.txtar use, keyed by "PAGE NAME".
 func scripted(t *testing.T) map[string]bool {
 	used := map[string]bool{}
 	scripts, err := filepath.Glob("testdata/*.txtar")
@@ -186,7 +186,7 @@ func scripted(t *testing.T) map[string]bool {
 	return used
 }
 
-// checkSnippet checks a block without running it.
+// checkSnippet validates a code block and the HTML comment above it, without running the block.
 func (b block) checkSnippet() error {
 	switch b.mark {
 	case "", "run", "session", "script", "given", "client":
@@ -238,8 +238,8 @@ func (b block) checkSnippet() error {
 	return nil
 }
 
-// checkCCFSnippet accepts a ccf without errors and warnings. It adds the declarations
-// that a part of a file lacks.
+// checkCCFSnippet returns an error if a cache.ccf example has errors or warnings. If the example is a fragment, the
+// missing declarations are added first.
 func checkCCFSnippet(text string) error {
 	whole, err := ccf.Parse(ccf.Source{Name: "block", Data: []byte(text)})
 	if err == nil && len(whole.Findings) == 0 {
@@ -286,8 +286,8 @@ const (
 	attributes = "org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes"
 )
 
-// calls returns the arguments of each call of lateral in a shell's block. It
-// parses only the simple syntax that documentation should use.
+// calls returns the arguments of each lateral command in an sh or console block. It understands only simple shell
+// syntax.
 func calls(b block) (list [][]string) {
 	text := strings.ReplaceAll(b.text, "\\\n", " ")
 	for line := range strings.Lines(text) {
@@ -322,7 +322,7 @@ func calls(b block) (list [][]string) {
 	return list
 }
 
-// knows parses a command line without running it.
+// knows returns an error unless args are a valid lateral command line. It does not run the command.
 func knows(args []string) error {
 	asked := false
 	parser, err := kong.New(new(commands), kong.Name("lateral"), kong.Exit(func(int) { asked = true }), kong.Writers(new(strings.Builder), new(strings.Builder)))

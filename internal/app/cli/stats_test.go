@@ -13,8 +13,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// TestLosses: what was not replicated is listed by cause, the most frequent
-// first, with a limit, and with the meaning of each kind.
+// printLosses lists the changes that could not be sent to Java nodes. It limits the number of rows, and explains only
+// the kinds of loss that occurred.
 func TestLosses(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	e := cache.EndpointStatus{Endpoint: "LTCP", Relayed: []cache.Relayed{{From: "jcs-1.3", To: "jcs-3", Changes: 12}, {From: "jcs-3", To: "jcs-1.3", Changes: 3}},

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// TestTopHour: a short peak survives the reduction to the width of a terminal.
+// lateral top still shows a one-sample peak after shrinking an hour's chart to the width of the terminal.
 func TestTopHour(t *testing.T) {
 	values := make([]float32, 360)
 	for i := range 24 {
@@ -39,7 +39,8 @@ func TestTopHour(t *testing.T) {
 	}
 }
 
-// Different settings show on the mesh and agreement tiles, even if all links are up and the regions are equal.
+// If hosts have different settings, the health summary reports a problem under mesh and agreement, but not under data
+// loss.
 func TestTilesShowSettingsFaults(t *testing.T) {
 	l := &topSample{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
 	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {

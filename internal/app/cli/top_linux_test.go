@@ -43,7 +43,7 @@ func terminal(t *testing.T, columns, rows uint16) (person, program *os.File) {
 	return person, program
 }
 
-// launch prepares a run of lateral, which is this test binary under that name.
+// launch returns an unstarted command that runs this test binary as lateral.
 func launch(t *testing.T, dir string, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -56,8 +56,8 @@ func launch(t *testing.T, dir string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// TestTopOnTerminal: keys are read at once, NO_COLOR is obeyed, and the
-// terminal is restored.
+// On a terminal, lateral top reacts to key presses without Enter, honours NO_COLOR, and restores the terminal
+// settings on exit.
 func TestTopOnTerminal(t *testing.T) {
 	dir, err := os.MkdirTemp("", "lt") // t.TempDir is too long for a socket path
 	if err != nil {
@@ -120,8 +120,7 @@ func TestTopOnTerminal(t *testing.T) {
 	}
 }
 
-// TestColoursOnTerminal: there are colours, unless the terminal has none or the
-// user does not want them.
+// Terminal output is coloured unless NO_COLOR is non-empty or TERM is dumb.
 func TestColoursOnTerminal(t *testing.T) {
 	_, program := terminal(t, 90, 20)
 	for _, x := range []struct {

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// looks returns a sample of two services at the given time, with counters proportional to n.
+// looks returns fake input for lateral top: the status of two services at the given time, with counters proportional
+// to n.
 func looks(at time.Duration, n uint64) *topSample {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC).Add(at)
 	l := &topSample{mesh: cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}}
@@ -34,7 +35,8 @@ func looks(at time.Duration, n uint64) *topSample {
 	return l
 }
 
-// regionsIn returns the rows of a frame from top to bottom, as the initials of service and region.
+// regionsIn returns the table rows in lateral top's output as initials, such as "g/U" for service groupware and
+// region User.
 func regionsIn(text string) (out []string) {
 	for _, m := range regexp.MustCompile(`(?m)^(\w+) +(User|SessionCache|OXFolderCache) `).FindAllStringSubmatch(text, -1) {
 		out = append(out, m[1][:1]+"/"+m[2][:1])
@@ -42,8 +44,7 @@ func regionsIn(text string) (out []string) {
 	return out
 }
 
-// TestTopRates: events are shown per second of the interval, and rows are
-// sorted by the chosen column.
+// lateral top shows counters as rates per second, and sorts rows by the chosen column.
 func TestTopRates(t *testing.T) {
 	before, now := looks(0, 100), looks(2*time.Second, 300)
 	for name, want := range map[string]string{"gets": "a/O a/S g/O g/S a/U g/U", "region": "a/O g/O a/S g/S a/U g/U", "elements": "a/U g/U a/S g/S a/O g/O", "stale": "a/O g/O a/S g/S a/U g/U"} {
@@ -70,8 +71,7 @@ func TestTopRates(t *testing.T) {
 	}
 }
 
-// TestTopFits: a frame is no wider and no higher than the window, and keeps the
-// region and the column that it is sorted by.
+// Except in tiny windows, the output of lateral top fits the window and keeps the region column and the sort column.
 func TestTopFits(t *testing.T) {
 	now := looks(time.Second, 1)
 	now.nodes[0].Regions[0].Region = strings.Repeat("long", 30) + "\x1b[2J"
@@ -98,7 +98,7 @@ func TestTopFits(t *testing.T) {
 	}
 }
 
-// TestTopSummary: the first line says what is wrong.
+// The first line of lateral top reports an incomplete mesh and unreachable or unready services, in red.
 func TestTopSummary(t *testing.T) {
 	l := looks(0, 0)
 	l.mesh.Complete, l.unresponsive, l.nodes[0].Stopping = false, []string{"web"}, true
@@ -187,7 +187,7 @@ func TestTopPlain(t *testing.T) {
 	}
 }
 
-// TestTopKeys: each letter means one column.
+// The sort shortcuts of lateral top are unique, and none conflicts with q for quit.
 func TestTopKeys(t *testing.T) {
 	seen := map[byte]string{'q': "quit"}
 	for _, c := range columns {
@@ -204,8 +204,8 @@ func TestTopKeys(t *testing.T) {
 	}
 }
 
-// TestTopDisputes: keys on which Java nodes disagree have a table without
-// control characters. There is no table without such keys.
+// lateral top lists the keys on which Java nodes disagree, with control characters replaced. It omits the table if
+// there are no such keys.
 func TestTopDisputes(t *testing.T) {
 	now := looks(0, 0)
 	f := topFrame{sortColumn: columnOf("gets")}

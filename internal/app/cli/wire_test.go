@@ -77,7 +77,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// anchors are the headings of a page in the form that links have.
+// anchors returns the URL fragments of the headings in a Markdown page.
 func anchors(text string) (list []string) {
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(text, -1) {
 		name := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")

@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// sessions opens the session cache of a service.
+// sessions returns the SessionCache region of the named node.
 func (c *services) sessions(name string) *lateral.Region[string] {
 	c.T.Helper()
 	r, err := lateral.In(c.nodes[name], "SessionCache", lateral.Text)

@@ -13,8 +13,8 @@ import (
 	"lateral/internal/testutil/auxtest"
 )
 
-// The lateral auxiliary passes the conformance suite for auxiliaries, with a second node as its
-// storage.
+// The lateral auxiliary, which sends changes to peers, passes the conformance suite for cache.Auxiliary. A second
+// node acts as its storage.
 func TestLateralSuite(t *testing.T) {
 	t.Parallel()
 	auxtest.Run(t, func(t *testing.T) auxtest.Subject {

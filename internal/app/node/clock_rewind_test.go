@@ -87,8 +87,8 @@ func TestClockBehind(t *testing.T) {
 	})
 }
 
-// TestAllClocksAhead: hosts with one time server jump together and stay linked, so their stable
-// time jumps too. After the correction no element is lost, and removals keep their tombstones.
+// Hosts that share a time server can all jump ahead together and stay connected. After the clocks are corrected, no
+// key is lost and no removed key returns.
 func TestAllClocksAhead(t *testing.T) {
 	inBubble(t, func(c *services) {
 		var off atomic.Int64
@@ -108,7 +108,7 @@ func TestAllClocksAhead(t *testing.T) {
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "removed")
 		off.Store(0)
-		id := c.own(3).Status().Endpoints[0].ID // its clock shows that the correction is right
+		id := c.own(3).Status().Endpoints[0].ID // a new node, whose clock confirms the correction
 		time.Sleep(15 * time.Second)
 		c.Net.HealAll()
 		c.within(15*time.Second, 3)

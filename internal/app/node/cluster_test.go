@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// services are nodes of a cluster that tests call by names and use through the Go API. Each has a
-// cache.ccf of its own, and a host may have several.
+// services is a simulated cluster whose nodes are addressed by name and used through the Go API. Each node has its
+// own cache.ccf, and a host may run several nodes.
 type services struct {
 	*cluster.Cluster
 	nodes       map[string]*lateral.Node // the running nodes
@@ -34,7 +34,7 @@ func newServices(t *testing.T) *services {
 		earlierLogs: map[string]string{}}
 }
 
-// open starts a node, and gives it a name.
+// open starts a node on m and registers it under name.
 func (c *services) open(name string, m cluster.Machine, config lateral.Config) *lateral.Node {
 	c.T.Helper()
 	n, err := c.Open(m, config)
@@ -95,7 +95,6 @@ func (c *services) wait(nodes int) {
 	c.T.Logf("complete after %v", time.Since(began))
 }
 
-// ready waits until all nodes are ready.
 func (c *services) ready() {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -86,7 +86,8 @@ func newRivals(t *testing.T, nodes int, mode, more string, inPlace bool) *rivals
 	return r
 }
 
-// An unaware store hides that its region is ordered, so that a session writes as a Go program does.
+// unaware makes a store report Mode=replicate whatever its real mode, so that Redis commands take the same write path
+// as the Go API.
 type unaware struct{ keyspace.Store }
 
 func (unaware) Mode() string { return ccf.ModeReplicate }
@@ -106,13 +107,14 @@ func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
 	return resptest.NewClient(resptest.Keyspace(t, "0=App", func(string) keyspace.Backend { return backend }))
 }
 
-// slowLinks makes a change take 50 ms between the first two nodes.
+// slowLinks adds a 50 ms delay in each direction between the first two nodes.
 func (r *rivals) slowLinks() {
 	r.net.SetDelay(rivalAddr(0), rivalAddr(1), 50*time.Millisecond)
 	r.net.SetDelay(rivalAddr(1), rivalAddr(0), 50*time.Millisecond)
 }
 
-// run sends a node requests that are separated by semicolons, and lets some time pass.
+// run sends semicolon-separated Redis commands to node i, and then sleeps for the given duration. An error reply
+// fails the test.
 func (r *rivals) run(i int, requests string, then time.Duration) {
 	r.t.Helper()
 	for request := range strings.SplitSeq(requests, ";") {
@@ -126,7 +128,7 @@ func (r *rivals) run(i int, requests string, then time.Duration) {
 	time.Sleep(then)
 }
 
-// found returns the kinds of collisions that all nodes have found in a prefix.
+// found returns the kinds of write conflict that the nodes have reported for a key prefix, separated by spaces.
 func (r *rivals) found(prefix string) string {
 	var kinds []string
 	for _, n := range r.nodes {
@@ -149,8 +151,8 @@ func manyFields() string {
 	return b.String()
 }
 
-// Each race runs before and first on one node, then second on the other, and lists the expected kind
-// of collision. KEY is replaced by a unique key. An empty second repeats first.
+// races lists concurrent writes and the kind of conflict that must be reported, if any. One node runs the commands in
+// before and first, and the other runs those in second, which defaults to first. KEY is replaced by a unique key.
 var races = []struct{ before, first, second, want string }{
 	{"", "INCR KEY", "", "increment"},
 	{"SET KEY 9", "INCR KEY", "DECRBY KEY 3", "increment"},
@@ -199,7 +201,7 @@ var races = []struct{ before, first, second, want string }{
 	{"ZADD KEY 1 a 2 b", "ZREMRANGEBYSCORE KEY 0 1", "", ""},
 }
 
-// manyElements make a HyperLogLog dense.
+// manyElements returns enough PFADD arguments to switch a HyperLogLog to its dense encoding.
 func manyElements() string {
 	var b strings.Builder
 	for i := range 2000 {
@@ -217,7 +219,8 @@ func TestCollisions(t *testing.T) {
 				if race.second == "" {
 					race.second = race.first
 				}
-				// The same requests collide with nothing if each node has seen those of the other.
+				// With a 200 ms gap, the first write is replicated before the second starts, so no conflict may be
+				// reported.
 				for gap, want := range map[time.Duration]string{10 * time.Millisecond: race.want, 200 * time.Millisecond: ""} {
 					prefix := fmt.Sprint("k", i, "-", gap.Milliseconds(), ":")
 					keyed := strings.NewReplacer("KEY", prefix+"key").Replace
@@ -278,7 +281,7 @@ func TestCollisionsAreReported(t *testing.T) {
 				t.Errorf("the log lacks %q: %s", want, lines[0])
 			}
 		}
-		loss := func() health.Tile { return r.nodes[0].History().Health(t.Context()).Tiles[2] } // of the node that wrote first
+		loss := func() health.Tile { return r.nodes[0].History().Health(t.Context()).Tiles[2] } // data loss status of the node that wrote first
 		if tile := loss(); tile.Level != health.Failure || !strings.Contains(tile.Detail, "lock (lock:*)") || !strings.Contains(tile.Detail, line) {
 			t.Errorf("health tile = %+v, want a failure with the prefix and the suggested setting", tile)
 		}

@@ -105,7 +105,8 @@ func TestSnapshotHasNoPartOfATransaction(t *testing.T) {
 	})
 }
 
-// Key events, and their notes in the replication log, are produced only while a client needs them.
+// Key events are generated, and their metadata is added to the replication log, only while a subscriber or a tracking
+// client needs them.
 func TestWatchersEnd(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
@@ -161,7 +162,7 @@ func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 			if hosts := counting(); hosts != 0 {
 				t.Errorf("%d hosts keep a digest that was not asked for", hosts)
 			}
-			for range 2 { // the second round reuses the maintained digests
+			for range 2 { // the second Verify reuses the digests that the first built
 				v, err := c.Nodes[1].Verify(c.T.Context(), "RespDB0", false)
 				if err != nil || v.Verdict != cache.Equal || counting() != 2 {
 					t.Errorf("the verdict is %v (%v), and %d hosts have a digest", v.Verdict, err, counting())

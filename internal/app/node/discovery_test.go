@@ -53,7 +53,7 @@ func newWay(c *services, seed uint64, nodes int) *way {
 	case 0: // discovery only
 	case 1: // discovery and a full list
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list, ","))
-	case 2: // some are listed
+	case 2: // discovery and a possibly partial list
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list[:1+w.rnd.IntN(len(list))], ","))
 	case 3: // no discovery
 		w.listed, w.lines = true, append(w.lines, "TcpServers="+strings.Join(list, ","), "UdpDiscoveryEnabled=false")

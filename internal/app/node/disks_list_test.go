@@ -86,7 +86,7 @@ func TestListsWhatIsOnDisk(t *testing.T) {
 				c.put("1", region, fmt.Sprint("z", i), "v")
 				want = append(want, fmt.Sprint("z", i))
 			}
-			for _, waits := range []bool{true, false} { // in the queue of the disk, then in its file
+			for _, waits := range []bool{true, false} { // first with writes possibly still queued, then with all on disk
 				if !waits {
 					c.written("1", region)
 				}

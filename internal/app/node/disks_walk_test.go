@@ -61,7 +61,7 @@ func (w *walk) settle() {
 	}
 }
 
-// write changes one key on one node.
+// write puts or removes a random key on one node, and updates the model.
 func (w *walk) write() {
 	w.step++
 	region, i := walkRegions[w.rnd.IntN(len(walkRegions))], w.rnd.IntN(walkKeys)
@@ -92,7 +92,7 @@ func (w *walk) write() {
 			w.put(n, region, key, value)
 			delete(w.lost, region+" "+key)
 		}
-		if at := region + " " + key; region == "Told" { // each node has what it put
+		if at := region + " " + key; region == "Told" { // values are not replicated, so each node may hold a different one
 			w.value[at] += " " + value
 		} else {
 			w.value[at] = value
@@ -123,7 +123,8 @@ func (w *walk) end() {
 	w.stop(n)
 }
 
-// check compares every node with the model.
+// check fails the test if any node returns a value that was removed, overwritten or should have expired, according to
+// the model.
 func (w *walk) check() {
 	w.settle()
 	for n := range w.nodes {
@@ -153,8 +154,8 @@ func (w *walk) check() {
 	}
 }
 
-// account checks that all nodes hold the expected value of a replicated key. A value may be missing
-// only after a full stop.
+// account checks that all nodes hold the expected value of a replicated key. A value may be missing only after all
+// nodes were stopped.
 func (w *walk) account(at, want string, held map[string]bool) {
 	switch {
 	case len(held) > 1:

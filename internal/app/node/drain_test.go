@@ -14,7 +14,8 @@ import (
 	"lateral/cache"
 )
 
-// A stopping node rejects session writes and waits until its peers hold all its sessions.
+// A stopping node rejects writes to session regions (those with Acks), and waits until its peers hold all its
+// sessions.
 //
 //ci:race
 func TestDrain(t *testing.T) {
@@ -128,8 +129,8 @@ func TestDrainTimeout(t *testing.T) {
 	}
 }
 
-// A peer that reconnects during a drain receives the missing sessions, even after the log has
-// overflowed.
+// A peer that reconnects while a node is shutting down receives the missing sessions, even after the replication log
+// has overflowed.
 func TestDrainToReconnectedPeer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion, "LogBytes=64K", "DrainTimeout=20s")
@@ -145,7 +146,8 @@ func TestDrainToReconnectedPeer(t *testing.T) {
 	})
 }
 
-// A node with Receive=false cannot compare replicas, so it drains by waiting for acknowledgements.
+// A node with Receive=false cannot compare replicas, so at shutdown it waits until its peer has acknowledged its
+// writes.
 func TestDrainOfWriterOnly(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, sessionRegion)

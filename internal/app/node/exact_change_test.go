@@ -25,7 +25,8 @@ var (
 	exactR      = regionLines("Mode=exact")
 )
 
-// startAll starts some hosts with one file, and returns their names.
+// startAll starts the given number of hosts with the same ccf text, waits until they are connected, and returns the
+// node names.
 func (c *services) startAll(hosts int, file string) (names []string) {
 	for i := range hosts {
 		names = append(names, fmt.Sprint(i+1, "/web"))
@@ -53,7 +54,8 @@ func (c *services) doR(name string, command cache.Command) (cache.Reply, error) 
 	return c.nodes[name].Do(c.T.Context(), command)
 }
 
-// refusesFor fails unless a node refuses a command because of another node's mode.
+// refusesFor checks that the named node is ready, but rejects a write with ErrModeChange and reports the node other
+// as the cause.
 func (c *services) refusesFor(name, other string) {
 	c.T.Helper()
 	_, err := c.doR(name, cache.Command{Op: cache.PutIfAbsent, Key: "free", Value: cache.Value{Bytes: name}})
@@ -65,7 +67,8 @@ func (c *services) refusesFor(name, other string) {
 	}
 }
 
-// fillR writes values of every form, and returns the check that a node has them.
+// fillR writes strings, a hash, a set and a key with a TTL to region R, and removes one key. It returns a function
+// that verifies this data on a node.
 func (c *services) fillR(name string, plain int) (check func(name string)) {
 	var hash fields.Hash
 	hash.Set("user", "anna")
@@ -166,7 +169,8 @@ func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 			nodes[name] = c.nodes[name]
 			clients.Go(func() {
 				for ctx.Err() == nil {
-					// Replicas grant one lock to simultaneous callers, so the hosts take turns.
+					// With Mode=replicate, simultaneous callers on different hosts could all get the lock, so the
+					// hosts take turns.
 					const turn = 90 * time.Millisecond
 					time.Sleep(turn - time.Since(began)%turn + time.Duration(i)*turn/3)
 					mu.Lock()
@@ -278,8 +282,8 @@ func TestContentsThatDoNotFitAreKept(t *testing.T) {
 	})
 }
 
-// An invalidated region holds copies of a source, so a change need not keep them, but must not
-// leave a stale one.
+// A region with Mode=invalidate only caches data from elsewhere. Changing the mode may therefore drop values, but
+// must not leave a stale value.
 func TestModeChangeWithInvalidate(t *testing.T) {
 	invalidated := regionLines("Mode=invalidate")
 	for name, files := range map[string][2]string{"to replicate": {invalidated, replicatedR}, "from replicate": {replicatedR, invalidated}, "to exact": {invalidated, exactR}} {

@@ -24,7 +24,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// An exactPairOnDisks is two hosts with the exact region X and Persist. A third disk is a clone of the first host.
+// An exactPairOnDisks is two hosts that persist the region X (Mode=exact) on simulated disks. If a test adds a third
+// disk, its node gets the first host's name.
 type exactPairOnDisks struct {
 	t     *testing.T
 	net   *memnet.Net

@@ -40,7 +40,8 @@ func openExact(t *testing.T, n *memnet.Net, i byte, stateDir, more string) (*lat
 	return lateral.In(node, "X", lateral.Text)
 }
 
-// exactPair starts two hosts, lets them found the exact region, and returns the first host's region.
+// exactPair starts two hosts, gives them time to form the consensus group of region X, and returns the first host's
+// region.
 func exactPair(t *testing.T, n *memnet.Net, stateDir, more string) *lateral.Region[string] {
 	first, err := openExact(t, n, 1, stateDir, more)
 	if _, other := openExact(t, n, 2, stateDir, more); err != nil || other != nil {
@@ -123,7 +124,7 @@ func TestMemberListThatCannotBeWritten(t *testing.T) {
 	})
 }
 
-// A lockedLog is read by the test while nodes write to it.
+// A lockedLog is a log buffer that is safe for concurrent use.
 type lockedLog struct {
 	mu   sync.Mutex
 	text strings.Builder

@@ -17,11 +17,11 @@ func (r *Region) Stopped(stop func()) bool {
 	return r.hits.cached.Strict.Good(l)
 }
 
-// Auxiliary returns an endpoint as its regions see it.
+// Auxiliary returns the cache.Auxiliary through which regions send changes to the named endpoint's peers.
 func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).Auxiliary(false) }
 
 // Compact requests a snapshot.
 func (n *Node) Compact() { n.persistence.store.Compact() }
 
-// OrderedMesh returns the mesh of the databases, with all its protocols.
+// OrderedMesh returns the peer mesh over which the Redis databases are replicated.
 func (n *Node) OrderedMesh() *mesh.Mesh { return n.orderedEndpoint().mesh }

@@ -100,7 +100,7 @@ func TestForget(t *testing.T) {
 	})
 }
 
-// silent returns the members that a node waits for.
+// silent returns a comma-separated list of the unresponsive members that the named node still waits for.
 func silent(c *services, name string) string {
 	var all []string
 	for _, s := range c.nodes[name].Silent() {

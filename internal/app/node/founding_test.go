@@ -64,7 +64,7 @@ func TestFoundersWaitForAllNamedHosts(t *testing.T) {
 		c.Start(4)
 		expectWaiting(c, 1, cache.ObstacleFounding, "waiting for 198.51.100.3:7462, which")
 		expectWaiting(c, 4, cache.ObstacleUnadmitted, "has not reached its cluster")
-		for _, host := range []int{1, 2} { // the right to found outlasts a reboot
+		for _, host := range []int{1, 2} { // a restart must not keep these hosts from forming the cluster
 			c.Stop(host)
 			c.Start(host)
 		}
@@ -125,8 +125,7 @@ func TestTakeoverFoundsAfterAllDisksAreLost(t *testing.T) {
 	})
 }
 
-// With FoundingHosts, hosts that have no invitation wait for that number of hosts before they found a
-// cluster.
+// With FoundingHosts=3, hosts that have no invitation form a cluster only after three of them are running.
 func TestFoundingHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(invitation.Regions + "jcs.default=LTCP\n" + invitation.Endpoint + "FoundingHosts=3\n")})

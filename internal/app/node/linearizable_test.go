@@ -54,8 +54,7 @@ var register = porcupine.Model{
 	},
 }
 
-// A Source holds two registers. Each access takes effect at one moment between
-// its call and its return.
+// A Source simulates the database behind the cache, with one atomic value for each of two keys.
 type Source [2]atomic.Int64
 
 // history records reads and writes by three nodes through an invalidated region, during partitions and
@@ -74,7 +73,7 @@ func history(c *services, seed uint64, set string) (ops []porcupine.Operation, h
 	var (
 		src     Source
 		written atomic.Int64             // makes values unique
-		clock   atomic.Int64             // orders calls and returns, also within one moment
+		clock   atomic.Int64             // logical clock, since calls can share the same virtual time
 		mu      = make(chan struct{}, 1) // guards ops and nodes; a goroutine that waits for a mutex is not idle to synctest
 		wg      sync.WaitGroup
 		done    = make(chan struct{})
@@ -176,8 +175,7 @@ func (c *services) disturb(r *rand.Rand, nodes int, set string, mu chan struct{}
 	}
 }
 
-// Under leases single keys are linearizable, whatever happens to links and
-// processes: Update is one write, GetOrLoad one read.
+// With Strict=true, Update and GetOrLoad on a single key are linearizable during random partitions and crashes.
 //
 //ci:race
 func TestLinearizable(t *testing.T) {

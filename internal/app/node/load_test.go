@@ -30,10 +30,10 @@ func (c *services) in(name, region string) *lateral.Region[string] {
 	return r
 }
 
-// A database is a source that counts its readers.
+// A database is a fake data source behind the cache. It holds one value and counts how often it is loaded.
 type database struct {
 	value atomic.Int64
-	slow  time.Duration // between the read and its answer
+	slow  time.Duration // delay between reading the value and returning it
 	loads atomic.Int64
 }
 
@@ -201,7 +201,7 @@ func TestCloseEndsLoads(t *testing.T) {
 	})
 }
 
-// A loader that panics, or ends its goroutine, leaves no caller waiting.
+// A loader that panics or calls runtime.Goexit leaves no GetOrLoad caller blocked.
 func TestPanickingLoader(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1)
@@ -344,7 +344,7 @@ func TestUpdate(t *testing.T) {
 			}()
 			r.Update(c.T.Context(), "k", func(context.Context) error { panic("oops") })
 		}()
-		// A prefix stands for all its keys.
+		// Updating a prefix invalidates the keys that start with it.
 		c.local("2", "Inv", "p:1", "old")
 		if err := r.Update(c.T.Context(), "p:", func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
@@ -392,7 +392,7 @@ func TestVersionsAcrossNodes(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		for _, name := range []string{"1", "2"} {
 			load(name, 6, "6") // the outdated version is returned
-			load(name, 7, "7") // but it was not cached
+			load(name, 7, "7") // the outdated version was not cached
 			load(name, 8, "7")
 		}
 		if err := c.in("2", "Inv").RemoveVersion(ctx, "k", 9); err != nil {
@@ -429,7 +429,7 @@ func TestAnswerOfPeerThatIsBehind(t *testing.T) {
 		if st := c.region("1", "Inv").Stats; st.RejectedFills != 1 || st.AuxHits != 1 {
 			t.Errorf("stats = %+v, want 1 peer hit and 1 rejected fill", st)
 		}
-		// A value from a peer spares the load.
+		// If a peer has the value, GetOrLoad does not call the loader.
 		c.local("2", "Inv", "there", "v")
 		d := &database{}
 		c.load("1", "Inv", "there", d, "v")

@@ -39,7 +39,7 @@ func (c *services) fill(name, region string, count int) {
 	}
 }
 
-// Every kind of call on a node that has just started waits for the cluster's data.
+// On a node that has just started, Do, Get, Touch, GetOrLoad and Keys wait until the cluster's data is loaded.
 func TestFirstCallsSeeTheCluster(t *testing.T) {
 	calls := map[string]func(c *services, region string) (bool, error){
 		"Do": func(c *services, region string) (bool, error) {
@@ -296,7 +296,8 @@ func TestHeirHandsOn(t *testing.T) {
 	}
 }
 
-// Changes relayed from a partitioned member do not count as drain progress, so Close still times out.
+// Changes relayed from a partitioned member must not extend a stopping node's wait for its peers, so Close still
+// times out.
 func TestRelayDoesNotProlongDrain(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, attribute("Rep", "Acks=2"))

@@ -19,7 +19,7 @@ import (
 // floating is a virtual IP address that tests route to different hosts.
 var floating = netip.AddrFrom4([4]byte{10, 0, 0, 100})
 
-// listed has nodes know each other by configured addresses only.
+// listed returns ccf attributes that disable multicast discovery and list addrs as static peers.
 func listed(addrs ...netip.Addr) []string {
 	list := ""
 	for i, a := range addrs {
@@ -31,7 +31,7 @@ func listed(addrs ...netip.Addr) []string {
 	return []string{"UdpDiscoveryEnabled=false", "TcpServers=" + list}
 }
 
-// joined waits until all nodes are linked, and stay so.
+// joined waits until all nodes are connected, and checks a second later that each pair has exactly one connection.
 func (c *services) joined(most time.Duration, nodes int) {
 	c.T.Helper()
 	c.within(most, nodes)
@@ -72,7 +72,8 @@ func TestSeedInTurn(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(c *services) {
 				rnd := rand.New(rand.NewPCG(seed, 2))
-				// Only the first member is random: random dials may stay within two pairs for any time.
+				// Each node dials the members in turn from a random start. With fully random targets, the nodes could
+				// stay split into two pairs indefinitely.
 				turns := map[netip.Addr]*atomic.Int64{}
 				for i := 1; i <= 4; i++ {
 					turns[hostAddr(i)] = new(atomic.Int64)
@@ -91,8 +92,7 @@ func TestSeedInTurn(t *testing.T) {
 	}
 }
 
-// TestAddressChangesHands: a member gets another address while it runs, and a new one
-// gets the old address: both are members.
+// If a new node takes over the advertised address of a member that is still running, both are members.
 func TestAddressChangesHands(t *testing.T) {
 	inBubble(t, func(c *services) {
 		old, moved := hostAddr(22), hostAddr(2)
@@ -230,7 +230,7 @@ func TestReadyDespiteCrashedMember(t *testing.T) {
 	})
 }
 
-// TestUnreadableList: a node whose list of peers can't be read is not ready, and says why.
+// A node whose TcpServers cannot be parsed is not ready, and reports why.
 func TestUnreadableList(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers=2001:db8::1:57462")

@@ -125,7 +125,7 @@ func TestMemberDoesNotServeStandalone(t *testing.T) {
 		if _, err := s.open(1, ""); err == nil || !strings.Contains(err.Error(), "belongs to cluster shop") || !strings.Contains(err.Error(), "apart from h2:") {
 			t.Fatalf("standalone: %v", err)
 		}
-		s.start(1, s.founding()) // as the error says
+		s.start(1, s.founding()) // rejoin the cluster, as the error advises
 		s.expectKeys(1, "session")
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// smallLimit leaves room for about 300 values of fourKB.
+// smallLimit is a memory limit that fits about 300 values of 4 kB.
 const smallLimit = 2 << 20
 
 var (
@@ -36,7 +36,7 @@ func (c *services) limited(n int, limit int64) {
 func (c *services) store(name, region, key string, attr *cache.Attributes) error {
 	put := cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: fourKB}, Attr: attr}
 	_, err := c.nodes[name].Do(c.T.Context(), put)
-	time.Sleep(2 * time.Millisecond) // links catch up
+	time.Sleep(2 * time.Millisecond) // give replication time to catch up
 	return err
 }
 
@@ -49,7 +49,8 @@ func (c *services) storeMany(name, region, prefix string, n int, attr *cache.Att
 	}
 }
 
-// storeUntilFull returns how many keys without a TTL were taken, and the refusal.
+// storeUntilFull writes keys without a TTL until the node is out of memory. It returns the number of keys stored, and
+// the error.
 func (c *services) storeUntilFull(name string) (n int, err error) {
 	c.T.Helper()
 	for ; n < 1000 && err == nil; n++ {
@@ -74,7 +75,8 @@ func (c *services) expectEverywhere(region, prefix string, want int) {
 	}
 }
 
-// equalAndWithin reports whether all nodes have the same keys, and no more than their limits allow.
+// equalAndWithin reports whether all nodes are within their memory limits and have the same contents in Pages and
+// Logins.
 func (c *services) equalAndWithin() bool {
 	for name, n := range c.nodes {
 		if m := n.Memory(); m.Limit > 0 && m.Used() > m.DataLimit {
@@ -300,7 +302,8 @@ func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
 	})
 }
 
-// A node that joins later has seen no overflow, and must evict in the same order as the others.
+// A node that joins after a region has exceeded MaxObjects must evict in the same order as the existing node, so that
+// both keep the new keys.
 func TestOverflowReachesAJoiner(t *testing.T) {
 	inBubble(t, func(c *services) {
 		lines := []string{"jcs.region.Pages=LTCP", attribute("Pages", "Mode=replicate"), attribute("Pages", "MaxObjects=20")}

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// openCacheNode links a node that has cache regions, and no databases, with the hosts of a cluster.
+// openCacheNode adds a node with the given cache regions to the cluster. The node serves no Redis databases.
 func openCacheNode(c *cluster.Cluster, regions string) *cluster.Node {
 	o := c.Options
 	o.File = func(int) string { return "jcs.default=LTCP\n" + regions }
@@ -37,7 +37,8 @@ func openCacheNode(c *cluster.Cluster, regions string) *cluster.Node {
 	return n
 }
 
-// withLayer lists the databases that have built a merge layer, on all hosts.
+// withLayer lists the databases, on all hosts, that have built a merge layer: the extra state for exchanging writes
+// with last-writer-wins peers.
 func withLayer(c *cluster.Cluster) (list []string) {
 	for _, host := range c.Running() {
 		for _, st := range c.Nodes[host].Status().Regions {

@@ -183,7 +183,7 @@ func (c *services) onePerPair(want int) {
 	c.T.Helper()
 	got := c.Net.Established()
 	for began := time.Now(); len(got) != want && time.Since(began) < time.Second; got = c.Net.Established() {
-		time.Sleep(10 * time.Millisecond) // a probe of a configured address briefly adds a connection
+		time.Sleep(10 * time.Millisecond) // checking a configured address briefly opens an extra connection
 	}
 	if len(got) != want {
 		c.T.Errorf("%d connections, want %d: %v", len(got), want, got)

@@ -16,7 +16,7 @@ import (
 	"lateral/ccf"
 )
 
-// Writes are stamped, and elements expire, by the node's own clock.
+// Write timestamps and expiry use the clock in Config.Now.
 func TestNow(t *testing.T) {
 	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(`jcs.default=
 jcs.region.R=

@@ -213,8 +213,7 @@ func observerRefuses(t *testing.T, o *lateral.Node) {
 	}
 }
 
-// TestObserverListed: a Lateral node that lists an observer in TcpServers takes
-// it for a Java node, and writes to it.
+// A node that lists a ListenOnly observer in TcpServers sends it changes, but does not count it as a member.
 func TestObserverListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

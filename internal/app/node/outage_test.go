@@ -36,8 +36,8 @@ func (c *services) heal() {
 	c.within(5*time.Second, 2)
 }
 
-// settle is the time allowed for missed changes to arrive. It covers two attempts, because a new link
-// may be replaced by the one that both ends prefer.
+// settle is the time allowed for missed changes to arrive. It covers two attempts, because one connection is dropped
+// if both nodes dial at once.
 const settle = 2 * time.Second
 
 // While a link is down, an invalidated region serves from memory for StaleMax and then bypasses it.
@@ -53,7 +53,7 @@ func TestServe(t *testing.T) {
 				pair(c)
 			}
 			c.local("1", "Inv", "fresh", "v")
-			time.Sleep(stale - 10*time.Millisecond) // until polls every 5 ms
+			time.Sleep(stale - 10*time.Millisecond) // just before StaleMax, allowing for the 5 ms polling interval
 			c.expect("1", "Inv", "k", "old")
 			time.Sleep(10 * time.Millisecond)
 			before := c.region("1", "Inv").Stats

@@ -24,7 +24,7 @@ func (c *services) putFor(name, region, key, value string, life time.Duration) {
 	}
 }
 
-// much writes more than a small log holds.
+// much writes enough data to overflow a 64 KiB replication log.
 func (c *services) much(name, region string) {
 	for i := range 2000 {
 		c.put(name, region, fmt.Sprint("x", i%500), "some value that is not so short, so that the log is full")

@@ -14,7 +14,7 @@ import (
 	"lateral/secret"
 )
 
-// endpointLines returns attributes of the built-in endpoint, from "Key=value" words.
+// endpointLines converts space-separated "Key=value" pairs to ccf lines for the auxiliary LTCP.
 func endpointLines(words string) (text string) {
 	for word := range strings.FieldsSeq(words) {
 		text += "jcs.auxiliary.LTCP.attributes." + word + "\n"
@@ -22,7 +22,7 @@ func endpointLines(words string) (text string) {
 	return text
 }
 
-// discoveries are the ways in which three hosts find each other.
+// discoveries holds the ccf lines with which three hosts find each other, by multicast or from a static list.
 var discoveries = map[string]string{
 	"multicast": "",
 	"listed":    endpointLines("UdpDiscoveryEnabled=false TcpServers=10.0.0.1:7462,10.0.0.2:7462,10.0.0.3:7462"),

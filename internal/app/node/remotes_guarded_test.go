@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// The remote tier connects with mutual TLS and an ACL user. It reports a wrong CA, a missing
+// A node connects to a remote Redis server with mutual TLS and an ACL user. It reports a wrong CA, a missing
 // certificate, a wrong password or missing TLS.
 func TestRemoteGuarded(t *testing.T) {
 	t.Parallel()

@@ -27,8 +27,8 @@ const (
 	remoteSilent = 1500 * time.Millisecond
 )
 
-// onRemote returns the ccf lines for regions with a remote tier. Near and Load have no peers, Told is
-// invalidated, Both is replicated, and Thru is write-through.
+// onRemote returns the ccf lines for regions that use the Redis server at addr as a remote cache tier. Near and Load
+// have no peers, Told is invalidated, Both is replicated, and Thru is write-through.
 func onRemote(addr string, more ...string) []string {
 	const r = "jcs.region."
 	lines := []string{r + "Near=VC", r + "Load=VC", r + "Told=VC,LTCP", r + "Told.elementattributes.IsLateral=false", r + "Both=VC,LTCP", r + "Thru=VT",
@@ -87,7 +87,7 @@ func (c *services) ask(name, region, key string) string {
 	return rep.Element.Value.Bytes
 }
 
-// held returns the value of a key in memory, without querying other tiers.
+// held returns the value of a key in the node's memory, without querying its disk, peers or remote server.
 func (c *services) held(name, region, key string) string {
 	c.T.Helper()
 	rep, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: region, Key: key})
@@ -97,8 +97,8 @@ func (c *services) held(name, region, key string) string {
 	return rep.Element.Value.Bytes
 }
 
-// Explain reports a key's state in the remote tier without counting a hit or a miss, and times out if
-// the server hangs.
+// Explain reports a key's state on the remote Redis server without counting a hit or a miss, and times out if the
+// server hangs.
 func TestExplainReportsRemoteTier(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -149,8 +149,8 @@ func TestExplainReportsRemoteTier(t *testing.T) {
 	srv.Continue()
 }
 
-// Two separate meshes stay coherent through a shared remote tier. All nodes see each other's puts,
-// removals and loads, as well as writes made with redis-cli.
+// Two separate clusters stay coherent through a shared Redis server. All nodes see each other's puts, removals and
+// loads, as well as writes made with redis-cli.
 func TestTwoMeshesOneRemote(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -219,8 +219,8 @@ func TestTwoMeshesOneRemote(t *testing.T) {
 	}
 }
 
-// A load that started before another node's removal cannot resurrect the key in the remote tier, even
-// if the loading node missed the removal.
+// A load that started before another node's removal cannot resurrect the key on the remote Redis server, even if the
+// loading node missed the removal.
 func TestRemoteLateLoad(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -291,7 +291,7 @@ func TestRemoteWriteThrough(t *testing.T) {
 	c.soon("the write reaches the server", func() bool { return srv.CLI("HVALS", "VT:Thru:k") == "stopped" })
 }
 
-// A stopping node flushes its queued writes to the remote tier.
+// A stopping node flushes its queued writes to the remote Redis server.
 func TestRemoteDrains(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -437,7 +437,7 @@ func TestRemoteStaleBound(t *testing.T) {
 	}
 }
 
-// While a mesh member is missing and memory is bypassed, reads go to the remote tier.
+// While a node bypasses its memory because a peer is unreachable, reads go to the remote Redis server.
 func TestRemoteServesBypassed(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -459,7 +459,8 @@ func TestRemoteServesBypassed(t *testing.T) {
 	}
 }
 
-// While the remote tier is down, regions follow WhenLinkDown and loads go to the source.
+// While the remote Redis server is down, regions follow their WhenLinkDown setting. With bypass, every GetOrLoad
+// calls the loader.
 func TestRemoteGone(t *testing.T) {
 	t.Parallel()
 	c := newServices(t)

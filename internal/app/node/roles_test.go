@@ -21,9 +21,8 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// framesByRole lists each frame under the lowest role that may exchange it. A frame under role.Any
-// must not expose database keys: it serves the link or cache regions, or checks the role for each
-// message, as "order" does.
+// framesByRole lists each frame type under the least privileged peer role that may exchange it. Frames under role.Any
+// must not expose database keys, unless their handler checks the role for each message, as that of "order" does.
 var framesByRole = map[role.Role]string{
 	role.Any: `hello resume names changes ack beat row gap goaway shares reckon front replay exact fragment priority priority-ack
 		loaded health lifeline order stable relay stored bus-ack ask lease hold held release take vote get reply touches
@@ -52,7 +51,8 @@ func TestAccessToEveryFrame(t *testing.T) {
 	}
 }
 
-// exchangeFrames sends the frames of all protocols both ways between two stations, of which one gives the other a role.
+// exchangeFrames connects two test nodes, of which the first assigns role r to the second. It sends frames from table
+// in both directions, and checks that exactly those allowed for r arrive.
 func exchangeFrames(t *testing.T, table []mesh.Frame, r role.Role) {
 	n := memnet.New()
 	stations := []*meshtest.Station{meshtest.New(t, n, 1, 1), meshtest.New(t, n, 2, 2)}

@@ -22,7 +22,7 @@ func TestSameInstant(t *testing.T) {
 		inBubble(t, func(c *services) {
 			c.Net.Seed(seed)
 			rnd := rand.New(rand.NewPCG(seed, 2))
-			services, links := names[:2], 2 // groupware twice: the mesh and the session cache
+			services, links := names[:2], 2 // two groupware nodes have one link for caches and one for sessions
 			if seed%2 == 1 {
 				services, links = names, 7
 			}
@@ -43,8 +43,7 @@ func TestSameInstant(t *testing.T) {
 	}
 }
 
-// A node that starts late finds the others within a second, and with half of all packets lost
-// within an announce period.
+// A node that starts late finds the others within a second, or within 35 seconds at 50% packet loss.
 func TestLateStarter(t *testing.T) {
 	for _, loss := range []float64{0, 0.5} {
 		inBubble(t, func(c *services) {
@@ -186,7 +185,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.expect("1", "Rep", "other", "side")
 		time.Sleep(2 * time.Second) // after StaleMax, memory is bypassed until the node has caught up
 		c.expect("2", "Inv", "kept?", "")
-		// A digest also counts tombstones, which each node purges at a moment of its own.
+		// Digests include tombstones, so wait until both nodes have purged theirs before comparing.
 		c.until(10*time.Second, "purged", func() bool { return c.region("1", "Rep").Tombstones+c.region("2", "Rep").Tombstones == 0 })
 		if one, two := c.region("1", "Rep"), c.region("2", "Rep"); one.Digest != two.Digest {
 			t.Errorf("the replicas differ, with %d and %d elements", one.Elements, two.Elements)
@@ -384,8 +383,8 @@ func TestUndeclaredRegion(t *testing.T) {
 		c.start("1/groupware")
 		c.start("2/groupware")
 		c.within(time.Second, 2)
-		c.put("1/groupware", "New", "k", "v")          // LTCP, by jcs.default
-		c.put("1/groupware", "SessionCache", "k", "v") // SessionLTCP
+		c.put("1/groupware", "New", "k", "v")          // undeclared, so it uses the auxiliary LTCP from jcs.default
+		c.put("1/groupware", "SessionCache", "k", "v") // declared with the auxiliary SessionLTCP
 		time.Sleep(100 * time.Millisecond)
 		if r := c.region("2/groupware", "New"); r.Mode == "local" || len(r.Auxiliaries) != 1 || r.Auxiliaries[0] != "LTCP" {
 			c.T.Errorf("region = %+v, want it shared through LTCP", r)
@@ -437,8 +436,7 @@ func TestSeparateClustersDoNotLink(t *testing.T) {
 	})
 }
 
-// A node that is found by multicast and listed by name, too, is one member, whichever of the
-// two ways led to its link first.
+// A node that is both discovered by multicast and listed by host name in TcpServers counts as one member.
 func TestServersByName(t *testing.T) {
 	lab.Slow(t)
 	for seed := range uint64(20) {
@@ -460,8 +458,8 @@ func TestServersByName(t *testing.T) {
 	}
 }
 
-// With TcpServers only, no datagram is sent, and one name is enough: the
-// members tell each other of the rest.
+// Without multicast discovery, one address in TcpServers is enough to form the mesh, because members exchange their
+// peer lists.
 func TestStaticOnly(t *testing.T) {
 	lab.Slow(t)
 	inBubble(t, func(c *services) {

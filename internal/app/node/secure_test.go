@@ -216,7 +216,7 @@ func TestSecuredJava(t *testing.T) {
 					t.Errorf("%s: the allowed address %s is reported as rejected", v.name, from)
 				}
 			}
-			time.Sleep(time.Second) // without a dial no time has passed, and nothing was announced
+			time.Sleep(time.Second) // give the node time to send a multicast announcement
 			c.close()
 			group.Close()
 			<-done

@@ -46,19 +46,19 @@ func unseen(c *services, second cache.Command, lines ...string) {
 	c.until(time.Second, "the crash is detected", func() bool { return len(c.nodes["2"].Status().Endpoints[0].Links) == 2 })
 }
 
-// far is the one-way delay between the nodes that survive in unseen.
+// far is the one-way network delay between the surviving nodes after node 1 has crashed.
 const far = 50 * time.Millisecond
 
-// newer overwrites k. Tests pass it to unseen as the second write.
+// newer is a put that overwrites k with "new".
 var newer = cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "new"}}
 
-// Even with AllowGet=false, a miss in a session region queries all peers and returns the newest value.
-// Other regions query no peer.
+// Even with AllowGet=false, a miss in a region with Acks queries all peers and returns the newest value. Other
+// regions query no peer.
 func TestMissAsksPeers(t *testing.T) {
 	const trip = far + 60*time.Millisecond
 	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion, "AllowGet=false")
-		c.slow(trip-far, 4, 2) // so that "old" comes first
+		c.slow(trip-far, 4, 2) // so that node 3's outdated reply arrives first
 		began := time.Now()
 		c.expect("2", "Rep", "k", "new")
 		if took := time.Since(began); took != trip {

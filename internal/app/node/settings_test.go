@@ -14,7 +14,7 @@ import (
 	"lateral/ccf"
 )
 
-// regionLines returns lines of cacheattributes of the region R, from "Key=value" words.
+// regionLines converts space-separated "Key=value" pairs to ccf lines that set cache attributes of region R.
 func regionLines(words string) (text string) {
 	for word := range strings.FieldsSeq(words) {
 		text += "jcs.region.R.cacheattributes." + word + "\n"
@@ -22,7 +22,7 @@ func regionLines(words string) (text string) {
 	return text
 }
 
-// run starts or restarts a service on a host with a file of its own, as "1/web".
+// run starts or restarts a node with text as its ccf. The name is host/service, such as "1/web".
 func (c *services) run(name, text string, databases ...ccf.Database) *lateral.Node {
 	c.T.Helper()
 	if old := c.nodes[name]; old != nil {
@@ -59,7 +59,7 @@ func TestSettingsAreCompared(t *testing.T) {
 	for name, tc := range map[string]struct {
 		one, two       string
 		mapOne, mapTwo []ccf.Database
-		service        string // of host 2, if it is not "web"
+		service        string // the service name on host 2; defaults to "web"
 		fault, remark  string
 	}{
 		"equal": {one: replicate, two: "\n" + replicate, mapOne: mapped, mapTwo: mapped},
@@ -112,7 +112,8 @@ func TestSettingsAreCompared(t *testing.T) {
 	}
 }
 
-// A region that a file does not declare has the settings of jcs.default from when it is created.
+// An undeclared region gets the settings of jcs.default. Once it is created, a mismatch with a peer's settings is
+// reported.
 func TestSettingsOfUndeclaredRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// logins writes sessions of a size on a node for a while, and returns how long it has waited in
-// total. Each must succeed.
+// logins writes a value of size bytes every 50 ms for the given duration, and returns the total latency of the
+// writes. A failed write fails the test.
 func (c *services) logins(name string, size int, lasting time.Duration) (waited time.Duration) {
 	c.T.Helper()
 	for i, end := 0, time.Now().Add(lasting); time.Now().Before(end); i++ {
@@ -78,8 +78,7 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 	})
 }
 
-// A peer that responds only briefly each second stays excluded, instead of delaying a write every
-// second.
+// Writes stop waiting for a peer that responds only briefly each second, instead of being delayed again every second.
 func TestStutteringPeerStaysOut(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.linkedNodes(2)
@@ -101,7 +100,7 @@ func TestStutteringPeerStaysOut(t *testing.T) {
 // To a host with a faulty network, healthy peers look slow. That host must block its own clients, not
 // theirs.
 func TestFaultyWriterBlocksNoPeer(t *testing.T) {
-	lasting := lab.Count(17*time.Second, time.Minute) // three links in a row break
+	lasting := lab.Count(17*time.Second, time.Minute) // long enough for three consecutive link timeouts
 	faults := map[string]func(c *services, healthy int){
 		"slow out": func(c *services, healthy int) { c.slow(2*time.Second, 1, healthy) },
 		"slow in":  func(c *services, healthy int) { c.slow(2*time.Second, healthy, 1) },
@@ -128,7 +127,8 @@ func TestFaultyWriterBlocksNoPeer(t *testing.T) {
 							time.Sleep(50 * time.Millisecond)
 						}
 					}()
-					// One write waits for the timeout, and a tie between the two ends takes a second to notice.
+					// Allow for one write that times out, plus a second to detect that both nodes consider each other
+					// slow.
 					if waited := c.logins("2", 5000, lasting); waited > 2*time.Second {
 						t.Errorf("logins waited for %v", waited)
 					}
@@ -226,7 +226,8 @@ func TestPausedNodeCatchesUpFirst(t *testing.T) {
 	})
 }
 
-// Sessions wait neither for a large value nor for a burst, in another region or in their own.
+// Small acknowledged writes do not queue behind a large value in any region, or behind a burst of writes in another
+// region.
 func TestSessionsOvertakeBulk(t *testing.T) {
 	large := strings.Repeat("x", 6<<20)
 	loads := map[string]func(c *services){
@@ -296,7 +297,7 @@ func TestErrorNamesTheLatePeer(t *testing.T) {
 	})
 }
 
-// A slow member, whichever id it has, does not keep the others from taking a session.
+// Take succeeds although one of three members is slow, whichever member that is.
 func TestTakeWithASlowPeer(t *testing.T) {
 	for slow := 1; slow <= 3; slow++ {
 		inBubble(t, func(c *services) {

@@ -24,7 +24,7 @@ func TestSlowNodeIsNoJavaNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		early := store.Unencoded() // it does not wait for the region to be loaded
+		early := store.Unencoded() // this store accepts writes before the region is loaded
 		for range 20 {
 			for _, op := range []cache.Op{cache.Put, cache.Remove} {
 				if _, err := early.Do(t.Context(), cache.Command{Op: op, Key: "k", Value: cache.Value{Bytes: map[cache.Op]string{cache.Put: "v"}[op]}}); err != nil {

@@ -18,7 +18,8 @@ import (
 	"lateral/ccf"
 )
 
-// overLoopback opens three nodes on loopback, whose Inv is strict or not.
+// overLoopback opens three nodes on loopback with the given Strict setting. It returns the first node's region Inv,
+// which holds the key k.
 func overLoopback(b *testing.B, strict bool) *lateral.Region[string] {
 	b.Helper()
 	var ports, servers []string
@@ -60,7 +61,7 @@ func overLoopback(b *testing.B, strict bool) *lateral.Region[string] {
 	if err := r.Put(ctx, "k", "v"); err != nil {
 		b.Fatal(err)
 	}
-	for ok := false; !ok; { // until there are leases
+	for ok := false; !ok; { // a strict region misses until it holds leases
 		if _, ok, err = r.Get(ctx, "k"); err != nil || ctx.Err() != nil {
 			b.Fatalf("waiting for leases: %v, %v", err, ctx.Err())
 		}

@@ -42,7 +42,7 @@ func strictly(c *services, nodes int, more ...string) {
 	}
 }
 
-// removal removes k at a node and says how long that took.
+// removal removes k from Inv on the named node, and returns how long that took.
 func (c *services) removal(name string) time.Duration {
 	c.T.Helper()
 	began := time.Now()
@@ -50,8 +50,8 @@ func (c *services) removal(name string) time.Duration {
 	return time.Since(began)
 }
 
-// Without faults, every kind of strict removal takes one round trip, and the value is gone from the
-// peers when it returns.
+// Without faults, each of these invalidations in a strict region takes one round trip, and the value is gone from the
+// peers when the call returns.
 func TestStrictRemoval(t *testing.T) {
 	ctx := context.Background()
 	for what, remove := range map[string]func(c *services) error{
@@ -155,7 +155,7 @@ func TestStrictCut(t *testing.T) {
 	}
 }
 
-// never polls a node every millisecond for a while: it must not serve k.
+// never reads k on the named node every millisecond for the given duration, and fails the test on any hit.
 func (c *services) never(name string, most time.Duration) {
 	c.T.Helper()
 	for began := time.Now(); time.Since(began) < most; time.Sleep(time.Millisecond) {
@@ -165,7 +165,7 @@ func (c *services) never(name string, most time.Duration) {
 	}
 }
 
-// A lease is counted from when it was asked for, however late it arrives.
+// A read lease runs from the time of its request, so a delayed grant cannot let a node serve a removed key.
 func TestStrictSlowAnswer(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)

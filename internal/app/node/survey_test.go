@@ -15,7 +15,7 @@ import (
 	"lateral/secret"
 )
 
-// of returns a host's entry in a survey.
+// of returns a host's entry in the results of a network survey, and fails the test if there is none.
 func of(t *testing.T, s cache.Survey, host string) *cache.Surveyed {
 	t.Helper()
 	i := slices.IndexFunc(s.Members, func(m cache.Surveyed) bool { return m.Host == host })
@@ -38,8 +38,8 @@ func dialled(m *cache.Surveyed, id string) cache.DialFailure {
 	return "never"
 }
 
-// A survey detects one-way packet loss, queries an unlinked member through another peer, and reports a
-// crashed member.
+// Node.Survey detects one-way packet loss, queries a disconnected member through another peer, and reports a crashed
+// member.
 func TestSurvey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -70,7 +70,7 @@ func TestSurvey(t *testing.T) {
 		}
 		one, three := of(t, s, "h1").ID, of(t, s, "h3").ID
 
-		c.Net.Block(hostAddr(1), hostAddr(3)) // all that h1 sends to h3
+		c.Net.Block(hostAddr(1), hostAddr(3)) // drop all packets from h1 to h3
 		time.Sleep(10 * time.Second)
 		s = survey()
 		if h3 := of(t, s, "h3"); h3.Asked != "h2/s2.LTCP" || heard(h3, one) || !heard(h3, of(t, s, "h2").ID) {
@@ -90,7 +90,7 @@ func TestSurvey(t *testing.T) {
 	})
 }
 
-// Concurrent surveys share their probes: 20 cause at most twice the traffic of one.
+// Concurrent Survey calls share their network checks: 20 calls cause at most twice the traffic of one.
 func TestSurveysAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

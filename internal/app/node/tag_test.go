@@ -13,7 +13,6 @@ import (
 	"lateral/cache"
 )
 
-// tagged puts a value with tags.
 func (c *services) tagged(name, region, key, value string, tags ...string) {
 	c.T.Helper()
 	if err := c.in(name, region).PutTagged(c.T.Context(), key, value, tags...); err != nil {

@@ -60,7 +60,7 @@ func (c *services) takers(rnd *rand.Rand, n int, key string) (winners int64, ref
 	return won.Load(), no.Load()
 }
 
-// Of all callers that take an element at once, exactly one gets it, whatever the delays.
+// If several callers Take a key concurrently, exactly one gets the value, whatever the network delays.
 //
 //ci:race
 func TestTakeOnce(t *testing.T) {
@@ -114,7 +114,7 @@ func TestTakeAmongFaults(t *testing.T) {
 				}
 			})
 			won, _ := c.takers(rnd, n, "k")
-			time.Sleep(time.Second) // let the votes expire
+			time.Sleep(time.Second) // let the quorum votes of unfinished Takes expire
 			again, _ := c.takers(rnd, n, "k")
 			time.Sleep(10 * time.Second)
 			last, _ := c.takers(rnd, n, "k")
@@ -184,7 +184,7 @@ func TestTakePartitioned(t *testing.T) {
 	})
 }
 
-// Take of a local value needs no votes. Take fails in an invalidated region and for a prefix.
+// Take of a local-only value succeeds exactly once. Take fails in an invalidated region and for a prefix.
 func TestTakeAlone(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)
@@ -225,8 +225,8 @@ func TestTakeAgain(t *testing.T) {
 	})
 }
 
-// A Take that needs no votes also has exactly one winner. The test starts a second Take at each point
-// where the first reads the clock.
+// Concurrent Takes of a local-only value have exactly one winner. The test starts a second Take at each point where
+// the first reads the clock.
 func TestTakeOnceWithoutVotes(t *testing.T) {
 	for name, region := range map[string]string{"local region": "Loc", "local value": "Rep", "only on disk": "Kept"} {
 		t.Run(name, func(t *testing.T) {
@@ -279,8 +279,8 @@ func (c *services) interleaveTakes(region string, lines []string) {
 	}
 }
 
-// A node holds elements before it is loaded. If it is killed then, its takers get ErrLoading, and
-// the element is left to the others.
+// If a joining node is disconnected after receiving a key but before finishing its full sync, Take fails there with
+// ErrLoading. Exactly one caller on the other nodes gets the value.
 func TestTakeBeforeLoad(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(2, sessionRegion)

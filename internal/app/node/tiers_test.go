@@ -14,8 +14,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// allTiers returns the ccf lines for regions with a disk, a remote tier and ten elements in memory.
-// Told and Both also have peers.
+// allTiers returns the ccf lines for regions with ten elements in memory, a disk and a remote Redis server. Told and
+// Both also have peers.
 func allTiers(dir, addr string, more ...string) []string {
 	const r, lru = "jcs.region.", "org.apache.jcs.engine.memory.lru.LRUMemoryCache"
 	lines := append(onDisk(dir), r+"Kept=DC,VC", r+"Told=DC,LTCP,VC", r+"Both=DC,LTCP,VC", r+"Told.cacheattributes.MemoryCacheName="+lru, "AllowGet=true", "PutOnlyMode=false")
@@ -37,7 +37,7 @@ func (c *services) toDisk(name, region string) {
 	c.soon("the write queue is empty", func() bool { return c.disk(name, region).Queued == 0 && c.remote(name, region).Queued == 0 })
 }
 
-// A miss queries disk, peers and the remote tier in ccf order, and stops at the first hit.
+// A miss queries the disk, the peers and the remote Redis server in the configured order, and stops at the first hit.
 //
 //ci:race
 func TestTiersInOrder(t *testing.T) {
@@ -82,8 +82,8 @@ func TestTiersInOrder(t *testing.T) {
 	}
 }
 
-// A change in the remote tier invalidates the value on disk, whether the node is connected,
-// disconnected or stopped at the time.
+// A change on the remote Redis server invalidates the value on disk, whether the node is connected, disconnected or
+// stopped at the time.
 func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -134,7 +134,8 @@ func TestRemoteChangesWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// The remote tier's invalidations for a node's own writes do not remove those writes from its disk.
+// The remote Redis server sends a node invalidations for its own writes, too. These must not remove the writes from
+// its disk.
 func TestOwnWritesStayOnDisk(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

@@ -27,7 +27,8 @@ func behind(c *services, lines ...string) {
 	c.slow(500*time.Millisecond, 1, 2)
 }
 
-// On a lagging node, a get sees a recent put only if it carries the put's token.
+// On a lagging node, Get sees a recent put if it carries the read-your-writes token from PutToken, and returns the
+// old value otherwise.
 func TestTokenOfPut(t *testing.T) {
 	inBubble(t, func(c *services) {
 		behind(c, sessionRegion)
@@ -60,7 +61,7 @@ func TestTokenOfPut(t *testing.T) {
 	})
 }
 
-// A value fetched for a token replaces the node's older value.
+// A value that is fetched from a peer to satisfy a read-your-writes token replaces the node's older value.
 func TestTokenIsKept(t *testing.T) {
 	inBubble(t, func(c *services) {
 		unseen(c, newer, sessionRegion)
@@ -74,7 +75,7 @@ func TestTokenIsKept(t *testing.T) {
 	})
 }
 
-// The token of a key or prefix removal makes a lagging node report a miss.
+// The read-your-writes token of a key or prefix removal makes a lagging node report a miss.
 func TestTokenOfRemoval(t *testing.T) {
 	for _, key := range []string{"k", "p:k"} {
 		inBubble(t, func(c *services) {
@@ -93,7 +94,8 @@ func TestTokenOfRemoval(t *testing.T) {
 			if rep.Found || err != nil || time.Since(began) > time.Second {
 				c.T.Errorf("Get of %s = %+v, %v after %v, want a miss within 1s", key, rep, err, time.Since(began))
 			}
-			// A removal's token also gives a miss if no node has a tombstone.
+			// With the token from RemoveToken, Get reports a miss and no error even if no node has a tombstone for
+			// the key.
 			rep, err = c.nodes["2"].Do(lateral.WithToken(c.T.Context(), token), cache.Command{Op: cache.Get, Region: "Rep", Key: "forgotten"})
 			if rep.Found || err != nil {
 				c.T.Errorf("forgotten: %+v, %v", rep, err)
@@ -102,8 +104,8 @@ func TestTokenOfRemoval(t *testing.T) {
 	}
 }
 
-// The token of a lost write gives ErrNotCurrent until the write would have expired. A malformed token
-// gives ErrToken.
+// The read-your-writes token of a lost write gives ErrNotCurrent until the write would have expired. A malformed
+// token gives ErrToken.
 func TestTokenOfLostWrite(t *testing.T) {
 	inBubble(t, func(c *services) {
 		behind(c, idle(600, 3600)...)
@@ -139,7 +141,7 @@ func TestTokenOfLostWrite(t *testing.T) {
 	})
 }
 
-// If a key was removed and its tombstone purged, the token of the earlier put gives a miss and no
+// If a key was removed and its tombstone purged, the read-your-writes token of the earlier put gives a miss and no
 // error.
 func TestTokenOfForgottenRemoval(t *testing.T) {
 	inBubble(t, func(c *services) {

@@ -222,7 +222,7 @@ func (c *services) heal3() {
 	time.Sleep(2 * time.Second)
 }
 
-// More keys differ than a sketch holds: some are listed, and all are repaired.
+// If thousands of keys differ, Verify lists only MaxDifferences of them, but repairs all.
 func TestVerifyMany(t *testing.T) {
 	lab.Slow(t)
 	inBubble(t, func(c *services) {
@@ -241,7 +241,7 @@ func TestVerifyMany(t *testing.T) {
 	})
 }
 
-// An absent key is explained by eviction only once the region has evicted something.
+// Explain suggests eviction as the reason for a missing key only after the region has evicted something.
 func TestExplainEviction(t *testing.T) {
 	inBubble(t, func(c *services) {
 		three(c, "jcs.region.Loc.cacheattributes.MaxObjects=2", "jcs.region.Loc.cacheattributes.MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache")

@@ -19,7 +19,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// load reads text as redis.conf. others are pairs of a path and a text.
+// load parses text as redis.conf in an in-memory file system. others holds additional files, as pairs of path and
+// content.
 func load(text string, others ...string) (*Settings, error) {
 	files := fstest.MapFS{"redis.conf": {Data: []byte(text)}}
 	for pair := range slices.Chunk(others, 2) {

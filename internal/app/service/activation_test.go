@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// passed returns a copy of a socket as systemd passes it.
+// passed duplicates a socket's descriptor into a named file, to imitate systemd socket activation.
 func passed(t *testing.T, socket any, name string) *os.File {
 	t.Helper()
 	raw, err := socket.(syscall.Conn).SyscallConn()

@@ -20,7 +20,7 @@ import (
 // A little is a fake cluster with one multicast group. up lists the links that each member reports.
 type little struct {
 	members []cache.Member
-	up      map[string]string // "a": "bc"
+	up      map[string]string // "a": "bc" means that a reports links to b and c
 }
 
 func newLittle(ids string) *little {
@@ -32,7 +32,7 @@ func newLittle(ids string) *little {
 	return l
 }
 
-// cut removes a link from the report of one end.
+// cut makes member a stop reporting its link to b. The report of b is unchanged.
 func (l *little) cut(a, b string) { l.up[a] = strings.ReplaceAll(l.up[a], b, "") }
 
 func (l *little) ids() (ids string) {
@@ -67,7 +67,7 @@ func (l *little) says(id string) inspect.Answer {
 	return inspect.Answer{Client: web.NewClient("s", ""), Status: st}
 }
 
-// drawn formats a view's link matrix row by row, using the first letter of each cell's state.
+// drawn formats the dashboard's link matrix row by row, using the first letter of each cell's state.
 func drawn(v web.View) string {
 	var rows []string
 	for _, r := range v.Grids[0].Rows {
@@ -104,8 +104,8 @@ func TestViewComplete(t *testing.T) {
 	}
 }
 
-// TestViewMissing: a missing link is missing in both directions, with its
-// reason, and with a remedy that depends on what is known of its ends.
+// The dashboard shows a missing link in both directions, with a reason and with advice that depends on the state of
+// the two nodes.
 func TestViewMissing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -140,8 +140,7 @@ func TestViewMissing(t *testing.T) {
 	}
 }
 
-// TestRemedy: the remedies for refused peers, for members that were never
-// reached, and for those of which only some endpoints are discovered.
+// linkRemedy gives specific advice for each cause of a missing link, whichever end of the link is passed first.
 func TestRemedy(t *testing.T) {
 	p := func(host, addr string) cache.Party {
 		return cache.Party{Host: host, Service: "s", Endpoint: "E", Addr: addr}
@@ -166,7 +165,7 @@ func TestRemedy(t *testing.T) {
 	}
 }
 
-// A view is incomplete if a local service does not respond, and shows why a service is not ready.
+// The dashboard reports an incomplete mesh if a local service does not respond, and shows why a service is not ready.
 func TestViewIncomplete(t *testing.T) {
 	l := newLittle("abc")
 	v := newView([]inspect.Answer{l.says("a"), {Client: web.NewClient("mail", ""), Err: errors.New("timed out")}})
@@ -198,8 +197,7 @@ func TestViewSecret(t *testing.T) {
 	}
 }
 
-// TestViewLarge: a group that is too large for a matrix is shown by its sums
-// and its missing links.
+// With more than MaxGrid members, the dashboard omits the link matrix, but still shows link counts and missing links.
 func TestViewLarge(t *testing.T) {
 	var ids strings.Builder
 	for i := range web.MaxGrid + 1 {

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// The last writes of a killed node are only in a tail file.
+// StoredKeys must also read the log's .tail file, which holds the only copy of a killed node's last writes.
 func TestStoredKeysIncludeTheTail(t *testing.T) {
 	const data = "/state/lateral.data/"
 	whole, withoutTail := t.TempDir(), t.TempDir()

@@ -36,7 +36,8 @@ func TestThrottle(t *testing.T) {
 	}
 }
 
-// A recent garbage collection makes a new collection unnecessary only if the allocation stays within all bounds.
+// A large allocation can skip its forced garbage collection only if the last one was recent, little was allocated
+// since, and the heap stays within its limits.
 func TestRecentCollectionSuffices(t *testing.T) {
 	const mib = 1 << 20
 	const size = 1 << 40 // longer than any run of free pages in this process
@@ -62,8 +63,8 @@ func TestRecentCollectionSuffices(t *testing.T) {
 	}
 }
 
-// A replica checks its memory after each MiB of a large transaction, while it reads no heartbeats.
-// Under a ulimit, these checks must share a collection.
+// A replica checks its free memory after each MiB of a large transaction, and reads no heartbeats meanwhile. Under a
+// ulimit, repeated checks must therefore force only one garbage collection.
 func TestRepeatedChecksShareACollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 40 // longer than any run of free pages in this process

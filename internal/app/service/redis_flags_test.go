@@ -184,7 +184,8 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	}
 }
 
-// The ccf key TakeoverAfter would let an outdated host start alone.
+// The redis.conf directive takeover-after must not set the ccf key TakeoverAfter, which would let a host with
+// outdated data start alone.
 func TestTakeoverDirectiveDoesNotSetTheCCFKey(t *testing.T) {
 	inScratch(t, "r", "takeover-after 45s\n")
 	o, p := resolved(t, "config=r")

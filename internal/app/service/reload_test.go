@@ -10,7 +10,8 @@ import (
 	"lateral/ccf"
 )
 
-// diffSettings lists each line whose effect has changed exactly once.
+// diffSettings reports each changed configuration line once, even if regions inherit it, and ignores lines that only
+// moved.
 func TestChanges(t *testing.T) {
 	parse := func(text string) []ccf.Setting {
 		t.Helper()

@@ -17,8 +17,8 @@ import (
 	"lateral/web"
 )
 
-// answering is a service that acknowledges every put and holds nothing. It
-// calls each for every request.
+// answering starts a fake service that acknowledges every put and misses on every get, and returns its client. The
+// callback each runs on every request.
 func answering(t *testing.T, name string, each func()) *web.Client {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
@@ -41,8 +41,7 @@ func answering(t *testing.T, name string, each func()) *web.Client {
 	return c
 }
 
-// TestBenchInterrupted: Ctrl-C keeps the results so far, and the report says
-// what is missing.
+// An interrupted benchmark keeps its partial results, and the report lists the parts that were skipped.
 func TestBenchInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var asked atomic.Int64
@@ -83,7 +82,7 @@ func TestBenchRefused(t *testing.T) {
 	}
 }
 
-// TestBenchLost: lost values are counted and printed, and the report is not OK.
+// The benchmark counts values that a service has lost, and shows the losses in the text and HTML reports.
 func TestBenchLost(t *testing.T) {
 	deaf := answering(t, "deaf", func() {})
 	b := &measurement{Cmd: &Cmd{}, p: &console.Progress{Screen: &console.Screen{Writer: io.Discard}},

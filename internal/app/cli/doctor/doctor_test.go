@@ -15,8 +15,8 @@ import (
 	"lateral/internal/app/ccffiles"
 )
 
-// TestRunningFiles: relative names of files are resolved in the directory of
-// their service. If that is not readable, there is a finding.
+// Relative configuration paths are resolved against the working directory of the service's process. If that directory
+// cannot be determined, the doctor reports it.
 func TestRunningFiles(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("directories of processes are seen on Linux only")

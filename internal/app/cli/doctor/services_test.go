@@ -15,7 +15,8 @@ import (
 	"lateral/secret"
 )
 
-// TestWhatIsChecked: multicast is checked where a node depends on it, and the host's name where Java may announce it.
+// The doctor checks multicast only if a node needs it to find peers, and runs the Java checks only if the
+// configuration uses JCS classes.
 func TestWhatIsChecked(t *testing.T) {
 	t.Parallel()
 	const key = "\njcs.auxiliary.LTCP.attributes."

@@ -41,7 +41,8 @@ func TestSplitWords(t *testing.T) {
 	}
 }
 
-// FuzzEnvironment: any text can be read, and any value survives quoting.
+// FuzzEnvironment checks that parseEnvironment and splitWords never panic, and that both return a double-quoted value
+// unchanged.
 func FuzzEnvironment(f *testing.F) {
 	for _, c := range environments {
 		f.Add(c.text)

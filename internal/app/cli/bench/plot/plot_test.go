@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// wellFormed checks that an SVG is valid XML, and has no element that can run or fetch anything.
+// wellFormed checks that an SVG is valid XML without script, image or use elements, which could run or fetch
+// something.
 func wellFormed(t *testing.T, svg string) {
 	t.Helper()
 	d := xml.NewDecoder(strings.NewReader(svg))
