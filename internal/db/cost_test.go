@@ -63,7 +63,7 @@ func TestAppendsInATransactionHoldAboutTheirBytes(t *testing.T) {
 			d.write(true, "k", func(w *db.Write) { appendText(w, tail) })
 		}
 	})
-	counted := h.tx.Bytes() / 4 // it includes the three copies that follow at the commit
+	counted := h.tx.Bytes() / 4 // Bytes also counts the three copies that the commit will make
 	if size := appends * len(tail); held > 4*size || counted > 3*size || counted < size {
 		t.Errorf("appends of %d bytes hold %d, of which the transaction counts %d", size, held, counted)
 	}
@@ -173,7 +173,7 @@ func BenchmarkWrite(b *testing.B) {
 	value := strings.Repeat("v", 100)
 	for _, c := range []struct {
 		name   string
-		fields int // of the hash that each key holds; 0 for a text
+		fields int // the number of hash fields per key, or 0 for a string
 		write  func(*db.Write)
 	}{
 		{"set", 0, func(w *db.Write) { w.SetText(value, "", nil) }},

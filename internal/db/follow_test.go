@@ -49,7 +49,7 @@ func TestEffectsGiveEqualReplicas(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
 		p.countDigests()
-		hasMerged := seed%3 == 1 // merging leaves versioned collections, and tombstones that only the primary has
+		hasMerged := seed%3 == 1 // multi-writer merging leaves versioned collections, and tombstones that only the primary has
 		if hasMerged {
 			p.merges = true
 			p.writeSome(30)
@@ -72,7 +72,7 @@ func TestEffectsGiveEqualReplicas(t *testing.T) {
 		p.mustMatch("a follower", replica, replica.follow(p.log), !hasMerged)
 		for name, records := range map[string]tape{"the files": p.files, "the follower's files": replica.files, "the snapshot": append(snapshot, p.files[began:]...)} {
 			restored := p.newCopy()
-			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // skip the digests: the restored mirror remembers bulk removals
+			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // skip the digests, which differ because a restored host remembers bulk removals
 			if !hasMerged {
 				p.mustEqual(name, restored.counts(), p.counts())
 			}
@@ -89,8 +89,8 @@ func TestEffectsGiveEqualReplicas(t *testing.T) {
 	})
 }
 
-// Under a ulimit, a host evicts for heap fragmentation only while Budget.Stored rises. A host that
-// merely restarts or does a full sync must keep all keys.
+// Loading files or a full sync must not increase Budget.Stored. Under a ulimit, an increase allows evictions
+// for heap fragmentation, so a mere restart could lose keys.
 func TestOnlyNewWritesCountAsStored(t *testing.T) {
 	p := newPlayer(t, 1, setup{})
 	write := func(key string) {
@@ -304,7 +304,7 @@ func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
 func TestDigestIsComputedDuringWrites(t *testing.T) {
 	p := newPlayer(t, 1, setup{discards: true})
 	for i := range 2000 {
-		p.dbs[i%2].put(fmt.Sprint("filler", i), "v") // so that a pass takes some time
+		p.dbs[i%2].put(fmt.Sprint("filler", i), "v") // so that computing the digest overlaps with the writes
 	}
 	for range lab.Count(30, 1000) {
 		var writer sync.WaitGroup

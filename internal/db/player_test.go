@@ -42,11 +42,11 @@ type player struct {
 	*host
 	random *rand.Rand
 
-	onlyShort  bool // it writes nothing but short strings
-	noSeries   bool // a Write makes one edit
-	noIdling   bool // no key has an idle time
-	noRollback bool // every transaction of play commits
-	byApply    bool // it computes each value from a read, and writes nothing in place
+	onlyShort  bool // write only short strings
+	noSeries   bool // make only one collection edit per Write
+	noIdling   bool // never set an idle timeout
+	noRollback bool // make play commit every transaction
+	byApply    bool // write through Apply, never in place
 
 	inTx, named bool
 	d           *database // d, n and key identify the target of the current write
@@ -107,7 +107,8 @@ func (p *player) apply(c cache.Command) cache.Reply {
 	return p.d.apply(p.writer(), c)
 }
 
-// inPlace calls f between Begin and End, unless the write has to use Apply, and returns its result.
+// inPlace calls f with an open Write on the current key, and returns f's result. It returns false without
+// calling f if the player must use Apply instead.
 func (p *player) inPlace(f func(*db.Write, *request) bool) (done bool) {
 	if p.byApply || p.merges {
 		return false
@@ -242,7 +243,7 @@ func (p *player) writeText() {
 	case 7, 8, 9:
 		value = value[:min(len(value), 30)]
 		p.patch(func(n int) int { return max(n, at+len(value)) }, at, value, op != 9)
-	default: // nothing but zeros, or no change at all
+	default: // append zero bytes, or change nothing
 		p.patch(func(n int) int { return n + at%3*40 }, 0, "", op == 10)
 	}
 }
@@ -365,7 +366,7 @@ func addMembers(e *collection.Edit, random *rand.Rand, id uint64, now int64, lon
 	defer q.end()
 	count := 1 + random.IntN(3)
 	if random.IntN(25) == 0 {
-		count = 150 // more than a leaf holds
+		count = 150 // more members than fit in one leaf of the collection's tree
 	}
 	timed := random.IntN(4) == 0
 	for i := range count {

@@ -34,18 +34,19 @@ const base = int64(1_700_000_000_000)
 // A setup says how a host differs from a primary with unbounded memory.
 type setup struct {
 	replica  bool
-	local    bool // it has files, but no log
+	local    bool // the host has data files, but no replication log
 	maxKeys  int  // per database; 0 means unlimited
 	tiered   bool
 	discards bool // the log and the files keep nothing
 }
 
-// A host has two databases, each connected to its mirror region as in a real node.
+// A host is a test node with two databases. Each shares its table with a region.Region, its mirror, which
+// handles merged writes.
 type host struct {
 	setup
 	t       testing.TB
 	now     int64
-	lagging bool // the time of the log has not advanced, so nothing is removed for its TTL
+	lagging bool // freezes the replication log's clock, so that no key expires
 	merges  bool // writes go through the mirror regions
 	clock   cache.Clock
 	budget  *store.Budget
@@ -57,7 +58,7 @@ type host struct {
 	log, files tape
 	notes      []string
 	flushes    int
-	kept       [][2]string // a value that the files may keep, and a copy of it
+	kept       [][2]string // long values that the file writer may retain, each with a copy to compare it with
 }
 
 type database struct {
@@ -182,7 +183,7 @@ func (t tape) size() (bytes int) {
 	return bytes
 }
 
-// A sink is the db.Files of one database.
+// A sink implements db.Files for one database by appending the records to a slice.
 type sink struct {
 	host *host
 	to   *tape
@@ -278,7 +279,7 @@ func (q *request) arg(s string) string {
 	return borrow.String((*q)[len(*q)-1])
 }
 
-// end overwrites the arguments, in every build.
+// end overwrites the arguments, so that a retained reference yields a wrong value.
 func (q *request) end() {
 	for _, b := range *q {
 		copy(b, poisoned(len(b)))
@@ -304,7 +305,7 @@ func (h *host) replay(records tape, from journal.Origin) error {
 		case r.kind != 0:
 			err = d.Import(h.now, r.kind, &c)
 		case store.IsCollection(&e.Value):
-			q = nil // a region keeps the strings of a command
+			q = nil // do not overwrite this buffer, because Region.Apply retains the command's strings
 			d.Dataset().Observe(e)
 			_, err = d.mirror.Apply(h.now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
 				Stamp: e.Stamp, Replaced: c.Replaced, Accessed: e.Accessed})
@@ -338,7 +339,8 @@ func (s steps) Begin(string) { s.before() }
 func (steps) End()           {}
 func (steps) Flush() error   { return nil }
 
-// export reads both databases, and calls meanwhile between the steps.
+// export appends a snapshot of both databases to the tape. It calls meanwhile before each step, so that the
+// test can interleave writes.
 func (h *host) export(to *tape, meanwhile func()) {
 	pass := h.copies.Begin()
 	for _, d := range h.dbs {
@@ -358,7 +360,7 @@ func (h *host) settle() {
 	}
 }
 
-// countDigests has the digests count all keys from now on.
+// countDigests turns on the incremental checksum of each replicated database.
 func (h *host) countDigests() {
 	for _, d := range h.dbs {
 		if !h.local {

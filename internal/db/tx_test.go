@@ -106,7 +106,8 @@ func TestPaddingAfterARollbackIsZeros(t *testing.T) {
 	}
 }
 
-// A patch that adds only zeros has no runs, as after SETBIT with a large offset and the bit 0.
+// A transaction that only extends a string with zero bytes, as SETBIT key offset 0 can, is replicated although
+// its patch carries no data.
 func TestJoinedPaddingReachesAReplica(t *testing.T) {
 	h, replica := newHost(t, setup{}), newHost(t, setup{replica: true})
 	for _, length := range []int{100, 200} {

@@ -23,7 +23,8 @@ func TestInPlaceWriteMatchesApply(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](10, 2000), func(seed uint64) {
 		inPlace, byApply := newPlayer(t, seed, setup{}), newPlayer(t, seed, setup{})
 		inPlace.noSeries, byApply.noSeries, byApply.byApply = true, true, true
-		// Whether a write that is undone counts as an access depends on the form of its undo.
+		// Test idle timeouts and rollbacks separately, because the two write paths differ in whether a rolled-back
+		// write counts as an access.
 		idles := seed%2 == 0
 		inPlace.noIdling, byApply.noIdling = !idles, !idles
 		inPlace.noRollback, byApply.noRollback = idles, idles
@@ -123,7 +124,7 @@ func TestKeptValueOfAnEditIsOverwritten(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
 	}
-	for _, fields := range []int{8, 1000} { // packed, and a tree
+	for _, fields := range []int{8, 1000} { // cover both hash encodings: packed and tree
 		d := newHost(t, setup{}).dbs[0]
 		d.putHash("hash", fields)
 		var kept, seen string
@@ -181,7 +182,7 @@ func TestWriteKeepsNoArgument(t *testing.T) {
 	h.mustMatch("a follower", replica, replica.follow(h.log), false)
 }
 
-// A view is what a watcher knows of a database.
+// A view is a database's content as reconstructed from its change events.
 type view map[string]cache.Element
 
 // learn applies an event to the view. It returns an error if the event contradicts earlier events.
@@ -205,7 +206,7 @@ func (v view) learn(event *cache.Event) error {
 	return nil
 }
 
-// No event is lost or doubled, on the primary or on a replica.
+// Replaying the change events reproduces the database's keys, on the primary and on a replica.
 func TestEventsDescribeTheKeys(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))

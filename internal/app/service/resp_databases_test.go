@@ -39,7 +39,7 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 	}
 }
 
-// The node logs the findings of its configuration, so they must include those about databases.
+// NewPlan adds its findings about databases to Config.Findings, which is the list that the node logs.
 func TestDatabaseFindingsAreLogged(t *testing.T) {
 	c, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(`jcs.default.cacheattributes.Mode=replicate
 jcs.default.cacheattributes.MaxBytes=1M

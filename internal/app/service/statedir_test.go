@@ -50,7 +50,7 @@ func TestStateDir(t *testing.T) {
 	}
 }
 
-// TestDataHasOneDirectory: a service finds its data however it is started.
+// The default data directory is the same with and without $HOME, and for each default runtime directory.
 func TestDataHasOneDirectory(t *testing.T) {
 	account, err := user.LookupId(strconv.Itoa(os.Getuid()))
 	if err != nil || account.HomeDir == "" {

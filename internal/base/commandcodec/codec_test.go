@@ -12,7 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// FuzzDecode checks that any command that decodes survives another round trip unchanged.
+// FuzzDecode checks that decoding never panics, and that a decoded command keeps its Op, Key, Value.Bytes and
+// Seen through another round trip.
 func FuzzDecode(f *testing.F) {
 	attr := &cache.Attributes{MaxLife: time.Second, MaxIdle: -1, Tags: "t"}
 	f.Add(AppendCommand(nil, &cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}, Attr: attr, Seen: &cache.Stamp{Time: 7, Node: 9}}))

@@ -57,7 +57,8 @@ func canonical(t testing.TB, v javaser.Value) string {
 	return stream
 }
 
-// checkedName returns a name, which must be short and reach a terminal and a shell unchanged.
+// checkedName returns the display name of a serialized Java key. It fails the test if the name is too long, or
+// would need escaping on a terminal or within a shell's single quotes.
 func checkedName(t testing.TB, stream string) string {
 	t.Helper()
 	name := Name(stream)

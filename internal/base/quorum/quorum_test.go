@@ -10,7 +10,7 @@ func TestMaxVotes(t *testing.T) {
 		{2, 1, 1},
 		{2, 2, 2},
 		{3, 2, 3},
-		{4, 3, 3}, // the absent host would make the number even
+		{4, 3, 3}, // a vote for the absent host would make the number of votes even
 		{4, 4, 4},
 		{5, 2, 3}, // two running hosts are a majority of at most three
 		{6, 4, 5},

@@ -26,7 +26,7 @@ func TestStuckLoopResumesAfterOnePeriod(t *testing.T) {
 				t.Fatalf("round %d: the loop resumed after %v with %d delegations, want one period and one delegation per round", round, took, delegated)
 			}
 			close(disk)
-			time.Sleep(2 * idleTicks * w.Period) // the next round has to start the timer again
+			time.Sleep(2 * idleTicks * w.Period) // let the idle timer stop, so that the next round must restart it
 		}
 	})
 }

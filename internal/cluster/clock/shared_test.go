@@ -22,7 +22,8 @@ func TestLateHelloSetsNoClockBack(t *testing.T) {
 	})
 }
 
-// A full sync sets back a clock that is far ahead, but not one that has only seen a late heartbeat.
+// DropLead sets the clock back if the primary's heartbeat is an hour behind. It ignores a difference of 1.5 s,
+// which may only be a delayed heartbeat.
 func TestLateHeartbeatSetsNoClockBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for behind, want := range map[time.Duration]time.Duration{1500 * time.Millisecond: 0, time.Hour: -time.Hour} {

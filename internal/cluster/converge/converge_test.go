@@ -109,8 +109,8 @@ func TestIncrementalDigestMatchesRecomputed(t *testing.T) {
 	})
 }
 
-// oneSync synchronises two replicas as the package comment describes, at a's request. It
-// returns how many elements each was sent.
+// oneSync exchanges the elements of bucket range g in which two replicas differ, and returns how many elements
+// each replica received.
 func oneSync(t *rapid.T, a, b *replica, g Range, level int, salt uint64) (toA, toB int) {
 	sketch := func(r *replica) Sketch {
 		if salt == 0 {
@@ -188,8 +188,8 @@ func TestSyncIsJoin(t *testing.T) {
 	})
 }
 
-// The sketch that is updated incrementally, folded to any level, equals a recomputed one; and
-// the sums of ranges add up to the root.
+// A digest's incrementally updated sketch equals a recomputed sketch at every size up to KeptLevel, and the
+// sums of its bucket ranges add up to the root hash.
 func TestIncrementalSketchMatchesRecomputed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := newReplica()
@@ -215,8 +215,8 @@ func TestIncrementalSketchMatchesRecomputed(t *testing.T) {
 	})
 }
 
-// A sketch usually decodes when it holds 7 elements per 10 cells. A sync relies on this capacity
-// when it chooses a level.
+// A sketch of the difference between two replicas usually decodes at a load of 7 elements per 10 cells. A sync
+// relies on this when it chooses the sketch's size.
 func TestSketchCapacity(t *testing.T) {
 	lab.Sequential(t)
 	for level, least := range map[int]int{6: 80, 8: 95, 11: 100, 14: 100} {
@@ -253,9 +253,10 @@ func TestSketchCapacity(t *testing.T) {
 	}
 }
 
-// A sketch cannot decode two elements whose words collide. A salt gives them different words.
+// A sketch represents each element by a truncated hash, its word. Decoding fails if two words collide, and a
+// salt makes them differ.
 func TestSaltSeparatesCollidingWords(t *testing.T) {
-	const h1, h2 = 0x123456789a000001, 0x123456789a000002 // differ in bits that a word omits
+	const h1, h2 = 0x123456789a000001, 0x123456789a000002 // the hashes differ only in bits that word drops
 	if word(h1, 0) != word(h2, 0) || word(h1, 7) == word(h2, 7) {
 		t.Fatalf("words %x %x, salted %x %x; want a collision only without the salt", word(h1, 0), word(h2, 0), word(h1, 7), word(h2, 7))
 	}
@@ -267,8 +268,7 @@ func TestSaltSeparatesCollidingWords(t *testing.T) {
 	}
 }
 
-// For any cells that a peer invents, decoding ends and yields at most as many words as there
-// are cells.
+// Decoding a sketch with arbitrary content terminates, and yields at most one entry per cell.
 func FuzzDecode(f *testing.F) {
 	good := make(Sketch, CellsOf(2))
 	good.add(word(99<<40, 0), 2)
@@ -345,7 +345,7 @@ func TestConcurrentDigestUpdates(t *testing.T) {
 	}
 }
 
-// Replace equals Remove and Add, in sums and sketch.
+// Replace has the same effect on a digest as Remove followed by Add.
 func TestReplace(t *testing.T) {
 	a, b := New(7), New(7)
 	for i := range 1000 {

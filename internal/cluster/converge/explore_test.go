@@ -33,7 +33,8 @@ func (m *model) steps(yield func(what string, next *model)) {
 	}
 }
 
-// try yields the state after do, if there is budget for it.
+// try applies do to a copy of the model, and yields the copy if do returns true. If left is not nil, the step
+// consumes one unit of that budget, and is skipped when none remains.
 func (m *model) try(left func(b *budget) *int, what string, yield func(string, *model), do func(c *model) bool) {
 	if left != nil && *left(&m.left) == 0 {
 		return
@@ -54,7 +55,7 @@ func (m *model) stepsOf(i int, yield func(what string, next *model)) {
 			if i >= c.width || c.n[i].last+slots >= ids {
 				return false
 			}
-			for j := range c.n { // what the previous incarnation had sent is read or lost by now
+			for j := range c.n { // wait until the messages of this node's previous process are delivered or lost
 				if l, to := c.link(i, (i+1+j%(slots-1))%slots); len(l.to[to]) > 0 {
 					return false
 				}
@@ -70,8 +71,7 @@ func (m *model) stepsOf(i int, yield func(what string, next *model)) {
 	m.try(func(b *budget) *int { return &b.crashes }, fmt.Sprint(i, " crashes"), yield, func(c *model) bool { c.leave(i, false); return true })
 }
 
-// stepsAbout yields the step in which node i learns that j's process has exited, without having a
-// link to j's successor.
+// stepsAbout yields the step in which node i learns that node j's process has exited, while j is still down.
 func (m *model) stepsAbout(i, j int, yield func(what string, next *model)) {
 	n, gone := m.n[i], m.n[j]
 	if n.id == 0 || gone.id != 0 || gone.last == 0 {
@@ -226,16 +226,17 @@ func TestLateArrivals(t *testing.T) {
 		"1 hears 2, 1 tells 0, 0 hears 1, 0 tells 1, 1 hears 0, 1 syncs with 0, 1 hears 0, 0 tells 1, 1 hears 0")
 }
 
-// A delayed frontier does not cause an early purge. Node 1 sends its frontier to node 0 before it
-// knows of the joining node 2, and the message arrives only after node 2 has synced with both.
+// A delayed progress report (frontier) does not cause a tombstone to be purged early. Node 1 sends its report
+// to node 0 before it knows of the joining node 2, and the report arrives only after node 2 has synced with
+// both.
 func TestLateFrontier(t *testing.T) {
 	replayPath(t, study{2, 3, false, budget{removals: 1, joins: 1, rounds: 3}}, "2 joins, 2 removes, 0 tells 1, 1 hears 0, 1 tells 0, "+
 		"0–2 up, 2 hears 0, 2 hears 0, 0 hears 2, 0 hears 2, 0 syncs with 2, 0 hears 2, 2 syncs with 0, 2 hears 0, 0 tells 2, 2 hears 0, "+
 		"1–2 up, 2 hears 1, 2 hears 1, 2 syncs with 1, 2 hears 1, 1 tells 2, 2 hears 1, 2 tells 0, 0 hears 2, 0 hears 1")
 }
 
-// replayPath takes the listed steps and checks the invariant after each. It skips steps that are
-// not possible.
+// replayPath runs the comma-separated steps, and fails the test if a tombstone is purged too early. It skips
+// steps that are not possible.
 func replayPath(t *testing.T, s study, way string) {
 	t.Helper()
 	m := found(s)
@@ -336,8 +337,8 @@ func (s study) String() string {
 	return strings.NewReplacer("{", "", "}", "", ":", " ").Replace(fmt.Sprintf("%d of %d nodes, apart %v, %+v", s.nodes, s.width, s.apart, s.budget))
 }
 
-// key is a short form of the state, equal for states that behave the same: numbers that only
-// define an order are replaced by their rank.
+// key hashes the model's state, so that the search can skip states that it has visited. Counters whose values
+// matter only for their order are replaced by their rank.
 func (m *model) key() xxh3.Uint128 {
 	b := make([]byte, 0, 600)
 	l := &m.left
@@ -369,7 +370,8 @@ func bit(x bool) byte {
 	return 0
 }
 
-// ticks returns the sorted tick values that node i may still compare.
+// ticks returns the distinct values of node i's logical clock that occur in its state or in messages to it, in
+// ascending order.
 func (m *model) ticks(i int) (out []uint64) {
 	f := m.n[i].f
 	if f == nil {

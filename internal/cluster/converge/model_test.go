@@ -16,8 +16,8 @@ import (
 // in a message.
 
 const (
-	slots = 3           // concurrent nodes; a slot may have several incarnations
-	ids   = slots*4 + 1 // ids: 1 + slot + slots × incarnation
+	slots = 3           // the maximum number of nodes that run at the same time
+	ids   = slots*4 + 1 // a node's ID is 1 + its index + slots × its number of restarts
 )
 
 // budget is how often each event may still happen.
@@ -57,32 +57,32 @@ const (
 	change what = iota + 1
 	gap
 	front
-	synced // the end of a round of syncs: what the sender held
+	synced // completes a sync, and carries the sender's version of the key
 	bye
 )
 
 type mnode struct {
 	id       int // 0: there is no node
-	last     int // the last id in the slot
+	last     int // the ID of the latest process that ran as this node
 	f        *Frontier
 	v        version
 	until    int // the tombstone is kept until the stable time reaches this
 	log      []version
 	received [ids]int  // by node: changes of its log that were applied
 	met      [ids]bool // by node: whether any of its log has been received
-	key      []byte    // see appendKey; nil: to be computed
+	key      []byte    // unused, apart from being reset by model.at
 }
 
 type mlink struct {
 	up   bool
-	to   [2][]message // the queues towards the lower and the higher slot
+	to   [2][]message // messages in flight to the node with the lower and the higher index
 	told [2]struct{ t, f, s, version uint64 }
 }
 
 type model struct {
 	n     [slots]*mnode
-	l     [slots][slots]mlink // [smaller][larger]
-	width int                 // slots in use
+	l     [slots][slots]mlink // indexed by the lower node index, then the higher
+	width int                 // the maximum number of nodes in this run
 	apart bool
 	clock int
 	left  budget
@@ -100,7 +100,7 @@ func (m *model) clone() *model {
 	return &c
 }
 
-// at returns a copy of a node that may be changed.
+// at replaces node i with a private copy and returns it, so that changes do not affect clones of the model.
 func (m *model) at(i int) *mnode {
 	n := *m.n[i]
 	n.log, n.key = slices.Clip(n.log), nil
@@ -116,7 +116,7 @@ func (f *Frontier) clone() *Frontier {
 		members: make(map[cache.NodeID]*memberState, len(f.members)), gone: make(map[cache.NodeID]*formerMember, len(f.gone))}
 	c.stable.Store(f.stable.Load())
 	for id, m := range f.members {
-		n := *m // its set is replaced, never changed
+		n := *m // m.set can be shared, because it is never modified in place
 		n.rounds = maps.Clone(m.rounds)
 		c.members[id] = &n
 	}
@@ -129,7 +129,7 @@ func (f *Frontier) clone() *Frontier {
 
 func (n *mnode) node() cache.NodeID { return cache.NodeID(n.id) }
 
-// link returns the link of two slots, and which of its queues leads to j.
+// link returns the link between nodes i and j, and the index of its queue towards j.
 func (m *model) link(i, j int) (l *mlink, toward int) {
 	if i < j {
 		return &m.l[i][j], 1
@@ -142,7 +142,7 @@ func (m *model) send(i, j int, msg message) {
 	l.to[to] = append(l.to[to], msg)
 }
 
-// start makes a new incarnation in a slot.
+// start runs node i as a new process, with a new ID and no data.
 func (m *model) start(i int) {
 	id := m.n[i].last + slots
 	if m.n[i].last == 0 {
@@ -156,7 +156,7 @@ func (m *model) start(i int) {
 func (m *model) connect(i, j int, lost bool) bool {
 	a, b := m.at(i), m.at(j)
 	for _, p := range [2][2]*mnode{{a, b}, {b, a}} {
-		if p[1].id > slots { // another incarnation listens at the address
+		if p[1].id > slots { // the peer has restarted, which proves that its previous process has exited
 			p[0].f.Died(cache.NodeID(p[1].id - slots))
 		}
 	}
@@ -180,8 +180,8 @@ func (m *model) connect(i, j int, lost bool) bool {
 	return true
 }
 
-// beat sends a heartbeat from i to j, if it has news and the last one was read: i has sent
-// everything that it wrote up to t.
+// beat sends a heartbeat stating that node i has sent node j all its writes up to time t. It returns false
+// instead if nothing has changed, or if the last queued message is already a heartbeat.
 func (m *model) beat(i, j, t int) bool {
 	l, to := m.link(i, j)
 	if q := l.to[to]; len(q) > 0 && q[len(q)-1].what == front {
@@ -200,7 +200,7 @@ func (m *model) beat(i, j, t int) bool {
 	return true
 }
 
-// write lets a node put or remove.
+// write puts or removes the key on node i, and sends the change to all linked nodes.
 func (m *model) write(i int, k kind) {
 	m.clock++
 	n := m.at(i)
@@ -262,7 +262,7 @@ func (m *model) deliver(i, j int) {
 		return
 	}
 	if !l.up && len(l.to[to]) == 0 {
-		m.n[j].f.Unlinked(id) // its process has ended, and that was its last message
+		m.n[j].f.Unlinked(id) // the sender has exited, and this was its last message
 	}
 }
 

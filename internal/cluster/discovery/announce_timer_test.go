@@ -9,7 +9,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// t0 is a time to start from.
 var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func TestAnnouncementsBackOff(t *testing.T) {
@@ -54,8 +53,7 @@ func TestSolicitationsAreAnsweredAfterJitter(t *testing.T) {
 	}
 }
 
-// However many solicitations arrive, there are at most ten packets a second, and regular ones
-// are not postponed.
+// However many solicitations arrive, announcements are at least minGap and at most 11 s apart.
 func TestAnnouncementRateIsBounded(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		p := announceTimer{interval: 10 * time.Second}

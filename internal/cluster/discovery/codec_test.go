@@ -175,8 +175,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// Decode finds and reads the section; jcs is everything before it. The error wraps ErrAlien,
-// ErrMalformed, ErrVersion or ErrSealed.
+// Decode splits a datagram into Lateral's discovery packet and the JCS message that precedes it, if any. The
+// error wraps ErrAlien, ErrMalformed, ErrVersion or ErrSealed.
 func Decode(datagram []byte) (p Packet, jcs []byte, err error) {
 	jcs, section, err := split(datagram)
 	if err == nil {

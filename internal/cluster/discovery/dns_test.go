@@ -68,7 +68,7 @@ func TestDNS(t *testing.T) {
 		advanceTime(resolveEvery)
 		l.knows("0@10.0.0.3:7 0@gw1.example:8") // the previous answer remains
 		n.set(nil, host(4))
-		for range 100 { // dials that fail
+		for range 100 { // simulate failed dials, each of which requests a new lookup
 			l.Refresh()
 			advanceTime(10 * time.Millisecond)
 		}
@@ -132,8 +132,8 @@ func TestDNSSpread(t *testing.T) {
 	})
 }
 
-// TestPartialDNSAnswerIsUsed: records that the resolver returns together with an error about others
-// are used (net.Resolver.LookupSRV does so for an invalid name).
+// SRV records are used even if the resolver also returns an error, as net.Resolver.LookupSRV does when one
+// record has an invalid name.
 func TestPartialDNSAnswerIsUsed(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		n := &names{err: errors.New("invalid domain name"), srv: map[string][]*net.SRV{"_cache._tcp.example": {{Target: "gw1.example.", Port: 8}}}}

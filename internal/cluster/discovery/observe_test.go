@@ -11,8 +11,8 @@ import (
 	"lateral/beacon"
 )
 
-// An observer sends only what JCSMessages returns, solicits once, and passes every datagram to
-// Alien. It has no members, and other nodes do not list it.
+// A node with Config.Observe sends only JCS messages, solicits once, and passes received datagrams to the
+// Alien callback. It lists no members, and other nodes do not list it.
 func TestObserve(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		g, heard := tap(b, 9)
@@ -51,7 +51,7 @@ func TestObserve(t *testing.T) {
 	})
 }
 
-// TestObserveInSilence: an observer without anything to send sends nothing.
+// A node with Config.Observe sends no packets if JCSMessages is not set.
 func TestObserveInSilence(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		g, heard := tap(b, 9)

@@ -78,7 +78,7 @@ func (b *bubble) start(i int, id cache.NodeID, change func(*Config)) *testNode {
 	return l
 }
 
-// end stops nodes and waits for their goodbyes.
+// end stops the nodes, and waits for each Run to return.
 func end(list ...*testNode) {
 	for _, l := range list {
 		l.stop()
@@ -164,7 +164,7 @@ func TestOneWayLoss(t *testing.T) {
 		b.net.Block(host(1), host(2))
 		a, c := b.start(1, anna, nil), b.start(2, bert, nil)
 		advanceTime(time.Second)
-		a.knows("b@10.0.0.2:7") // so a dials, and c learns of it from the hello
+		a.knows("b@10.0.0.2:7") // one direction is enough, because a can now dial c
 		c.knows("")
 		b.net.HealAll()
 		advanceTime(11 * time.Second)
@@ -342,7 +342,8 @@ func TestInvalidPacketsAreCountedAndLogged(t *testing.T) {
 	})
 }
 
-// A flaky Conn has an interface that comes and goes, and reads that fail.
+// flaky is a multicast connection whose interface address the test can change, and whose next f.bad reads
+// fail.
 type flaky struct {
 	beacon.Conn
 	mu   sync.Mutex

@@ -39,7 +39,7 @@ func with(ring *secret.Ring, told *refusals) func(*Config) {
 	return func(c *Config) { c.Ring, c.Refuse = ring, told.note }
 }
 
-// tap records the datagrams of the group, as another participant.
+// tap joins the multicast group on host i. The returned function lists the datagrams received so far.
 func tap(b *bubble, i int) (*memnet.Group, func() [][]byte) {
 	g := b.join(i)
 	var list [][]byte
@@ -58,7 +58,8 @@ func tap(b *bubble, i int) (*memnet.Group, func() [][]byte) {
 	return g, func() [][]byte { advanceTime(0); return slices.Clone(list) }
 }
 
-// Nodes with the same secret find each other; their packets reveal no names.
+// A node accepts encrypted announcements only if it has the sender's secret. The packets reveal neither the
+// cluster name nor the host names.
 func TestSealed(t *testing.T) {
 	inBubble(t, func(b *bubble) {
 		s := secret.New()
@@ -70,7 +71,7 @@ func TestSealed(t *testing.T) {
 		}
 		one, two := b.start(1, 1, config(secret.NewRing(nil, s))), b.start(2, 2, config(secret.NewRing(nil, secret.New(), s)))
 		advanceTime(time.Second)
-		one.knows("") // the other node has another secret
+		one.knows("") // node 2 encrypts with a secret that node 1 lacks
 		two.knows("1@10.0.0.1:7")
 		if !told.has("10.0.0.2 it uses another secret, fingerprint ") || told.has("10.0.0.1") {
 			t.Errorf("refusals = %q, want only 10.0.0.2, for using another secret", told.told)
@@ -164,7 +165,7 @@ func TestForgedPacketsAreIgnored(t *testing.T) {
 		if !told.has("10.0.0.9 it repeats packets") || !told.has("10.0.0.9 its time is not ours") {
 			t.Errorf("refusals = %q, want replayed and outdated packets from 10.0.0.9", told.told)
 		}
-		// a recorded goodbye has no effect on a node that has returned
+		// Replaying a node's withdrawal must not remove the process that has since restarted on that host.
 		end(two)
 		advanceTime(0)
 		goodbye := heard()[len(heard())-1]

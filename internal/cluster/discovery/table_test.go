@@ -78,7 +78,7 @@ type step struct {
 	what string
 	do   func(t *memberTable, now time.Time) (changed bool)
 	want string
-	poke bool // do reports a change
+	poke bool // whether do must report a change
 }
 
 func hears(src string, p Packet) func(*memberTable, time.Time) bool {
@@ -401,8 +401,8 @@ func TestNumberOfMembersIsBounded(t *testing.T) {
 	}
 }
 
-// After any sequence of events: this endpoint is not a member, each seed is listed unless it
-// leads to this endpoint, and no member without a link outlives its timeout.
+// After any sequence of events, the member table omits this node, and lists each configured address unless it
+// leads to this node. Once all links are down, all members expire within the timeout.
 func TestTableInvariants(t *testing.T) {
 	ids := []cache.NodeID{0, us, anna, bert, carl}
 	hosts := []string{"10.0.0.1", "10.0.0.2", "127.0.0.1"}

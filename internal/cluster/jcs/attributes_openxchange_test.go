@@ -9,7 +9,7 @@ import (
 	"lateral/javaser"
 )
 
-// decoded returns v as it arrives over a connection.
+// decoded returns v after a round trip through Java serialization.
 func decoded(t *testing.T, v javaser.Value) javaser.Value {
 	t.Helper()
 	stream, err := javaser.Encode(v)

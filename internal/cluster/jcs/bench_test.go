@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// BenchmarkRead reads puts as each generation writes them.
+// BenchmarkRead decodes put messages in the wire format of each JCS version.
 func BenchmarkRead(b *testing.B) {
 	for _, g := range Generations {
 		b.Run(g.Name, func(b *testing.B) {

@@ -22,7 +22,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate testdata/messages.txt")
 
-// versions are the directories of the captures, with the generation that wrote them.
+// versions maps each directory of captured traffic to the JCS version that sent it.
 var versions = map[string]*Generation{"jcs-1.3": JCS13, "jcs-1.3.3.5": JCS133, "jcs-2.2.1": JCS2, "jcs-3.2.1": JCS3, "jcs-4-head": JCS4}
 
 func readHex(t testing.TB, path string) []byte {
@@ -126,8 +126,8 @@ func attributesText(a *Attributes) string {
 	return fmt.Sprintf("%+v", c)
 }
 
-// TestCaptures compares what real nodes sent with messages.txt, which was checked against the
-// operations they were given, and encodes it again.
+// Traffic captured from real JCS nodes decodes to the messages in testdata/messages.txt. Captures that use the
+// standard serializer must also re-encode to the same bytes.
 func TestCaptures(t *testing.T) {
 	var out strings.Builder
 	captures(t, "c2s", func(path string, g *Generation, b []byte) {
@@ -175,7 +175,7 @@ func compareGolden(t *testing.T, path, got string) {
 func checkReencoding(t *testing.T, path string, g *Generation, list []*Message, want []byte) {
 	w := NewWriter(g, Serializer{})
 	if g == JCS2 {
-		w.reset = 1 << 30 // Java never resets
+		w.reset = 1 << 30 // JCS 2 never resets its object stream
 	}
 	var got []byte
 	for _, m := range list {
@@ -226,7 +226,7 @@ func TestReplies(t *testing.T) {
 			want = want[:1] // a JCS 2 client closes the connection after one reply
 		}
 		if strings.Contains(path, "get_miss") && g.usesEnums {
-			want = []string{"onB=fromB"} // these generations do not reply to a miss
+			want = []string{"onB=fromB"} // these JCS versions do not reply to a miss
 		}
 		if !slices.Equal(list, want) {
 			t.Errorf("%s: %v, want %v", path, list, want)
@@ -256,7 +256,7 @@ func replyText(t *testing.T, v javaser.Value) string {
 	return "?"
 }
 
-// sizeOf returns the number of values in an entry.
+// sizeOf returns the number of serialized objects per entry: two for a HashMap, and otherwise one.
 func sizeOf(o *javaser.Object) int {
 	if o.Class.Name == "java.util.HashMap" {
 		return 2

@@ -96,7 +96,8 @@ func checkRoundTrips(t *testing.T, m *Message) {
 	}
 }
 
-// FuzzPacket: a datagram is decoded or refused.
+// FuzzPacket checks that a discovery datagram that decodes keeps its kind, port and number of regions when it
+// is re-encoded.
 func FuzzPacket(f *testing.F) {
 	captures(f, "udp_", func(path string, g *Generation, b []byte) { f.Add(b) })
 	for _, c := range hostile.Cases() {

@@ -23,8 +23,8 @@ import (
 // with their generations.
 var goldens = map[string]*Generation{"jcs-1.3": JCS13, "jcs-2.2.1": JCS2, "jcs-3.2.1": JCS3}
 
-// TestGoldens reads each capture, compares it with its index, and encodes it again byte for
-// byte.
+// Traffic captured from real JCS nodes decodes to the messages listed in index.tsv. Unless it is compressed or
+// encrypted, it must also re-encode to the same bytes.
 func TestGoldens(t *testing.T) {
 	for dir, g := range goldens {
 		path := filepath.Join("testdata/golden", dir)
@@ -282,7 +282,8 @@ func textLiteral(s string) string {
 	return b.String()
 }
 
-// TestGoldensCoverAllOperations: the goldens cover all operations and types of the protocol.
+// The captures of each JCS version include every read and write operation that it supports, and at least 200
+// updates.
 func TestGoldensCoverAllOperations(t *testing.T) {
 	for dir, g := range goldens {
 		text, err := os.ReadFile(filepath.Join("testdata/golden", dir, "index.tsv"))

@@ -23,8 +23,7 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestHostilePackets: decoding a datagram costs a few times its length, whatever its fields
-// contain.
+// Decoding a malicious datagram allocates at most 64 KiB plus 64 times its length.
 func TestHostilePackets(t *testing.T) {
 	for _, c := range hostile.Cases() {
 		if !c.Whole || len(c.Stream) > maxPacket/2 {
@@ -47,7 +46,8 @@ func TestHostilePackets(t *testing.T) {
 	}
 }
 
-// TestHostileFields: a message with hostile attributes costs a few times its length.
+// Decoding a message whose attributes hold deeply nested sets allocates at most 64 KiB plus 64 times its
+// length.
 func TestHostileFields(t *testing.T) {
 	bomb, err := javaser.Decode(hostile.SetBomb(60).Bytes(), javaser.Limits{})
 	if err != nil {

@@ -25,8 +25,8 @@ func put(g *Generation, key, value string) *Message {
 
 var serializers = map[string]Serializer{"standard": {}, "compressing": {Compress: true}, "ECB": {Key: "secret"}, "GCM": {Key: "secret", GCM: true}}
 
-// TestConnection writes every operation of every generation to a connection and reads it
-// there, however the bytes are split.
+// A stream of updates, removals and key set requests survives a round trip in each JCS version, even if it is
+// read one byte at a time.
 func TestConnection(t *testing.T) {
 	for _, g := range Generations {
 		for name, s := range serializers {
@@ -80,7 +80,8 @@ func TestConnection(t *testing.T) {
 	}
 }
 
-// TestStreamsAreReset: memory for a stream does not grow without limit, at either end.
+// The writer periodically resets the Java object stream, so that its table of back-references cannot grow
+// without limit.
 func TestStreamsAreReset(t *testing.T) {
 	for _, g := range []*Generation{JCS13, JCS133, JCS2} {
 		w := NewWriter(g, Serializer{})
@@ -100,7 +101,7 @@ func TestStreamsAreReset(t *testing.T) {
 	}
 }
 
-// TestFrameIsOnePiece: header and body are returned in one slice, for one write.
+// Encode returns the length prefix and the body in one slice, so that they can be sent in one write.
 func TestFrameIsOnePiece(t *testing.T) {
 	b, err := NewWriter(JCS3, Serializer{}).Encode(put(JCS3, "k", "v"))
 	if err != nil || int(binary.BigEndian.Uint32(b)) != len(b)-4 {
@@ -108,8 +109,8 @@ func TestFrameIsOnePiece(t *testing.T) {
 	}
 }
 
-// TestBadMessages: an invalid message that can be read to its end leaves the connection
-// usable; any other does not.
+// The reader skips an invalid message in an intact frame, and continues. A bad length prefix or a damaged
+// object stream is a fatal error.
 func TestBadMessages(t *testing.T) {
 	frame := func(b []byte) []byte { return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...) }
 	good, _ := NewWriter(JCS3, Serializer{}).Encode(put(JCS3, "k", "v"))
@@ -139,7 +140,8 @@ func TestBadMessages(t *testing.T) {
 	}
 }
 
-// TestMessagesRefused: a message without any one of its required fields is refused.
+// ParseMessage rejects a missing or overlong region name, an unknown command and a wrong class. Object rejects
+// an operation that the JCS version lacks.
 func TestMessagesRefused(t *testing.T) {
 	for name, m := range map[string]*Message{
 		"no region":   {Gen: JCS3, Op: Remove, Element: Element{Key: &javaser.String{S: "k"}}},
@@ -231,7 +233,8 @@ func TestDecompressionIsBounded(t *testing.T) {
 	}
 }
 
-// TestNewSerializer: every serializer of a ccf is supported, or refused with a reason.
+// NewSerializer accepts the standard, compressing and encrypting serializers of JCS, and explains why it
+// rejects other settings.
 func TestNewSerializer(t *testing.T) {
 	root := JCS3.Root + ".utils.serialization."
 	for _, c := range []struct{ class, key, trans, want string }{
@@ -258,7 +261,7 @@ func TestNewSerializer(t *testing.T) {
 	}
 }
 
-// TestSealedPackets: datagrams of JCS 3 are wrapped by the serializer, too.
+// JCS 3 discovery packets survive a round trip with each serializer, and JCS 2 packets still decode.
 func TestSealedPackets(t *testing.T) {
 	for name, s := range serializers {
 		p := &Packet{Gen: JCS3, Kind: Passive, Host: "h", Port: 1, Requester: 2, Regions: []string{"alpha"}}

@@ -16,8 +16,8 @@ import (
 	"lateral/javaser"
 )
 
-// TestParse: each type's text is parsed to a value of that type, which has the same text
-// again.
+// Parse returns a Java value of the requested type. Text prints it in a canonical form that parses to the same
+// value.
 func TestParse(t *testing.T) {
 	for _, c := range []struct{ kind, text, back string }{
 		{"string", "värde", "värde"}, {"string", "", ""}, {"string", "42", "42"},
@@ -49,7 +49,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestParseRefuses: texts that do not fit the type, or would cost too much, are refused.
+// Parse rejects text that is invalid for the type, too large or too deeply nested.
 func TestParseRefuses(t *testing.T) {
 	for _, c := range [][2]string{
 		{"int", "2147483648"}, {"int", "1.5"}, {"int", ""}, {"long", "9223372036854775808"}, {"short", "40000"}, {"byte", "200"}, {"double", "x"}, {"boolean", "1"}, {"char", "ab"},

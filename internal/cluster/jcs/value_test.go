@@ -30,7 +30,7 @@ func TestValues(t *testing.T) {
 		java any
 		form cache.Form
 		read any
-		text string // "" if it has no plain text
+		text string // the expected output of Tree
 	}{
 		{"text é😀", cache.FormBytes, []byte("text é😀"), "text é😀"},
 		{"", cache.FormBytes, []byte(""), ""},
@@ -79,7 +79,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestKeys converts keys to every generation and back.
+// Keys survive a round trip through the Java representation of each JCS version.
 func TestKeys(t *testing.T) {
 	object, err := javaser.Encode(java(t, []any{"k"}))
 	if err != nil {
@@ -132,7 +132,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestAttributes converts TTLs to every generation and back.
+// Element attributes survive a round trip through each JCS version, within the limits of its format.
 func TestAttributes(t *testing.T) {
 	created := time.UnixMilli(1795335015191).UTC()
 	for _, g := range Generations {
@@ -166,7 +166,7 @@ func TestStamp(t *testing.T) {
 	}
 }
 
-// TestForeign distinguishes values that any JVM can read from others.
+// ForeignClasses reports application classes only for the captured values that contain them.
 func TestForeign(t *testing.T) {
 	captures(t, "c2s", func(path string, g *Generation, b []byte) {
 		for _, m := range messages(t, b, serializerOf(path)) {
@@ -178,7 +178,7 @@ func TestForeign(t *testing.T) {
 	})
 }
 
-// TestForeignNames: the classes are listed once each, wherever they occur.
+// ForeignClasses lists each non-JDK class in a key or value once, up to maxForeign classes.
 func TestForeignNames(t *testing.T) {
 	class := func(name string) *javaser.Class {
 		return &javaser.Class{Name: name, UID: 1, Flags: javaser.Serializable}
@@ -213,7 +213,8 @@ func TestForeignNames(t *testing.T) {
 	}
 }
 
-// TestRefusedClasses: classes refused by the filter of JCS are not sent, but can be read here.
+// A key or value whose class is on the deserialization deny list cannot be converted for a Java node. Tree can
+// still display the value.
 func TestRefusedClasses(t *testing.T) {
 	class := &javaser.Class{Name: "org.apache.commons.collections.functors.InvokerTransformer", UID: 1, Flags: javaser.Serializable}
 	o := &javaser.Object{Class: class, Parts: []javaser.Part{{Class: class}}}

@@ -81,7 +81,7 @@ func TestHandshakeLimits(t *testing.T) {
 	}
 }
 
-// A countingGuard counts the handshakes that it has to compute, and accepts one host.
+// A countingGuard fakes the TLS handshake. It counts the attempts, and accepts only the address member.
 type countingGuard struct {
 	n      atomic.Int64
 	member netip.Addr
@@ -133,7 +133,7 @@ func TestInterruptedHandshake(t *testing.T) {
 	}
 }
 
-// bareTLS is a guard without a certificate, which fails with the errors of crypto/tls.
+// bareTLS is a TLS server without a certificate, so that handshakes fail with real crypto/tls errors.
 type bareTLS struct{}
 
 func (bareTLS) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {

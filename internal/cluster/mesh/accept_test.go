@@ -20,8 +20,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// Whatever an unauthenticated client sends, it is refused and counted, and peers are not
-// delayed.
+// A connection that does not begin with a valid hello from another node is closed within two seconds, and
+// never becomes a link.
 func TestInvalidOpeningsAreRefused(t *testing.T) {
 	named := func(edit func(*hello)) []byte {
 		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 5}}
@@ -143,8 +143,7 @@ func TestSlowHelloTimesOut(t *testing.T) {
 
 func waiting(s *station) int { return s.halfOpen.Len() }
 
-// However many connections send nothing, and are reopened as soon as they are closed, real
-// peers are linked at once.
+// The number of connections that have not sent a hello is bounded, and they do not delay a real peer.
 func TestHalfOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -155,7 +154,7 @@ func TestHalfOpen(t *testing.T) {
 			for i := range 100 {
 				silent = append(silent, dialRaw(t, n, 3+i/20, a))
 			}
-			synctest.Wait() // the backlog is 128
+			synctest.Wait() // let the node accept, so that the listen backlog of 128 does not overflow
 		}
 		if k := waiting(a); k != maxHalfOpen {
 			t.Errorf("%d half-open connections, want maxHalfOpen", k)

@@ -10,8 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// A frontier that is more than MaxSkew ahead does not advance the local clock. The peer's clock may
-// jump between a heartbeat and the frontier that follows it.
+// A timestamp in a peer's progress report (frameFront) does not advance the local clock if it is more than
+// MaxSkew ahead. The peer's clock may have jumped since its last heartbeat was checked.
 func TestFrontierAheadIsIgnored(t *testing.T) {
 	for ahead, followed := range map[time.Duration]bool{400 * time.Millisecond: true, 10 * time.Second: false} {
 		l, stop := loneLink()

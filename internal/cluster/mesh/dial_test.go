@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A peer that is known by its address, and whose id becomes known while it is dialled, is
-// linked by that dial: the larger id does not start waiting for a dial by the peer.
+// A dial continues if the peer's ID becomes known while it is in progress, although the node with the larger
+// ID would normally wait for the peer to dial.
 func TestPeerIdentifiedDuringDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 50 * time.Millisecond
@@ -36,8 +36,8 @@ func TestPeerIdentifiedDuringDial(t *testing.T) {
 	})
 }
 
-// Dialling an address of a peer that is already linked binds the address to that peer,
-// whichever side keeps its link: no other member is expected there afterwards.
+// Dialling an already linked peer records which peer owns the address, whichever of the two connections is
+// kept.
 func TestDialBindsAddressOfLinkedPeer(t *testing.T) {
 	for _, ids := range [][2]cache.NodeID{{1, 2}, {2, 1}} {
 		for what, former := range map[string]cache.NodeID{"an address": 0, "a former life": 77} {
@@ -69,7 +69,8 @@ func TestDialBindsAddressOfLinkedPeer(t *testing.T) {
 	}
 }
 
-// An address that leads to a new process of the same host is no sign of NAT.
+// If an address leads to an unexpected node ID, the log suggests AdvertiseHost only when the host name differs
+// too. Otherwise the peer has merely restarted.
 func TestRestartedPeerCausesNoAdvice(t *testing.T) {
 	for _, sameHost := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -95,7 +96,7 @@ func TestRestartedPeerCausesNoAdvice(t *testing.T) {
 	}
 }
 
-// A node's row of the link matrix drops the failure of an address that is no longer dialled.
+// A node stops reporting a dial failure to its peers once it no longer dials that address.
 func TestDialFailureIsDroppedFromRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -117,7 +118,8 @@ func TestDialFailureIsDroppedFromRow(t *testing.T) {
 	})
 }
 
-// The LinkHistory tells whether a link is the first, replaces another, or follows a gap.
+// The Linking callback learns whether a link is the first to its peer, replaces a live link, or follows a
+// disconnection.
 func TestLinkHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -129,7 +131,7 @@ func TestLinkHistory(t *testing.T) {
 		b.knows(a)
 		settled(t, time.Second, a, b)
 		a.book.mu.Lock()
-		a.book.fixed = []Peer{{Addrs: []string{b.addr}, Receive: true}} // the smaller id's link is kept
+		a.book.fixed = []Peer{{Addrs: []string{b.addr}, Receive: true}} // a has the smaller ID, so its dial replaces b's link
 		a.book.mu.Unlock()
 		a.book.poke()
 		time.Sleep(time.Second)

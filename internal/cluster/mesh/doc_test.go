@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// readDump returns the bytes of each side in the package comment.
+// readDump parses the example exchange in doc.go, and returns the bytes that each side sends.
 func readDump(t *testing.T) (dialler, listener []byte) {
 	src, err := os.ReadFile("doc.go")
 	if err != nil {

@@ -23,7 +23,8 @@ type emptyLayer struct{ noLayer }
 
 func (emptyLayer) Hello() json.RawMessage { return json.RawMessage("{}") }
 
-// A watchedPair is two linked stations with a lifeline, which the dialler has opened.
+// A watchedPair is two linked nodes with a lifeline: a second, idle connection that is used to detect a
+// process exit.
 type watchedPair struct {
 	net               *memnet.Net
 	dialler, listener *station
@@ -72,7 +73,8 @@ func (w *watchedPair) expectEnded(t *testing.T, after time.Duration, want ...cac
 	}
 }
 
-// forgeFIN closes the lifeline as a middlebox does.
+// forgeFIN closes the connection that detects process exits while both processes keep running, as a firewall's
+// idle timeout might.
 func (w *watchedPair) forgeFIN() { w.listener.memberList.Links()[0].lifeline.Load().conn.Close() }
 
 func TestEndOfProcessIsProven(t *testing.T) {
@@ -139,7 +141,8 @@ func TestLiveProcessIsNotReportedAsEnded(t *testing.T) {
 	}
 }
 
-// proxiedConn has another source port than its peer sees.
+// proxiedConn reports a different source port from the one that its peer sees, as if it passed through a
+// proxy.
 type proxiedConn struct{ net.Conn }
 
 func (proxiedConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: at(1).AsSlice(), Port: 1} }
@@ -160,7 +163,8 @@ func TestProxyProvesNothing(t *testing.T) {
 	})
 }
 
-// Whatever a third host sends as a lifeline before it hangs up, the link stays, and no process counts as ended.
+// A third host cannot fake a process exit, or break a link, by opening an exit-detection connection (a
+// lifeline) and closing it.
 func FuzzLifeline(f *testing.F) {
 	f.Add([]byte(`{"from":"1","to":"2","dial":1,"port":32768}`))
 	f.Add([]byte(`{"from":"7","port":-1}`))

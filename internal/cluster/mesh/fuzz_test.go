@@ -22,7 +22,7 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// void is a connection that discards everything.
+// void is a stub connection with a fixed address. It supports neither reads nor writes.
 type void struct{ net.Conn }
 
 func (void) RemoteAddr() net.Addr               { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 9), Port: 9} }
@@ -96,7 +96,7 @@ func fr(t FrameType, parts ...any) []byte {
 
 const most = ^uint64(0)
 
-// extremes are frames that a correct peer would never send, and some that it would.
+// extremes returns the fuzz seeds: malformed frames, frames with extreme values, and a few valid frames.
 func extremes() [][]byte {
 	put := func(op cache.Op, key string) []byte {
 		return changelog.Append(nil, &cache.Change{Op: op, Element: cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: most, Node: 7}}}, 0, 0)
@@ -126,8 +126,8 @@ func extremes() [][]byte {
 	}
 }
 
-// Whatever a peer sends after its hello is refused or applied, without a panic and without
-// inventing data.
+// FuzzFrames checks that arbitrary frames from a linked peer cause no panic, and cannot set the count of
+// received changes to the maximum uint64.
 func FuzzFrames(f *testing.F) {
 	for _, s := range extremes() {
 		f.Add(s)

@@ -57,7 +57,7 @@ func TestHeartbeatsPiggyback(t *testing.T) {
 			switch {
 			case x.at < writing:
 				alone++
-			case x.at >= writing+puts*pause: // the goodbye
+			case x.at >= writing+puts*pause: // ignore heartbeats sent during shutdown
 			case !changes[x.at]:
 				t.Errorf("a heartbeat went alone after %v, while something was sent every %v", x.at, pause)
 			default:

@@ -16,8 +16,7 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// The frames of the ordered lane are handled whole and in order, however they are split into
-// fragments.
+// Change frames are reassembled and applied in order, however they are split into fragments.
 func TestFragmentsAreReassembled(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -51,8 +50,8 @@ func TestFragmentsAreReassembled(t *testing.T) {
 	}
 }
 
-// Two peers reach compatible verdicts from any pair of health reports. They never both block their
-// clients, and an exclusion blocks one side unless both ignore it.
+// A node can exclude an unhealthy peer, which makes one of the two block its clients. For every pair of health
+// reports, at most one side blocks, and an exclusion blocks one side unless both ignore it.
 func TestExclusionVerdictsAreCompatible(t *testing.T) {
 	var reports []healthReport
 	for bits := range 8 {

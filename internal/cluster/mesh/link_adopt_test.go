@@ -63,7 +63,7 @@ func TestAdoptionWaits(t *testing.T) {
 		if err := <-done; err != nil || old.peer.Link() != l || l.resumePayload()[8] != 5 {
 			t.Errorf("adopt = %v, resume % x; want the new link to resume at 5", err, l.resumePayload())
 		}
-		// what still arrives on the old link must not change the peer's state
+		// A late link-down event for the old link must not remove the new link.
 		m.handleLinkDown(old)
 		if old.peer.Link() != l {
 			t.Error("the end of the old link ended the new one")
@@ -76,7 +76,7 @@ func TestAdoptionWaits(t *testing.T) {
 	})
 }
 
-// An adopted link is kept and served however long the previous one takes to end.
+// A new link stays usable even if it must wait longer than OpenTimeout for the previous link to close.
 func TestSlowAdoptionIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -112,7 +112,7 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 	})
 }
 
-// A goodbye is not delayed by a peer that keeps sending.
+// Shutdown completes within twice goawayTimeout even if a peer keeps sending.
 func TestShutdownWithBusyPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -141,8 +141,7 @@ func TestShutdownWithBusyPeer(t *testing.T) {
 	})
 }
 
-// Any number of links may wait for the previous one to end, without blocking the clock of
-// synctest.
+// If several new links to one peer wait for the old link to close, the most recently dialled link is kept.
 func TestAdoptionsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, stop := loneLink()

@@ -78,7 +78,7 @@ func TestSimultaneousDials(t *testing.T) {
 	}
 }
 
-// With DialGrace, most pairs are linked by one dial.
+// DialGrace makes one node of each pair wait for the other to dial, so each link takes only one dial.
 func TestGraceSavesDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -161,8 +161,7 @@ func TestPreferIsSymmetric(t *testing.T) {
 	}
 }
 
-// A link that the listener refuses as a duplicate is never adopted by the dialler, which logs
-// no link up or down for it.
+// A duplicate connection that the listener refuses causes no link-up or link-down event on either node.
 func TestRefusedDuplicateIsNoLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// nextRow reads frames up to the next row.
+// nextRow skips frames until the peer reports its links in a frameRow, and returns that report and its size.
 func nextRow(t *testing.T, in *connReader) (f rowFrame, size int) {
 	t.Helper()
 	for {
@@ -30,7 +30,7 @@ func nextRow(t *testing.T, in *connReader) (f rowFrame, size int) {
 	}
 }
 
-// A peer is sent only ids, and the details of a member on request.
+// A node reports its linked members by ID only, and sends a member's address and name on request.
 func TestRowsByID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -55,8 +55,7 @@ func TestRowsByID(t *testing.T) {
 	})
 }
 
-// A node asks once for the details of an unknown id in a row, and never for those of a known
-// one.
+// When a peer reports its linked members, the node requests details only for the IDs that it does not know.
 func TestDetailsAreRequestedForUnknownIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -87,8 +86,8 @@ func TestDetailsAreRequestedForUnknownIDs(t *testing.T) {
 	})
 }
 
-// A link is sent the changes of the row since its last frame, in whatever order they were
-// made.
+// A node first reports all its links to a peer, and then only the changes. After more than maxGone departures
+// it sends a full report again.
 func TestOwnRow(t *testing.T) {
 	to := &Link{conn: void{}, peerHello: hello{Version: OldestVersion}}
 	at := func(n int) (s memberInfo) { s.ID = id(n); return s }

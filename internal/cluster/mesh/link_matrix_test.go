@@ -10,8 +10,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A member known only from rows stays in the directory as long as some peer's row has it, as
-// linked or as missing. After its goodbye no row has it.
+// A member that is known only through a peer stays in the directory after a crash, but is removed after a
+// clean shutdown.
 func TestRetract(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -14,9 +14,8 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// Changes of a frame are applied in order, whatever their regions, and those before an
-// unreadable one are applied as well. Each region is asked to warm only its own keys, and an
-// idle link keeps no reference to the frame.
+// The changes in a frame are applied in order within each region, up to the first malformed record. Each
+// region prefetches only its own keys, and the link retains no keys afterwards.
 func TestBatches(t *testing.T) {
 	l, stop := loneLink()
 	defer stop()

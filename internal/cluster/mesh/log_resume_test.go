@@ -81,7 +81,7 @@ func TestResumeAfterSwap(t *testing.T) {
 				total++
 				time.Sleep(100 * time.Microsecond)
 			}
-			l, err := a.dial(t.Context(), b.addr, b.id, a.dialer.acquirePermit(t.Context())) // the later dial of the smaller id is preferred
+			l, err := a.dial(t.Context(), b.addr, b.id, a.dialer.acquirePermit(t.Context())) // a has the smaller ID, so this dial replaces the current link
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -93,14 +93,15 @@ func TestResumeAfterSwap(t *testing.T) {
 				t.Errorf("%d: %d changes applied, want %d; differs at %d", s.id, len(got), total, firstDiff(got, puts(0, total)))
 			}
 		}
-		time.Sleep(time.Second) // the link that the last swap replaced says goodbye
+		time.Sleep(time.Second) // wait for the last replaced link to close
 		checkOneLinkPerPair(t, n, a, b)
 		a.close()
 		b.close()
 	})
 }
 
-// A broken link before the very first change is not a gap, however much follows.
+// If a link breaks before the first change is logged, the peer still resumes from the log and keeps its cached
+// keys.
 func TestResumeOfAnEmptyLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

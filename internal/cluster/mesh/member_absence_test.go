@@ -11,8 +11,8 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// An unreachable member stops counting towards the frontier after MaxAbsence, unless there are
-// strict regions, whose elements it may still remove.
+// Nodes stop keeping tombstones for an unreachable member after MaxAbsence. With strict regions they keep
+// waiting, because the member may still remove elements.
 func TestSilentMemberLapses(t *testing.T) {
 	for _, strict := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// greet exchanges hellos with a station as a peer would.
+// greet connects to a node as a fake peer, and completes the hello exchange.
 func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hello)) (net.Conn, *connReader) {
 	t.Helper()
 	c := dialRaw(t, n, host, to)
@@ -33,8 +33,8 @@ func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hel
 	return c, in
 }
 
-// A peer that sends a hello and heartbeats but reads nothing delays neither the writer nor the
-// other peers, costs no memory beyond the log, and has a visible lag.
+// A peer that sends heartbeats but reads nothing delays neither the writer nor other peers. Its reported lag
+// grows, and the log stays within its size limit.
 func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -125,7 +125,7 @@ func TestSendOnly(t *testing.T) {
 	})
 }
 
-// Names of the greatest length and number fit their frames.
+// Replication works with MaxNames region names, nearly all of the maximum length.
 func TestManyLongNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -154,7 +154,7 @@ func TestManyLongNames(t *testing.T) {
 	})
 }
 
-// A row of the link matrix fits in its frame, however long the members' names are.
+// A node's report of its links stays within maxRow bytes, even with many members and long names.
 func TestRowsFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -201,7 +201,7 @@ func TestRowsFit(t *testing.T) {
 	})
 }
 
-// Text in a peer's row of the link matrix is truncated and stripped of control characters.
+// Text in a peer's report of its links is truncated and stripped of control characters.
 func TestRowIsCleaned(t *testing.T) {
 	l, stop := loneLink()
 	defer stop()

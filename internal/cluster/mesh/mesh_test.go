@@ -37,7 +37,7 @@ type fakeDirectory struct {
 	trace   []string
 	changed chan struct{}
 	self    cache.NodeID
-	closed  bool // ignores reports
+	closed  bool // makes Learn ignore all peers
 }
 
 func newFakeDirectory(self cache.NodeID) *fakeDirectory {

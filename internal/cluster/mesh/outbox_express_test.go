@@ -10,7 +10,8 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// Queued frames come first, and express frames keep their order however many wait. No buffer grows with a burst.
+// takeUrgent returns the frames from Queue first, and then the frames from SendExpress in order. A burst is
+// spread over buffers of bounded size.
 func TestExpressFramesOfABurst(t *testing.T) {
 	const express FrameType = 48
 	random, sizes := rand.NewChaCha8([32]byte{}), rand.New(rand.NewPCG(1, 1))

@@ -56,7 +56,7 @@ func TestTypeIsRegisteredOnce(t *testing.T) {
 	New(Config{}).Handle(Frame{Type: frameAck, Name: "probe"})
 }
 
-// Each link has its events in the documented order, and has ended before the next is adopted.
+// A link's lifecycle events fire in order, and its LinkEnding fires before its replacement's Adopted.
 func TestEventsOfLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

@@ -181,8 +181,8 @@ func TestGoodbyeIsBounded(t *testing.T) {
 	})
 }
 
-// A peer that discovery drops without a goodbye may have removed elements without notice, so
-// invalidated regions are emptied.
+// A crashed peer may have had unsent invalidations. Regions in invalidate mode are therefore emptied once when
+// discovery drops the peer.
 func TestForgottenWithoutGoodbye(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -215,7 +215,7 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 				t.Errorf("%d peers, %d dial loops and failures %v remain, want only %d peers", len(a.memberList.All()), len(a.dialer.dialLoops), a.dialer.failures, peers)
 			}
 		}
-		kept(1) // the frontier still waits for the lost peer
+		kept(1) // the crashed peer is remembered until Forget is called
 		if s := a.Silent(); len(s) != 1 || len(a.Forget(s[0].Name)) != 1 {
 			t.Errorf("Silent = %+v, want one member that Forget accepts", s)
 		}
@@ -224,8 +224,8 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 	})
 }
 
-// A peer that was dropped while the network between the two was cut is found again through a
-// third node's row, even if nothing in that row changes.
+// Two nodes that forget each other during a partition reconnect through a third node's report of its links,
+// even though that report has not changed.
 func TestDroppedPeerIsRediscoveredThroughThirdNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -295,8 +295,8 @@ func TestPartialPartition(t *testing.T) {
 	})
 }
 
-// A linked peer is linked again at most half a second after a partition, however long that was
-// and whichever side dials.
+// After a long partition heals, the link is restored within 1.5 times maxReconnectBackoff, even if only one
+// side dials.
 func TestHealIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

@@ -14,9 +14,8 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A node that shuts down tells each peer whether that peer lacks changes, even one whose link
-// was just being refused. Otherwise an invalidated region could keep removed elements for
-// good.
+// A shutdown notice says whether the peer has unacknowledged changes. Otherwise the peer could miss
+// invalidations, and keep stale elements forever.
 func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
 	log := changelog.New(1, 0)
 	m := New(Config{ID: 1, Node: 1, Log: log})

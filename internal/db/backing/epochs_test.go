@@ -22,7 +22,8 @@ func eachDeployment(t *testing.T, test func(r rig)) {
 	t.Run("Cluster", func(t *testing.T) { runOnCluster(t, test) })
 }
 
-// storeOnlyInValkey sets a key of master 0, and evicts it from all hosts.
+// storeOnlyInValkey sets a key that belongs to Valkey master 0, evicts it from all hosts, and returns its
+// name.
 func (r rig) storeOnlyInValkey(value string) (key string) {
 	r.T.Helper()
 	key = r.keysAt(0, 1)[0]
@@ -38,8 +39,8 @@ func (r rig) expectInValkey(key, want string) {
 	r.Client(2).Expect(want, "GET", key)
 }
 
-// The hosts stay with the new master when the old master reboots, even if only its Sentinel answers, and whatever happens
-// to the hosts meanwhile.
+// After a Valkey failover, the hosts keep using the new master when the old master reboots. This holds even if
+// only the old master's Sentinel answers, and across restarts and failovers of the hosts.
 func TestRebootedMasterIsNotUsed(t *testing.T) {
 	eachDeployment(t, func(r rig) {
 		r.storeOnlyInValkey("old")
@@ -65,7 +66,7 @@ func TestRebootedMasterIsNotUsed(t *testing.T) {
 	})
 }
 
-// A host that has seen no failover learns of it from the log.
+// A host that could not reach Valkey during a Valkey failover learns the new master from the replication log.
 func TestNextPrimaryKnowsTheEpochFromTheLog(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		r.storeOnlyInValkey("old")
@@ -116,7 +117,8 @@ func TestFailedSentinelDoesNotDelayAFailover(t *testing.T) {
 	}
 }
 
-// Lower epochs need no operator if the reported master has all the keys.
+// If Valkey's configuration epochs are reset, the hosts follow the reported master automatically, provided
+// that it has all the keys.
 func TestResetEpochsWithAllKeysAreFollowed(t *testing.T) {
 	eachDeployment(t, func(r rig) {
 		for _, changesMaster := range []bool{false, true} {
@@ -204,7 +206,8 @@ func TestSentinelsAreGivenAnOutdatedMaster(t *testing.T) {
 	}
 }
 
-// A master with the same epoch and all keys is followed, even while a Sentinel is down.
+// The hosts follow a new Valkey master that has all the keys, even if its configuration epoch has not
+// increased and a Sentinel is down.
 func TestSentinelsAreGivenACompleteMaster(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		key := r.storeOnlyInValkey("v")
@@ -217,7 +220,7 @@ func TestSentinelsAreGivenACompleteMaster(t *testing.T) {
 	})
 }
 
-// The epochs of one deployment do not keep the hosts from using another.
+// The hosts can switch to another Valkey deployment, although its configuration epoch is lower.
 func TestOtherDeploymentHasItsOwnEpochs(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		r.valkey.Failover(0)

@@ -25,7 +25,8 @@ func sentinelRequest(name string) backing.Request {
 	return request
 }
 
-// runUnderSentinel turns on a tier with one master, one replica and three Sentinels.
+// runUnderSentinel runs test on a cluster backed by a simulated Valkey with one master, one replica and three
+// Sentinels.
 func runUnderSentinel(t *testing.T, test func(r rig)) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turn(sentinelRequest(valkeytest.MasterName), backing.On)
@@ -86,7 +87,8 @@ func TestNextPrimaryRemembersTheReplica(t *testing.T) {
 	})
 }
 
-// The hosts miss the first failover, and reach its new master only when a second failover has replaced that one too.
+// No write is lost if Valkey fails over twice, and the hosts first reach the intermediate master after it has
+// been replaced.
 func TestMasterIsReplacedBeforeItsFirstWrite(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		r.valkey.Promote(0, 0, 0)

@@ -22,7 +22,7 @@ import (
 
 const inValkey = "lateral:RespDB0:"
 
-// runOnCluster turns on a tier with three masters.
+// runOnCluster runs test on hosts backed by a simulated Valkey Cluster with three masters.
 func runOnCluster(t *testing.T, test func(r rig)) {
 	runWithMasters(t, 3, cluster.Options{}, func(r rig) {
 		r.turnOn()
@@ -97,7 +97,7 @@ func TestTierOutageFailsNoInFlightWrite(t *testing.T) {
 func TestHandoverLosesNoReply(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		for host := range r.Nodes {
-			r.setTierDelay(host, 300*time.Millisecond) // longer than a handover
+			r.setTierDelay(host, 300*time.Millisecond) // keep writes to Valkey in flight while the primary changes
 			counter, mover, watcher, name := r.Client(host), r.Client(host), r.Client(host), fmt.Sprint("h", host)
 			mover.Run("RPUSH ring" + name + " job")
 			defer meanwhile(func(i int) { counter.Expect(fmt.Sprint("#", i+1), "INCR", name) })()
@@ -303,8 +303,8 @@ func TestTagOfAnUnwrittenValueRemovesTheOldOneToo(t *testing.T) {
 	})
 }
 
-// WATCH and EXEC fail if the tier cannot supply a watched key. A null reply would wrongly suggest that another client
-// had changed the key.
+// WATCH and EXEC fail if an evicted, watched key cannot be read from Valkey. A null reply would wrongly
+// suggest that another client had changed the key.
 func TestUnreadableWatchedKeyIsAnError(t *testing.T) {
 	for host := 1; host <= 2; host++ {
 		run(t, cluster.Options{}, func(r rig) {

@@ -126,7 +126,7 @@ func TestUndoIsWholeOrNotOffered(t *testing.T) {
 }
 
 func TestLimitCoversTheTier(t *testing.T) {
-	const fitting = 64 // pages
+	const fitting = 64 // the number of pageSize values that fit within the limit
 	run(t, cluster.Options{}, func(r rig) {
 		conn := r.Client(2)
 		conn.Run(fmt.Sprint("CONFIG SET maxmemory-db0 ", fitting*pageSize), "SET kept v")

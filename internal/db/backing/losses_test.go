@@ -111,7 +111,8 @@ func TestTierOnTriesWhatItNeeds(t *testing.T) {
 	})
 }
 
-// Migration tools scan only the databases that INFO keyspace lists.
+// INFO keyspace lists a database even if all its keys are only in Valkey, because migration tools skip
+// unlisted databases.
 func TestInfoListsADatabaseThatOnlyTheTierHolds(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
@@ -129,7 +130,7 @@ func TestPairOfPlainServersKeepsItsKeys(t *testing.T) {
 	file := invitation.Regions + strings.Replace(tierLine, "\n", ",198.51.100.10:6379,198.51.100.9:6380\n", 1)
 	run(t, cluster.Options{File: cluster.Same(file)}, func(r rig) {
 		time.Sleep(3 * time.Second)
-		r.StartTier(tierHost+1, 1) // it has none of the keys
+		r.StartTier(tierHost+1, 1) // the second listed server is unrelated, and has none of the keys
 		conn := r.Client(2)
 		conn.Run("SET a 1")
 		r.leaveToValkey("a")
@@ -186,8 +187,8 @@ func TestForceKeepsUnwrittenKeysAfterARestart(t *testing.T) {
 	})
 }
 
-// The loss of migrated keys is reported even though the target's watermark is intact, because Lateral itself wrote
-// nothing to the target.
+// A possible loss is reported if the target of a slot migration restarts from older data. The usual check for
+// lost writes cannot detect this, because Lateral wrote nothing to the target.
 func TestLossOfMovedKeysIsReported(t *testing.T) {
 	for _, slotStaysOpen := range []bool{false, true} {
 		runOnCluster(t, func(r rig) {
@@ -253,7 +254,8 @@ func (r rig) leaveOneKeyToValkey() string {
 	return key
 }
 
-// duringMove moves the slot of a key, and calls f once when the key has moved and the slot is still open.
+// duringMove migrates a key's hash slot, and calls f after the key has moved but before the migration is
+// complete.
 func (r rig) duringMove(key string, pauseBeforeKeys time.Duration, f func()) {
 	pauses := 0
 	r.valkey.Reshard(inValkey+key, func() {
@@ -277,7 +279,7 @@ func TestForcedFailoverDuringAMoveIsReported(t *testing.T) {
 		failover.Go(func() { r.valkey.ForceFailover(1, 0, untilDemoted) })
 		meanwhile()
 		time.Sleep(15 * time.Second)
-		r.expectValues(key) // it is really lost
+		r.expectValues(key) // confirm that Valkey has lost the key
 		r.expectProblems(1, "while slots were moving")
 	}
 	cases := map[string]func(r rig, key string){

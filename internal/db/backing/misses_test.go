@@ -23,7 +23,8 @@ func holding(keys int) string {
 	return fmt.Sprintf("%sjcs.default.cacheattributes.MaxObjects=%d\n", invitation.Regions, keys)
 }
 
-// runWithFewKeys turns the tier on for hosts whose memory holds fewKeys. Host 3 is light.
+// runWithFewKeys runs test on hosts that keep at most fewKeys keys per database in memory, and the rest in
+// Valkey. Host 3, if started, is a light host, which caches keys but is not a replica.
 func runWithFewKeys(t *testing.T, test func(r rig)) {
 	run(t, cluster.Options{File: cluster.Same(holding(fewKeys)), Light: 3}, func(r rig) {
 		r.turnOn()
@@ -31,7 +32,7 @@ func runWithFewKeys(t *testing.T, test func(r rig)) {
 	})
 }
 
-// evictAll leaves only keys named filler in memory.
+// evictAll writes filler keys to push all other keys out of memory.
 func evictAll(conn *respconn.Conn) {
 	for range 4 {
 		conn.Run(numbered(2*fewKeys, "SET filler%d v")...)
@@ -108,7 +109,8 @@ func TestMissHoldsUpNoOtherClient(t *testing.T) {
 	})
 }
 
-// The tier may be behind the log, so a replica must not read it.
+// A replica forwards commands on evicted keys to the primary. It must not read Valkey itself, because Valkey
+// may lack recent writes.
 func TestReplicaRelaysWhatItLacks(t *testing.T) {
 	runWithFewKeys(t, func(r rig) {
 		r.Partition(2, tierHost)

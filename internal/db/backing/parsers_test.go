@@ -56,8 +56,9 @@ func FuzzNotes(f *testing.F) {
 	})
 }
 
-// FuzzWatermark checks that headOf ignores a field whose predecessor is missing, and that deleting the fields it
-// reports as useless does not change the head.
+// A watermark records a Valkey master's progress as a hash in which each timestamp points to its predecessor.
+// FuzzWatermark checks that headOf ignores a timestamp whose predecessor is missing, and that deleting the
+// fields it reports as useless does not change its result.
 func FuzzWatermark(f *testing.F) {
 	f.Add("3", "2")
 	f.Add("9", "8")

@@ -41,7 +41,8 @@ func TestPlannedFailoversUnderSentinel(t *testing.T) {
 	})
 }
 
-// Every fourth failover is a TAKEOVER, for which the old master does not stop its writes first.
+// Planned failovers of a Valkey Cluster lose no write. Every fourth uses CLUSTER FAILOVER TAKEOVER, which does
+// not pause the old master's writes first.
 func TestPlannedFailoversOfACluster(t *testing.T) {
 	const shards = 3
 	servers := redistest.Valkey9.Cluster(t, shards, true, "--cluster-node-timeout", "15000")
@@ -51,7 +52,7 @@ func TestPlannedFailoversOfACluster(t *testing.T) {
 		if round%4 == 3 {
 			command = append(command, "TAKEOVER")
 		}
-		next.Until("it is promoted", func() bool { // a failover that takes five seconds is abandoned
+		next.Until("it is promoted", func() bool { // retry, because Valkey abandons a manual failover after five seconds
 			next.CLI(command...)
 			for range 50 {
 				if isMaster(next) {
@@ -98,7 +99,7 @@ func TestFailoversWhileASlotMoves(t *testing.T) {
 	r.awaitWatermarks()
 	r.expectNoTierProblem()
 
-	replica.CLI("CONFIG", "SET", "masterauth", "wrong") // it cannot connect again
+	replica.CLI("CONFIG", "SET", "masterauth", "wrong") // keep the replica from reconnecting to its master
 	replica.CLI("CLIENT", "KILL", "TYPE", "master")
 	if reply := source.CLI("MIGRATE", "127.0.0.1", strconv.Itoa(target.Port), inValkey+key, "0", "60000"); reply != "OK" {
 		t.Fatalf("MIGRATE: %s, want OK", reply)
@@ -143,7 +144,7 @@ func failOverUnderLoad(t *testing.T, request backing.Request, failOver func(roun
 		conn.SetDeadline(time.Now().Add(lab.MaxWait))
 		conn.Expect(fmt.Sprint("#", valueSize), "SETRANGE", fmt.Sprint("large", i%values), strconv.Itoa(valueSize-9), version(i))
 		written.Add(1)
-		time.Sleep(10 * time.Millisecond) // the load that two cores can carry in addition to the servers
+		time.Sleep(10 * time.Millisecond) // limit the load, so that the test and the servers fit on two cores
 	})
 	stopQueues := r.workOnQueues(false)
 	defer func() {

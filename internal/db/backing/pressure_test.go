@@ -176,7 +176,8 @@ func TestFullValkeyRunsWhatRedisAllows(t *testing.T) {
 	}
 }
 
-// The queue never becomes empty, so only its smaller version can free memory in Valkey.
+// LTRIM frees memory in a full Valkey. The list stays non-empty, so Valkey must accept its shorter version
+// despite being over maxmemory.
 func TestTrimmingFreesAFullValkey(t *testing.T) {
 	for _, jobs := range []int{4, 40} { // a small and a large value
 		run(t, cluster.Options{}, func(r rig) {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// The hosts cannot read the new layout here, so only the MOVED reply leads to the key.
+// A read follows a MOVED reply. The test denies the CLUSTER command, so the hosts cannot find the key by
+// refreshing their slot map.
 func TestReadFollowsMoved(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		key := r.keysAt(0, 1)[0]

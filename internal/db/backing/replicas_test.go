@@ -12,11 +12,11 @@ import (
 )
 
 func TestReplicaTracker(t *testing.T) {
-	// A look is one INFO reply and the expected result. The test uses the master's offset as the watermark.
+	// A look is one INFO reply from a Valkey master, with the tracker's expected state afterwards.
 	type look struct {
 		second, offset, syncs uint64
 		acked                 []uint64
-		safe                  uint64 // the latest safe watermark afterwards
+		safe                  uint64 // the highest offset that counts as replicated afterwards
 		reported              bool
 		run                   string
 		unconfirmed           bool // no Sentinel answers

@@ -43,7 +43,7 @@ func (r rig) compact() {
 	snapshots := func(host int) uint64 { return uint64(r.Nodes[host].Status().Persistence.Snapshots) }
 	before := map[int]uint64{1: snapshots(1), 2: snapshots(2)}
 	for range 100 {
-		r.Client(1).Send("SET", "garbage", page(0)) // each waits for the tier
+		r.Client(1).Send("SET", "garbage", page(0)) // use a new connection each time, because the reply waits for Valkey
 	}
 	for host, count := range before {
 		lab.Eventually(r.T, time.Minute, func() error {
@@ -163,8 +163,8 @@ func TestFlushBeforeTheTierSparesMergedKeys(t *testing.T) {
 	})
 }
 
-// Collection changes that the tier lacks survive a failover while a peer in replicate mode is linked. With such a
-// peer, the log carries deltas instead of effects.
+// List changes that have not reached Valkey survive a failover while a peer in replicate mode is linked. Such
+// a peer makes the primary log collection changes in a different, mergeable format.
 func TestUnwrittenCollectionSurvivesWithAMergingPeer(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
@@ -199,7 +199,7 @@ func TestLostRenewalRemovesNoKey(t *testing.T) {
 		r.Heal()
 		r.Boot(1, 2)
 		time.Sleep(2 * time.Minute)
-		r.Restart(1) // the next writer finds the keys expired
+		r.Restart(1) // the next primary sees the keys as expired
 		r.valkey.SetDown(0, false)
 		time.Sleep(5 * time.Second)
 		for range 2 {

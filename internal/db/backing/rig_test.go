@@ -32,7 +32,7 @@ const (
 	pages, pageSize = 800, 32 << 10
 )
 
-// A rig is a cluster of hosts with little memory, and a server for their tier.
+// A rig is a cluster of hosts with little memory, and the Valkey deployment that can store their evicted keys.
 type rig struct {
 	*cluster.Cluster
 	server string
@@ -72,7 +72,8 @@ func onRequest(server string) backing.Request {
 
 var offRequest = backing.Request{Action: backing.TurnOff}
 
-// turn sends a tier on or tier off request to the last running host, and waits for the wanted stage.
+// turn sends a request about the backing tier to the last running host, and waits until the tier reaches the
+// wanted stage.
 func (r rig) turn(request backing.Request, want backing.Stage) {
 	r.T.Helper()
 	report := r.ask(r.last(), request)
@@ -84,7 +85,7 @@ func (r rig) turn(request backing.Request, want backing.Stage) {
 
 func (r rig) last() int { return r.Running()[len(r.Nodes)-1] }
 
-// awaitStage waits until every host except the light host has reached the wanted stage.
+// awaitStage waits until the backing tier is in the wanted stage on every host except r.Light.
 func (r rig) awaitStage(want backing.Stage) {
 	r.T.Helper()
 	lab.Eventually(r.T, 5*time.Minute, func() error {
@@ -200,7 +201,7 @@ func (r rig) backUp(host int) (_ *os.File, keys int) {
 	return file, plan.Keys
 }
 
-// restore loads a backup file as lateral restore does, and returns the name of the undo point.
+// restore replaces the data with a backup file, and returns the name of the restore point that undoes this.
 func (r rig) restore(host int, file *os.File) (undo string) {
 	r.T.Helper()
 	conn, err := r.Dial(context.Background(), host, cluster.TrustedPort)

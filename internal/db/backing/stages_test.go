@@ -107,7 +107,7 @@ func TestListingsOutlastTheTier(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
 		r.Client(1).Run("SET only v")
-		r.setTierDelay(1, 100*time.Millisecond) // so that a listing is under way when the tier ends
+		r.setTierDelay(1, 100*time.Millisecond) // so that a listing is in progress when the backing tier is disabled
 		for request, want := range map[string]string{"KEYS *": "[only]", "DBSIZE": "#1", "SCAN 0 COUNT 1000": "[0 [only]]", "RANDOMKEY": "only"} {
 			for range 2 {
 				conn := r.Client(1)
@@ -177,7 +177,8 @@ func TestKeysOfOtherClustersNeedAChoice(t *testing.T) {
 
 const tierLine = "jcs.auxiliary.VC.attributes.FailoverServers=198.51.100.9:6379\n"
 
-// A database that no host has written may still have keys in the tier.
+// A host that has lost its disk still reads a key from Valkey, although it has no record of the key's
+// database.
 func TestFirstReadOfADatabaseAsksTheTier(t *testing.T) {
 	run(t, cluster.Options{File: cluster.Same(invitation.Regions + tierLine), Hosts: 1}, func(r rig) {
 		time.Sleep(3 * time.Second) // until the host has reached the server
@@ -237,7 +238,7 @@ func TestLightHostLearnsOfMergedKeys(t *testing.T) {
 		r.turnOn()
 		r.turn(offRequest, backing.Off)
 		light.Run("DEL gone")
-		time.Sleep(3 * time.Second) // until it has a lease
+		time.Sleep(3 * time.Second) // wait for the lease that lets host 3 serve reads from its cache
 		light.Expect("nil", "GET", "gone")
 		before := time.Now()
 		light.Expect("nil", "GET", "gone")
@@ -263,7 +264,8 @@ func TestLightHostInvalidatesAKeyThatExpiresInTheTier(t *testing.T) {
 	})
 }
 
-// WATCH stays correct while the tier is turned on or off, although that changes how a key's version is represented.
+// Enabling or disabling the backing tier changes how key versions are represented. An earlier WATCH must still
+// abort EXEC if, and only if, the key was modified.
 func TestWatchOutlastsTurningTheTier(t *testing.T) {
 	run(t, cluster.Options{Light: 3}, func(r rig) {
 		r.Boot(3)

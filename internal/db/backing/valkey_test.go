@@ -22,7 +22,8 @@ import (
 	"lateral/internal/testutil/redistest"
 )
 
-// TestValkeyCluster keeps ten times a host's memory on real servers, in real time.
+// A real Valkey Cluster holds ten times a host's memory, and no key is lost through resharding, failovers,
+// restarts and a restore.
 func TestValkeyCluster(t *testing.T) {
 	const count = 10 * smallMemory / pageSize
 	servers := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "5000")
@@ -62,7 +63,7 @@ func TestValkeyCluster(t *testing.T) {
 	r.Boot(1)
 	r.AwaitPrimary()
 	r.beginSettingMemory(largeMemory)
-	lab.Eventually(t, time.Minute, func() error { // the primary has to learn the limits of the others
+	lab.Eventually(t, time.Minute, func() error { // retry until the primary knows the other hosts' new memory limits
 		if refusal := r.ask(1, offRequest).Refusal; refusal != "" {
 			return errors.New(refusal)
 		}
@@ -95,7 +96,7 @@ func (r rig) workOnQueues(mayRefuse bool) (stop func()) {
 		persist := func(request ...string) string {
 			for {
 				conn.SetDeadline(time.Now().Add(lab.MaxWait))
-				if reply := conn.Do(request...); !mayRefuse || !strings.Contains(reply, "remote tier") { // such a refusal has had no effect
+				if reply := conn.Do(request...); !mayRefuse || !strings.Contains(reply, "remote tier") { // a command refused with this error had no effect, so it is safe to retry
 					return reply
 				}
 			}
@@ -145,7 +146,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 			promoted(servers[4])
 		},
 		func() {
-			r.awaitWatermarks() // a failure right after a move counts as a possible loss
+			r.awaitWatermarks() // otherwise a crash so soon after resharding is reported as a possible loss
 			servers[2].Kill()
 			promoted(servers[5])
 		},
@@ -165,11 +166,12 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 	}
 }
 
-// awaitWatermarks returns when the log says that no slot moves. One round notices the move, one covers it, and one logs that.
+// awaitWatermarks runs the primary's check for lost Valkey data three times: to notice a slot migration, to
+// record the progress after it, and to log that record.
 func (r rig) awaitWatermarks() {
 	for range 3 {
 		lab.Eventually(r.T, time.Minute, func() (err error) {
-			for _, n := range r.Nodes { // it succeeds only on the primary
+			for _, n := range r.Nodes { // try each host, because only the primary can run the check
 				opened, _ := n.Store("RespDB0")
 				view, _ := node.OfStore(opened).BackingView()
 				d := view.Of.Backing()

@@ -75,7 +75,8 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	}
 }
 
-// If the reply to a barrier has no outcomes, the marks in the log decide.
+// If the primary cannot say whether a forwarded request ran, the replica uses the reply recorded in the
+// replication log. After a full sync the log has a gap, so the request fails with ErrInDoubt.
 func TestPrimaryWithoutALedger(t *testing.T) {
 	for _, fullSyncDone := range []bool{false, true} {
 		link := new(fakeLink)

@@ -4,8 +4,8 @@ package replication
 
 import "testing"
 
-// A dropped replica delivers a reply ahead of its log only after the primary has committed a later
-// write without relying on the replica.
+// A replica normally holds a reply until it has applied the write. If it has been dropped from the in-sync
+// set, it releases the reply once the primary has committed a later write without it.
 func TestDroppedReplicaReleasesRepliesOnThePrimarysWord(t *testing.T) {
 	for position, want := range map[byte]string{0: "ok", 6: ""} {
 		o := newReplica(t, &fakeLink{})

@@ -40,7 +40,8 @@ func (tr *trace) expect(t *testing.T, want string) {
 	tr.steps = nil
 }
 
-// primaryWithRequest returns a primary without goroutines, which has received a request of member 2.
+// primaryWithRequest returns a primary with one queued request from member 2, whose handler calls run. No
+// background loop is started.
 func primaryWithRequest(tr *trace, run func(*Replicator)) *Replicator {
 	o := newMember(Host{Files: tr, MayFound: func() bool { return true }})
 	o.reconcile()

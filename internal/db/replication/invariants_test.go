@@ -62,7 +62,7 @@ func TestInvariants(t *testing.T) {
 	}
 }
 
-// An openGroup is a primary that runs a request.
+// An openGroup is a primary that holds the command lock and has begun an atomic group of writes for a request.
 type openGroup struct {
 	*Replicator
 	request *Request

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A gaugeRun gives a gauge ten samples a second.
+// A gaugeRun feeds latency samples to a paceGauge, with a simulated pause of 100 ms between samples.
 type gaugeRun struct {
 	paceGauge
 	now time.Time

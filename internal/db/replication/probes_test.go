@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// probesWithin waits for d, and returns the probes sent on the link since the last call.
+// probesWithin waits for d, and returns the messages of type probeMessage that were sent since the last call.
 func probesWithin(o *Replicator, l *fakeLink, d time.Duration) []string {
 	time.Sleep(d)
 	synctest.Wait()
@@ -69,7 +69,8 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 	})
 }
 
-// A probe is echoed, because the extra TCP segment reveals that an earlier acknowledgement was lost.
+// A probeMessage is answered with a pong. The extra segment lets TCP detect the loss of an earlier segment
+// without waiting for a timeout.
 func TestProbeIsEchoed(t *testing.T) {
 	link := new(fakeLink)
 	o := newReplica(t, link)

@@ -8,8 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// Ending a group completes reads of its changes without a flush. The tier's writer reads without the command lock, and
-// the client that holds the lock waits for the writer before flushing.
+// A read of changes in an open group of writes completes when the group ends, without a flush. Otherwise the
+// goroutine that writes to Valkey would deadlock with a client that waits for it before flushing.
 func TestEndOfAGroupCommitsAReadOfItsPart(t *testing.T) {
 	o := newOpenGroup()
 	o.Executor.Append(&cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Stamp: cache.StampAt(1, 1)}}, "")

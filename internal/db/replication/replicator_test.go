@@ -59,7 +59,7 @@ func newMember(h Host) *Replicator {
 	return o
 }
 
-// newReplica returns member 1, which has joined the view of the primary 2 and has subscribed to its log.
+// newReplica returns member 1, which knows member 2 as its primary and has subscribed to that member's log.
 func newReplica(t *testing.T, l Link) *Replicator {
 	o := newMember(Host{MayFound: func() bool { return false }})
 	o.Linked(fakePeer{2}, l, &State{InView: true, EpochNumber: 1, Acting: true})
@@ -106,7 +106,8 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// A replica applies a write before delivering its reply, although the reply uses the urgent lane and may arrive first.
+// A replica applies a forwarded write before delivering its reply, even if the reply arrives ahead of the log
+// record.
 func TestOriginAppliesBeforeReply(t *testing.T) {
 	o := newReplica(t, &fakeLink{})
 	o.followed.complete, o.followed.applied = true, 4

@@ -96,7 +96,8 @@ func TestJoiningReplicaMissesNoWrite(t *testing.T) {
 	}
 }
 
-// A write that is only in memory would not survive kill -9.
+// The primary writes a change to its files before acknowledging or replicating it, so that the change survives
+// kill -9.
 func TestWriteReachesTheFilesBeforeItLeavesThePrimary(t *testing.T) {
 	p := newTestPrimary()
 	f, reply := p.subscribe(2), new(heldReply)
@@ -122,7 +123,7 @@ func TestDeposedPrimaryAcknowledgesNoUncommittedWrite(t *testing.T) {
 	reply.expect(t, "after the primary has stepped down", false)
 }
 
-// discardingStore is the cache of a light host whose values do not matter.
+// discardingStore is a stub cache whose Clear and Charge do nothing.
 type discardingStore struct{ partial.Store }
 
 func (discardingStore) Clear()       {}
@@ -160,12 +161,13 @@ func TestReadWaitsForAnUncommittedWrite(t *testing.T) {
 	ofAllKeys.expect(t, "a read of all keys after the commit", true)
 }
 
-// The lease must expire without a reconcile pass, because a paused process may answer a read first.
+// A read lease expires by the clock alone, because a process that resumes from a pause may serve a read before
+// any background work runs.
 func TestReadLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, elapse := range map[string]func(*Replicator){
 			"a pause": func(*Replicator) { time.Sleep(time.Second) },
-			// In a suspension, only the wall clock advances.
+			// While the machine is suspended, the wall clock advances but the monotonic clock does not.
 			"a suspension": func(o *Replicator) { o.clock.drift.Add(-int64(time.Second)) },
 		} {
 			o := newHost(nil, nil)
@@ -199,7 +201,9 @@ func TestReplicaCommitsOnlyWhatItsPeersHave(t *testing.T) {
 	}
 }
 
-// A host that restarts with the older view would not wait for the replica's writes.
+// A primary with the only copy of the data fsyncs every write. When a replica returns, it continues until the
+// new membership is on disk, because after a restart with the old membership it would not wait for the
+// replica's writes.
 func TestSoleCopyKeepsSyncingUntilTheNextViewIsStored(t *testing.T) {
 	o := newMember(Host{Files: new(trace)})
 	o.Syncs.reconcileSoleCopy(true, true)

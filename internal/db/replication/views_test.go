@@ -30,14 +30,15 @@ func (*bulkLink) Bulk(context.Context) (replica.Emit, func(bool) error) {
 	return func(_, _ []byte) {}, func(bool) error { return nil }
 }
 
-// newHost returns a Replicator that has loaded the stored view, or has created the first view if there is none.
+// newHost returns a Replicator that has loaded the stored cluster membership, or has founded a new cluster if
+// there is none.
 func newHost(stored []byte, save func([]byte) error) *Replicator {
 	o := newMember(Host{Record: stored, Save: save, MayFound: func() bool { return true }})
 	o.reconcile()
 	return o
 }
 
-// FuzzViews checks that the view stays valid, whatever a peer sends.
+// FuzzViews checks that the host's view of the cluster membership stays valid, whatever a peer sends.
 func FuzzViews(f *testing.F) {
 	const epoch = `"epoch":{"first":1,"process":1}`
 	f.Add("\x01"+`{"views":true,"rules":{"id":2,"process":2,"sent":1}}`, "\x06"+`{"id":1,"cleared":true,`+epoch+`}`, "\x08\x01\x00\x01")

@@ -9,7 +9,8 @@ import (
 	"testing/synctest"
 )
 
-// A holder that is paused beyond lockTime must not undo the change that another host has made meanwhile.
+// A host that is paused until its settings lock expires must not overwrite a change that another host has made
+// meanwhile.
 func TestLateHolderLoses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := New(Config{Entries: []Entry{{Name: "of a host whose clock is ahead", Version: 1 << 60}}})

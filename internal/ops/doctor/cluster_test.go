@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// surveyOf makes a survey of n members, one per host, in which all is well.
+// surveyOf returns the network diagnostics of a healthy cluster with n members, one per host.
 func surveyOf(n int) cache.Survey {
 	s := cache.Survey{Cluster: "default", Group: "224.0.0.1:6780"}
 	for i := range n {

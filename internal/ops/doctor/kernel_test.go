@@ -10,7 +10,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// withFiles gives the machine these files of the system.
+// withFiles returns a copy of the fake machine that reads system files from the given map of paths to
+// contents.
 func (m machine) withFiles(files map[string]string) machine {
 	m.readFile = func(path string) (string, bool) { t, ok := files[path]; return t, ok }
 	return m

@@ -38,7 +38,7 @@ func TestPathMTUBlackHole(t *testing.T) {
 	if f == nil || !strings.Contains(f.Saw, "answers packets of 1400 bytes (ICMP echo) and none of 1500") || f.Run[0] != "ip link set dev eth0 mtu 1400" {
 		t.Fatalf("finding = %+v, want a path MTU of 1400 and its remedy", f)
 	}
-	a.Run("sh", "-c", f.Run[0]) // as printed
+	a.Run("sh", "-c", f.Run[0]) // run the suggested remedy exactly as printed
 	a.Do(func() {
 		s := &hostChecker{machine: machine{pingSizes: pingSizes}}
 		if f := s.checkPathMTU(t.Context(), d, b.Addr, "eth0", 1400); f != nil {
@@ -51,7 +51,8 @@ func TestPathMTUBlackHole(t *testing.T) {
 	}
 }
 
-// A peer's smaller MTU is reported directly. The path is probed only if both MTUs are equal.
+// A peer's smaller MTU is reported directly. If both MTUs are equal, pings of several sizes reveal a smaller
+// path MTU.
 func TestPeerMTUBeforePathMTU(t *testing.T) {
 	s := &hostChecker{machine: gateway()}
 	s.ifs = []sysinfo.Interface{{Name: "eth0", Index: 2, Up: true, Running: true, MTU: 1500}}

@@ -182,7 +182,7 @@ func TestOpenedByFirewalld(t *testing.T) {
 func TestOpenedByUfw(t *testing.T) {
 	t.Parallel()
 	f := packetFilters{manager: "ufw"}
-	script := "mkdir -p /etc/ufw\ncp /usr/share/ufw/*.rules /usr/share/ufw/ufw.conf /etc/ufw/\ncp /usr/share/ufw/iptables/*.rules /etc/ufw/\nufw --force enable\n" // as its package does
+	script := "mkdir -p /etc/ufw\ncp /usr/share/ufw/*.rules /usr/share/ufw/ufw.conf /etc/ufw/\ncp /usr/share/ufw/iptables/*.rules /etc/ufw/\nufw --force enable\n" // copy the default rules, as installing the ufw package would
 	for _, tr := range []allowRule{{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}, {proto: "tcp", port: 57462},
 		{dev: "eth0", to: netip.MustParseAddr("ff02::1%eth0"), proto: "udp", port: 6781, out: true}} {
 		script += strings.Join(f.allowCommands(tr), "\n") + "\n"

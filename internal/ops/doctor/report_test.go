@@ -152,7 +152,8 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// Whatever a finding quotes, only the report's own colours reach the terminal.
+// FuzzWrite checks that an uncoloured report has no control characters except newlines, whatever its findings
+// contain.
 func FuzzWrite(f *testing.F) {
 	f.Add("\x1b]0;title\x07", "a\nb\r", 2)
 	f.Add("\u009b2J\x00", strings.Repeat("\n", 1000), -1)

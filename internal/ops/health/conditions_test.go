@@ -283,7 +283,8 @@ func TestDifferentPasswordsAreNamed(t *testing.T) {
 	}
 }
 
-// A host's own takeover-after is without effect only if the cluster's value is longer.
+// If a host's takeover-after is shorter than the cluster's, it is reported as overridden. A longer value still
+// applies, and is reported as a difference.
 func TestOwnTakeoverWaitAgainstTheClusters(t *testing.T) {
 	for own, want := range map[string]string{"never": "takeover-differs", "2m0s": "takeover-differs", "30s": "config-overridden"} {
 		st := cache.Status{Overridden: []cache.Override{{Name: "takeover-after", Own: cache.Setting{Value: own}, InForce: cache.Setting{Value: "1m0s"}}}}

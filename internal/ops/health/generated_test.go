@@ -31,7 +31,7 @@ groups:
     rules:
 `
 
-// rules returns the file for Prometheus.
+// rules returns the Prometheus alerting rules for the given conditions, as YAML.
 func rules(conditions []*Condition) string {
 	var all []string
 	for _, c := range conditions {
@@ -57,7 +57,8 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// generated compares the part of a file that a pattern matches, or with -update replaces it.
+// generated checks that the part of a file that matches pattern equals want. With -update, it rewrites that
+// part instead.
 func generated(t *testing.T, path, pattern, want string) {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -77,7 +78,7 @@ func TestAlertsFile(t *testing.T) {
 }
 
 func TestCodesInManual(t *testing.T) {
-	codes := map[bool][]string{} // by whether they fail the status
+	codes := map[bool][]string{} // keyed by whether the code makes lateral status fail
 	for _, c := range Conditions {
 		if c.Find != nil || c.Sampled {
 			fails := c.Level > OK && !c.Advisory

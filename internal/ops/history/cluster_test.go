@@ -256,7 +256,7 @@ func TestLoads(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		loads := c.Node(0).History().Loads(t.Context())
-		if len(loads) != 2 || loads[0].Name != "host0/node0" || loads[1].Name != "host1/node1" { // the third records nothing
+		if len(loads) != 2 || loads[0].Name != "host0/node0" || loads[1].Name != "host1/node1" { // node2 has no history enabled
 			t.Fatalf("loads = %+v, want node0 and node1", loads)
 		}
 		l := loads[1]

@@ -25,7 +25,8 @@ func busyText(t history.Traffic) string {
 	return text
 }
 
-// A read counts on its host, and a write once, although every host applies it.
+// Activity counts a read on the host that serves it, and a write only on the primary, although every host
+// applies the write.
 func TestActivityOfAllHosts(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		primary, other := s.Client(1), s.Client(2)
@@ -99,7 +100,7 @@ func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 	})
 }
 
-// A light host reports on the other light hosts, although it has no direct link to them.
+// A light (cache-only) host reports on the other light hosts, although it has no direct link to them.
 func TestLightHostReportsOnTheOthers(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 4, Light: 3}, func(s site) {
 		time.Sleep(5 * time.Second)
@@ -137,7 +138,8 @@ func TestLightHostReportsOnTheOthers(t *testing.T) {
 	})
 }
 
-// A light host counts the reads that it answers itself, and the primary those that it passes on.
+// Activity attributes a light (cache-only) host's cache hits to that host, and its forwarded reads to the
+// primary.
 func TestLightHostAnswersForTheCluster(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 3, Light: 3}, func(s site) {
 		time.Sleep(5 * time.Second)
@@ -162,7 +164,8 @@ func TestLightHostAnswersForTheCluster(t *testing.T) {
 	})
 }
 
-// A full cache is healthy. The replica's dashboard counts each eviction once, and shows the same size everywhere.
+// A database that evicts under allkeys-lru is healthy. The replica's dashboard counts each eviction once, and
+// its size chart agrees with Usage.
 func TestFullCache(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		const limit, written = 100 << 10, 300

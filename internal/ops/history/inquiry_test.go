@@ -16,7 +16,7 @@ import (
 	"lateral/internal/base/role"
 )
 
-// A holder is a node with one region, each of whose keys takes 100 bytes, and is read once in a sample.
+// A holder is a fake node with one region. It reports 100 bytes and one sampled read for each of its keys.
 type holder struct {
 	fake
 	region string
@@ -59,7 +59,7 @@ func TestMissingSharesAreNamed(t *testing.T) {
 		h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: []cache.HostStatus{{Name: "a/s"}, {Name: "off/s"}, {Name: "witness/s", Witness: true}}}}
 		h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
 		h.linkWith("strict/s", &holder{region: "R", keys: 4}, role.Witness)
-		h.link("old/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // as 7ef80dee answers
+		h.link("old/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // the reply of an old release that does not support this request
 		a, err := New("a/s", "1", h).Activity(t.Context(), "")
 		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from off/s: it is not connected", "No data from old/s: " + errNoInquirySupport.Error()}
 		if err != nil || a.Hosts != 2 || a.Reads.Keys[0].Rate != 3 || !slices.Equal(a.Notes, want) {
@@ -83,7 +83,7 @@ func TestOtherServicesKeepTheirKeysAndClients(t *testing.T) {
 			}
 		}
 		check(1, 1)
-		h.order = new(cache.OrderStatus) // it is a host of the same databases now
+		h.order = new(cache.OrderStatus) // this node now replicates the same databases as b/other
 		check(2, 2)
 	})
 }
@@ -137,7 +137,7 @@ func fuzzInquiries(t *testing.T, data []byte) {
 	h.link("b/s", func(context.Context, []byte) ([]byte, error) { return data, nil })
 	m := New("a/s", "1", h)
 	began := time.Now()
-	m.AnswerPeer(t.Context(), role.Full, data) // it may be refused
+	m.AnswerPeer(t.Context(), role.Full, data) // an error is acceptable; only the duration is checked
 	if took := time.Since(began); took > sampleTime {
 		t.Errorf("the answer takes %v", took)
 	}

@@ -31,8 +31,8 @@ func attachCounting(s *meshtest.Station) (*Bus, *countingServer) {
 	return b, server
 }
 
-// A goodbye can overtake messages on a slow link. The receiver must report a loss in that case, and
-// only then.
+// A sender's shutdown notice can overtake its published messages on a slow link. The receiver must report a
+// loss in that case, and only then.
 func TestGoodbyeShowsWhetherMessagesWereLost(t *testing.T) {
 	const messages = 1000
 	for _, flushes := range []bool{true, false} {

@@ -85,7 +85,7 @@ func TestHistory(t *testing.T) {
 		}
 		old := meshtest.Greet(t, n, 3, a)
 		synctest.Wait()
-		go func() { // an earlier release takes the request for one about a region
+		go func() { // reply as an old release does, which mistakes the request for a region query
 			number := old.Await(t, frameLook)[:8]
 			old.Write(meshtest.Frame(frameSaw, number, []byte(`{"error":"it has no region \"\""}`)))
 		}()

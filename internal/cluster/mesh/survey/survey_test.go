@@ -11,7 +11,7 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A peer's survey is bounded and safe to print on a terminal.
+// sanitizeSurvey limits the size of a peer's network diagnostics, and removes control characters from them.
 func TestSurveyIsSanitized(t *testing.T) {
 	s := &cache.Surveyed{Regions: map[string]string{}}
 	for i := range 2 * maxSurveyed {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// scanTable imitates SCAN on one slot whose table has 2^size buckets with one key each. The bucket is above the low bits
-// of the cursor, and counts up from its highest bit.
+// scanTable imitates SCAN on a hash table of 2^size buckets with one key each. The cursor is the bucket index
+// shifted left by lowBits, and buckets are visited in Redis's reverse-binary order.
 func scanTable(lowBits, size int) func(from uint64, count int) ([]string, uint64, error) {
 	reversed := func(n uint64) uint64 { return bits.Reverse64(n) >> (64 - size) }
 	return func(from uint64, count int) (keys []string, next uint64, _ error) {

@@ -87,7 +87,8 @@ func TestCampaignBeginsAfterTheTermOfOtherVoters(t *testing.T) {
 	}
 }
 
-// exchange delivers the messages between two voters until a ballot can be complete. Messages to the third voter are lost.
+// exchange delivers four round trips of messages between two voters, which is enough to decide a value.
+// Messages to the third voter are dropped.
 func exchange(t *testing.T, a, b *Ballot) {
 	t.Helper()
 	for range 8 {

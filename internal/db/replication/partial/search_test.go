@@ -55,7 +55,8 @@ type value struct {
 	expires int64
 }
 
-// A world models a primary and one light host. Its log holds the state of all keys after each change.
+// A world models a primary and one light host, which caches keys under a lease. The log holds the state of all
+// keys after each change.
 type world struct {
 	now       Time
 	directory Directory
@@ -171,8 +172,8 @@ var steps = []struct {
 	}},
 }
 
-// step runs steps[i] and commits as far as the barrier allows. It describes a stale read, or returns "" if there is
-// none.
+// step runs steps[i], and commits the writes that no longer wait for an invalidation. It describes a stale
+// read, or returns "" if there is none.
 func (w *world) step(i int) (stale string) {
 	steps[i].take(w)
 	w.committed = max(w.committed, int(min(w.directory.Barrier(), uint64(len(w.log)-1))))
@@ -200,8 +201,8 @@ func (w *world) state() string {
 	return b.String()
 }
 
-// TestSearch checks every short sequence of steps for stale reads and stuck writes, with a directory that fits both
-// keys and with a directory that fits only one.
+// TestSearch checks every short sequence of steps for stale reads and stuck writes. It runs once with a
+// primary that can track both cached keys, and once with a limit of one key.
 func TestSearch(t *testing.T) {
 	lab.Slow(t)
 	for _, entries := range []int{100, 1} {
@@ -240,7 +241,7 @@ func replay(t *testing.T, entries int, path []int) *world {
 	return w
 }
 
-// checkProgress verifies that no write waits for longer than a lease once the holder is silent.
+// checkProgress lets the caching host's lease expire, and checks that no write still waits for that host.
 func checkProgress(t *testing.T, w *world, path []int) {
 	w.now += withClockMargin(lease)
 	w.reconcile()

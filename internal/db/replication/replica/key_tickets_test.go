@@ -10,7 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// keysOfOneSlot returns keys that all share a slot.
+// keysOfOneSlot returns count keys that collide in bucket 0 of the keyTickets hash table.
 func keysOfOneSlot(count int) (keys []string) {
 	for i := 0; len(keys) < count; i++ {
 		if key := strconv.Itoa(i); xxh3.HashString(key)%keySlots == 0 {

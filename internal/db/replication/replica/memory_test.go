@@ -108,8 +108,8 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 	}
 }
 
-// An oversized patch is refused again after resuming. Outside a group its first parts are already applied, so the new
-// subscription receives only the last part.
+// A string update that exceeds the replica's free memory is refused again after replication resumes, even
+// though its first log records were accepted and only the last is resent.
 func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
 	const free = 2 * MinRefusedSize
 	primary, replica := newStore(7, free), newStore(8, 0)
@@ -122,7 +122,8 @@ func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
 	}
 }
 
-// One frame can hold many writes that are each too small to be refused.
+// A replica checks its memory while it applies a frame, because one frame can hold many writes that are each
+// too small to be refused.
 func TestSubscriptionChecksGrowthWithinAFrame(t *testing.T) {
 	const maxKeys = 20
 	for _, size := range []int{checkStep / 8, MinRefusedSize * 3 / 4} {

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A joiningStore joins the parts of each region, as a database does.
+// A joiningStore is a fake database that reassembles long values from the log records that they were split
+// into.
 type joiningStore struct {
 	*store
 	joiners map[string]*changelog.Joiner
@@ -63,7 +64,8 @@ func (s *joiningStore) follow(t *testing.T, from *Log, upTo uint64) {
 
 func longValueOf(region string) string { return strings.Repeat(region+"12", changelog.PartSize+7) }
 
-// appendParts logs a value for each of two regions, whose parts alternate.
+// appendParts logs a long value for each of two regions. Each value is split into four records, and the
+// records of the two values alternate.
 func appendParts(l *Log) {
 	var parts [4][]cache.Change
 	for _, region := range []string{"r", "s"} {

@@ -28,7 +28,7 @@ type store struct {
 	values   map[string]string
 	groups   []int
 	requests map[uint64]string
-	free     int // the most that Admit allows; 0 is no limit
+	free     int // the largest size in bytes that Admit accepts; 0 is no limit
 	maxKeys  int // CheckGrowth fails beyond this number of keys; 0 is no limit
 }
 

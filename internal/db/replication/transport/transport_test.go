@@ -81,7 +81,7 @@ func (r remote) send(t mesh.FrameType, payload []byte) {
 	synctest.Wait()
 }
 
-// received returns what arrives within a moment.
+// received returns the bytes that arrive within one millisecond.
 func (r remote) received() string {
 	r.SetReadDeadline(time.Now().Add(time.Millisecond))
 	all, _ := io.ReadAll(r)

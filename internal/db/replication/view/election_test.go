@@ -24,7 +24,8 @@ func TestPrimaryOfThreeVotersDecidesNoViewAlone(t *testing.T) {
 	}
 }
 
-// The elected host's log would otherwise lack the writes that the voter acknowledges after its vote.
+// A host that has voted in an election stops renewing the old primary's lease, even after a restart. Otherwise
+// the old primary could acknowledge writes that the new primary lacks.
 func TestVoterStopsSupportingTheOldPrimary(t *testing.T) {
 	w := after(t, "ddd", "1s")
 	voter := w.hosts[2].machine
@@ -79,7 +80,8 @@ func TestRestartedReplicaWithAShorterLogLeavesTheInSyncSet(t *testing.T) {
 	}
 }
 
-// A write that the primary accepted during a handover would have an unknown outcome.
+// During a planned failover, the primary stops accepting writes, but stays primary until its pending writes
+// are committed. Their outcome would otherwise be unknown.
 func TestPrimaryResignsOnlyAfterItsWritesAreCommitted(t *testing.T) {
 	w := after(t, "dd", "1s; stall 0 1; failover 0 1; 0.5s")
 	if out := w.hosts[0].out; !out.Leads || out.Writes {

@@ -54,7 +54,7 @@ func (w *world) fineEvents() (list []event) {
 		list = append(list, event{what: "drop"}, event{what: "timeout"})
 	}
 	for i := range w.hosts {
-		// A second power loss is a documented case of data loss.
+		// Inject at most one power failure per run, because two are allowed to lose data.
 		if h := &w.hosts[i]; h.machine != nil && !h.witness && !w.lostPower {
 			list = append(list, event{what: "power", host: i})
 		}
@@ -67,8 +67,8 @@ func (w *world) fineEvents() (list []event) {
 	return list
 }
 
-// losePower crashes a host, and removes the last two writes from its log unless it has synced them. At
-// most one write is ever uncommitted, so the host loses an acknowledged write.
+// losePower crashes a host, and drops up to two unsynced writes from the end of its log. At most one write is
+// ever uncommitted, so dropping two loses an acknowledged write.
 func (w *world) losePower(i int) {
 	h := &w.hosts[i]
 	w.end(i, false)

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// These are the groups of events that the scopes combine. world.apply defines the events.
+// These are the groups of events that the model checker can inject. world.apply defines the events.
 const (
 	messageFaults = " drop timeout"
 	linkFaults    = " slow stall cut isolate pause heal"
@@ -27,8 +27,8 @@ const failoverWindow = 2 * lease
 // takeoverWindow is long enough for TakeoverAfter and MaxRestartWait to pass.
 const takeoverWindow = 4 * lease
 
-// explorations lists the scopes, each with its depth in the gate and in the nightly run.
-// docs/contributing/safety.md has the same table.
+// explorations lists the model checker's configurations, each with the maximum number of events in regular and
+// nightly runs. docs/contributing/safety.md has the same table.
 var explorations = []struct {
 	name string
 	scope
@@ -48,7 +48,8 @@ var explorations = []struct {
 	{"witness-contested", scope{"ddw", "1s; cut 0 1; 1s", allEvents, failoverWindow}, 1, 1},
 	// The primary is partitioned, and may return while the other hosts elect its successor.
 	{"witness-election", scope{"ddw", "1s; isolate 0; 2s", " reconnect stall timeout", lease / 2}, 2, 3},
-	// The primary has lost its links one after the other, so its lease rests on the witness's promise alone.
+	// The primary has lost its links one after the other, so its lease depends only on the witness's promise not
+	// to elect another host.
 	{"witness-promise", scope{"ddw", "interval 200ms; 1s; cut 0 1; 1.6s; cut 0 2", exits, lease / 2}, 2, 2},
 	// The primary proposes to drop a slow replica, while the witness's votes are delayed.
 	{"witness-demotion", scope{"ddw", "1s; stall 2 0; lag 1", " heal stall timeout", lease / 4}, 2, 2},

@@ -37,7 +37,7 @@ type explorer struct {
 	failure string
 }
 
-// An allowance is what remains of the bounds at some point in a run.
+// An allowance is the number of injected events and clock ticks that a run has left.
 type allowance struct{ events, ticks int }
 
 // explore visits all states that up to maxEvents events can reach, or stops at the first violation.
@@ -126,7 +126,8 @@ func (x *explorer) scenario(path []choice, lastSteps int) string {
 	return fmt.Sprintf("%s; steps %d; recover", text, lastSteps)
 }
 
-// forgetOldBallots clears the ballots of earlier views, so that states do not differ in how a view was decided.
+// forgetOldBallots clears the voting state of completed membership changes, so that states that differ only in
+// past votes compare equal.
 func (w *world) forgetOldBallots() {
 	for i := range w.hosts {
 		if h := &w.hosts[i]; h.hung == nil && h.ballotOf != h.record.View.ID() {

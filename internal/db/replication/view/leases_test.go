@@ -40,7 +40,8 @@ func TestPromiseOutlastsTheLease(t *testing.T) {
 	}
 }
 
-// Promises are not stored, so a restarted voter must assume that it has just made one.
+// A voter promises not to elect another host during the primary's lease. The promise is not stored on disk, so
+// a restarted voter must wait for a full lease period.
 func TestRestartedVoterKeepsItsPromise(t *testing.T) {
 	w := after(t, "ddw", "crash 2; start 2")
 	if got := promiseEnd(w.hosts[2].machine) - w.now; got < slowLease {
@@ -60,7 +61,8 @@ func TestPrimaryWithoutAMajorityLosesItsLease(t *testing.T) {
 	after(t, "ddw", "crash 1; crash 2; 2s; is ---")
 }
 
-// A voter that has voted for a new primary still sends heartbeats, but they carry no promise.
+// A heartbeat with Grants = false does not renew the primary's lease. A host sends such heartbeats after
+// voting for a new primary.
 func TestHeartbeatWithoutAPromiseRenewsNoLease(t *testing.T) {
 	w := after(t, "ddw", "1s")
 	primary := w.hosts[0].machine
@@ -74,8 +76,8 @@ func TestHeartbeatWithoutAPromiseRenewsNoLease(t *testing.T) {
 	}
 }
 
-// The other host's promise has been running while its heartbeat was delayed, so the lease must count
-// from the request, and not from the arrival of the answer.
+// A lease counts from when it was requested, and not from when the answer arrived. Otherwise a delayed answer
+// would extend it beyond the time that the granting host waits.
 func TestDelayedHeartbeatDoesNotExtendALease(t *testing.T) {
 	for holder, name := range []string{"primary", "replica"} {
 		w := after(t, "ddw", "1s")
@@ -88,7 +90,8 @@ func TestDelayedHeartbeatDoesNotExtendALease(t *testing.T) {
 	}
 }
 
-// The primary wants to drop a slow replica, but cannot tell it to stop answering reads.
+// An unreachable replica stays in the in-sync set while it holds a read lease, because the primary cannot tell
+// it to stop serving reads.
 func TestReplicaIsDroppedOnlyAfterItsLease(t *testing.T) {
 	w := after(t, "dd", "1s; isolate 1; lag 1; 0.5s; is Pf")
 	if v := w.hosts[0].machine.View; !v.Hosts[1].Current {
@@ -96,7 +99,8 @@ func TestReplicaIsDroppedOnlyAfterItsLease(t *testing.T) {
 	}
 }
 
-// The proposal may be decided at any time, even if the replica has recovered since.
+// A replica gets no read lease while its removal from the in-sync set is proposed, because the proposal may
+// take effect at any time.
 func TestReplicaGetsNoLeaseWhileItsRemovalIsProposed(t *testing.T) {
 	w := after(t, "ddw", "1s")
 	primary := w.hosts[0].machine
@@ -115,7 +119,8 @@ func TestElectionAfterAnExitWaitsForOtherReplicas(t *testing.T) {
 	}
 }
 
-// An operator may have made the other host the primary during the pause.
+// A primary that resumes from a pause does not serve right away without hearing from its replica, because an
+// operator may have promoted the replica meanwhile.
 func TestResumedPrimaryHasNoLeaseUntilItGetsAnAnswer(t *testing.T) {
 	after(t, "dd", "takeover-after never; 1s; isolate 0; pause 0; 3s; heal; isolate 0; 0.5s; is --")
 }
@@ -130,7 +135,8 @@ func TestPrimaryOfAPairHasNoLeaseOnceATakeoverIsDue(t *testing.T) {
 	}
 }
 
-// A primary that restarts from an older view would not wait for the light host's lease.
+// A light (cache-only) host gets no lease until the membership that lists it is on disk. Otherwise a restarted
+// primary would not wait for that lease.
 func TestLightHostGetsNoLeaseBeforeTheViewIsStored(t *testing.T) {
 	w := after(t, "d", "hang 0; light 0; 1s")
 	if got := w.hosts[0].out.Lights; len(got) > 0 {

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// serves reports whether all running hosts share one view, have a primary, and are in sync.
+// serves reports whether there is a primary, all running hosts agree on the membership, and all of them except
+// witnesses can serve reads.
 func (w *world) serves() bool {
 	primary := w.primary()
 	return primary >= 0 && !slices.ContainsFunc(w.hosts, func(h host) bool {
@@ -73,8 +74,8 @@ func (w *world) checkProgress() {
 	}
 }
 
-// mustServe reports whether the running hosts are required to serve. It uses their newest view, because
-// a ballot that they had to complete may have dropped them from the in-sync set.
+// mustServe reports whether the running hosts are required to serve. It uses the newest membership that any of
+// them knows, because completing an earlier vote may have dropped them from the in-sync set.
 func (w *world) mustServe(listed int) bool {
 	var newest *View
 	for _, h := range w.hosts {

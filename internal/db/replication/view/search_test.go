@@ -95,8 +95,8 @@ func TestRandomWalks(t *testing.T) {
 	}
 }
 
-// A primary with a hanging disk leaves a ballot to the other voters. The cluster recovers if one of them
-// crashes at any moment of that ballot.
+// If the primary's disk hangs, the other hosts must vote on a membership change without it. The cluster
+// recovers if one of them crashes at any moment of that vote.
 func TestSearchWhileThePrimaryCannotVote(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -148,8 +148,8 @@ func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
 	}
 }
 
-// The cluster stays safe if the primary is killed at any moment of the view change that readmits a
-// host. The returning host may be the only one that learns of the new view.
+// The cluster stays safe if the primary is killed at any moment while a host is being readmitted, even if only
+// the returning host learns of the new membership.
 func TestSearchWhileAHostReturns(t *testing.T) {
 	w := newWorld("ddd")
 	for _, step := range []string{"crash 2", "3s", "slow 0 1", "start 2"} {

@@ -13,7 +13,8 @@ func (w *world) setTakeoverAfter(d time.Duration) {
 	}
 }
 
-// A replica of an earlier release does not know the cluster's setting, and learns it from the view.
+// The primary publishes its takeover-after setting with the membership, so that a replica with a shorter
+// setting of its own does not take over early.
 func TestPrimaryPutsItsWaitIntoTheView(t *testing.T) {
 	w := newWorld("dd")
 	w.hosts[0].machine.SetTakeoverAfter(Never)
@@ -25,8 +26,8 @@ func TestPrimaryPutsItsWaitIntoTheView(t *testing.T) {
 	}
 }
 
-// The link breaks at each message of the view change that applies a new wait. The primary's lease must
-// always end before the replica may take over, whichever view each host has by then.
+// While takeover-after is being changed, the primary's lease must expire before the replica may take over. The
+// test checks this after each message of the change.
 func TestChangeOfTheWaitKeepsTheLeaseSafe(t *testing.T) {
 	const short = 2 * lease
 	for _, change := range [][2]time.Duration{{short, Never}, {Never, short}} {

@@ -205,8 +205,8 @@ func (w *world) start(i int) {
 	w.step(i, true)
 }
 
-// end terminates a host's process, and keeps only what its disk has stored. With proof, the other
-// hosts learn of the exit.
+// end terminates a host's process, and keeps only what its disk has stored. If proof is true, the other hosts
+// are notified of the exit.
 func (w *world) end(i int, proof bool) {
 	h := &w.hosts[i]
 	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return m.to == i || m.from == i })
@@ -266,7 +266,8 @@ func (h *host) openBallot() *ballot.Ballot {
 	return h.ballot
 }
 
-// stepBallot runs a step of a host's ballot. input identifies the step for fingerprints.
+// stepBallot applies step to host i's voting state, queues the resulting messages, and installs any decided
+// membership. input identifies the step in the state's hash.
 func (w *world) stepBallot(i int, input []byte, step func(*ballot.Ballot)) {
 	h := &w.hosts[i]
 	b := h.openBallot()
@@ -505,8 +506,8 @@ func (w *world) check(stepped *host) {
 	w.checkNewestView(stepped.record.View)
 }
 
-// checkNewestView checks the newest view that any host has installed. The processes that it lists as in
-// sync, which include an elected primary, must have all acknowledged writes. No other process may hold a lease.
+// checkNewestView checks the newest membership that any host has installed. Its primary and in-sync replicas
+// must have all acknowledged writes, and no other process may serve reads.
 func (w *world) checkNewestView(installed *View) {
 	if installed.ID().Number > w.newest.ID().Number {
 		w.newest = installed
@@ -571,8 +572,8 @@ func (w *world) receiveLog(h *host, m *message) {
 	}
 }
 
-// next delivers one message, or advances the clock by a heartbeat interval if no message can be
-// delivered. It reports whether anything has happened other than a routine heartbeat.
+// next delivers one message, or advances the clock by a heartbeat interval if no message can be delivered. It
+// returns false only for a heartbeat that gave its receiver no change to announce.
 func (w *world) next() (eventful bool) {
 	if i := w.nextMessage(); i >= 0 {
 		return w.deliver(i)
