@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A stage serves a Front on an in-memory network in virtual time.
+// A stage runs the HTTP server and its dashboard on an in-memory network in virtual time.
 type stage struct {
 	t     *testing.T
 	n     *node
@@ -146,8 +146,8 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// All event streams share one call to Look per second, and stay open beyond the normal request
-// timeout. Look is not called while there are no readers.
+// All event streams share one status query (Dashboard.Look) per second, and stay open beyond the normal request timeout.
+// No query runs while there are no readers.
 func TestOneLookForAll(t *testing.T) {
 	onStage(t, func(s *stage) {
 		var rs []*reader
@@ -183,7 +183,7 @@ func TestOneLookForAll(t *testing.T) {
 	})
 }
 
-// If Look is slow, there is still a pause of a second between calls.
+// Even if the status query (Dashboard.Look) is slow, the dashboard pauses for a second between calls.
 func TestSlowLook(t *testing.T) {
 	onStage(t, func(s *stage) {
 		s.slow = 3 * time.Second
@@ -200,7 +200,7 @@ func TestSlowLook(t *testing.T) {
 	})
 }
 
-// A reader beyond the limit is refused, and admitted when another has left.
+// An event stream beyond maxStreams gets a 503. A new stream is accepted after another has closed.
 func TestStreamsAreBounded(t *testing.T) {
 	onStage(t, func(s *stage) {
 		var rs []*reader
@@ -225,7 +225,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	})
 }
 
-// A reader that does not read is disconnected, and does not delay others.
+// A client that stops reading its event stream is disconnected, and does not delay other clients.
 func TestSlowReader(t *testing.T) {
 	onStage(t, func(s *stage) {
 		s.size = memnet.Buffer / 3
@@ -243,7 +243,7 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// Streams do not delay the end of Serve.
+// Open event streams do not delay the server's shutdown.
 func TestStreamsEndWithServe(t *testing.T) {
 	onStage(t, func(s *stage) {
 		r := s.open("?feed")

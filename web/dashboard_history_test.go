@@ -46,8 +46,7 @@ func TestHistoryRequests(t *testing.T) {
 	}
 }
 
-// The health tiles include faults that only the View reports, such as those of another service on the
-// host.
+// The dashboard's health tiles include faults that only Dashboard.Look reports, such as those of another service on the host.
 func TestTilesAgreeWithTheView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newNode().board(true)

@@ -20,7 +20,7 @@ import (
 	"lateral/cache"
 )
 
-// board returns the Front of a node with a dashboard.
+// board returns an HTTP front end for the fake node, with the dashboard enabled.
 func (n *node) board(writes bool) *Front {
 	f := n.front()
 	f.Dashboard = &Dashboard{

@@ -59,7 +59,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// Each operation arrives with its options as it was sent.
+// Commands sent through the HTTP client reach the node with their options unchanged. Merge is rejected.
 func TestCommands(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)

@@ -28,7 +28,7 @@ func TestStampRoundTrip(t *testing.T) {
 	}
 }
 
-// Any request becomes a command within its limits, or an error.
+// No HTTP request may pass the node a command with an invalid region, key, tag or TTL.
 func FuzzRequest(f *testing.F) {
 	for _, s := range []string{"/v1/regions/User/elements/k?update&max-life=1h", "/v1/regions/User/elements/%00g%ff%ff%ff%ff%0f?local", "/v1/regions/%00/keys?pattern=(",
 		"/v1/regions/a/elements/%2e%2e/%2e?group=%00", "/v1/regions//elements", "/v1/regions/a/groups/%00f%06", "/v1/regions/a/elements/k?tag=&tag=%00&tag=%ff", "/v1/regions/a/tags/%00f%0d", "/v1/regions/a/elements?max-life=9223372036854775807ns",

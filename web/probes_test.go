@@ -62,7 +62,7 @@ func TestReadyReasons(t *testing.T) {
 	}
 }
 
-// The level can be changed, and invalid ones are refused.
+// The log level can be read and changed over HTTP. Invalid levels and cross-site requests are rejected.
 func TestLogLevel(t *testing.T) {
 	n, level := newNode(), new(slog.LevelVar)
 	h := (&Front{Do: n.do, Level: level}).Admin()

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// serveSockets serves a node with a dashboard on both sockets of the service "web".
+// serveSockets serves a fake node as the service "web", on both its control socket and its read-only dashboard socket.
 func serveSockets(t *testing.T) (dir string) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true },
@@ -38,8 +38,7 @@ func serveSockets(t *testing.T) (dir string) {
 	return dir
 }
 
-// A Relay exposes only the dashboard. Reading data needs the token and a local Host header, and
-// actions also need Writes.
+// A Relay exposes only the dashboard. Reading data needs the bearer token and a local Host header, and actions also need Relay.Writes.
 func TestRelay(t *testing.T) {
 	dir := serveSockets(t)
 	reads, writes, tokenless := Relay{dir, "web", "T", false}, Relay{dir, "web", "T", true}, Relay{dir, "web", "", true}

@@ -136,7 +136,7 @@ func (n *node) front() *Front {
 		}}
 }
 
-// surveyed has all fields of a survey.
+// surveyed is the network survey that the fake node returns.
 var surveyed = cache.Survey{Cluster: "ox", Group: "224.0.0.1:6780", At: time.Unix(1, 0).UTC(), Members: []cache.Surveyed{{
 	Party: cache.Party{Host: "h", Service: "s", Endpoint: "A", Addr: "10.0.0.1:1", PID: 7}, ID: "1", Receive: true, Asked: "link", Why: "w",
 	Interfaces: []cache.SurveyedInterface{{Name: "eth0", Addr: "10.0.0.1", Reason: "r"}},
@@ -155,7 +155,7 @@ func runtimeDir(t *testing.T) string {
 	return filepath.Join(dir, "run")
 }
 
-// serve serves the node's Front as a service and returns a client of it.
+// serve serves the fake node's HTTP API on a Unix socket, and returns a client for it.
 func serve(t *testing.T, n *node) *Client {
 	t.Helper()
 	ln, err := Listen(runtimeDir(t), "groupware")

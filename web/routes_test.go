@@ -15,7 +15,7 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// completeFront has every optional part, and so every route. None of its functions is called.
+// completeFront returns a Front with stubs for all optional features, so that every route is registered.
 func completeFront() *Front {
 	return &Front{
 		Metrics:     http.NotFoundHandler(),

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A load balancer sees at once that a service is stopping.
+// While a service is stopping, /readyz returns 503, so that load balancers stop using it.
 func TestReadyWhileStopping(t *testing.T) {
 	var st cache.Status
 	h := (&Front{Status: func() cache.Status { return st }}).Handler()

@@ -41,8 +41,7 @@ func doorOf(t *testing.T, all, reads string) *secret.Door {
 	return d
 }
 
-// Over TCP, reading data needs either token and writing needs the full token. Repeated wrong tokens
-// are rate-limited.
+// Over TCP, the read-only bearer token permits reads, and the full token also permits writes. Repeated wrong tokens are rate-limited.
 func TestTokenAuthentication(t *testing.T) {
 	n := newNode()
 	f := n.front()
@@ -81,7 +80,7 @@ func TestTokenAuthentication(t *testing.T) {
 		{"POST", "/v1/regions/User/take/k", "Bearer reads", 403},
 		{"POST", "/v1/verify", "Bearer reads", 403},
 		{"POST", "/dashboard/act", "Bearer reads", 403},
-		{"GET", "/debug/pprof/", "Bearer all", 400}, // only for the socket
+		{"GET", "/debug/pprof/", "Bearer all", 400}, // profiles are served only on the Unix socket
 	} {
 		r := httptest.NewRequest(x.method, x.path, nil)
 		r.Host = "oxgw01.example.com"

@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// The view socket serves only the dashboard, read-only, and Discover does not list it as a service.
+// The socket from ListenView serves only a read-only dashboard, and Discover does not list it as a service.
 func TestViewSocket(t *testing.T) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}

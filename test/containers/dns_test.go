@@ -43,7 +43,7 @@ func serveDNS(t *testing.T, h *lab.Host, name string) *names {
 				return // closed
 			}
 			if b, err := n.answer(buf[:size], name); err == nil {
-				conn.WriteTo(b, from) // a resolver without an answer asks again
+				conn.WriteTo(b, from) // ignore errors, because the resolver retries
 			}
 		}
 	}()

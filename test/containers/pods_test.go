@@ -30,8 +30,7 @@ type pod struct {
 	env  []string // in addition to the image's variables
 }
 
-// newPod makes the root that the Containerfile describes, with what an engine
-// mounts: /tmp and resolv.conf.
+// newPod builds the root file system that the Containerfile describes. It adds /tmp and resolv.conf, which a container engine would mount.
 func newPod(t *testing.T, h *lab.Host, im image, dist, nameserver string) *pod {
 	t.Helper()
 	p := &pod{t: t, host: h, im: im, root: t.TempDir()}
@@ -65,7 +64,7 @@ func (p *pod) mountVolume() {
 	}
 }
 
-// mountSecret adds a ccf that names a secret's file, and that file.
+// mountSecret adds a ccf file that sets ClusterSecretFile, and mounts the secret at that path.
 func (p *pod) mountSecret(ccf string, s secret.Secret) {
 	p.t.Helper()
 	_, name, _ := strings.Cut(strings.TrimSpace(ccf), "ClusterSecretFile=")
@@ -75,7 +74,7 @@ func (p *pod) mountSecret(ccf string, s secret.Secret) {
 	p.mountFile(name, secret.Text([]secret.Secret{s}, time.Now()))
 }
 
-// mountFile adds a key of a Secret as the kubelet does with fsGroup: root's, readable by the group, behind a symbolic link.
+// mountFile mounts a file of a Kubernetes Secret as the kubelet does with fsGroup: owned by root, group-readable and behind a symbolic link.
 func (p *pod) mountFile(name, text string) {
 	p.t.Helper()
 	link := filepath.Join(p.root, name)
@@ -105,7 +104,7 @@ func (p *pod) start(program string, args ...string) *lab.Proc {
 	return proc
 }
 
-// exec runs the program to its end, as `kubectl exec` does.
+// exec runs a lateral command in the pod and returns its output. The command must succeed.
 func (p *pod) exec(args ...string) string {
 	p.t.Helper()
 	proc := p.start(p.im.entrypoint[0], args...)
@@ -161,7 +160,7 @@ func TestPods(t *testing.T) {
 		p.exec("mesh", "--wait", "1m", "--nodes", "2")
 		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "1m")...)
 	}
-	pods[0].retry("put", "RespDB0", "4711", "anna", "--acks", "1") // a stalled peer misses AckTimeout
+	pods[0].retry("put", "RespDB0", "4711", "anna", "--acks", "1") // retry, because a stalled peer can exceed AckTimeout
 	if got := pods[1].exec("get", "RespDB0", "4711"); got != "anna" {
 		t.Errorf("the other pod has %q", got)
 	}
@@ -264,7 +263,7 @@ func stop(t *testing.T, p *lab.Proc) {
 	}
 }
 
-// TestDefaultContainer runs the image's own command: as it comes, with variables, and with mounted files.
+// TestDefaultContainer runs the image's default command without configuration, with environment variables, and with mounted files.
 func TestDefaultContainer(t *testing.T) {
 	t.Parallel()
 	l, im := containerLab(t, 2), imageOf(t)
@@ -305,8 +304,7 @@ func TestDefaultContainer(t *testing.T) {
 
 const password = "0123456789abcdef"
 
-// TestCompose runs the nodes of compose.yaml. They share
-// their data, and have it again after both were stopped.
+// The two nodes of compose.yaml share their data, and keep it when both are stopped and restarted.
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	l, im := containerLab(t, 3), imageOf(t)

@@ -117,7 +117,7 @@ func (a axe) reportViolations(t *testing.T, p *tab, what, expression string) {
 	}
 }
 
-// loaded returns a JavaScript condition that is true once a view is visible and has its content.
+// loaded returns a JavaScript condition that is true once the named dashboard view is visible and has its content.
 func loaded(view string) string {
 	content := map[string]string{"overview": "#status:not([hidden]) ~ #load .plot", "history": ".plot", "activity": ".ranking li", "memory": ".ranking li", "nodes": "tbody tr"}[view]
 	return `document.querySelector("#` + view + `:not([hidden]) ` + content + `")`
@@ -140,7 +140,7 @@ func (a axe) views(t *testing.T, p *tab, how string, more ...string) {
 	}
 }
 
-// accessible checks the accessibility of every view, in both colour schemes and at two widths.
+// accessible checks the accessibility of every dashboard view, in both colour schemes at desktop width and in the light scheme at phone width.
 func (l *live) accessible(t *testing.T, p *tab, d *door) {
 	a := readAxe(t)
 	for _, dark := range []bool{false, true} {
@@ -166,7 +166,7 @@ const httpToken = "token-that-opens"
 
 var servedAt = regexp.MustCompile(`"serving HTTP" addr=(\S+)`)
 
-// httpDoor waits until the first service logs its HTTP address, and returns a door with that address.
+// httpDoor waits until the first service logs its HTTP address, and returns a handle for opening the dashboard there.
 func (l *live) httpDoor() *door {
 	l.t.Helper()
 	d := &door{t: l.t}
@@ -182,9 +182,8 @@ func (l *live) httpDoor() *door {
 	return d
 }
 
-// accessibleSecured checks the accessibility of the sign-in by TCP, of every view
-// and of each dialog of an action. Two passes cover both colour schemes and two
-// widths. Escape closes a dialog, changes nothing and gives the focus back.
+// accessibleSecured checks the accessibility of the sign-in dialog, the mesh, regions, changes and keys views, and the confirmation dialogs.
+// Escape must close a confirmation dialog without changing data, and return the focus to its button.
 func (l *live) accessibleSecured(t *testing.T, p *tab) {
 	a, d := readAxe(t), l.httpDoor()
 	for _, x := range []struct {

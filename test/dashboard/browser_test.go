@@ -28,8 +28,7 @@ var hostile = []string{`<img src=x onerror=alert(1)>`, `"><script>alert(2)</scri
 
 const victim = "oxgw03/groupware"
 
-// TestDashboardInBrowser looks at a cluster of three hosts while services are
-// killed, with keys that contain markup and control characters.
+// TestDashboardInBrowser operates the dashboard of three hosts before and after a service is killed. Some keys contain markup and control characters.
 func TestDashboardInBrowser(t *testing.T) {
 	b := chromium(t)
 	l := newLive(t, 178, 3, false)
@@ -94,11 +93,11 @@ const gridStates = `[...document.querySelectorAll("#grids table")].flatMap(t => 
 	return [...t.querySelectorAll("tbody tr")].flatMap((r, i) => [...r.querySelectorAll("td")].map((c, j) => heads[i] + "|" + heads[j] + "|" + c.className + "|" + c.textContent))
 })`
 
-// states checks the number of link matrix cells in each state. Exactly the links of the service called
-// missing must be shown as missing.
+// states checks how many cells of the link matrices are in each state.
+// A link must be shown as missing if, and only if, it involves the service in the missing argument.
 func states(t *testing.T, p *tab, want map[string]int, missing string) {
 	t.Helper()
-	p.wait(`[...document.querySelectorAll("#grids td.up .lag")].every(e => /^\d/.test(e.textContent))`) // each sender has reported
+	p.wait(`[...document.querySelectorAll("#grids td.up .lag")].every(e => /^\d/.test(e.textContent))`) // wait until every working link shows its lag
 	var cells []string
 	if err := p.eval(gridStates, &cells); err != nil {
 		t.Fatal(err)
@@ -144,7 +143,7 @@ func regionsView(t *testing.T, l *live, p *tab, d *door) {
 // list submits the key search form.
 func list(p *tab, region, how, text string) {
 	p.t.Helper()
-	// The form is there before the names of the regions have arrived.
+	// Wait for the region's option, because the form is rendered before the region names are loaded.
 	p.wait(fmt.Sprintf(`[...document.querySelector("#keys-form").elements.region.options].some(o => o.value === %q)`, region))
 	p.run(fmt.Sprintf(`(() => { const f = document.querySelector("#keys-form").elements; location.hash = "#keys"; f.region.value = %q; f.how.value = %q; f.text.value = %q; document.querySelector("#keys-form button").click() })()`,
 		region, how, text))

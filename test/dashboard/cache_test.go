@@ -15,8 +15,8 @@ import (
 	"lateral/web"
 )
 
-// TestFullCacheAndStoppedHost opens the replica's dashboard while database 1 is a full cache, and
-// then stops the primary. Each size and each state must read the same in all views.
+// TestFullCacheAndStoppedHost opens the replica's dashboard while database 1 is at its memory limit, and then stops the primary.
+// The dashboard's views must agree on the database's size and the hosts' states.
 func TestFullCacheAndStoppedHost(t *testing.T) {
 	b := chromium(t)
 	d, p := startRedisDemo(t), b.tab()

@@ -157,7 +157,7 @@ func (b *browser) call(session, method string, params any) (json.RawMessage, err
 	}
 	timeout := 30 * time.Second
 	if method == "Runtime.evaluate" {
-		timeout = 2 * time.Minute // axe-core on a busy machine
+		timeout = 2 * time.Minute // the accessibility checks are slow on a busy machine
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

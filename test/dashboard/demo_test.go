@@ -91,7 +91,7 @@ func answers(t *testing.T, port, want string, request ...string) {
 	})
 }
 
-// TestLiveDemo follows the lines that lateral demo prints, and opens lateral dashboard on one of its hosts.
+// TestLiveDemo follows the instructions that lateral demo prints, and runs lateral dashboard against one of the demo's hosts.
 func TestLiveDemo(t *testing.T) {
 	b := chromium(t)
 	const usual = "26479"                                                // below the ephemeral range, so no outgoing connection takes a killed node's port

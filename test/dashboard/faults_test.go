@@ -33,7 +33,7 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 
 const static = "jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false\njcs.auxiliary.LTCP.attributes.TcpServers="
 
-// serveOn runs a service on a host of the lab and returns its socket.
+// serveOn starts a service on a test host, and returns the path of its control socket and its process.
 func serveOn(t *testing.T, h *lab.Host, port int, more string, flags ...string) (socket string, p *lab.Proc) {
 	t.Helper()
 	file := filepath.Join(h.Dir, "cache.ccf")
@@ -50,7 +50,7 @@ func showSocket(t *testing.T, socket string) *door {
 	return newDoor(t, web.Showcase(socket, slog.New(slog.NewTextHandler(io.Discard, nil))))
 }
 
-// oneWay checks the matrix while packets from the second host to the third are lost.
+// oneWay checks the dashboard's link matrix while packets from the second host to the third are dropped.
 func oneWay(t *testing.T, p *tab) {
 	p.run(`location.hash = "#mesh"`)
 	defer p.run(`location.hash = "#overview"`)

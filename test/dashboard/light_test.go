@@ -18,7 +18,7 @@ import (
 	"lateral/web"
 )
 
-// A fleet is a light host with a made-up status, whose peers are simulated.
+// A fleet simulates the status and the peers of a light host, which caches keys instead of storing a full replica.
 type fleet struct {
 	crowd
 	status cache.Status

@@ -25,7 +25,7 @@ import (
 	"lateral/web"
 )
 
-// repository is the top of the module.
+// repository is the absolute path of the module's root.
 var repository, _ = filepath.Abs("../..")
 
 // maxWait limits a wait for something that must happen.
@@ -90,7 +90,7 @@ func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	return l
 }
 
-// protect gives all endpoints of a service a secret.
+// protect sets ClusterSecretFile to the path key for every endpoint in a service's ccf files.
 func protect(t *testing.T, dir, key string) {
 	for _, f := range ccffiles.In(dir) {
 		b, err := os.ReadFile(f)

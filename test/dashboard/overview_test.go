@@ -60,9 +60,8 @@ func plotted(chart, label string) string {
 		b.closest(".plot").querySelectorAll(".stroke")[i].getBBox().y <= 50)`, chart, label)
 }
 
-// Each of four faults appears on the overview page, and remains in another host's history after the
-// first host is killed. Detection times are only logged; TestFaults in package history checks them in
-// virtual time.
+// Each of four faults appears on the overview page. After the first host is killed, another host's history still plots the missing links, evictions and delays.
+// Detection times are only logged; TestFaults in package history checks them in virtual time.
 func TestDashboardFaults(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)
@@ -132,7 +131,7 @@ func TestDashboardFaults(t *testing.T) {
 	}
 }
 
-// zooms moves the common cursor and zooms by keyboard and mouse. The period survives a reload.
+// zooms moves the cursor that all history charts share, and zooms by keyboard and mouse. The selected period must survive a page reload.
 func zooms(t *testing.T, p *tab) {
 	p.run(`document.querySelector("#spans [value='900']").click()`)
 	p.wait(`document.querySelector("#spans [value='900']").ariaPressed === "true"`)

@@ -25,8 +25,8 @@ jcs.region.Jobs.cacheattributes.Mode=replicate
 jcs.auxiliary.LTCP.attributes.TakeoverAfter=5s
 `
 
-// TestDashboardPartition takes the same locks on both sides of a partition, and finds them afterwards on
-// the page, in lateral mesh and in lateral doctor.
+// TestDashboardPartition takes the same locks on both sides of a partition.
+// After it heals, the dashboard, lateral mesh and lateral doctor must report the conflicting writes.
 func TestDashboardPartition(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)

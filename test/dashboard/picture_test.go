@@ -99,7 +99,7 @@ func browse(ctx context.Context, c *respclient.Conn) {
 			batch = append(batch, []string{"SET", session(n), strings.Repeat("s", 600+n%1900), "EX", "3600"})
 		}
 		c.Pipeline(batch...) // a failure shows in the pictures
-		// Read as a page would. In the batch, each read would wait for all the writes before it.
+		// Send the reads separately. In the pipeline above, they would wait for all its writes, which would inflate the plotted latency.
 		for i := range 2 * visitors {
 			c.Pipeline([]string{"GET", session(rand.N(n + n/10))}, []string{"GET", fmt.Sprint("product:", rand.N(1+i%8))})
 		}
@@ -120,7 +120,7 @@ func (d *redisDemo) stockShop() {
 		[]string{"CONFIG", "SET", "slowlog-log-slower-than", "1000000"})
 }
 
-// TestPictures takes the pictures of the manual from the README's demo.
+// TestPictures takes the manual's screenshots of lateral demo --redis.
 func TestPictures(t *testing.T) {
 	if !*pictures {
 		t.Skip("needs -pictures")

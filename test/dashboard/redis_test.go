@@ -30,7 +30,7 @@ jcs.region.Locks.cacheattributes.RespMap=2
 // A redisHost is a service with a Redis client.
 type redisHost struct {
 	t      *testing.T
-	socket string // of its HTTP API
+	socket string // the path of the HTTP API's Unix socket
 	resp   string
 	proc   *lab.Proc
 	conn   net.Conn
@@ -85,8 +85,7 @@ func click(p *tab, name string) {
 	p.run(find + ".click()")
 }
 
-// TestDashboardOfRedisHosts shows the usual cluster, two hosts with Redis clients, before and after the
-// primary is killed.
+// TestDashboardOfRedisHosts checks the dashboard of two hosts with Redis clients, before and after the primary is killed.
 func TestDashboardOfRedisHosts(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)
@@ -152,12 +151,11 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 
 	primary.proc.Kill()
 	p.run(`location.hash = "#nodes"`)
-	p.wait(shows("#loads", `\(this\) primary ready`) + `&& document.querySelectorAll("#loads tbody tr").length === 1`) // a host without a disk leaves the list
+	p.wait(shows("#loads", `\(this\) primary ready`) + `&& document.querySelectorAll("#loads tbody tr").length === 1`) // the killed host has no persistence, so it is no longer listed
 	clean(t, p, d)
 }
 
-// An exact region is shown in green only while it can survive a failure, and its statistics count each
-// write once.
+// The dashboard shows a Raft-replicated (exact) region in green only while it can survive a failure. The region's statistics count each write once.
 func TestDashboardOfAnExactRegion(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)

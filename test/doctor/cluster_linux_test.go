@@ -23,7 +23,7 @@ import (
 	"lateral/secret"
 )
 
-// members are hosts with a service each, in one cluster.
+// members is a test cluster with one service on each host.
 type members struct {
 	t     *testing.T
 	bin   string
@@ -108,7 +108,7 @@ func (m *members) survey(host, exit int, flags string, right func(r doctor.Repor
 	})
 }
 
-// healthy waits for a survey without findings.
+// healthy waits until lateral doctor --cluster exits with status 0 on the host.
 func (m *members) healthy(host int) {
 	m.t.Helper()
 	m.survey(host, 0, "--json", func(doctor.Report, string) error { return nil })

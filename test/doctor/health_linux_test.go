@@ -32,7 +32,7 @@ func TestSustainedEviction(t *testing.T) {
 	t.Cleanup(c.Close)
 	var writer sync.WaitGroup
 	t.Cleanup(writer.Wait)
-	writer.Go(func() { // also while the doctor runs, so that each second has an eviction
+	writer.Go(func() { // keep writing while the doctor runs, so that keys are evicted in every second
 		ctx, tick := t.Context(), time.Tick(100*time.Millisecond)
 		for key := 0; ctx.Err() == nil; key++ {
 			if _, err := c.Do(ctx, cache.Command{Op: cache.Put, Region: "R", Key: fmt.Sprint(key), Value: cache.Value{Bytes: "v"}}); err != nil && ctx.Err() == nil {
@@ -58,7 +58,7 @@ func TestSustainedEviction(t *testing.T) {
 	})
 }
 
-// A service that refuses writes for lack of memory fails the doctor, until keys are removed.
+// The doctor reports a service that refuses writes for lack of memory, until keys are removed.
 func TestFullMemory(t *testing.T) {
 	t.Parallel()
 	h := lab.New(t, lab.Options{Hosts: 1}).Hosts[0]

@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// everyGroup is the route that covers every IPv4 group.
+// everyGroup covers all IPv4 multicast addresses.
 var everyGroup = netip.MustParsePrefix("224.0.0.0/4")
 
-// helperCCF configures the healthy peer, which joins every multicast group that the traps use.
+// helperCCF configures the healthy peer, which joins every multicast group that the faulty hosts use.
 func helperCCF() string {
 	var b strings.Builder
 	b.WriteString("jcs.default=A,B,C,D,E,F,G,H,I,J,K,L\njcs.region.Differs=I\n")

@@ -20,11 +20,11 @@ import (
 
 var rewrite = flag.Bool("update", false, "write what the doctor prints into testdata/findings.txt and docs/reference/doctor.md")
 
-// A trapPage collects the doctor's output by trap, to compare it with the blocks
-// behind marks <!-- doctor: NAME -->. With -update the blocks are written.
+// A trapPage collects the doctor's output for each injected fault, for comparison with the golden blocks marked <!-- doctor: NAME -->.
+// The -update flag rewrites those blocks.
 type trapPage struct {
 	mu   sync.Mutex        // guards said
-	said map[string]string // trap → finding
+	said map[string]string // the doctor's output, by fault name
 }
 
 func (p *trapPage) say(name, text string) {
@@ -62,8 +62,7 @@ func (p *trapPage) offer(name, text string) error {
 	return err
 }
 
-// compare expects the output for every trap that was tried in the golden file, and
-// checks the examples that the manual shows.
+// compare checks the collected output against the golden file, which needs a block for each fault, and against the manual's examples.
 func (p *trapPage) compare(t *testing.T) {
 	t.Helper()
 	there := p.compareFile(t, golden)
@@ -75,7 +74,7 @@ func (p *trapPage) compare(t *testing.T) {
 	p.compareFile(t, filepath.Join("..", "..", "docs", "reference", "doctor.md"))
 }
 
-// compareFile checks the blocks of a file and returns their names.
+// compareFile compares a file's golden blocks with the doctor's output, and returns the names of the blocks.
 func (p *trapPage) compareFile(t *testing.T, path string) map[string]bool {
 	t.Helper()
 	pageLock.Lock()

@@ -45,8 +45,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// treat breaks the host, runs the doctor, carries out its remedy, and runs it
-// again.
+// treat injects the host's fault, applies the remedy that the doctor prints, and checks that the doctor then passes.
 func (p *patient) treat(bin string) {
 	x := p.trap
 	p.furnish(bin)
@@ -96,13 +95,13 @@ func (p *patient) furnish(bin string) {
 	p.shell(bin, "mount -t tmpfs none /run") // hide the real machine's network manager
 }
 
-// serve starts the host's service, and waits until others have discovered it.
+// serve starts the host's service, waits until the doctor's neighbours check passes, and runs the fault's post-start commands.
 func (p *patient) serve(bin string) {
 	p.t.Helper()
 	p.proc = p.start(bin, "-c", p.trap.env+" exec lateral run --service groupware --config groupware/cache.ccf --runtime-dir run")
 	p.service = p.proc.PID
 	p.proc.WaitLine("msg=started", lab.MaxWait)
-	p.eventually(bin, func(r doctor.Report) error { // a link may be there before an announcement
+	p.eventually(bin, func(r doctor.Report) error { // a link can come up before any discovery announcement has arrived
 		for _, f := range r.Findings {
 			if f.Check == "neighbours" && f.Severity != doctor.Ok {
 				return errors.New(f.Saw)
@@ -127,8 +126,7 @@ func (p *patient) end() {
 	must(p.t, p.proc.Wait(lab.MaxWait))
 }
 
-// eventually repeats the check until the report is right: running services need
-// some time.
+// eventually reruns the doctor until right accepts its report.
 func (p *patient) eventually(bin string, right func(r doctor.Report) error) {
 	p.t.Helper()
 	lab.Eventually(p.t, lab.MaxWait, func() error { return right(p.look(bin, "")) })
@@ -165,9 +163,8 @@ func (p *patient) harm(bin, line string) {
 	}
 }
 
-// network changes the network outside the host: "@SWITCH 1400" limits the
-// packets at the port of the switch, "@CABLE out" and "@CABLE in" pull and plug
-// the cable.
+// network runs a directive that changes the network outside the host, and reports whether line was such a directive.
+// "@SWITCH 1400" sets the MTU of the host's switch port. "@CABLE out" and "@CABLE in" disconnect and reconnect the host.
 func (p *patient) network(line string) bool {
 	p.t.Helper()
 	switch what, how, _ := strings.Cut(line, " "); {
@@ -228,8 +225,7 @@ func (p *patient) checkReport(bin string, r doctor.Report) (run []string, said [
 	return run, said, errors.Join(wrong...)
 }
 
-// remedy returns the commands of a finding. If it refers other users to root,
-// it returns what the doctor prints for root.
+// remedy returns the commands that fix a finding. If the finding advises running the doctor as root, remedy does so to get them.
 func (p *patient) remedy(bin string, f doctor.Finding) (run []string, err error) {
 	x := p.trap
 	if x.anew && !strings.Contains(f.Do, "restart") {
@@ -346,7 +342,7 @@ func (p *patient) env(bin string) []string {
 		"LATERAL_RUNTIME_DIR="+filepath.Join(p.h.Dir, "run"), program.ClockFile+"="+filepath.Join(p.h.Dir, "clock"))
 }
 
-// start starts the program, or with -c a shell.
+// start starts lateral on the host, or a shell if the first argument is -c.
 func (p *patient) start(bin string, args ...string) *lab.Proc {
 	p.t.Helper()
 	name := filepath.Join(bin, "lateral")
@@ -374,7 +370,7 @@ func binaries(t *testing.T) string {
 	must(t, os.Chmod(filepath.Dir(dir), 0o755)) // also for users other than root
 	for _, name := range []string{"lateral", "hold"} {
 		path := filepath.Join(dir, name)
-		if os.Link(self, path) == nil { // the test's own directory is private
+		if os.Link(self, path) == nil { // use a hard link, because other users cannot enter the test binary's directory
 			continue
 		}
 		b, err := os.ReadFile(self)

@@ -31,8 +31,8 @@ func (p *patient) openPorts() (open []string) {
 	return open
 }
 
-// answers reports whether the host answers a SYN from one of its namespaces. It needs no
-// timeout: an ARP request follows the SYN, passes IP filters, and is answered after it.
+// answers reports whether the host responds to a SYN sent from the named network namespace.
+// Instead of using a timeout, it sends an ARP request after the SYN. Firewalls let ARP pass, and its reply arrives after any reply to the SYN.
 func (p *patient) answers(from string, to *unix.SockaddrInet4) bool {
 	var fd int
 	var nl *netlink.Handle

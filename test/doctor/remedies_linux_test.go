@@ -60,7 +60,7 @@ func TestRemediesHaveNoSideEffects(t *testing.T) {
 	})
 	for i, x := range traps {
 		switch {
-		case x.runs, x.user: // the same remedies as without a service, or none
+		case x.runs, x.user: // skip faults that need a running service or an unprivileged user
 		case x.check == "multicast-route":
 			for _, way := range names {
 				all = append(all, patientOf{x, way})
@@ -176,9 +176,8 @@ func TestOpenPorts(t *testing.T) {
 	}
 }
 
-// TestLoggedRemedies: the command that a service logs if there is no route to
-// the group works as printed, and breaks nothing on a host with a VPN and
-// containers.
+// The command that a service logs for a missing multicast route works once its interface is filled in.
+// It must not break the network of a host with a VPN and containers.
 func TestLoggedRemedies(t *testing.T) {
 	t.Parallel()
 	six := with("UdpDiscoveryAddr=ff05::7", "UdpDiscoveryPort=6791")

@@ -17,17 +17,16 @@ import (
 var trapsElsewhere = map[string]string{
 	"jcs-nodes": "../interop/traps_test.go", "jcs-address": "../interop/traps_test.go", "jcs-listener": "../interop/traps_test.go", "jcs-regions": "../interop/traps_test.go",
 	"members": "cluster_linux_test.go", "multicast": "cluster_linux_test.go", "tcp": "cluster_linux_test.go",
-	"services": "../../internal/app/cli/testdata/doctor.txtar", // no fault: it lists what was not checked
+	"services": "../../internal/app/cli/testdata/doctor.txtar", // this check only lists what was skipped, so there is no fault to inject
 	"clocks":   "cluster_linux_test.go", "mtu": "cluster_linux_test.go",
 	"exact": "../exact/cluster_test.go", "health": "health_linux_test.go", "memory": "health_linux_test.go",
 	"persistence": "persistence_linux_test.go",
 }
 
-// checkNames finds the names of checks in the source.
+// checkNames matches the names of the doctor's checks in Go source.
 var checkNames = regexp.MustCompile(`Check\{Name: "([a-z-]+)"|\{Name: "(jcs-[a-z]+)"|\bcheck[A-Z]\w* += "([a-z-]+)"|lent\("([a-z]+)"`)
 
-// TestEachCheckHasATrap: for each check there is a test that breaks a host in
-// the way that the check is for.
+// Every check of the doctor is listed in its package comment, and is either covered by TestTraps or mentioned in another test file.
 func TestEachCheckHasATrap(t *testing.T) {
 	var names []string
 	for _, dir := range []string{"../../internal/ops/doctor", "../../internal/app/cli/doctor"} {

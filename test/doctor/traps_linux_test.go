@@ -39,7 +39,7 @@ func fillIn(words string) func(doctor.Finding) []string {
 // TestTraps injects each fault on a separate host, and checks that the doctor reports the cause and passes after the
 // printed remedy has run. All hosts share a bridge with one healthy service.
 func TestTraps(t *testing.T) {
-	t.Parallel() // with other tests; the traps are all at once in any case
+	t.Parallel()
 	l := lab.New(t, lab.Options{Hosts: 1 + len(traps)})
 	helper := l.Hosts[0]
 	bin := binaries(t)
@@ -57,7 +57,7 @@ func TestTraps(t *testing.T) {
 	p := &patient{t: t, h: helper, fill: strings.NewReplacer("@DIR", helper.Dir)}
 	helper.AddRoute(everyGroup)
 	p.shell(bin, "ip -6 addr del "+helper.Addr6.String()+"/64 dev eth0") // a host without a router has only a link-local address
-	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // a second address, for the trap that changes a peer's address
+	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // a second address, for the case in which a peer's address changes
 	p.write("helper.ccf", helperCCF())
 	service := p.start(bin, "run", "--service", "helper", "--config", "helper.ccf", "--runtime-dir", "run")
 	service.WaitLine("msg=started", lab.MaxWait)
@@ -77,7 +77,7 @@ func TestTraps(t *testing.T) {
 			p.treat(bin)
 		})
 	}
-	last := func(x trap) bool { return x.runs && x.ccf == "" } // the other hosts would discover this trap's service
+	last := func(x trap) bool { return x.runs && x.ccf == "" } // run these cases alone, because other hosts would discover their service
 	for i, x := range traps {
 		if !last(x) {
 			all.Go(func() {
@@ -104,17 +104,16 @@ type trap struct {
 	check  string
 	texts  []string
 	also   []string
-	repair func(f doctor.Finding) []string // in place of f.Run, where something has to be filled in
+	repair func(f doctor.Finding) []string // replaces f.Run if the advice has placeholders
 	runs   bool                            // a service runs on the host
 	then   []string                        // commands to run after the service has started
-	anew   bool                            // the service is restarted after the remedy, as Do says
-	env    string                          // before the command: "ulimit -Hn 256;"
+	anew   bool                            // the remedy requires a restart of the service
+	env    string                          // a shell prefix for lateral, such as "ulimit -n 256;"
 	flags  string
 	user   bool // the doctor runs as a user without privileges
 }
 
-// plainCCF is the file of a healthy host. @HELPER is the address of another
-// member, @DIR the host's directory.
+// plainCCF is the configuration of a healthy host. @DIR stands for the host's directory.
 const plainCCF = `jcs.default=A
 jcs.auxiliary.A=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 jcs.auxiliary.A.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
@@ -247,8 +246,7 @@ jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, repair: fillIn("lateral forget ")},
 }
 
-// clockIs sets the clock of a host's services wrong. A stand-in for chronyc
-// corrects it; the clock of this machine is not touched.
+// clockIs returns shell commands that offset the simulated clock of a host's services, and install a fake chronyc that resets it.
 func clockIs(off string) []string {
 	return []string{"echo " + off + " >clock", `printf '#!/bin/sh\ntest "$*" = makestep && echo 0s >%s/clock\n' @DIR >bin/chronyc`, "chmod 755 bin/chronyc"}
 }

@@ -105,7 +105,7 @@ func observations(output string) map[string]string {
 	return byDriver
 }
 
-// databases gives a mode to the two databases that docs/guide/frameworks.md uses.
+// databases configures the two databases that docs/guide/frameworks.md uses. Its format argument is their Mode.
 const databases = `jcs.region.Sessions.cacheattributes.Mode=%[1]s
 jcs.region.Sessions.cacheattributes.MaxObjects=1000000
 jcs.region.Sessions.cacheattributes.RespMap=0
@@ -119,7 +119,7 @@ const acks = `jcs.region.Cache.cacheattributes.Acks=linked
 jcs.region.Sessions.cacheattributes.Acks=linked
 `
 
-// loopback is added to databases. The timeouts allow for a loaded machine.
+// loopback holds the ccf lines that link two services on 127.0.0.1. The timeouts allow for a busy machine.
 const loopback = `jcs.region.Cache.cacheattributes.AckTimeout=20s
 jcs.region.Sessions.cacheattributes.AckTimeout=20s
 jcs.auxiliary.LTCP.attributes.LinkTimeout=1m
@@ -129,7 +129,7 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=%d
 jcs.auxiliary.LTCP.attributes.TcpServers=127.0.0.1:%d
 `
 
-// startServices starts two linked services whose regions have a mode, and returns their RESP ports.
+// startServices starts two linked services with the given region mode, and returns their Redis ports.
 func startServices(t *testing.T, binary, mode string) (ports []string) {
 	block := fmt.Sprintf(databases, mode)
 	if mode == "replicate" {

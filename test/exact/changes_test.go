@@ -58,7 +58,7 @@ func restartWith(c *process.Cluster, i int, file string) {
 	c.Hosts[i].Launch()
 }
 
-// answers sends Redis commands to a host. Each is followed by " -> " and the start of its reply.
+// answers sends Redis commands to host i and checks the replies. Each exchange has the form "COMMAND -> expected reply prefix".
 func answers(c *process.Cluster, i int, exchanges ...string) {
 	c.T.Helper()
 	conn := connect(c, i)
@@ -136,7 +136,7 @@ func TestAddingASecretByTheManual(t *testing.T) {
 		answers(c, i, "GET session -> anna")
 	}
 
-	// A host comes back with a secret that the others have dropped.
+	// A host that restarts with a different secret must refuse reads, while the other host keeps serving.
 	c.Hosts[1].Write("other", secret.New().Text())
 	restartWith(c, 1, replicatedX+"jcs.auxiliary.LTCP.attributes.ClusterSecretFile="+c.Hosts[1].Path("other"))
 	c.Hosts[1].AwaitOutput("ready", 1, "uses another secret")

@@ -116,8 +116,8 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	c.Hosts[2].AwaitOutput("get X key", 0, "kept")
 }
 
-// No group forms while a DnsPeers name cannot be resolved, because the name might lead to an
-// existing group. The test network has no DNS server.
+// No Raft group is formed while a DnsPeers name cannot be resolved, because the name might lead to an existing group.
+// The test network has no DNS server.
 func TestFoundingWaitsForDNS(t *testing.T) {
 	c := emptyCluster(t, 2)
 	for i := range c.Hosts {

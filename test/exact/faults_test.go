@@ -240,7 +240,7 @@ func runFaults(c *process.Cluster, serving int) {
 			host = []int{host, rand.IntN(hosts)}[rand.IntN(2)]
 		}
 		conn := connect(c, host%serving)
-		lab.Eventually(t, time.Minute, func() error { // idempotent, since a stall can cause an election
+		lab.Eventually(t, time.Minute, func() error { // the commands are safe to retry, in case a stall causes a leader election
 			err := errors.Join(conn.SAdd(ctx, "rounds", n).Err(), conn.MSetNX(ctx, r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0).Err())
 			got, countErr := conn.SCard(ctx, "rounds").Result()
 			if err = errors.Join(err, countErr); err == nil && got != int64(n+1) {

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestQueues runs a producer and a worker on each host, and wants every job done once.
+// TestQueues runs a producer and a worker of each job library on every host. Each job must run exactly once.
 func TestQueues(t *testing.T) {
 	lab.SkipUnderRace(t)
 	lab.Long(t)

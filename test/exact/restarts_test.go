@@ -184,7 +184,7 @@ func TestFiveHostsSurviveTwo(t *testing.T) {
 		c.Hosts[leader].AwaitOutput(fmt.Sprint("put X key v", round), 0, "")
 		first, second, survivor := (leader+1+round%4)%5, (leader+1+(round+1)%4)%5, leader
 		c.Hosts[first].CableOut()
-		c.Hosts[survivor].AwaitOutput("mesh", 1, "survives the loss of 1 voter") // while the group shrinks
+		c.Hosts[survivor].AwaitOutput("mesh", 1, "survives the loss of 1 voter") // the second host must fail while the Raft group is still shrinking
 		c.Hosts[second].CableOut()
 		c.Hosts[survivor].AwaitOutput("get X key", 0, fmt.Sprint("v", round))
 		c.Heal()
@@ -225,8 +225,7 @@ func memoryOf(c *process.Cluster, i int) (resident, peak int) {
 	return resident >> 10, peak >> 10
 }
 
-// During a join, the donor's memory grows by at most half the data size, and the joiner's by at
-// most 1.5 times the data size.
+// While a host joins, the memory of the snapshot's sender grows by at most half the data size, and the receiver's by at most 1.5 times the data size.
 func TestMemoryOfAJoin(t *testing.T) {
 	lab.SkipUnderRace(t)
 	if raceDetector {
@@ -246,7 +245,7 @@ func TestMemoryOfAJoin(t *testing.T) {
 			empty, _ := memoryOf(c, 1)
 			c.Hosts[1].Stop()
 			fill(c)
-			for _, i := range []int{1, 0} { // the second donor has no spare heap left over from the initial writes
+			for _, i := range []int{1, 0} { // test both directions, because the first sender has spare heap from the initial writes
 				before, _ := memoryOf(c, 1-i)
 				c.Hosts[i].Launch()
 				c.Hosts[i].AwaitReady()

@@ -35,7 +35,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 				"sidekiq": {"/usr/bin/ruby", source + ".rb"},
 				"bullmq":  {"NODE_PATH=" + packages + "/node/node_modules", "node", source + ".js"},
 			}
-			if !busy { // RQ exits if it loses Redis itself during a job
+			if !busy { // RQ exits if it is disconnected during a job, even with a real Redis
 				commands["rq"] = []string{"PYTHONPATH=" + packages + "/py", "python3", "-B", source + ".py", "rq"}
 			}
 			c := newCluster(t, 3)
@@ -72,7 +72,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 			}
 
 			cut.CableOut()
-			// Celery's timers run every ten seconds.
+			// Block for 12 seconds, so that Celery's ten-second timers fire during the outage.
 			blocked := redis.NewClient(&redis.Options{Network: "unix", Addr: c.Hosts[2].Path("resp"), MaxRetries: -1})
 			defer blocked.Close()
 			if err := blocked.BLPop(t.Context(), 12*time.Second, "none").Err(); err != redis.Nil {

@@ -18,10 +18,10 @@ import (
 
 var rounds = flag.Int("rounds", 1, "how often TestOneOrder injects each fault")
 
-// defaultsCCF maps and describes no Redis database. Its region only makes the service join a mesh.
+// defaultsCCF leaves the Redis databases at their defaults. It declares a region only so that the service connects to its peers.
 const defaultsCCF = "jcs.region.Other.cacheattributes.Mode=replicate\n"
 
-// inMemory sets a host up without an invitation. Its databases are not on disk, so it returns empty.
+// inMemory configures a host without persistence, so that it restarts empty.
 func inMemory(h *process.Host) {
 	h.Write("cache.ccf", defaultsCCF)
 	h.UseFile("web", "cache.ccf")
@@ -76,7 +76,7 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	old.CableOut()
 	result := make(chan *redis.IntCmd, 1)
 	go func() { result <- client.Incr(t.Context(), "tickets") }()
-	time.Sleep(100 * time.Millisecond) // no read shows that the write has run
+	time.Sleep(100 * time.Millisecond) // sleep, because no read can show that the unacknowledged INCR has run
 	old.Pause()
 
 	successor := c.After(old)

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// A race is clients on several hosts that use the same few keys.
+// A race runs concurrent clients on several hosts against the same few keys, and records their history.
 type race struct {
 	t       *testing.T
 	ctx     context.Context
@@ -32,7 +32,7 @@ type race struct {
 	values  atomic.Int64 // makes each written value unique
 
 	mu      sync.Mutex
-	slowest time.Duration // the slowest call on a host that had to serve
+	slowest time.Duration // the longest call on a host that was required to be available
 	stalled time.Duration
 }
 
@@ -40,7 +40,7 @@ type race struct {
 type racer struct {
 	*race
 	host  *process.Host
-	epoch *atomic.Int64 // odd while the host need not serve
+	epoch *atomic.Int64 // odd while a fault permits the host to be unavailable
 	conn  *redis.Client
 
 	rounds    atomic.Int64 // rounds completed without an error
@@ -54,7 +54,7 @@ func newRace(t *testing.T) *race {
 	return r
 }
 
-// epochOf returns a counter that is odd while a host need not serve.
+// epochOf returns a counter that is odd while an injected fault permits the host to be unavailable.
 func (r *race) epochOf(h *process.Host) *atomic.Int64 {
 	if r.epochs[h] == nil {
 		r.epochs[h] = new(atomic.Int64)
@@ -76,7 +76,7 @@ func (r *race) addClients(h *process.Host) {
 	}
 }
 
-// awaitProgress waits until every client on a host that has to serve has done more work.
+// awaitProgress waits until each client has completed ten more rounds, except on hosts that the current fault may make unavailable.
 func (r *race) awaitProgress() {
 	r.t.Helper()
 	goals := map[*racer]int64{}
@@ -106,7 +106,7 @@ func (r *race) rush() {
 	time.Sleep(5 * time.Millisecond)
 }
 
-// takeSlowest returns the longest wait since its last call, and for how long the machine has stalled the test.
+// takeSlowest returns and resets the longest request latency and the total time for which the test process was stalled.
 func (r *race) takeSlowest() (wait, stalled time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,7 +135,7 @@ func (c *racer) run(rnd *rand.Rand) {
 		if ok {
 			c.rounds.Add(1)
 		} else {
-			c.conn.Close() // a new client dials at once
+			c.conn.Close() // replace the client to avoid its reconnection backoff
 			c.conn = c.host.GoRedis(0)
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -145,7 +145,7 @@ func (c *racer) run(rnd *rand.Rand) {
 	}
 }
 
-// attempt makes a request. It fails the test for an error that no fault of the client's host explains.
+// attempt makes a request and reports whether it succeeded. An error fails the test unless the current fault explains it.
 func (c *racer) attempt(request func(context.Context) error) bool {
 	epoch, began := c.epoch.Load(), time.Now()
 	err := request(context.WithoutCancel(c.ctx))

@@ -20,11 +20,11 @@ import (
 type trial struct {
 	*process.Cluster
 	*race
-	primary *process.Host // before the present fault
+	primary *process.Host // the primary before the current fault
 	late    []error       // latency violations, reported at the end so that the remaining faults still run
 }
 
-// The longest promised waits on the hosts that keep serving.
+// The documented latency limits for hosts that stay available during a fault.
 const (
 	afterExit     = time.Second // after a process has provably exited
 	afterSilence  = 3 * time.Second
@@ -42,7 +42,7 @@ type fault struct {
 	run   func(*process.Host)
 }
 
-// A reach says which hosts need not serve during a fault.
+// A reach says which hosts may be unavailable during a fault.
 type reach int
 
 const (
@@ -123,7 +123,7 @@ func (r *trial) undergo(h *process.Host, f fault) {
 	r.awaitRecovery(name, f.wait, excused)
 }
 
-// toggle begins or ends the time in which hosts need not serve.
+// toggle switches hosts between being required to serve clients and being allowed to fail requests.
 func (r *trial) toggle(hosts ...*process.Host) {
 	for _, h := range hosts {
 		r.epochOf(h).Add(1)
@@ -179,7 +179,7 @@ func (r *trial) restart(end func(*process.Host)) func(*process.Host) {
 	}
 }
 
-// leaveAndReturn stops an ephemeral host, which is no problem for the others.
+// leaveAndReturn stops and restarts a host without persistence. The cluster must report itself healthy while the host is down.
 func (r *trial) leaveAndReturn(h *process.Host) {
 	h.Stop()
 	r.After(h).AwaitHealthy()
@@ -187,7 +187,7 @@ func (r *trial) leaveAndReturn(h *process.Host) {
 	h.Boot()
 }
 
-// killBesideSlowHost leaves the survivors with different parts of a primary's log.
+// killBesideSlowHost delays another host's packets and then kills h. If h is the primary, the replicas are left at different log positions.
 func (r *trial) killBesideSlowHost(h *process.Host) {
 	r.After(h).Wire(lab.Wire{Delay: 20 * time.Millisecond})
 	r.awaitProgress()
@@ -267,7 +267,7 @@ func erase(h *process.Host) {
 	h.Run("rm", "-r", dataDir)
 }
 
-// copyDisk takes a snapshot of the files of a service that runs.
+// copyDisk copies a host's data directory, pausing the service so that the copy is consistent.
 func copyDisk(h *process.Host, to string) {
 	h.Pause()
 	h.Run("cp", "-a", dataDir, to)

@@ -10,8 +10,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// inRoot runs a check in the root of the module. TestMain cannot do that for all: go test would
-// not notice the change of directory, and reuse a result although the files have changed.
+// inRoot changes to the module's root for the rest of the test.
+// If TestMain did this, the test cache would track the wrong paths and reuse results after files have changed.
 func inRoot(t *testing.T) {
 	t.Helper()
 	lab.Sequential(t)

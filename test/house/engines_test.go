@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// engineNames lists the identifiers by which code could find out which engine a region has, with
-// the files of internal/app/node that may use them. The root package may use none.
+// engineNames maps each identifier that reveals a region's storage engine to the files of internal/app/node that may use it.
+// The root package may use none of these identifiers.
 var engineNames = map[string][]string{
 	"groups":       {"exact.go", "region.go", "node.go"},
 	"hits":         {"region.go", "regions.go"},
 	"Consensus":    {"regions.go"},
 	"ModeExact":    {},
-	"Exact":        {"exact.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two: fields of the mesh
+	"Exact":        {"exact.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two files use mesh fields of the same name
 	"DirectMemory": {"region.go"},
 }
 
@@ -30,7 +30,7 @@ type finding struct {
 	why string
 }
 
-// engineTests finds the places in a file that could depend on the kind of an engine.
+// engineTests finds code in a file that could branch on the type of a region's storage engine.
 func engineTests(name string, f *ast.File) (found []finding) {
 	for node := range ast.Preorder(f) {
 		switch n := node.(type) {
@@ -70,7 +70,7 @@ func namesEngine(root ast.Node) bool {
 	return false
 }
 
-// TestCallersDoNotAskForTheEngine keeps the choice of a region's engine in one place.
+// Only the files listed in engineNames may check which storage engine a region uses.
 func TestCallersDoNotAskForTheEngine(t *testing.T) {
 	inRoot(t)
 	sources(t, func(name string, f *ast.File, fset *token.FileSet) {

@@ -71,7 +71,7 @@ var excepted = map[[2]string]string{
 	{"scsstore", "encoding/gob"}: "scs encodes sessions by gob, in random order, and decodes what the store returns",
 }
 
-// socketless lists the packages that are tested without a socket, and must not need one.
+// socketless lists the packages that must not import net, syscall or golang.org/x/sys.
 var socketless = []string{"internal/redis/command", "internal/redis/keyspace", "internal/redis/forward"}
 
 // daemon lists imports reserved for the lateral program. The library must avoid them, because an
@@ -190,7 +190,7 @@ func TestDatabasesAndRegionsAreApart(t *testing.T) {
 	}
 }
 
-// Shipped code uses none of the imports listed in never.
+// Shipped code has no forbidden imports, such as test helpers, apart from the listed exceptions.
 func TestForbiddenImports(t *testing.T) {
 	inRoot(t)
 	for _, p := range packages(t) {

@@ -31,8 +31,8 @@ func readPages(t *testing.T, patterns ...string) map[string]string {
 	return pages
 }
 
-// ccfKeys matches the keys of the generated reference. One that is an English word too, such as Mode,
-// counts only as code or before an equals sign.
+// ccfKeys returns a pattern for the keys in the configuration reference.
+// A single-word key, such as Mode, matches only in backticks or before an equals sign.
 func ccfKeys(t *testing.T) *regexp.Regexp {
 	t.Helper()
 	const page = "docs/jcs/configuration.md"
@@ -63,7 +63,7 @@ func TestGuide(t *testing.T) {
 	}
 }
 
-// TestNoLinksIntoSource: the pages for users are also read in the package, which has no source.
+// User documentation must not link to source files, because the installed package does not include them.
 func TestNoLinksIntoSource(t *testing.T) {
 	inRoot(t)
 	allowed := regexp.MustCompile(`^(docs|contrib|benchmarks/results|LICENSE)(/|$)|\.md$|^\.$`)

@@ -11,16 +11,16 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// costly lists what the tests may compile only under the build tag ci. A package is compiled again for its own
-// internal tests, so the two largest have none without the tag.
+// costly lists the slow-to-compile packages that tests may use only with the build tag ci.
+// The entries with brackets are packages that Go recompiles for their own internal tests.
 var costly = []string{
 	"github.com/redis/go-redis/v9",
 	"lateral/internal/app/node [lateral/internal/app/node.test]",
 	"lateral/internal/redis/resp [lateral/internal/redis/resp.test]",
 }
 
-// TestProductIsCompiledOnce keeps go test ./... quick. If a package has internal tests, and external ones that import
-// its users, go compiles all those users again.
+// TestProductIsCompiledOnce keeps go test ./... quick.
+// If a package has internal tests, Go recompiles every dependent package that its external tests import.
 func TestProductIsCompiledOnce(t *testing.T) {
 	lab.Slow(t)
 	inRoot(t)

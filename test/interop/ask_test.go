@@ -85,8 +85,7 @@ func askable(t *testing.T, g generation) *jvm {
 	return j
 }
 
-// asks checks the answers to queries. It returns an error for a get that ended by the Java
-// node's timeout, which JCS reports as a miss.
+// asks sends queries through a Java node and checks the answers. It returns an error if a get timed out, which JCS reports as a miss.
 func asks(t *testing.T, j *jvm, qs ...query) error {
 	t.Helper()
 	timeout := socketTimeout
@@ -203,7 +202,7 @@ func misses(t *testing.T, j *jvm, l *lateral.Node) {
 	}
 	want := int64(4)
 	if j.g.profile == "jcs13" {
-		want++ // the request that tests the form of the attributes
+		want++ // Lateral sends one more query to detect the node's attribute format
 	}
 	if n := l.Status().Endpoints[0].Counters["jcs_asked"]; n != want {
 		t.Errorf("jcs_asked = %d, want %d", n, want)
@@ -224,7 +223,7 @@ func askJava(t *testing.T, l *lateral.Node, limit time.Duration, c cache.Command
 	return all[0]
 }
 
-// askMany has a Java node answer with several megabytes.
+// askMany checks that Lateral can list 20,000 keys and values of a Java node, a reply of several megabytes.
 func askMany(t *testing.T, j *jvm, l *lateral.Node) {
 	t.Helper()
 	const many = 20_000

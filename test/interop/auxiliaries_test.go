@@ -30,7 +30,7 @@ func second(n node, port, group int, peers ...string) node {
 // TestTwoAuxiliaries checks that two lateral auxiliaries in one cache.ccf link with their Java counterparts
 // independently. One auxiliary replicates values, and the other sends invalidations.
 func TestTwoAuxiliaries(t *testing.T) {
-	t.Parallel() // with TestKill
+	t.Parallel()
 	if !inside(t) {
 		return
 	}
@@ -58,9 +58,9 @@ func TestTwoAuxiliaries(t *testing.T) {
 
 		beta := func(op cache.Op, key, value string) cache.Reply {
 			t.Helper()
-			return do(t, l, cache.Command{Op: op, Region: "beta", Key: key, Value: cache.Value{Bytes: value}}) // a get asks no peer: PutOnlyMode
+			return do(t, l, cache.Command{Op: op, Region: "beta", Key: key, Value: cache.Value{Bytes: value}}) // with PutOnlyMode, a get reads only local data
 		}
-		// Each side drops what it holds when the other puts something else.
+		// A put of a different value on either node invalidates the other node's value.
 		reaches(t, "Java drops what Lateral puts otherwise", 3, func(key string) {
 			j.want("ok", "put beta s:%s s:java", key)
 			beta(cache.Put, key, "lateral")

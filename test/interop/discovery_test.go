@@ -67,8 +67,8 @@ func (g generation) ports() (group int, nodes [4]int) {
 	return 6780 + i, nodes
 }
 
-// TestDiscovery: two Java and two Lateral nodes find each other by multicast,
-// on the ports and the group of the ccf, and each writes to all others.
+// Two Java and two Lateral nodes discover each other by multicast.
+// Puts replicate between Lateral and Java in both directions, except from JCS 2, which ignores discovered peers.
 func TestDiscovery(t *testing.T) {
 	if !inside(t) {
 		return
@@ -80,7 +80,7 @@ func TestDiscovery(t *testing.T) {
 		l2 := openAt(t, discovering(g, group, ports[2]))
 		j2 := start(t, discovering(g, group, ports[3]))
 		began := time.Now()
-		// JCS 2 does not dial the nodes that announce themselves, so each of its nodes is a fault.
+		// JCS 2 does not connect to discovered peers, so the mesh status must report both of its nodes as unconnected.
 		settled := func(m cache.MeshStatus) bool {
 			if g.profile != "jcs2" {
 				return m.Complete && m.Nodes == 2
@@ -136,8 +136,8 @@ func TestBridge(t *testing.T) {
 		}
 		jvms = append(jvms, launch(t, n))
 	}
-	// JCS 1.3 receives announcements before its discovery has the attributes of the ccf. It connects twice to a node
-	// that it hears in that moment, and sends it every change twice, which would spoil the counts below.
+	// Let JCS 1.3 finish starting before Lateral announces itself. If it hears a peer before it has loaded its discovery settings,
+	// it connects twice and sends every change twice, which would break the counts below.
 	jvms[0].open()
 	l := openAt(t, discovering(generations[0], 6780, 22001, ".Bridge=true"))
 	for _, j := range jvms[1:] {

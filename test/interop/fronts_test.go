@@ -116,7 +116,7 @@ func (p *program) http(key string) string {
 	return string(b)
 }
 
-// redis sends one request and returns the answer, as redis-cli prints it.
+// redis sends one command and returns the text of the reply.
 func (p *program) redis(args ...string) string {
 	p.t.Helper()
 	p.resp.Send(args...)

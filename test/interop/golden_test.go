@@ -44,7 +44,7 @@ func TestGoldens(t *testing.T) {
 	}
 }
 
-// capture runs Capture and returns the directory with what it wrote.
+// capture runs java/Capture.java and returns the directory with the recorded traffic.
 func capture(t *testing.T, g generation) string {
 	out, work := t.TempDir(), t.TempDir()
 	host, err := os.Hostname()

@@ -56,7 +56,7 @@ var tools struct {
 	programErr error
 }
 
-// needJava skips where there is no Java, and builds the driver once.
+// needJava builds the Java test driver once. It calls lab.Missing if the JDK or Maven is not installed.
 func needJava(t *testing.T) {
 	t.Helper()
 	lab.Long(t)
@@ -82,7 +82,7 @@ func build() (err error) {
 	if err != nil {
 		return err
 	}
-	for _, f := range sources { // so that go test knows that a result depends on them
+	for _, f := range sources { // read the sources, so that changing one invalidates the test cache
 		if _, err := os.ReadFile(f); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func needProgram(t *testing.T) string {
 }
 
 func TestMain(m *testing.M) {
-	flag.Set("test.parallel", "4") // unless given: parallel tests mostly wait for timers
+	flag.Set("test.parallel", "4") // only a default; these tests mostly wait for timers
 	code := m.Run()
 	if tools.dir != "" && os.Getenv(lab.Child) == "" {
 		os.RemoveAll(tools.dir)
@@ -136,12 +136,12 @@ type jvm struct {
 	lines chan string
 }
 
-// node is what a Java or a Lateral node is configured with.
+// A node is the configuration of a Java or Lateral node.
 type node struct {
 	g     generation
 	port  int
 	peers []int    // TcpServers, on 127.0.0.1
-	more  []string // further lines; attributes begin with "."
+	more  []string // extra ccf lines; a leading "." marks an attribute of the auxiliary
 }
 
 const lateralFactory = ".auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"

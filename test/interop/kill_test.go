@@ -107,7 +107,7 @@ func (p *process) lateral(args ...string) (out string, status int) {
 // TestKill kills a Lateral process that is linked with a Java node and another Lateral node. The survivors keep
 // replicating. After a restart, the process gets the writes it missed, and Java reconnects to it.
 func TestKill(t *testing.T) {
-	t.Parallel() // it waits more than it works
+	t.Parallel()
 	needProgram(t)
 	if !inside(t) {
 		return
@@ -153,8 +153,8 @@ func TestKill(t *testing.T) {
 // onlyJava checks that lateral keys --java lists a key that only the Java node has.
 func onlyJava(t *testing.T, g generation, a *process, j *jvm) {
 	t.Helper()
-	// JCS discards its event queue once it has restored a link, so a put at that moment is
-	// repeated. The marker shows that no repetition is still under way.
+	// Retry the put, because JCS discards its event queue when it restores a link.
+	// Once the marker key arrives, no retried put is still in flight.
 	reaches(t, "the last put", 6, func(marker string) {
 		j.want("ok", "put alpha %s list:a,b", "s:only%20Java")
 		javaPuts(j)(marker)

@@ -204,7 +204,7 @@ func TestCommands(t *testing.T) {
 			j.want("ok", "remove alpha %s", literal)
 			both("removal by Java of "+literal, false, false, key, literal)
 		}
-		// Prefixes.
+		// Removing a key that ends in a colon removes all keys with that prefix.
 		prefix := func() {
 			j.want("ok", "put alpha s:a:1 s:v")
 			put(t, l, "a:2", "v")
@@ -222,7 +222,7 @@ func TestCommands(t *testing.T) {
 		both("prefix removed by Lateral", false, false, "a:1", "s:a:1")
 		both("the other prefix", true, true, "b:1", "s:b:1")
 		groups(t, j, l)
-		// The whole region.
+		// Clearing a region is replicated in both directions.
 		j.want("ok", "put alpha s:one s:v")
 		put(t, l, "two", "v")
 		both("one", true, true, "one", "s:one")
@@ -314,9 +314,9 @@ func TestRemoveOnPut(t *testing.T) {
 					v = int64(-1)
 				}
 				fence(t, j, l)
-				put(t, l, key, v) // tells the Java node to drop it, unless it holds the same
+				put(t, l, key, v) // invalidates Java's value only if the hash codes differ
 				fence(t, j, l)
-				j.want("ok", "put alpha s:%s %s", key, literal) // and the reverse
+				j.want("ok", "put alpha s:%s %s", key, literal) // invalidates Lateral's value only if the hash codes differ
 				fence(t, j, l)
 				if got := j.get("alpha", "s:"+key); got != literal {
 					t.Errorf("Java dropped %s although Lateral put the same: %s", literal, got)

@@ -17,7 +17,7 @@ import (
 
 const padding = 100 // bytes of each value
 
-// TestLoad sends a burst each way, and none of it is lost. benchmarks/jcs has the rates.
+// No put is lost in a burst from Java to Lateral, or from Lateral to Java.
 func TestLoad(t *testing.T) {
 	needJava(t)
 	for _, g := range generations {

@@ -326,7 +326,7 @@ func (w *watched) doctor(h *lab.Host, file string, env ...string) map[string][]d
 	return found
 }
 
-// refuses checks that the observer rejects every write command.
+// refuses checks that put, rm, clear and take fail on the ListenOnly node.
 func (w *watched) refuses() {
 	w.t.Helper()
 	for _, args := range [][]string{{"put", "alpha", "k", "v"}, {"rm", "alpha", "same" + generations[0].profile}, {"clear", "alpha", "--yes"}, {"take", "alpha", "k"}} {

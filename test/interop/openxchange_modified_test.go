@@ -23,7 +23,7 @@ func newModifiedInstallation(t *testing.T) *installation {
 	sources, err := filepath.Glob("testdata/modified/*.java")
 	x.check(err)
 	for _, file := range sources {
-		x.read(file) // so that go test knows that the result depends on the file
+		x.read(file) // so that changing the file invalidates the test cache
 	}
 	jar := filepath.Join(tools.dir, generations[0].profile, "jcs-1.3.jar")
 	x.check(jdk.Compile(x.classes, append([]string{"-cp", jar}, sources...)...))
@@ -67,7 +67,7 @@ func TestOpenXchangeModifiedBuild(t *testing.T) {
 	kill := x.startBeside()
 	x.await("lateral mesh", 0, "default: 2 Java nodes…default: 2 Java nodes…mesh complete")
 
-	// Removals, before any Java process has sent a key of most of these regions.
+	// Removals must work even in regions for which Lateral has not yet seen a Java key.
 	x.drops("Unlisted key:424242,a:b,#2,#3,#4,#5", "lateral rm Unlisted '[424242,a:b,2,3,4,5]'", "2 Java nodes")
 	x.want("lateral rm Unlisted 424242:3", 1, "may not match…keys in Unlisted is unknown")
 	for _, c := range [][2]string{
@@ -89,7 +89,7 @@ func TestOpenXchangeModifiedBuild(t *testing.T) {
 		x.drops(c[0], "lateral rm "+c[1], "2 Java nodes")
 	}
 
-	// Puts in both directions. Lateral's comes first, so no Java put has shown the form.
+	// TTLs replicate in both directions. Lateral writes first, so it cannot have learned the attribute format from a Java put.
 	x.want("lateral put SessionCache ours v --max-life 500s --max-idle 400s", 0, "")
 	for _, j := range x.java {
 		eventually(t, "Java has Lateral's put", func() bool { return j.get("SessionCache", "s:ours") == "s:v" })
@@ -99,11 +99,12 @@ func TestOpenXchangeModifiedBuild(t *testing.T) {
 	x.await("lateral get SessionCache theirs --json", 0, `"eternal": false…"max_life_s": 700…"max_idle_s": 600`)
 	x.await("lateral status", 0, "healthy")
 
-	// An outage after which the Java processes no longer redial.
+	// Kill Lateral to cause an outage, after which the Java processes stop reconnecting.
 	// The firewall admits only the ports that the manual lists.
 	kill()
 	x.Hosts[0].Run("iptables", "-w", "-A", "INPUT", "-i", "eth0", "-p", "tcp", "--syn", "-m", "multiport", "!", "--dports", "57462,58849,57562,58949,57600:57639", "-j", "DROP")
-	// Without ReconnectPorts, Java is not sent to any other port, which would delay its own links.
+	// Without ReconnectPorts, Lateral must not announce an extra port for Java to reconnect to.
+	// The firewall would drop those connection attempts, which would delay Java's links with its other peers.
 	kill = x.startBeside()
 	x.want("lateral mesh --wait 35s --nodes 4", 1, "has not connected")
 	if rules := x.Hosts[0].Run("iptables", "-w", "-v", "-S", "INPUT"); !strings.Contains(rules, "-c 0 0 -j DROP") {

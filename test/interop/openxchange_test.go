@@ -154,7 +154,7 @@ func (x *installation) readme() map[string][2]string {
 	return steps
 }
 
-// TestOpenXchange types the README's commands and the help's examples on one of two hosts that run groupware and admindaemon.
+// TestOpenXchange runs the README's commands and the examples of lateral rm --help against two hosts with Open-Xchange's stock JCS configuration.
 func TestOpenXchange(t *testing.T) {
 	x := newInstallation(t, 2, stringKeys)
 	for _, h := range x.Hosts {
@@ -236,7 +236,7 @@ func (x *installation) readsSessions(groupware *jvm) {
 	eventually(x.t, "Java drops the session", func() bool { return groupware.ask("size SessionCache") == "0" })
 }
 
-// TestOpenXchangeForms removes users of the other versions of the key class, before and after the node has seen a key.
+// Removals work with each earlier version of Open-Xchange's cache key class, both before and after Lateral has received a key of that class.
 func TestOpenXchangeForms(t *testing.T) {
 	for name, key := range earlierKeys {
 		t.Run(name, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 // TestRestart checks that a restarted Java node receives the writes it missed, and that Java reconnects to a restarted
 // Lateral node. JCS 3 would never reconnect to a restarted Java node.
 func TestRestart(t *testing.T) {
-	t.Parallel() // with TestKill, in a namespace each
+	t.Parallel()
 	if !inside(t) {
 		return
 	}

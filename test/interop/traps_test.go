@@ -144,7 +144,7 @@ func (p *javaPatient) treat() {
 	p.java[last].kill()
 	p.java[last] = launchIn(p.t, p.g, p.dirs[last], wrap(p.h)...).open()
 	p.until("all is well", func(r doctor.Report) bool {
-		p.java[last].want("ok", "put alpha s:key s:value") // each time, as JCS sends only to nodes that are linked already
+		p.java[last].want("ok", "put alpha s:key s:value") // repeat the put, because JCS sends only to peers that are already connected
 		return r.ExitCode == 0 && slices.ContainsFunc(r.Findings, p.isNode)
 	})
 }

@@ -48,7 +48,7 @@ func TestNoConfigurationBreaksAJavaListener(t *testing.T) {
 		third := start(t, node{g: g, port: lab.Port(t), peers: []int{at}})
 		reaches(t, "Java to Java", 0, javaPuts(third), javaHas(first))
 		before := memory(first)
-		nodes := map[string]*lateral.Node{} // all at once, as they wait more than they work
+		nodes := map[string]*lateral.Node{} // start all nodes first, so that their waits overlap
 		for _, file := range generations {
 			for _, k := range kinds {
 				n := node{g: file, port: lab.Port(t), peers: []int{at}}

@@ -25,13 +25,13 @@ const (
 	cacheEndpoint   = "jcs.auxiliary.LTCP.attributes."
 )
 
-// A wrongValue is a value that only the second host has.
+// A wrongValue is a setting's value that only the second host gets, with the expected outcome.
 type wrongValue struct {
 	value string
 	want  outcome
 }
 
-// wrongKeys has a mistake in sessioncache.ccf for each key of regions and endpoints.
+// wrongKeys maps each ccf key to a mistaken value for the second host's sessioncache.ccf.
 var wrongKeys = map[string]wrongValue{
 	"lateral.MaxMemory": {"64M", harmless},
 
@@ -120,7 +120,7 @@ var wrongKeys = map[string]wrongValue{
 	sessionEndpoint + "DrainTimeout":              {"0", harmless},
 }
 
-// networkKeys name addresses or interfaces, which only real hosts have.
+// networkKeys lists the ccf keys that refer to addresses or interfaces, and so cannot be tested on the simulated network.
 var networkKeys = []string{"TcpServers", "TcpListenerHost", "UdpDiscoveryInterface", "Interface", "AdvertiseHost", "DnsPeers", "InvitedBy"}
 
 // files holds the ccf files of one host, by path.
@@ -145,7 +145,7 @@ func (f files) set(file, key, value string) {
 	f[file] += "\n" + key + "=" + value + "\n"
 }
 
-// keepLocalServers leaves the cache.ccf files as they are on a single host.
+// keepLocalServers applies the single-host configuration: static peers on loopback, and no discovery.
 func (f files) keepLocalServers() {
 	for file, peer := range map[string]string{groupwareFile: "127.0.0.1:57461", adminFile: "127.0.0.1:57462"} {
 		f.set(file, cacheEndpoint+"TcpServers", peer)

@@ -32,7 +32,7 @@ func (c *cacheClients) leaveFirstHost() {
 	c.groupwares, c.admindaemons = c.groupwares[1:], c.admindaemons[1:]
 }
 
-// use logs users in on each host, and changes cached data in each service.
+// use checks that new sessions replicate to all hosts, and that a change in each service invalidates the key in the other services.
 func (c *cacheClients) use() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()

@@ -43,7 +43,7 @@ func (s *cacheSite) stopFirstHost() {
 	s.leaveFirstHost()
 }
 
-// TestFiles runs the mistakes in ccf files on real hosts.
+// TestFiles checks the effect and the diagnosis of each ccf mistake, using real processes.
 func TestFiles(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -57,7 +57,7 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// TestNetworkOfCaches runs the mistakes in the network of a cluster of cache regions.
+// TestNetworkOfCaches checks the effect and the diagnosis of network mistakes in a cluster with JCS cache regions.
 func TestNetworkOfCaches(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

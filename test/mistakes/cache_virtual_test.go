@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// TestFilesInVirtualTime runs the mistakes in ccf files without real processes.
+// TestFilesInVirtualTime checks the effect and the diagnosis of ccf mistakes on a simulated network.
 func TestFilesInVirtualTime(t *testing.T) {
 	for _, c := range fileCases(t) {
 		t.Run(c.name, func(t *testing.T) {
@@ -89,7 +89,7 @@ func (s *virtualSite) status() (healthy bool, text string) {
 	return healthy, text
 }
 
-// describe leaves out the remedies, which mention many settings that are not the cause.
+// describe formats problems without their remedies, which mention unrelated settings and would cause false matches.
 func describe(problems []health.Problem) (text string) {
 	for _, p := range problems {
 		text += fmt.Sprintln(p.Code, p.Text, p.Details)

@@ -119,7 +119,7 @@ func (r *realHosts) status() (healthy bool, text string) {
 func (r *realHosts) doctor() (text string) {
 	var report doctor.Report
 	out, _ := r.lateral(1, "doctor", "--json")
-	_ = json.Unmarshal(out, &report) // without a report, no cause is named
+	_ = json.Unmarshal(out, &report) // invalid output counts as no findings
 	for _, f := range report.Findings {
 		if f.Severity != doctor.Ok && f.Because == "" && f.Check != "security" {
 			text += fmt.Sprintln(f.Check, f.Saw, f.Run, f.Do)

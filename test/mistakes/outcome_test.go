@@ -15,7 +15,7 @@ import (
 
 // An outcome is what a mistake is expected to cause. The zero value is a harmless mistake.
 type outcome struct {
-	harms bool   // clients suffer, now or in a failover
+	harms bool   // clients get errors or wrong answers, now or after a failover
 	fails bool   // lateral status fails on some host, or a service refuses to start
 	names string // appears in the problems or warnings of status or doctor, or in the refusal
 	// reason says why harms and fails differ.
@@ -33,7 +33,7 @@ func undetectable(hint, reason string) outcome {
 	return outcome{harms: true, names: hint, reason: reason}
 }
 
-// latent is a mistake that status reports, although it takes more than this test's traffic to suffer from it.
+// latent is the outcome of a mistake that lateral status reports, but that does not affect this test's clients.
 func latent(cause, reason string) outcome { return outcome{fails: true, names: cause, reason: reason} }
 
 // A site is a running cluster of two hosts, with its clients.
@@ -47,12 +47,12 @@ type site interface {
 }
 
 const (
-	// reportWithin is the time in which status must fail.
+	// reportWithin is how long lateral status may take to give the expected verdict.
 	reportWithin = 30 * time.Second
 	// quietFor is how long a harmless mistake is watched for a late alarm. It covers an announcement
 	// interval, and three failed attempts at a client port.
 	quietFor = 12 * time.Second
-	// clientPatience is how long clients retry before they count as suffering.
+	// clientPatience is how long clients retry before a mistake counts as harmful.
 	clientPatience = 8 * time.Second
 )
 
@@ -66,7 +66,7 @@ func retry(limit time.Duration, f func() error) error {
 	}
 }
 
-// checkOutcome compares what Lateral says about a site with what the clients experience.
+// checkOutcome checks that both the reported health and the clients' results match the expected outcome of a mistake.
 func checkOutcome(t *testing.T, s site, want outcome) {
 	started := time.Now()
 	verdictIsRight := func() error {
@@ -88,7 +88,7 @@ func checkOutcome(t *testing.T, s site, want outcome) {
 	}
 	verdict := retry(reportWithin, verdictIsRight)
 	suffering := retry(patience, s.use)
-	// The verdict must also hold later, when the problems of any start have passed.
+	// Check the status again later, so that a transient startup problem cannot satisfy the test.
 	if verdict == nil {
 		time.Sleep(quietFor - time.Since(started))
 		verdict = retry(reportWithin, verdictIsRight)

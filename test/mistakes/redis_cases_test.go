@@ -59,7 +59,7 @@ var wrongSettings = map[string][]wrongValue{
 	"requirepass": {{"another", reported("password")}},
 }
 
-// A new per-host setting needs a case, which shows whether its rule in the table is right.
+// Every per-host setting needs a case in wrongSettings, which tests what happens if hosts disagree on it.
 func TestEverySettingHasACase(t *testing.T) {
 	for _, s := range setting.All() {
 		if s.Scope != setting.Cluster && len(wrongSettings[s.Name]) == 0 {

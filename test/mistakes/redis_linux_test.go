@@ -99,7 +99,7 @@ func (s *redisSite) useTLS() {
 	s.setOnBoth(flags{"tls-port": "6380", "tls-cert-file": "redis.pem", "tls-key-file": "redis.key", "tls-ca-cert-file": "redis.pem", "tls-auth-clients": "no"})
 }
 
-// TestSettings runs the mistakes in the flags of a Redis host.
+// TestSettings checks the effect and the diagnosis of each mistaken flag on one of two Redis hosts.
 func TestSettings(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -121,7 +121,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestNetworkOfRedis runs the mistakes in the network of a Redis cluster.
+// TestNetworkOfRedis checks the effect and the diagnosis of network mistakes in a cluster with Redis clients.
 func TestNetworkOfRedis(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
@@ -213,7 +213,7 @@ func (s restartingSite) stopFirstHost() {
 	s.run(1, "lateral", s.flags[1].args()...)
 }
 
-// A firewall rule that spares the existing link is reported before a restart makes clients suffer.
+// A firewall rule that blocks only new peer connections is reported at once, although clients are not affected until a restart.
 func TestPeerPortIsBlockedLater(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

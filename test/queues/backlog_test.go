@@ -26,7 +26,7 @@ func awaitSuccess(t *testing.T, p *lab.Proc) {
 	}
 }
 
-// stage logs how long a part of a test takes, and the peak memory of the services that run afterwards.
+// stage calls run, and logs its duration and the peak memory of each running service.
 func stage(c *process.Cluster, name string, run func()) {
 	c.T.Helper()
 	began := time.Now()

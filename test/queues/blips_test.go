@@ -12,8 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestQueuesThroughBlips cuts the link of two hosts that each have a producer and a worker. Every job that was
-// accepted has to run.
+// TestQueuesThroughBlips repeatedly partitions two hosts for up to 20 seconds. Each has a producer and a worker, and every accepted job must run.
 func TestQueuesThroughBlips(t *testing.T) {
 	lab.Long(t)
 	packages, source := queuePaths(t)
@@ -59,7 +58,7 @@ func (q jobQueue) testBlips(t *testing.T) {
 	}
 	t.Logf("%d of %d jobs were accepted; the primary's worker ran %d, the other %d", len(accepted(a, b)), a.enqueued+b.enqueued, len(ran(a)), len(ran(b)))
 	runs := ran(a, b)
-	if q.name == "sidekiq" { // its client sends a job again after 5 s without a reply
+	if q.name == "sidekiq" { // allow duplicates from the replica, because Sidekiq resends a job after 5 s without a reply
 		runs = without(runs, accepted(b))
 	}
 	checkOnce(t, runs)

@@ -65,7 +65,7 @@ func fillWithSessions(client *respconn.Conn) {
 	}
 }
 
-// Real libraries can delete their data on a full host without evicting any session.
+// Real libraries can delete their data on a host at maxmemory without evicting any session.
 func TestQueuesAreClearedOnFullHosts(t *testing.T) {
 	_, replica, client := startSmallHosts(t)
 	packages, source := queuePaths(t)

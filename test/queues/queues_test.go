@@ -33,8 +33,8 @@ type jobQueue struct {
 	fast      bool // one worker could do a small number of jobs before the other polls again
 	broadcast bool // every worker gets every job
 
-	// reserved is a Lua expression for a list that has the jobs which workers have taken and not finished.
-	// The library runs those of a dead worker again, after between half a minute and an hour.
+	// reserved is a Lua expression that lists the jobs which workers have taken but not finished.
+	// The libraries take between 30 seconds and an hour to retry the jobs of a dead worker.
 	reserved string
 	// unreserved is how many jobs a worker may hold that Redis has no copy of.
 	unreserved int
@@ -87,7 +87,7 @@ func queuePaths(t *testing.T) (packages, source string) {
 	return packages, filepath.Join(lab.Root(t), "test/queues/apps")
 }
 
-// asynqQueue is the one library that needs only Go modules.
+// asynqQueue builds the test program for asynq, the only job library here that needs nothing but Go modules.
 func asynqQueue(t *testing.T) jobQueue {
 	source, program := filepath.Join(lab.Root(t), "test/queues/apps/asynq"), filepath.Join(t.TempDir(), "asynq")
 	out, err := exec.Command("go", "build", "-C", source, "-o", program, ".").CombinedOutput()
@@ -114,7 +114,7 @@ func jobQueues(t *testing.T) []jobQueue {
 		{name: "bee-queue", command: node("bee-queue"),
 			reserved: `fields('bq:jobs:jobs', call('LRANGE', 'bq:jobs:active', 0, -1))`},
 		asynqQueue(t),
-		// Celery reserves a job only after it has popped it, and gives the reservation up before it runs it.
+		// A killed Celery worker can lose two jobs: one popped but not yet reserved, and one released but not yet run.
 		{name: "celery", command: python("py", "celery"), reserved: `call('HVALS', 'unacked')`, unreserved: 2},
 		{name: "huey", command: python("py", "huey"), fast: true, reserved: `{}`, unreserved: 1},
 		{name: "arq", command: python("arq", "arq"),
@@ -175,7 +175,7 @@ func (q jobQueue) testKill(t *testing.T) {
 	killed.enqueue(quarter)
 	survivor.enqueue(quarter)
 	killed.producer.WaitLine("accepted "+killed.job(quarter+quarter/10), lab.MaxWait)
-	killed.worker.Signal(syscall.SIGSTOP) // else they may exit by themselves when their connections end
+	killed.worker.Signal(syscall.SIGSTOP) // pause the worker and the producer first, or they may exit when their connections close
 	killed.producer.Signal(syscall.SIGSTOP)
 	killed.Kill()
 	killed.worker.Kill()
@@ -198,7 +198,7 @@ func (q jobQueue) testKill(t *testing.T) {
 		len(accepted(killed, survivor)), ranBefore, len(missing()), len(q.reservedJobs(t, conn)))
 }
 
-// testClaim kills the primary, and a worker on its host in the middle of a job.
+// testClaim kills the primary and a worker in the middle of a job. A worker on the other host must claim the pending stream entry and run it once.
 func (q jobQueue) testClaim(t *testing.T) {
 	killed, survivor := startQueueHosts(t)
 	killed.worker, _ = killed.startRole(q, "hold")
@@ -325,7 +325,7 @@ func without(jobs, others jobCounts) jobCounts {
 	return jobs
 }
 
-// awaitJobs waits until no job is outstanding, for as long as their number keeps falling.
+// awaitJobs waits until no job is outstanding. Its timeout restarts after every 200 completed jobs.
 func awaitJobs(t *testing.T, outstanding func() int) {
 	t.Helper()
 	for least := outstanding(); least > 0; {

@@ -40,7 +40,7 @@ func (q jobQueue) testUpgrade(t *testing.T, old string, count, afterPrimary int)
 	for i := range count {
 		h := &queueHost{Host: c.Hosts[(first+i)%count], cluster: c}
 		h.producer, h.input = h.startRole(q, "produce")
-		// A pipe of the usual size holds thousands of jobs, all of which would have to run after each restart.
+		// Shrink the producer's input pipe. At its default size it holds thousands of jobs, which the test would wait for after each restart.
 		_, err := unix.FcntlInt(h.input.(*os.File).Fd(), unix.F_SETPIPE_SZ, os.Getpagesize())
 		if err != nil {
 			t.Fatal(err)

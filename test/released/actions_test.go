@@ -53,7 +53,7 @@ func command(name string, args ...any) action {
 	}
 }
 
-// members reads a set, whose order is not defined.
+// members returns the sorted members of a set.
 func members(at target) (string, error) {
 	all, err := at.node.resp[at.region].SMembers(at.node.T.Context(), at.key).Result()
 	slices.Sort(all)
@@ -87,7 +87,7 @@ func put(value string, attr *cache.Attributes) action {
 	}
 }
 
-// get reads a value over HTTP, with its TTLs and tags. The key stands as KEY in the tags.
+// get reads a value over HTTP, with its TTLs and tags. In the tags, it replaces the key's name with "KEY".
 func get(at target) (string, error) {
 	rep, err := at.http(cache.Command{Op: cache.Get, Key: at.key})
 	if err != nil || !rep.Found {

@@ -12,8 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Old keys still replicate to a release that refuses versions older than 90 days. The keys in
-// formatDir are years old.
+// Keys written years ago still replicate to a release that rejects version timestamps older than 90 days.
 func TestOldKeysReachRelease(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		r := region{"Replicated", "LTCP", []string{persist, "cacheattributes.UseMemoryShrinker=true", "cacheattributes.ShrinkerIntervalSeconds=1"}}
@@ -25,7 +24,7 @@ func TestOldKeysReachRelease(t *testing.T) {
 		current.start(p.current)
 		old.start(p.old)
 		c.awaitMesh()
-		keys := []string{"string", "lifetime", "hash"} // of the types that every release has
+		keys := []string{"string", "lifetime", "hash"} // only types that every release supports
 		for _, n := range []*node{old, current} {
 			lab.Eventually(t, lab.MaxWait, func() error {
 				found, err := n.resp[r.name].Exists(t.Context(), keys...).Result()

@@ -24,8 +24,7 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// TestPublicAliases compares the fields and methods that programs reach through public aliases of internal types,
-// which apidiff leaves out. Each release from 173fc03f on has kept those of the one before it.
+// Public aliases of internal types keep the fields and methods that they have in the latest release. TestPublicAPI does not compare those.
 func TestPublicAliases(t *testing.T) {
 	lab.Long(t)
 	lab.DependOnSource(t)
@@ -78,7 +77,8 @@ func (o offers) add(path string, t types.Type, enclosing []*types.Named) {
 	o[path] = o.describe(path, t, enclosing)
 }
 
-// describe returns the form of a type, and adds its parts. enclosing are the internal types on the way to it.
+// describe returns a description of t's structure, and records its fields and methods under path.
+// enclosing lists the internal types being visited, to stop at recursive types.
 func (o offers) describe(path string, t types.Type, enclosing []*types.Named) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
@@ -95,7 +95,7 @@ func (o offers) describe(path string, t types.Type, enclosing []*types.Named) st
 	case *types.Struct:
 		o.addFields(path, t, t, enclosing)
 		return "struct"
-	case *types.Interface: // a further method would break those that implement it
+	case *types.Interface: // count the methods, because adding one breaks existing implementations
 		o.addMethods(path+".(value).", t, enclosing)
 		return fmt.Sprintf("interface of %d methods", t.NumMethods())
 	case *types.Signature:
@@ -126,7 +126,7 @@ func (o offers) addMethods(prefix string, t types.Type, enclosing []*types.Named
 	}
 }
 
-// addFields adds the fields that a struct gets from a part, which is the struct itself or one that it embeds.
+// addFields records the exported fields of part that are accessible through whole. part is whole itself or a struct embedded in it.
 func (o offers) addFields(path string, whole, part *types.Struct, enclosing []*types.Named) {
 	for f := range part.Fields() {
 		if visible, _, _ := types.LookupFieldOrMethod(whole, true, f.Pkg(), f.Name()); visible == f && f.Exported() {

@@ -39,7 +39,7 @@ func TestPublicAPI(t *testing.T) {
 		}
 		return string(out)
 	}
-	// Each release has kept the API of those before it.
+	// By default, check only the latest release, because its API includes those of the earlier releases.
 	for _, r := range lab.Count([]release.Release{release.Latest()}, release.All) {
 		t.Run(r.Name, func(t *testing.T) {
 			source := r.Source(t)

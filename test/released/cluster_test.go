@@ -50,7 +50,7 @@ func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*t
 	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r.Features&lacks == 0 }, test)
 }
 
-// eachRefusedRelease runs a subtest for every release that has the features, and whose databases do not link.
+// eachRefusedRelease runs a subtest for every release that has the features in needs, but is too old to replicate databases with the current build.
 func eachRefusedRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
 	eachReleaseWithout(t, needs, release.SharedDatabases, test)
 }
@@ -90,7 +90,7 @@ func withAndWithoutSecret(t *testing.T, test func(t *testing.T, secured bool)) {
 // A layout describes a cluster.
 type layout struct {
 	hosts    int
-	backed   bool // a tier has the keys, and memory only some
+	backed   bool // a backing Redis server stores all keys, and memory holds only some
 	regions  []region
 	secured  bool
 	timeouts string // ccf lines appended to the configuration of an invited host
@@ -103,12 +103,12 @@ type cluster struct {
 	network *process.Cluster
 	nodes   []*node
 
-	invitation string // of a default cluster
+	invitation string // the output of lateral invite, if the layout uses invitations
 }
 
 // newCluster configures the nodes, but starts none.
 func newCluster(t *testing.T, l layout) *cluster {
-	network := process.New(t, process.Options{Hosts: l.hosts}) // each start names its program
+	network := process.New(t, process.Options{Hosts: l.hosts}) // no Program here, because node.start chooses the build
 	key := secret.New().Text()
 	c := &cluster{t: t, network: network}
 	for _, h := range network.Hosts {
@@ -142,7 +142,7 @@ func (c *cluster) awaitMesh() {
 	}
 }
 
-// A node is a host whose service may be another build at each start.
+// A node is a test host that can run a different build after each restart.
 type node struct {
 	*process.Host
 	layout layout
@@ -167,7 +167,7 @@ func (n *node) start(b build) {
 	n.Launch()
 	n.resp = map[string]*redis.Client{}
 	for db, r := range n.layout.regions {
-		// A command that the client repeated could take effect twice.
+		// Disable retries, because a retried command could take effect twice.
 		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.Path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
 			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.MaxWait, ReadTimeout: lab.MaxWait, WriteTimeout: lab.MaxWait})
 		n.T.Cleanup(func() { client.Close() })

@@ -16,7 +16,7 @@ import (
 type region struct {
 	name        string
 	auxiliaries string
-	settings    []string // after jcs.region.NAME.
+	settings    []string // ccf lines without the prefix "jcs.region.NAME."
 }
 
 var (
@@ -29,17 +29,16 @@ var (
 	redundant = region{"Redundant", "LTCP", []string{"cacheattributes.Acks=1", "cacheattributes.AckTimeout=50s"}}
 
 	invalidated = region{"Invalidated", "LTCP", []string{"elementattributes.IsLateral=false"}}
-	// strict keeps the default lease, since it serves nothing for that long after a start.
+	// strict keeps the default lease duration, because a Strict region serves nothing for that long after startup.
 	strict = region{"Strict", "LTCP", []string{"elementattributes.IsLateral=false", "cacheattributes.Strict=true"}}
 
-	// exact has local reads, so that a read shows the copy of the member that is asked and not the
-	// leader's.
+	// exact is replicated by Raft. It enables LocalReads, so that a read checks the queried member's data instead of the leader's.
 	exact = region{"Exact", "LTCP", []string{"cacheattributes.Mode=exact", "cacheattributes.LocalReads=true"}}
 
 	// ordered uses Mode=ordered. In builds without that mode, it is replicated with Acks=1.
 	ordered = region{"Ordered", "LTCP", append([]string{orderedMode}, redundant.settings...)}
-	// database0 exists from the start, and database1 from its first use. They stand first in a layout, and
-	// only a build without release.Databases declares them.
+	// database0 exists from startup, and database1 is created on first use. They must come first in layout.regions.
+	// They are declared in the ccf only for builds without release.Databases.
 	database0 = region{ccf.DatabasePrefix + "0", "LTCP", nil}
 	database1 = region{ccf.DatabasePrefix + "1", "LTCP", nil}
 
@@ -47,10 +46,9 @@ var (
 	swapped = region{"Swapped", "DC", nil}
 	// spilled has little memory, so it is read and changed on disk.
 	spilled = region{"Spilled", "DC", []string{"cacheattributes.MaxObjects=4"}}
-	// logged is replicated, so its disk also holds tombstones and is restored only with the proof
-	// in state.json.
+	// logged is replicated and writes every update to disk, including tombstones. Its files are restored only if state.json shows that this is safe.
 	logged = region{"Logged", "DC,LTCP", []string{"cacheattributes.DiskUsagePatternName=UPDATE"}}
-	// remote has a redis-server on the loopback interface of its host behind it.
+	// remote is backed by a redis-server on the host's loopback interface.
 	remote = region{"Remote", "VC", nil}
 )
 

@@ -19,7 +19,7 @@ import (
 
 var databases = []region{database0, database1}
 
-// patient keeps a stall of the machine from counting as a partition, or as clock skew.
+// patient holds ccf lines that keep a stalled test machine from looking like a partition or clock skew.
 const patient = `jcs.auxiliary.LTCP.attributes.LinkTimeout=2m
 jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
 `
@@ -102,7 +102,7 @@ func limit(milliseconds int) action {
 	return script("redis.call('SET', KEYS[1], 0, 'PX', ARGV[1], 'NX') return redis.call('INCR', KEYS[1])", milliseconds)
 }
 
-// databaseSamples are written by transactions and scripts, or need one order of writes.
+// databaseSamples are test values written with transactions, scripts and consumer groups.
 var databaseSamples = []sample{
 	{
 		name: "limiter", read: do(command("GET"), daysLeft),
@@ -195,8 +195,8 @@ func expireAndReuse(t *testing.T, n *node, all []*node) {
 	}
 }
 
-// The current build loads the release's files after both hosts stop or crash. A release without views
-// refuses the upgraded files and leaves them intact.
+// The current build loads a release's data files after both hosts stop or crash.
+// A release that predates agreed host lists (release.Views) refuses the upgraded files and leaves them intact.
 func TestDefaultFiles(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		for name, end := range map[string]func(*node){"stop": (*node).Stop, "crash": func(n *node) { n.Proc.Kill() }} {
@@ -236,7 +236,7 @@ func (n *node) checkRefusesFiles(old build) {
 	}
 }
 
-// fillFiles leaves every sample in a snapshot, and changes of it in the log that follows.
+// fillFiles writes test data before and after forcing a snapshot, so that both the snapshot and the log contain every kind of value.
 func (c *cluster) fillFiles(ledgers []*ledger) {
 	writer := c.nodes[1]
 	for _, l := range ledgers {

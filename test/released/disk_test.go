@@ -26,8 +26,8 @@ func TestDiskRollback(t *testing.T) {
 	})
 }
 
-// handDown runs builds in turn on the same files. Each reads all that the earlier ones have
-// stored, changes it and adds its own. The node has no peer that could make up for a loss.
+// handDown runs the builds in turn on the same disk files. Each build checks the existing keys, changes them and adds more.
+// The node has no peer, so replication cannot hide data loss.
 func handDown(t *testing.T, samples []sample, builds ...build) {
 	regions := []region{swapped, spilled, logged}
 	n := newCluster(t, layout{hosts: 1, regions: regions}).nodes[0]

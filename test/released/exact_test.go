@@ -73,7 +73,7 @@ func TestExactPersist(t *testing.T) {
 	})
 }
 
-// TestExactFiles changes the build after a crash of all members, so that the data comes from the files alone.
+// The data files of a Raft-replicated (exact) region survive an upgrade and a rollback. All members are killed each time, so no peer can supply the data.
 func TestExactFiles(t *testing.T) {
 	eachRelease(t, release.Persist, func(t *testing.T, p pair) {
 		kept := region{exact.name, exact.auxiliaries, append([]string{persist}, exact.settings...)}
@@ -138,7 +138,7 @@ func TestStateDirectory(t *testing.T) {
 	})
 }
 
-// awaitRecord waits until a file of the state directory names another node.
+// awaitRecord waits until the node's persisted member list contains other.
 func (n *node) awaitRecord(other *node) {
 	n.T.Helper()
 	lab.Eventually(n.T, lab.MaxWait, func() error {
@@ -204,8 +204,8 @@ func (c *cluster) leaderLast() []*node {
 	return append(replicas, leaders...)
 }
 
-// awaitVoters waits until every node sees all nodes, and no others, as voters that have caught
-// up. Readiness and a complete mesh come earlier, when a stop could still cost the majority.
+// awaitVoters waits until every node sees exactly the cluster's nodes as up-to-date Raft voters.
+// Waiting for readiness is not enough, because stopping a node at that point could still lose the quorum.
 func (c *cluster) awaitVoters() {
 	c.t.Helper()
 	lab.Eventually(c.t, lab.MaxWait, func() error {

@@ -28,7 +28,7 @@ var (
 
 const withTimed = "map[plain:1 timed:1] | [-1 " + farDeadline + "]"
 
-// awaitRefused waits until each action fails, and names a node as the reason. None may succeed.
+// awaitRefused retries each action until its error says that the node reason runs an earlier release. The test fails if an action succeeds.
 func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 	t.Helper()
 	for _, act := range actions {
@@ -60,7 +60,7 @@ func TestExtensionsInMesh(t *testing.T) {
 		current.Proc.WaitLine("is not sent hash fields with a TTL", lab.MaxWait)
 		awaitRefused(t, here, old, setTimed, expireField)
 
-		// The log has a field with a TTL, and then one without.
+		// Change a field with a TTL and then one without. The old release must not receive the first.
 		must(t, here, command("HINCRBY", "timed", 0), command("HSET", "later", "1"))
 		if p.Has(release.Collections) {
 			awaitAnswer(t, there, "map[later:1 plain:1]", fields)

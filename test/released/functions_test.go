@@ -20,7 +20,7 @@ func TestLibrariesSurviveRollback(t *testing.T) {
 		first, second := c.nodes[0], c.nodes[1]
 		keys := newLedger(t, database0, samplesOf(p.Release))
 		keys.write(first)
-		// The key of a target is the first argument of the command.
+		// A target's key becomes the command's first argument, so here it holds the subcommand or function name.
 		load, call := command("FUNCTION", "REPLACE", source), command("FCALL", 1, "calls")
 		must(t, target{first, database0.name, "LOAD"}, load)
 		must(t, target{second, database0.name, "count"}, call)

@@ -18,23 +18,23 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// A ledger writes samples to a region, and remembers what was acknowledged.
+// A ledger writes test values of every type to a region, and records the acknowledged writes for later checks.
 type ledger struct {
 	t       *testing.T
 	region  string
 	samples []sample
 	serial  atomic.Int64 // makes every key a new one
 
-	mu      sync.Mutex // guards entries while during runs
+	mu      sync.Mutex // guards entries against the concurrent writers of ledger.during
 	entries []entry
 }
 
-// An entry is a sample under a key.
+// An entry records which test value was written to a key, and whether it has been changed since.
 type entry struct {
 	sample  sample
 	key     string
 	changed bool
-	writers string // for messages
+	writers string // which nodes wrote the key, for failure messages
 }
 
 func (e entry) want() string {
@@ -48,8 +48,8 @@ func newLedger(t *testing.T, r region, samples []sample) *ledger {
 	return &ledger{t: t, region: r.name, samples: samples}
 }
 
-// leaderless reports whether an exact region has refused a command or left its outcome open. A
-// stall of the machine can cause an election at any time, as its timeout is not configurable.
+// leaderless reports whether a command was refused, or has an unknown outcome, for lack of a Raft leader.
+// A stalled test machine can cause an election at any time, because the election timeout is not configurable.
 func leaderless(err error) bool {
 	if redis.HasErrorPrefix(err, "CLUSTERDOWN") || redis.HasErrorPrefix(err, "INDOUBT") {
 		return true
@@ -90,7 +90,7 @@ func (l *ledger) create(n *node) {
 	}
 }
 
-// change changes every entry that is still as it was created. The node must hold them.
+// change modifies every recorded key that still has its initial value. The node must already have those keys.
 func (l *ledger) change(n *node) {
 	l.t.Helper()
 	var known []entry
@@ -109,7 +109,8 @@ func (l *ledger) change(n *node) {
 	l.entries = known
 }
 
-// write leaves every sample in both of its states, and changes what others have created.
+// write creates and changes keys through n, so that every kind of test value exists in both its initial and its changed state.
+// It also changes the keys that other nodes have created.
 func (l *ledger) write(n *node) {
 	l.t.Helper()
 	l.create(n)
@@ -117,7 +118,7 @@ func (l *ledger) write(n *node) {
 	l.create(n)
 }
 
-// maxRounds limits what a writer adds during one step, however long that takes.
+// maxRounds limits how often each background writer of ledger.during writes the set of test values.
 const maxRounds = 3
 
 // during runs step while writing samples to each node, for at least one round and at most maxRounds. A
@@ -159,7 +160,7 @@ func (l *ledger) round(n *node) error {
 	return nil
 }
 
-// check fails the test unless the node holds all entries now.
+// check fails the test unless every recorded key has its expected value on n. It does not wait for replication.
 func (l *ledger) check(n *node) {
 	l.t.Helper()
 	if _, err := l.verify(n, l.entries); err != nil {
@@ -167,7 +168,7 @@ func (l *ledger) check(n *node) {
 	}
 }
 
-// await waits until each node holds all entries.
+// await waits until every recorded key has its expected value on each node.
 func (l *ledger) await(nodes ...*node) {
 	l.t.Helper()
 	for _, n := range nodes {
@@ -179,7 +180,7 @@ func (l *ledger) await(nodes ...*node) {
 	}
 }
 
-// verify reads entries from a node, and returns those from the first wrong one on.
+// verify checks entries on a node. At the first mismatch, it returns an error and the entries not yet verified.
 func (l *ledger) verify(n *node, entries []entry) (rest []entry, err error) {
 	// In a region with Acks a miss asks the peers, which would hide that this node lacks a key. So
 	// only keys that the node lists as its own are read.

@@ -110,8 +110,8 @@ func fetch(t *testing.T, from, to *node) {
 	awaitAnswer(t, there, "v", get)
 }
 
-// take checks that Take gets the other build's vote. The vote times out after at most 10 s regardless
-// of the ccf, so a failed attempt is retried with a new key.
+// take checks that Take, a cluster-wide get-and-delete, gets the vote of the other build.
+// The vote times out after at most 10 s regardless of the ccf, so a failed attempt is retried with a new key.
 func take(t *testing.T, from, to *node) {
 	t.Helper()
 	attempts := 0

@@ -40,7 +40,7 @@ func transact(t *testing.T, r region, n *node, all []*node) {
 
 const counterKey = "raced"
 
-// count lets some nodes race for the numbers of a new counter. Each number must be given once.
+// count runs INCR on one key from all given nodes concurrently, and checks that no number is returned twice.
 func count(t *testing.T, r region, nodes []*node) {
 	t.Helper()
 	const each = 50
@@ -100,7 +100,7 @@ func (n *node) checkNothingRefused() {
 // rolled back, and an older one is upgraded through its successors. Releases without ordered regions
 // drain only regions with Acks, so the test does not write to a stopping node's databases.
 func TestOrderedUpgrade(t *testing.T) {
-	// The upgrade from the first release with views is a part of that from each earlier one.
+	// Skip intermediate releases as starting points, because the upgrades from older releases pass through them.
 	begins := func(r release.Release) bool { return r.Has(release.SharedDatabases) || !r.Has(release.Views) }
 	eachReleaseThat(t, begins, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})

@@ -75,10 +75,10 @@ func (n *node) awaitDisk() (p *cache.PersistenceStatus) {
 
 var writeFormat = flag.Bool("write-format", false, "write the files of TestPersistFormat, if they do not exist")
 
-// formatDir has a snapshot and a log of format version 1. They are never written again: a new version gets its own.
+// formatDir holds a snapshot and a log of format version 1. Never regenerate them; add a new directory for a new version.
 const formatDir = "testdata/persist-v1"
 
-// formatKeys are those in formatDir, with the commands before and after the snapshot.
+// formatKeys lists the keys stored in formatDir, with the commands that wrote them before and after the snapshot.
 var formatKeys = []struct {
 	key           string
 	snapshot, log action
@@ -140,7 +140,7 @@ func TestPersistFormat(t *testing.T) {
 
 func writeFormatFiles(t *testing.T) {
 	n := newCluster(t, layout{hosts: 1, regions: formatRegions}).nodes[0]
-	n.Write("clock", "-87600h") // a node refuses files from the future
+	n.Write("clock", "-87600h") // backdate the files, because a node refuses files from the future
 	t.Setenv(program.ClockFile, n.Path("clock"))
 	defer os.Remove(n.Path("clock"))
 	n.start(currentBuild(t))
@@ -158,7 +158,7 @@ func writeFormatFiles(t *testing.T) {
 			do(r.name, k.key, k.snapshot)
 		}
 	}
-	do("Local", "ballast", command("SET", strings.Repeat("b", 1<<20))) // its removal makes a snapshot due
+	do("Local", "ballast", command("SET", strings.Repeat("b", 1<<20))) // deleting this large value triggers a snapshot
 	do("Local", "ballast", command("DEL"))
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if n.awaitDisk().Snapshots == 0 {

@@ -84,8 +84,7 @@ func TestOlderPeerIsRefused(t *testing.T) {
 		}
 		awaitAnswer(t, own(current, "both"), current.Name, command("GET"))
 
-		// A node without a stored view does not found a cluster while the old peer is linked, so the peer
-		// keeps serving its data.
+		// A node without a persisted host list must not form a new cluster while the old peer is connected, so the peer keeps serving its data.
 		current.Stop()
 		os.RemoveAll(current.Path("state"))
 		current.start(p.current)

@@ -14,10 +14,10 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// These tests cover releases that have views but are too old to share databases. Such a host stays in
-// the host list, and takes over from peers that do not respond.
+// These tests cover releases that agree on a host list (release.Views) but are too old to replicate databases with the current build.
+// Such a host stays in the host list, and takes over from peers that do not respond.
 
-// hasty lets either host of a pair take over soon, also after a start.
+// hasty holds ccf lines that let either host of a pair take over after four seconds.
 const hasty = `jcs.auxiliary.LTCP.attributes.TakeoverAfter=4s
 jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
 `

@@ -12,11 +12,10 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// TestRollingUpgrade replaces every process twice, so whatever is there at the end has passed
-// from the release to the working tree's build and back.
+// Replicated regions keep their data through a rolling upgrade to the current build and a rolling rollback.
 func TestRollingUpgrade(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
-		for _, secured := range lab.Count([]bool{true}, []bool{true, false}) { // TestMixedMesh always has both
+		for _, secured := range lab.Count([]bool{true}, []bool{true, false}) { // TestMixedMesh always covers links without a secret too
 			t.Run(fmt.Sprint("secret=", secured), func(t *testing.T) { upgradeAndRollBack(t, p, secured) })
 		}
 	})

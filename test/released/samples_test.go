@@ -23,7 +23,7 @@ type sample struct {
 
 	create, change   []action
 	read             []action
-	created, changed string // the answers of read, or gone
+	created, changed string // the expected results of read after create and after change
 }
 
 // gone is the result of reading a missing key.

@@ -17,11 +17,11 @@ import (
 	"lateral/web"
 )
 
-// releasedACL is the tier's ACL as documented by releases without release.TierPositions.
+// releasedACL is the ACL for the backing Redis server, as documented by releases without release.TierPositions.
 const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
 	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
 
-// positionsACL is the tier's ACL as documented by releases with release.TierPositions.
+// positionsACL is the ACL for the backing Redis server, as documented by releases with release.TierPositions.
 const positionsACL = "on >secret ~lateral:* -@all +hello +select +ping +info +scan +hset +hkeys +hgetall +hstrlen +persist +hdel +del +asking " +
 	"+cluster|slots +cluster|nodes"
 
@@ -71,7 +71,7 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	l := newLedger(t, database0, samplesOf(p.Release))
 	l.write(primary)
 
-	tier("CONFIG SET min-replicas-to-write 1") // make the tier refuse all writes
+	tier("CONFIG SET min-replicas-to-write 1") // make the backing server refuse all writes
 	var writing sync.WaitGroup
 	writing.Go(func() { // blocks until the crash
 		script("redis.call('RPUSH', 'list', 'b') redis.call('DEL', 'gone') redis.call('EXPIRE', 'timed', 9000) redis.call('SET', 'new', 'v')" + crowdOut)(primary.probe())
@@ -94,7 +94,7 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	}
 	check()
 	tier("CONFIG SET min-replicas-to-write 0")
-	n.awaitOutput("", "backup", n.Path("dump.rdb")) // a backup waits until the tier has all writes
+	n.awaitOutput("", "backup", n.Path("dump.rdb")) // a backup waits until the backing server has all writes
 	must(t, at("list"), script(crowdOut))
 	check()
 	l.check(n)
@@ -103,12 +103,12 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	}
 }
 
-// TestTierUpgrade upgrades hosts that keep the release's ACL user. Their status must list the rules that it lacks.
+// Upgraded hosts keep working with the backing server's old ACL user, and their status lists the rules that this user lacks.
 func TestTierUpgrade(t *testing.T) {
 	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		c, tier := newTierPair(t, p, 8)
 		first := c.nodes[0]
-		if !p.Has(release.TierPositions) { // its user may not run INFO, so the hosts cannot see a replica or a limit
+		if !p.Has(release.TierPositions) { // the old ACL forbids INFO, so the hosts cannot detect the server's replicas or maxmemory
 			upgradeWithTier(c, p)
 			first.awaitMissingRules("+info", "+persist")
 			return
@@ -125,7 +125,7 @@ func TestTierUpgrade(t *testing.T) {
 	})
 }
 
-// awaitMissingRules waits until the cluster is healthy, but warns that the tier's user lacks these ACL rules.
+// awaitMissingRules waits until the status is healthy and warns that the backing server's user lacks the given ACL rules.
 func (n *node) awaitMissingRules(rules ...string) {
 	n.T.Helper()
 	n.AwaitStatus(fmt.Sprint("the warning tier-acl for ", rules), func(st web.ClusterStatus) bool {
@@ -135,7 +135,8 @@ func (n *node) awaitMissingRules(rules ...string) {
 	})
 }
 
-// upgradeWithTier writes on both hosts after each step, with either build as the primary.
+// upgradeWithTier upgrades and rolls back the hosts one at a time, so that each build is the primary at some point.
+// After each restart, it writes and checks keys on both hosts.
 func upgradeWithTier(c *cluster, p pair) {
 	l := newLedger(c.t, database0, samplesOf(p.Release))
 	l.write(c.nodes[1])

@@ -15,8 +15,7 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// checkAnswers verifies the replies and data of a step. The clients must be paused, and all hosts must
-// be serving.
+// checkAnswers verifies the clients' replies and the stored data after a fault or task. The clients must be paused, and all hosts must be serving.
 func (s *soak) checkAnswers() {
 	s.checkRace()
 	s.drainJobs()
@@ -47,9 +46,8 @@ func (s *soak) do(h *host, db int, args ...any) (reply any) {
 	return reply
 }
 
-// checkRace reads the racers' keys on every serving host and checks the history for linearizability.
-// It then deletes the keys and starts a new history, because the check needs memory quadratic in the
-// number of calls.
+// checkRace reads the contended keys on every serving host and checks their history for linearizability.
+// It then deletes the keys and starts a new history, because the check needs memory quadratic in the number of calls.
 func (s *soak) checkRace() {
 	history := s.traffic.history
 	history.EndDoubts()

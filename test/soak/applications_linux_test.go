@@ -24,7 +24,7 @@ import (
 	"lateral/internal/testutil/oneserver"
 )
 
-// The workers and subscribers have a user of their own, since they cannot be told a new password.
+// Job workers and subscribers use a separate ACL user, because they cannot follow changes of the default user's password.
 const (
 	jobsUser     = "jobs"
 	jobsPassword = "password-of-the-jobs"
@@ -112,7 +112,7 @@ func refusal(text string) error {
 	return oneserver.Wrong("%s", text)
 }
 
-// A sessionPool has the users that are between two requests. A load balancer sends each request to any host.
+// A sessionPool holds the PHP sessions without a request in flight. Any host may serve a session's next request, as behind a load balancer.
 type sessionPool struct {
 	requests atomic.Int64
 
@@ -127,7 +127,7 @@ type session struct {
 
 const idleSessions = 10
 
-// take returns the user that has waited longest, or a new one if few are waiting.
+// take returns the session that has been idle longest, or a new session if fewer than idleSessions are idle.
 func (p *sessionPool) take(newID int64) session {
 	p.mu.Lock()
 	defer p.mu.Unlock()

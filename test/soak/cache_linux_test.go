@@ -29,11 +29,11 @@ type cacheLedger struct {
 
 	mu    sync.Mutex
 	pages [pages]pageVersions
-	swept int // the last page that a fill has written
+	swept int // the last page that fillCache wrote
 }
 
 type pageVersions struct {
-	known, begun int  // the latest that a client has written or read, and the latest that was sent
+	known, begun int  // the newest version acknowledged or read, and the newest version sent
 	claimed      bool // a write is in flight or in doubt, so a second write's order would be unknown
 }
 
@@ -91,7 +91,7 @@ func (l *cacheLedger) found(page, known int, text string) error {
 	return nil
 }
 
-// useCache reads a page, and writes it if it is missing. Now and then it renews one that it has found.
+// useCache reads and checks a random page. It writes a new version after a miss, and after a quarter of the hits.
 func (c *client) useCache(conn *redis.Client) error {
 	ctx, page := context.Background(), c.rnd.IntN(pages)
 	if c.rnd.IntN(2) == 0 {

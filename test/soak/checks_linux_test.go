@@ -137,7 +137,7 @@ func TestLatencyChecker(t *testing.T) {
 
 	var d duty
 	d.allow(afterSilence)
-	for _, legal := range []bool{true, false} { // the limit of a fault ends with its step
+	for _, legal := range []bool{true, false} { // settle resets the raised limit, so the second wait is too long
 		d.record("a client", 2*time.Second)
 		if _, err := d.settle(); (err == nil) != legal {
 			t.Errorf("want legal %t: %v", legal, err)

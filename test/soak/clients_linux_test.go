@@ -37,7 +37,7 @@ type traffic struct {
 	meter *meter
 
 	gate    sync.RWMutex       // read-locked during each request
-	history *oneserver.History // of the present step; it is replaced while the gate is held
+	history *oneserver.History // the calls of the current step; replaced only while gate is write-locked
 	secret  atomic.Value       // the password of the default user
 	serial  atomic.Int64       // makes values and names unique
 
@@ -92,7 +92,7 @@ type client struct {
 	*traffic
 	host  *host
 	name  string
-	timed bool // it runs in the test's process, whose delays the meter knows
+	timed bool // whether latency is checked, which needs a client inside the test process
 	rnd   *rand.Rand
 
 	successes atomic.Int64
@@ -138,7 +138,7 @@ func (c *client) useRedis(db int, pause time.Duration, request func(*client, *re
 	c.timed = true
 	conn, password := c.connect(c.host, db), c.password()
 	reconnect := func() {
-		conn.Close() // a new client dials at once
+		conn.Close() // replace the client to avoid its reconnection backoff
 		conn, password = c.connect(c.host, db), c.password()
 	}
 	c.repeat(pause, func() error {
@@ -153,7 +153,7 @@ func (c *client) useRedis(db int, pause time.Duration, request func(*client, *re
 	}, func() { conn.Close() })
 }
 
-// repeat makes requests with random pauses of a mean length until the host's clients are stopped, and then calls end.
+// repeat calls request in the background, with random delays that average pause. It calls end when the host's clients are stopped or the test fails.
 func (c *client) repeat(pause time.Duration, request func() error, end func()) {
 	group := c.host.clients
 	group.running.Go(func() {
@@ -212,7 +212,7 @@ func (c *client) isExcusable(err error) bool {
 
 func (c *client) fail(err error) { c.t.Errorf("%s: %s on %s: %v", stamp(), c.name, c.host.Name, err) }
 
-// race writes or reads one of the keys that the racers of all hosts share.
+// race reads or writes one of the keys that clients on all hosts contend for.
 func (c *client) race(conn *redis.Client) error {
 	kind := oneserver.AnyWrite(c.rnd)
 	if c.rnd.IntN(3) > 0 {

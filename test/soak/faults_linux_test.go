@@ -13,7 +13,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// dataDir has the files of the package's service.
+// dataDir is the data directory of the packaged lateral.service.
 const dataDir = "/var/lib/lateral/lateral/lateral.data"
 
 // faults returns the failures that a cluster survives according to the guide.
@@ -83,7 +83,7 @@ func (s *soak) stop(h *host) {
 	s.startService(h)
 }
 
-// crash leaves the restart to systemd.
+// crash kills the service, and lets systemd restart it.
 func (s *soak) crash(h *host) {
 	s.fail(h, calmWait)
 	s.kill(h)
@@ -95,7 +95,7 @@ func (s *soak) kill(h *host) {
 	s.repair()
 }
 
-// crashUnderWrites has the other host forward pipelines, or evict for them, at the moment of the crash.
+// crashUnderWrites kills h while another host is receiving pipelined cache writes.
 func (s *soak) crashUnderWrites(h *host) {
 	s.fail(h, calmWait)
 	h.life.ends()
@@ -214,7 +214,7 @@ func (s *soak) fullDisk(h *host) {
 	})
 	s.awaitProgress()
 	h.FreeDisk()
-	s.lingers = time.Minute // a backup that has failed is a problem until the next one
+	s.lingers = time.Minute // the status reports a failed backup until the next backup succeeds
 }
 
 // loseDisk deletes a host's state but keeps its configuration. The host needs a new invitation only if

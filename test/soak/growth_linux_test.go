@@ -27,7 +27,7 @@ type life struct {
 	pid         int // 0 if a step may have replaced the process
 	descriptors []int64
 	goroutines  []int64
-	overhead    []int64 // bytes of the live heap that hold no key
+	overhead    []int64 // live heap bytes, excluding keys and values
 }
 
 // ends discards the samples. Steps call it if they may restart the process.
@@ -95,8 +95,8 @@ func (s *soak) checkProcess(h *host) (figures string) {
 	return fmt.Sprintf("%d MiB (%s), %d fds, %d goroutines", resident/mebibyte, beside, len(descriptors), goroutines)
 }
 
-// liveHeap returns the heap size after a forced collection, because garbage would hide a leak. The
-// figure excludes the megabytes needed to write the profile, but a full host cannot spare them.
+// liveHeap returns the service's heap size after a forced garbage collection, so that garbage cannot hide a leak.
+// It fetches a heap profile, which takes several megabytes to produce, so do not call it on a host at its memory limit.
 func (s *soak) liveHeap(h *host) int64 {
 	profile, err := h.get("/debug/pprof/heap?gc=1&debug=1")
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *soak) figure(text []byte, word string) int64 {
 	return 0
 }
 
-// diskUse has the bytes of a host's files, by the limit that applies to them.
+// diskUse holds the total size of a host's data files, backups and other files, which have separate limits.
 type diskUse struct {
 	data, backups, earlier int64
 	count                  int
@@ -155,7 +155,7 @@ const (
 // checkFiles checks the disk usage in every directory that the service can write to.
 func (s *soak) checkFiles(h *host) (use diskUse) {
 	var list []string
-	seen := map[uint64]bool{} // the files before a flush are hard links
+	seen := map[uint64]bool{} // count each inode once, because the files kept to undo a flush are hard links
 	for _, root := range []string{"/var/lib/lateral", "/var/cache/lateral", "/run/lateral", "/tmp"} {
 		filepath.WalkDir(h.File(root), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.Type().IsRegular() {

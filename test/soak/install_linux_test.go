@@ -32,7 +32,7 @@ const (
 // packages are the files that the machines install.
 type packages struct {
 	released, next string
-	version        string // of next
+	version        string // the version of the next package
 	mutant         string // a mutated program to install over next, or ""
 }
 
@@ -111,7 +111,7 @@ func (h *host) limitMemory() {
 
 var invitationForm = regexp.MustCompile(`lateral://\S+`)
 
-// join gives a host a new invitation from another one.
+// join adds h to the cluster with a new invitation from inviter.
 func (s *soak) join(h, inviter *host, flags ...string) {
 	if h.role != full {
 		flags = append(flags, "--"+string(h.role))
@@ -131,7 +131,7 @@ func (s *soak) installNext(h *host) {
 	}
 }
 
-// upgrade takes the hosts to the working tree's package in a random order, with a step before each.
+// upgrade installs the new package on the hosts in random order, and runs a random fault or task before each upgrade.
 func (s *soak) upgrade() {
 	early := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !st.early })
 	for _, i := range s.rnd.Perm(len(s.hosts)) {

@@ -21,7 +21,7 @@ const (
 	bullMQ  = "BullMQ"
 )
 
-// jobLock is the lockDuration of bullmq.js. A job whose worker has not reached its host for so long is run again.
+// jobLock is the lockDuration in bullmq.js. BullMQ reruns a job if its worker cannot renew the lock for this long.
 const jobLock = 10 * time.Second
 
 // A jobLedger tracks the jobs of the current step. Each accepted job must run once, with two
@@ -29,11 +29,11 @@ const jobLock = 10 * time.Second
 // connection breaks. BullMQ may repeat the jobs that it is adding and running when its host fails.
 type jobLedger struct {
 	mu            sync.Mutex
-	accepted      map[string]bool // all that were offered; false after an error
+	accepted      map[string]bool // every submitted job; true once it was acknowledged
 	runs          map[string]int
-	outages       int  // of hosts
-	brokenFetches int  // of Sidekiq
-	rough         bool // a fault may have closed a connection without the answer to a command that has run
+	outages       int  // the number of host outages
+	brokenFetches int  // the number of Sidekiq fetches that lost their connection
+	rough         bool // a fault may have lost the reply to an executed command
 
 	pardoned              map[string]bool // jobs of the last step that had not run; a slow worker may still report them
 	total, lost, repeated int             // of the whole run
@@ -58,7 +58,7 @@ func (l *jobLedger) offer(job string, add func() error) error {
 	return err
 }
 
-// event takes a line of a worker: "ran JOB", or "broken" for a fetch whose connection has ended.
+// event records a worker's output line: "ran JOB", or "broken" if a fetch lost its connection.
 func (l *jobLedger) event(kind, job string) {
 	l.change(func() {
 		switch {

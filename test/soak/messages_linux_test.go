@@ -29,7 +29,7 @@ type feeds struct {
 	received atomic.Int64
 
 	mu            sync.Mutex
-	sent          map[string]int // by feed, the last number that was begun
+	sent          map[string]int // by feed, the last number sent, even if unacknowledged
 	inDoubt       map[message]bool
 	subscriptions map[*subscription]bool
 }
@@ -46,7 +46,7 @@ type subscription struct {
 	last   map[string]int // by feed, the last number received
 }
 
-// send numbers the next message of a feed. After an error it may or may not arrive.
+// send calls request with the feed's next sequence number. If request fails, subscribers need not receive that message.
 func (f *feeds) send(feed string, request func(number int) error) error {
 	f.mu.Lock()
 	if f.sent == nil {
@@ -96,7 +96,7 @@ func (f *feeds) receive(sub *subscription, m message) error {
 	return err
 }
 
-// missing returns an error if a subscription lacks a message of a feed up to a number.
+// missing returns an error if the subscriber has not received an acknowledged message of the feed with a number up to upTo.
 func (f *feeds) missing(sub *subscription, feed string, upTo int) error {
 	for n := max(sub.before[feed], sub.last[feed]) + 1; n <= upTo; n++ {
 		if !f.inDoubt[message{feed, n}] {
@@ -122,7 +122,7 @@ func (f *feeds) caughtUp() error {
 
 const keyspacePrefix = "__keyspace@0__:"
 
-// publish sends a message of either feed of its host. Key and channel are FEED:NUMBER.
+// publish sends a numbered message, either with PUBLISH or as the keyspace notification of a SET. The channel or key is FEED:NUMBER.
 func (c *client) publish(conn *redis.Client) error {
 	ctx := context.Background()
 	if c.rnd.IntN(2) == 0 {
@@ -149,7 +149,7 @@ func (c *client) subscribe() {
 	})
 }
 
-// listen uses one connection until it fails. go-redis would connect again without saying so.
+// listen subscribes and checks messages until the connection fails. It avoids go-redis, which would reconnect silently.
 func (c *client) listen(ctx context.Context) error {
 	conn, err := c.host.Dial(ctx)
 	if err != nil {
@@ -195,11 +195,11 @@ func (c *client) receive(in *bufio.Reader, sub *subscription) error {
 		return err
 	case !isMessage(reply):
 		return oneserver.Wrong("it gets %s", reply)
-	case reply.Items[3].Text != "set": // the notifications of TTLs
+	case reply.Items[3].Text != "set": // ignore the expire and expired notifications
 		return nil
 	}
 	feed, digits, _ := strings.Cut(strings.TrimPrefix(reply.Items[2].Text, keyspacePrefix), ":")
-	number, _ := strconv.Atoi(digits) // no message has the number 0
+	number, _ := strconv.Atoi(digits) // a parse error gives 0, which feeds.receive rejects
 	c.successes.Add(1)
 	return c.feeds.receive(sub, message{feed, number})
 }

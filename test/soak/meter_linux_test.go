@@ -19,7 +19,7 @@ type meter struct {
 	ticks atomic.Int64
 
 	mu       sync.Mutex
-	hosts    map[*host]time.Duration // how long each had starved at the last tick
+	hosts    map[*host]time.Duration // each host's total wait for a CPU at the last tick
 	starving time.Time               // the end of the last window in which the machine starved
 }
 
@@ -78,7 +78,7 @@ func (m *meter) isStarving() bool {
 	return time.Since(m.starving) < slowLinger
 }
 
-// longestStarved returns the longest time for which a host has starved since the last call.
+// longestStarved returns the longest time that any host has waited for a CPU since the last call.
 func (m *meter) longestStarved() (longest time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +91,7 @@ func (m *meter) longestStarved() (longest time.Duration) {
 
 func (m *meter) starved() time.Duration { return time.Duration(m.total.Load()) }
 
-// A moment is a reading of the clock and of the meter.
+// A moment is a point in time, with the total CPU starvation measured until then.
 type moment struct {
 	at      time.Time
 	starved time.Duration

@@ -21,19 +21,19 @@ const (
 // no figure, so this allows for systemd's restart delay, a boot and reconnection backoff.
 const returnLimit = 10 * time.Second
 
-// A duty records whether a host has to serve, and how long its clients have waited while it had to.
+// A duty tracks whether a host is required to be available, and its clients' highest latency during that time.
 type duty struct {
-	epoch atomic.Int64 // is odd while the host need not serve
+	epoch atomic.Int64 // odd while a fault permits the host to be unavailable
 
 	mu      sync.Mutex
-	allowed time.Duration // if more than calmWait
+	allowed time.Duration // the current latency limit, if it exceeds calmWait
 	longest time.Duration
 	call    string // describes the slowest call
 }
 
 func (d *duty) isExcused() bool { return d.epoch.Load()%2 == 1 }
 
-// heldSince reports whether the host has had to serve ever since an epoch was read.
+// heldSince reports whether the host has been required to be available ever since epoch was read from d.epoch.
 func (d *duty) heldSince(epoch int64) bool { return epoch%2 == 0 && d.epoch.Load() == epoch }
 
 func (d *duty) record(client string, wait time.Duration) {
@@ -44,7 +44,7 @@ func (d *duty) record(client string, wait time.Duration) {
 	}
 }
 
-// settle returns the longest wait of a step, with an error if that was too long, and begins the next step.
+// settle returns the highest recorded latency, with an error if it exceeds the limit. It then resets both the latency and the limit.
 func (d *duty) settle() (longest time.Duration, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,7 +56,7 @@ func (d *duty) settle() (longest time.Duration, err error) {
 	return longest, err
 }
 
-// allowWait raises the limit of all hosts for the present step.
+// allowWait raises the latency limit of all hosts for the current fault or task.
 func (s *soak) allowWait(limit time.Duration) {
 	for _, h := range s.hosts {
 		h.duty.allow(limit)
@@ -69,7 +69,7 @@ func (d *duty) allow(limit time.Duration) {
 	d.allowed = max(d.allowed, limit)
 }
 
-// excuse lets hosts refuse their clients until they have returned.
+// excuse allows hosts to be unavailable until the next call to awaitReturn.
 func (s *soak) excuse(hosts ...*host) {
 	for _, h := range hosts {
 		if !h.duty.isExcused() {
@@ -82,14 +82,14 @@ func (s *soak) excuse(hosts ...*host) {
 // repair records the time at which the repair of a fault begins.
 func (s *soak) repair() { s.repaired = s.meter.now() }
 
-// awaitReturn waits until the excused hosts serve again, and returns the time since the repair.
+// awaitReturn waits until all hosts serve clients again, and returns how long that took after the fault's repair began.
 func (s *soak) awaitReturn() (took time.Duration) {
 	if !s.repaired.at.IsZero() {
 		s.within(returnLimit, s.repaired, s.progress(s.hosts, func(c *client) bool { return c.timed }))
 		took = s.meter.since(s.repaired)
 		s.tally.longestReturn = max(s.tally.longestReturn, took)
 	}
-	// Each client has to notice that its connection has ended, before errors count again.
+	// Let every client replace its broken connection before errors fail the test again.
 	s.eventually(s.progress(s.hosts, func(*client) bool { return true }))
 	for _, h := range s.hosts {
 		if h.duty.isExcused() {
@@ -99,7 +99,7 @@ func (s *soak) awaitReturn() (took time.Duration) {
 	return took
 }
 
-// awaitProgress waits until every client on a host that has to serve has done more work.
+// awaitProgress waits until every client has completed a new request, except on hosts that are allowed to be unavailable.
 func (s *soak) awaitProgress() {
 	s.T.Helper()
 	s.eventually(s.progress(s.hosts, func(c *client) bool { return !c.host.duty.isExcused() }))

@@ -30,7 +30,7 @@ var (
 	only     = flag.String("step", "", "a regular expression for the names of the steps to take after the upgrade")
 )
 
-// A soak is the cluster of a run, with its applications. Its methods belong to the goroutine of the test.
+// A soak holds the cluster and the applications of a soak test. Only the test's goroutine may call its methods.
 type soak struct {
 	*process.Cluster
 	packages packages
@@ -43,9 +43,9 @@ type soak struct {
 	elder   *host // the host that is no longer restarted; nil in the first half of the run
 
 	nextPassword string // valid in addition to the current password until the step ends
-	appendfsync  string // as a step has last set it
+	appendfsync  string // the value last set with CONFIG SET
 	fullUntil    int    // the last step in which the cache has no limit of its own
-	entries      int    // of the catalogue
+	entries      int    // the number of items in each key of catalogueDB
 	repaired     moment // when the last repair of the current step began
 	lingers      time.Duration
 	tally        tally
@@ -61,10 +61,10 @@ type host struct {
 	life    life
 
 	leaving     atomic.Bool // from lateral leave until its applications are stopped
-	staleSecret bool        // the secret was rotated after it had joined
+	staleSecret bool        // the cluster secret was rotated after this host joined
 }
 
-// A role is what a host was joined as.
+// A role says whether a host stores all keys (full), only votes (witness), or only caches keys (light).
 type role string
 
 const (
@@ -123,7 +123,7 @@ func newSoak(t *testing.T) *soak {
 	return s
 }
 
-// end stops the applications while the hosts still answer, and keeps the journals.
+// end saves the hosts' systemd journals, and stops the applications before the hosts shut down.
 func (s *soak) end() {
 	for _, h := range s.hosts {
 		journal := h.Journal()

@@ -17,7 +17,7 @@ import (
 	"lateral/web"
 )
 
-// The guide gives no figure for how soon lateral status shows a change.
+// The time limits for lateral status to report a fault and a recovery. The guide does not specify them.
 const (
 	blameLimit  = 10 * time.Second
 	healthLimit = 20 * time.Second
@@ -71,8 +71,7 @@ func (s *soak) awaitHealth() {
 	})
 }
 
-// findPrimary asks each full host for its own role, which gives an answer independent of the cluster
-// status.
+// findPrimary records the primary by asking each host that stores data for its own role, independently of the cluster status.
 func (s *soak) findPrimary() error {
 	var primaries []*host
 	for _, h := range s.withRole(full) {
@@ -109,7 +108,7 @@ func (s *soak) checkHealthy(st web.ClusterStatus) error {
 	return nil
 }
 
-// checkCommand compares the figures of lateral status with the data, and its exit status with its verdict.
+// checkCommand checks that lateral status reports a healthy cluster with plausible database sizes, and that its exit status matches its output.
 func (s *soak) checkCommand(h *host) error {
 	output, exit := h.Try("status", "--json")
 	var st web.ClusterStatus
@@ -167,7 +166,7 @@ func (s *soak) awaitBlame(away *host) {
 	})
 }
 
-// awaitProblem waits until the status of some hosts fails, with a problem that names a host.
+// awaitProblem waits until each of the given hosts reports an unhealthy cluster, with a problem that mentions the faulty host.
 func (s *soak) awaitProblem(on []*host, of *host) {
 	s.T.Helper()
 	s.awaitStatus(on, func(st web.ClusterStatus) error { return names(st, of) })

@@ -82,7 +82,7 @@ func (s *soak) syncWrites(h *host) {
 	s.do(h, mainDB, "CONFIG", "SET", "appendfsync", s.appendfsync)
 }
 
-// addPassword begins the change of the password that changePassword completes when all hosts are back.
+// addPassword gives the default user a second password. changePassword removes the old one after all hosts have recovered.
 func (s *soak) addPassword(h *host) {
 	s.nextPassword = fmt.Sprint("password-of-step-", s.tally.steps)
 	s.do(h, mainDB, "ACL", "SETUSER", "default", ">"+s.nextPassword)
@@ -130,8 +130,7 @@ func (s *soak) fillMemory(h *host) {
 
 func (s *soak) isFull() bool { return s.fullUntil > 0 && s.tally.steps <= s.fullUntil }
 
-// limitCache restores the limit of the cache after two further steps, because a full host takes several times the
-// processor time.
+// limitCache restores the cache database's memory limit two steps after fillMemory removed it, because a host at maxmemory uses several times more CPU.
 func (s *soak) limitCache() {
 	if s.tally.steps != s.fullUntil || s.fullUntil == 0 {
 		return
@@ -172,7 +171,7 @@ func (s *soak) restoreLastFlush(h *host) {
 // deleteSetAside deletes the backup directories that hosts keep until an operator removes them.
 func (s *soak) deleteSetAside(h *host) {
 	h.Lateral("ready", "--wait", "60s")
-	h = s.otherCopy(h) // a light host lists nothing, and the command reaches all hosts
+	h = s.otherCopy(h) // a light host lists no restore points, and --delete applies to all hosts
 	for _, p := range s.restorePoints(h) {
 		if slices.Contains([]string{"before-join", "outdated", "damaged", "unused"}, p.Kind) {
 			h.Lateral("restore", p.Name, "--delete")
@@ -251,7 +250,7 @@ func (s *soak) retire(h *host) {
 	s.add(h, s.otherCopy(h))
 }
 
-// awaitDeparture waits until the other hosts are healthy without one.
+// awaitDeparture waits until the other hosts report a healthy cluster without h.
 func (s *soak) awaitDeparture(h *host) {
 	s.awaitStatus(s.others(h), func(st web.ClusterStatus) error {
 		if !st.Healthy || len(st.Hosts) != len(s.hosts)-1 {
@@ -291,7 +290,7 @@ func (s *soak) reinstall(h *host) {
 	h.limitMemory()
 }
 
-// takeOver loses two of the three voters at once, and builds the cluster again from the third.
+// takeOver powers off two of the three voting hosts, and rebuilds the cluster from the survivor with lateral takeover.
 func (s *soak) takeOver(survivor *host) {
 	s.excuse(s.hosts...)
 	lost := slices.DeleteFunc(s.withRole(full, witness), func(h *host) bool { return h == survivor })

@@ -23,7 +23,7 @@ func TestSystemd(t *testing.T) {
 	t.Run("released", func(t *testing.T) { testUpgradeOfRelease(t, packages[1]) })
 }
 
-// testUpgradeOfRelease installs a package over that of the last release that has no default service.
+// testUpgradeOfRelease upgrades from the last release without lateral.service, and checks that this unit stays disabled.
 func testUpgradeOfRelease(t *testing.T, next string) {
 	t.Parallel()
 	out := packagetest.Boot(t, "reboot.sh", "released.sh", release.LatestWithout(release.Invitations).Package(t), next)

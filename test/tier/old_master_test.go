@@ -101,8 +101,7 @@ func startSmallHosts(t *testing.T) *process.Cluster {
 	return process.Start(t, process.Options{Flags: []string{"--maxmemory", "32mb"}})
 }
 
-// An old master that reboots or is partitioned together with one of three Sentinels causes no stale read, no lost write
-// and no alarm.
+// A backing Valkey master that reboots or is partitioned, together with one of three Sentinels, causes no stale read, lost write or false alarm.
 func TestOldMasterUnderSentinel(t *testing.T) {
 	c := startSmallHosts(t)
 	first := addValkeyMachine(t, c, "")
@@ -124,8 +123,8 @@ func TestOldMasterUnderSentinel(t *testing.T) {
 	v.failOverRepeatedly(t, c, "--sentinel", "tier", strings.Join(sentinels, ","))
 }
 
-// An old master of a Cluster that reboots or is partitioned causes no stale read, no lost write and no alarm, even if it
-// is the node that the tier's setting lists.
+// A master of a backing Valkey Cluster that reboots or is partitioned causes no stale read, lost write or false alarm,
+// even if it is Lateral's only configured seed node.
 func TestOldMasterOfACluster(t *testing.T) {
 	c := startSmallHosts(t)
 	var machines []*valkeyMachine
@@ -152,7 +151,7 @@ func TestOldMasterOfACluster(t *testing.T) {
 	v.failOverRepeatedly(t, c, machines[0].Addr.String()+":"+valkeyPort)
 }
 
-// When Valkey is rebuilt empty with a lower epoch, status says so, and lateral tier accept puts it into use.
+// If the backing Valkey is rebuilt empty with a lower Sentinel epoch, lateral status reports it, and lateral tier accept makes the cluster use it.
 func TestRebuiltDeployment(t *testing.T) {
 	c := startSmallHosts(t)
 	lost, rebuilt := addValkeyMachine(t, c, ""), addValkeyMachine(t, c, "")
@@ -186,8 +185,8 @@ func TestRebuiltDeployment(t *testing.T) {
 	replica.AwaitHealthy()
 }
 
-// failOverRepeatedly turns the tier on, and then reboots or partitions the master's machine in each round. Lateral's hosts
-// can reach that machine whenever it runs.
+// failOverRepeatedly enables Valkey as the backing tier, and then reboots or partitions its master in each round.
+// A partition separates the master only from the other Valkey machines, so Lateral can still reach it.
 func (v valkeyDeployment) failOverRepeatedly(t *testing.T, c *process.Cluster, tierArgs ...string) {
 	master, replica := v.machines[0], v.machines[1]
 	settle := func() {
@@ -229,7 +228,7 @@ func (v valkeyDeployment) failOverRepeatedly(t *testing.T, c *process.Cluster, t
 		if fault != "partition" {
 			master.boot()
 		}
-		// Every key on the old master is now outdated. In some rounds, the hosts have to find the master again.
+		// Every key on the old master is now stale. In some rounds, restart Lateral so that it has to discover the master again.
 		if round%3 == 1 {
 			for _, h := range c.Hosts {
 				h.Kill()
@@ -241,7 +240,7 @@ func (v valkeyDeployment) failOverRepeatedly(t *testing.T, c *process.Cluster, t
 		}
 		keys.conn.Close()
 		keys.conn = c.After(c.AwaitPrimary()).Client()
-		// Keep reading for several of the hosts' lookups, and beyond the two seconds for which a booted Cluster node waits.
+		// Keep reading while Lateral looks up the master several times, and beyond the two seconds for which a restarted Cluster node refuses commands.
 		for end := time.Now().Add(4 * time.Second); time.Now().Before(end); {
 			keys.checkNext()
 		}
@@ -259,7 +258,7 @@ func (v valkeyDeployment) failOverRepeatedly(t *testing.T, c *process.Cluster, t
 	t.Logf("%d reads and writes were right; %d were refused during a failover and repeated", keys.answered, keys.refused)
 }
 
-// expectNoTierAlarm allows only the advice that a master lacks its replica, which is true while the old master is away.
+// expectNoTierAlarm fails if the status reports a problem with the backing tier. It allows a missing replica, which is expected while the old master is down.
 func expectNoTierAlarm(t *testing.T, c *process.Cluster) {
 	t.Helper()
 	status, err := c.Hosts[0].HTTP.Cluster(t.Context())
@@ -273,7 +272,7 @@ func expectNoTierAlarm(t *testing.T, c *process.Cluster) {
 	}
 }
 
-// versionedKeys visits keys in turn that together exceed a host's memory. Each value ends with its version number.
+// versionedKeys reads and rewrites keys round-robin. Together they exceed a host's memory, and each value ends with its version number.
 type versionedKeys struct {
 	t                 *testing.T
 	conn              *respconn.Conn
@@ -284,7 +283,7 @@ type versionedKeys struct {
 
 const versionOffset = 150_000
 
-// do repeats a request while the tier refuses it, in which case the request has had no effect.
+// do retries a command while it fails with an error about the backing tier. Such a command has had no effect.
 func (k *versionedKeys) do(request ...string) (reply string) {
 	lab.Eventually(k.t, 3*time.Minute, func() error {
 		reply = k.conn.Do(request...)

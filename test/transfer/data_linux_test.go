@@ -17,7 +17,7 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A writer makes random writes of every type. Many fail, as a pop of an empty list does.
+// A writer sends random writes for every data type, and ignores error replies.
 type writer struct {
 	*rand.Rand
 	templates []string
@@ -67,7 +67,7 @@ func (w *writer) word() string {
 
 func (w *writer) request() (words []string) {
 	template := strings.Fields(w.templates[w.IntN(len(w.templates))])
-	if strings.HasPrefix(template[1], "x:") && w.database != 0 { // these keys are the same in every database
+	if strings.HasPrefix(template[1], "x:") && w.database != 0 { // Lateral maps x: keys to one region for all databases, so write them only in database 0
 		return []string{"PING"}
 	}
 	many := 1 + w.IntN(1<<w.IntN(9))

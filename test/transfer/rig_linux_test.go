@@ -162,7 +162,7 @@ type service struct {
 	dir, addr string
 }
 
-// mixed has database 0 ordered, database 1 exact, and the keys that begin with "x:" in an exact region.
+// mixed maps database 1 and the keys that begin with "x:" to Raft-replicated (exact) regions. Other databases keep the default mode.
 const mixed = `jcs.region.Exact.cacheattributes.Mode=exact
 jcs.region.Exact.cacheattributes.RespMap=1
 jcs.region.Locks.cacheattributes.Mode=exact

@@ -73,7 +73,7 @@ func TestBackupWithSettingsLoadsInEveryServer(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) { s.load(t, file).until("GET shop:1", "cart") })
 	}
 
-	// As in a pod, where the chart sets the password.
+	// A restore must keep settings given as flags, such as the password that the Helm chart sets.
 	pod := startService(t, "", "--requirepass", "chart", "--timeout", "60")
 	pod.run("restore", file, "--settings").expect(0, `maxmemory-policy is "allkeys-lfu"`, "the password here is kept", `"60" here; the value here is kept`)
 	dial(t, pod.addr).script("AUTH shop secret; AUTH chart")

@@ -26,7 +26,7 @@ import (
 
 const caughtUp = "caught up: move"
 
-// expectEverywhere checks the data on all nodes, and in a server that has loaded a backup of the last.
+// expectEverywhere checks the data on all nodes, and in a Redis or Valkey server that has loaded a backup of the last node.
 func expectEverywhere(t *testing.T, s server, nodes []*service, want map[string]string) {
 	t.Helper()
 	if len(want) < 100 {
@@ -68,7 +68,7 @@ func TestBusyServerIsFollowed(t *testing.T) {
 			var writing errgroup.Group
 			writing.Go(func() error {
 				for ctx.Err() == nil {
-					c.Do("WAIT", "1", "20") // it paces the writer
+					c.Do("WAIT", "1", "20") // slow the writer down to the import's pace
 					if isFarAhead(c) {
 						continue
 					}
@@ -104,10 +104,10 @@ func TestBusyServerIsFollowed(t *testing.T) {
 
 var replicaOffset = regexp.MustCompile(`state=online,offset=(\d+)`)
 
-// isFarAhead reports whether a source has to wait for its replica, which on a slow machine would never catch up.
+// isFarAhead reports whether the source's replica lags by more than 64 KiB. The writer then pauses, or the import might never catch up.
 func isFarAhead(c *client) bool {
 	const lead = 64 << 10
-	info, _ := c.Do("INFO", "replication") // the next write reports an error
+	info, _ := c.Do("INFO", "replication") // a connection error also fails the next write
 	replica := replicaOffset.FindStringSubmatch(info.Text)
 	if replica == nil {
 		return false
@@ -117,7 +117,7 @@ func isFarAhead(c *client) bool {
 	return written-applied > lead
 }
 
-// awaitWrites waits until a writer has made so many more rounds in database 0.
+// awaitWrites waits until the background writer has completed the given number of further rounds in database 0.
 func awaitWrites(c *client, rounds int64) {
 	goal := c.do("GET", "in").Int() + rounds
 	lab.Eventually(c.t, maxWait, func() error {
@@ -128,7 +128,7 @@ func awaitWrites(c *client, rounds int64) {
 	})
 }
 
-// A followed is a source that an import has caught up with.
+// A followed is a running lateral import, with clients of its source and target.
 type followed struct {
 	server         *redistest.Server
 	source, target *client
@@ -142,7 +142,7 @@ func follow(t *testing.T, s server, config string, args ...string) *followed {
 	return f
 }
 
-// followBehind returns an import that cannot catch up: its INFO reaches another server than its PSYNC.
+// followBehind starts an import that cannot report having caught up, because a proxy sends its INFO and PSYNC to different servers.
 func followBehind(t *testing.T, config string, args ...string) *followed {
 	f := startFollowing(t, redis7.startSource(t, args...), config, redis7.startSource(t).Addr())
 	f.await("do not move the applications yet", 1)
@@ -262,7 +262,7 @@ func TestReaderCannotTakeASnapshot(t *testing.T) {
 	}
 }
 
-// A replica's stream has no SELECT after its snapshot.
+// An import from a replica applies writes to the right database, although a replica sends no SELECT after its snapshot.
 func TestReplicaAsTheSource(t *testing.T) {
 	primary := redis7.startSource(t)
 	replica := redis7.startSource(t, "--replicaof", strings.Replace(primary.Addr(), ":", " ", 1))
@@ -363,7 +363,7 @@ func TestMigrateInAndOut(t *testing.T) {
 	}
 }
 
-// A default backup must load in every server, whichever tool requested it.
+// The RDB file from SAVE loads in Redis 7 and later and in Valkey, and redis-cli --rdb works. REPLICAOF is refused without erasing the replica's data.
 func TestToolsOfRedis(t *testing.T) {
 	node := startService(t, mixed)
 	own := dial(t, node.addr)

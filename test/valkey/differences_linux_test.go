@@ -47,16 +47,17 @@ func readDifferences(t *testing.T, paired bool) (all differences) {
 	return all
 }
 
-// wholeUnits are exempt from the lines for all units. Their tests of damaged and random values need only commands.
+// wholeUnits lists the test files to which the "*" lines of differences.txt do not apply.
+// Their corruption and fuzz tests use only ordinary commands, so they must pass.
 var wholeUnits = []string{"hyperloglog", "geo"}
 
-// of returns a copy of the differences of a unit.
+// of returns a copy of the known differences that apply to one test file of Valkey's suite.
 func (ds differences) of(unit string) differences {
 	whole := slices.Contains(wholeUnits, unit)
 	return slices.DeleteFunc(slices.Clone(ds), func(d difference) bool { return d.unit != unit && (d.unit != "*" || whole) })
 }
 
-// find returns the first difference that names a test, or nil.
+// find returns the first known difference whose pattern matches the test's name, or nil.
 func (ds differences) find(test string) *difference {
 	for i := range ds {
 		if ds[i].pattern.MatchString(test) {

@@ -29,18 +29,18 @@ var units = strings.Fields(`type/string type/incr type/hash type/set type/zset t
 	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2 maxmemory
 	functions introspection-2 pause pubsubshard quit`)
 
-// deniedTags are the suite's own marks of tests that need more than a server's commands.
+// deniedTags excludes the Valkey tests that need DEBUG, PFDEBUG, replication, SAVE or IPv6.
 const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -ipv6"
 
 // outcome matches the line that the suite prints for a test, and the explanation of a failure.
 var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ ms\)| in tests/\S+\n(.*))?$`)
 
-// TestSuite runs each unit against a service of its own. With -v it prints the counts.
+// TestSuite runs each selected file of Valkey's test suite against a new Lateral service. With -v it prints the result counts.
 func TestSuite(t *testing.T) {
 	runSuite(t, false)
 }
 
-// TestSuiteOnReplica runs each unit against a replica, which forwards its writes.
+// TestSuiteOnReplica runs Valkey's tests against a Lateral replica, which forwards writes to its primary.
 func TestSuiteOnReplica(t *testing.T) { runSuite(t, true) }
 
 func runSuite(t *testing.T, paired bool) {
@@ -109,16 +109,16 @@ func runUnit(t *testing.T, suite string, i int, port string, listed differences)
 		}
 	}
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = suite, append(os.Environ(), "TERM=dumb", "SHIM_PROGRAM="+program.Build(t), "SHIM_DIR="+t.TempDir()), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	// The suite insists on finding a server, although it starts none.
+	// The suite requires a valkey-server binary, even when it tests an external server.
 	cmd.Env = append(cmd.Env, "VALKEY_BIN_DIR="+filepath.Dir(redistest.Valkey9.Program(t)))
 	out, err := cmd.CombinedOutput()
-	if len(out) == 0 { // listed failures make it exit with 1
+	if len(out) == 0 { // ignore the exit status, which is 1 even for expected failures
 		t.Fatalf("runtest printed nothing: %v", err)
 	}
 	return string(out)
 }
 
-// withShims returns a copy of the suite that has testdata as tests/lateral, since it runs no unit from elsewhere.
+// withShims copies Valkey's suite and adds testdata as tests/lateral, because the suite loads files only from its own tree.
 func withShims(t *testing.T, suite string) string {
 	dir := t.TempDir()
 	err := errors.Join(
@@ -143,7 +143,7 @@ func freeAddr(t *testing.T) *net.TCPAddr {
 	return free.Addr().(*net.TCPAddr)
 }
 
-// startReplica returns the port of one of two services. The other has started first, and so is the primary.
+// startReplica starts a primary and a replica, and returns the replica's Redis port.
 func startReplica(t *testing.T) (port string) {
 	mesh := []*net.TCPAddr{freeAddr(t), freeAddr(t)}
 	var ports []string
