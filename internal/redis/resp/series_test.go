@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// Pipelined writes to one key give the same replies and replicated contents as the same commands run from scripts,
-// which never edit in place.
+// Pipelined writes to one key, which the server may apply in place, give the same replies and
+// replicated contents as the same commands run one at a time through EVAL.
 func TestSeriesAsSingleCommands(t *testing.T) {
 	s, rnd, number := newSite(t, 2), rand.New(rand.NewPCG(1, 2)), regexp.MustCompile("#")
 	c, peer := s.client(0, "2"), s.client(1, "2")

@@ -21,7 +21,7 @@ func starve(c *cluster.Cluster, host int) {
 	c.Throttle(host, 10*time.Millisecond, 100*time.Millisecond)
 }
 
-// meanWrite writes on a host for the given duration, and returns the mean latency.
+// meanWrite sends SET commands to a host for the given duration, and returns their mean latency.
 func meanWrite(c *cluster.Cluster, host int, lasts time.Duration) time.Duration {
 	c.T.Helper()
 	client := c.Client(host)
@@ -110,7 +110,8 @@ func TestReplicaWithASlowLinkIsDropped(t *testing.T) {
 	})
 }
 
-// If a replica loses its lease while a pipelined read waits for an earlier write, the primary must serve the read.
+// A replica serves reads only while it holds a lease from the primary. If the lease expires while a
+// pipelined read waits for an earlier write, the read must still be answered promptly.
 func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		client := c.Client(2)
@@ -198,7 +199,7 @@ func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 				primary, moves = other, moves+1
 			}
 		}
-		if moves != 7 { // the first move, and one after each host's probations of 2, 8 and 32 s
+		if moves != 7 { // the first failover, plus one after each host's backoffs of 2, 8 and 32 s
 			t.Errorf("the primary changed %d times, want 7", moves)
 		}
 	})

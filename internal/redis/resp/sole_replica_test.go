@@ -17,7 +17,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// syncTime is how long a sync takes in these tests. It is far longer than a write without one.
+// syncTime is the simulated duration of an fsync. A write that does not wait for one is far faster.
 const syncTime = 40 * time.Millisecond
 
 // writeWaitsForSync reports whether a write on host 1 waits for that host's disk.
@@ -29,7 +29,7 @@ func writeWaitsForSync(c *cluster.Cluster) bool {
 	return time.Since(began) >= syncTime
 }
 
-// restartAlone cuts the power of a host and starts it again, while its replica stays off.
+// restartAlone simulates a power failure of one host and restarts only that host.
 func restartAlone(c *cluster.Cluster, host int) {
 	c.PowerFail(host)
 	c.Boot(host)

@@ -23,7 +23,8 @@ import (
 // takeoverTime is long enough for the replica of a two-host cluster to take over from an unresponsive primary.
 const takeoverTime = 35 * time.Second
 
-// splitInTwo partitions two hosts until both accept writes, and then gives winner enough writes to win the merge.
+// splitInTwo partitions two hosts until both accept writes. It then sends many writes to winner, so
+// that winner's data is kept when the partition heals.
 func splitInTwo(c *cluster.Cluster, winner int) {
 	c.Partition(1, 2)
 	time.Sleep(takeoverTime)

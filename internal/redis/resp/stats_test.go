@@ -87,7 +87,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// Every error is counted by a known code.
+// Errors such as NOAUTH and NOSCRIPT are counted under their own codes, not under "other".
 func TestErrorCodes(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	a := respconn.Dial(t, s.socks[0])

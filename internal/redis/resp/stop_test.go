@@ -84,7 +84,8 @@ func mapped(text string) func(*resp.Config) {
 	return func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(text) }
 }
 
-// work repeats some requests and counts the jobs that it gets, until an answer is an error.
+// work sends requests repeatedly and counts the popped jobs in delivered. It returns at the first
+// error reply or connection error.
 func work(c *respconn.Conn, requests string, delivered *atomic.Int64) error {
 	for {
 		io.WriteString(c, requests) // a failure shows when the replies are read
@@ -118,7 +119,7 @@ func TestStopDoesNotResetConnections(t *testing.T) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(s.nodes[0].StopServer)
-	idle.In.Peek(1) // returns when the stop has ended this connection
+	idle.In.Peek(1) // blocks until the stopping server closes this connection
 	io.WriteString(c, strings.Repeat("PING\r\n", 1<<20))
 	if got, err := c.TryReceive(); got != value {
 		t.Errorf("GETDEL = %d bytes, %v; want the whole value", len(got), err)

@@ -32,7 +32,8 @@ func shippedFiles(t *testing.T) (map[string]*ast.File, *token.FileSet) {
 	return files, positions
 }
 
-// operands returns what a node compares, or passes to a function that may compare it.
+// operands returns the expressions that an AST node may compare: the operands of == and !=, the
+// values of a case clause, or the arguments of a call that has several.
 func operands(node ast.Node) []ast.Expr {
 	switch n := node.(type) {
 	case *ast.BinaryExpr:

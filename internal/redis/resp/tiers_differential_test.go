@@ -19,16 +19,19 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// tierShapes add flushes, TTLs and transactions to typeShapes. A TTL is either far longer
-// than the test, or is waited out: PEXPIRE is followed by reads until the key has gone on both servers.
+// tierShapes are request templates that exercise flushes, TTLs and transactions. To keep replies
+// independent of timing, a TTL either outlasts the test or is 1 ms, and the test then waits for the
+// key to expire on both servers.
 const tierShapes = `EXPIRE $K 100000|EXPIRE $K 200000 XX|EXPIRE $K 300000 NX|PERSIST $K|PEXPIRE $K 1|SET $K $M EX 100000|SET $K $M KEEPTTL
 DEL $K $K|INCR count|APPEND b1 $M|HSET $H $M $M|HDEL $H $M $M|HGETALL $H|MSET w_a $I w_b $I o_b $M|GETDEL $K|SET $K $M NX
 RENAME $K $K|COPY $K $K REPLACE|SADD $S $M|SPOP $S 100|RPUSH $L $M|LPOP $L 100|FLUSHDB|MULTI|MULTI`
 
-// remoteTiers are the auxiliaries of the regions with a remote tier.
+// remoteTiers lists the JCS auxiliaries to test: a backing Redis server (VC), without and with
+// replication to peers (LTCP).
 var remoteTiers = []string{"VC", "LTCP,VC"}
 
-// A region with a disk or remote tier replies as Redis does, although only two of about twenty keys fit in memory.
+// A database backed by a disk or a remote Redis server replies as Redis does, although only two of
+// its keys fit in memory.
 //
 //ci:smoke
 func TestTiersAsRedis(t *testing.T) {
@@ -49,8 +52,9 @@ func TestTiersAsRedis(t *testing.T) {
 	}
 }
 
-// EXPIRE on a recreated key is not lost when the remote tier merges the key with its earlier removal. That merge
-// invalidates the value that EXPIRE has read, often within a millisecond.
+// EXPIRE on a deleted and recreated key must take effect in a database backed by a remote Redis
+// server. Merging the new key with the deletion stored on that server can invalidate the value that
+// EXPIRE has just read.
 func TestTTLReachesTheRemoteTier(t *testing.T) {
 	s := tieredSite(t, "VC", 2, redistest.Start(t).Addr())
 	s.awaitTiers()
@@ -68,7 +72,7 @@ func TestTTLReachesTheRemoteTier(t *testing.T) {
 	}
 }
 
-// awaitTiers waits until the remote tiers of all nodes are connected.
+// awaitTiers waits until every node is connected to its backing Redis server.
 func (s *site) awaitTiers() {
 	lab.Eventually(s.T, time.Minute, func() error {
 		for _, n := range s.nodes {
@@ -102,7 +106,7 @@ func (r *tierRun) compare(requests int) {
 			args = r.draw(common)
 		}
 		switch args[0] {
-		case "SCAN": // a remote tier lists no keys
+		case "SCAN": // keys held only by the backing server cannot be listed
 		case "ZSCAN": // its order depends on Redis's encoding
 		case "SPOP":
 			if len(args) > 2 { // without a count, the popped member is random
@@ -172,8 +176,8 @@ func (r *tierRun) compareTTLs() {
 	}
 }
 
-// Two nodes that share only a remote tier converge after adding and removing different members of the same
-// collections.
+// Two nodes that are connected only through a backing Redis server converge after adding and
+// removing different members of the same collections.
 //
 //ci:smoke
 func TestRemoteTierMergesAsRedis(t *testing.T) {

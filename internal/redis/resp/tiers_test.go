@@ -19,8 +19,9 @@ import (
 // diskTiers lists the disk configurations to test, each as a region's auxiliaries and its DiskUsagePatternName.
 var diskTiers = []string{"DC SWAP", "DC UPDATE", "DC,LTCP SWAP", "DC,LTCP UPDATE"}
 
-// tieredSite starts one node whose database 0 keeps inMemory keys in memory. tier is an element of diskTiers or
-// remoteTiers, and server is the address of the remote tier.
+// tieredSite starts one node whose database 0 keeps at most inMemory keys in memory. tier, taken
+// from diskTiers or remoteTiers, selects the backing store: a disk, or the Redis server at the
+// address server.
 func tieredSite(t *testing.T, tier string, inMemory int, server string, edit ...func(c *resp.Config)) *site {
 	const disk, region = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache", "jcs.region.T"
 	auxiliaries, pattern, hasDisk := strings.Cut(tier, " ")
@@ -119,7 +120,8 @@ func TestTTLReachesTheDisk(t *testing.T) {
 	}
 }
 
-// INCR of a missing key must fail while the remote tier is unreachable, because the counter may exist there.
+// INCR of a key that is not in memory must fail while the backing Redis server is unreachable,
+// because the counter may exist there.
 func TestUnreachableRemoteTier(t *testing.T) {
 	c := tieredSite(t, "VC", 10, fmt.Sprint("127.0.0.1:", lab.Port(t))).client(0, "0")
 	c.Expect("nil", "GET", "count")

@@ -37,7 +37,8 @@ func inTime(t *testing.T, edit func(c *resp.Config), test func(t *testing.T, h *
 	})
 }
 
-// inHall runs a test with a server for a given node, in virtual time.
+// inHall starts a RESP server for node on in-memory connections, runs test, and stops the server.
+// Call it inside synctest.Test.
 func inHall(t *testing.T, node *lateral.Node, edit func(c *resp.Config), test func(t *testing.T, h *hall)) {
 	m, err := keyspace.ParseMap("0=R")
 	if err != nil {
@@ -166,7 +167,7 @@ func TestSendTimeout(t *testing.T) {
 		deaf, slow, other := h.connect(), h.connect(), h.connect()
 		other.Expect("OK", "SET", "k", strings.Repeat("v", 1<<20))
 		deaf.Send("GET", "k")
-		synctest.Wait() // the answer is being written
+		synctest.Wait() // the server is now blocked writing the reply
 		began := time.Now()
 		for range 18 {
 			time.Sleep(time.Second)
@@ -182,7 +183,7 @@ func TestSendTimeout(t *testing.T) {
 		if took := time.Since(began); took < 20*time.Second || took > 23*time.Second {
 			t.Errorf("the client that does not read was disconnected after %v, want 20s to 23s", took)
 		}
-		synctest.Wait() // the client is counted before it is closed
+		synctest.Wait() // the counter is incremented before the connection is closed
 		if _, err := deaf.TryReceive(); err == nil {
 			t.Error("the disconnected client still received its reply")
 		}
@@ -206,8 +207,8 @@ func TestSendTimeoutOfMessages(t *testing.T) {
 	})
 }
 
-// A plain write takes one round trip, for the peer's acknowledgement. A write that depends on the old value takes
-// a second round trip to read from the peer first.
+// In a region that waits for a peer's acknowledgement, a plain SET takes one round trip. A SET that
+// depends on the old value takes two, because it first reads the key from the peer.
 func TestPlainSetDoesNotReadFromPeers(t *testing.T) {
 	const way = 50 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {

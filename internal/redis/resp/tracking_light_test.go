@@ -61,8 +61,9 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 	})
 }
 
-// Lock libraries run a script, and sleep until its key is invalidated. On a light host, only another client's
-// write may wake them.
+// Lock libraries run a script, and sleep until CLIENT TRACKING invalidates its key. On a light
+// host, which forwards writes to the primary, a NOLOOP client must be woken only by other clients'
+// writes.
 func TestLocksSleepOnLightHosts(t *testing.T) {
 	const script = "redis.call(unpack(ARGV)) return redis.call('GET', KEYS[1])"
 	withLights(t, 2, func(c *cluster.Cluster) {

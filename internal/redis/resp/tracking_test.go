@@ -57,7 +57,7 @@ func TestTrackingAcrossNodes(t *testing.T) {
 		expectNext(a, ">invalidate [k]<")
 		a.Expect("nil", "GET", "k") // absent keys are tracked, too
 		b.Do("SET", "k", "v2")
-		if db == "1" { // in an invalidated region, only DEL reaches peers
+		if db == "1" { // database 1 does not send this SET to peers, only DEL
 			b.Do("DEL", "k")
 		}
 		expectNext(a, ">invalidate [k]<")
@@ -206,7 +206,7 @@ func TestTrackingHasNoGap(t *testing.T) {
 		r.Send("GET", "k")
 		for held = r.Receive(); held == ">invalidate [k]<"; held = r.Receive() {
 		}
-		if held != fmt.Sprint(last) { // cached until the invalidation, which must come
+		if held != fmt.Sprint(last) { // a client would cache this stale value until it is invalidated
 			expectNext(r, ">invalidate [k]<")
 		}
 	}

@@ -22,7 +22,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// typeWords are the placeholders of typeShapes. Keys mostly have the type that a command wants.
+// typeWords maps each placeholder in the request templates to its possible values. Most key
+// placeholders also include a key of the wrong type.
 var typeWords = map[string]string{
 	"$S": "s1 s1 s2 s2 s3 z1", "$Z": "z1 z1 z1 z2 z2 z3 s1", "$L": "l1 l1 l1 l2 l3 s1", "$X": "x1 x1 x1 x2 l1", "$H": "h1 h1 h2", "$B": "b1 b1 b2 l1",
 	"$K": "s1 z1 l1 x1 h1 b1 none", "$M": "a b c d e 1 2 10 ''", "$N": "0 1 2 3 -1 -2 -3 9 -9 100 x '' 4294967296", "$I": "0 1 2 3 -1 -2 -9 9 17",
@@ -51,7 +52,8 @@ BITFIELD $B OVERFLOW $OVER SET $T $AT $V GET $T $AT|BITFIELD $B OVERFLOW $OVER I
 	"streams": `XADD $X 9-1-* f v|XRANGE $X - (0-0|XADD $X $ID f $M|XADD $X 9-* f $M g $M|XADD $X NOMKSTREAM MAXLEN $N 9-* f $M|XADD $X MINID $ID 9-* f $M|XTRIM $X MAXLEN = $N|XTRIM $X MINID $ID|XDEL $X $ID $ID|XLEN $X|XRANGE $X - +|XRANGE $X $ID $ID COUNT $N
 XREVRANGE $X + (2-1 COUNT $I|XREAD COUNT $N STREAMS $X $X $ID $ID|XREAD STREAMS $X $|TYPE $X`,
 	"HyperLogLog": `PFADD $P|PFADD $P $M|PFADD $P $M $V $OPT|PFCOUNT $P|PFCOUNT $P $P|PFMERGE $P|PFMERGE $P $P $P|GETRANGE $P 16 -1|DEL $P|EXPIRE $P 1000|PERSIST $P`,
-	// Each search that can find several places sorts them, and no two places are equally far from a centre.
+	// To keep replies deterministic, searches that can return several places sort them, and no two
+	// places are equally far from a centre.
 	"places": `GEOADD $G $LON 52.5 a|GEOADD $G $IF 9.99 $LAT b|GEOADD $G $IF $IF $LON 41.9 c -74 $LAT d|ZSCORE $G $M|ZREM $G $M|GEOPOS $G $M $M|GEOHASH $G $M $M|GEODIST $G $M $M|GEODIST $G a b $LENGTH
 GEOSEARCH $G FROMLONLAT $LON $LAT BYRADIUS $FAR $LENGTH $ORDER $WITH|GEOSEARCH $G FROMMEMBER $M BYBOX $FAR $FAR km COUNT $N $WITH $WITH|GEOSEARCH $G FROMLONLAT $LON $LAT BYBOX $FAR $FAR $LENGTH $ORDER
 GEOSEARCHSTORE $G $G FROMMEMBER $M BYRADIUS $FAR km|GEOSEARCHSTORE far $G FROMLONLAT $LON $LAT BYBOX $FAR $FAR km COUNT $N STOREDIST|ZRANGE far 0 -1|GEOSEARCH $G $WITH $ORDER $M $M $M
@@ -68,8 +70,8 @@ func splitShapes(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == '|' || r == '\n' })
 }
 
-// Random requests on values of all types are answered as Redis answers them, and a second node
-// then holds the same.
+// Random commands on all data types get the same replies as from Redis. In the replicated database,
+// a second node must end up with the same data.
 //
 //ci:smoke
 func TestTypesAsRedis(t *testing.T) {
@@ -105,7 +107,7 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 	}
 }
 
-// A light host replies as Redis does.
+// A light host, which caches some keys and forwards other requests, replies as Redis does.
 //
 //ci:smoke
 func TestLightTypesAsRedis(t *testing.T) {
@@ -117,7 +119,7 @@ func TestLightTypesAsRedis(t *testing.T) {
 	}
 }
 
-// siteWithLight starts two hosts that store all keys, and a third, light host.
+// siteWithLight starts two hosts that store all keys, and a light host that only caches keys.
 func siteWithLight(t *testing.T) *site {
 	s := emptySite(t, "jcs.region.O.cacheattributes.Mode=ordered\n")
 	mapped := func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O") }
@@ -187,7 +189,7 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *respcon
 					}
 				}
 				if len(databases) == 1 && (args[0] == "MOVE" || args[0] == "COPY" && strings.Contains(strings.ToUpper(strings.Join(args, " ")), " DB")) {
-					continue // an exact region refuses these commands before parsing the database number
+					continue // with Mode=exact, these commands fail before the database number is parsed
 				}
 				if a, b := withoutBlocking(theirs, args), withoutBlocking(ours, args); !alike(args, a, b) {
 					rt.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)

@@ -123,7 +123,6 @@ func TestMaxClientsWithTLS(t *testing.T) {
 	}
 }
 
-// selfSigned makes a self-signed certificate.
 func selfSigned(t *testing.T) *tls.Config {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -28,7 +28,8 @@ func TestDatabaseRulesApplyOnEveryPath(t *testing.T) {
 			expectReplyStart(conn, "-NOPERM", "SET", "k", "v")
 			conn.Run("DISCARD")
 
-			// A new rule also applies to a blocked read, and to the end of a long transaction.
+			// A changed ACL rule also applies to a client that is already blocked, and to the last
+			// command of a long transaction that is already queued.
 			blocked := c.Client(host)
 			blocked.Run("AUTH shop x", "SELECT 1")
 			blocked.Send("BLPOP", "none", "0")

@@ -81,7 +81,7 @@ func TestRulesHoldInScriptsAndTransactions(t *testing.T) {
 					script := `EVAL "redis.call('SET', 'a1', 1) return redis.call(` + call + `)" 1 a1`
 					expectPart(app, "ACL failure in script", script)
 					expectPart(app, "ACL failure in script", "MULTI", script, "EXEC")
-					if options.Map == nil { // transactions in an exact region cannot contain connection commands
+					if options.Map == nil { // with Mode=exact, a transaction cannot contain CLIENT commands
 						expectPart(app, "ACL failure in script", "MULTI", "CLIENT ID", script, "EXEC")
 					}
 				}

@@ -19,7 +19,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// everyKindOfHost has a primary, a replica and a light host, in this order.
+// everyKindOfHost configures host 1 as the primary, host 2 as a replica, and host 3 as a light
+// host, which only caches keys.
 var everyKindOfHost = cluster.Options{Hosts: 3, Light: 3, Databases: 100}
 
 func clientOfDatabase(c *cluster.Cluster, host, database int) *respconn.Conn {
@@ -37,8 +38,8 @@ func expectRegions(c *cluster.Cluster, want int) {
 	}
 }
 
-// LATERAL.LAYOUT must list the selected database even if it is unused, because lateral import of every release
-// finds the region that way.
+// LATERAL.LAYOUT must list the selected database even if it was never written to, because `lateral
+// import` looks up its target in that list.
 func TestLayoutListsTheSelectedDatabase(t *testing.T) {
 	cluster.Run(t, everyKindOfHost, func(c *cluster.Cluster) {
 		if got := clientOfDatabase(c, 2, 42).Do("LATERAL.LAYOUT"); !strings.Contains(got, `"RespDB42"`) {
@@ -117,7 +118,8 @@ func TestFirstWriteToADatabaseIsSeenEverywhere(t *testing.T) {
 				}
 			}
 		}
-		// The light host caches keys of a database that was vacant when it was selected.
+		// The light (caching) host must serve reads locally even if the database had never been
+		// written to when the client selected it.
 		light := clientOfDatabase(c, 3, 99)
 		light.Expect("nil", "GET", "k")
 		clientOfDatabase(c, 1, 99).Run("SET k v")

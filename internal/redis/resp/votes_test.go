@@ -157,8 +157,8 @@ func TestDiskFreedBeforeStopDoesNotBlockRestart(t *testing.T) {
 	})
 }
 
-// A host restarts from data files older than its view.json, without noticing. As long as it has accepted no new
-// write, its peer's newer data wins.
+// A primary restarts from outdated data files without noticing, because its membership file
+// (view.json) is current. If it has accepted no write since, its peer's newer data must win.
 func TestOutdatedPrimaryWithoutWritesStepsDown(t *testing.T) {
 	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
 		c.Client(1).Run("SET orders 6")
@@ -234,7 +234,8 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 	})
 }
 
-// invitedFile is the cache.ccf of a host without multicast.
+// invitedFile returns the cache.ccf of a host that joins with invitation v and has multicast
+// discovery disabled. The lines in more are appended.
 func invitedFile(v invitation.Invitation, more string) string {
 	text := invitation.Regions + invitation.Endpoint + "UdpDiscoveryEnabled=false\n"
 	for key, value := range v.Overrides() {
@@ -243,8 +244,9 @@ func invitedFile(v invitation.Invitation, more string) string {
 	return text + more
 }
 
-// runPods runs a test on three hosts that find each other through a DNS name, whose addresses publish sets. Hosts
-// n and n+10 have the same pod name.
+// runPods runs a test on three hosts that discover each other through DNS, as in Kubernetes. The
+// test calls publish to set the DNS records. Hosts n and n+10 share a pod name, to simulate a pod
+// that changes its address.
 func runPods(t *testing.T, lines string, test func(c *cluster.Cluster, publish func(hosts ...int))) {
 	v := invitation.New("shop", []string{"peers:7462"})
 	o := cluster.Options{Uninvited: true, File: cluster.Same(invitedFile(v, lines))}

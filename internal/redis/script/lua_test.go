@@ -21,7 +21,8 @@ func series(n int, format, separator string) string {
 	return strings.Join(parts, separator)
 }
 
-// A luaCase is a chunk and its results in redis-server, separated by blanks.
+// A luaCase is a piece of Lua code and the values that it returns in redis-server, separated by
+// spaces.
 type luaCase struct{ code, want string }
 
 // script wraps the chunk in a script that returns its results as one string, without changing line numbers.
@@ -283,7 +284,7 @@ func TestDeepCalls(t *testing.T) {
 	}
 }
 
-// BenchmarkLibraries measures scripts in the manner of those that lock and queue libraries send.
+// BenchmarkLibraries measures scripts typical of lock and job queue libraries.
 func BenchmarkLibraries(b *testing.B) {
 	for _, c := range []struct{ name, text string }{
 		{"unlock", `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`},

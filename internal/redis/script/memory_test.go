@@ -41,7 +41,8 @@ func runCounted(t *testing.T, limit heapLimit, text string) (reply string, alloc
 	return string(w.B), (after.TotalAlloc - before.TotalAlloc) >> 20
 }
 
-// A script can keep live data of half the memory limit, however much garbage it creates.
+// Scripts whose live data fits within the memory limit succeed, even if their total allocations,
+// including garbage, exceed it.
 func TestFreeMemoryIsUsable(t *testing.T) {
 	for _, text := range []string{
 		`local t = {} for i = 1, 750000 do t[i] = i end for i = 1, 200 do ('x'):rep(2^18) end return #t > 0`,
@@ -60,7 +61,7 @@ func TestOneCallStaysWithinMemory(t *testing.T) {
 	const short = "not enough memory"
 	for _, c := range []struct {
 		text, want string
-		most       uint64 // MiB, garbage included
+		most       uint64 // allocation limit in MiB, including garbage
 	}{
 		{`redis.log(0, unpack(many)) return 1`, ":1", 2},
 		{`return redis.acl_check_cmd(unpack(many))`, ":1", 2},

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// prelude is the beginning of each random program. A program returns what it has passed to emit.
-// caught reduces an error of the interpreter to its position, because the wording differs; the
-// program's own errors contain a !. It also drops the third value that Redis's pcall returns with
-// a table.
+// prelude holds the Lua helpers that start each random program. emit appends values to the
+// program's output. caught normalises the results of pcall: it reduces interpreter errors to their
+// position, because Redis words them differently, and drops any values after the error. Errors that
+// the program raises itself contain a "!" and are kept whole.
 const prelude = `local out = {}
 local function show(v, depth)
   if type(v) == 'number' then return v ~= v and 'nan' or string.format('%.17g', v + 0.5 - 0.5 == 0 and 0 or v) end
@@ -181,7 +181,8 @@ var grammar = map[string][]string{
 	},
 }
 
-// leaves replace the recursive symbols at the greatest depth.
+// leaves maps each recursive grammar symbol to a simpler form, which is used at the depth limit so
+// that expansion terminates.
 var leaves = map[string]string{
 	"number": "<n>", "string": "<s>", "any": "<atom>", "condition": "<atom>", "logic": "<atom> and <atom>", "values": "<atom>",
 	"multiple": "<...>", "digits": "4, 2",
@@ -192,7 +193,7 @@ var symbol = regexp.MustCompile(`<(\+?[a-z]+|=|\.\.\.)>`)
 // An author writes one random program.
 type author struct {
 	random    *rand.Rand
-	variables []string // in scope; the first letter is the kind
+	variables []string // variables in scope; the first letter of a name gives its type
 	declared  []string // variables declared on the current line
 	count     int      // number of variables generated so far
 	depth     int      // nesting depth of blocks
@@ -230,7 +231,7 @@ func (a *author) statements(n int) string {
 		a.declared = nil
 		b.WriteString(a.expand(form, 0) + ";\n")
 		if strings.Contains(form, "<+f>") {
-			a.declared = a.declared[:1] // without the parameters
+			a.declared = a.declared[:1] // keep the function's name; its parameters are out of scope
 		}
 		if strings.HasPrefix(form, "local") {
 			a.variables = append(a.variables, a.declared...)
@@ -247,7 +248,7 @@ func (a *author) block(kind string) string {
 	inner.depth++
 	inner.variables = slices.Clone(a.variables)
 	for _, name := range a.declared {
-		if name[0] != 'f' { // no recursion
+		if name[0] != 'f' { // hide the function from its own body, to prevent recursion
 			inner.variables = append(inner.variables, name)
 		}
 	}

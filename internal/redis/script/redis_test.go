@@ -21,7 +21,8 @@ var (
 	rounds    = flag.Uint64("rounds", lab.Count[uint64](1500, 50_000), "random programs to compare with redis-server")
 )
 
-// argument is ARGV[1] of the programs.
+// argument is passed to the test scripts as ARGV[1]. Its leading zero must not make it parse as
+// octal.
 const argument = "0755"
 
 // startReference starts redis-server. It returns a function that sends a request and returns the raw reply.

@@ -42,7 +42,8 @@ func runOn(t testing.TB, h Host, text string, argv ...string) string {
 	return string(w.B)
 }
 
-// TestLimits: scripts that would use unlimited memory are refused.
+// Scripts that use excessive memory or nesting, or call functions outside the sandbox, do not crash
+// the interpreter. Each case lists its acceptable replies, separated by "|".
 func TestLimits(t *testing.T) {
 	lab.Slow(t)
 	defer func(n uint64) { maxMemory = n }(maxMemory)

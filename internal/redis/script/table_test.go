@@ -65,7 +65,7 @@ func TestQueueStaysSmall(t *testing.T) {
 	}
 }
 
-// TestPagedAsSlice: every operation agrees with a slice, at and around the ends of pages.
+// A paged array matches a plain slice after appends, truncations and shifts near page boundaries.
 func TestPagedAsSlice(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	position := func() int { return (1+random.IntN(8))*pageSize + random.IntN(3) - 1 }

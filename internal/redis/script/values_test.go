@@ -41,7 +41,8 @@ func TestDecodeAsCJSON(t *testing.T) {
 	}
 }
 
-// TestJSONNesting: the limit counts arrays and objects, even empty ones, and no scalars.
+// The JSON nesting limit of 1,000 levels counts arrays and objects, even empty ones, but not
+// scalars.
 func TestJSONNesting(t *testing.T) {
 	l := startedState()
 	within := func(n int, inner string) string { return strings.Repeat("[", n) + inner + strings.Repeat("]", n) }
@@ -112,7 +113,7 @@ func FuzzValues(f *testing.F) {
 		if v, err := u.value(0); err == nil {
 			if b, err := pack(l, nil, v, 0); err != nil {
 				t.Errorf("%x is not packed again: %v", in, err)
-			} else if _, err := (&unpacker{l: l, b: string(b)}).value(0); err != nil && levels(v) <= maxPack { // a deeper key is packed as nil
+			} else if _, err := (&unpacker{l: l, b: string(b)}).value(0); err != nil && levels(v) <= maxPack { // beyond maxPack, a table key is packed as nil, which cannot be unpacked
 				t.Errorf("%x is packed as %x, which is not unpacked: %v", in, b, err)
 			}
 		}

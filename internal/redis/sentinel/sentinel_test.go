@@ -130,7 +130,8 @@ func TestCommands(t *testing.T) {
 			t.Errorf("INFO = %s, want sentinel mode and the master 10.0.0.2:6380", info)
 		}
 
-		// A handshake is refused only after an outage that is longer than an election.
+		// While no host is serving, PING still succeeds at first. It fails only once the outage has
+		// lasted longer than an election.
 		d.set(topology.None, topology.None)
 		expectPrefix(t, c, "SENTINEL get-master-addr-by-name shop", "-IDONTKNOW")
 		expectPrefix(t, c, "SENTINEL masters", "[]")

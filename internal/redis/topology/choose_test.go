@@ -33,7 +33,7 @@ func randomHosts(r *rand.Rand) (m Map) {
 	return m
 }
 
-// seenFrom returns the map of the host on machine n, in a random order.
+// seenFrom returns a shuffled copy of m in which host n is marked as Self.
 func seenFrom(r *rand.Rand, m Map, n int) Map {
 	m = slices.Clone(m)
 	m[n].Self = true

@@ -83,7 +83,7 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// Requests that arrived together stay valid until more is read.
+// The arguments that Next returns stay valid while later requests are parsed from the same buffer.
 func TestReaderAhead(t *testing.T) {
 	p := new(Reader)
 	var in strings.Builder
@@ -127,7 +127,7 @@ func TestDeclaredLengthCostsNothing(t *testing.T) {
 	}
 }
 
-// A large buffer is released when it has been read.
+// The Reader releases the buffer of a large request after the request has been consumed.
 func TestReaderReleasesLargeBuffer(t *testing.T) {
 	p := new(Reader)
 	in := "*1\r\n$1000000\r\n" + strings.Repeat("x", 1000000) + "\r\n"

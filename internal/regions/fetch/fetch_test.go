@@ -37,7 +37,8 @@ func two(t *testing.T, n *memnet.Net) (a, b *station) {
 	return a, b
 }
 
-// A node that does not receive is sent no gets and no touches, but may send both.
+// A node with Receive=false is sent neither get requests nor access notifications (touches), but
+// may send both.
 func TestSendOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

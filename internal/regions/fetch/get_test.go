@@ -17,8 +17,8 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// Two nodes that dial each other have two connections, one of which replaces the other. A get
-// at any moment in between is answered.
+// Two nodes that dial each other briefly have two connections, until one replaces the other. A get
+// must succeed at any moment during that switch.
 func TestGetDuringSimultaneousDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 50 * time.Millisecond
@@ -50,8 +50,9 @@ func TestGetDuringSimultaneousDials(t *testing.T) {
 	})
 }
 
-// A node answers gets for an invalidated region only if it has been linked with every member. It
-// always answers gets for a replicated region.
+// A node answers gets for a region in invalidate mode only if it has been connected to every
+// member, since it may otherwise have missed a removal. Replicated regions have no such
+// restriction.
 func TestGetsWhileAMemberWasNeverLinked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -140,7 +141,7 @@ func TestFetch(t *testing.T) {
 		if _, ok, took := fetch("none"); ok || took != 300*time.Millisecond {
 			t.Errorf("a lost peer: %v after %v, want a miss after 300ms", ok, took)
 		}
-		synctest.Wait() // the get returns before the peer has lost its link
+		synctest.Wait() // Fetch returns before the closed link has been cleaned up
 		// Newest repeats its request on the next link if the first link closes, because the two
 		// ends do not decide at the same moment which of two links survives.
 		first := meshtest.Greet(t, n, 5, a)

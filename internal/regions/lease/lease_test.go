@@ -34,7 +34,8 @@ func register(s *meshtest.Station) *station {
 	return &station{s, New(s.Mesh, length), NewVoters(s.Mesh)}
 }
 
-// started returns linked stations that have run long enough to serve strict regions.
+// started returns count connected test nodes, after running them for two lease periods so that they
+// can serve reads that need a lease.
 func started(t *testing.T, n *memnet.Net, count int) (all []*station) {
 	for i := 1; i <= count; i++ {
 		all = append(all, register(meshtest.New(t, n, i, cache.NodeID(i))))
@@ -106,8 +107,8 @@ func TestReportedMembersMustGrantLeases(t *testing.T) {
 	})
 }
 
-// A removal or a hold returns at once if the peer responds. During a partition, it waits until the
-// peer's lease has expired.
+// Settle (after a removal) and Hold return at once if the peer responds. During a partition, they
+// wait until the peer's lease has expired, so that it cannot serve a stale value.
 func TestWaitEndsWithTheLease(t *testing.T) {
 	settle := func(ctx context.Context, s *station) error {
 		s.Remove(s.User, "k")
@@ -133,7 +134,7 @@ func TestWaitEndsWithTheLease(t *testing.T) {
 	}
 }
 
-// A ballot needs a majority of all members, including those without a link.
+// The quorum that Elect needs is a majority of all known members, including disconnected ones.
 func TestBallotNeedsAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

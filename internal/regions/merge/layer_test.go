@@ -26,7 +26,8 @@ func (d mapDigest) Remove(key string, _ cache.Stamp)     { delete(d, key) }
 func (d mapDigest) Reset()                               { clear(d) }
 func (d mapDigest) Replace(key string, _, s cache.Stamp) { d[key] = s }
 
-// newLayer returns a Layer for node 1 whose table holds one element.
+// newLayer returns an empty Layer for node 1. Its table has a capacity of one element, so storing a
+// second key causes an eviction.
 func newLayer() (l *Layer) {
 	evicted := func(rec store.Record) bool {
 		l.RemoveFromDigest(&rec)

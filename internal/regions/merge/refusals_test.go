@@ -8,7 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// A region remembers its most recent refusals by key, in a ring of fixed size.
+// Refusals remembers the most recently rejected changes by key hash, in a ring buffer of fixed
+// size.
 func TestRefusals(t *testing.T) {
 	var f Refusals
 	if f.Last(1) != nil {

@@ -12,8 +12,8 @@ import (
 
 type silentPeers struct{ cache.Auxiliary }
 
-// A restored flush keeps its range tombstone until it is stable, because a merging peer may have
-// been offline during the flush.
+// The range tombstone of a flush that was restored from disk is kept until all peers have received
+// it, because a peer may have been offline during the flush.
 func TestRestoredFlushIsKeptUntilItIsStable(t *testing.T) {
 	flush := cache.StampAt(1000, 1)
 	for stable, want := range map[uint64]int{flush.Time - 1: 1, flush.Time: 0} {

@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// inEach runs f for several combinations of mode and eviction policy, and audits the region
-// afterwards.
+// inEach runs f for several combinations of mode and eviction policy, and checks the region's
+// invariants after each.
 func inEach(t *testing.T, f func(t *testing.T, g *rig)) {
 	for name, s := range map[string]struct {
 		m Mode
@@ -35,7 +35,8 @@ func inEach(t *testing.T, f func(t *testing.T, g *rig)) {
 	}
 }
 
-// sent returns the change that peers should receive for a put in the rig's mode.
+// sent returns the change that peers should receive for a put, which depends on the region's mode.
+// A trailing "#" marks a removal that carries the value's hash.
 func (g *rig) sent(key, value string) string {
 	switch g.Mode() {
 	case Invalidate:
@@ -307,7 +308,8 @@ func TestHashFilter(t *testing.T) {
 	}
 }
 
-// Command.Whole is ignored unless it is the string that the key and the value were sliced from.
+// Command.Whole lets a put reuse one string that holds both key and value. It must be ignored
+// unless the key and the value are really slices of that string.
 func TestWholeIsValidated(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	own, other := "keyvalue", "keyother"

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A keepingLog breaks the contract of changeLog: it keeps the value of a change.
+// A keepingLog retains a change's value after Append returns, which the changeLog interface
+// forbids.
 type keepingLog struct {
 	quiet
 	kept string
@@ -34,8 +35,8 @@ func replicatedTo(t *testing.T, log cache.Auxiliary) *Region {
 
 func poisoned(length int) string { return string(slices.Repeat([]byte{borrow.Poison}, length)) }
 
-// In checked builds, a string lent to a callback is overwritten once the callback returns. The
-// region's own data is unaffected.
+// In race detector builds, a string lent to a callback is overwritten once the callback returns, to
+// expose code that retains it. The region's own data is unaffected.
 func TestKeptStringsAreOverwritten(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
@@ -63,7 +64,7 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 			r.PutBytes(base, "text", "old", nil, false)
 			putHash(r, "tree", 100)
 			var kept, seen string
-			for range 2 { // the second loan shows that the first has left the original alone
+			for range 2 { // the second pass checks that the stored data was not overwritten
 				lend(r, func(s string) { kept, seen = s, strings.Clone(s) })
 				if seen != "old" || kept != poisoned(3) {
 					t.Fatalf("the callback saw %q and kept %q, want old and poison bytes", seen, kept)
@@ -85,7 +86,8 @@ func TestValueKeptByTheLogIsOverwritten(t *testing.T) {
 	}
 }
 
-// A request lends its arguments, as the input buffer of a connection does.
+// A request simulates a connection's input buffer: the strings that arg returns are valid only
+// until end is called.
 type request [][]byte
 
 func (q *request) arg(s string) string {
@@ -94,7 +96,7 @@ func (q *request) arg(s string) string {
 	return borrow.String(b)
 }
 
-// end overwrites the arguments, in every build.
+// end overwrites the arguments with poison bytes, even without the race detector.
 func (q *request) end() {
 	for _, b := range *q {
 		copy(b, poisoned(len(b)))

@@ -18,7 +18,7 @@ import (
 
 var forAnHour = &cache.Attributes{Lateral: true, Spool: true, MaxLife: time.Hour}
 
-// bare returns a rig without a disk or a remote tier, so evicted elements are lost.
+// bare returns a test region without a disk or a remote store, so evicted elements are lost.
 func bare(t *testing.T, m Mode, s Settings) *rig {
 	g := &rig{t: t, now: base}
 	s.Name, s.Attr = "test", cache.DefaultAttributes

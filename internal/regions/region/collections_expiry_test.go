@@ -13,7 +13,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// syncTo merges all shared elements of g into to.
+// syncTo merges all of g's replicated entries into the other replica, including tombstones.
 func (g *rig) syncTo(to *rig) {
 	for _, e := range g.shares() {
 		to.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: e.Key, Value: e.Value.Encoded(),
@@ -31,7 +31,7 @@ func (g *rig) members() string {
 }
 
 // A TTL extension on one replica keeps a set alive even if it has expired on the other. Both start
-// with {x y} and a TTL of 3 s, and the set expires on a while they are partitioned.
+// with {x y} and a TTL of 3 s, and the set expires on replica a during a partition.
 func TestProlongedCollectionOutlivesExpiry(t *testing.T) {
 	prolong := func(g *rig) { g.do(cache.Command{Op: cache.Expire, Key: "s", Attr: lasting(time.Hour)}) }
 	for name, c := range map[string]struct {

@@ -21,7 +21,7 @@ func replicas(t *testing.T, s Settings) (a, b *rig) {
 	return a, b
 }
 
-// editSet adds members to the set "s", and removes those with a minus.
+// editSet applies space-separated changes to the set "s". For example, "x -y" adds x and removes y.
 func (g *rig) editSet(changes string) {
 	e := g.set().Edit()
 	for name := range strings.FieldsSeq(changes) {

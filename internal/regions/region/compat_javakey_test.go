@@ -11,7 +11,8 @@ import (
 	"lateral/javaser"
 )
 
-// equalObjects returns the keys of two equal lists, of which the first holds one String twice.
+// equalObjects returns the cache keys of two equal Java lists that serialize differently, because
+// the first refers to the same String object twice.
 func equalObjects() (shared, canonical string) {
 	id := &javaser.String{S: "7"}
 	key := func(second javaser.Value) string {

@@ -8,9 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// Covering returns the floors (prefix, group or tag removals) that deleted an element. A sync must
-// send them along: the resulting tombstone has the same digest as the live element, so replicas
-// could otherwise differ for ever without noticing.
+// Covering returns the range tombstones (prefix, group or tag removals) that deleted an element. A
+// sync must send them too: the element's own tombstone has the same digest as the live element, so
+// replicas could otherwise differ without noticing.
 func TestCoveringFloor(t *testing.T) {
 	n := open(t, Replicate, Settings{MaxObjects: 100})
 	for _, key := range []string{"p:1", "p:q:1", "q:1", cache.GroupKey("g", "1")} {
@@ -19,7 +19,7 @@ func TestCoveringFloor(t *testing.T) {
 	n.putTagged("t", "v", "w", "x")
 	n.remove("p:")
 	n.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
-	n.arrives("u", "v", at(-5, 9)) // not covered by any floor
+	n.arrives("u", "v", at(-5, 9)) // not covered by any of the removals
 	n.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "late", Value: text("v"), Stamp: at(-5, 9), Attr: tagged(cache.DefaultAttributes, "x")})
 	// A peer that has seen both the put and the tag removal sends a tagged tombstone.
 	n.do(cache.Command{Op: cache.Remove, Origin: cache.FromSync, Key: "told", Stamp: at(-6, 9), Attr: tagged(cache.Attributes{}, "x")})

@@ -73,8 +73,8 @@ func TestLocalOnlyValuesStayOffDisk(t *testing.T) {
 	}
 }
 
-// A removal older than the stable time still reaches the disk, which may hold a key that memory
-// lacks.
+// A removal must reach the disk even if it is too old to need a tombstone, because the disk may
+// hold a key that memory lacks.
 func TestLateRemovalReachesDisk(t *testing.T) {
 	stable := uint64(0)
 	s := swap(-1)
@@ -91,7 +91,8 @@ func TestLateRemovalReachesDisk(t *testing.T) {
 	}
 }
 
-// Forgot advances whenever a tombstone or a floor is dropped, and never decreases.
+// Forgot returns the time of the newest tombstone or range tombstone that has been purged or
+// evicted. It never decreases.
 func TestForgot(t *testing.T) {
 	stable := uint64(0)
 	s := swap(2)
@@ -134,8 +135,8 @@ func TestForgot(t *testing.T) {
 	}
 }
 
-// DropOlder drops shared values up to a given time and updates the digest. It keeps tombstones and
-// local-only values.
+// DropOlder drops replicated values written up to a given time, and updates the digest. It keeps
+// tombstones and local-only values.
 func TestDropOlder(t *testing.T) {
 	g := open(t, Replicate, swap(-1))
 	for i := range 5 {
@@ -194,8 +195,8 @@ func TestFromDisk(t *testing.T) {
 	}
 }
 
-// An evicted element is written to disk even if a newer key has already expired or been evicted,
-// and no change is stable yet.
+// An evicted element is written to disk even if a newer key has already expired or been evicted
+// before all peers received it.
 func TestEvictedVersionIsSpooled(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(g *rig)
@@ -245,8 +246,8 @@ func TestLateVersionIsNotSpooled(t *testing.T) {
 	}
 }
 
-// After its disks are marked stale, a node spools the elements that it receives later, but not
-// those that it already held.
+// A node marks its disks stale when it may have missed changes. From then on, eviction writes newly
+// received elements to disk, but not the possibly outdated elements that it already held.
 func TestJoinerSpoolsWhatItReceives(t *testing.T) {
 	g := open(t, Replicate, swap(1))
 	receive := func(key string, ms int64) {

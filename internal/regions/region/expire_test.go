@@ -160,7 +160,7 @@ func TestShrinkIdle(t *testing.T) {
 	}
 }
 
-// Tombstones and floors are kept for exactly the retention plus 2%.
+// Tombstones, including those of bulk removals, are kept for exactly Settings.Retention plus 2%.
 func TestRetention(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * second})
 	g.put("k", "v")
@@ -189,8 +189,8 @@ func TestRetention(t *testing.T) {
 	g.mustAudit()
 }
 
-// Elements older than the retention are kept, and accepted from peers. Older builds would drop
-// them, so one node renews their stamps.
+// Elements older than the tombstone retention period are kept, and accepted from peers. Older
+// releases would drop them, so one responsible node renews their timestamps.
 func TestRenewal(t *testing.T) {
 	day := int64(24 * 3600 * 1000)
 	for _, c := range []struct {
@@ -220,8 +220,8 @@ func TestRenewal(t *testing.T) {
 	if e := g.shares()["of 2"]; e.Stamp != at(1, 2) {
 		t.Errorf("renewed while a member may be disconnected: %+v", e)
 	}
-	// The new stamp is the stable time, so any write that this node has not yet received still
-	// wins.
+	// The renewed timestamp is the stable time, up to which all nodes have all changes. Any write
+	// that this node has not yet received therefore still wins.
 	stable = at(45*day, 0).Time
 	g.peers.take()
 	g.Shrink(g.now)
@@ -277,7 +277,7 @@ func TestExpiredDoesNotComeBack(t *testing.T) {
 		if st := g.Status(); st.Elements+st.Tombstones != 0 || g.digest.Load() != empty || st.Stats.Stale != 1 {
 			t.Errorf("status = %+v, want an empty region and 1 stale change", st)
 		}
-		g.do(cache.Command{Op: cache.Put, Origin: o, Key: "k", Value: text("older"), Stamp: at(-5, 2)}) // eternal
+		g.do(cache.Command{Op: cache.Put, Origin: o, Key: "k", Value: text("older"), Stamp: at(-5, 2)}) // an older version without a TTL
 		g.do(peers(at(0, 2)))
 		g.sees("k", false)
 	}

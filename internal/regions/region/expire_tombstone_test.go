@@ -169,7 +169,7 @@ func TestRemovalAfterEviction(t *testing.T) {
 	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "k", Stamp: at(30)}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Key: "b"}); err != nil { // frees a slot
+	if _, err := g.Apply(g.now, cache.Command{Op: cache.Remove, Key: "b"}); err != nil { // so that the region has space for the next put
 		t.Fatal(err)
 	}
 	put("k", "older", 40)

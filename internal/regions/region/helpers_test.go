@@ -24,10 +24,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// base is the time at which every test starts.
+// base is the initial time of the tests' manual clock, in Unix milliseconds.
 const base = int64(1_700_000_000_000)
 
-// sum is the simplest digest: the sum of a hash over key and stamp.
+// sum is a minimal digest of a region's contents: the sum of the hashes of all key and version
+// pairs.
 type sum struct{ atomic.Uint64 }
 
 func (d *sum) Add(key string, s cache.Stamp)            { d.Uint64.Add(mix(key, s)) }
@@ -40,12 +41,12 @@ func mix(key string, s cache.Stamp) uint64 {
 	return xxh3.Hash(binary.BigEndian.AppendUint64(b, uint64(s.Node)))
 }
 
-// A recorder is an auxiliary that records the changes that it is sent.
+// A recorder is a fake disk, peer link or remote store that records the changes that it is sent.
 type recorder struct {
 	mu      sync.Mutex
 	changes []cache.Change
-	void    []cache.Element // versions that outdate those on a disk
-	serves  bool            // see Look
+	void    []cache.Element // notices that a key's stored version is outdated
+	serves  bool            // makes Look return the recorded puts
 }
 
 func (a *recorder) Append(c *cache.Change) {
@@ -87,7 +88,8 @@ func (a *recorder) take() string {
 	return strings.Join(out, ", ")
 }
 
-// A rig is a region under test, with recorders as its auxiliaries and a manual clock.
+// A rig is a region under test, with a manual clock and fakes that record what it sends to its
+// disk, peers and remote store.
 type rig struct {
 	*Region
 	t           rapid.TB
@@ -102,8 +104,8 @@ var (
 	sendsRemovals = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, Receive: true, FilterRemoveByHashCode: true}
 )
 
-// open returns a rig in mode m with a disk for evicted elements, a remote tier and, unless m is
-// Local, a lateral.
+// open returns a test region in mode m with a fake disk, a fake remote store and, unless m is
+// Local, a fake peer link.
 func open(t rapid.TB, m Mode, s Settings) *rig {
 	t.Helper()
 	g := &rig{t: t, now: base}
@@ -176,7 +178,6 @@ func (g *rig) wantSent(peers, disk, remote string) {
 	}
 }
 
-// pass advances the rig's clock.
 func (g *rig) pass(d time.Duration) { g.now += d.Milliseconds() }
 
 // shares returns, by key, the entries that the region would offer to peers in a sync.
@@ -232,7 +233,7 @@ func text(s string) cache.Value { return cache.Value{Bytes: s} }
 // at returns a stamp of node, ms milliseconds after base.
 func at(ms int64, node cache.NodeID) cache.Stamp { return cache.StampAt(base+ms, node) }
 
-// Short names for the tables of these tests.
+// Mode and the constants below are aliases that keep test tables short.
 type Mode = coherence.Mode
 
 const (

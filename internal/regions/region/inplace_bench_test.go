@@ -11,7 +11,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// BenchmarkWrite has one case for each path that a write can take in a replicated region.
+// BenchmarkWrite measures local and received writes in a replicated region, on both the in-place
+// fast path and the general path.
 func BenchmarkWrite(b *testing.B) {
 	const keyCount = 1024
 	value := strings.Repeat("v", 100)
@@ -56,15 +57,14 @@ func BenchmarkWrite(b *testing.B) {
 	}
 }
 
-// peerPut returns the i-th put of a peer.
+// peerPut returns a put from node 2 whose timestamp increases with i.
 func peerPut(key, value string, i int) cache.Command {
 	stamp := at(1, 2)
 	stamp.Time += uint64(i)
 	return cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: key, Value: text(value), Stamp: stamp}
 }
 
-// putHash stores a hash with the fields "0", "1" and so on, each with the value "old". Up to 64
-// fields it is flat.
+// putHash stores a hash with the fields "0", "1" and so on, each with the value "old".
 func putHash(r *Region, key string, fields int) {
 	edit := collection.Replace(collection.Hash)
 	for i := range fields {

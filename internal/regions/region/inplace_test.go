@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// In-place writes have the same observable results as writes on the general path.
+// The in-place fast path for writes has the same observable results as the general write path.
 func TestInPlaceAsPut(t *testing.T) {
 	lab.Sequential(t)
 	taken := 0

@@ -98,8 +98,9 @@ func (h *hashNode) deliverSome(t rapid.TB, now int64, from *hashNode, n, most in
 	}
 }
 
-// sync compares the key "k" between two nodes as converge.Settle does. The newer version is sent to
-// the other node, and both are sent if only their TTLs differ.
+// sync reconciles the key "k" between two nodes whose versions differ. The element with the newer
+// stamp is merged into the other node. If the stamps are equal, each node merges the other's
+// element.
 func (h *hashNode) sync(t rapid.TB, now int64, o *hashNode) {
 	a, ok := h.Lookup("k")
 	b, ok2 := o.Lookup("k")

@@ -36,7 +36,8 @@ func (t tape) restore(r *Region, now int64) error {
 	return nil
 }
 
-// steps is a journal.Output that calls a function between the steps.
+// steps is a journal.Output that calls between at every Flush, so that a test can write while a
+// snapshot is being exported.
 type steps struct {
 	*tape
 	between func()
@@ -60,7 +61,7 @@ func journalRig(t testing.TB, seed uint64, files journal.Sink, writer cache.Node
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: writer}, &g.digest)
 	if seed%3 == 0 {
-		g.log = nil // no write is made in place
+		g.log = nil // disables in-place writes
 	}
 	return g
 }
@@ -86,7 +87,7 @@ func (g *rig) writeAtRandom(random *rand.Rand) {
 		c.Value = text(strings.Repeat("v", 1+random.IntN(50)))
 	default:
 		kind := []collection.Kind{collection.Set, collection.Hash}[n%2]
-		value := []string{"", strings.Repeat("v", 1+random.IntN(2)*5000)}[n%2] // a long value converts the hash from the flat encoding
+		value := []string{"", strings.Repeat("v", 1+random.IntN(2)*5000)}[n%2] // a long value makes the hash too large for its single-string encoding
 		name, removes := fmt.Sprint(random.IntN(3)), random.IntN(5) < 2
 		change := func(e *collection.Edit) bool {
 			if removes {
@@ -109,7 +110,7 @@ func (g *rig) writeAtRandom(random *rand.Rand) {
 	g.do(c)
 }
 
-// passTo applies what a rig has sent to another one, as a link does.
+// passTo applies g's pending outgoing changes to peer, and clears them.
 func (g *rig) passTo(peer *rig) {
 	for _, c := range g.peers.changes {
 		e := c.Element

@@ -70,7 +70,8 @@ func TestLocalRemovalHidesSharedElement(t *testing.T) {
 	g.arrives("k", "1", at(5, 2))
 	g.arrives("k", "0", at(4, 9))
 	g.see("k", "")
-	// The element stays hidden after the retention, because peers keep it indefinitely.
+	// The element must stay hidden beyond the tombstone retention period, because peers still hold
+	// it.
 	g.now += 3 * DefaultRetention.Milliseconds()
 	g.Shrink(g.now)
 	g.arrives("k", "1", at(5, 2))
@@ -91,7 +92,7 @@ func TestLocalRemovalHidesSharedElement(t *testing.T) {
 	if e, _ := g.Lookup("k"); e.State != cache.Tombstone {
 		t.Errorf("entry = %+v, want a tombstone", e)
 	}
-	// The Forgotten entry is dropped when the element expires on the peers.
+	// The marker of a local removal (state Forgotten) is dropped when the element's TTL expires.
 	g.do(cache.Command{Op: cache.Put, Key: "m", Value: text("v"), Attr: &cache.Attributes{Lateral: true, MaxLife: 60e9}})
 	g.removeLocal("m")
 	g.now += 60_000
@@ -107,8 +108,8 @@ func TestLocalRemovalHidesSharedElement(t *testing.T) {
 	g.mustAudit()
 }
 
-// A local-only value hides the shared version, which stays in the digest. Any shared version newer
-// than the hidden one replaces the local value.
+// A local-only value hides the key's replicated version, which stays in the digest. Any replicated
+// version newer than the hidden one replaces the local value.
 func TestLocalValueHides(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.arrives("k", "1", at(5, 2))
@@ -130,7 +131,8 @@ func TestLocalValueHides(t *testing.T) {
 	g.see("k", "2")
 	g.mustAudit()
 
-	// Remove, then put locally (Open-Xchange): the tombstone stays in the digest.
+	// Open-Xchange removes a key and then puts it locally. Peers must still be offered the
+	// tombstone.
 	s := g.remove("k").Stamp
 	g.putLocal("k", "own")
 	if e := g.shares()["k"]; e.Stamp != s || e.State != cache.Tombstone {
@@ -149,12 +151,14 @@ func TestLocalValueHides(t *testing.T) {
 	g.putLocal("own", "1")
 	g.arrives("own", "2", at(later+60, 2))
 	g.see("own", "2")
-	// A floor newer than the hidden version removes both that version and the local value.
+	// A peer's RemoveAll deletes the local-only value if it is newer than the replicated version
+	// that the value hides.
 	g.putLocal("own", "3")
 	g.do(cache.Command{Op: cache.RemoveAll, Origin: cache.FromLateral, Stamp: at(later+70, 2)})
 	g.see("own", "")
 	g.mustAudit()
-	// When a local value expires, the hidden version remains as a Forgotten entry.
+	// When a local-only value expires, the replicated version that it hid does not reappear. Only
+	// its stamp remains, with the state Forgotten.
 	g.arrives("x", "1", at(later+80, 2))
 	g.do(cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Key: "x", Value: text("own"), Attr: &cache.Attributes{MaxLife: 1e9}})
 	g.now += 1001

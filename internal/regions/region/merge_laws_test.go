@@ -134,9 +134,9 @@ func (g *rig) deliver(t *rapid.T, all []cache.Command, seed int) {
 	}
 }
 
-// Merge is idempotent, commutative and associative: in any delivery order, the newest version of
-// each key above the floors remains. With a size limit, evictions do depend on the order, but
-// replicas agree after a sync and hold no outdated value.
+// Merge is idempotent, commutative and associative: in any delivery order, each key ends with its
+// newest version, unless a later bulk removal covers it. With a size limit, evictions do depend on
+// the order, but replicas agree after a sync and hold no outdated value.
 func TestMergeLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.SampledFrom([]int{-1, 1, 3, 5}).Draw(t, "bound")

@@ -8,7 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// from applies a peer's put with stamp s, which overwrote the version replaced on that peer.
+// from applies a peer's put with stamp s. replaced is the stamp of the version that the put
+// overwrote on that peer.
 func (g *rig) from(key, value string, s, replaced cache.Stamp) {
 	g.t.Helper()
 	g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: key, Value: text(value), Stamp: s, Replaced: replaced})
@@ -67,8 +68,8 @@ func TestOverwrites(t *testing.T) {
 	}
 }
 
-// After concurrent writes, only the node whose write won runs the merger. The result is replicated
-// as a normal put.
+// After concurrent writes, only the node whose write won calls the function given to SetMerger. The
+// result is replicated as a normal put.
 func TestMerger(t *testing.T) {
 	union := func(key string, ours, theirs cache.Element) (cache.Value, bool) {
 		return text(ours.Value.Bytes + "+" + theirs.Value.Bytes), theirs.Value.Bytes != "same"
@@ -78,7 +79,7 @@ func TestMerger(t *testing.T) {
 	g.Merge().SetMerger(union)
 	h.Merge().SetMerger(union)
 	a := g.put("k", "a")
-	b := h.put("k", "b") // the larger node wins
+	b := h.put("k", "b") // the higher node ID wins the tie
 	h.from("k", "a", a.Stamp, cache.Stamp{})
 	g.from("k", "b", b.Stamp, cache.Stamp{})
 	g.see("k", "b")

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// replica returns a replicated region that has the in-place path.
+// replica returns a replicated region without a disk or a remote store, so that it allows in-place
+// writes.
 func replica(t *testing.T, node cache.NodeID) *rig {
 	g := &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes}
@@ -61,7 +62,7 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 				model = []byte(strings.Repeat("p", at))
 				c := cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.attrs.Kept}
 				if random.IntN(2) == 0 {
-					c.Op = cache.Update // takes the general path
+					c.Op = cache.Update // Update is never applied in place
 				}
 				g.do(c)
 			case 1:
@@ -128,8 +129,8 @@ func largeSet() *collection.Edit {
 	return edit
 }
 
-// A planned replacement of a set stores exactly its own members, even if the key changes between
-// Plan and the put.
+// Plan prepares a large write before the lock is taken. A set replaced this way must have all its
+// new members and no others, even if the key changes between Plan and the put.
 func TestPlanIsOutdatedByAWrite(t *testing.T) {
 	other := collection.Replace(collection.Set)
 	for _, between := range []cache.Command{
@@ -156,7 +157,8 @@ func TestPlanIsOutdatedByAWrite(t *testing.T) {
 	}
 }
 
-// A peer builds the trees of a large delta before it locks the shard.
+// A replica prepares a large collection update before it locks the shard, so that it allocates
+// little while holding the lock.
 func TestPeerPlansALargeDelta(t *testing.T) {
 	g, peer := replica(t, 1), replica(t, 2)
 	edit := largeSet()

@@ -114,7 +114,8 @@ func TestOldArrivalsStay(t *testing.T) {
 	}
 }
 
-// The default policy keeps what is used often while a scan passes through.
+// The default eviction policy keeps frequently read keys during a scan of keys that are read only
+// once.
 func TestScanResistance(t *testing.T) {
 	lab.Sequential(t)
 	hits := func(policy string) int {

@@ -8,8 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// A value from the remote tier is cached unless the key was invalidated during the read. No quiet
-// period is needed, because the tier reports every later change.
+// A value read from the backing server is cached unless the key was invalidated during the read. An
+// invalidation just before the read does not prevent caching, because the server reports every
+// later change.
 func TestFromRemote(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, swap(-1))
@@ -22,7 +23,7 @@ func TestFromRemote(t *testing.T) {
 			return ok
 		}
 		g.Ticket("k")
-		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: "k", Stamp: at(5, 3)}) // as an invalidation
+		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromRemote, Key: "k", Stamp: at(5, 3)}) // an invalidation from the backing server
 		before := g.Ticket("k")
 		if !fill(10, g.Ticket("k")) {
 			t.Errorf("%s: not kept, though nothing was invalidated since it was asked for", m)
@@ -37,8 +38,9 @@ func TestFromRemote(t *testing.T) {
 	}
 }
 
-// A put with Remote=false marks the remote tier's version as outdated. A peer's removal reaches the
-// tier with the state Forgotten, because the peer writes the removal itself.
+// A put with Remote=false marks the backing server's version as outdated. A peer's removal is
+// passed on only as a notice (state Forgotten), because the peer deletes the key from the server
+// itself.
 func TestRemoteIsSuperseded(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, swap(-1))

@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// fillMany puts keys of two groups and three prefixes.
+// fillMany puts eight plain, prefixed and group keys, and discards the changes recorded so far.
 func (g *rig) fillMany() {
 	for _, k := range []string{"a", "p:1", "p:2", "p:q:1", "pq", cache.GroupKey("g", "1"), cache.GroupKey("g", "p:1"), cache.GroupKey("gg", "1")} {
 		g.put(k, "v")
@@ -93,7 +93,7 @@ func TestFloorsResurrectNothing(t *testing.T) {
 			}
 			arrive(key, at(9, 9))
 			arrive(key, at(10, 4))
-			arrive(key, at(10, 5)) // a stamp equal to the floor's is covered too
+			arrive(key, at(10, 5)) // a write with the same stamp as the removal is blocked too
 			g.do(cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: key, Value: text("v"), Stamp: at(9, 2)})
 			g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: key, State: cache.Tombstone, Stamp: at(9, 2)})
 			if e, _ := g.Lookup(key); e.State == cache.Live && !e.Stamp.IsZero() || e.Value.Bytes != "" {
@@ -122,7 +122,7 @@ func TestFloorsSupersedeOlderFloors(t *testing.T) {
 	if e, ok := g.Lookup(cache.FloorKey(cache.Remove, "p:")); !ok || e.Stamp != at(5, 1) || e.State != cache.Floor {
 		t.Errorf("Lookup of the prefix floor = %+v %v, want the newer of the two", e, ok)
 	}
-	floor(cache.RemoveAll, "", at(6, 1)) // makes the floor of p: redundant
+	floor(cache.RemoveAll, "", at(6, 1)) // supersedes the older removal of the prefix p:
 	if n := len(g.shares()); n != 2 {
 		t.Errorf("%d floors, want 2", n)
 	}
@@ -174,8 +174,8 @@ func TestMatching(t *testing.T) {
 	})
 }
 
-// DropAll, which follows a gap in the log, empties memory and disks without sending anything to
-// peers.
+// DropAll, which a node calls after it has missed changes, empties memory and disks without sending
+// anything to peers.
 func TestDropAll(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.fillMany()

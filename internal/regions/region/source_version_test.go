@@ -17,8 +17,8 @@ func (g *rig) fillVersion(key string, version uint64, want bool) {
 	}
 }
 
-// A fill is rejected if its source version is below the newest known one, as when it was read from
-// a lagging database replica.
+// Fill rejects a loaded value whose version in the data source is below the newest known one, as
+// when it was read from a lagging database replica.
 func TestOlderSourceVersionsAreRejected(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.fillVersion("k", 5, true)
@@ -40,7 +40,8 @@ func TestOlderSourceVersionsAreRejected(t *testing.T) {
 		if st := g.Stats(); st.RejectedFills != 4 {
 			t.Errorf("stats = %+v, want 4 rejected fills", st)
 		}
-		// A current version does not make up for an outdated ticket.
+		// Even a value with the newest version is rejected if the key was removed during the load,
+		// that is, after the call of Ticket.
 		old := g.Ticket("k")
 		g.remove("k")
 		if ok, _ := g.Fill(g.now, cache.Command{Key: "k", Value: text("v")}, 1<<63, old); ok {
@@ -59,8 +60,8 @@ func TestSourceVersionIsSentWithRemoval(t *testing.T) {
 	}
 }
 
-// Versions are remembered for the retention at least, twice that at most, and
-// for a bounded number of keys.
+// The data source versions passed to Fill are remembered for one to two retention periods, and for
+// a bounded number of keys.
 func TestVersionsAreBounded(t *testing.T) {
 	g := open(t, Local, Settings{MaxObjects: 10, Retention: 10 * second})
 	g.fillVersion("k", 5, true)
@@ -82,7 +83,7 @@ func TestVersionsAreBounded(t *testing.T) {
 	if v.raise(base, "0", 8) || len(v.young) != 1 || len(v.old) != maxVersions/2 {
 		t.Errorf("%d young, %d old; want 1 and maxVersions/2, with key 0 still remembered", len(v.young), len(v.old))
 	}
-	v.raise(base, "1", 9) // used, so it is young again
+	v.raise(base, "1", 9) // using the key moves it back to the young generation
 	for i := range maxVersions / 2 {
 		v.raise(base, fmt.Sprint("more", i), 9)
 	}

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Settle purges exactly the tombstones and floors that every node has received.
+// Settle purges exactly the tombstones, including those of bulk removals, that every node has
+// received.
 func TestSettle(t *testing.T) {
 	for _, shards := range []int{1, store.MaxShards} {
 		stable := uint64(0)
@@ -40,7 +41,7 @@ func TestSettle(t *testing.T) {
 			t.Errorf("Settle = %d, want 166", n)
 		}
 		g.mustAudit()
-		stable = last.Time // a floor is purged only in the millisecond after its stamp
+		stable = last.Time // a range tombstone is purged only in the millisecond after its stamp
 		if n := g.Merge().Settle(); n != 333-166 || g.Status().Tombstones != 1 {
 			t.Errorf("Settle = %d, status %+v; want 167 and 1 tombstone left", n, g.Status())
 		}
@@ -49,7 +50,8 @@ func TestSettle(t *testing.T) {
 			t.Errorf("status = %+v, want no tombstones and 167 elements", g.Status())
 		}
 		g.mustAudit()
-		// A stable removal that matches no key leaves no tombstone.
+		// A removal that matches no key leaves no tombstone if all nodes already have the changes
+		// up to its time.
 		g.do(cache.Command{Op: cache.Remove, Origin: cache.FromLateral, Key: "nothing", Stamp: cache.Stamp{Time: last.Time, Node: 9}})
 		g.do(cache.Command{Op: cache.Merge, Origin: cache.FromSync, Key: "new", Stamp: at(1, 2), State: cache.Tombstone})
 		g.do(cache.Command{Op: cache.RemoveGroup, Origin: cache.FromLateral, Key: "g", Stamp: cache.Stamp{Time: last.Time, Node: 9}})
@@ -58,8 +60,8 @@ func TestSettle(t *testing.T) {
 		}
 		g.arrives("new", "v", at(1, 2))
 		g.see("new", "v")
-		// A peer's reply from before the stable time may predate a removal whose tombstone is
-		// already purged.
+		// A value fetched from a peer is not cached if tombstones newer than the value may already
+		// have been purged, since one of them could have been for this key.
 		c := cache.Command{Origin: cache.FromLateral, Key: "answered", Value: text("v"), Stamp: at(3, 2)}
 		if ok, err := g.Fill(g.now, c, 0, g.Ticket(c.Key)); ok || err != nil {
 			t.Errorf("Fill from before the stable time = %v, %v, want false, nil", ok, err)
@@ -114,7 +116,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 	}
 }
 
-// Exceeding the limit on floors neither drops live elements nor restores removed ones.
+// Exceeding the limit on range tombstones neither drops live elements nor restores removed ones.
 func TestForgottenFloors(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
@@ -135,8 +137,9 @@ func TestForgottenFloors(t *testing.T) {
 	g.mustAudit()
 }
 
-// A node that was not yet a member can send a removal from before the stable time. The removal
-// still deletes older versions, and its tombstone is kept until the time of its arrival is stable.
+// A new member can send a removal so old that its tombstone would normally be purged at once. The
+// removal still deletes older versions, and its tombstone is kept until all nodes have caught up to
+// the time of its arrival.
 func TestLateRemovals(t *testing.T) {
 	stable := at(1000, 0).Time
 	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Stable: func() uint64 { return stable }}})

@@ -62,7 +62,7 @@ func TestTagsResurrectNothing(t *testing.T) {
 		}
 		arrive(cache.FromLateral, key, at(9, 9), "x")
 		arrive(cache.FromSync, key, at(10, 4), "w", "x", "y")
-		arrive(cache.FromLateral, key, at(10, 5), "x") // a stamp equal to the floor's is covered too
+		arrive(cache.FromLateral, key, at(10, 5), "x") // a write with the same stamp as the removal is blocked too
 		if e, shared := g.Lookup(key); !shared || e.State != cache.Tombstone || e.Stamp != at(10, 5) || e.Value.Bytes != "" {
 			t.Errorf("Lookup(%q) = %+v, %v, want a shared tombstone at the floor's stamp", key, e, shared)
 		}
@@ -80,7 +80,7 @@ func TestTagsResurrectNothing(t *testing.T) {
 	g.see("was", "v")
 }
 
-// A local-only value and the shared version that it hides have separate tags.
+// A local-only value and the replicated version that it hides have separate tags.
 func TestTagsOfLocalOnlyValues(t *testing.T) {
 	for _, c := range []struct {
 		peers, hides []string

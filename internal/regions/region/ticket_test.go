@@ -40,17 +40,18 @@ func interleave(steps []int, run func(order []int)) (n int) {
 	return n
 }
 
-// A world is a source with one value and regions that cache it.
+// A world models a database with a single value, and the nodes that cache that value.
 type world struct {
 	t      *testing.T
 	nodes  []*rig
 	key    string
 	source int
-	ticket bool              // take the ticket before the load, rather than just before the fill
+	ticket bool              // if false, Ticket is called only after the load, which disables its protection
 	attr   *cache.Attributes // the attributes of filled values
 }
 
-// loader has three steps: ticket, load, fill.
+// loader returns the three steps of a cache load: take a Ticket to detect invalidations, read the
+// source, and store the value with Fill.
 func (w *world) loader(node int) []func() {
 	g := w.nodes[node]
 	var t Ticket
@@ -71,7 +72,7 @@ func (w *world) loader(node int) []func() {
 
 func (w *world) commit() { w.source++ }
 
-// run takes the steps of all actors in order.
+// run executes one interleaving. Each element of order selects the actor that takes its next step.
 func (w *world) run(order []int, actors ...[]func()) {
 	at := make([]int, len(actors))
 	for _, a := range order {
@@ -90,8 +91,9 @@ func (w *world) stale() (n int) {
 	return n
 }
 
-// Tickets prevent stale fills in every interleaving of two writers with a node's loaders, for every
-// kind of invalidation. As a control, some interleaving must leave a stale value without tickets.
+// A Ticket taken before a load lets Fill reject the value if the key was invalidated meanwhile. No
+// interleaving of loaders and two writers on one node may leave a stale value, for any kind of
+// invalidation. As a control, some interleaving must do so if the Ticket is taken after the load.
 func TestStaleFillLocally(t *testing.T) {
 	group := cache.GroupKey("g", "p")
 	for name, c := range map[string]struct {
@@ -150,8 +152,8 @@ func staleLocally(t *testing.T, m Mode, ticket bool, loaders int, key string, in
 	return stale, runs
 }
 
-// A removal that the hash filter skips still invalidates tickets, because a load in progress may
-// have read an older value.
+// A removal is skipped if it carries the hash of the cached value. It must still keep a load in
+// progress from being cached, because that load may have read an older value.
 func TestFilteredRemovalVoids(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: 10})
 	g.put("k", "new")
@@ -171,8 +173,8 @@ func (g *rig) receive(c cache.Command) {
 	g.do(c)
 }
 
-// Tickets prevent stale fills on two nodes, in every interleaving of commits, removals, their
-// delivery, and loads.
+// If a Ticket is taken before each load to detect invalidations, neither of two nodes keeps a stale
+// value, in any interleaving of database commits, removals, their delivery, and loads.
 func TestStaleFillAcrossNodes(t *testing.T) {
 	for _, ticket := range []bool{false, true} {
 		a, b := open(t, Invalidate, Settings{MaxObjects: -1, Policy: "lru"}), open(t, Invalidate, Settings{MaxObjects: -1, Policy: "lru"})
@@ -217,8 +219,8 @@ func TestStaleFillAcrossNodes(t *testing.T) {
 	}
 }
 
-// Any write to a key invalidates its tickets, so that an earlier load cannot overwrite the write.
-// Reads, fills and writes to other keys do not.
+// A write to a key between Ticket and Fill makes Fill reject its value, so that a slow load cannot
+// overwrite the write. Reads, other fills and writes to unrelated keys do not.
 func TestTicket(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		for name, c := range map[string]struct {
@@ -256,7 +258,7 @@ func TestTicket(t *testing.T) {
 	})
 }
 
-// apart returns a key whose ticket counter is in a different stripe from key's.
+// apart returns another key that does not share an invalidation counter with key.
 func (g *rig) apart(key string) string {
 	other := "other"
 	for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash(key)) {
@@ -274,8 +276,8 @@ func (g *rig) fill(key, value string, t Ticket) bool {
 	return stored
 }
 
-// A fill is neither sent to auxiliaries nor counted as a put. In a replicated region, a peer's
-// write replaces it regardless of stamps.
+// A value cached by Fill is not sent to peers, the disk or the remote store, and is not counted as
+// a put. In a replicated region, even an older write from a peer replaces it.
 func TestFillIsNoWrite(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		if !g.fill("k", "v", g.Ticket("k")) {
@@ -292,7 +294,8 @@ func TestFillIsNoWrite(t *testing.T) {
 			}
 			g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: text("peer's"), Stamp: at(-1000, 2)})
 			g.see("k", "peer's")
-			// A merge needs no ticket.
+			// A value fetched from a peer is merged by version, so Fill accepts it despite an
+			// invalidation during the fetch.
 			old := g.Ticket("k")
 			g.remove("other")
 			g.DropAll(g.now)
@@ -334,7 +337,7 @@ func TestQuiet(t *testing.T) {
 					t.Errorf("%s: Fill = %v, %v, want %v", name, got, err, want)
 				}
 			}
-			invalidate(g) // before the first ticket
+			invalidate(g) // before Ticket has ever been called on this region
 			answer("k", false)
 			g.pass(4 * second)
 			answer("k", true)
@@ -354,7 +357,8 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// A fill that races with a prefix removal never survives: it is either removed or rejected.
+// A value that was loaded before a prefix removal never stays cached, even if Fill runs
+// concurrently with the removal.
 func TestFillsMeetRemovalOfMany(t *testing.T) {
 	rounds := 3000
 	if raceEnabled || !lab.Exhaustive() {

@@ -41,8 +41,8 @@ func apply(t *testing.T, r *Region, now int64, c cache.Command) {
 	}
 }
 
-// Peers are notified of the first access to a shared key in each eighth of the idle timeout. A
-// touch from a peer counts as that first access.
+// To limit traffic, peers are notified only of the first access to a replicated key in each eighth
+// of the idle timeout. An access reported by a peer counts as that first access.
 func TestAccessesAreSentToPeers(t *testing.T) {
 	r, f := touchable(t)
 	apply(t, r, 0, cache.Command{Op: cache.Put, Key: "k"})
@@ -63,7 +63,8 @@ func TestAccessesAreSentToPeers(t *testing.T) {
 	}
 }
 
-// Touched keeps the latest access time of a shared key. It neither creates keys nor extends a TTL.
+// Touched records a peer's access to a replicated key, if it is the latest access. It neither
+// creates keys nor extends a TTL.
 func TestTouched(t *testing.T) {
 	r, _ := touchable(t)
 	lives := func(now int64, key string, want bool) {

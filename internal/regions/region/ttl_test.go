@@ -17,7 +17,7 @@ import (
 type cluster struct {
 	t     rapid.TB
 	nodes []*rig
-	sent  map[[2]int][]cache.Change // from, to
+	sent  map[[2]int][]cache.Change // undelivered changes, by sender and receiver
 }
 
 func openCluster(t rapid.TB, n int, s Settings) *cluster {
@@ -239,7 +239,7 @@ func TestTTLForOldMembers(t *testing.T) {
 	g.mustAudit()
 }
 
-// An element whose TTL is extended repeatedly can outlive the retention.
+// An element whose TTL is extended repeatedly can outlive the tombstone retention period.
 func TestProlongedOutlivesRetention(t *testing.T) {
 	alone := false
 	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: time.Hour, Peers: merge.Peers{Alone: func() bool { return alone }}})

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// donors returns linked stations with equal elements, and a joiner that knows them.
+// donors starts count connected nodes with identical elements. It also returns an empty node, not
+// yet started, that knows their addresses.
 func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, all []*station) {
 	t.Helper()
 	for i := range count {
@@ -39,8 +40,8 @@ func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, 
 	return joiner, all
 }
 
-// An empty node is bootstrapped by several peers, each element by one of them and without a
-// list of keys; a sync with each then finds no difference.
+// An empty node loads its initial data from several peers. Each element is sent exactly once, the
+// new node sends almost nothing back, and all digests match afterwards.
 func TestBootstrapFromSeveralPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -73,8 +74,8 @@ func TestBootstrapFromSeveralPeers(t *testing.T) {
 	})
 }
 
-// The chunk of a donor that leaves in the middle is requested from another peer, while writes
-// continue.
+// If two of three peers crash while sending a new node its initial data, the remaining peer sends
+// the rest. A concurrent write is not lost.
 func TestBootstrapSurvivesLossOfDonors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -116,7 +117,8 @@ func TestEmptyNodesStartTogether(t *testing.T) {
 	})
 }
 
-// Every bootstrap chunk is requested, even if links close and release their chunks.
+// A new node loads its initial data in chunks. Every chunk must be requested, even if links close
+// while chunks are assigned to them.
 func TestBootstrapChunkAssignment(t *testing.T) {
 	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
 	a, b, c := &link{}, &link{}, &link{}
@@ -144,7 +146,7 @@ func TestBootstrapChunkAssignment(t *testing.T) {
 		t.Error("the bootstrap was not reset after its last donor failed")
 	}
 	clear(seen)
-	for take(a) == actionRequest { // from the beginning
+	for take(a) == actionRequest { // the reset bootstrap starts again with the first chunk
 		if take(c) == actionRequest {
 			f.releaseChunks(c)
 		}

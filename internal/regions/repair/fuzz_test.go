@@ -16,7 +16,7 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// extremes are frames that a correct peer would never send, and some that it would.
+// extremes returns the fuzz seeds: valid, malformed and out-of-order sync frames.
 func extremes() [][]byte {
 	round := meshtest.Frame(frameRound, 1, uint64(1))
 	root := meshtest.Frame(frameRoot, 1, "State", 0, converge.Buckets, []byte{6}, uint64(0), uint64(1), uint64(2))
@@ -62,7 +62,7 @@ func FuzzPayload(f *testing.F) {
 			s := &syncer{rp: a.Repairer, l: l, ctx: t.Context()}
 			s.peerRound, s.incoming = &incomingRound{n: 1}, &incomingSync{syncRange: syncRange{a.State, converge.All}, n: 1}
 			s.round, s.outgoing = &round{n: 1, refused: map[string]bool{}}, &outgoingSync{syncRange: syncRange{a.State, converge.All}, n: 1, level: 6}
-			if len(p)%2 == 0 { // the peer's sketch has already arrived
+			if len(p)%2 == 0 { // simulate a sync that has already worked out which keys differ
 				s.outgoing.localOnly, s.outgoing.entriesAllowed = map[string]cache.Stamp{"a": {}}, 2
 			}
 			s.outgoing.filling = len(p)%3 == 0

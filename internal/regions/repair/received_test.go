@@ -11,10 +11,10 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// After a restart, a node must claim a peer's TTL changes only up to the time at which they are
-// known to have arrived.
+// After a restart, lastTogether returns the time up to which a peer's changes are known to have
+// arrived, judging by the stored membership and data.
 func TestLastTogetherAfterARestart(t *testing.T) {
-	const earlier, later = cache.NodeID(1), cache.NodeID(2) // two processes of the peer
+	const earlier, later = cache.NodeID(1), cache.NodeID(2) // the peer's node IDs before and after its restart
 	const end = 100_000
 	peer := func(until, received int64) StoredMember {
 		return StoredMember{Name: "peer/s", Node: earlier.String(), Until: until, Received: received}
@@ -54,8 +54,8 @@ func TestLastTogetherAfterARestart(t *testing.T) {
 	}
 }
 
-// When a link closes, changes count as delivered only up to the peer's last report or write. After
-// a goodbye without a backlog, all of them count.
+// When a link closes, the peer's changes count as delivered only up to its last progress report or
+// write. If the peer shut down cleanly with nothing left to send, all of them count.
 func TestDeliveredUntil(t *testing.T) {
 	const now = 100_000
 	at := func(milli int64) uint64 { return cache.StampAt(milli, 0).Time }

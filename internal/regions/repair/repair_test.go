@@ -33,7 +33,8 @@ func two(t *testing.T, n *memnet.Net, edit ...func(*mesh.Config)) (a, b *station
 	return a, b
 }
 
-// syncedSince reports whether a round after number n is complete. p may be nil.
+// syncedSince reports whether a sync round numbered higher than n has completed with p. It returns
+// false if p is nil.
 func syncedSince(p *mesh.Member, n uint64) bool { return p != nil && p.State().Done > n }
 
 func newScan(payload string) *mesh.Payload {

@@ -23,8 +23,8 @@ func (s *station) holds(r *fake.Region, key string) bool {
 	return ok
 }
 
-// A round that begins after a given moment transfers everything held then in both directions.
-// A caller can wait for it even if another round is under way, and both sides may request one.
+// A sync round transfers, in both directions, the elements that existed when it began. This also
+// holds if it is requested while another round is running, or by both nodes at once.
 func TestRound(t *testing.T) {
 	for _, both := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestRound(t *testing.T) {
 	}
 }
 
-// A round that is interrupted by the end of its link is repeated on the next link.
+// A sync round that is interrupted by a disconnect is repeated after the nodes reconnect.
 func TestRoundSurvivesItsLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -143,8 +143,8 @@ func TestRoundIsTriedAgain(t *testing.T) {
 	})
 }
 
-// With a peer that does not receive, a round is complete without a frame. A region that is
-// created later is compared by another round.
+// A sync round with a send-only peer completes without comparing any region. Creating a region
+// starts a new round with a peer that does receive.
 func TestRoundsWithSendOnlyPeerAndNewRegion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -198,7 +198,7 @@ func TestRoundsWithSendOnlyPeerAndNewRegion(t *testing.T) {
 	})
 }
 
-// A sync requested with a peer that has no link is started when it is linked.
+// A sync that is requested during a partition runs once the peer reconnects.
 func TestCompareLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -214,8 +214,8 @@ func TestCompareLater(t *testing.T) {
 	})
 }
 
-// Two nodes that meet for the first time compare their regions once each, one after the other,
-// and not again after a reconnect for which the log suffices.
+// When two nodes first connect, each starts one sync. A reconnect causes no further sync if no
+// changes were missed.
 func TestOneSyncPerMeeting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -262,7 +262,7 @@ func TestJoin(t *testing.T) {
 				t.Errorf("%d and %d elements, %+v; want 2300 each and a tombstone for k3", len(a.State.Held), len(b.State.Held), e)
 			}
 			t.Logf("joined in %v, %v", took, b.Counters())
-			if sum := a.traffic.syncs.Load() + b.traffic.syncs.Load(); sum > 5 { // each node syncs after the link and after the gap, and one sync may be deferred
+			if sum := a.traffic.syncs.Load() + b.traffic.syncs.Load(); sum > 5 { // each node syncs on connecting and for the log overflow, and one sync may be deferred
 				t.Errorf("%d syncs for one join, want at most 5", sum)
 			}
 			a.Stop()
@@ -271,8 +271,9 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// When the log is too small for the missed changes, a sync brings back values, invalidated
-// regions are emptied, and the changes after the gap follow in order.
+// If the change log overflows during a partition, a sync repairs the replicated region, and the
+// node that missed changes empties its invalidate-mode region. Later changes arrive through the log
+// again.
 func TestGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -326,7 +327,7 @@ func TestSendOnlyIsNotFilled(t *testing.T) {
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2, func(c *mesh.Config) { c.Receive = false })
 		a.Keep(a.State, "k")
 		meshtest.Join(t, a, b)
-		time.Sleep(2 * time.Minute) // a sync is due twice
+		time.Sleep(2 * time.Minute) // long enough for two periodic syncs
 		if ops := b.State.Ops(); len(ops) != 0 || b.Counters()["unapplied"] != 0 {
 			t.Errorf("the send-only node applied %v, counters %v; want nothing received", ops, b.Counters())
 		}

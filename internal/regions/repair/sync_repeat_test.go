@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// A persistentFake is a fake region that exchanges coverages with its peers. It neither evicts nor denies anything.
+// A persistentFake adds no-op PersistentRegion methods to a fake region, so that syncs treat the
+// region as stored on disk.
 type persistentFake struct{ *fake.Region }
 
 func (persistentFake) Persists() bool                         { return true }
@@ -31,15 +32,17 @@ func (persistentFake) Deny(int64, *cache.Element, func(cache.Stamp) bool, int64)
 	return cache.Change{}, false
 }
 
-// persistState makes State the only region of a station that has not started, and a persistent one.
+// persistState configures the node with State as its only region, and marks that region as
+// persistent. Call it before Start.
 func (s *station) persistState() {
 	var r PersistentRegion = &persistentFake{Region: s.State}
 	s.Config().Regions = func() []mesh.Region { return []mesh.Region{r} }
 	s.Config().Region = func(name string) (mesh.Region, bool) { return r, name == r.Name() }
 }
 
-// A round must bring an element even if a third node replaces it at the answerer between the sketch and the search,
-// because the asker inherits the answerer's coverage when the round ends.
+// A sync round must deliver an element even if a third node overwrites it on the answering node
+// during the round. When the round ends, the asking node assumes that it has every write that the
+// answering node had.
 func TestSyncIsRepeatedAfterAConcurrentMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 20 * time.Millisecond
@@ -58,7 +61,7 @@ func TestSyncIsRepeatedAfterAConcurrentMerge(t *testing.T) {
 		answerer.Keep(answerer.State, "k")
 		began := asker.Member(2).State().Begun
 		asker.Member(2).Link().RequestRound()
-		time.Sleep(2 * delay) // the answerer has sent its sketch, and has not been asked for keys yet
+		time.Sleep(2 * delay) // the answerer has sent its summary of the region, but has not been asked for keys yet
 		third.Keep(third.State, "k")
 		third.Member(2).Link().RequestRound()
 

@@ -21,8 +21,8 @@ import (
 	"lateral/internal/testutil/meshtest"
 )
 
-// differ gives two stations equal elements and then differences: one third each is newer on
-// one side, newer on the other, or exists on one side only.
+// differ stores common identical elements on both nodes, and then creates d differences: a third
+// are newer on a, a third are newer on b, and a third exist only on a.
 func differ(a, b *station, common, d, size int) {
 	value := strings.Repeat("v", size)
 	e := func(i int) cache.Element {
@@ -47,7 +47,8 @@ func differ(a, b *station, common, d, size int) {
 
 func equal(a, b *station) bool { return a.State.Digest().Root() == b.State.Digest().Root() }
 
-// compared links a and b and waits until a's first round is complete.
+// compared starts and connects a and b, and waits until either has completed a sync round with the
+// other.
 func compared(t *testing.T, a, b *station) {
 	t.Helper()
 	a.Knows(b)
@@ -61,8 +62,8 @@ func moved(s *station) (elements, bytes int64) {
 	return int64(tr.ElementsOut), s.traffic.syncBytesOut.Load()
 }
 
-// The traffic of a sync is in proportion to the difference, whatever the size of the region.
-// Each element that one side lacks is sent once, and no other.
+// The traffic of a sync grows with the number of differing elements, and is small for a large
+// region with few differences. Only as many elements are sent as differ.
 func TestSyncCostsTheDifference(t *testing.T) {
 	lab.Slow(t)
 	for _, x := range []struct{ common, d, bytes int }{
@@ -70,7 +71,7 @@ func TestSyncCostsTheDifference(t *testing.T) {
 		{50_000, 1, 2_500},
 		{50_000, 100, 20_000},
 		{50_000, 2_000, 200_000},
-		{50_000, 9_000, 1_500_000}, // more than the sketch in the digest can decode
+		{50_000, 9_000, 1_500_000}, // too many differences for the digest's built-in set reconciliation sketch
 	} {
 		t.Run(fmt.Sprint(x.d), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -102,7 +103,8 @@ func TestSyncCostsTheDifference(t *testing.T) {
 	}
 }
 
-// A region that differs more than the largest sketch can decode is compared in parts.
+// If replicas differ in more keys than the largest set reconciliation sketch can decode, the region
+// is split and compared in parts.
 func TestSyncInParts(t *testing.T) {
 	old := nextLevel
 	defer func() { nextLevel = old }()
@@ -111,7 +113,7 @@ func TestSyncInParts(t *testing.T) {
 		n := memnet.New()
 		a, b := newStation(t, n, 1, 1), newStation(t, n, 2, 2)
 		differ(a, b, 2000, 1000, 10)
-		a.bootstraps.compared(a.Config().Regions()) // otherwise it would be bootstrapped
+		a.bootstraps.compared(a.Config().Regions()) // skip the initial bulk load, so that the nodes compare instead
 		b.bootstraps.compared(b.Config().Regions())
 		compared(t, a, b)
 		ea, _ := moved(a)
@@ -175,8 +177,8 @@ func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byt
 	}
 }
 
-// Sketches that are equal although the sums differ are compared again, then with a salt, a
-// limited number of times.
+// If two replicas' checksums differ but their set reconciliation sketches are equal, the comparison
+// is retried a limited number of times. The last attempt salts the hashes, in case of a collision.
 func TestEqualSketchesAreRetriedWithSalt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -261,7 +263,7 @@ func TestSyncIsBounded(t *testing.T) {
 	}
 }
 
-// A difference that no log has and no event announces is found by the periodic comparison.
+// The periodic sync repairs a difference that never appeared in a change log.
 func TestPeriodicSyncFindsADifference(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -279,13 +281,14 @@ func TestPeriodicSyncFindsADifference(t *testing.T) {
 	})
 }
 
-// Elements that do not fit one frame together are sent in two.
+// Requested elements whose total size exceeds the frame limit all arrive, split over several
+// frames.
 func TestElementsFitFrames(t *testing.T) {
 	lab.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1000)      // the larger id: the test peer's round goes first
-		long := strings.Repeat("k", 60_000) // two of them exceed the size at which a frame is sent
+		long := strings.Repeat("k", 60_000) // two such keys exceed the size at which a frame is flushed
 		for name, size := range map[string]int{"small": 10, "huge": cache.MaxValue, "other": 10} {
 			s.State.KeepLocked(cache.Element{Key: long + name, Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: &cache.DefaultAttributes, Stamp: s.Clock.Next(1)})
 		}

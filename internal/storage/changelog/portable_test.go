@@ -10,8 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// Copying a portable record gives the same bytes as encoding its change again, whichever optional
-// fields precede the region number.
+// A portable record includes its writer's node ID, so it can be copied between logs. Copying one
+// with a new region number must give the same bytes as encoding the change again, whichever
+// optional fields it has.
 func TestAppendOrCopy(t *testing.T) {
 	const writer = 7
 	own, other := cache.StampAt(1000, writer), cache.StampAt(900, 8)

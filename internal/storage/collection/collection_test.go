@@ -39,7 +39,8 @@ func contents(c *Collection) map[string]string {
 	return all
 }
 
-// balanced checks the bounds, the sizes, the weights and the order of a tree.
+// balanced reports whether a B-tree's invariants hold: node sizes are within their limits, cached
+// counts and weights are correct, and children are in key order.
 func balanced(t tree) bool {
 	n := t.root
 	if n == nil {

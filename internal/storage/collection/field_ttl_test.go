@@ -192,8 +192,9 @@ func TestFlatHashThatIsPutBackKeepsTTLs(t *testing.T) {
 	}
 }
 
-// FuzzTTLs checks that Over, DropExpired and WithoutExtensions, which take encoded hashes, agree with
-// Decode.
+// FuzzTTLs feeds arbitrary encoded hashes to the field TTL functions. WithoutExtensions must leave
+// no extensions, TTLs must survive re-encoding, and DropExpired must leave no expired field. Over
+// may return true only if no field remains.
 func FuzzTTLs(f *testing.F) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("a", "1", 10); e.SetUntil("b", "2", 20) })
 	f.Add(c.Encode(), int64(20))

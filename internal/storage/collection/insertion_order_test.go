@@ -82,8 +82,8 @@ func TestFieldThatHadExpiredIsReplayedAtTheEnd(t *testing.T) {
 	}
 }
 
-// A hash switches from insertion order to hash order when its fields become too many or too large for
-// one leaf. The inverse of that edit is incomplete, because it cannot restore the order.
+// A hash switches from insertion order to hash order when its fields no longer fit in one B-tree
+// leaf. AppendInverse must report that it cannot fully undo that edit, because the order is lost.
 func TestHashIsSortedWhenItOutgrowsItsLeaf(t *testing.T) {
 	for value, most := range map[string]int{"v": maxLeafMembers, strings.Repeat("v", 1000): 8} {
 		hash := Empty(Hash).ForkPlain()

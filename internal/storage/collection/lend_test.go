@@ -18,7 +18,8 @@ func hashOf(name, value string) *Collection {
 	return c.Fork()
 }
 
-// readers are the ways to get the value of the only member, which is called "name".
+// readers has one function per read method of Collection. Each returns the value of the
+// collection's only member, "name".
 var readers = map[string]func(c *Collection) string{
 	"Get": func(c *Collection) string {
 		value, _ := c.Get("name")
@@ -74,7 +75,7 @@ func TestKeptValuesAreOverwritten(t *testing.T) {
 	}
 }
 
-// editInPlace applies an edit as a region's editor does.
+// editInPlace runs f as an edit of c, and applies the result to c itself instead of to a copy.
 func editInPlace(c *Collection, edit *Edit, time int, f func(*Edit)) {
 	edit.Begin(c)
 	edit.Run(func(e *Edit) bool {
@@ -84,7 +85,8 @@ func editInPlace(c *Collection, edit *Edit, time int, f func(*Edit)) {
 	c.Apply(edit.Commit(c, at(time), 0), 0)
 }
 
-// A callback may keep long values and removed members. They stay valid after later in-place writes.
+// Values longer than MaxMutable, and members returned by RemoveAt, may be retained after a View or
+// edit callback returns. Later in-place writes do not change them.
 func TestWhatCallbacksMayKeep(t *testing.T) {
 	var edit Edit
 	c := hashOf("other", "")
@@ -125,7 +127,7 @@ func TestEditsKeepNoArgument(t *testing.T) {
 			inPlace := Empty(kind).Fork()
 			var edit Edit
 			editInPlace(inPlace, &edit, 1, change)
-			editInPlace(inPlace, &edit, 2, func(*Edit) {}) // reuses the arena
+			editInPlace(inPlace, &edit, 2, func(*Edit) {}) // reuses the Edit's buffer, which the collection must not refer to
 			for _, c := range []*Collection{copied, inPlace} {
 				m := c.At(c.Len() - 1)
 				if !strings.HasSuffix(m.Value, want) || (kind == Hash && m.Name != want) {

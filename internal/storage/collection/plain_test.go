@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// randomEdit makes random changes. The same seed produces the same changes in plain and versioned
-// collections.
+// randomEdit makes random changes. The same seed produces the same changes whether or not the
+// collection keeps per-member versions.
 func randomEdit(e *Edit, seed uint64, grows bool) {
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	text := func(n int) string {
@@ -92,9 +92,9 @@ func visible(c *Collection) (all []Member) {
 	return append(all, Member{Value: fmt.Sprint(c.NextDeadline(), c.AllPending())})
 }
 
-// A plain collection has the same members as a versioned collection after the same edits. So do a
-// replica that replays the operations, packed whenever possible, and every conversion between the
-// forms.
+// After the same edits, a plain collection (one without per-member versions) has the same members
+// as a versioned one. So does a replica that replays the operations, and so does the result of each
+// conversion or encoding.
 func TestPlainAsVersioned(t *testing.T) {
 	lab.Slow(t)
 	for kind := Hash; kind <= Stream; kind++ {

@@ -29,7 +29,8 @@ func randomDelta(random *rand.Rand, kind Kind, size, names, from, to int) *Delta
 	return d
 }
 
-// mergeSingly merges d into a fork of c one member at a time, without using a plan.
+// mergeSingly merges d into a copy of c one member at a time, ignoring any result precomputed by
+// Delta.Plan.
 func mergeSingly(c *Collection, d *Delta, now uint64) *Collection {
 	c = c.Fork()
 	if hasMembers := c.applyHeader(d); hasMembers {

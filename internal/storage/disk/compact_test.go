@@ -203,8 +203,8 @@ func TestCompactOnClose(t *testing.T) {
 	}
 }
 
-// Listing and compaction read a few MB at a time, even with large records. Each returns only the live
-// keys with the requested prefix.
+// Listing and compaction read a few MB at a time, even with large records. Disk.Each returns only
+// the live keys with the requested prefix.
 func TestFileIsReadInChunks(t *testing.T) {
 	t.Parallel()
 	c := config(t)
@@ -216,7 +216,7 @@ func TestFileIsReadInChunks(t *testing.T) {
 		d.Note(putOf(fmt.Sprintf("small%02d", i), "v", 1))
 	}
 	d.write()
-	d.Note(putOf("k99", "v", 2)) // in the queue
+	d.Note(putOf("k99", "v", 2)) // stays in the write queue, not yet in the file
 	d.Note(putOf("l", "v", 2))
 	d.Note(removeOf(cache.Remove, "k07", 2))
 	if part, at := d.readChunk("", ""); len(part) > partBytes>>20+1 || at == "" {

@@ -108,7 +108,7 @@ func TestElementsSurviveReopening(t *testing.T) {
 // batch.
 func TestLongKeys(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("k", 40_000) // a region accepts 64 KiB
+	long := strings.Repeat("k", 40_000) // valid in memory, but over bbolt's key size limit
 	for _, byStamp := range []bool{false, true} {
 		c := config(t)
 		c.ByStamp, c.unsynced = byStamp, true

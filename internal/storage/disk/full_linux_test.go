@@ -86,7 +86,7 @@ func TestReadOnlyDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, func() bool { return d.Status().Works })
-		expectValue(t, d, "k", "") // it may have been removed meanwhile
+		expectValue(t, d, "k", "") // a removal could have been missed while the disk was read-only
 		stop()
 		if _, err := os.Stat(d.file("")); err != nil {
 			t.Error(err)

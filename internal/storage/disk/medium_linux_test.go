@@ -28,8 +28,8 @@ func attach(t *testing.T, snapshot string) (dir string) {
 }
 
 // Acknowledged writes survive a power failure, which unlike kill -9 also loses the page cache. The
-// test simulates one by copying the mounted file system's image, also right after a compaction. It
-// runs without a journal too, because a journal can hide missing syncs.
+// test simulates one by copying the image of a mounted ext4 file system, once right after a
+// compaction. It also runs without the ext4 journal, which can hide a missing fsync.
 func TestPowerLoss(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()

@@ -27,8 +27,8 @@ var rounds = flag.Int("rounds", 0, "how often a trial of a power cut is repeated
 // times returns the number of trials: the value of -rounds, or few by default.
 func times(few int) int { return cmp.Or(*rounds, few) }
 
-// TestChild is the child process of TestPowerCut. It writes and prints each acknowledged round until
-// it is killed.
+// TestChild runs as the subprocess of TestPowerCut. It writes rounds of changes until it is killed,
+// and prints each round's number once Flush has acknowledged it.
 func TestChild(t *testing.T) {
 	dir := os.Getenv(lab.Child)
 	if dir == "" {
@@ -187,7 +187,7 @@ func TestCorruptFile(t *testing.T) {
 			}
 		}
 		d.Note(putOf("after", "v", 6000))
-		eventually(t, func() bool { // only a write may notice that a store is corrupt
+		eventually(t, func() bool { // some corruption is detected only by a write
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			return d.Flush(ctx) == nil

@@ -12,7 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// onDisks returns a group with disks in the first slots, and with the counter at 1. The other slots are spare.
+// onDisks starts a simulated Raft group of members processes with disks, and increments its counter
+// to 1. slots is the total number of simulated hosts, including unused ones.
 func onDisks(t *testing.T, seed uint64, members, slots int) *world {
 	t.Helper()
 	w := newWorld(seed, slots, 0).withDisks()
@@ -29,8 +30,8 @@ func onDisks(t *testing.T, seed uint64, members, slots int) *world {
 	return w
 }
 
-// expectServing fails unless the process in slot becomes ready within 10 s and reads the counter as
-// want.
+// expectServing fails unless w.procs[slot] becomes ready within 10 s and reads the replicated
+// counter as want.
 func (w *world) expectServing(t *testing.T, slot int, want uint64) {
 	t.Helper()
 	p := w.procs[slot]
@@ -46,7 +47,7 @@ func (w *world) failAll() {
 	}
 }
 
-// clone copies the state directory of one slot to another.
+// clone copies the disk and the recorded Raft id of one simulated host to another.
 func (w *world) clone(from, to int) {
 	w.disks[to], w.lastIDs[to] = w.disks[from].Clone(), w.lastIDs[from]
 }
@@ -136,7 +137,7 @@ func TestVoteOutlastsARestart(t *testing.T) {
 		}
 	}
 	vote := voter.hard.GetVote()
-	voter.jobs = nil // the first entry of the term stays unwritten
+	voter.jobs = nil // drop pending disk writes, including the new term's first entry
 	w.powerFail(voter.slot)
 	w.start(voter.slot)
 	if got := w.procs[voter.slot].hard; got.GetTerm() <= term || got.GetVote() != vote {
@@ -164,7 +165,7 @@ func TestPairHealsWithoutDisks(t *testing.T) {
 			w.run(time.Second)
 			slot := w.rand.IntN(2)
 			w.expect(t, slot, opIncr, want)
-			for range 1 + seed%2 { // a successor may crash too
+			for range 1 + seed%2 { // the restarted process may crash again
 				w.kill(slot)
 				w.run(w.upTo(time.Second))
 				w.start(slot)
@@ -184,7 +185,7 @@ func TestSurvivorThatWasBeingRemovedWaits(t *testing.T) {
 	for end := w.now + time.Second; len(p.unapplied()) == 0 && w.now < end; {
 		w.run(50 * time.Microsecond)
 	}
-	w.cut[l.slot][p.slot] = true // it does not learn of the commit
+	w.cut[l.slot][p.slot] = true // the leaving member never learns that its removal was committed
 	p.leaving, p.departure = false, nil
 	p.paused = w.now + time.Second
 	w.run(100 * time.Millisecond)
@@ -253,7 +254,7 @@ func TestDamagedSoleReplicaNeedsRecovery(t *testing.T) {
 		w.run(time.Minute)
 		w.refuses(t, 0, "is damaged")
 	}
-	w.chain = nil // a recovery may lose batches
+	w.chain = nil // disable the check for lost batches, which a forced recovery permits
 	w.procs[0].recover()
 	w.expectServing(t, 0, 1)
 }

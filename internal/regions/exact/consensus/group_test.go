@@ -64,8 +64,8 @@ func (e *echo) ask(request string) chan error {
 	return result
 }
 
-// inTrio starts three members, waits for a leader, and calls test between two ticks with the other
-// two members.
+// inTrio starts three Raft members in virtual time and waits for a leader. It then calls test,
+// between two Raft ticks, with the followers as a and b.
 func inTrio(t *testing.T, test func(t *testing.T, c *trio, a, b *echo)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())

@@ -16,16 +16,16 @@ import (
 
 // hardware holds the simulated disks and other state that survives a process restart.
 type hardware struct {
-	disks      [9]*memfs.Disk // by slot; nil: no Persist
+	disks      [9]*memfs.Disk // indexed like world.procs; nil disables persistence
 	diskTime   time.Duration  // the longest that a write takes
 	slowDisks  [9]time.Duration
-	fuses      [9]int // by slot: disk operations left until the process crashes; 0: never
+	fuses      [9]int // per process: syncs and renames left until it crashes; 0 means never
 	places     [9]string
 	recordsIDs bool
 	lastIDs    [9]uint64
 	corrupted  [9]bool
 	salvaging  bool              // a damaged log is being replayed, so applied entries may be uncommitted
-	chain      map[uint64]uint64 // by the number of a batch: when it was executed
+	chain      map[uint64]uint64 // execution time of each applied batch, by batch number
 }
 
 const diskDir = "/state/X"
@@ -43,7 +43,8 @@ type job struct {
 	work func(context.Context) func()
 }
 
-// equip gives a new process the disk and the recorded id of the previous process in its slot.
+// equip gives a new process the disk and the recorded Raft id of the previous process on the same
+// simulated host.
 func (w *world) equip(p *process) {
 	slot := p.slot
 	if w.recordsIDs {
@@ -72,7 +73,7 @@ func (w *world) equip(p *process) {
 	w.salvaging, w.corrupted[slot] = false, p.store.damage != ""
 }
 
-// kill crashes the process in slot, possibly in the middle of its pending disk writes.
+// kill crashes w.procs[slot], possibly in the middle of its pending disk writes.
 func (w *world) kill(slot int) {
 	p := w.procs[slot]
 	w.procs[slot] = nil
@@ -102,8 +103,8 @@ func (w *world) repairDisks() {
 	}
 }
 
-// stopAll shuts down the given slots cleanly, starting one shutdown every gap, and waits until they
-// have exited.
+// stopAll shuts down the given processes cleanly, starting one shutdown every gap, and waits until
+// they have exited.
 func (w *world) stopAll(slots []int, gap time.Duration) {
 	running := func() bool {
 		for _, p := range w.procs {
@@ -123,7 +124,8 @@ func (w *world) stopAll(slots []int, gap time.Duration) {
 	w.until(maxWait, func() bool { return !running() })
 }
 
-// corrupt changes a byte near the beginning of the first file with a suffix.
+// corrupt changes a byte near the start of the first file on w.disks[slot] whose name ends in
+// suffix.
 func (w *world) corrupt(slot int, suffix string) {
 	for _, path := range slices.Sorted(maps.Keys(w.disks[slot].Files())) {
 		if strings.HasSuffix(path, suffix) {
@@ -134,7 +136,8 @@ func (w *world) corrupt(slot int, suffix string) {
 	}
 }
 
-// allReplicasVote reports whether all processes serve in one group, and all its voters run.
+// allReplicasVote reports whether all processes serve in one Raft group that has enough voters, all
+// of them running.
 func (w *world) allReplicasVote() bool {
 	l := w.leader()
 	if l == nil || slices.Contains(w.procs, nil) || !w.allServe() {
@@ -150,7 +153,8 @@ func (w *world) allReplicasVote() bool {
 	return voters == len(l.conf.GetVoters()) && voters >= min(len(w.procs), minVoters)
 }
 
-// checkChain finds a batch that was applied and later replaced by another.
+// checkChain records a test failure if a different batch was already applied under the same
+// sequence number, which means that a committed batch was lost.
 func (w *world) checkChain(m *machine) {
 	if w.chain == nil {
 		return

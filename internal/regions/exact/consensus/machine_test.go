@@ -11,7 +11,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The state has a lock, a counter and a queue; opMove is a transaction over the last two.
+// Operations of the test state machine, which holds a counter, a lock and a queue. opMove
+// atomically pops an item and adds it to the counter.
 const (
 	opRead = iota
 	opIncr

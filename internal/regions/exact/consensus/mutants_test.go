@@ -8,7 +8,8 @@ import (
 	"lateral/internal/testutil/mutant"
 )
 
-// TestMutants switches each rule of this package off in turn and requires a test to fail.
+// TestMutants disables this package's listed safety rules one at a time, and requires a test to
+// fail for each.
 func TestMutants(t *testing.T) {
 	mutant.Run(t, func(pkg string) bool { return pkg == "internal/regions/exact/consensus" })
 }

@@ -16,12 +16,13 @@ import (
 // needed, and a shutdown may report success only if the data survives.
 type operator struct {
 	*world
-	sick    [9]bool // by slot: its clients may get errors
+	sick    [9]bool // per host: errors are tolerated, because a fault is being injected
 	stopped bool
-	waits   [9]*process // by slot: the process whose answer its client awaits
+	waits   [9]*process // per host: the process from which the client awaits a reply
 }
 
-// maxWait bounds every wait of an operator. A snapshot transfer takes up to 8 s.
+// maxWait is the timeout, in simulated time, for a member to join or leave. It must allow for a
+// slow snapshot transfer.
 const maxWait = time.Minute
 
 func operate(seed uint64) *world {
@@ -81,8 +82,7 @@ func (o *operator) client(slot int) {
 	})
 }
 
-// settle waits until every running process serves and has no pending members, as `lateral mesh`
-// does.
+// settle waits until every running process is serving and reports no pending membership change.
 func (o *operator) settle() {
 	whole := func() bool {
 		return !slices.ContainsFunc(o.procs, func(p *process) bool { return p != nil && (!p.serves() || p.pendingMembers() != "") })
@@ -130,8 +130,8 @@ func (o *operator) restartInTurn() {
 	}
 }
 
-// restartInHaste restarts all processes without waiting for readiness, so each shutdown must itself
-// wait for a successor.
+// restartInHaste restarts the processes in turn without waiting for readiness, so each shutdown
+// must itself wait until another member has the data.
 func (o *operator) restartInHaste() {
 	for _, slot := range o.rand.Perm(len(o.procs)) {
 		o.stop(slot)
@@ -265,8 +265,8 @@ func (o *operator) stopAll() {
 	}
 }
 
-// loseSuccessor crashes the last replica's only successor during the snapshot transfer. The
-// replica's shutdown must then fail.
+// loseSuccessor shuts down the last member that has data, and crashes the only other member while
+// it receives the snapshot. The shutdown must report an error.
 func (o *operator) loseSuccessor() {
 	for slot := 1; slot < len(o.procs); slot++ {
 		o.stop(slot)

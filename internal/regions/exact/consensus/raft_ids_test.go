@@ -118,7 +118,7 @@ func TestLeaderNoticesAShortenedLog(t *testing.T) {
 	w := onDisks(t, 1, 3, 3)
 	l, p := w.leader(), w.follower(1)
 	backup := w.disks[p.slot].Clone()
-	w.expect(t, p.slot, opIncr, 2) // the crash follows before an announcement can report this write
+	w.expect(t, p.slot, opIncr, 2) // the member crashes before it can announce its new log position
 	w.kill(p.slot)
 	w.disks[p.slot] = backup
 	for _, other := range []*process{l, w.follower(2)} {

@@ -43,7 +43,8 @@ func TestSmallEntryDoesNotHoldALargePacket(t *testing.T) {
 	}
 }
 
-// TestRaftMessageOfRelease reads an append as 513e499 encodes it, with the entries last.
+// A Raft append message decodes correctly both in the current encoding and in that of an earlier
+// build, which put the entries last.
 func TestRaftMessageOfRelease(t *testing.T) {
 	released, err := hex.DecodeString("1c0803200230ac0240ab023a0c100218ad022205656e7472793a020801")
 	must(err)

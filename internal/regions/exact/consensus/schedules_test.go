@@ -123,7 +123,7 @@ func (w *world) disturbPower() {
 		w.outage(slots, w.powerFail)
 	case 2:
 		w.outage(slots[:1+w.rand.IntN(len(slots))], w.powerFail)
-	case 3: // what the killed processes have not synced is lost later
+	case 3: // the power fails only after a restart, and loses what was never synced
 		w.outage(slots, w.kill)
 		w.outage(slots[:1+w.rand.IntN(len(slots))], w.powerFail)
 	case 4:
@@ -138,7 +138,8 @@ func (w *world) disturbPower() {
 	}
 }
 
-// outage stops the given slots simultaneously with end, and restarts most of them one by one.
+// outage stops the given processes simultaneously by calling end, and restarts most of them one by
+// one.
 func (w *world) outage(slots []int, end func(slot int)) {
 	for _, slot := range slots {
 		end(slot)
@@ -151,7 +152,8 @@ func (w *world) outage(slots []int, end func(slot int)) {
 	}
 }
 
-// damageOne corrupts a file of one member, and waits until it has been replaced.
+// damageOne restarts a random member with a corrupted file, and waits until it has rejoined the
+// group.
 func (w *world) damageOne() {
 	slot := w.rand.IntN(len(w.procs))
 	w.note("slot %d is damaged", slot)

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// slowSnapshotWorld returns a group of n members with the counter at 1, and a spare slot. Sending a snapshot
-// to that slot takes about 20 s.
+// slowSnapshotWorld returns a simulated group of n members with the counter at 1, and one unused
+// host. Sending a snapshot to that host takes about 20 s.
 func slowSnapshotWorld(t *testing.T, n int) *world {
 	t.Helper()
 	w := newWorld(1, n+1, n)

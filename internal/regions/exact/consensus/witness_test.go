@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// twoAndAWitness starts two full replicas and a witness in slot 2. It returns the slots of the
-// leader and of the other replica.
+// twoAndAWitness starts two replicas and, as w.procs[2], a witness, which votes but holds no state.
+// It returns the indexes of the leader and of the other replica.
 func twoAndAWitness(t *testing.T, seed uint64, keep int) (w *world, leader, other int) {
 	t.Helper()
 	w = newWorld(seed, 3, 3)

@@ -17,27 +17,28 @@ import (
 	"lateral/cache"
 )
 
-// A world runs members on simulated time and a simulated network.
+// A world runs Raft members on simulated time and a simulated network. Each process runs in a
+// numbered slot, which stands for its place on a host and survives restarts.
 type world struct {
 	rand      *rand.Rand
 	now       time.Duration
 	agenda    agenda
-	procs     []*process  // by slot; nil: stopped
+	procs     []*process  // indexed by slot; nil while the process is stopped
 	records   [9][]string // by slot: remembered member names, which survive a restart
 	founders  int
-	witnesses int // in the last slots
+	witnesses int // how many processes, at the end of procs, are witnesses
 	hosts     int
 	keepLog   int
-	cut       [9][9]bool       // packets from one slot to another are dropped
+	cut       [9][9]bool       // cut[i][j] drops packets from process i to process j
 	unlinked  bool             // processes see a partition as a closed link
 	lossy     float64          // scales the probability that a message is lost or delayed
-	versions  [9]int           // by slot: by how many versions its program is behind
+	versions  [9]int           // per process: how many protocol versions it is behind
 	silent    [9]time.Duration // by slot: until when peers still see a crashed process as linked
 	addrs     [9]Addr          // by slot: the address of the latest process
 
 	bandwidth float64    // of each link, in bytes a second; 0: unlimited, and messages overtake each other
 	throttled [9]float64 // by slot: overrides bandwidth
-	queues    [9][9]wire // from one slot to another
+	queues    [9][9]wire // messages in transit, by sender and receiver
 	ballast   int        // extra bytes in each snapshot
 	padding   int        // extra bytes in the effects of each batch
 	bareReads bool       // batches that only read have no effects
@@ -53,7 +54,7 @@ type world struct {
 	} // group time and simulated time of the last applied batch
 	batches uint64
 	faults  []string
-	notes   []string // for the report of a fault
+	notes   []string // event log, printed if the test fails
 }
 
 type process struct {
@@ -62,7 +63,7 @@ type process struct {
 	paused time.Duration // the time at which the process resumes
 	skew   int64
 	jobs   []*job      // pending disk operations
-	held   [9]*message // by slot: the last one sent, if it was lazy
+	held   [9]*message // per receiver: the last message sent, if later appends may be merged into it
 }
 
 // A wire is the queue of a link with limited bandwidth. It delivers messages in order, each after
@@ -122,14 +123,15 @@ func (w *world) until(limit time.Duration, reached func() bool) bool {
 	return reached()
 }
 
-// on runs do in a process after a delay and any pause, unless the process has ended.
+// on schedules do to run in process p after d, or later if p is paused. It is skipped if p has
+// exited by then.
 func (w *world) on(p *process, d time.Duration, do func()) {
 	w.after(d, func() {
 		switch {
 		case w.procs[p.slot] != p:
 		case p.paused > w.now:
 			w.on(p, p.paused-w.now+w.upTo(time.Millisecond), do)
-		case w.rand.IntN(16) == 0: // Group handles several events before it advances
+		case w.rand.IntN(16) == 0: // delay advance, because the real Group may handle several events first
 			do()
 			w.on(p, w.upTo(time.Millisecond), func() {})
 		default:
@@ -235,7 +237,7 @@ func (w *world) transmit(from, to *process, b []byte) {
 func (w *world) pump(from, to int) {
 	q := &w.queues[from][to]
 	rate := cmp.Or(w.throttled[from], w.throttled[to], w.bandwidth)
-	n := min((*q)[0].bytes, int(rate/10)) // the rate may change
+	n := min((*q)[0].bytes, int(rate/10)) // send at most 100 ms of data, so that a change of rate takes effect
 	w.after(time.Duration(float64(n)/rate*float64(time.Second)), func() {
 		(*q)[0].bytes -= n
 		if (*q)[0].bytes == 0 {
@@ -248,7 +250,7 @@ func (w *world) pump(from, to int) {
 	})
 }
 
-// isolate partitions the given slots from all others. Without arguments, it heals the network.
+// isolate partitions the given processes from all others. Without arguments, it heals the network.
 func (w *world) isolate(slots ...int) {
 	for i := range w.procs {
 		for j := range w.procs {

@@ -33,7 +33,7 @@ func open(t testing.TB, fsys vfs.FS) (_ *Log, _ *State, snapshot string) {
 	return l, s, snapshot
 }
 
-// entry is an update whose revision is the index of its entry.
+// entry returns an Update with one log entry of size bytes. Its revision equals index.
 func entry(index uint64, size int) Update {
 	data := bytes.Repeat([]byte{byte(index)}, size)
 	return Update{Mark: Mark{Term: 1, Revision: index}, Entries: []*pb.Entry{{Index: &index, Term: new(uint64(1)), Data: data}}}

@@ -11,8 +11,9 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// answerFormTest acts as a JCS 1.3 node that reads only one form: it closes each connection whose
-// request has the other form. It returns the number of requests that it has rejected.
+// answerFormTest acts as a JCS 1.3 node while Lateral detects which serialized form of
+// ElementAttributes that node can read. It closes each connection whose request uses the wrong
+// form, and returns the number of those rejections.
 func (l *listener) answerFormTest(reads attributeForm) (rejected int) {
 	l.t.Helper()
 	for ; ; rejected++ {
@@ -39,7 +40,8 @@ func atomicUpdate(key, value string) jcs.Message {
 func TestPutsHaveTheFormThatThePeerReads(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	c := r.meet(l, jcs.JCS13, 5)
-	// After a restart, the other build may listen at the same address.
+	// A Java node may restart at the same address with a different JCS build, so the attribute
+	// format must be detected again on each connection.
 	for _, form := range []attributeForm{atomicForm, stockForm} {
 		r.put("a", "v")
 		r.put("b", "v")
@@ -116,7 +118,8 @@ func TestRejectedPutIsReported(t *testing.T) {
 				await(t, "a dial fails", func() bool { _, down := r.Status(); return strings.Contains(down[l.addr()], "refused") })
 				l.up()
 			}
-			// A change on the new connection shows that the old one has been dealt with.
+			// Once a change arrives on the new connection, the failure of the old connection has
+			// been recorded.
 			conn, in = l.accept()
 			r.do(cache.Command{Op: cache.Remove, Key: "later"})
 			read(t, conn, &in)

@@ -31,7 +31,7 @@ type dialRecorder struct {
 	listen bool
 }
 
-// newDialRecorder starts Links for generation g, with all dials refused. It must run in virtual
+// newDialRecorder starts Links for JCS version g, with all dials refused. It must run in virtual
 // time.
 func newDialRecorder(t *testing.T, g *jcs.Generation) *dialRecorder {
 	s := &dialRecorder{t: t, began: time.Now()}
@@ -93,7 +93,8 @@ func (g connFrom) RemoteAddr() net.Addr {
 // connectAsJava simulates a Java node that connects, opens a stream and sends nothing more.
 func (s *dialRecorder) connectAsJava(from string) { s.say(from, []byte{0xac, 0xed, 0, 5}) }
 
-// say connects to this node and sends b; it returns when the node has classified the client.
+// say sends b on a new incoming connection from the given address, and waits until the node has
+// identified the client's protocol.
 func (s *dialRecorder) say(from string, b []byte) {
 	ours, theirs := net.Pipe()
 	go s.Serve(s.t.Context(), connFrom{ours, from}, nil)
@@ -116,7 +117,7 @@ func TestRefused(t *testing.T) {
 			s.configure(there, nil)
 			for range 600 {
 				s.during(100 * time.Millisecond)
-				s.list()[0].wake() // as a bridge does
+				s.list()[0].wake() // signal that changes are waiting to be sent
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -151,7 +152,7 @@ func TestDialWaitsForStartingJCS13Node(t *testing.T) {
 		const step = 100 * time.Millisecond
 		for len(s.during(step)) == 0 {
 		}
-		s.connectAsJava("10.0.0.2:40000") // another host: the pause continues, plus or minus a quarter
+		s.connectAsJava("10.0.0.2:40000") // a different host, which must not shorten the redial delay
 		if at := s.during(maxRedialDelay*3/4 - 2*step); len(at) > 0 {
 			t.Errorf("dials at %v soon after another host connected, want none", at)
 		}
@@ -192,8 +193,9 @@ func TestStartingJCS3NodeIsDialledAtOnce(t *testing.T) {
 	})
 }
 
-// If a Java node connects from a host whose address has never answered, the probe of that address
-// waits for openingTime. The node may be a JCS 1.3 that is opening its port.
+// When a Java node connects from a host whose port has so far refused connections, Probe must not
+// dial that port for openingTime. The node may be a starting JCS 1.3, whose listener breaks if it
+// is dialled too early.
 func TestProbeWaitsForStartingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDialRecorder(t, jcs.JCS133)

@@ -46,7 +46,7 @@ func spent() (cpu time.Duration, allocated uint64) {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), m.TotalAlloc
 }
 
-// An attack is input from a client that is taken for a Java node.
+// An attack is malicious input sent to the port for Java nodes.
 type attack struct {
 	name   string
 	bytes  []byte
@@ -54,8 +54,8 @@ type attack struct {
 	denied bool
 }
 
-// attacks returns the hostile streams, with and without frames, in place of a message and as
-// the value of one.
+// attacks returns malicious Java serialization streams: raw, with a length prefix, and where
+// possible as the value of a valid put.
 func attacks(t *testing.T) (out []attack) {
 	frame := func(b []byte) []byte { return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...) }
 	for _, c := range hostile.Cases() {
@@ -85,9 +85,9 @@ func attacks(t *testing.T) (out []attack) {
 		attack{"frame: 2^31-1 bytes declared", []byte("\x7f\xff\xff\xff\xac\xed\x00\x05"), false, false})
 }
 
-// TestHostile sends each attack on a connection of its own and closes it. The attack must be
-// refused, counted and logged, or stored as the value that it is, at a cost in proportion to
-// its size; afterwards the node must answer as before.
+// TestHostile sends each malicious input on its own connection. A permitted put must be stored, and
+// any other input must be rejected, counted and logged. Allocations must stay bounded, and the node
+// must keep serving.
 func TestHostile(t *testing.T) {
 	lab.Heavy(t)
 	var lines lockedText
@@ -148,7 +148,7 @@ func TestHostile(t *testing.T) {
 	}
 }
 
-// A stuck region blocks until it is released.
+// stuck wraps a Region so that Apply blocks until free is closed.
 type stuck struct {
 	Region
 	free chan struct{}
@@ -219,8 +219,8 @@ func write(t *testing.T, all []cost) {
 	tw.Flush()
 }
 
-// TestHostileHash repeatedly requests the hash of a value that has 2^60 elements when
-// expanded: each request must cost no more than the value's stream.
+// A removal that carries a hash makes the node hash the stored value. That must finish promptly
+// even if the value's shared references would expand to 2^60 elements.
 func TestHostileHash(t *testing.T) {
 	lab.Heavy(t)
 	r := newRig(t, nil)

@@ -82,7 +82,7 @@ func TestStamps(t *testing.T) {
 		t.Errorf("value after another node's older put = %q, want second", r.value("k"))
 	}
 	d.send(remove(text("k")))
-	d.send(update("k", "after", 1)) // JCS 1.3 puts into a group like this
+	d.send(update("k", "after", 1)) // JCS 1.3 sends a group put as a removal followed by a put
 	d.fence()
 	if r.value("k") != "after" {
 		t.Errorf("value after a removal and a put by one node = %q, want after", r.value("k"))
@@ -152,8 +152,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// TestBadMessages: an invalid message does not end the connection unless many follow; an idle
-// connection stays open.
+// A single invalid message is skipped. Too many invalid messages, or input in another protocol,
+// close the connection.
 func TestBadMessages(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS3)
@@ -198,7 +198,8 @@ func (l *lockedText) String() string {
 	return l.b.String()
 }
 
-// TestSend: what is written here arrives at Java nodes of every generation.
+// Local puts and removals reach Java nodes of every JCS version in order. Changes that JCS cannot
+// represent are skipped and counted.
 func TestSend(t *testing.T) {
 	for _, g := range jcs.Generations {
 		t.Run(g.Name, func(t *testing.T) {
@@ -250,8 +251,8 @@ func TestSend(t *testing.T) {
 	}
 }
 
-// TestRegionsAreChosen: a node is sent changes of the regions that it has announced, and none
-// after it has left; then its address is reported as free.
+// A Java node receives changes only for the regions that it has announced. When it withdraws, its
+// connection is closed and the Freed callback runs.
 func TestRegionsAreChosen(t *testing.T) {
 	freed := false
 	r, l := newRig(t, func(c *Config) { c.Freed = func() { freed = true } }), newListener(t)
@@ -279,7 +280,7 @@ func TestRegionsAreChosen(t *testing.T) {
 	}
 }
 
-// TestReconnect: a node that was away gets the missed changes from the log.
+// A Java node that reconnects receives the changes that it missed, in order.
 func TestReconnect(t *testing.T) {
 	lab.Slow(t)
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
@@ -308,8 +309,8 @@ func TestReconnect(t *testing.T) {
 	}
 }
 
-// An address with a stale JCS 1.3 announcement is probed first. A JCS 3 node may have taken the
-// address, and a stream header would crash its listener.
+// If a JCS 1.3 announcement is stale, the first message to its address must be a probe, which
+// checks what is listening there. A JCS 3 node may have taken over the address.
 func TestOldAnnouncement(t *testing.T) {
 	r, l := newRig(t, func(c *Config) { c.Gen, c.Fresh = jcs.JCS133, -1 }), newListener(t)
 	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS133, Requester: 5, Regions: []string{"alpha"}})
@@ -321,8 +322,8 @@ func TestOldAnnouncement(t *testing.T) {
 	}
 }
 
-// TestChangesWaitForSettleTime: a new or returning node is sent no changes until it can have created its
-// regions, but requests are sent; then it gets the changes that were waiting.
+// After a Java node connects or reconnects, changes are held back for Config.Settle, so that it has
+// time to create its regions. Get requests are not delayed.
 func TestChangesWaitForSettleTime(t *testing.T) {
 	g := jcs.JCS3
 	for _, pause := range []time.Duration{time.Millisecond, time.Hour} {
@@ -426,7 +427,8 @@ func TestSlowReaderCatchesUp(t *testing.T) {
 	await(t, "it has caught up", func() bool { links, _ = r.Status(); return links[0].Lag.Changes == 0 })
 }
 
-// TestProbe distinguishes Lateral from Java without a byte that could harm Java.
+// Probe detects whether a Lateral node or a Java node listens at an address. The address stops
+// counting as Java once a Lateral node answers there.
 func TestProbe(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
@@ -461,7 +463,8 @@ func TestProbe(t *testing.T) {
 	}
 }
 
-// TestBridge: changes are relayed between generations, and not back.
+// With Bridge set, a Java node's changes are relayed to nodes of other JCS versions, but not to
+// nodes of its own version.
 func TestBridge(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Bridge = true })
 	old, young := newListener(t), newListener(t)

@@ -15,7 +15,8 @@ import (
 	"lateral/javaser"
 )
 
-// losses returns one line for each recorded loss and for each direction of relayed changes.
+// losses formats the result of Losses: one line for each recorded delivery problem, and one for
+// each pair of JCS versions between which changes were relayed.
 func (r *rig) losses() (lines []string) {
 	list, relayed := r.Losses()
 	for _, l := range list {
@@ -80,7 +81,7 @@ func TestUnsendableElementsAreCounted(t *testing.T) {
 	}
 }
 
-// TestRefusedClassIsRecorded: for a refused message the class is recorded.
+// When a message is rejected for containing a forbidden Java class, Losses reports the class name.
 func TestRefusedClassIsRecorded(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.dialler(jcs.JCS3)
@@ -92,8 +93,8 @@ func TestRefusedClassIsRecorded(t *testing.T) {
 	r.loses("refused|jcs-3 → lateral||" + gadget + "|JCS refuses the class|1|")
 }
 
-// TestBridgeNamesClasses: a bridge records in which direction values with application classes
-// went, and how much it relayed.
+// A node that relays changes between JCS versions records, for each direction, the number of
+// changes and the application classes that receivers need to read them.
 func TestBridgeNamesClasses(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Bridge = true })
 	old, young := newListener(t), newListener(t)
@@ -146,7 +147,8 @@ func TestLedgerIsBounded(t *testing.T) {
 	}
 }
 
-// TestBridgeFromTheStart: changes during a node's settling time are relayed to it afterwards.
+// Changes that arrive during a new Java node's startup delay (Config.Settle) are relayed to it
+// after the delay.
 func TestBridgeFromTheStart(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()

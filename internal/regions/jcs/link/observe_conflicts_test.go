@@ -24,8 +24,8 @@ type changeFeeder struct {
 
 func newChangeFeeder(t *testing.T) *changeFeeder { return &changeFeeder{t: t, now: time.Unix(1e9, 0)} }
 
-// say takes one change per text: "2 +30 k=v" is node 2, 30 ms later, putting v under k; "k="
-// removes it; "*" removes all, "a:" a prefix, "g/" a group.
+// say records one change per argument. "2 +30 k=v" means that node 2 sets k to v, 30 ms after the
+// previous change. "k=" removes a key, "a:" a prefix, "g/" a group, and "*" everything.
 func (x *changeFeeder) say(words ...string) {
 	x.t.Helper()
 	for _, text := range words {
@@ -52,8 +52,8 @@ func (x *changeFeeder) say(words ...string) {
 	}
 }
 
-// want checks the disputes that are listed once after has elapsed. Each is written as "crossed KEY"
-// or "in-turn KEY".
+// want checks the write conflicts that are listed at x.now plus after. Each is "crossed KEY" for
+// nearly simultaneous writes, or "in-turn KEY" for consecutive ones.
 func (x *changeFeeder) want(after time.Duration, want ...string) {
 	x.t.Helper()
 	var got []string
@@ -114,8 +114,8 @@ func TestDisputes(t *testing.T) {
 	}
 }
 
-// Concurrent changes by Lateral nodes are not disputes, because versions order them. A dispute
-// needs a Java node.
+// Concurrent writes are reported as a conflict only if a Java node made one of them. Lateral nodes
+// resolve their own conflicts by version.
 func TestLateralNodes(t *testing.T) {
 	x := newChangeFeeder(t)
 	x.say("8589934592 +0 k=a", "8589934593 +5 k=b", "1 +5000 l=a", "8589934593 +5 l=b")
@@ -124,8 +124,8 @@ func TestLateralNodes(t *testing.T) {
 	x.want(settled, "crossed l")
 }
 
-// A dispute is not listed until settleTime has passed. A later write within that time can resolve a
-// crossing.
+// A write conflict is not listed until settleTime has passed. Another write within that time can
+// downgrade it from "crossed" (simultaneous) to "in-turn" (consecutive).
 func TestSettles(t *testing.T) {
 	x := newChangeFeeder(t)
 	x.say("1 +0 k=a", "2 +5 k=b")
@@ -154,7 +154,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// A dispute disappears once the key has expired on all nodes.
+// A write conflict is no longer listed once the key has expired on all nodes.
 func TestDisputesExpire(t *testing.T) {
 	x := newChangeFeeder(t)
 	for node := range int64(2) {
@@ -164,8 +164,8 @@ func TestDisputesExpire(t *testing.T) {
 	x.want(time.Minute)
 }
 
-// TestKeyLimits: the table never exceeds its limits, and crossed keys are kept longer than
-// others.
+// The table that detects write conflicts stays within its limits. Keys without a conflict do not
+// displace a key that had simultaneous writes.
 func TestKeyLimits(t *testing.T) {
 	lab.Slow(t)
 	x := newChangeFeeder(t)
@@ -213,8 +213,8 @@ func TestKeyLimits(t *testing.T) {
 	}
 }
 
-// TestValueHash: equal values have equal hashes whatever their streams, and different values
-// different ones.
+// valueHash ignores the order of sets and maps, but distinguishes values that differ in type,
+// content or list order.
 func TestValueHash(t *testing.T) {
 	hash := func(p any) uint64 {
 		v, err := jcs.Make(p)

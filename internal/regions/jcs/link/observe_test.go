@@ -33,8 +33,8 @@ func newObserver(t *testing.T, log io.Writer, dialled *atomic.Int64) *rig {
 	})
 }
 
-// TestObserver: an observer receives all changes, dials no node, answers every request with a
-// miss, and does not answer probes for Lateral.
+// A node with ListenOnly applies and counts incoming changes. It never dials, answers every request
+// with a miss, and does not identify itself as a Lateral node.
 func TestObserver(t *testing.T) {
 	var dialled atomic.Int64
 	for _, g := range jcs.Generations {
@@ -88,7 +88,8 @@ func TestObserver(t *testing.T) {
 	}
 }
 
-// An observer refuses a mesh connection, and logs ListenOnly as the reason.
+// A node with ListenOnly refuses a connection from a Lateral peer, and logs that setting as the
+// reason.
 func TestObserverIsNoMember(t *testing.T) {
 	log := make(lines, 16)
 	var dialled atomic.Int64
@@ -115,8 +116,8 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestObserverReportsUnconnectedNode: a Java node whose datagrams arrive but that does not connect is reported;
-// another observer is not.
+// A ListenOnly node reports Java nodes that announce themselves but never connect. It does not
+// report other ListenOnly nodes, which never dial.
 func TestObserverReportsUnconnectedNode(t *testing.T) {
 	var dialled atomic.Int64
 	r := newObserver(t, io.Discard, &dialled)
@@ -131,8 +132,8 @@ func TestObserverReportsUnconnectedNode(t *testing.T) {
 	}
 }
 
-// TestDisputesAreNamed: changes of one key on two connections are listed with the names of the
-// nodes.
+// Conflicting writes to a key are listed with each writer's listening address, or with its
+// connection's address if no other is known.
 func TestDisputesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Links{c: Config{ListenOnly: true}, observer: &observer{sources: map[int64]*observedNode{}}, peers: map[string]*peer{}}

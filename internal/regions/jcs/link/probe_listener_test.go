@@ -66,7 +66,8 @@ func newProbeTarget(t *testing.T, serve func(c net.Conn, opening string)) *probe
 	return w
 }
 
-// These handlers imitate the kinds of server that a probe may reach.
+// These handlers imitate the servers that may be found when probing whether an address is Lateral
+// or Java.
 var (
 	oldJava = func(opens string) func(net.Conn, string) { // JCS 1.3 or 2, depending on the root package in opens
 		return func(c net.Conn, opening string) {
@@ -86,12 +87,13 @@ var (
 		io.WriteString(c, netconn.Magic)
 		c.Close()
 	}
-	hangsUp = func(c net.Conn, _ string) { c.Close() } // a Lateral node with a secret that predates probes
+	hangsUp = func(c net.Conn, _ string) { c.Close() } // an older Lateral release that has a secret and does not understand probes
 	answers = func(c net.Conn, _ string) { io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n"); c.Close() }
 	nodes   = map[string]func(net.Conn, string){"JCS 1.3": oldJava(jcs.JCS133.Root), "JCS 2": oldJava(jcs.JCS2.Root), "JCS 3": java3}
 )
 
-// TestProber: the mesh may dial everything but Java nodes, and a Java node is probed once.
+// Probe fails with ErrJavaNotEnabled for Java nodes, and succeeds for other servers. It remembers a
+// Java node instead of connecting again.
 func TestProber(t *testing.T) {
 	for name, serve := range map[string]func(net.Conn, string){"Lateral": lateral, "an older Lateral": hangsUp, "HTTP": answers, "JCS 1.3": nodes["JCS 1.3"], "JCS 3": java3} {
 		synctest.Test(t, func(t *testing.T) {
@@ -113,8 +115,9 @@ func TestProber(t *testing.T) {
 	}
 }
 
-// A JCS 3 listener receives only framed messages, whichever generation is configured. A JCS 1.3 or
-// 2 listener is linked in its own generation if either of those two is configured.
+// A JCS 3 listener is sent only length-prefixed messages, whichever JCS version is configured. A
+// JCS 1.3 or 2 listener gets a link in its own protocol if either of those two versions is
+// configured.
 func TestGenerations(t *testing.T) {
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS2, jcs.JCS3, jcs.JCS4} {
 		for name, serve := range nodes {

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A distant Lateral node is not taken for a Java node, which never answers.
+// Probe recognises a Java node by its silence. It must not mistake a Lateral node with high network
+// latency for a Java node.
 func TestProbeFarAway(t *testing.T) {
 	for _, lateral := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {

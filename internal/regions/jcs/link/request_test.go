@@ -15,7 +15,7 @@ import (
 	"lateral/javaser"
 )
 
-// meet announces a Java node, and returns its connection for changes.
+// meet announces l as a Java node, and returns the connection on which it is sent changes.
 func (r *rig) meet(l *listener, g *jcs.Generation, requester int64) net.Conn {
 	r.t.Helper()
 	links, _ := r.Status()
@@ -39,7 +39,7 @@ func (r *rig) fetch(key string) chan *cache.Element {
 	return out
 }
 
-// reply answers on a connection.
+// reply writes v to c as a reply in the format of JCS version g.
 func reply(t *testing.T, c net.Conn, g *jcs.Generation, v javaser.Value) {
 	t.Helper()
 	b, err := jcs.AppendReply(nil, g.Framed, &jcs.Serializer{}, v)
@@ -49,7 +49,8 @@ func reply(t *testing.T, c net.Conn, g *jcs.Generation, v javaser.Value) {
 	c.Write(b)
 }
 
-// ask requests a key on a new connection, answers it, and closes it.
+// ask calls Fetch for key, replies with v as the Java node l on a new connection, and returns the
+// result of Fetch.
 func (r *rig) ask(l *listener, g *jcs.Generation, v javaser.Value, key string) (*cache.Element, bool) {
 	r.t.Helper()
 	got := r.fetch(key)
@@ -63,14 +64,14 @@ func (r *rig) ask(l *listener, g *jcs.Generation, v javaser.Value, key string) (
 	return e, e != nil
 }
 
-// elementOf returns an element as a Java node answers with it.
+// elementOf returns the object that a Java node sends in reply to a GET of key.
 func elementOf(g *jcs.Generation, key, value string) *javaser.Object {
 	m := update(key, value, 0)
 	m.Region = "alpha"
 	return m.Element.Object(g)
 }
 
-// ended reports whether this node closes a connection.
+// ended reports whether the other side closes c within 20 s without sending more data.
 func ended(c net.Conn) bool {
 	c.SetReadDeadline(time.Now().Add(20 * time.Second))
 	n, err := c.Read(make([]byte, 1))
@@ -78,9 +79,9 @@ func ended(c net.Conn) bool {
 	return n == 0 && err != nil && !(timeout && ne.Timeout())
 }
 
-// TestRequestsUseTheirOwnConnections: requests to Java nodes have their own connections, one request at a time. A
-// connection without an answer is not reused, so a late answer cannot be taken for that of
-// another request; and JCS 2 closes each connection on which it has answered.
+// Requests to Java nodes use separate connections, so they do not delay changes. A connection is
+// closed after a timeout, so that a late reply cannot be matched to the next request. With JCS 2 it
+// is closed after every reply, because JCS 2 answers only once per connection.
 func TestRequestsUseTheirOwnConnections(t *testing.T) {
 	t.Parallel()
 	for _, g := range jcs.Generations {
@@ -137,8 +138,8 @@ func TestRequestsUseTheirOwnConnections(t *testing.T) {
 	}
 }
 
-// TestConcurrentRequestsAreBounded: the number of requests waiting for one node is limited, and further ones are
-// a miss at once. When the node is dropped no connection stays open.
+// Once maxConcurrentRequests are pending for a Java node, further fetches miss immediately. At most
+// maxIdle connections are kept afterwards, and they are closed when the node withdraws.
 func TestConcurrentRequestsAreBounded(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	r.meet(l, jcs.JCS3, 5)
@@ -172,8 +173,8 @@ func TestConcurrentRequestsAreBounded(t *testing.T) {
 	}
 }
 
-// TestGenerationChangeDropsIdleConnections: an idle connection is not used when the address has changed to another
-// generation.
+// An idle request connection is closed instead of reused once a different JCS version is announced
+// at its address.
 func TestGenerationChangeDropsIdleConnections(t *testing.T) {
 	r, l := newRig(t, nil), newListener(t)
 	r.meet(l, jcs.JCS133, 5)

@@ -45,7 +45,7 @@ func newRig(t *testing.T, change func(c *Config)) *rig {
 			var d net.Dialer
 			return d.DialContext(ctx, "tcp", addr)
 		}}
-	c.Fresh = time.Hour // otherwise the speed of the machine decides whether a connection is a probe
+	c.Fresh = time.Hour // on a slow machine, a stale announcement would cause an unexpected probe message
 	c.Log = changelog.New(7, 64<<10)
 	gates := region.Filters{UseLateral: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
 	var err error
@@ -126,7 +126,8 @@ func (r *rig) dialler(g *jcs.Generation) *dialler {
 	return &dialler{r.t, c, g, jcs.NewWriter(g, jcs.Serializer{}), jcs.NewReplies(c, g.Framed, jcs.Serializer{})}
 }
 
-// send sends a message from node 99.
+// send writes m to the connection. The region defaults to alpha, and the sender of a change to node
+// 99.
 func (d *dialler) send(m jcs.Message) {
 	d.t.Helper()
 	m.Gen = d.g
@@ -145,10 +146,11 @@ func (d *dialler) send(m jcs.Message) {
 	}
 }
 
-// origins is the time from which tests count, a little in the past.
+// origins is the base for the creation times of test messages, in Unix milliseconds.
 var origins = time.Now().Add(-10 * time.Second).UnixMilli()
 
-// update returns a put of a text, created ms after origins.
+// update returns a JCS message that puts a string value, created ms milliseconds after the base
+// time origins.
 func update(key, value string, ms int64) jcs.Message {
 	at := time.UnixMilli(origins + ms)
 	return jcs.Message{Op: jcs.Update, Hash: jcs.NoHash, Element: jcs.Element{Key: &javaser.String{S: key}, Value: &javaser.String{S: value},
@@ -159,7 +161,8 @@ func remove(key javaser.Value) jcs.Message {
 	return jcs.Message{Op: jcs.Remove, Hash: jcs.NoHash, Element: jcs.Element{Key: key}}
 }
 
-// fence returns when everything sent before is applied: it waits for the answer to a miss.
+// fence waits until all earlier messages on the connection have been applied, by sending a GET for
+// a missing key and reading its reply.
 func (d *dialler) fence() {
 	d.t.Helper()
 	d.send(jcs.Message{Op: jcs.Get, Hash: jcs.NoHash, Element: jcs.Element{Key: &javaser.String{S: "no such key"}}})
@@ -219,8 +222,8 @@ func (l *listener) accept() (net.Conn, *jcs.Reader) {
 	return c, nil
 }
 
-// asked handles a probe as a Java node does. JCS 3 (framed) reads to EOF and closes the connection,
-// while JCS 1.3 and 2 never read it.
+// asked accepts the connection with which Lateral probes what is listening, and acts as a Java
+// node. JCS 3 (framed) reads to EOF and closes it, while JCS 1.3 and 2 leave it open.
 func (l *listener) asked(framed bool) {
 	l.t.Helper()
 	c, _ := l.accept()
@@ -233,8 +236,8 @@ func (l *listener) asked(framed bool) {
 	c.Close()
 }
 
-// read returns the next message of a connection; the reader is made with the
-// first bytes.
+// read returns the next message on c. If *r is nil, it first creates the reader from the
+// connection's first four bytes.
 func read(t *testing.T, c net.Conn, r **jcs.Reader) *jcs.Message {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -252,7 +255,7 @@ func read(t *testing.T, c net.Conn, r **jcs.Reader) *jcs.Message {
 	return m
 }
 
-// silent reports whether nothing arrives for a while.
+// silent reports whether c stays open and receives nothing for 50 ms.
 func silent(c net.Conn) bool {
 	c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	_, err := c.Read(make([]byte, 1))

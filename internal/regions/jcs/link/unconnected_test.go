@@ -12,7 +12,8 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// secondPort returns a view of the rig whose dialler connects to another port of the same Links.
+// secondPort makes the same Links listen on another port, and returns a copy of r that dials that
+// port.
 func (r *rig) secondPort() *rig {
 	ln := newListener(r.t).ln
 	ctx, stop := context.WithCancel(context.Background())
@@ -24,7 +25,8 @@ func (r *rig) secondPort() *rig {
 	return &other
 }
 
-// connect opens a connection as the node with an ID, and returns when it has been identified.
+// connect opens a connection as the Java node id, and waits until a message with that ID has been
+// processed.
 func (r *rig) connect(id int64) net.Conn {
 	d := r.dialler(jcs.JCS13)
 	m := remove(text("k"))
@@ -41,7 +43,8 @@ func TestUnconnected(t *testing.T) {
 	if list := r.Unconnected(); len(list) != 2 || list[0].Ambiguous || !list[0].Discovered {
 		t.Errorf("Unconnected without connections: %+v, want 2 discovered nodes, not ambiguous", list)
 	}
-	// A connection that shows no ID may belong to either node, on however many ports it exists.
+	// A connection that has not sent a node ID could belong to either Java node. One such
+	// connection on each of two ports could still come from a single node.
 	anonymous := r.dialler(jcs.JCS13)
 	anonymous.fence()
 	r.secondPort().dialler(jcs.JCS13).fence()
@@ -98,8 +101,9 @@ func TestChangesSentToTwoPortsApplyOnce(t *testing.T) {
 	step(r.dialler(jcs.JCS13), remove(text("k")), "")
 }
 
-// A stalled connection delivers a put that is too old to be matched, so the put is applied again.
-// The change that followed the put must then be applied again too.
+// A Java node sends each change on two connections. If one stalls for so long that its put is no
+// longer recognised as a duplicate, the put is applied again. The change that followed must then be
+// applied again too.
 func TestLateCopyOfPutDoesNotUndoLaterChange(t *testing.T) {
 	for name, c := range map[string]struct {
 		later jcs.Message

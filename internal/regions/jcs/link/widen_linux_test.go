@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// accepted returns how much a connection receives while nothing is read.
+// accepted returns how many bytes can be written to a TCP connection whose receiver never reads. If
+// wide is set, the receive buffer is enlarged first.
 func accepted(t *testing.T, wide bool) (n int) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -40,8 +41,9 @@ func accepted(t *testing.T, wide bool) (n int) {
 	return n
 }
 
-// fill writes to a non-blocking socket until it stays full, and returns the bytes written. The
-// kernel decides that it is full: a write deadline would also pass while this process stalls.
+// fill writes to a non-blocking socket until it stays full or has taken 4 MiB, and returns the
+// bytes written. It uses poll, because a write deadline could also expire while this process is
+// descheduled.
 func fill(t *testing.T, fd int) (n int) {
 	const fullAfterMillis = 300
 	for b := make([]byte, 32<<10); n < 4<<20; {

@@ -21,7 +21,7 @@ import (
 type peers struct {
 	held, recent []string
 	samples      []link.Sample
-	reads        string // the only probe that it can read
+	reads        string // the only key that the fake Java node can deserialize
 	err          error
 }
 
