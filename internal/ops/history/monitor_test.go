@@ -18,7 +18,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-const epoch = 1_800_000_000 // a multiple of all steps
+const epoch = 1_800_000_000 // a multiple of every ring buffer's sampling interval
 
 // A fake is a node with one replicated region.
 type fake struct {
@@ -57,7 +57,7 @@ func TestStoreDay(t *testing.T) {
 			switch at {
 			case epoch:
 				values[old], values[spike] = 9, 9
-			case end - 1100: // shares the slot of end-180 in the finest ring
+			case end - 1100: // the finest ring buffer reuses this sample's index for end-180
 				values[spike] = 2
 			case end - 100:
 				values[spike] = 3
@@ -113,8 +113,8 @@ func TestPercentiles(t *testing.T) {
 	}
 }
 
-// Replicas are verified only if their checksums stay different, and only once. A later write does not clear the
-// finding unless the checksums match.
+// A full comparison of two replicas runs only if their checksums differ and have stopped changing, and then runs
+// once. The reported difference stays until the checksums match again.
 func TestReplicasDiffer(t *testing.T) {
 	b := &fake{}
 	a := linkedWith(New("b", "1", b).Answer)
@@ -138,7 +138,7 @@ func TestOlderMember(t *testing.T) {
 	}
 }
 
-// FuzzExchange takes its input both as a peer's request and as its response.
+// FuzzExchange passes arbitrary bytes to the history monitor, both as a request from a peer and as a peer's response.
 func FuzzExchange(f *testing.F) {
 	f.Add([]byte(`{"query":{"from":1799999990,"step":1,"points":10}}`))
 	f.Add([]byte(`{"query":{"from":-1,"step":0,"points":1000000000}}`))
@@ -175,7 +175,7 @@ func TestExactRegionWithoutMajority(t *testing.T) {
 	}
 }
 
-// An exactFake is a node with one exact region.
+// An exactFake is a fake node with one exact (Raft-replicated) region, whose status and clock the test sets.
 type exactFake struct {
 	fake
 	now   time.Time
@@ -188,7 +188,8 @@ func (f *exactFake) Counters() cache.RegionStatus {
 	return cache.RegionStatus{Region: "R", Exact: &f.group}
 }
 
-// The mesh tile shows that an exact region has lost its spare host or its quorum, even while all links are up.
+// The dashboard's mesh tile shows when a Raft-replicated region can no longer survive a host failure, or has lost its
+// quorum, even while no link is down.
 func TestExactRegionOnTheMeshTile(t *testing.T) {
 	f := &exactFake{now: time.Unix(epoch, 0)}
 	m := New("a", "1", f)
@@ -196,7 +197,7 @@ func TestExactRegionOnTheMeshTile(t *testing.T) {
 		group cache.ExactStatus
 		want  string
 	}{
-		{cache.ExactStatus{}, "All links up"}, // two hosts, as it was set up
+		{cache.ExactStatus{}, "All links up"}, // no warning, because the region has never had a spare host
 		{cache.ExactStatus{SurvivesHosts: 1}, "All links up"},
 		{cache.ExactStatus{}, "No spare host"},
 		{cache.ExactStatus{Problem: "no majority"}, "Commands refused"},
@@ -271,7 +272,7 @@ func TestDepartures(t *testing.T) {
 	}
 }
 
-// The latency covers only the last minute, and weighs each request equally.
+// recentLatency computes percentiles over the requests of the last minute, and ignores older samples.
 func TestRecentLatency(t *testing.T) {
 	fast, slow := bucketKey(metricLatency, 4), bucketKey(metricLatency, 11)
 	p := plotter{seriesTable{fast: {0, 98, 0}, slow: {1000, 0, 2}}, []float32{1, 1, 1}}

@@ -23,7 +23,7 @@ import (
 // A site is a cluster whose hosts are monitored as in lateral run.
 type site struct {
 	*testcluster.Cluster
-	ahead *[6]atomic.Int64 // the error of each host's clock
+	ahead *[6]atomic.Int64 // the clock offset of each host, in nanoseconds
 }
 
 func runSite(t *testing.T, o testcluster.Options, test func(site)) {
@@ -89,8 +89,8 @@ func (s site) others(host int) []int {
 	return slices.DeleteFunc(s.Running(), func(other int) bool { return other == host })
 }
 
-// hostFaults mirrors the faults in the tests with real processes. To its peers, a paused host looks like a partitioned
-// host.
+// hostFaults lists faults that the status must attribute to the affected host. Pausing a host is not listed, because
+// its peers cannot distinguish a pause from a partition.
 var hostFaults = []struct {
 	name  string
 	begin func(s site, host int)
@@ -191,7 +191,7 @@ func TestDeadHostStaysAProblemAndIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// fill writes until a write is refused, and reports whether one was.
+// fill writes up to 40 values of 100 kB, and reports whether a write was refused.
 func (s site) fill(host int) (refused bool) {
 	client := s.Client(host)
 	for i := range 40 {

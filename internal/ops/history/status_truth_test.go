@@ -37,12 +37,12 @@ func (s site) expectPrinted(host int, texts ...string) {
 	}
 }
 
-// TestAnnouncedTakeoverHappens compares the wait that every host announces with what the replica does
-// when the primary's machine dies.
+// When the primary's machine dies, the replica takes over after the delay that lateral status has announced, or keeps
+// waiting if automatic takeover is off.
 func TestAnnouncedTakeoverHappens(t *testing.T) {
 	for name, x := range map[string]struct {
-		own     [3]string // by host
-		cluster []string  // values of CONFIG SET, in order
+		own     [3]string // the TakeoverAfter setting in each host's file, indexed by host number
+		cluster []string  // successive values for CONFIG SET takeover-after
 		want    time.Duration
 	}{
 		"never on the replica":   {own: [3]string{2: "never"}},
@@ -144,7 +144,7 @@ func TestStatusShowsTheLimitAndEvictionsOfADatabase(t *testing.T) {
 		s.fill(2)
 		time.Sleep(2 * time.Second)
 		for _, host := range s.Running() {
-			// Ten of the 40 keys fit, each with 100,000 bytes, its name and store.KeyOverhead.
+			// Only 10 of the 40 keys fit in 1 MiB, because each value has 100,000 bytes.
 			s.expectPrinted(host, "eviction evicted on disk 0 10 977.1 KiB of 1.0 MiB allkeys-lru 30 yes")
 			if st := s.status(host); st.Summary != "healthy" {
 				s.T.Errorf("status = %+v, want healthy", st)

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// outlineOf builds a prefix tree of 100-byte keys and formats its outline. Each entry has one dash per level, the
-// prefix with a bar after its literal part, and the key count.
+// outlineOf builds a prefix tree from keys of 100 bytes each, and formats its largest prefixes. For example,
+// "-user:|*:cart=3000" is the pattern user:*:cart with 3000 keys. Each dash is one level of nesting, and the bar
+// marks the end of the literal part.
 func outlineOf(keys int, key func(i int) string) (text string, tree *prefixTree) {
 	tree = newPrefixTree()
 	for i := range keys {
@@ -45,7 +46,8 @@ func TestOutline(t *testing.T) {
 	}
 }
 
-// The store yields old keys first, so a large prefix may come after many small ones.
+// A prefix with many keys is reported even if 20,000 single-key prefixes were seen first. This can happen because the
+// store yields its oldest keys first.
 func TestLatePrefixIsFound(t *testing.T) {
 	got, _ := outlineOf(30_000, func(i int) string {
 		if i < 20_000 {

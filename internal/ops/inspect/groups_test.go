@@ -11,7 +11,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// TestGroupMatrix: the matrix marks the missing links, and no others.
+// The printed connectivity matrix marks a link as missing only if the two members should be connected. Two send-only
+// members need no link.
 func TestGroupMatrix(t *testing.T) {
 	member := func(id, host string, receive bool) cache.Member {
 		return cache.Member{ID: id, Host: host, Service: "gw", Endpoint: "L", Addr: host + ":1", PID: 7, Node: id, Source: "self", Receive: receive}

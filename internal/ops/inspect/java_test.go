@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// TestLossNotes: each kind of loss is one note, with the most frequent cause.
+// Changes that could not be delivered to Java nodes are summarized in one note per kind of loss, with the most
+// frequent cause.
 func TestLossNotes(t *testing.T) {
 	e := cache.EndpointStatus{Endpoint: "LTCP", JavaLosses: []cache.JavaLoss{{Kind: cache.LossUntold, To: "jcs-3", Region: "User", Why: "a key that is not UTF-8", Count: 4}}}
 	for i := range 25 {

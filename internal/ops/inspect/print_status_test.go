@@ -10,7 +10,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// lateral remove asks for the ID of a host whose name is ambiguous.
+// The status shows IDs only for hosts that share a name, because lateral remove needs the ID to distinguish them.
 func TestStatusShowsTheIDsOfHostsWithOneName(t *testing.T) {
 	var out strings.Builder
 	hosts := []health.Host{{Name: "web", ID: "a1"}, {Name: "web", ID: "b2"}, {Name: "db", ID: "c3"}}

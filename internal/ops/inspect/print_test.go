@@ -12,7 +12,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Print omits routine waits for connected peers, and suggests lateral doctor if links are missing.
+// Print mentions an outstanding replication progress report only if the peer is disconnected. It suggests lateral
+// doctor if links are missing.
 func TestPrint(t *testing.T) {
 	var b bytes.Buffer
 	s := &console.Screen{Writer: &b}
@@ -33,7 +34,8 @@ func TestPrint(t *testing.T) {
 	}
 }
 
-// TestPrintHealthy: a healthy mesh takes one line for each exact region, and none for replication.
+// For a healthy cluster, Print shows one line per Raft-replicated region and a summary. Replication lag appears only
+// when it is unusually high.
 func TestPrintHealthy(t *testing.T) {
 	group := &cache.ExactStatus{SurvivesVoters: 1, SurvivesHosts: 1, Members: []cache.ExactMember{{Name: "a/web", Role: "leader", Reachable: true}}}
 	r := &Report{Replicated: []Replicated{{Name: "a", Stable: cache.StableStatus{Known: true, Millis: 2000, Holder: "b", Linked: true}}}}
@@ -52,7 +54,8 @@ func TestPrintHealthy(t *testing.T) {
 	}
 }
 
-// The report adds a hint if the mesh may look complete only because other hosts are unknown or refused.
+// The report adds a hint if all known nodes are on one host, or if peers were refused. In both cases "mesh complete"
+// could be misleading.
 func TestHints(t *testing.T) {
 	here, there := cache.Member{Host: "a"}, cache.Member{Host: "b"}
 	refused := cache.Security{Strangers: []cache.Stranger{{Addr: "10.0.0.2"}}}

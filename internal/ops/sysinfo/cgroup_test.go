@@ -108,7 +108,7 @@ func TestMemoryUsedByOthers(t *testing.T) {
 	} {
 		root := kernel("", "", c.files)
 		root["proc/self/status"] = &fstest.MapFile{Data: fmt.Appendf(nil, "VmRSS:\t 900 kB\nRssAnon:\t %d kB\n", own>>10)}
-		root["memory.current"] = &fstest.MapFile{Data: []byte("999999")} // in no cgroup
+		root["memory.current"] = &fstest.MapFile{Data: []byte("999999")} // a decoy outside /sys/fs/cgroup, which must be ignored
 		if got := (MemoryBound{Source: c.source}).usedByOthers(root); got != c.want {
 			t.Errorf("%s: %d bytes, want %d", name, got, c.want)
 		}

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// FileLimitOf works for an unprivileged user who asks about a process of root.
+// An unprivileged user can read the open-file limit of a process that root owns.
 func TestFileLimitOfOther(t *testing.T) {
 	if pid := os.Getenv("LIMIT_OF"); pid != "" {
 		hard, err := FileLimitOf(os.Getppid())

@@ -15,7 +15,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// furnish sets up a network namespace with one addressed interface, v0.
+// furnish lists the commands that set up a test's network namespace: loopback, and a veth pair whose end v0 has an
+// address but is still down.
 var furnish = []string{
 	"ip link set lo up",
 	"ip link add v0 type veth peer name v1",
@@ -35,7 +36,7 @@ func refused(t *testing.T, group string) {
 	}
 }
 
-// routed fails the test unless packets to group take the route.
+// routed fails the test unless the kernel chooses the given route and source address for the destination group.
 func routed(t *testing.T, group, route, source string) {
 	t.Helper()
 	rt, err := RouteTo(netip.MustParseAddr(group))
@@ -81,7 +82,7 @@ func TestRouteDefault(t *testing.T) {
 		"ip route add unreachable 238.0.0.0/8", "ip route add blackhole 237.0.0.0/8") {
 		return
 	}
-	routed(t, "224.0.0.1", "default dev v0", "10.0.2.11") // a group is never sent to the gateway
+	routed(t, "224.0.0.1", "default dev v0", "10.0.2.11") // multicast packets bypass the gateway
 	routed(t, "228.5.6.7", "default dev v0", "10.0.2.11")
 	routed(t, "::ffff:228.5.6.7", "default dev v0", "10.0.2.11")
 	refused(t, "239.1.1.1")

@@ -66,7 +66,8 @@ func TestDelivered(t *testing.T) {
 	}
 }
 
-// ProbePacketSizes sends the given opening bytes first, and reports no delivery on a closed connection.
+// ProbePacketSizes sends the given prefix followed by zero padding, and returns 0 on a connection that is closed for
+// writing.
 func TestDeliveredOpening(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")

@@ -14,7 +14,8 @@ import (
 	"testing"
 )
 
-// Two services of one host with a link to gw02, a TIME_WAIT, and two processes that share UDP 6780.
+// These samples of /proc/net/tcp, tcp6 and udp contain listeners, established connections, a socket in TIME_WAIT, and
+// two sockets that share UDP port 6780. The last row of tcp6Text is truncated on purpose.
 const (
 	tcpText = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 00000000:E076 00000000:0000 0A 00000000:00000000 00:00000000 00000000   110        0 7001 1 ffff880002f85000 100 0 0 10 0
@@ -117,9 +118,9 @@ func TestOwnersOf(t *testing.T) {
 	}{
 		{"tcp", zero, 57462, []int{3706}, nil},
 		{"tcp", netip.MustParseAddr("10.0.2.11"), 57462, []int{3706}, nil}, // the owner listens on all addresses
-		{"tcp", netip.MustParseAddr("0.0.0.0"), 57461, []int{3582}, nil},   // tcp6, :: holds IPv4 too
+		{"tcp", netip.MustParseAddr("0.0.0.0"), 57461, []int{3582}, nil},   // an IPv6 listener on :: also occupies the IPv4 port
 		{"tcp", zero, 49103, nil, ErrFree},                                 // an outgoing connection does not count as an owner
-		{"tcp", netip.MustParseAddr("10.0.2.11"), 8080, nil, ErrFree},      // another address
+		{"tcp", netip.MustParseAddr("10.0.2.11"), 8080, nil, ErrFree},      // the listener is bound to 127.0.0.1 only
 		{"tcp", netip.MustParseAddr("127.0.0.1"), 8080, nil, ErrHidden},
 		{"udp", zero, 6780, []int{3582, 3706}, nil},
 		{"udp", zero, 57462, nil, ErrFree},

@@ -20,7 +20,7 @@ import (
 // A pair is a fake two-host cluster, as seen by host 1. Host 2 has the link address 10.0.0.2.
 type pair struct {
 	announced string
-	report    string // the path report that host 2 sends
+	report    string // host 2's result of probing host 1's client address: "1 +1" is success, "1 -1" is failure
 	reply     string // the reply from the announced address; "" refuses the connection
 	down      bool
 }

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// hosts returns two hosts as the first one sees them.
+// hosts returns a two-host topology, as seen by the first host. The arguments say how each host can serve clients.
 func hosts(first, second topology.Service) topology.Map {
 	return topology.Map{
 		{ID: "a", Name: "10.0.0.1", Port: 6379, TLSPort: 6380, Cluster: true, Service: first, Self: true},

@@ -13,7 +13,8 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// A request with several keys is atomic in a database, however its command locates the keys.
+// Every multi-key request in the test scenarios must be classified as atomic: a write needs the exclusive lock, and a
+// read must see all its keys at one instant.
 func TestRequestsWithSeveralKeysAreIsolated(t *testing.T) {
 	table := command.NewTable(nil)
 	for _, step := range slices.Concat(resptest.ReadScenarios(t, scenarioFiles)...) {
@@ -32,7 +33,8 @@ func TestRequestsWithSeveralKeysAreIsolated(t *testing.T) {
 	}
 }
 
-// A command with the flag Determined gives the same reply each time, also after time has passed.
+// A command with the Determined flag must not depend on randomness or the clock, so repeating it a few milliseconds
+// later gives the same reply.
 func TestDeterminedCommandsRepeatTheirReplies(t *testing.T) {
 	table := command.NewTable(nil)
 	synctest.Test(t, func(t *testing.T) {
@@ -56,7 +58,8 @@ func TestDeterminedCommandsRepeatTheirReplies(t *testing.T) {
 	})
 }
 
-// The value after IFEQ and the number after EX are never taken for options.
+// SET's options determine whether it reads the key and whether it is conditional. An option's argument, such as "nx"
+// in "IFEQ nx", must not be mistaken for an option.
 func TestPredicatesOfSetFollowItsOptions(t *testing.T) {
 	set := command.NewTable(nil).Lookup([]byte("SET"))
 	type predicates struct{ readsKey, conditional, readsValue bool }

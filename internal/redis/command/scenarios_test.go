@@ -25,8 +25,8 @@ func newClient(t testing.TB, region string, inPlace bool) *resptest.Client {
 	return resptest.NewClient(resptest.Keyspace(t, "0="+region+",1=Other", func(name string) keyspace.Backend { return n.Backend(name, inPlace) }))
 }
 
-// Every scenario passes in local and replicated regions, on both the in-place and the general access path. Virtual
-// time does not advance.
+// The command scenarios in testdata pass in local and replicated regions, both with direct memory access ("in place")
+// and through the Store interface ("general").
 func TestScenarios(t *testing.T) {
 	scenarios := resptest.ReadScenarios(t, scenarioFiles)
 	for _, region := range []string{"Local", "Replicated"} {
@@ -103,7 +103,7 @@ func TestEveryCommandHasAScenario(t *testing.T) {
 	}
 }
 
-// The replies that the scenarios expect are those of redis-server.
+// The scenario steps that are marked as Redis-compatible also pass against a real Redis 7.4.
 //
 //ci:smoke
 func TestScenariosAsRedis(t *testing.T) {

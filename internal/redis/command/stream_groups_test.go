@@ -34,7 +34,7 @@ func TestDeliveryWithTooLongAReplyTakesNothing(t *testing.T) {
 }
 
 func TestFullStreamCanBeDrained(t *testing.T) {
-	c := newClient(t, "Local", false) // without in-place access, values have a size cap, as in an exact region
+	c := newClient(t, "Local", false) // access through the Store interface limits the size of a value
 	expectReply(t, c, "XGROUP CREATE s g 0 MKSTREAM", "OK")
 	reply := ""
 	for _, size := range []int{4 << 20, 64 << 10, 1 << 10, 1} {

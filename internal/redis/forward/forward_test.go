@@ -158,7 +158,8 @@ func expect(t *testing.T, got, want string) {
 	resptest.Step{Where: t.Name(), Reply: want}.Check(t, got)
 }
 
-// inVirtualTime runs f with a new origin in virtual time, so that a slow machine cannot interrupt a pipeline.
+// inVirtualTime runs f with a new forwarding client under synctest, so that the results do not depend on the
+// machine's speed.
 func inVirtualTime(t *testing.T, f func(t *testing.T, o *origin)) {
 	synctest.Test(t, func(t *testing.T) { f(t, newOrigin(t)) })
 }
@@ -288,7 +289,7 @@ func TestSubmit(t *testing.T) {
 	})
 }
 
-// recorder keeps the requests of a Route.
+// recorder wraps a Route and records the requests passed to Call.
 type recorder struct {
 	forward.Route
 	requests [][]byte
@@ -299,7 +300,7 @@ func (r *recorder) Call(ctx context.Context, request []byte, slow bool) ([]byte,
 	return r.Route.Call(ctx, request, slow)
 }
 
-// The handler returns at least one outcome for any request, however malformed.
+// The handler for forwarded requests returns a non-empty reply to any input, however malformed.
 func FuzzRequest(f *testing.F) {
 	o := newOrigin(f)
 	seeds := &recorder{Route: o.route}

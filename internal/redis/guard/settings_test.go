@@ -31,10 +31,10 @@ func TestAssess(t *testing.T) {
 	for _, c := range []struct {
 		before, change string
 		adjust         func(*Host)
-		effect         string // a part of the effects; "" for none
+		effect         string // a substring of the reported effects; "" if none are expected
 		dropsKeys      bool
 	}{
-		// Database 0 counts 1,000,000 bytes against its limit.
+		// Database 0 uses 1,000,000 bytes, including the overhead per key.
 		{"", "maxmemory-db0 100000", nil, "About 900 of them are evicted", true},
 		{"", "maxmemory-db0 1000000", nil, "", false},
 		{"", "maxmemory-db0 1500000", backed, "an estimate", true},

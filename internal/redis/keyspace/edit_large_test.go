@@ -49,8 +49,8 @@ func allocated(f func()) (objects, bytes uint64) {
 	return after.Mallocs - before.Mallocs, after.TotalAlloc - before.TotalAlloc
 }
 
-// metered counts the writes on the general path and their allocations. These writes hold the command lock and a
-// shard lock.
+// metered wraps a Store, and counts the calls to Do and their allocations. Do runs under locks, so the allocations
+// indicate how much work is done while other clients wait.
 type metered struct {
 	keyspace.Store
 	writes, objects, bytes uint64
@@ -73,8 +73,8 @@ func newMeteredClient(t *testing.T) (*resptest.Client, *metered) {
 	})), store
 }
 
-// A large change must not build its tree while it blocks other clients. Building the tree would allocate at least
-// 400 objects.
+// A command that changes thousands of members must build the new collection before it locks the store. The test
+// detects a violation by counting the allocations in Store.Do.
 func TestLargeChangeIsStoredInOneShortStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, store := newMeteredClient(t)
@@ -121,7 +121,8 @@ func removeAllBut(c *resptest.Client, left int, meanwhile func()) error {
 	})
 }
 
-// A large change must not allocate its log buffer while it blocks other clients.
+// The buffer for the replication record of a large COPY must be allocated before Store.Do, which blocks other
+// clients.
 func TestLogBufferOfALargeChangeIsPreallocated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, store := newMeteredClient(t)

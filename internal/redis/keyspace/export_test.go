@@ -9,7 +9,8 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// FuzzExport feeds arbitrary bytes to the decoders for an export, its list of missing keys and its writes.
+// FuzzExport fuzzes the three messages that let the primary run a transaction on another host's local keys: the
+// exported keys, the list of keys still needed, and the resulting writes.
 func FuzzExport(f *testing.F) {
 	n := resptest.NewNode(f)
 	k := resptest.Keyspace(f, "0=Local,r:*=Replicated", func(name string) keyspace.Backend {

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// counted counts the accesses that take the general path.
+// counted wraps a Store and counts the calls to Get, Do and Put. Direct memory access bypasses these methods.
 type counted struct {
 	keyspace.Store
 	accesses *int
@@ -105,8 +105,8 @@ func TestUpdateStartsAgainAfterAnotherWrite(t *testing.T) {
 	}
 }
 
-// In race builds, a borrowed string is overwritten with poison bytes when the callback returns, on both access
-// paths.
+// In race builds, a string passed to a read callback is overwritten when the callback returns, which exposes callers
+// that retain it. The stored value must stay intact.
 func TestLentStringsAreRevoked(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
@@ -131,7 +131,7 @@ func TestLentStringsAreRevoked(t *testing.T) {
 func TestSeriesStopsAtARequestThatItCannotRun(t *testing.T) {
 	k, _ := newKeyspaceOf(t, "Local", true)
 	c := resptest.NewClient(k)
-	do(c, "RPUSH l a b "+strings.Repeat("c", 2*collection.MaxMutable)+" d") // too long to be copied under the lock
+	do(c, "RPUSH l a b "+strings.Repeat("c", 2*collection.MaxMutable)+" d") // the third item is too large to be popped as part of a batch
 	var last error
 	done := c.Session.RunSeries([]byte("l"), 5, nil, func(int) bool {
 		last = c.Session.Edit([]byte("l"), collection.List, "lpop", func(e *collection.Edit) error {

@@ -44,7 +44,8 @@ func call(t *testing.T, f *Function) string {
 	return strings.TrimSpace(string(w.B))
 }
 
-// A call's result must not depend on which host or pooled state has run earlier calls.
+// Changes that a Redis function makes to its library's Lua variables must not be visible to later calls. Otherwise,
+// results would depend on which host had run the earlier calls.
 func TestEachCallStartsFromTheLoadedVariables(t *testing.T) {
 	const variables = "local n, list, nested = 0, {0, 2}, {{}} local function bump() n = n + 1 end local api = {bump = bump} "
 	for _, body := range []string{
@@ -87,8 +88,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// Two hosts that could not see each other's change must choose the same function, and the host
-// whose library has lost must not acknowledge it.
+// If two hosts concurrently load libraries that define the same function name, the library with the higher version
+// wins, and the load of the other library fails.
 func TestNewerLibraryWinsAConflict(t *testing.T) {
 	store := shared.New(shared.Config{})
 	r := NewRegistry(store, nil)

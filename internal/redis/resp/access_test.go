@@ -28,7 +28,8 @@ var keylessCommands = strings.Fields(`ACL AUTH BGREWRITEAOF BGSAVE CLIENT COMMAN
 
 const privateKey, privateValue = "private", "classified"
 
-// requestFor builds a request for a command, using privateKey for every key argument.
+// requestFor builds a minimal request for a command, using privateKey as the placeholder for keys and most other
+// arguments.
 func requestFor(cmd *command.Command) string {
 	words := slices.Repeat([]string{privateKey}, max(cmd.Arity, -cmd.Arity))
 	words[0] = cmd.Name
@@ -109,7 +110,8 @@ func TestAccessToEveryCommand(t *testing.T) {
 	})
 }
 
-// A witness or removed host cannot read data or disrupt clients through its peers, before or after it restarts.
+// Neither a witness (a host that only votes) nor a removed host can read keys, delete restore points, or pause or
+// kill the clients of other hosts, even after a restart.
 func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 	var subscriber *respconn.Conn
 	subscribe := func(c *cluster.Cluster) {

@@ -21,7 +21,8 @@ const (
 	housekeepingPass = 1100 * time.Millisecond
 )
 
-// An agingCluster has wall clocks that skip days, since a day of heartbeats would take seconds to simulate.
+// An agingCluster simulates months of uptime by moving its hosts' wall clocks forward. Sleeping in virtual time would
+// be too slow, because every heartbeat would still run.
 type agingCluster struct {
 	*cluster.Cluster
 	today  atomic.Int64
@@ -83,7 +84,8 @@ func (c *agingCluster) lastHost() int { return slices.Max(slices.Collect(maps.Ke
 // expiry.
 func untilNoon(days int) string { return fmt.Sprint(days*86400 - 43200) }
 
-// writeLongLivedKeys writes keys of each type, and with each kind of TTL, on day 0.
+// writeLongLivedKeys writes keys of each type, some with TTLs of one or ten years, and records them in c.want. It
+// must be called on day 0.
 func (c *agingCluster) writeLongLivedKeys(host int) {
 	year := untilNoon(365)
 	c.run(host, "SET plain 1", "SET ex 1 EX "+year, "SETEX setex "+year+" 1", "SET expire 1", "EXPIRE expire "+year, "SET persisted 1 EX 60",

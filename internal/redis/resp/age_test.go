@@ -16,7 +16,8 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// workDay writes and removes the same amount every day.
+// workDay runs one day's writes and updates c.want. Old keys are deleted or expire as new keys are added, so the
+// amount of live data stays level.
 func (c *agingCluster) workDay() {
 	day := c.day()
 	name := func(prefix string, day int) string { return fmt.Sprintf("%s%03d", prefix, day) }
@@ -79,7 +80,7 @@ func TestFourHundredDays(t *testing.T) {
 					}
 					if event := story.on[c.day()]; event != nil {
 						event(c)
-						time.Sleep(housekeepingPass) // the replay of a log brings its tombstones back
+						time.Sleep(housekeepingPass) // let housekeeping purge the tombstones that a restart reloads from disk
 					}
 					c.workDay()
 					if c.day()%40 == 0 || c.day() == 364 || c.day() == 365 {
@@ -137,7 +138,7 @@ func TestAgeRemovesNoKey(t *testing.T) {
 			inAgingCluster(t, 3, file, func(c *agingCluster) {
 				c.writeLongLivedKeys(2)
 				c.skip(360)
-				time.Sleep(20 * time.Second) // an invalidated region is bypassed after a step of the clock
+				time.Sleep(20 * time.Second) // after a clock jump, a region with Mode=invalidate temporarily reports misses
 				c.check(2)
 			})
 		})

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// slowDisks gives each sync a duration, during which the power may fail.
+// slowDisks makes each fsync take a few milliseconds, so that a simulated power failure can interrupt it.
 func slowDisks(c *cluster.Cluster) {
 	for host, disk := range c.Disks {
 		disk.SetDelay(time.Duration(2+3*host) * time.Millisecond)

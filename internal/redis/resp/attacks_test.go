@@ -61,7 +61,8 @@ func attacks(scale int) []attack {
 				a.say(a.connect(), "*2\r\n$4\r\n")
 			}
 		}},
-		// A transaction may queue a fifteenth of maxmemory. The first 1024 of these commands count 183 bytes, and the others 107.
+		// A transaction may use a fifteenth of maxmemory, which is set here so that 65,536 commands fit. The first 1024
+		// commands are accounted as 183 bytes each, and later commands as 107.
 		poured("a transaction of 70,000 commands", limits, "1", 32<<20, 70_001, func(i int) []string {
 			if i == 0 {
 				return []string{"MULTI"}
@@ -126,7 +127,7 @@ func attacks(scale int) []attack {
 				c.Close()
 			}
 		}},
-		// Loaded scripts are all kept, each with its source and its code.
+		// Scripts from SCRIPT LOAD are never evicted, so the allowance covers the source and compiled code of all 2000.
 		poured("2,000 spellings of a script", limits, "0", 12<<20, 2000, func(i int) []string {
 			return []string{"SCRIPT", "LOAD", `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end --` + wide(3000, i)}
 		}),

@@ -39,7 +39,7 @@ func commandDocs(t *testing.T, server *redistest.Server) (docs map[string]comman
 	return docs
 }
 
-// auditData has the requests that make the key k for each group of data commands.
+// auditData maps each command group to the requests that create a key k of the matching type.
 var auditData = map[string]string{
 	"string":      "SET k 1",
 	"bitmap":      "SET k 1",
@@ -84,7 +84,8 @@ func (a *argumentDoc) value(name string) string {
 	return "1"
 }
 
-// forms returns every way to write an argument once, or to leave it out.
+// forms returns the ways to write this argument of the named command, including its omission if it is optional. A
+// repeatable argument appears only once.
 func (a *argumentDoc) forms(name string) (forms []string) {
 	switch a.Type {
 	case "pure-token":
@@ -143,8 +144,8 @@ func refusalOf(c *respconn.Conn, data string, request []string) string {
 	return ""
 }
 
-// For every data command of Redis 7.4 and each documented combination of options, Lateral accepts the request if
-// Redis does, and otherwise returns the same error.
+// For each documented combination of options of Redis 7.4's data commands, except those in notAudited, Lateral
+// accepts the request if Redis does, and otherwise returns the same error.
 func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 	server := redistest.Redis74.Start(t)
 	minor := script.RedisVersion[:strings.LastIndex(script.RedisVersion, ".")+1]
@@ -246,7 +247,7 @@ func TestEveryCommandIsValidInARule(t *testing.T) {
 	}
 }
 
-// Each command of Redis and Valkey is served, or its refusal says what to do instead.
+// Each command of Redis and Valkey is either implemented, or fails with an error that explains why it is unavailable.
 func TestEveryCommandIsServedOrExplained(t *testing.T) {
 	table := map[string]bool{}
 	for _, row := range resp.Rows() {

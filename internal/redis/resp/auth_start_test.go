@@ -44,7 +44,8 @@ func TestLoginBeforeTheFirstLink(t *testing.T) {
 	}
 }
 
-// When a light host restarts, its clients stay logged in, and a client that connects during startup can log in.
+// When a light host (which has no full copy of the data) restarts, its clients stay logged in, and a client that
+// connects during startup can log in.
 func TestLightHostRestartsWithUsers(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
 		setLogins(c)

@@ -57,7 +57,7 @@ func (s *site) snapshot(node int) map[string]string {
 }
 
 // A snapshot must never contain half a transaction. While snapshots are taken, scripts add the same amount to two
-// keys, which are either in two ordered regions or in one exact region.
+// counters, which must therefore be equal in every snapshot.
 //
 //ci:race
 func TestSnapshotHasWholeTransactions(t *testing.T) {
@@ -99,7 +99,8 @@ func TestSnapshotHasWholeTransactions(t *testing.T) {
 	}
 }
 
-// A snapshot includes the disk tier, with its queued writes and removals. Only two keys fit in memory.
+// A snapshot includes keys that were evicted to disk, and reflects disk writes and removals that are still queued.
+// Only two keys fit in memory.
 //
 //ci:race
 func TestSnapshotHasTheKeysOnDisk(t *testing.T) {

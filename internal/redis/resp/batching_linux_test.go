@@ -25,7 +25,7 @@ type teller struct {
 	mu                 sync.Mutex // guards the fields below
 	put                func(key string)
 	acked              func(untold int)
-	puts, tells, wakes int // wakes: puts that were sent to peers at once
+	puts, tells, wakes int // tells counts flushed batches; wakes counts puts that were sent without batching
 	untold             int
 	news               chan struct{} // signals that writes were sent; has capacity 1
 }
@@ -76,7 +76,7 @@ func (r *teller) Acked(ctx context.Context, want int) int {
 	return r.Store.Acked(ctx, want)
 }
 
-// tellers starts two nodes, and wraps the replicated region of the first node in a teller.
+// tellers starts two nodes. The returned store wrapper counts how the first node sends its writes to the second.
 func tellers(t *testing.T) (*site, *teller) {
 	r := &teller{news: make(chan struct{}, 1)}
 	first := true
@@ -95,13 +95,13 @@ func tellers(t *testing.T) (*site, *teller) {
 			return r, nil
 		}
 	})
-	if err := s.nodes[0].WaitReady(t.Context()); err != nil { // a client that waits leaves the event loop
+	if err := s.nodes[0].WaitReady(t.Context()); err != nil { // a client that had to wait for startup would leave the event loop, which does the batching
 		t.Fatal(err)
 	}
 	return s, r
 }
 
-// Writes that arrive together are sent to peers together, and soon: no later write is needed.
+// Pipelined writes are replicated in a few batches, and the last batch is sent without waiting for another write.
 func TestWritesAreBatched(t *testing.T) {
 	s, r := tellers(t)
 	a, b := s.client(0, "2"), s.client(1, "2")
@@ -146,7 +146,8 @@ func TestBatchIsSentBeforeWait(t *testing.T) {
 	r.mu.Unlock()
 }
 
-// Writes are sent to peers before a loop waits for the transaction of another client.
+// An event loop sends its batched writes to peers before it blocks on the lock that another client's transaction
+// holds.
 //
 //ci:race
 func TestBatchIsSentBeforeCommandLock(t *testing.T) {

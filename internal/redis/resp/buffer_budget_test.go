@@ -223,7 +223,7 @@ func TestSlowSubscribersShareOneLimit(t *testing.T) {
 		}
 		reader.Do("SUBSCRIBE", "news")
 		message := strings.Repeat("m", 50_000)
-		for range 15 { // below the limit of one subscriber
+		for range 15 { // in total, less than the output limit of a single subscriber
 			publisher.Do("PUBLISH", "news", message)
 			if got := reader.Receive(); !strings.Contains(got, message) {
 				t.Fatalf("subscriber received %.80q, want the published message", got)

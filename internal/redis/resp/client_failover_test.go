@@ -14,10 +14,11 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// outsiders are machines with clients but without a node.
+// outsiders are the numbers of simulated machines that run clients but no Lateral server.
 var outsiders = []int{101, 102, 103, 104, 105, 106, 107, 108, 109, 110, 111, 112}
 
-// runWithDiscovery runs a test once the hosts have exchanged their addresses, and count as stable.
+// runWithDiscovery runs a test on a cluster with Sentinel and Cluster discovery enabled. It first waits ten seconds,
+// so that the hosts know each other's addresses and are offered to clients.
 func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Cluster)) {
 	o.ClientFailover = true
 	cluster.Run(t, o, func(c *cluster.Cluster) {
@@ -26,8 +27,8 @@ func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Clus
 	})
 }
 
-// offeredTo returns the host that the host asked offers to a client on the machine from, or 0 for
-// none. It requires Sentinel and Cluster discovery to give the same answer.
+// offeredTo connects from machine number from to host number asked, and returns the host that is advertised as the
+// master, or 0 for none. It fails the test if SENTINEL and CLUSTER SLOTS disagree.
 func offeredTo(c *cluster.Cluster, from, asked int) int {
 	c.T.Helper()
 	sentinel, data := c.ClientFrom(from, asked, cluster.SentinelPort), c.ClientFrom(from, asked, cluster.ClusterPort)
@@ -47,7 +48,8 @@ func offeredTo(c *cluster.Cluster, from, asked int) int {
 	return 0
 }
 
-// agreedHost returns the host that all the hosts asked offer to a client on the machine from.
+// agreedHost returns the host that is advertised as the master to a client on machine number from. It fails the test
+// unless all hosts in asked agree.
 func agreedHost(c *cluster.Cluster, from int, asked ...int) int {
 	c.T.Helper()
 	first := offeredTo(c, from, asked[0])
@@ -66,7 +68,8 @@ func expectOffer(c *cluster.Cluster, want, from int, asked ...int) {
 	}
 }
 
-// expectNeverOffered checks that the outsiders are served, but none of them by a certain host.
+// expectNeverOffered checks that each client on a machine without a server is directed to some master other than
+// host.
 func expectNeverOffered(c *cluster.Cluster, host int, asked ...int) {
 	c.T.Helper()
 	for _, from := range outsiders {
@@ -130,7 +133,8 @@ func TestClientsFailOverAndReturn(t *testing.T) {
 					c.ClientFrom(lost, other, cluster.RedisPort).Expect("#2", "INCR", "n")
 					expectOffer(c, other, lost, other)
 
-					// New connections return at once, and subscribers once the host is stable.
+					// New connections are directed to the restarted host at once, but +switch-master is published only after that host
+					// has been up for a few seconds.
 					c.Boot(lost)
 					time.Sleep(time.Second)
 					expectOffer(c, lost, lost, 1, 2)
@@ -166,7 +170,7 @@ func TestUnresponsiveHostsAreNotOffered(t *testing.T) {
 
 					c.Throttle(lost, 0, 0)
 					c.Heal()
-					time.Sleep(2 * time.Minute) // a host that was slow is on probation
+					time.Sleep(2 * time.Minute) // a host that was slow must stay responsive for a while before it is offered again
 					expectOffer(c, lost, lost, 1, 2, 3)
 				})
 			})
@@ -267,7 +271,8 @@ func expectInReply(c *respconn.Conn, request, want string) {
 	}
 }
 
-// Clients probe for a cluster in several ways. Only those of the Cluster port may find one.
+// Client libraries detect Redis Cluster with several commands. Each command must report cluster mode on the Cluster
+// port, and standalone mode on the ordinary port.
 func TestClusterPortIsHiddenFromOrdinaryClients(t *testing.T) {
 	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for request, want := range map[string][2]string{
@@ -318,7 +323,8 @@ func TestFormerMasterDoesNotCountZeroSubscribers(t *testing.T) {
 	})
 }
 
-// Lettuce reads from no replica at offset 0, and prefers the node with the fewest clients.
+// Lettuce prefers the node with the fewest clients, and skips replicas at replication offset 0. INFO reports values
+// to Lettuce's topology connection that keep the client on its local host.
 func TestLettuceClusterStaysOnItsOwnHost(t *testing.T) {
 	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
 		master, replica := c.ClientFrom(2, 2, cluster.ClusterPort), c.ClientFrom(2, 1, cluster.ClusterPort)

@@ -127,7 +127,7 @@ func TestKillUser(t *testing.T) {
 	admin.Expect("#0", "CLIENT", "KILL", "USER", "default")
 }
 
-// A read-only client cannot block others.
+// The read-only user may not run CLIENT PAUSE, UNPAUSE or UNBLOCK.
 func TestReaderPausesNobody(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	c := respconn.Dial(t, s.socks[0])
@@ -164,7 +164,7 @@ func TestWritePauseDoesNotDelayReads(t *testing.T) {
 	expectNext(c, "OK")
 }
 
-// untilInfo waits until INFO clients has a line.
+// untilInfo waits until the reply to INFO clients contains the given line.
 func untilInfo(c *respconn.Conn, line string) {
 	c.T.Helper()
 	lab.Eventually(c.T, time.Minute, func() error {

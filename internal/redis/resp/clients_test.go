@@ -26,7 +26,7 @@ func (s *site) goRedis(i, db, protocol int) *goredis.Client {
 	return c
 }
 
-// eventually repeats ok until it is true.
+// eventually polls ok until it returns true, and fails the test after 20 seconds.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !ok(); {
@@ -130,7 +130,7 @@ func TestValkeyGoCaching(t *testing.T) {
 		return v, r.IsCacheHit()
 	}
 	set("0")
-	// The invalidation by the write itself may arrive after the value was read.
+	// Poll, because the invalidation for the SET above may arrive after the first read and clear the cached value.
 	eventually(t, "a hit of the first value", func() bool { v, hit := get(); return v == "0" && hit })
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -143,7 +143,7 @@ func TestValkeyGoCaching(t *testing.T) {
 	eventually(t, "a hit of the last value", func() bool { v, hit := get(); return v == "200" && hit })
 }
 
-// Other clients are listed with the names that they have given themselves.
+// CLIENT LIST shows the name and library that another client has set with SETNAME and SETINFO.
 func TestClientListNamesOthers(t *testing.T) {
 	s := newSite(t, 1)
 	a, b := s.client(0, "0"), s.client(0, "0")

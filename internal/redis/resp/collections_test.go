@@ -45,7 +45,7 @@ func TestWriteCostsTheLogTheSameAtAnySize(t *testing.T) {
 			costs = append(costs, logged()-before)
 			peer.Until(fmt.Sprint("#", n+1), length, key)
 		}
-		if costs[1] > costs[0]+2 || costs[1] <= 0 || costs[0] > 200 { // the time of access is a varint
+		if costs[1] > costs[0]+2 || costs[1] <= 0 || costs[0] > 200 { // allow 2 bytes for a variable-length timestamp
 			t.Errorf("%s and EXPIRE logged %v bytes for a small and a large key, want about equal sizes of up to 200", command, costs)
 		}
 	}
@@ -122,7 +122,7 @@ func TestSlowWriteIsNotStarvedByQuickOnes(t *testing.T) {
 	c.Expect("#0", "EXISTS", "l")
 }
 
-// An observedStore calls a function before each operation.
+// An observedStore wraps a Store, and calls before at the start of each Do.
 type observedStore struct {
 	keyspace.Store
 	before func()
@@ -133,8 +133,8 @@ func (s observedStore) Do(ctx context.Context, c cache.Command) (cache.Reply, er
 	return s.Store.Do(ctx, c)
 }
 
-// No client may push to the first key after a pop has found it empty, or the priorities of two
-// queues would be inverted.
+// LMPOP and ZMPOP with several keys must hold the exclusive lock. Otherwise, another client could push to the
+// high-priority key after it was found empty, and the pop would take a low-priority item first.
 func TestPopFromSeveralKeysExcludesOtherClients(t *testing.T) {
 	var server atomic.Pointer[resp.Server]
 	var exclusive atomic.Bool

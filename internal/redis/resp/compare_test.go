@@ -23,8 +23,8 @@ import (
 
 const database0 = "RespDB0"
 
-// samples are commands that store the word "sample" in each data type except streams, and in a hash that is too
-// large for the flat encoding.
+// samples are commands that store the word "sample" in a string, hash, list, set and sorted set, and in a hash that
+// is too large for the compact encoding.
 var samples = []string{"SET string sample", "HSET hash f sample", "RPUSH list a sample", "SADD set sample b", "ZADD zset 1 sample",
 	"HSET large " + strings.Repeat("f", 70_000) + " sample"}
 

@@ -75,7 +75,8 @@ func scenarioSteps(t *testing.T) []resptest.Step {
 	return slices.Concat(resptest.ReadScenarios(t, "../command/testdata/*.txt")...)
 }
 
-// unknownToRedis returns the commands that have no scenario step marked for comparison with Redis 7.4.
+// unknownToRedis returns the commands that occur in the scenario files, but are compared with a real Redis neither
+// there nor in the tests of hash field TTLs.
 func unknownToRedis(t *testing.T) (names []string) {
 	asRedis := map[string]bool{}
 	for _, step := range scenarioSteps(t) {
@@ -107,7 +108,8 @@ func names(row *command.Command) (out []string) {
 	return []string{row.Name}
 }
 
-// Every row of the table is compared with Redis, or listed with a reason why not.
+// Every supported command is covered by a differential test against Redis, or has a recorded reason for its
+// exemption.
 func TestEveryCommandIsCompared(t *testing.T) {
 	compared := map[string]bool{}
 	for _, words := range requests(t) {
@@ -147,7 +149,7 @@ func TestTableAsRedis(t *testing.T) {
 	for _, row := range resp.Rows() {
 		ask := []string{"COMMAND", "INFO", row.Name}
 		if c.Do(ask...) == "[nil]" {
-			continue // it is Lateral's own, or newer than this Redis
+			continue // the command is specific to Lateral, or newer than Redis 7.4
 		}
 		asked := []string{row.Name}
 		for _, sub := range row.Subcommands() {
@@ -173,7 +175,7 @@ func outline(answer string) string {
 	return fmt.Sprint(strings.SplitN(keySpecs(answer), ";", 3)[1], kept)
 }
 
-// The documentation lists the same differences as the comparison.
+// The Redis reference page lists exactly the differences from Redis that are declared in intended.
 func TestDifferencesInDocs(t *testing.T) {
 	var b strings.Builder
 	for _, d := range intended {

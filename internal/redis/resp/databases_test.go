@@ -14,8 +14,8 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// TestRefusedSelect: a library that ignores that SELECT was refused, as phpredis does, cannot
-// read, write or clear the previous database.
+// After a failed SELECT, data commands fail until a valid database is selected. Otherwise, a library that ignores the
+// error, such as phpredis, would read, write or flush the previous database.
 func TestRefusedSelect(t *testing.T) {
 	var log logged
 	s := newSite(t, 1, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -102,8 +102,7 @@ func TestNotifyFromTheStart(t *testing.T) {
 	}
 }
 
-// TestEvictionIsReported: a region that evicts is logged once, and INFO counts the evicted
-// elements.
+// Evictions cause a single log message, and INFO counts evicted and expired keys separately.
 func TestEvictionIsReported(t *testing.T) {
 	var log logged
 	inTime(t, func(c *resp.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) }, func(t *testing.T, h *hall) {
@@ -126,8 +125,8 @@ func TestEvictionIsReported(t *testing.T) {
 	})
 }
 
-// TestOnDemandDatabase: the region of a database exists from its first use on any node, also on
-// a node that joins later, and FLUSHALL clears it from a node where it was never selected.
+// A database that is created on first use is replicated to all nodes, including nodes that join later. FLUSHALL
+// clears it even from a node where no client has selected it.
 func TestOnDemandDatabase(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "0"), s.client(1, "0")
@@ -151,8 +150,8 @@ func TestOnDemandDatabase(t *testing.T) {
 	a.Until("nil", "GET", "k")
 }
 
-// TestOnDemandNotifications: a subscriber receives the first event of a database that only a
-// client of another node selects.
+// A subscriber receives the first keyspace event of a database that a client of another node has just created with
+// SELECT.
 func TestOnDemandNotifications(t *testing.T) {
 	s := newSite(t, 2, func(c *resp.Config) { c.Notify = "E$" })
 	subscriber := s.client(0, "0")

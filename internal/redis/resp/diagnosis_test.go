@@ -97,7 +97,7 @@ func TestReaderMayNotMonitor(t *testing.T) {
 	for _, line := range []string{"MONITOR", "SLOWLOG RESET", "LATENCY RESET", "MEMORY PURGE"} {
 		expectMatch(reader, "^-NOPERM", line)
 	}
-	for _, line := range []string{"SLOWLOG LEN", "SLOWLOG GET 1", "LATENCY LATEST", "MEMORY STATS"} { // what an exporter sends
+	for _, line := range []string{"SLOWLOG LEN", "SLOWLOG GET 1", "LATENCY LATEST", "MEMORY STATS"} { // metrics exporters need these commands
 		expectMatch(reader, "^[^-]", line)
 	}
 }

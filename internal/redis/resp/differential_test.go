@@ -46,14 +46,16 @@ func redis(t *testing.T) string {
 	}
 }
 
-// sorted returns the parts of an answer in sorted order.
+// sorted strips the brackets from a formatted reply and sorts its words, so that replies can be compared regardless
+// of order.
 func sorted(s string) string {
 	parts := strings.Fields(strings.NewReplacer("[", " ", "]", " ", "{", " ", "}", " ", "(", " ", ")", " ").Replace(s))
 	slices.Sort(parts)
 	return strings.Join(parts, " ")
 }
 
-// request draws a request that is valid for Redis, or nearly so.
+// request generates a random request from the templates in shapes. Some requests have invalid, missing or extra
+// arguments.
 func request(t *rapid.T) []string {
 	key := rapid.SampledFrom([]string{"a", "b", "c", "h1", "h2", "", "p:", "\x00n"})
 	value := rapid.SampledFrom([]string{"", "0", "1", "-5", "10", "x", "hello", "9223372036854775807", "1.5", "3.0e2", "1e308", "007", " 1", "abc def"})
@@ -138,7 +140,7 @@ ZREVRANGE K N N|ZRANGEBYSCORE K -inf N WITHSCORES|ZREVRANGEBYSCORE K N N LIMIT 0
 ZREM K V|ZREMRANGEBYSCORE K 0 N|ZREMRANGEBYRANK K N N|ZREMRANGEBYLEX K - +|XLEN K|XRANGE K - +|XREVRANGE K + - COUNT 5
 PUBLISH V V|PUBSUB NUMPAT|PUBSUB CHANNELS|PUBSUB NUMSUB V|SCRIPT EXISTS V|EVALSHA V 1 K|CONFIG GET proto-nosuch|CONFIG SET nosuch V|CONFIG SET notify-keyspace-events Q|HELLO 4|HELLO x|AUTH V|WAIT 0 0|WAIT x 0|COMMAND GETKEYS GET K|COMMAND GETKEYS PING|RESET`, func(r rune) bool { return r == '|' || r == '\n' })
 
-// TestAnswersAsRedisDoes: random requests to one node are answered as Redis answers them.
+// Random requests get the same replies from a single node as from Redis, apart from the documented differences.
 //
 //ci:smoke
 func TestAnswersAsRedisDoes(t *testing.T) {
@@ -166,7 +168,8 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 						args := request(rt)
 						switch args[0] {
 						case "EXPIRE":
-							// Between equal TTLs, GT and LT depend on whether a server's clock has ticked.
+							// Make each TTL distinct. With equal TTLs, the result of GT or LT would depend on whether the server's clock had
+							// ticked.
 							if len(args) == 4 && (args[3] == "GT" || args[3] == "LT") && strings.HasSuffix(args[2], "00") {
 								seconds, _ := strconv.Atoi(args[2])
 								args[2] = strconv.Itoa(seconds + apart)
@@ -183,7 +186,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 							}
 						}
 						if open && varies(args) {
-							continue // only the answer to EXEC is compared
+							continue // inside an EXEC reply, the comparison cannot allow for random or time-dependent values
 						}
 						if args[0] == "SELECT" && db != "0" && len(args) > 1 && args[1] == "0" {
 							continue // Lateral would switch regions, while Redis is already in database 0

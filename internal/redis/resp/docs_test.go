@@ -61,7 +61,7 @@ func TestTableInDocs(t *testing.T) {
 	InDocs(t, "commands", table)
 }
 
-// The rows of the table are complete, and their flags and fields agree.
+// Each entry in the command table has a unique name, the required fields, and a consistent set of flags.
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, g := range newTable().Groups {

@@ -41,8 +41,8 @@ func watched(s *site, want int) {
 	s.T.Fatalf("loops serve %d clients, want %d", got, want)
 }
 
-// A client that does not read its answers does not block the others of its loop, and gets all
-// answers, in order, when it reads.
+// A client that does not read its replies must not block other clients on the same event loop, and gets all its
+// replies once it starts reading.
 //
 //ci:race
 func TestLoopAndDeafClient(t *testing.T) {
@@ -107,8 +107,8 @@ func TestLoopAndPause(t *testing.T) {
 	}
 }
 
-// A subscriber with pending messages is served by its own goroutine when it sends a request:
-// the loop does not wait until they are written.
+// A request from a subscriber with a backlog of unread messages must not block the event loop. The reply arrives
+// after the backlog.
 //
 //ci:race
 func TestLoopAndDeafSubscriber(t *testing.T) {
@@ -137,12 +137,12 @@ func TestLoopAndDeafSubscriber(t *testing.T) {
 	}
 }
 
-// No connection leaves a descriptor open, whether or not a loop served it.
+// Closed connections leak no file descriptors, whether an event loop or a dedicated goroutine served them.
 //
 //ci:race
 func TestLoopDescriptors(t *testing.T) {
 	s := newSite(t, 1)
-	s.client(0, "0").Expect("PONG", "PING") // opens the loops
+	s.client(0, "0").Expect("PONG", "PING") // the event loops open their own descriptors on first use
 	before := descriptors(t)
 	for i := range 60 {
 		c := s.client(0, "0")
@@ -171,7 +171,8 @@ func descriptors(t *testing.T) int {
 	return len(all)
 }
 
-// Many clients, some of which leave the loop, get their own answers.
+// Concurrent clients each get their own replies, even when DBSIZE moves some of them from an event loop to a
+// dedicated goroutine.
 //
 //ci:race
 func TestLoopManyClients(t *testing.T) {
@@ -209,7 +210,7 @@ func TestLoopManyClients(t *testing.T) {
 	}
 }
 
-// A request that arrives while a busy loop turns idle is answered.
+// An event loop must not miss a request that arrives just as it goes idle after a burst.
 //
 //ci:race
 func TestLoopAfterBursts(t *testing.T) {

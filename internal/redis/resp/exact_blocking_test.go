@@ -15,8 +15,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// inMinority runs a test on three hosts whose database 0 is the exact region R. It passes the leader as the host
-// to isolate, because a follower holds back new requests while an earlier request is pending.
+// inMinority runs a test on three hosts whose database 0 is replicated with Raft. It passes the Raft leader as the
+// host for the test to isolate, because a follower would hold back new requests while an earlier request is pending.
 func inMinority(t *testing.T, test func(m *cluster.Cluster, minority int)) {
 	const lines = "jcs.region.R.cacheattributes.Mode=exact\njcs.region.R.cacheattributes.Founders=3\n"
 	o := cluster.Options{Hosts: 3, Together: true, File: cluster.Same(lines), Map: cluster.Same("0=R")}

@@ -18,7 +18,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// exactSite starts nodes that have the exact regions X, Small and Near in addition to the standard test regions.
+// exactSite starts nodes with the standard test regions and three exact (Raft-replicated) regions: X, Small, which
+// holds two keys, and Near, which allows local reads.
 func exactSite(t *testing.T, nodes int, mapping string) *site {
 	s := emptySite(t, fmt.Sprintf(`jcs.default.cacheattributes.Founders=%d
 jcs.region.X.cacheattributes.Mode=exact
@@ -189,7 +190,7 @@ func TestExact(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "client caches are invalidated" { // tracking changes how a node answers all its clients
+			if name == "client caches are invalidated" { // use a separate node, because tracking changes the code path for all of a node's clients
 				test(t, respconn.Dial(t, s.socks[2]), respconn.Dial(t, s.socks[1]))
 			} else {
 				test(t, respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[1]))

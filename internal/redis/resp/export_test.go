@@ -13,7 +13,7 @@ import (
 
 const MaxUnauthenticatedOfOne = maxUnauthenticatedPerIP
 
-// Watched counts the clients that loops serve, and the loops.
+// Watched returns the number of clients that event loops serve, and the number of event loops.
 func (s *Server) Watched() (clients, loops int) { return s.loops.Len() }
 
 // Rows returns all entries of the command table.

@@ -26,7 +26,8 @@ var extremes = append([]string{"", "", "", " ", " 1", "1 "}, strings.Fields(`0 -
 	( (inf (nan [ - + * ** \ # #9223372036854775807 0-0 1- 18446744073709551615-* 18446744073709551615-18446744073709551615
 	(18446744073709551615-18446744073709551615`)...)
 
-// moreShapes are the data commands and options that typeShapes, groupShapes and fieldShapes lack.
+// moreShapes are request templates for data commands and options that the other templates do not cover. Words that
+// start with $ are placeholders.
 const moreShapes = `GET $B|SET $B $M|SET $B $M EX 1000|SET $B $M PX 1000000 GET|SET $B $M EXAT $TIME|SET $B $M PXAT 4000000000000|SETNX $B $M|SETEX $B 1000 $M
 PSETEX $B 1000000 $M|GETSET $B $M|GETDEL $B|GETEX $B EX 1000|GETEX $B PXAT 4000000000000|MGET $B $K|MSET $B $M|MSETNX $B $M|STRLEN $B|GETRANGE $B $I $I
 SETRANGE $B 3 $M|INCR w_a|DECR w_b|INCRBY w_a $I|DECRBY w_b $I|INCRBYFLOAT w_a $I|UNLINK $K|TOUCH $K|PEXPIRE $K 1000000|EXPIREAT $K $TIME GT|EXPIREAT $K $TIME
@@ -36,7 +37,8 @@ SORT l1 BY w_* LIMIT $I $I GET o_*->f|SORT z1 BY nosort LIMIT $I $I|XADD $X MAXL
 GEOSEARCH g1 FROMMEMBER a BYRADIUS 1 km COUNT 9 ANY ASC|RESTORE b2 0 x IDLETIME 1|COPY b1 b2 DB 0|PUBSUB CHANNELS *|PUBSUB NUMSUB $M|PUBLISH $M $M
 INCRBY most $I|DECRBY least $I|INCRBYFLOAT most $I|HINCRBY h1 most $I|ZINCRBY z1 $F $M|XADD full 9-* f v|XRANGE full - +|XREAD STREAMS full 0`
 
-// extremeSetUp has the empty string as a key, a member, a field and a value.
+// extremeSetUp creates the test data, which includes empty keys, members, fields and values, and the extreme 64-bit
+// integers.
 const extremeSetUp = `FLUSHALL|GEOADD g1 13.4 52.5 a 9.99 53.55 b 12.5 41.9 c 151.2 -33.8 ''|SADD s1 a b 1 ''|ZADD z1 1 a 2 b 2 c 7 1 inf ''
 ZADD lex 0 a 0 c 0 ''|RPUSH l1 a b a 10 2 ''|MSET b1 lateral w_a 3 w_b -1 text v '' ''|HSET o_a f A|HSET h1 a 1 b '' 1 5 '' 2|PFADD p1 a ''
 XADD x1 1 f a|XADD x1 2 '' ''|XADD x1 3 f c|XGROUP CREATE x1 g 0|XGROUP CREATE x1 '' 0|XREADGROUP GROUP g ann COUNT 2 STREAMS x1 >
@@ -58,8 +60,8 @@ for _, key in ipairs(KEYS) do
 end
 return all`
 
-// Each argument of each data command is replaced by empty and extreme ones. The reply and the effect are those of
-// Redis 7.4, or of Redis 8 or Valkey 9, which have more commands and fewer overflows.
+// With empty or extreme arguments, a data command must give the same reply and leave the same data as Redis 7.4,
+// Redis 8 or Valkey 9. The newer servers are accepted because they have more commands and fewer overflow bugs.
 func TestExtremesAsRedis(t *testing.T) {
 	var servers []*respconn.Conn
 	for _, server := range []redistest.Newer{redistest.Redis74, redistest.Redis8, redistest.Valkey9} {
@@ -120,7 +122,7 @@ func overflowsInRedis(args []string) bool {
 	case "LSET": // in a small list, Redis replaces an item even for an index far beyond the end
 		index, err := strconv.ParseInt(args[2], 10, 64)
 		return err == nil && int64(int32(index)) != index
-	case "BITFIELD": // Redis saturates the lowest numbers to the maximum
+	case "BITFIELD": // with OVERFLOW SAT, Redis clamps values near MinInt64 to the maximum
 		return len(args) > 7 && args[3] == "SAT" && args[4] == "SET" && strings.HasPrefix(args[7], "-922")
 	}
 	return false
@@ -132,15 +134,15 @@ func hasNoFixedReply(args []string) bool {
 	switch args[0] {
 	case "SRANDMEMBER", "ZRANDMEMBER", "HRANDFIELD":
 		count, err := strconv.ParseInt(args[2], 10, 64)
-		return err == nil && count < 0 // Redis would also send billions of members
+		return err == nil && count < 0 // a negative count returns random members, possibly billions
 	case "SCAN":
 		return isPosition(args[1])
 	case "HSCAN", "SSCAN", "ZSCAN":
 		return isPosition(args[2])
 	case "SORT_RO":
-		return args[1] == "s1" && !strings.Contains(args[3], "*") // a set that is left unsorted
+		return args[1] == "s1" && !strings.Contains(args[3], "*") // without a BY pattern, the members come in the set's internal order
 	case "ZUNION":
-		return slices.Contains(args, "-0") // whether a score keeps that sign depends on the encoding
+		return slices.Contains(args, "-0") // whether a score of -0 keeps its sign depends on Redis's encoding
 	case "MEMORY":
 		return len(args) > 2 && args[2] == ""
 	case "XADD":
@@ -169,13 +171,13 @@ func (s *subject) try(args []string) outcome {
 	} else {
 		reply = withoutBlocking(s.Conn, args)
 	}
-	distances := slices.Contains(args, "STOREDIST") // their last digit depends on the C library
+	distances := slices.Contains(args, "STOREDIST") // the last digit of a stored distance depends on the C library
 	state := s.Do(slices.Concat([]string{"EVAL", stateScript, fmt.Sprint(len(args) - 1)}, args[1:], []string{fmt.Sprint(distances)})...)
-	s.prepared = strings.HasPrefix(reply, "-ERR") && args[0][0] != 'X' // a refused command may have created a consumer
+	s.prepared = strings.HasPrefix(reply, "-ERR") && args[0][0] != 'X' // an error leaves the data intact, but a stream command may have created a consumer
 	return outcome{stable(reply), state}
 }
 
 func (want outcome) matches(args []string, got outcome) bool {
-	sameLength := strings.Count(want.reply, " ") == strings.Count(got.reply, " ") // alike overlooks empty strings
+	sameLength := strings.Count(want.reply, " ") == strings.Count(got.reply, " ") // alike can miss an extra or missing empty element
 	return want.state == got.state && sameLength && alike(args, want.reply, got.reply)
 }

@@ -31,8 +31,8 @@ HGETEX $H PXAT $MS FIELDS $N $F $F|HGETEX $H PERSIST FIELDS 1 $F|HGETEX $H FIELD
 HPEXPIREAT $H $MS $ANY $ANY $ANY $ANY|HGETDEL $H $ANY $ANY $ANY|HGETEX none $ANY $ANY $ANY $ANY|HSETEX text $ANY $ANY $ANY $ANY
 HSET $H $F $V|HSETNX $H $F $V|HINCRBY $H $F 1|HINCRBYFLOAT $H $F 0.5|HDEL $H $F|HLEN $H|HGETALL $H|EXISTS $H|COPY $H h2 REPLACE|RENAME h2 h1`
 
-// Random requests on fields with TTLs are answered as Redis 8 answers them, and a second node
-// then holds the same.
+// Random commands on hash field TTLs get the same replies as from Redis 8. If the region is replicated, the second
+// node must end up with the same fields and expiry times.
 func TestFieldTTLsAsRedis(t *testing.T) {
 	theirs := respconn.Dial(t, redistest.Redis8.Start(t).Addr())
 	if flag.Lookup("rapid.seed").Value.String() == "0" {

@@ -175,8 +175,8 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 	})
 }
 
-// Three hosts converge after writing the same expiring fields over slow links. Odd seeds add a partition. With the
-// fixed seeds, a DEL races with writes to a hash that has been empty.
+// Three hosts converge after writing the same expiring hash fields over slow links. Odd seeds add a partition. The
+// four fixed seeds make a DEL race with writes to a previously emptied hash.
 func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 	seeds := []uint64{9, 11, 126, 376}
 	for seed := range lab.Count[uint64](0, 300) {
@@ -224,7 +224,8 @@ HGETEX $h PX $t FIELDS 1 $f|HPERSIST $h FIELDS 1 $f|HINCRBY $h $f 1|HDEL $h $f|H
 	c.Heal()
 }
 
-// fieldsOn returns a host's checksum, and what changeFieldsEverywhere has left there.
+// fieldsOn returns a host's checksum of region Rep, followed by the fields and field expiry times of the hashes "1"
+// to "4".
 func fieldsOn(c *cluster.Cluster, host int) string {
 	client, all := c.Client(host), regionOn(c, host, "Rep").Checksum()
 	for key := range strings.FieldsSeq("1 2 3 4") {
@@ -265,8 +266,8 @@ func TestFieldsExpireInRemoteTier(t *testing.T) {
 	fieldsExpireInTier(tieredSite(t, "VC", 1, redistest.Start(t).Addr()).client(0, "0"))
 }
 
-// fieldsExpireInTier checks that fields expire while their hash is evicted to a tier. The region must hold only
-// one key in memory.
+// fieldsExpireInTier checks that fields expire while their hash is evicted to disk or to a remote server. The region
+// must hold only one key in memory.
 func fieldsExpireInTier(c *respconn.Conn) {
 	c.Until("#0", "HDEL", "connected", "yet")
 	dialogue(c, "HSETEX h PXAT 4000000000000 FIELDS 2 long 1 short 2 -> #1", "HSET only a 1 -> #1", "HPEXPIRE h 50 FIELDS 1 short -> [#1]",

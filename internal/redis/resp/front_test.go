@@ -49,7 +49,8 @@ func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
 	if got := sorted(local.Do("SCAN", "0", "COUNT", "1000")); got != "0 k ses:1" {
 		t.Errorf("SCAN = %s, want 0 k ses:1", got)
 	}
-	// Keys with a special meaning in JCS are plain keys here.
+	// Redis clients can use key names that are special in the JCS API. For example, DEL p: must not remove the keys with
+	// that prefix.
 	for _, key := range []string{"p:", "", "\x00gx"} {
 		local.Expect("OK", "SET", key, "v")
 		local.Expect("v", "GET", key)
@@ -236,7 +237,7 @@ func locked(t *testing.T) func(c *resp.Config) {
 	}
 }
 
-// TestReader: a read-only client has no way to change anything.
+// The read-only user gets NOPERM for write, publish and administrative commands, including a write inside MULTI.
 func TestReader(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	all, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
@@ -262,8 +263,8 @@ func TestReader(t *testing.T) {
 	c.Expect("OK", "SET", "k", "w")
 }
 
-// TestGuessing: after too many wrong passwords the right one is refused too, on any connection
-// of that address, while authenticated clients stay connected.
+// After ten wrong passwords, even the right password is refused on new connections from the same address.
+// Authenticated clients are unaffected.
 func TestGuessing(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	in, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
@@ -313,7 +314,7 @@ func TestMaxClients(t *testing.T) {
 	respconn.Dial(t, s.socks[0]).Expect("PONG", "PING")
 }
 
-// A subscriber that does not read costs its output limit at most, and is then disconnected.
+// A subscriber that does not read is disconnected when its messages exceed the output buffer limit.
 //
 //ci:race
 func TestSlowSubscriber(t *testing.T) {
@@ -340,7 +341,7 @@ func isTimeout(err error) bool {
 	return ok && ne.Timeout()
 }
 
-// Requests after a malformed one are not carried out.
+// A protocol error closes the connection, and the rest of the pipeline is not executed.
 func TestProtocolErrorsEndTheConnection(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "0")
@@ -408,7 +409,8 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// pipes is a listener whose connections are in memory, for virtual time.
+// pipes is an in-memory net.Listener for synctest, whose clock cannot advance while a goroutine waits on a real
+// socket.
 type pipes chan net.Conn
 
 func (p pipes) Accept() (net.Conn, error) {
@@ -443,7 +445,7 @@ func TestPipelinedRequestsSeeCurrentState(t *testing.T) {
 		ours, theirs := net.Pipe()
 		ln <- theirs
 		in := respconn.New(t, ours)
-		large := strings.Repeat("x", 20000) // unauthenticated clients may send 16384
+		large := strings.Repeat("x", 20000) // exceeds the 16 KiB limit for unauthenticated clients
 		go fmt.Fprintf(ours, "AUTH secret\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$20000\r\n%s\r\nPEXPIRE k 50\r\nSTRLEN k\r\nWAIT 1 100\r\nSTRLEN k\r\nNONE\r\nPING\r\nQUIT\r\nPING\r\n", large)
 		var got []string
 		for {

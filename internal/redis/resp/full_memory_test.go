@@ -46,7 +46,8 @@ func inFullClusterWith(t *testing.T, headroom map[int]int64, evictable bool, tes
 
 const pageBytes = 100_000
 
-// fillWithPages writes until a page is evicted or refused.
+// fillWithPages writes 100 kB values until a key is evicted or a write is refused. If evictable is set, the values
+// have a TTL.
 func fillWithPages(c *cluster.Cluster, prefix string, evictable bool) {
 	client, before := c.Client(1), c.Nodes[1].Memory().Evictions
 	request := []string{"SET", "", strings.Repeat("p", pageBytes)}
@@ -69,7 +70,8 @@ func manyNames(count int) (names []string) {
 	return names
 }
 
-// evictedBy runs f and returns how many MiB of pages were evicted meanwhile.
+// evictedBy runs f and returns how many MiB host 1 evicted meanwhile, assuming that each evicted value has pageBytes
+// bytes.
 func evictedBy(c *cluster.Cluster, f func()) int {
 	before := c.Nodes[1].Memory().Evictions
 	f()
@@ -205,8 +207,8 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 	})
 }
 
-// Forwarded replies stay intact and in order when the primary prepends earlier results to the buffer of a long
-// reply.
+// Forwarded replies stay intact and in order when a multi-megabyte reply follows short replies in a pipeline. The
+// primary reuses the large reply's buffer for the whole batch.
 func TestLongForwardedReplyFollowsOthers(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client, value := c.Client(2), strings.Repeat("abcdefg", 400_000)
@@ -297,7 +299,8 @@ func TestLargeForwardedWritesKeepTheirArguments(t *testing.T) {
 	})
 }
 
-// A full host can pop a whole collection. The reply comes from a snapshot, so it needs no more memory than a read.
+// A host that is at maxmemory and cannot evict can still pop all members of a large collection, because the reply
+// needs no more memory than a read.
 func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
 	const members = 40_000
 	inFullCluster(t, false, func(c *cluster.Cluster) {
@@ -340,7 +343,8 @@ func TestLongPopsInTransactions(t *testing.T) {
 	})
 }
 
-// A streamed reply shows a consistent snapshot, without buffering the whole reply.
+// A long reply is streamed without being buffered in full, and stays complete even if its key is deleted while the
+// client reads.
 func TestLongRepliesGoOutInParts(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writer, names := c.Client(2), manyNames(2000)

@@ -52,7 +52,7 @@ func TestLibrariesSurviveFlushesAndFailures(t *testing.T) {
 		c.Boot(1, 2)
 		expectLibraryVersion(c, 1)
 
-		// A host that has missed a load becomes the primary.
+		// A host that was down during FUNCTION LOAD must have the new library when it later becomes the primary.
 		first := c.AwaitPrimary()
 		c.Kill(first)
 		c.Client(3-first).Expect("app", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(2))
@@ -144,7 +144,8 @@ func TestLibraryChangesNeedReplicas(t *testing.T) {
 	})
 }
 
-// The reader's scripts run on the primary without its rules, so it must not start any that can write.
+// The read-only user must be denied every command that may write, including EVAL and FCALL. Its ACL rules are not
+// checked again inside a script that is forwarded to the primary.
 func TestReaderRunsNothingThatMayWrite(t *testing.T) {
 	reader := resp.Catalog().Reader()
 	for _, cmd := range resp.Rows() {

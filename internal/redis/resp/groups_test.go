@@ -173,7 +173,7 @@ func TestEventsOfGroups(t *testing.T) {
 				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
 		}
 	})
-	inMinority(t, func(m *cluster.Cluster, minority int) { // an exact region has no xgroup events, but must not report a delivery as xadd
+	inMinority(t, func(m *cluster.Cluster, minority int) { // a Raft-replicated region reports MKSTREAM as xadd, and must emit no event for reads or acknowledgements
 		expect(m.Client(minority), m.Client(minority), append(groupRequests[:7:7], "DEL k"), "xadd xadd del")
 	})
 }

@@ -69,7 +69,7 @@ func TestKeysThatConfigSetEvictsCanBeRestored(t *testing.T) {
 func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
-		// A file takes the place of the directory for restore points.
+		// Make saving fail by putting a regular file where the directory for restore points belongs.
 		dir := filepath.Join(c.Dir(), "h2")
 		os.MkdirAll(dir, 0o700)
 		if err := os.WriteFile(filepath.Join(dir, "undo"), nil, 0o600); err != nil {
@@ -86,8 +86,8 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 	})
 }
 
-// The restore point of a prefix is hidden from release 86bf055d, which would replace the whole database with its
-// keys.
+// A restore point that holds only the keys of one prefix must not appear in the listing that older releases request.
+// They would replace the whole database with those keys.
 func TestSavedPrefixIsHiddenFromTheLastRelease(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
@@ -167,7 +167,8 @@ func TestMaxClientsDoesNotLockTheOperatorOut(t *testing.T) {
 	})
 }
 
-// leaveSessionsToTier turns a tier on, and evicts the sessions from the memory of both hosts.
+// leaveSessionsToTier enables a backing tier (an external server that stores all keys) and evicts the session:* keys
+// from every host's memory, so that only the tier has them.
 func leaveSessionsToTier(c *cluster.Cluster) {
 	_, addr := c.StartTier(9, 1)
 	turnOn := backing.Request{Action: backing.TurnOn}
@@ -192,7 +193,7 @@ func leaveSessionsToTier(c *cluster.Cluster) {
 func TestGuardSavesTheKeysOfATier(t *testing.T) {
 	var snapshotOfPrefix func(string) backup.Source
 	options := cluster.Options{SimulatesTier: true, ConfigureServer: func(_ int, config *resp.Config) { snapshotOfPrefix = config.SnapshotOfPrefix }}
-	// The keys are filtered before they are copied, both from memory and from the tier.
+	// expectCopied checks the number of keys in a snapshot that is restricted to a prefix.
 	expectCopied := func(prefix string, want int) {
 		t.Helper()
 		snapshot, _, err := snapshotOfPrefix(prefix)(context.Background(), "RespDB0")

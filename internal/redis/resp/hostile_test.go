@@ -34,10 +34,10 @@ type attack struct {
 	run  func(a *attacker)
 }
 
-// An attacker has a server to attack, and its connections.
+// An attacker holds the server under test and the connections that one attack has opened.
 type attacker struct {
 	*hall
-	scale int // 1, or 50 at full size
+	scale int // 1, or 50 with the -costs flag
 	sent  int
 	conns []*respconn.Conn
 	held  int // bytes in use, as recorded by measure
@@ -52,7 +52,7 @@ func (a *attacker) connect() *respconn.Conn {
 	return c
 }
 
-// say sends bytes, as far as the server reads them, and reads no answer.
+// say writes s in the background, and waits until the server has read as much as it will. It does not read replies.
 func (a *attacker) say(c *respconn.Conn, s string) {
 	a.sent += len(s)
 	go io.WriteString(c, s)
@@ -80,9 +80,9 @@ func (a *attacker) pour(c *respconn.Conn, n int, request func(i int) []string) {
 }
 
 const (
-	ofAttack  = 2000      // concurrent clients
+	ofAttack  = 2000      // the server's maxclients
 	perConn   = 48 << 10  // bytes that a connection costs: buffers, goroutine, client
-	noise     = 256 << 10 // what the node allocates meanwhile
+	noise     = 256 << 10 // allowance for the node's background allocations
 	pushQueue = 1 << 20
 	answers   = 8 << 20
 	unread    = 8 << 20
@@ -113,9 +113,8 @@ type cost struct {
 	cpu                     time.Duration
 }
 
-// TestHostile: whatever a malicious client sends, memory is bounded by the bytes sent or by a
-// limit, refusals are counted, nothing is left when the client has gone, and others are served
-// all the time.
+// For each attack, memory stays within the attack's allowance and the INFO counter has the expected value. After the
+// attacker disconnects, most of the memory is freed and another client is still served.
 func TestHostile(t *testing.T) {
 	lab.Long(t)
 	scale := 1

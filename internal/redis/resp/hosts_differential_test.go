@@ -26,7 +26,8 @@ func (c twin) compare(t *rapid.T, args ...string) {
 	}
 }
 
-// compareMessages sends a subscriber's request, and compares all that has arrived up to its reply.
+// compareMessages sends a request to both servers, and compares the replies and any pub/sub messages that precede
+// them.
 func (c twin) compareMessages(t *rapid.T, args ...string) {
 	read := func(conn *respconn.Conn) (all []string) {
 		for reply := conn.Do(args...); ; reply = conn.Receive() {
@@ -50,7 +51,8 @@ var (
 		"EVAL " + publishingScript + " 0", fmt.Sprintf("EVALSHA %x 0", sha1.Sum([]byte(publishingScript)))}
 )
 
-// TestAnyHostAnswersAsRedisDoes sends each request to a random host, of which one is light.
+// A cluster replies like a single Redis when each request goes to a random host: the primary, a replica, or a light
+// host, which only caches keys.
 func TestAnyHostAnswersAsRedisDoes(t *testing.T) {
 	real, s := redis(t), siteWithLight(t)
 	var clients, subscribers []twin

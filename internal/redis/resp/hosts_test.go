@@ -113,7 +113,7 @@ func TestHostIsMissingUntilRemoved(t *testing.T) {
 	})
 }
 
-// A pod that has crashed returns with its volume, at another address.
+// A crashed host rejoins the cluster when it restarts with the same disk at a new address, as a Kubernetes pod does.
 func TestCrashedHostReturnsElsewhere(t *testing.T) {
 	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "SET", "k", "v")
@@ -144,7 +144,8 @@ func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
 	})
 }
 
-// An ephemeral host that was dropped during a partition must rejoin with the current data.
+// A host with Ephemeral=true is removed from the cluster during a long partition. Afterwards, it must rejoin with the
+// current data.
 func TestDroppedEphemeralHostReturns(t *testing.T) {
 	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "MSET", "stays", "v", "goes", "v")
@@ -209,7 +210,7 @@ func TestRefusedWritesShowOnEveryHost(t *testing.T) {
 		expect(true)
 		client.Expect("#2", "DEL", "0", "1")
 		expect(true)
-		for i := range 30 { // as much as a garbage collection may free after a burst
+		for i := range 30 { // freeing a small part of the memory must not clear RefusedLately
 			client.Do("DEL", strconv.Itoa(i))
 		}
 		expect(true)

@@ -98,7 +98,8 @@ func (r *importRun) mustLoad(c *cluster.Cluster, entries []rdb.Entry) {
 	}
 }
 
-// withOldData runs a test on two hosts with disks, and with a link so slow that an import takes a second.
+// withOldData runs a test on two persistent hosts whose databases 0 and 1 hold keys with the value "old". The link
+// between the hosts is slow, so that the test can act in the middle of an import.
 func withOldData(t *testing.T, settings string, test func(c *cluster.Cluster)) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		(&importRun{host: 1}).mustLoad(c, generation("old"))
@@ -111,8 +112,8 @@ func withOldData(t *testing.T, settings string, test func(c *cluster.Cluster)) {
 	})
 }
 
-// seenIn returns "old" or "new" if a database holds that complete data set. Otherwise it returns "-LOADING" or the
-// unexpected reply.
+// seenIn returns "old" or "new" if a database has the full number of keys, and its first and last keys have that
+// value. Otherwise it returns "-LOADING" or the unexpected reply.
 func seenIn(client *respconn.Conn, database int) string {
 	reply := client.Try(fmt.Sprint("SELECT ", database), "MULTI", "DBSIZE", fmt.Sprint("MGET k0 k", importedKeys-1), "EXEC")
 	for _, value := range []string{"old", "new"} {
@@ -236,11 +237,11 @@ func TestImportOutlastsItsCommand(t *testing.T) {
 	}
 }
 
-// awaitPartOfImport waits until a host has lost its old keys and got some new ones. A report of progress
-// says only that the importing host has stored them.
+// awaitPartOfImport waits until a host holds some, but not all, of the imported keys. The importer's progress
+// callback is not enough, because it does not wait for replication.
 func awaitPartOfImport(c *cluster.Cluster, host int) {
 	for range 1000 {
-		if keys := regionOn(c, host, "A").Len(); keys > 1 && keys < importedKeys { // one key marks the import
+		if keys := regionOn(c, host, "A").Len(); keys > 1 && keys < importedKeys { // one key is the import's own marker
 			return
 		}
 		time.Sleep(time.Millisecond)

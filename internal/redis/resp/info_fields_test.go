@@ -114,7 +114,8 @@ func TestFieldsAsRedis(t *testing.T) {
 		for _, host := range c.Running() {
 			client := c.Client(host)
 			expectInfoFields(t, sectionsOfFields(client), infoFields)
-			// The lines describe this client, and the other clients of this host and of other hosts.
+			// Check every line, since the caller, other local clients and the clients of other hosts must all have Redis's
+			// fields.
 			for line := range strings.Lines(client.Do("CLIENT", "INFO") + client.Do("CLIENT", "LIST")) {
 				line, _, _ = strings.Cut(line, " host=")
 				if got := assignedName.FindAllString(line, -1); !slices.Equal(got, clientFields) {

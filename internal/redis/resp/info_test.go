@@ -44,7 +44,7 @@ func TestClientListShowsTheStateOfOtherClients(t *testing.T) {
 		inTransaction.Run("CLIENT SETNAME transaction", "SELECT 3", "WATCH x y", "MULTI", "GET x")
 		stalled.Run("CLIENT SETNAME stalled", "SETRANGE large 8000000 x")
 		stalled.Send("GET", "large")
-		c.Client(2) // has sent no command
+		c.Client(2) // a client that has sent no command is listed with cmd=NULL
 		time.Sleep(time.Second)
 		for _, host := range c.Running() {
 			observer := c.Client(host)
@@ -75,7 +75,7 @@ func TestEveryBackupCountsAsASave(t *testing.T) {
 			{"lateral backup FILE", func() {
 				before := client.Do("LASTSAVE")
 				download("LATERAL.BACKUP", "{}")
-				client.Expect(before, "LASTSAVE") // the file is not known to be written yet
+				client.Expect(before, "LASTSAVE") // the backup counts only once the client confirms that it has written the file
 				trustedClient(c, 2).Do("LATERAL.ARCHIVE", `{"action":"note"}`)
 			}},
 			{"redis-cli --rdb", func() { download("SYNC") }},

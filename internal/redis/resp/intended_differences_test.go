@@ -146,8 +146,8 @@ var (
 	keySpec    = regexp.MustCompile(`\[([a-z|]+ #-?\d+) [\[(][^\])]*[\])] (#-?\d+ #-?\d+ #-?\d+)`)
 )
 
-// namesIn reports whether all names in ours occur in theirs, except those that begin with one
-// of the exceptions.
+// namesIn reports whether every match of name in Lateral's reply (ours) also occurs in Redis's reply (theirs).
+// Matches that start with a prefix in except are ignored.
 func namesIn(name *regexp.Regexp, ours, theirs string, except ...string) bool {
 	known := name.FindAllString(theirs, -1)
 	for _, n := range name.FindAllString(ours, -1) {

@@ -77,8 +77,8 @@ func TestJavaValues(t *testing.T) {
 	c.Expect("-WRONGTYPE Operation against a key holding the wrong kind of value", "LATERAL.TREE", "h")
 }
 
-// TestJavaObjects: an object that only Java can read is returned as bytes, can be described as
-// text, and cannot be changed in part.
+// For a serialized Java object of an application class, GET returns the raw bytes, LATERAL.TREE shows the fields, and
+// APPEND fails.
 func TestJavaObjects(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.client(0, "2")

@@ -51,8 +51,8 @@ func TestLightHostsLinkOnlyWithTheOthers(t *testing.T) {
 	}
 }
 
-// A light host links with the light host that invited it. The extra link must not cause a fault or duplicate
-// requests.
+// Light hosts, which only cache keys, normally do not connect to each other, but they do if one has invited the
+// other. The extra link must not be reported as a fault, or duplicate entries in CLIENT LIST.
 func TestLightHostThatAnotherHasInvited(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(10 * time.Second)
@@ -73,7 +73,8 @@ func TestLightHostThatAnotherHasInvited(t *testing.T) {
 	})
 }
 
-// Light hosts with a cache region link with each other, because no host relays the changes of such a region.
+// Light (cache-only) hosts connect to each other if they have a region with Mode=invalidate, because the primary does
+// not relay that region's changes.
 func TestLightHostsWithOtherRegionsLinkWithAll(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(5 * time.Second)
@@ -98,8 +99,8 @@ func TestLightHostForgetsARemovedHost(t *testing.T) {
 	})
 }
 
-// Messages, scripts, ACL changes and CLIENT commands from one light host reach another. The receiver has slow
-// links, to expose a reply that does not wait for it.
+// PUBLISH, SCRIPT LOAD, ACL and CLIENT commands on one light (cache-only) host take effect on another. The links to
+// the receiving host are slow, to expose a command that replies too early.
 func TestLightHostsReachEachOther(t *testing.T) {
 	withLights(t, 2, func(c *cluster.Cluster) {
 		light, far, victim, subscriber := c.Client(3), c.Client(4), c.Client(4), subscriberAt(c, 4)
@@ -141,8 +142,8 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 	})
 }
 
-// Messages published on a light host stay in order during a fault. The start of the fault varies across the
-// network hops of the first messages.
+// Messages published on a light (cache-only) host stay in order during a partition or crash. Each run starts the
+// fault slightly later, to hit a different stage of delivery.
 func TestMessagesOfALightHostStayInOrder(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
 		"the primary is cut off":   func(c *cluster.Cluster) { c.Isolate(1) },

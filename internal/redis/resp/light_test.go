@@ -20,12 +20,13 @@ import (
 
 const (
 	roundTrip = 2 * cluster.Hop
-	// lightLease is the longest wait for an unresponsive light host. It covers the lease, one renewal in flight, and
-	// the primary's next periodic check.
+	// lightLease is the longest time that a write waits for an unresponsive host that has cached its key. It covers that
+	// host's read lease, one renewal in flight, and the primary's next periodic check.
 	lightLease = 2400 * time.Millisecond
 )
 
-// withLights runs a test on two default hosts and the given number of light hosts, which are numbered from 3.
+// withLights runs a test on a primary, a replica and the given number of light hosts, which are numbered from 3. A
+// light host has no full copy of the data, and caches the keys that its clients read.
 func withLights(t *testing.T, lights int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
 	o := cluster.Options{Hosts: 2 + lights, Light: 3}
 	for _, e := range edit {
@@ -90,7 +91,7 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 		if reply, took := timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
 			t.Errorf("HGETALL of a cached key = %s in %v, want [a 1 b 2] without delay", reply, took)
 		}
-		// The light host caches nothing of a database until some host has created it.
+		// Keys of database 1 are not cached until a write has created that database.
 		light.Run("SELECT 1")
 		light.Expect("nil", "GET", "s")
 		one.Run("SELECT 1", "SET other v")
@@ -119,8 +120,8 @@ func TestLightHostFetchesNoLargeCollectionForOneMember(t *testing.T) {
 	})
 }
 
-// A write invalidates a light host's cache before it is acknowledged. The slow link exposes a write that does not
-// wait.
+// A write is acknowledged only after the key has been invalidated on the light host that caches it. The link to that
+// host is slow, to expose a write that does not wait.
 func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		cluster.Run(t, cluster.Options{Hosts: hosts + 2, Light: hosts + 1}, func(c *cluster.Cluster) {
@@ -134,7 +135,7 @@ func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 					"FLUSHALL": "nil", "MULTI|SET k 1|INCR k|EXEC": "2", `EVAL "redis.call('SET', 'k', 'hidden')" 0`: "hidden", "MOVE k 1": "nil",
 				} {
 					conn.Run("SET k old", "SELECT 1", "DEL k", "SELECT 0")
-					time.Sleep(4*slowHop + 2*time.Second) // a host that delays writes all the time would lose its lease
+					time.Sleep(4*slowHop + 2*time.Second) // space the writes out, or the primary would revoke the slow host's read lease
 					reader.Expect("old", "GET", "k")
 					if _, took := timed(reader, "GET k"); took > 0 {
 						t.Fatalf("the light host had not cached the key before %s on h%d", requests, writer)
@@ -204,8 +205,8 @@ func TestLightHostWritesItsOwnKeyWithoutARecall(t *testing.T) {
 	})
 }
 
-// A new primary waits for the leases of the old primary to expire, so that a partitioned light host cannot serve
-// stale reads.
+// A new primary waits until the read leases granted by the old primary have expired, so that a partitioned host
+// cannot serve stale values from its cache.
 func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
 	for name, change := range map[string]func(c *cluster.Cluster){
 		"kill":     func(c *cluster.Cluster) { c.Kill(1) },

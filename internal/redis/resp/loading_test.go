@@ -27,7 +27,7 @@ const loading = "-LOADING Redis is loading the dataset in memory"
 
 // loads lets a test control which regions appear to be still loading.
 type loads struct {
-	unloaded sync.Map // by name
+	unloaded sync.Map // the set of region names that are still loading
 	waiting  atomic.Int32
 }
 
@@ -73,8 +73,8 @@ func (r loadingRegion) AwaitLoaded(ctx context.Context) error {
 	return nil
 }
 
-// whileLoading runs a test in virtual time. Database 0 is region A, 1 is B, 2 is C, which is opened
-// on first use, and keys with p: are in P.
+// whileLoading runs a test in virtual time, in which l controls which regions appear to be loading. Databases 0, 1
+// and 2 are the regions A, B and C, and keys with the prefix p: are in region P. C is opened on first use.
 func whileLoading(t *testing.T, test func(t *testing.T, h *hall, l *loads)) {
 	l := &loads{}
 	inTime(t, func(c *resp.Config) {

@@ -16,7 +16,8 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// The effect of SET on peers depends on the region.
+// A write's effect on a peer depends on the region's mode: a local region leaves the peer's value alone, an
+// invalidating region propagates DEL, and a replicated region propagates the new value.
 func TestSetOnOneNodeSeenOnTheOther(t *testing.T) {
 	s := newSite(t, 2)
 	for _, c := range []struct{ db, want string }{{"0", "old"}, {"1", "nil"}, {"2", "new"}, {"3", "new"}} {
@@ -26,7 +27,7 @@ func TestSetOnOneNodeSeenOnTheOther(t *testing.T) {
 			a.Until("old", "GET", "k")
 		}
 		switch c.db {
-		case "1": // in an invalidated region, only DEL affects peers
+		case "1": // with Mode=invalidate, SET does not affect peers, but DEL does
 			a.Expect("#0", "DEL", "k")
 		default:
 			a.Expect("OK", "SET", "k", "new")
@@ -222,7 +223,7 @@ func TestHashScanWithoutValues(t *testing.T) {
 	c.Expect("-ERR syntax error", "HSCAN", "h", "0", "MATCH", "NOVALUES", "x")
 }
 
-// In an invalidated region, each node has its own values. WATCH therefore detects a peer's DEL, but not a peer's
+// With Mode=invalidate, nodes share deletions but not values. WATCH therefore detects a peer's DEL, but not a peer's
 // SET.
 func TestWatchInInvalidatedRegion(t *testing.T) {
 	s := newSite(t, 2)
@@ -242,8 +243,8 @@ func TestWatchInInvalidatedRegion(t *testing.T) {
 	a.Expect("nil", "EXEC")
 }
 
-// WATCH protects a cache fill in an invalidated region. If a peer invalidates the absent key while the client
-// reads the data source, EXEC does not store the stale value.
+// WATCH protects a client that fills the cache after a miss. If a peer deletes the still absent key while the client
+// reads its data source, EXEC aborts and the stale value is not stored.
 func TestWatchBeforeFilling(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "1"), s.client(1, "1")
@@ -280,7 +281,8 @@ func (r crossed) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.Store.Do(ctx, c)
 }
 
-// An invalidation that races with the EXEC of a watched cache fill still removes the stale value.
+// If a watched key is invalidated after EXEC has checked it, but before the transaction's SET is stored, the stale
+// value must not remain in the cache.
 func TestFillRacingWithRemoval(t *testing.T) {
 	s := newSite(t, 1, func(c *resp.Config) {
 		open := c.Open

@@ -63,7 +63,7 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 		c.Boot(3)
 		awaitLeases(c)
 		expectNoEventsBuilt(c)
-		// The replica must be ready to notify as soon as it has become the primary.
+		// The second round follows a failover, and checks that the new primary also sends notifications.
 		for round := range 2 {
 			subscriber := c.Client(3)
 			subscriber.Run("PSUBSCRIBE *:expired")
@@ -78,8 +78,8 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 	})
 }
 
-// A write made while there were no subscribers carries no event name. If it reaches a replica after SUBSCRIBE, it
-// must not cause a notification.
+// While there are no subscribers, writes are replicated without their keyspace event names. If such a write reaches a
+// replica after SUBSCRIBE, it must not cause a notification.
 //
 //ci:race
 func TestSubscriberGetsNoEventWithoutItsName(t *testing.T) {

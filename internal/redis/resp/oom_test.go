@@ -13,7 +13,8 @@ import (
 
 const oom = "-OOM command not allowed when used memory > 'maxmemory'."
 
-// A queue that fills the memory can be drained, in a replicated region (0) as in an exact one (2).
+// At maxmemory, commands that add data fail with OOM, but reads, pops and moves still work, so that a queue can be
+// drained. Database 0 is a replicated region, and database 2 uses Raft.
 func TestCommandsAtTheMemoryLimit(t *testing.T) {
 	t.Parallel()
 	s := exactSite(t, 1, "0=R,2=X")

@@ -23,8 +23,8 @@ const (
 var attemptedKeys = []string{"SET s v", "SET ttl v EX 100", "HSET h f v", "SADD set m", "RPUSH l a", "ZADD z 1 m",
 	"XADD x 1 f v", "XGROUP CREATE x g 0", "XREADGROUP GROUP g c STREAMS x >"}
 
-// conditionalRequests pairs a request that leaves attemptedKeys unchanged with a similar request
-// that changes them.
+// conditionalRequests holds pairs of similar requests. On the data that attemptedKeys creates, the first request
+// changes nothing and the second modifies a key.
 var conditionalRequests = [][2]string{
 	{addScript + "s", addScript + "none"},
 	{pollScript + "none", pollScript + "l"},
@@ -77,7 +77,8 @@ var conditionalRequests = [][2]string{
 	{"FCALL pop 1 none", "FCALL pop 1 l"},
 }
 
-// expectAnsweredBy checks the prefix of a reply, and whether the request was forwarded to the primary.
+// expectAnsweredBy checks the prefix of the last reply, and whether the primary was involved. In virtual time, only a
+// forwarded request takes any time.
 func expectAnsweredBy(conn *respconn.Conn, primary bool, want string, requests ...string) {
 	conn.T.Helper()
 	got, took := timed(conn, requests...)
@@ -96,7 +97,8 @@ func expectForwarded(conn *respconn.Conn, want string, requests ...string) {
 	expectAnsweredBy(conn, true, want, requests...)
 }
 
-// describeKeys returns the values and TTLs of the keys that conditionalRequests use.
+// describeKeys summarizes the keys that conditionalRequests use: each key's DUMP and whether it exists without a TTL,
+// and the length and pending entries of the stream x.
 func describeKeys(conn *respconn.Conn) (all string) {
 	for _, key := range strings.Fields("s ttl h set l z none other") {
 		all += fmt.Sprintf("%s %q %t; ", key, conn.Do("DUMP", key), conn.Do("TTL", key) == "#-1")
@@ -162,8 +164,9 @@ func TestReplicaForwardsWhatThePrimaryMayAnswerDifferently(t *testing.T) {
 	})
 }
 
-// A script that uses randomness or time is always forwarded. Otherwise the primary would draw again after the
-// replica's attempt, and a script that writes at random would write too rarely.
+// A replica first tries a script locally, and forwards it only if it writes. A script that uses randomness or time
+// must always be forwarded. Otherwise, a random write would have to be chosen on both hosts, and would happen too
+// rarely.
 func TestAttemptEndsAtAnUndeterminedInput(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)
@@ -297,7 +300,8 @@ func TestAttemptInFullMemory(t *testing.T) {
 	})
 }
 
-// A replica rarely attempts a script that keeps writing, and resumes its attempts when the script stops writing.
+// A replica mostly stops trying a script locally if the script keeps writing and has to be forwarded anyway. Local
+// execution resumes once the script stops writing.
 func TestAttemptsBackOffAndResume(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)

@@ -44,7 +44,7 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	writeLists(replica, 10, "a")
 
 	server.CLI("CONFIG", "SET", "maxmemory", "1")
-	replica.Expect("#2", "RPUSH", "l0", "b") // stays in memory until the tier accepts writes again
+	replica.Expect("#2", "RPUSH", "l0", "b") // stays in memory until the backing Redis accepts writes again
 	expectPrefix(t, replica.Words("RPUSH l1 b"), "-OOM")
 	server.CLI("CONFIG", "SET", "maxmemory", "0")
 	replica.Until("OK", "SET", "k", "v")
@@ -66,7 +66,7 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	for _, request := range []string{"LLEN l0", "EXISTS l0", "DEL l0", "SUNIONSTORE k l0", "SCAN 0", "KEYS *"} {
 		expectPrefix(t, replica.Words(request), "-ERR cannot read from the remote tier")
 	}
-	server.Start() // empty, as after a failover that has lost writes
+	server.Start() // the backing Redis restarts empty, so Lateral must write its keys again
 	server.Until("it has what memory holds", func() bool { return strings.Contains(server.CLI("HVALS", "lateral:O:k"), "last") })
 }
 
@@ -88,7 +88,7 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	s := backedSite(t, server)
 	s.client(1, "0").Run("SET k old")
 	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
-	if _, err := node.OfNode(s.nodes[0]).Replicator().Failovers.Failover(t.Context(), 0); err != nil { // a new primary compares its keys with the tier
+	if _, err := node.OfNode(s.nodes[0]).Replicator().Failovers.Failover(t.Context(), 0); err != nil { // a new primary compares its keys with the backing Redis
 		t.Fatal(err)
 	}
 	for host := range 2 {

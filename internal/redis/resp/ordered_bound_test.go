@@ -23,7 +23,7 @@ import (
 // withPrefixes makes the keys loc:* local, and rep:* replicated.
 func withPrefixes(o *cluster.Options) { o.Map = cluster.Same(orderedMap + ",loc:*=Loc,rep:*=Rep") }
 
-// expectLast sends a pipeline, and compares its last reply.
+// expectLast sends the requests as a pipeline, and checks that the last reply equals want.
 func expectLast(conn *respconn.Conn, want string, requests ...string) {
 	conn.T.Helper()
 	if got := conn.Try(requests...); got != want {
@@ -111,8 +111,8 @@ func TestBoundTransactionsAreIsolated(t *testing.T) {
 	}, withPrefixes)
 }
 
-// The primary and a replica give the same reply to each scenario command when it uses a local region inside a
-// transaction that also writes to an ordered region.
+// Each command scenario runs on host-local keys, inside a transaction that also writes a cluster-wide key. The
+// replica has to forward such a transaction, and must give the same replies as the primary.
 func TestBoundScenarios(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 0)
@@ -131,7 +131,7 @@ func TestBoundScenarios(t *testing.T) {
 				for _, word := range resptest.Words(step.Request) {
 					args = append(args, string(word))
 				}
-				// Libraries belong to the whole cluster, so only one host changes them.
+				// Function libraries are cluster-wide, so running the command on both hosts would apply it twice.
 				if args[0] == "FUNCTION" {
 					two.Do(args...)
 					continue

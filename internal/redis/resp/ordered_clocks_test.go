@@ -22,8 +22,8 @@ type skewedCluster struct {
 	*cluster.Cluster
 	skews   [4]atomic.Int64
 	written time.Time
-	// startupLog is the length of host 1's log when the cluster had formed. Until then, both hosts may
-	// dial each other, and close one of the two links.
+	// startupLog is the length of host 1's log output once the cluster has formed. Earlier "link down" messages are
+	// harmless: both hosts may dial at once, and then close the duplicate link.
 	startupLog int
 }
 
@@ -120,7 +120,7 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 		c.setClock(host, skew)
 		time.Sleep(time.Minute)
 		slack := time.Duration(0)
-		if skew < 0 { // the downtime is unknown
+		if skew < 0 { // a clock that was set back hides the downtime, so the key may expire late
 			slack = time.Since(c.written)
 		}
 		c.Boot(1, 2)

@@ -31,7 +31,7 @@ func onThreeSmallHosts(t *testing.T, test func(c *cluster.Cluster)) {
 	})
 }
 
-// outrunLog writes so much that an absent host needs a full sync.
+// outrunLog writes 40 MiB to overflow the replication log, so that a disconnected host needs a full sync.
 func outrunLog(conn *respconn.Conn) {
 	value := strings.Repeat("x", 1<<20)
 	for range 40 {
@@ -153,7 +153,8 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 	}
 }
 
-// A blocked pop that a deposed primary forwards during its full sync still gets its job after the link breaks.
+// A former primary forwards a client's BRPOP to the new primary while it receives a full sync. The client must get
+// the popped item even if the network fails before the reply arrives.
 func TestJobsOutlastABreakDuringAFullSync(t *testing.T) {
 	onThreeSmallHosts(t, func(c *cluster.Cluster) {
 		c.Client(1).Expect("OK", "SET", "filler", strings.Repeat("x", 4<<20))

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// The primary drops a replica that needs too long for a large value. The replica's clients must
-// then be served without waiting for that value.
+// The primary stops waiting for a replica that takes too long to receive a large value. The replica's clients must
+// then be served before the transfer has finished.
 func TestDroppedReplicaAnswersDuringALargeTransfer(t *testing.T) {
 	const size = 8 << 20
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

@@ -67,7 +67,7 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	}
 }
 
-// A slow replica that the primary has dropped must not serve incomplete data after a failover.
+// A replica that has fallen out of sync because of a slow link must not serve incomplete data after a failover.
 //
 //ci:race
 func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
@@ -92,8 +92,8 @@ func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
 	})
 }
 
-// When a fourth host crashes, the remaining hosts compare their regions one by one. That sync must not overtake
-// log records that are still in flight to host 3.
+// The crash of host 4 makes the remaining hosts reconcile their data. This must not deliver writes to host 3 ahead of
+// its delayed replication stream, or its clients could see partial transactions.
 func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
 		c.Delay(1, 3, 100*time.Millisecond)
@@ -197,8 +197,8 @@ func TestOrderedLinksBreak(t *testing.T) {
 	}
 }
 
-// Resetting a high-latency link must not create two primaries, although reconnecting takes two round trips, which
-// is longer than a host is given to answer a dial.
+// A connection reset on a high-latency link must not make the replica take over, even though the two round trips
+// needed to reconnect exceed the time allowed for answering a dial.
 func TestOrderedSlowLinkBreaks(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 170*time.Millisecond)
@@ -287,7 +287,8 @@ func TestOrderedHostResumesByPosition(t *testing.T) {
 	}
 }
 
-// A full sync gives a correct replica while keys of every type are changed, expired, deleted and recreated.
+// A new replica ends up with the primary's data, even if keys of every type are changed, expired, deleted and
+// recreated during its full sync.
 func TestOrderedFullSyncDuringWrites(t *testing.T) {
 	lab.Slow(t)
 	writes := []string{"RPUSH l%d %d", "LPUSH l%d %d", "LPOP l%d 1%d", "LSET l%d 0 %d", "DEL l%d s%d", "SADD s%d %d", "SREM s%d %d", "HINCRBY h%d %d 1", "HDEL h%d %d",

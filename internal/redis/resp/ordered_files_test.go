@@ -10,8 +10,8 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// A write is acknowledged only when both hosts have written it to their files. This also holds with a 150 ms
-// delay, where the watchdog resumes the loop before the disk write returns.
+// A write is acknowledged only when both hosts have written it to their files. The 150 ms case is slow enough that
+// the host resumes other work on a new goroutine while the disk write is still blocked.
 func TestReplyWaitsForTheFilesOfBothHosts(t *testing.T) {
 	for _, delay := range []time.Duration{10 * time.Millisecond, 150 * time.Millisecond} {
 		for slow := 1; slow <= 2; slow++ {

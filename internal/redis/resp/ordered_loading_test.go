@@ -31,8 +31,8 @@ func startSlowly(c *cluster.Cluster, host int) {
 	c.Start(host)
 }
 
-// withoutCopy runs a test while host 2 is still loading its data: after a restart, a crash and a reinstallation.
-// Host 1 is the primary.
+// withoutCopy runs a test while host 2 has no usable data yet, and forwards commands to the primary, host 1. There
+// are three subtests: after a restart, after a crash, and after a reinstallation.
 func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
 	slowFullSync := func(c *cluster.Cluster) {
 		for i := range 200 {
@@ -142,7 +142,7 @@ func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
 //ci:race
 func TestTrackingOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
-		time.Sleep(time.Second) // the beginning of a full sync clears all caches
+		time.Sleep(time.Second) // let the full sync start first, because it invalidates all client-side caches
 		two.Run("HELLO 3", "CLIENT TRACKING ON")
 		two.Expect("old", "GET", "k")
 		expectReplies(two, ">invalidate [k]<")
@@ -267,8 +267,9 @@ func TestClientsWaitWhileAllHostsLoad(t *testing.T) {
 	})
 }
 
-// After a takeover, the primary lacks writes that only the loading host has. That host must not forward commands,
-// because a new write on the primary would cause those writes to be discarded.
+// After a forced takeover by an outdated host, the newest writes exist only on the host that is still loading its
+// files. The loading host must not forward commands, because a write on the outdated primary would cause those newest
+// writes to be discarded.
 func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Stop(2)

@@ -93,7 +93,7 @@ func TestOnlyInSyncReplicasCauseOOM(t *testing.T) {
 	})
 }
 
-// An in-sync replica whose memory is full must be able to rejoin after a restart.
+// A replica that has reached maxmemory must be able to get back in sync after a restart.
 func TestFullReplicaRejoins(t *testing.T) {
 	cluster.Run(t, withMemory(map[int]int64{1: 40000, 2: 4000}), func(c *cluster.Cluster) {
 		client := c.Client(2)

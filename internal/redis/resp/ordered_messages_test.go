@@ -65,8 +65,8 @@ func publishNumbers(conn *respconn.Conn, stop *atomic.Bool) {
 	conn.Try("PUBLISH c 0")
 }
 
-// Messages published on a replica stay in order during a fault. The start of the fault varies across the network
-// hops of the first messages.
+// Messages published on a replica stay in order during a network fault. Each run starts the fault slightly later, to
+// hit a different stage of delivery.
 func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
 		"the primary is cut off": func(c *cluster.Cluster) { c.Isolate(1) },
@@ -106,8 +106,8 @@ func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 	}
 }
 
-// A deposed primary must not deliver an old message after newer messages. Here it holds message 1 for a commit
-// that only the publisher's host learns of.
+// A former primary must not deliver an old pub/sub message after newer messages. Here it is partitioned while message
+// 1 waits for its transaction to commit, and reconnects after message 2 was published.
 //
 //ci:race
 func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
@@ -186,7 +186,7 @@ func TestExitHidesNoLostMessage(t *testing.T) {
 						if errors.Is(err, os.ErrDeadlineExceeded) {
 							t.Fatalf("the subscriber is still connected with %d messages, want %d or a disconnect", got, messages)
 						}
-						// At these rates, a stopping host has the time to send its backlog.
+						// At 250 kB/s or more, a graceful shutdown has enough time to send all pending messages.
 						if err != nil && name == "stop" && rate >= 250_000 {
 							t.Errorf("the subscriber was disconnected after %d messages, want all %d", got, messages)
 						}

@@ -21,7 +21,8 @@ import (
 // sync.
 const slowHop = 50 * time.Millisecond
 
-// A read on the primary or on a quick replica that sees a write is answered only when the slow replica has it too.
+// A read that sees a new write must not return until the slowest in-sync replica also has that write. Otherwise, a
+// later read on that replica could return the old value.
 func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 	reads := map[string]func(c *cluster.Cluster, host int){
 		"Get":       func(c *cluster.Cluster, host int) { textRegion(c, host, "A").Get(c.T.Context(), "k") },
@@ -114,7 +115,7 @@ func TestRestOfARefusedPipelineIsRefused(t *testing.T) {
 		three := c.Client(3)
 		c.Isolate(3)
 		time.Sleep(5 * time.Second)
-		io.WriteString(three, "INCR n\r\nBLPOP loc:none 20\r\nINCR n\r\n") // the pop lasts until the host is back
+		io.WriteString(three, "INCR n\r\nBLPOP loc:none 20\r\nINCR n\r\n") // BLPOP delays the second INCR until the partition has healed
 		first := three.Receive()
 		c.Heal()
 		expectReplies(three, "nil", first)

@@ -27,7 +27,8 @@ jcs.region.Rep.cacheattributes.Mode=replicate
 
 const orderedMap = "0=A,1=B,2=Loc,3=Rep"
 
-// inOrderedCluster runs a test on hosts that have the regions of orderedFile, no secret and no data on disk.
+// inOrderedCluster runs a test on a cluster without authentication or persistence. By default, databases 0 and 1 are
+// ordered (written through the primary), 2 is local, and 3 has Mode=replicate.
 func inOrderedCluster(t *testing.T, hosts int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
 	o := cluster.Options{Hosts: hosts, Uninvited: true, File: cluster.Same(orderedFile), Map: cluster.Same(orderedMap), ConfigureServer: allowNaps}
 	for _, e := range edit {
@@ -63,8 +64,8 @@ func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	if ms == 0 {
 		return h.Handler.Handle(ctx, r)
 	}
-	// A script holds the command lock's mutex until it counts as slow, and virtual time cannot advance while a
-	// goroutine waits for a mutex. Prolong makes other goroutines wait on a channel instead.
+	// Virtual time cannot advance while a goroutine waits for a mutex, and the running script may hold the command lock's
+	// mutex. Prolong makes other goroutines wait on a channel instead, so that the sleep can finish.
 	if h.commandLock.Hold() == nil {
 		h.commandLock.Prolong(func() bool { return false })
 		defer h.commandLock.Shorten()
@@ -73,7 +74,7 @@ func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	return nil
 }
 
-// number reads an integer reply, or a string with a number; nil is 0.
+// number parses an integer reply or a numeric string reply. It treats a nil reply as 0.
 func number(reply string) (n int, ok bool) {
 	if reply == "nil" {
 		return 0, true
@@ -200,8 +201,8 @@ func (r *race) read(host int, c *respconn.Conn) {
 	}
 }
 
-// end stops the clients. It checks that every acknowledged write ran exactly once, and that no command took longer
-// than pause. Reads have the same limit, because they wait for writes to their keys.
+// end stops the clients. It checks that every acknowledged write ran exactly once, and that no read or write took
+// longer than pause, except on the hosts in mayFailOn.
 func (r *race) end(pause time.Duration) {
 	t := r.c.T
 	t.Helper()

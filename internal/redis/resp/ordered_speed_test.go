@@ -82,8 +82,8 @@ func TestPipelinedTransactionsShareARoundTrip(t *testing.T) {
 	})
 }
 
-// Commands give the same results alone, in a pipeline and in a transaction, although the last two reuse editing
-// state between commands.
+// Commands give the same results alone, in a pipeline and in a transaction, although pipelines and transactions batch
+// consecutive changes to a collection.
 func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 	forms := strings.Split("LPUSH l N|RPUSH l N N N N N N N N|LPOP l|RPOP l 2|LREM l 0 N|LMOVE l m LEFT RIGHT|ZADD z N N N N N N N N|ZADD z x N|"+
 		"ZPOPMIN z|ZREM z N|ZINCRBY z N N|HSET h N N N N|HINCRBY h N 1|HDEL h N|SADD l N|XADD x MAXLEN 150 1-* f N|"+
@@ -227,8 +227,8 @@ func (h logHook) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, r)
 }
 
-// A read must not bypass the command lock for a key that a running script has changed, even though the change is
-// not in the log yet.
+// While a script holds the command lock, other clients may read only the keys that the script has not changed, so
+// that they never see its partial effects.
 //
 //ci:race
 func TestBypassingReadSeesNoPartOfAScript(t *testing.T) {

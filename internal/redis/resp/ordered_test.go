@@ -205,7 +205,8 @@ func TestOrderedNodesWithDifferentMaps(t *testing.T) {
 	}, swapped)
 }
 
-// A subscriber on any host finds the writes that came before a message.
+// When a subscriber receives a message, its host already has the writes that preceded the PUBLISH or were in the same
+// transaction or script.
 func TestOrderedMessageFollowsItsWrites(t *testing.T) {
 	for _, publisher := range []int{1, 2} {
 		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {

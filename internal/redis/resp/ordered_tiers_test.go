@@ -19,8 +19,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// onDisks gives region A a disk tier. For each host, inMemory is the number of keys kept in memory, and attributes
-// has extra configuration lines.
+// onDisks returns an option that makes region A evict keys to disk. For each host, inMemory is the number of keys
+// kept in memory, and attributes has extra configuration lines.
 func onDisks(t *testing.T, inMemory map[int]int, attributes map[int]string) func(*cluster.Options) {
 	return onDisksIn(t.TempDir(), inMemory, attributes)
 }

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A specimen is a kind of key, with two writes that keep its TTL.
+// A specimen is a sample key of one data type, with two write commands that do not change the key's TTL.
 type specimen struct{ key, first, second string }
 
 var specimens = []specimen{
@@ -38,7 +38,7 @@ func asCall(request string) string {
 	return "redis.call('" + strings.Join(strings.Fields(request), "','") + "') "
 }
 
-// withDeadlines returns a description of all keys, followed by the expiry time of each specimen.
+// withDeadlines returns the contents of the selected database, followed by the PEXPIRETIME of each key in specimens.
 func withDeadlines(c *respconn.Conn) string {
 	all := strings.ReplaceAll(contentsOf(c), "xxxxxxxxxx", "")
 	for _, s := range specimens {
@@ -117,7 +117,8 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 	})
 }
 
-// A forwarded write waits for a running script, even if the script is too short to count as slow.
+// A write forwarded by a replica must not run in the middle of a script on the primary, even if the script takes only
+// a few milliseconds.
 func TestWriteOfAReplicaWaitsForAShortScript(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		primary, replica := c.Client(1), c.Client(2)
@@ -168,7 +169,8 @@ func TestNothingIsEvictedWithinATransaction(t *testing.T) {
 	})
 }
 
-// randomProgram returns parts of a script, each of which leaves its key with a TTL in Redis.
+// randomProgram returns one to four random Lua fragments that write keys and may sleep. In Redis, no fragment could
+// leave a key without a TTL, because keys do not expire during a script.
 func randomProgram(random *rand.Rand) (parts []string) {
 	for range 1 + random.IntN(4) {
 		s := specimens[random.IntN(len(specimens))]

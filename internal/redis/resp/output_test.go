@@ -120,7 +120,7 @@ func TestOutputLimit(t *testing.T) {
 	})
 }
 
-// logged is a log that tests can read.
+// logged is a buffer for log output that is safe for concurrent use.
 type logged struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -172,7 +172,7 @@ func TestOtherProtocols(t *testing.T) {
 	if got := log.count("HTTP or TLS"); got != 1 {
 		t.Errorf("the warning was logged %d times, want 1", got)
 	}
-	// A client library gets an answer, whatever the command is.
+	// Similar bytes inside a well-formed RESP request get an error reply, and the connection stays open.
 	for _, words := range [][]string{{"\ufeffSET", "k", "v"}, {"\x00"}, {"GET", "k", "HTTP/1.1"}} {
 		if got := first.Do(words...); !strings.HasPrefix(got, "-ERR") {
 			t.Errorf("%q = %q, want an error reply", words, got)

@@ -48,7 +48,7 @@ func TestPublisherBeforeTheFirstLink(t *testing.T) {
 	for name, apart := range map[string]time.Duration{"briefly": 0, "for long": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			startApart(t, func(c *cluster.Cluster) {
-				c.Net.Heal(cluster.Addr(1), cluster.Addr(3)) // a publisher needs the primary
+				c.Net.Heal(cluster.Addr(1), cluster.Addr(3)) // PUBLISH on host 3 requires a connection to the primary
 				c.AwaitReady(3)
 				subscriber := c.Client(2)
 				subscriber.Run("SUBSCRIBE news")

@@ -211,8 +211,8 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 	})
 }
 
-// PUBLISH on a replica waits only briefly for an unresponsive host, although the primary's heartbeats do not cover
-// their link.
+// PUBLISH on a replica waits only about two seconds for a subscriber's unresponsive host, even though neither of the
+// two hosts is the primary.
 func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 	for name, options := range map[string]cluster.Options{"follower": {Hosts: 3}, "light": {Hosts: 3, Light: 3}} {
 		t.Run(name, func(t *testing.T) {
@@ -366,7 +366,8 @@ func TestScriptFlags(t *testing.T) {
 	})
 }
 
-// scanAll sends each call of a scan to the connection that next returns. The request has C for the cursor.
+// scanAll runs a scan to its end, and returns the sorted, distinct results. Each call uses the connection that next
+// returns. In request, C is the placeholder for the cursor.
 func scanAll(next func() *respconn.Conn, request string) (found []string) {
 	for i, cursor := 0, "0"; i == 0 || (cursor != "0" && i < 10_000); i++ {
 		reply := next().Words(strings.Replace(request, " C ", " "+cursor+" ", 1))

@@ -94,8 +94,8 @@ func TestEmptyHostSaysWhatItsSourceLacks(t *testing.T) {
 	})
 }
 
-// A removed set member must not return with a stale host. The member's tombstone can be purged when the set is
-// next written, and the merge with the stale host is such a write.
+// A set member that was removed while a host was down must not reappear when that host restarts. Merging the host's
+// old copy writes to the set, and a write may purge the member's tombstone.
 func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		for pause := time.Duration(0); pause < 4*time.Second; pause += 500 * time.Millisecond {

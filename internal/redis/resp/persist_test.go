@@ -35,7 +35,8 @@ func inMergingCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
 	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(mergingFile) })
 }
 
-// inBothModes runs a test on the ordered and on the replicated database.
+// inBothModes runs a test twice on a persistent cluster: with Mode=ordered and with Mode=replicate. The function on
+// connects to a host and selects the database under test.
 func inBothModes(t *testing.T, hosts int, test func(c *cluster.Cluster, on func(host int) *respconn.Conn)) {
 	for mode, database := range map[string]string{"ordered": "0", "replicated": "3"} {
 		t.Run(mode, func(t *testing.T) {
@@ -71,7 +72,7 @@ func purge(c *cluster.Cluster) {
 	}
 }
 
-// contentsOf describes all keys of the selected database.
+// contentsOf returns the selected database as a sorted list of the form "key=value; key=value".
 func contentsOf(c *respconn.Conn) string {
 	c.T.Helper()
 	sorted := func(reply string) string {
@@ -183,7 +184,7 @@ func weekWithout(c *cluster.Cluster, on func(int) *respconn.Conn, off int) (want
 	c.Stop(stays)
 	time.Sleep(7 * 24 * time.Hour)
 	c.Boot(stays)
-	on(stays).Run("HSET profile c 3") // a small hash forgets old removals when it is written
+	on(stays).Run("HSET profile c 3") // writing to a small hash purges its old field tombstones
 	return "jobs=[b]; kept=1; new=1; profile=2 3 b c; prolonged=1; set=b"
 }
 
@@ -470,12 +471,12 @@ func TestInterruptedMergeLosesNothing(t *testing.T) {
 		c.Isolate(2)
 		writer := c.Client(1)
 		writer.Run("SELECT 3", "SET missed 1")
-		for range 40 { // more than the log holds
+		for range 40 { // overflow the 1 MiB replication log
 			writer.Run("SET ballast " + strings.Repeat("x", 60<<10))
 		}
 		writer.Run("DEL ballast")
 		time.Sleep(10 * time.Second)
-		c.Disks[1].SetFailure(errors.New("broken")) // so that the files of h2 have the last writes
+		c.Disks[1].SetFailure(errors.New("broken")) // so that only h2 persists the following writes
 		c.Delay(1, 2, 400*time.Millisecond)
 		c.Heal()
 		for range 10_000 {

@@ -131,7 +131,8 @@ func TestOriginSkipsAReplyThatDoesNotFit(t *testing.T) {
 			t.Errorf("pipeline replies = %.100q, want #3, OOM and s", got)
 		}
 
-		// A pop has taken effect when its reply arrives, so it must not be answered with an error.
+		// The primary has already popped the item, so an OOM error would be false. The client must get the item or be
+		// disconnected.
 		expectValue(light, mebibytes(2), "LPOP", "jobs")
 		light.Send("LPOP", "jobs")
 		if got, err := light.TryReceive(); err == nil {
@@ -150,7 +151,7 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 	cluster.Run(t, memory.on(1, cluster.Options{}), func(c *cluster.Cluster) {
 		client := c.Client(2)
 		memory.lasts.Store(true)
-		for _, size := range []int{2, 5} { // in one frame, and in parts
+		for _, size := range []int{2, 5} { // 2 MiB is forwarded in one frame, and 5 MiB in several
 			// The commands are small, so only the memory check on arrival at the primary can refuse this transaction.
 			client.Run("MULTI", "INCR runs")
 			for range 16 * size {
@@ -161,7 +162,7 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 		}
 		client.Expect("#0", "EXISTS", "k", "runs")
 
-		// A client does not notice a short lack of memory.
+		// If memory becomes available soon enough, the write succeeds without an error.
 		time.AfterFunc(500*time.Millisecond, func() { memory.lasts.Store(false) }) // virtual time
 		client.Expect("#5242880", "APPEND", "k", mebibytes(5))
 	})
@@ -185,8 +186,8 @@ func TestReplicaResumesAfterAShortage(t *testing.T) {
 	})
 }
 
-// A replica that lacks the memory for a write retries with backoff. Its client made that write, and must get a
-// reply although the replica cannot apply the record.
+// A replica that lacks the memory to apply a write retries with backoff. The client that sent the write through this
+// replica must still get its reply.
 func TestSustainedShortageIsRetriedSlowly(t *testing.T) {
 	t.Parallel()
 	var memory shortage

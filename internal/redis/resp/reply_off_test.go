@@ -19,7 +19,7 @@ func sendLines(conn *respconn.Conn, lines ...string) {
 	io.WriteString(conn, strings.Join(lines, "\r\n")+"\r\n")
 }
 
-// mutedLoad increments n 300 times, and has transactions, reads and errors in between.
+// mutedLoad is a pipeline that increments the key n 300 times, mixed with transactions, reads and failing commands.
 var mutedLoad = slices.Repeat([]string{"INCR n", "MULTI", "INCR n", "EXEC", "GET n", "LPUSH n wrong", "INCR n"}, 100)
 
 func TestRepliesOffKeepsPipelining(t *testing.T) {
@@ -39,7 +39,7 @@ func TestRepliesOffKeepsPipelining(t *testing.T) {
 	})
 }
 
-// CLIENT REPLY OFF also suppresses forwarded replies that reach the event loop after the client's turn has ended.
+// CLIENT REPLY OFF also suppresses the replies to forwarded commands, which reach the event loop asynchronously.
 //
 //ci:race
 func TestRepliesOffInAnEventLoop(t *testing.T) {

@@ -129,7 +129,8 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 	})
 }
 
-// A blocked read that a loading host has forwarded to the primary survives another restart of that host.
+// Blocked clients survive a graceful restart of their host. This includes an XREAD that the host forwarded to the
+// primary while it was still loading its data.
 func TestRestartKeepsRelayedReads(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		one, worker, reader := c.Client(1), c.Client(2), c.Client(2)
@@ -237,7 +238,8 @@ func TestRestartRunsEachRequestOnce(t *testing.T) {
 	})
 }
 
-// countInPipelines checks that a counter rises by one with each request.
+// countInPipelines sends pipelines of INCR, GET and transactions until done is closed. It fails the test if an
+// increment is lost or repeated.
 func countInPipelines(conn *respconn.Conn, key string, done <-chan struct{}) {
 	const rounds = 10
 	pipeline := strings.Repeat(fmt.Sprintf("INCR %[1]s\r\nGET %[1]s\r\nMULTI\r\nINCR %[1]s\r\nEXEC\r\n", key), rounds)
@@ -247,7 +249,7 @@ func countInPipelines(conn *respconn.Conn, key string, done <-chan struct{}) {
 			last = true
 		default:
 		}
-		io.WriteString(conn, pipeline) // a failure shows in the replies
+		io.WriteString(conn, pipeline) // a write error makes the reads below fail
 		for range rounds {
 			n += 2
 			for _, want := range []string{fmt.Sprint("#", n-1), strconv.Itoa(n - 1), "OK", "QUEUED", fmt.Sprintf("[#%d]", n)} {
@@ -315,7 +317,7 @@ func TestRestartClearsClientCaches(t *testing.T) {
 		receiver.Run("SUBSCRIBE __redis__:invalidate")
 		const flush, redirectedFlush = ">invalidate nil<", "[message __redis__:invalidate nil]"
 		c.StopForRestart(host)
-		expectReplies(conn, flush) // before the other host can change the key
+		expectReplies(conn, flush) // the cache is flushed at shutdown, because a stopped host cannot send invalidations
 		expectReplies(receiver, redirectedFlush)
 		c.Boot(host)
 		conn.Send("GET", "k")

@@ -23,8 +23,8 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// recallOn returns the client that lateral restore uses, connected to a host. It reads flushed data in as many
-// passes as possible.
+// recallOn connects the client that lateral restore uses to a host. PassBytes is minimal, to exercise reading a
+// restore point in several passes.
 func recallOn(c *cluster.Cluster, host int) *archiveclient.Client {
 	conn, err := c.Dial(context.Background(), host, cluster.TrustedPort)
 	if err != nil {
@@ -74,7 +74,7 @@ func keptFiles(c *cluster.Cluster, host int) (paths []string) {
 	return paths
 }
 
-// ballast is a value large enough that flushing it triggers a snapshot.
+// ballast is a value large enough that removing it with FLUSHDB makes the host compact its log into a snapshot.
 var ballast = strings.Repeat("x", 500<<10)
 
 func TestFlushIsUndoneAfterAnyStop(t *testing.T) {

@@ -56,14 +56,14 @@ jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true
 jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
 `
 
-// regions maps the database numbers of a site, and the key prefix ses:, to regions.
+// regions is the tests' default mapping from database numbers, and the key prefix ses:, to regions.
 const regions = "0=Loc,1=Inv,2=Rep,3=Ses,ses:*=Ses"
 
 // A site is a test cluster that runs in real time and serves on real sockets, which event loops and client
 // libraries need. Its slices index the nodes from 0.
 type site struct {
 	*cluster.Cluster
-	started  bool   // the first nodes are up
+	started  bool   // newSite has finished starting the initial nodes
 	more     string // extra lines for the cache.ccf
 	persists bool   // the nodes have state directories
 	nodes    []*cluster.Node

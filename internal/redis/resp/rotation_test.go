@@ -31,7 +31,8 @@ func rotateOn(c *cluster.Cluster, host int) {
 	}
 }
 
-// expectRotated checks that the hosts have finished a rotation, and share a single secret that differs from old.
+// expectRotated checks that the hosts have finished rotating the cluster secret, and share a single secret that
+// differs from old.
 func expectRotated(c *cluster.Cluster, old string, hosts ...int) {
 	c.T.Helper()
 	want := securityOf(c, hosts[0]).Secrets

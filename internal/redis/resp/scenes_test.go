@@ -54,7 +54,7 @@ a LPUSH l a b c|a RPUSH l d|a EXPIRE l 100|a LSET l 0 x|a LINSERT l AFTER x y|a 
 	{"notifications asked for", `a CONFIG SET notify-keyspace-events gKE|a CONFIG GET notify-keyspace-events|a CONFIG SET notify-keyspace-events ?|a CONFIG SET notify-keyspace-events ""`},
 }
 
-// A play holds the two connections that run a scene against one server.
+// A play holds the two connections, "a" and "b", that run a scripted exchange against one server.
 type play struct {
 	conns map[string]*respconn.Conn
 	multi map[string]bool // connections inside MULTI, where a PING would be queued
@@ -74,7 +74,7 @@ func newPlay(t *testing.T, path, proto, db string) *play {
 	return p
 }
 
-// close resets both connections before closing them, so that their subscriptions cannot affect the next play.
+// close sends RESET on both connections before closing them, so that their subscriptions cannot affect the next test.
 func (p *play) close() {
 	for who, c := range p.conns {
 		if fmt.Fprint(c, "RESET\r\n"); !p.ended[who] {
@@ -85,7 +85,8 @@ func (p *play) close() {
 	}
 }
 
-// do sends a request on one connection, and returns what each of them then reads.
+// do sends a request on the connection named who, and returns the replies and messages that both connections then
+// receive.
 func (p *play) do(who string, args []string) string {
 	c := p.conns[who]
 	c.Send(args...)
@@ -111,7 +112,7 @@ func (p *play) heard(who string) string {
 	var b strings.Builder
 	p.n++
 	fence := fmt.Sprint("fence", p.n)
-	fmt.Fprint(p.conns[who], "PING "+fence+"\r\n") // fails when the other side has closed
+	fmt.Fprint(p.conns[who], "PING "+fence+"\r\n") // a write error shows up as a failed read below
 	for {
 		s := p.next(who)
 		if s == fence || s == "[pong "+fence+"]" {
@@ -181,7 +182,8 @@ func TestPipelinesAsRedis(t *testing.T) {
 	}
 }
 
-// The effects of connections on each other are as in Redis.
+// In each scripted exchange between two connections, Lateral sends the same replies and messages as Redis, apart from
+// the documented differences.
 //
 //ci:smoke
 func TestScenesAsRedis(t *testing.T) {

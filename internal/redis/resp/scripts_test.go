@@ -148,7 +148,8 @@ var luaTexts = []string{
 	`#!lua`,
 }
 
-// TestScriptsAsRedis: each script returns the same as in Redis, and leaves the same data.
+// Each script in luaTexts gives the same reply as in Redis, apart from the documented differences, and leaves the
+// same value in KEYS[1].
 //
 //ci:smoke
 func TestScriptsAsRedis(t *testing.T) {
@@ -169,7 +170,7 @@ func TestScriptsAsRedis(t *testing.T) {
 	}
 }
 
-// disturbed wraps a store, and calls the function in then once, after the next read.
+// disturbed wraps a Store to inject a concurrent change. After the next Get, it calls the stored function once.
 type disturbed struct {
 	keyspace.Store
 	then *atomic.Pointer[func()]
@@ -268,7 +269,7 @@ func TestLoadedScriptsStay(t *testing.T) {
 	c.Expect("[#0 #1]", "SCRIPT", "EXISTS", strings.Repeat("0", 40), sum)
 }
 
-// TestPatternsAsRedis: patterns find, capture and replace the same as in Redis.
+// Random Lua patterns give the same results as in Redis with string.find, match, gmatch and gsub.
 //
 //ci:smoke
 func TestPatternsAsRedis(t *testing.T) {

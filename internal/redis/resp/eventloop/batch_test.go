@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Writes are delayed only if they are frequent.
+// writeRate classifies writes as frequent, and therefore worth batching, only at a high rate per second.
 func TestPace(t *testing.T) {
 	for _, c := range []struct {
 		writes   int

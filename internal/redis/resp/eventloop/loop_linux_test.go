@@ -53,8 +53,8 @@ func TestFlushWhenDue(t *testing.T) {
 	}
 }
 
-// A peer holds both ends of a socket pair. Each turn passes one received byte to onByte, or 0 if there was nothing
-// to read.
+// A peer is a test connection that holds both ends of a socket pair. Each time the event loop calls Turn, it passes
+// one received byte to onByte, or 0 if there was nothing to read.
 type peer struct {
 	Conn
 	other     int

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// version1 must stay readable, or an upgrade closes all connections.
+// version1 is a sample of the client state that a restarting process passes to its successor. This format must stay
+// readable, or an upgrade would close all connections.
 const version1 = "lateral clients 1\n" +
 	`{"LastID":9,"Scripts":[{"Change":"load","Source":"cmV0dXJuIDE="}],"Clients":[{"ID":7,"Listener":"l","Age":3,"Authenticated":true,"User":"/w==",` +
 	`"Password":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=","Database":2,"RESP3":true,"Replies":"skip","Monitors":true,"Name":"bg==","LibName":"bA==",` +
