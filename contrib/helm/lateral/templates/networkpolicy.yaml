@@ -30,5 +30,8 @@ spec:
         {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
+        # The hosts try each other's client ports.
+        - podSelector:
+            matchLabels: {{- include "lateral.selector" $ | nindent 14 }}
       {{- end }}
 {{- end }}
