@@ -58,5 +58,8 @@ func TestLibrariesAreFollowed(t *testing.T) {
 	expectLibraries("RESTORE", 2)
 	f.source.script("FUNCTION DELETE app")
 	expectLibraries("DELETE", 1)
+	// Without --merge, the import fails instead of replacing the target's own library.
+	f.source.loadLibrary("own", 5)
+	f.process.expect(2, "--merge")
 	f.target.until("FCALL own 0", "1")
 }

@@ -4,6 +4,7 @@ package importer
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -48,6 +49,9 @@ func (j *importJob) applyFunction(words []string) (err error) {
 			removed = slices.Sorted(maps.Keys(j.libraries))
 		}
 	}
+	if err := j.checkOwnLibraries(added); err != nil {
+		return err
+	}
 	for _, name := range removed {
 		delete(j.libraries, name)
 	}
@@ -56,6 +60,31 @@ func (j *importJob) applyFunction(words []string) (err error) {
 		return err
 	}
 	return j.target.changeLibraries(removed, added)
+}
+
+// checkOwnLibraries refuses to replace a library of the target that did not come from the source,
+// unless the operator has allowed the import to replace data.
+func (j *importJob) checkOwnLibraries(added []string) error {
+	if len(added) == 0 || j.config.Existing != Refuse || !j.target.layout.Functions {
+		return nil
+	}
+	reply, err := j.target.do("FUNCTION", "DUMP")
+	if err != nil {
+		return err
+	}
+	present, err := rdb.DecodeLibraryPayload(borrow.Bytes(reply.Text))
+	own := map[string]string{}
+	for _, code := range present {
+		name, _ := library.NameOf(code)
+		own[name] = code
+	}
+	for _, code := range added {
+		name, _ := library.NameOf(code)
+		if !j.libraries[name] && own[name] != "" && own[name] != code {
+			return fmt.Errorf("the source has loaded the function library %.64q, which has other code in Lateral; --merge replaces it", name)
+		}
+	}
+	return err
 }
 
 func (t *target) changeLibraries(removedNames, addedSources []string) error {
