@@ -97,6 +97,7 @@ func expectInfoFields(t *testing.T, ours, theirs map[string]string) {
 			t.Errorf("INFO %s lacks %s; add the field, or list it in omittedFields", section, name)
 		}
 	}
+	wanted["acl_access_denied_db"] = "Stats" // Valkey's counter for its db= rules
 	for name := range ours {
 		if wanted[name] == "" && !strings.HasPrefix(name, "lateral_") && name != "protocol_errors" {
 			t.Errorf("INFO has %s, which is listed as omitted, or is not a field of Redis", name)

@@ -76,8 +76,8 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` [omits some fields](#info), and adds `lateral_…` and `protocol_errors`", func(args []string, theirs, ours string) bool {
-		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors")
+	{"`INFO` [omits some fields](#info), and adds `lateral_…`, `protocol_errors` and Valkey's `acl_access_denied_db`", func(args []string, theirs, ours string) bool {
+		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "acl_access_denied_db")
 	}},
 	{"in `CLIENT LIST` and `CLIENT INFO`, `fd` is 0, `cmd` omits the subcommand, and buffers of up to 16 KiB count as 0", func(args []string, theirs, ours string) bool {
 		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs) &&
@@ -136,8 +136,8 @@ var intended = []struct {
 	}},
 }
 
-// newerCommands are supported by Lateral, but missing from Redis 7.4.
-var newerCommands = strings.Fields("delifeq msetex hgetdel hgetex hsetex")
+// newerCommands are the commands and subcommands that are supported by Lateral, but missing from Redis 7.4.
+var newerCommands = strings.Fields("delifeq msetex hgetdel hgetex hsetex delex digest xdelex xackdel capa")
 
 var (
 	infoName   = regexp.MustCompile(`(?m)^[#a-z][A-Za-z0-9_ ]*`)
