@@ -84,7 +84,7 @@ func TestDashboardJCS(t *testing.T) {
 	}
 	b := chromium(t)
 	net := lab.New(t, lab.Options{Hosts: 2})
-	// Use static peers, because JCS 1.3 announces itself and redials only every 30 s.
+	// Use static peers, because JCS 1.3 announces itself only every 30 s.
 	java := net.Hosts[1].Addr.String() + ":57461"
 	ask, kill := startJava(t, net.Hosts[1], fmt.Sprintf(labConfig, 57461)+static+net.Hosts[0].Addr.String()+":57462\njcs.auxiliary.LTCP.attributes.TransmissionTypeName=TCP\n")
 	socket, _ := serveOn(t, net.Hosts[0], 57462, static+java+"\n")

@@ -54,7 +54,7 @@ var (
 
 const orderedMode = "cacheattributes.Mode=ordered"
 
-// persist is left out for a build without release.Persist.
+// persist is the setting that saves a region to disk. The generated cache.ccf omits it for a release that cannot do so.
 const persist = "cacheattributes.Persist=true"
 
 // auxiliaries uses timeouts long enough for a busy test machine. The clock check is off, because a

@@ -86,7 +86,8 @@ func firstBroken(t *testing.T, binary string, o orders) (first report, found boo
 }
 
 // TestMutantsProven disables each rule that has a dedicated test in another package, and requires that test to fail.
-// Random schedules rarely produce the sequence of events that these rules guard against.
+// Random schedules rarely produce the sequence of events that these rules guard against. The rules of package
+// consensus are left to that package's TestMutants.
 func TestMutantsProven(t *testing.T) {
 	mutant.Run(t, func(pkg string) bool { return pkg != "internal/regions/exact/consensus" })
 }
