@@ -77,6 +77,16 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 	c.endWait()
 }
 
+// flushBeforeItem sends the earlier replies before a read such as BLPOP blocks. They may have to wait
+// for a commit, and that time counts towards the read's timeout.
+func (c *client) flushBeforeItem(w *keyspace.Waiter) {
+	began := time.Now()
+	c.flushBeforeWait()
+	if w.Timeout > 0 {
+		w.Timeout = max(w.Timeout-time.Since(began), 1)
+	}
+}
+
 // suspend starts the wait of a blocking read such as BLPOP; the caller must call resume afterwards.
 // The context is cancelled after the timeout (unless it is 0), by CLIENT UNBLOCK, at shutdown, or
 // when the client disconnects.

@@ -245,7 +245,7 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// for an item.
 	waiter := c.session.TakeWaiter()
 	if waiter != nil {
-		c.flushBeforeWait()
+		c.flushBeforeItem(waiter)
 		from = len(c.out.B)
 		c.awaitItem(waiter, cmd, args)
 		c.invalidateBlockedRead(cmd, args)
