@@ -63,7 +63,9 @@ func (w *writer) checkWrite(name string, write *cache.Command) error {
 	// and its new value may be one that Valkey accepts. But refuse a write that may grow the key
 	// while Valkey is full, or clients could append to one list without limit.
 	if c := w.changes[name]; c != nil && !c.isStored() {
-		if (full || masters.IsFull(c.err)) && needsMemory && !replacesWithin(write, c.element.Value.Size()) {
+		// A refusal by a master that has been replaced says nothing about the new master.
+		refused := masters.IsFull(c.err) && c.refusedBy == w.layout.MasterOf(name)
+		if (full || refused) && needsMemory && !replacesWithin(write, c.element.Value.Size()) {
 			return errFull
 		}
 		return nil

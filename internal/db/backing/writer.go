@@ -87,6 +87,7 @@ type keyChange struct {
 	err              error // the error of the last attempt, or nil
 	outdated         bool  // Valkey has a later version than the element
 	retryAt          time.Time
+	refusedBy        string    // the address of the key's master when err was set
 	failingSince     time.Time // when the first of the failed attempts was sent; valid if err is not nil
 	// number of batches with this change that Valkey's replicas have not acknowledged
 	receipts int
@@ -315,7 +316,7 @@ func (w *writer) failLocked(c *keyChange, sent time.Time, err error) {
 	c.db.counts.failures.Add(1)
 	// Retry large values less often, since each attempt sends the whole value.
 	pause := masters.RetryDelay(c.failingSince) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
-	c.retryAt = time.Now().Add(pause)
+	c.retryAt, c.refusedBy = time.Now().Add(pause), w.layout.MasterOf(c.name)
 	w.parkLocked(c)
 	// A full master tends to stay full, so stop delaying the replies to these writes. Otherwise a
 	// client that deletes keys to free memory would wait for a timeout on each key.
