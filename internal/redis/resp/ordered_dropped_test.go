@@ -7,6 +7,7 @@ package resp_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/internal/testutil/cluster"
 )
@@ -25,6 +26,24 @@ func TestDroppedReplicaAnswersDuringALargeTransfer(t *testing.T) {
 		replica.Expect("1", "GET", "n")
 		if sent := c.Net.Traffic(from, to).Bytes; sent > size*3/4 {
 			t.Errorf("the replica answered after %d bytes had been sent, want at most %d", sent, size*3/4)
+		}
+	})
+}
+
+// A BLPOP on the primary first waits until an unreachable replica is dropped. Its timeout must not
+// start again after that wait.
+func TestPopTimeoutIncludesTheWaitForACommit(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		writer, worker := c.Client(1), c.Client(1)
+		c.Partition(1, 2)
+		writer.Send("SET", "k", "v")
+		settle()
+		worker.Send("BLPOP", "queue", "0.5")
+		writer.Receive()
+		time.Sleep(200 * time.Millisecond) // virtual time
+		writer.Run("RPUSH queue late")
+		if got := worker.Receive(); got != "nil" {
+			t.Errorf("BLPOP = %s, want nil, because the item came after the timeout", got)
 		}
 	})
 }
