@@ -104,7 +104,7 @@ func TestGateRunsDefaultCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := regexp.MustCompile(`sim TestSchedules .*-rounds (\d+)`).FindSubmatch(script)
+	found := regexp.MustCompile(`sim TestSchedules\b.*-rounds (\d+)`).FindSubmatch(script)
 	if found == nil {
 		t.Fatal("gate.sh runs no schedules")
 	}
