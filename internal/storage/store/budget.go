@@ -238,8 +238,13 @@ func (b *Budget) exceeded(margin int64) bool {
 }
 
 // maxMargin limits how far below the limit caches are evicted. The margin exists so that not every
-// write has to evict.
-const maxMargin = 64 << 10
+// write has to evict. It is small, because each host removes a whole batch of victims at once, and its
+// clients wait meanwhile.
+const maxMargin = 4 << 10
+
+// maxReportThreshold limits the reportThreshold under a large limit. Each eviction makes its shard
+// report, so one write into a full cache may have to evict the unreported weight of all shards.
+const maxReportThreshold = 1 << 10
 
 // evictAll evicts until usage is within the limit. A single call to evict may leave usage up to
 // 1/64 above the limit, so evictAll calls it repeatedly, and returns the last result.

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -119,5 +120,30 @@ func TestPausedEvictionRefusesNoLaterTransaction(t *testing.T) {
 			t.Errorf("%+v: admitted = %v, want %v", x.attr, got, x.want)
 		}
 		b.Thaw()
+	}
+}
+
+// A full cache evicts in small batches however large its limit is, because clients wait for each batch.
+func TestFullCacheEvictsFewKeysPerWrite(t *testing.T) {
+	const limit, keys, allowed = 64 << 30, 20_000, 80
+	b := NewBudget(func() int64 { return base })
+	b.SetLimit(limit)
+	g := open(t, Config{MaxObjects: -1, Budget: b})
+	g.putMany("old", keys, 100, forAnHour)
+	b.Reconcile()
+	b.Add(limit - b.Used())
+	var batches uint64
+	for i := range keys {
+		before := b.evictions.Load()
+		if !b.Admit() {
+			t.Fatalf("write %d was refused", i)
+		}
+		g.putMany(fmt.Sprint("new", i, ":"), 1, 100, forAnHour)
+		if b.evictions.Load() > before {
+			batches++
+		}
+	}
+	if mean := b.evictions.Load() / max(batches, 1); mean == 0 || mean > allowed {
+		t.Errorf("a batch has %d victims on average, want 1 to %d", mean, allowed)
 	}
 }

@@ -96,7 +96,7 @@ func (b *Budget) setReportThreshold(limit int64) {
 		b.reportThreshold.Store(unlimitedReportThreshold)
 		return
 	}
-	b.reportThreshold.Store(limit >> 16)
+	b.reportThreshold.Store(min(limit>>16, maxReportThreshold))
 }
 
 // ExceedsReplicaCapacity reports whether the replicated tables exceed the capacity set by SetReplicaCapacity.

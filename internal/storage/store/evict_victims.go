@@ -369,7 +369,9 @@ func (s *shard) prefetchSample(slot, stride uint64, n int) {
 		prefetch(uintptr(unsafe.Pointer(entries[i])))
 	}
 	for _, e := range entries[:n] {
-		prefetch(uintptr(unsafe.Pointer(e.head)))
+		if !e.free() && e.ttlAttrs != nil {
+			prefetch(uintptr(unsafe.Pointer(e.head)))
+		}
 	}
 }
 
