@@ -81,8 +81,8 @@ type probedEntry struct{ slot, position uint32 }
 // prefetches all entries, then all keys, before it reads any.
 func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 	mask := s.index.mask()
-	width := shardEnd / uint64(len(s.index.cells))          // scan positions per bucket
-	bucketTag := tagOf(1<<bucketBits-1) &^ s.index.slotMask // every index has at least 1<<bucketBits buckets
+	width := shardEnd / uint64(len(s.index.cells)) // scan positions per bucket
+	bucketTag := tagOf(s.index.storedBuckets()-1) &^ s.index.slotMask
 	probed := make([]probedEntry, 0, 2*bucketsAtOnce)
 	// Collect the entries that may belong to each bucket. A bucket holds less than one key on
 	// average, so this rarely yields more keys than wanted.

@@ -22,8 +22,11 @@ func (x *hashIndex) mask() uint32 { return uint32(len(x.cells) - 1) }
 func (x *hashIndex) cell(hash, slot uint32) uint32 { return tagOf(hash)&^x.slotMask | (slot + 1) }
 
 // bucketBits is how many low bits of the bucket number a cell stores. They let a scan distinguish
-// neighbouring buckets without loading the key.
-const bucketBits = 3
+// neighbouring buckets without loading the key, and a removal find a cell's bucket (see displacement).
+const bucketBits = 6
+
+// storedBuckets returns how many neighbouring buckets the stored bits can distinguish.
+func (x *hashIndex) storedBuckets() uint32 { return min(1<<bucketBits, uint32(len(x.cells))) }
 
 // tagOf arranges the bits of a hash for storing in the upper part of an index cell. The low
 // bucketBits bits come first. They are followed by the hash's highest bits, which do not choose the
@@ -82,9 +85,9 @@ func (s *shard) removeFromIndex(x *hashIndex, hash, slot uint32) {
 // before it. A cell stores the low bits of its bucket number, which in a short run are enough to
 // compute the distance. That avoids the cache misses for loading the entry and its key.
 func (s *shard) displacement(x *hashIndex, at, run uint32) uint32 {
-	const period, shift = 1 << bucketBits, 32 - bucketBits
-	cell, mask := x.cells[at], x.mask()
-	least := (at - cell>>shift) % period
+	const shift = 32 - bucketBits
+	cell, mask, period := x.cells[at], x.mask(), x.storedBuckets()
+	least := (at - cell>>shift) & (period - 1)
 	if x.slotMask>>shift == 0 && least+period > (at-run)&mask {
 		return least
 	}
