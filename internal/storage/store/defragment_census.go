@@ -30,13 +30,27 @@ func spanOfBytes(memory []byte) heapSpan {
 	return spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
 }
 
-// A heapCensus records what a defragmentation has learned about the heap's pages. The map key is
-// address / arenaSize. The census is consulted for every value, so it is kept small enough to stay
-// in the CPU cache. Once a page is recorded, the other values in that page can be counted from
-// their addresses, without being loaded.
-type heapCensus map[uintptr]*[arenaSize / pageSize]heapPage
+// A heapCensus records what a defragmentation has learned about the heap's pages. The census is
+// consulted for every value, so it is kept small enough to stay in the CPU cache. Once a page is
+// recorded, the other values in that page can be counted from their addresses, without being loaded.
+type heapCensus struct {
+	// arenas is a hash table with chaining, indexed by the low bits of address / arenaSize. A heap is
+	// usually contiguous, so its arenas rarely collide. A Go map would double the time of a pass.
+	arenas [256]*heapArena
+}
 
 const arenaSize = 64 << 20
+
+// A heapArena holds the records for arenaSize bytes of the heap.
+type heapArena struct {
+	number uintptr // address / arenaSize
+	pages  *[arenaSize / pageSize]heapPage
+	next   *heapArena
+}
+
+func (c *heapCensus) chainOf(address uintptr) **heapArena {
+	return &c.arenas[address/arenaSize%uintptr(len(c.arenas))]
+}
 
 // A heapPage describes one page of the heap. Its class is 0 until a value has been found in the
 // page.
@@ -50,22 +64,24 @@ type heapPage struct {
 }
 
 // at returns the page that contains address, or nil if no page of the same arena has been recorded.
-func (c heapCensus) at(address uintptr) *heapPage {
-	arena := c[address/arenaSize]
-	if arena == nil {
-		return nil
+func (c *heapCensus) at(address uintptr) *heapPage {
+	for arena := *c.chainOf(address); arena != nil; arena = arena.next {
+		if arena.number == address/arenaSize {
+			return &arena.pages[address%arenaSize/pageSize]
+		}
 	}
-	return &arena[address%arenaSize/pageSize]
+	return nil
 }
 
 // addArena allocates the records for the pages of the arena that contains address, if necessary.
-func (c heapCensus) addArena(address uintptr) {
+func (c *heapCensus) addArena(address uintptr) {
 	if c.at(address) == nil {
-		c[address/arenaSize] = new([arenaSize / pageSize]heapPage)
+		chain := c.chainOf(address)
+		*chain = &heapArena{address / arenaSize, new([arenaSize / pageSize]heapPage), *chain}
 	}
 }
 
-func (c heapCensus) set(address uintptr, p heapPage) {
+func (c *heapCensus) set(address uintptr, p heapPage) {
 	c.addArena(address)
 	*c.at(address) = p
 }
@@ -73,7 +89,7 @@ func (c heapCensus) set(address uintptr, p heapPage) {
 // addSpan records the span s, and that the page containing address belongs to s. It overwrites
 // earlier records, because the runtime may have reassigned the pages to another size class in the
 // meantime.
-func (c heapCensus) addSpan(s heapSpan, address uintptr) {
+func (c *heapCensus) addSpan(s heapSpan, address uintptr) {
 	if c.find(s) == nil {
 		c.set(s.address(), heapPage{class: s.class()})
 	}
@@ -83,7 +99,7 @@ func (c heapCensus) addSpan(s heapSpan, address uintptr) {
 }
 
 // find returns the first page of s, or nil if s has not been recorded.
-func (c heapCensus) find(s heapSpan) *heapPage {
+func (c *heapCensus) find(s heapSpan) *heapPage {
 	first := c.at(s.address())
 	if first == nil || first.class != s.class() || first.pagesFromStart > 0 {
 		return nil
@@ -93,7 +109,7 @@ func (c heapCensus) find(s heapSpan) *heapPage {
 
 // locate returns the first page of the span that contains address, and the offset of address within
 // the span. The page is nil if the span is unknown.
-func (c heapCensus) locate(address uintptr) (first *heapPage, offset uintptr) {
+func (c *heapCensus) locate(address uintptr) (first *heapPage, offset uintptr) {
 	p := c.at(address)
 	if p == nil || p.class == 0 {
 		return nil, 0
@@ -106,11 +122,13 @@ func (c heapCensus) locate(address uintptr) (first *heapPage, offset uintptr) {
 }
 
 // spans yields the first page of each span.
-func (c heapCensus) spans(yield func(*heapPage) bool) {
-	for _, arena := range c {
-		for i := range arena {
-			if p := &arena[i]; p.class != 0 && p.pagesFromStart == 0 && !yield(p) {
-				return
+func (c *heapCensus) spans(yield func(*heapPage) bool) {
+	for _, arena := range &c.arenas {
+		for ; arena != nil; arena = arena.next {
+			for i := range arena.pages {
+				if p := &arena.pages[i]; p.class != 0 && p.pagesFromStart == 0 && !yield(p) {
+					return
+				}
 			}
 		}
 	}

@@ -100,3 +100,21 @@ func TestDefragmentAllocatesWithoutTheLock(t *testing.T) {
 		t.Errorf("value = %.10q at %p, want the new value at %p", e.Value.Bytes, g.allocationOf("k"), target)
 	}
 }
+
+// The census keeps arenas apart that share a chain of its hash table.
+func TestCensusOfDistantArenas(t *testing.T) {
+	var c heapCensus
+	const near, far = 3 * arenaSize, (3 + uintptr(len(c.arenas))) * arenaSize
+	c.set(near, heapPage{class: 16})
+	if got := c.at(far); got != nil {
+		t.Errorf("page of an unknown arena = %v, want nil", got)
+	}
+	c.set(far, heapPage{class: 32})
+	spans := 0
+	for range c.spans {
+		spans++
+	}
+	if c.at(near).class != 16 || c.at(far).class != 32 || spans != 2 {
+		t.Errorf("classes %d and %d in %d spans, want 16 and 32 in 2", c.at(near).class, c.at(far).class, spans)
+	}
+}
