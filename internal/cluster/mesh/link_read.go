@@ -34,16 +34,17 @@ type connReader struct {
 	// waiting is when the pending read began, in ns after opened; 0 if no read is pending; not
 	// reset after an error.
 	waiting atomic.Int64
-	filled  bool // a read since the last frame would have filled the small buffer
-	calm    int  // number of consecutive frames for which filled stayed false
+	// lastRead is when the latest read began. busyUntil is calmAfter later than the latest read that
+	// would have filled the small buffer.
+	lastRead, busyUntil time.Time
 }
 
 const (
 	smallInput = 4 << 10
 	largeInput = 64 << 10
-	// calmAfter is the number of consecutive frames with little traffic after which the large read
-	// buffer is released.
-	calmAfter = 64
+	// calmAfter is how long the traffic must stay low before the large read buffer is released. A
+	// moderate load with an occasional large value must not allocate a new buffer for each.
+	calmAfter = 5 * time.Second
 )
 
 func newConnReader(conn net.Conn) *connReader {
@@ -54,18 +55,15 @@ func newConnReader(conn net.Conn) *connReader {
 }
 
 // resizeBuffer adapts the buffer size to the traffic, and reports whether traffic has been low for
-// calmAfter frames. It is called between two frames.
+// calmAfter. It is called between two frames.
 func (in *connReader) resizeBuffer() (calm bool) {
-	if in.calm++; in.filled {
-		in.filled, in.calm = false, 0
-	}
-	calm = in.calm >= calmAfter
+	calm = !in.lastRead.Before(in.busyUntil)
 	size := in.Size()
 	switch {
 	case in.Buffered() > 0:
 	case calm && size > smallInput:
 		in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
-	case in.calm == 0 && size < largeInput:
+	case !calm && size < largeInput:
 		in.Reader = bufio.NewReaderSize(readFunc(in.readConn), largeInput)
 	}
 	return calm
@@ -86,6 +84,7 @@ func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (in *connReader) readConn(p []byte) (int, error) {
 	now := time.Now()
+	in.lastRead = now
 	in.waiting.Store(max(1, int64(now.Sub(in.opened))))
 	if !now.Before(in.expires) {
 		in.moveDeadline(now)
@@ -102,7 +101,9 @@ func (in *connReader) readConn(p []byte) (int, error) {
 	if err == nil {
 		in.waiting.Store(0)
 	}
-	in.filled = in.filled || n >= min(max(len(p), smallInput/2), smallInput) // a TLS read never fills the large buffer
+	if n >= min(max(len(p), smallInput/2), smallInput) { // a TLS read never fills the large buffer
+		in.busyUntil = now.Add(calmAfter)
+	}
 	return n, err
 }
 
