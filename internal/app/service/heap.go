@@ -188,7 +188,10 @@ func (k *heapKeeper) reconcile() (swollen bool) {
 	k.largest.Store(k.largest.Load() / 8)
 	k.replanLocked()
 	p := k.plan.Load()
-	trimProgramAbove(p.limit / 4)
+	// Each release delays requests by a few milliseconds, so under a large limit, tolerate more pages.
+	if _, ofFiles := residentBytes(); ofFiles > programBytes+p.limit/128 {
+		trimProgramAbove(p.limit / 4)
+	}
 	return k.overhead > 0 || readHeap().resident-p.usual/32 > p.usual
 }
 
