@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,6 +22,8 @@ import (
 
 	"lateral/internal/testutil/mutant"
 )
+
+var clobberFlag = flag.Bool("clobber", false, "collect garbage often, and overwrite freed memory; a seed then no longer determines its run")
 
 // orders tells a child test process which simulations to run, and how.
 type orders struct {
@@ -180,8 +183,12 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
 	// Disable automatic garbage collection, which would reorder goroutines. TestChild collects between
 	// simulations.
+	gogc, godebug := "off", "adaptivestackstart=1,tlsmlkem=0"
+	if *clobberFlag {
+		gogc, godebug = "25", godebug+",clobberfree=1"
+	}
 	cmd.Env = append(os.Environ(), childEnv+"=1", mutant.Env+"="+o.Without,
-		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1,tlsmlkem=0", "TMPDIR="+disks)
+		"GOMAXPROCS=1", "GOGC="+gogc, "GOMEMLIMIT=off", "GODEBUG="+godebug, "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
