@@ -356,7 +356,7 @@ func (h *host) settle() {
 	h.lagging = false
 	for _, d := range h.dbs {
 		d.table.ExpireFields(h.now, -1)
-		d.table.ExpireDue(h.now)
+		d.table.ExpireDue(h.now, func() {})
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
 	"lateral/internal/db/localdb"
@@ -254,13 +255,14 @@ func (m *memoryEngine) isReplica() bool {
 	return m.replicator != nil && localdb.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
 }
 
-// shrink removes expired elements.
+// shrink removes expired elements. For a database, it only starts the pass (see sweepExpired).
 func (m *memoryEngine) shrink(now int64) {
 	if m.replicator == nil || m.hasMergingPeer() {
 		m.Region.Shrink(now)
 		return
 	}
-	m.Region.ExpireDue(now)
+	m.sweepPending.Store(true)
+	sleep.Wake(m.n.regions.sweepWake)
 	if !m.isReplica() {
 		m.Region.Dataset().DropParts()
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"lateral/internal/base/cpushare"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/store"
@@ -89,6 +90,9 @@ func (m *memoryEngine) logFlush() {
 // shrinkIfDue removes expired elements if the shrink interval has passed, or if many elements have
 // expired.
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
+	if m.sweepPending.Load() {
+		return
+	}
 	// Keys may have expired while this host was down. A replica expires keys by the primary's time,
 	// so remove them as soon as the log has delivered that time.
 	if m.expiryDue && m.replicator.Ticks.LogTime(now.UnixMilli()) > 0 {
@@ -98,6 +102,32 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 	if m.nextShrink.Load() <= now.UnixMilli() || m.Region.Table().ManyExpired(now.UnixMilli()) {
 		m.shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
+	}
+}
+
+// maxUnhurriedSweep is how long sweepExpired takes rests. A longer pass is finished at full speed, so
+// that expiry keeps up with any rate of writes.
+const maxUnhurriedSweep = 10 * time.Second
+
+// sweepExpired runs the periodic expiry passes of databases. Nobody waits for these passes, so they
+// rest often. They have their own goroutine, because a pass over a large database takes seconds, which
+// would look like a stall of housekeeping.
+func (rs *regions) sweepExpired(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-rs.sweepWake:
+		}
+		unhurried, cancel := context.WithTimeout(ctx, maxUnhurriedSweep)
+		pause := cpushare.Resting(unhurried)
+		for _, m := range rs.memoryEngines() {
+			if m.sweepPending.Load() {
+				m.Region.ExpireDue(rs.n.local.Now(), pause)
+				m.sweepPending.Store(false)
+			}
+		}
+		cancel()
 	}
 }
 
@@ -129,7 +159,7 @@ func (rs *regions) expire(ctx context.Context) error {
 			began := time.Now()
 			for _, m := range rs.memoryEngines() {
 				if m.reportsExpiry() { // in other regions, reads and shrink remove expired keys soon enough
-					m.Region.Table().ExpireDue(rs.n.local.Now())
+					m.Region.Table().ExpireDue(rs.n.local.Now(), cpushare.Yield)
 					watched = true
 				}
 			}

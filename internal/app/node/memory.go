@@ -72,6 +72,8 @@ type memoryEngine struct {
 	nextShrink   atomic.Int64               // when expired elements are next removed, in ms of Node.Now
 	lastFlush    atomic.Pointer[flushEvent] // the latest flush, until it has been logged
 
+	// sweepPending is set from the request for an expiry pass until sweepExpired has finished it.
+	sweepPending atomic.Bool
 	// expiryDue is set after a database was restored from disk, until the keys that expired during
 	// the downtime can be removed. After the restore, only housekeeping uses it.
 	expiryDue bool

@@ -117,7 +117,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.registry.Founding.Open(ctx)
 	n.openHolds()
 	n.local.Awake.Store(n.local.Now())
-	n.regions.expiryWake = make(chan struct{}, 1)
+	n.regions.expiryWake, n.regions.sweepWake = make(chan struct{}, 1), make(chan struct{}, 1)
 	if n.local.Log == nil {
 		n.local.Log = slog.Default()
 	}
@@ -258,6 +258,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(n.local.AwaitFiles)
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
+	g.Go(func() error { return n.regions.sweepExpired(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadSplitBrains(ctx); return nil })
 	g.Go(func() error { n.runSharedSettings(ctx); return nil })

@@ -36,6 +36,7 @@ type regions struct {
 	wasReady atomic.Bool // Ready has returned nil
 
 	expiryWake chan struct{} // wakes expire; has a buffer of one
+	sweepWake  chan struct{} // wakes sweepExpired; has a buffer of one
 }
 
 // A regionTable is immutable, and its lists are sorted by name.

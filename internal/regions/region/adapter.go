@@ -97,9 +97,10 @@ func (r RegionAdapter) Rewind() {
 }
 
 // ExpireDue removes expired hash fields and keys through the table's hooks. It is the housekeeping
-// pass for a database (see RegionAdapter) that has no peers whose writes need merging.
-func (r *Region) ExpireDue(now int64) {
+// pass for a database (see RegionAdapter) that has no peers whose writes need merging. It calls
+// pause between steps.
+func (r *Region) ExpireDue(now int64, pause func()) {
 	r.mem.ExpireFields(now, -1)
-	r.count.shrunk.Add(uint64(r.mem.ExpireDue(now)))
+	r.count.shrunk.Add(uint64(r.mem.ExpireDue(now, pause)))
 	r.mem.DropIdleTimeIndex(now)
 }

@@ -85,7 +85,7 @@ func (r *Region) EndRestore(now int64) {
 	switch {
 	case !r.mem.MayExpire():
 	case r.canSkipMergeLayer():
-		r.ExpireDue(now)
+		r.ExpireDue(now, func() {})
 	default:
 		r.Shrink(now)
 	}

@@ -59,7 +59,7 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 	}
 	b.spares.drop() // each spare allocation would keep its span in use
 	// First pass: count the values in each span.
-	d := defragmentation{census: heapCensus{}}
+	var d defragmentation
 	b.eachMovable(valueVisitor{d.countKnown, d.canCount, d.prepareCount, d.count})
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
@@ -138,7 +138,7 @@ func (b *Budget) eachMovableIn(s *shard, visit valueVisitor) {
 		}
 		if sinceYield++; sinceYield == walkSlots {
 			sinceYield = 0
-			s.yield()
+			s.yieldCore()
 		}
 	}
 }

@@ -5,6 +5,7 @@ package store
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 
 	"lateral/cache"
@@ -65,15 +66,22 @@ func (t *Table) expire(now int64, key string, hash uint64) {
 	t.hooks.Expire(t.Horizon(now), key, hash, math.MaxInt)
 }
 
+// expiryBatch is how many keys ExpireDue removes between two pauses.
+const expiryBatch = 32
+
 // ExpireDue passes all elements that had expired by Horizon(now) to Hooks.Expire, and returns how
-// many it found. It skips shards in which nothing can have expired yet.
-func (t *Table) ExpireDue(now int64) (due int) {
+// many it found. It skips shards in which nothing can have expired yet. It calls pause after
+// each small step, with no shard locked.
+func (t *Table) ExpireDue(now int64, pause func()) (due int) {
 	horizon := t.Horizon(now)
 	for i := range t.shards {
 		t.expiring.Lock()
-		keys := t.shards[i].expiredKeys(horizon)
+		keys := t.shards[i].expiredKeys(horizon, pause)
 		t.expiring.Unlock()
-		t.Expire(now, keys...)
+		for batch := range slices.Chunk(keys, expiryBatch) {
+			t.Expire(now, batch...)
+			pause()
+		}
 		due += len(keys)
 	}
 	return due
@@ -91,7 +99,7 @@ func (s *shard) noteExpiry(e *cache.Element) {
 
 // expiredKeys returns the keys of the shard's elements that are expired at time now, and recomputes
 // s.earliestExpiry. The caller must hold Table.expiring.
-func (s *shard) expiredKeys(now int64) (keys []string) {
+func (s *shard) expiredKeys(now int64, pause func()) (keys []string) {
 	// The read lock is enough to write earliestExpiry: readers do not use the field, and only one
 	// pass runs at a time.
 	s.rlock()
@@ -118,7 +126,10 @@ func (s *shard) expiredKeys(now int64) (keys []string) {
 		if ok {
 			s.earliestExpiry = min(s.earliestExpiry, at)
 		}
-	}, func() error { return nil })
+	}, func() error {
+		pause()
+		return nil
+	})
 	return keys
 }
 

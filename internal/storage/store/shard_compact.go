@@ -31,7 +31,7 @@ const allSteps = math.MaxInt
 func (s *shard) compact(maxSteps int) {
 	for step := range min(maxSteps, s.free.count/walkSlots+1) {
 		if step > 0 {
-			s.yield()
+			s.yieldCore()
 		}
 		if s.activePasses.Load() > 0 || len(s.snapshots) > 0 {
 			break

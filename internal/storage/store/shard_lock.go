@@ -2,6 +2,8 @@
 
 package store
 
+import "lateral/internal/base/cpushare"
+
 // A shard is typically locked for a few hundred nanoseconds. sync.RWMutex parks a blocked goroutine
 // immediately, and hands it the lock when waking it. On a busy machine that goroutine then owns the
 // lock for tens of microseconds before it is scheduled, and a waiting writer also blocks new
@@ -50,6 +52,18 @@ func (s *shard) unlock() {
 // run.
 func (s *shard) yield() {
 	s.mu.Unlock()
+	s.relock()
+}
+
+// yieldCore releases and reacquires the write lock during background work. In between, it lets the
+// threads that are waiting for this core run.
+func (s *shard) yieldCore() {
+	s.mu.Unlock()
+	cpushare.Yield()
+	s.relock()
+}
+
+func (s *shard) relock() {
 	s.entryLock.Lock() // waiting goroutines hold entryLock until they have had their turn
 	s.mu.Lock()
 	s.entryLock.Unlock()

@@ -86,7 +86,7 @@ func TestLockIsHeldForFewEntries(t *testing.T) {
 		}, work: clearAll, done: visitedAll},
 		"expiry": {prepare: fill, work: func(g *fixture) {
 			g.pass(2 * time.Hour)
-			visited = g.ExpireDue(g.now)
+			visited = g.ExpireDue(g.now, func() {})
 		}, done: visitedAll},
 		"Reap": {prepare: func(g *fixture) { g.removeKeys("k", 0, keys) },
 			work: func(g *fixture) { visited = g.Reap(math.MaxUint64, func(*Record) {}) }, done: visitedAll},

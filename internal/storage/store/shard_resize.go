@@ -93,6 +93,6 @@ func (s *shard) resizeStep() {
 func (s *shard) finishResize() {
 	for s.resizing() {
 		s.resizeStep()
-		s.yield()
+		s.yieldCore()
 	}
 }

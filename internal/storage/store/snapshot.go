@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/cpushare"
 )
 
 // A Snapshot copies the contents of a table at one point in time to a Sink, while writes continue.
@@ -154,6 +155,7 @@ func (m *Snapshot) Copy() error {
 			if err := m.copyStep(&m.table.shards[i], p, from); err != nil {
 				return err
 			}
+			cpushare.Yield()
 		}
 	}
 	return nil

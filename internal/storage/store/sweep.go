@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/base/cpushare"
 	"lateral/internal/base/invariant"
 )
 
@@ -189,8 +190,10 @@ func (t *Table) Walk(visit func(*Entry), pause func() error) error {
 	return nil
 }
 
-// PaceWalk slows a Walk down if necessary, so that the garbage collector can keep up.
+// PaceWalk slows a Walk down if necessary, so that clients and the garbage collector can keep up. The
+// caller must not hold a lock that clients need.
 func (t *Table) PaceWalk() {
+	cpushare.Yield()
 	t.budget.Allocated(paceEvery)
 	t.budget.Pace()
 }

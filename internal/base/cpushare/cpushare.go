@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package cpushare keeps long background work from delaying requests.
+//
+// The kernel lets a busy thread keep its core for several milliseconds, even if a thread that serves
+// a client is waiting for that core. It then interrupts the busy thread at an arbitrary point, often
+// while the thread holds a lock. Work that yields frequently, between its locks, avoids both delays.
+package cpushare
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/base/sleep"
+)
+
+// minBurst is the shortest time between two yields. It keeps the cost of the system calls below one percent.
+const minBurst = 100 * time.Microsecond
+
+// A schedule decides when to yield. All background work of the process shares one schedule.
+type schedule struct {
+	next atomic.Int64 // the earliest time for the next yield
+}
+
+var (
+	shared schedule
+	start  = time.Now()
+)
+
+func elapsed() time.Duration { return time.Since(start) }
+
+// Yield lets the threads that are waiting for this core run first, in any process. It returns at once
+// if there are none. Long work should call it every few dozen microseconds, and hold no lock that a
+// request needs.
+func Yield() { shared.yieldIfDue(elapsed, yieldCore) }
+
+// yieldIfDue calls yield, unless the work has to catch up. On a saturated machine, each yield costs
+// a whole time slice. The work then continues for as long as it has waited, so that yielding at most
+// doubles its duration.
+func (s *schedule) yieldIfDue(now func() time.Duration, yield func()) {
+	before := now()
+	if int64(before) < s.next.Load() {
+		return
+	}
+	yield()
+	after := now()
+	s.next.Store(int64(after + max(after-before, minBurst)))
+}
+
+// Work that is not urgent sleeps for restTime after each restAfter of work.
+const restAfter, restTime = 400 * time.Microsecond, time.Millisecond
+
+// Resting returns a function that work which is not urgent calls between its steps, in place of Yield.
+// The work then uses less than a third of a core. Its goroutine also releases its processor, on which
+// Go's scheduler can then poll the network. Once ctx has ended, the work runs at full speed.
+func Resting(ctx context.Context) (pause func()) {
+	var resumed time.Time
+	return func() {
+		switch {
+		case resumed.IsZero():
+			resumed = time.Now()
+		case time.Since(resumed) < restAfter:
+			Yield()
+		default:
+			sleep.For(ctx, restTime)
+			resumed = time.Now()
+		}
+	}
+}

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpushare
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Work yields often while yields are cheap, and keeps half of the time on a saturated machine.
+func TestYieldsCostAtMostHalfOfTheTime(t *testing.T) {
+	const step, steps = 10 * time.Microsecond, 10_000
+	for _, c := range []struct {
+		cost       time.Duration // of one yield
+		wantYields int
+	}{
+		{0, 1000},
+		{50 * time.Microsecond, 1000},
+		{4 * time.Millisecond, 25},
+	} {
+		var s schedule
+		var now time.Duration
+		yields := 0
+		for range steps {
+			s.yieldIfDue(func() time.Duration { return now }, func() { yields, now = yields+1, now+c.cost })
+			now += step
+		}
+		if yields != c.wantYields || now > 2*steps*step {
+			t.Errorf("with yields of %v: %d yields in %v, want %d in at most %v", c.cost, yields, now, c.wantYields, 2*steps*step)
+		}
+	}
+}
+
+func TestRestingUntilTheContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		pause := Resting(ctx)
+		pause()
+		rested := func() (total time.Duration) {
+			for range 40 {
+				time.Sleep(restAfter / 4) // a step of the work, in virtual time
+				began := time.Now()
+				pause()
+				total += time.Since(began)
+			}
+			return total
+		}
+		if got, want := rested(), 10*restTime; got != want {
+			t.Errorf("the work rested for %v, want %v", got, want)
+		}
+		cancel()
+		if got := rested(); got != 0 {
+			t.Errorf("after the context ended, the work rested for %v, want 0", got)
+		}
+	})
+}
