@@ -208,7 +208,11 @@ func TestLightHostNeverListsTooFewDatabases(t *testing.T) {
 		fillTwoDatabases(c)
 		c.Stop(3)
 		c.Start(3)
-		expectMatch(c.Client(3), keysOfCluster, "INFO")
+		// Plain INFO does not wait, so it lists all databases if the primary cannot be asked yet.
+		restarted := c.Client(3)
+		expectMatch(restarted, keysOfCluster+`|(?s)db0:.*db3:.*db15:`, "INFO")
+		expectMatch(restarted, keysOfCluster, "INFO keyspace")
+		expectMatch(restarted, keysOfCluster, "INFO")
 
 		// Without a primary, INFO lists all databases, and INFO keyspace fails as DBSIZE does.
 		c.Stop(3)

@@ -272,6 +272,11 @@ func TestPrimaryWithAFailingDiskStepsDown(t *testing.T) {
 					fault(c.Disks[1])
 					c.Client(1).Run("SET page " + strings.Repeat("x", 50_000))
 					meanWrite(c, 1, 8*time.Second)
+					during, after := during, after
+					// The replica with the longest log becomes the primary, and that may be either one.
+					if hosts := c.Nodes[2].Status().Order.Hosts; len(hosts) == 3 && hosts[2].Primary {
+						during, after = "b!cP", "ccP"
+					}
 					expectRoles(c, 2, during)
 					c.Client(1).Expect("v", "GET", "k")
 					c.Disks[1].Repair()
