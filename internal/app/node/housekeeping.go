@@ -119,15 +119,13 @@ func (rs *regions) sweepExpired(ctx context.Context) error {
 			return nil
 		case <-rs.sweepWake:
 		}
-		unhurried, cancel := context.WithTimeout(ctx, maxUnhurriedSweep)
-		pause := cpushare.Resting(unhurried)
+		pause := cpushare.Resting(ctx, maxUnhurriedSweep)
 		for _, m := range rs.memoryEngines() {
 			if m.sweepPending.Load() {
 				m.Region.ExpireDue(rs.n.local.Now(), pause)
 				m.sweepPending.Store(false)
 			}
 		}
-		cancel()
 	}
 }
 

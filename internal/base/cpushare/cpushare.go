@@ -53,14 +53,14 @@ const restAfter, restTime = 400 * time.Microsecond, time.Millisecond
 
 // Resting returns a function that work which is not urgent calls between its steps, in place of Yield.
 // The work then uses less than a third of a core. Its goroutine also releases its processor, on which
-// Go's scheduler can then poll the network. Once ctx has ended, the work runs at full speed.
-func Resting(ctx context.Context) (pause func()) {
-	var resumed time.Time
+// Go's scheduler can then poll the network. The rests stop when ctx ends, or limit after the first call.
+func Resting(ctx context.Context, limit time.Duration) (pause func()) {
+	var began, resumed time.Time
 	return func() {
-		switch {
-		case resumed.IsZero():
-			resumed = time.Now()
-		case time.Since(resumed) < restAfter:
+		switch now := time.Now(); {
+		case began.IsZero():
+			began, resumed = now, now
+		case now.Sub(resumed) < restAfter, now.Sub(began) >= limit:
 			Yield()
 		default:
 			sleep.For(ctx, restTime)

@@ -33,26 +33,31 @@ func TestYieldsCostAtMostHalfOfTheTime(t *testing.T) {
 	}
 }
 
-func TestRestingUntilTheContextEnds(t *testing.T) {
+func TestRestsEndWithTheContextOrTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		pause := Resting(ctx)
-		pause()
-		rested := func() (total time.Duration) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for name, c := range map[string]struct {
+			ctx       context.Context
+			limit     time.Duration
+			wantRests time.Duration
+		}{
+			"unhurried": {t.Context(), time.Hour, 10},
+			"limited":   {t.Context(), 3 * (restAfter + restTime), 3},
+			"cancelled": {cancelled, time.Hour, 0},
+		} {
+			pause := Resting(c.ctx, c.limit)
+			pause()
+			var rested time.Duration
 			for range 40 {
 				time.Sleep(restAfter / 4) // a step of the work, in virtual time
 				began := time.Now()
 				pause()
-				total += time.Since(began)
+				rested += time.Since(began)
 			}
-			return total
-		}
-		if got, want := rested(), 10*restTime; got != want {
-			t.Errorf("the work rested for %v, want %v", got, want)
-		}
-		cancel()
-		if got := rested(); got != 0 {
-			t.Errorf("after the context ended, the work rested for %v, want 0", got)
+			if want := c.wantRests * restTime; rested != want {
+				t.Errorf("%s: the work rested for %v, want %v", name, rested, want)
+			}
 		}
 	})
 }
