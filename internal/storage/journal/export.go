@@ -30,13 +30,14 @@ func (d *Dataset) Export(to Output, tombstones bool) error {
 	// Small values are appended directly under the shard lock. All other elements are collected
 	// here, and encoded between steps with no lock held.
 	var others []cache.Element
+	var attr cache.Attributes // lent like the key, because an allocation per key would cause many collections
 	visit := func(e *store.Entry) {
 		ordinary := e.HasValue() && e.Form() != cache.FormCollection && e.Hidden() == nil
 		switch {
 		// Skip values that exist only on this node.
 		case d.Shared && !e.IsShared() && e.Hidden() == nil:
 		case ordinary && e.Size() <= store.MaxPrivate:
-			to.Append(Stored, putOf(e, e.LentKey(), e.Bytes()))
+			to.Append(Stored, putOf(e, e.LentKey(), e.Bytes(), e.AttrIn(&attr)))
 		default:
 			rec := e.Record()
 			if shared := rec.SharedElement(); tombstones || shared.State == cache.Live {

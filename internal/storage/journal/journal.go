@@ -95,11 +95,11 @@ func Removal(region string, op cache.Op, key string, s cache.Stamp) cache.Change
 // PutOf returns a put with the key and metadata of a live entry and the given value. The caller
 // supplies the value, because taking it from the entry would keep later writes from modifying it in
 // place.
-func PutOf(e *store.Entry, value string) cache.Change { return putOf(e, e.Key(), value) }
+func PutOf(e *store.Entry, value string) cache.Change { return putOf(e, e.Key(), value, e.Attr()) }
 
-func putOf(e *store.Entry, key, value string) cache.Change {
+func putOf(e *store.Entry, key, value string, attr *cache.Attributes) cache.Change {
 	return cache.Change{Op: cache.Put, Element: cache.Element{Key: key, Value: cache.Value{Bytes: value, Form: e.Form()},
-		Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}}
+		Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()}}
 }
 
 // ChangeOf converts a live element into a put, and a tombstone into a removal.
