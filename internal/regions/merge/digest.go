@@ -3,8 +3,6 @@
 package merge
 
 import (
-	"iter"
-
 	"lateral/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/store"
@@ -29,9 +27,18 @@ func (l *Layer) UpdateDigest(prev, rec *store.Record) {
 // ReplaceInDigest replaces one version of a key with another in the digest. The stamps are results
 // of SharedVersion; a zero stamp means no version.
 func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
+	if old != next && l.isCounted(key) {
+		l.changeDigest(key, old, next)
+	}
+}
+
+// isCounted reports whether the digest covers a key. The caller must have locked the key.
+func (l *Layer) isCounted(key string) bool {
+	return !l.onDemand || l.table.Passed(&l.counted, l.table.Hash(key))
+}
+
+func (l *Layer) changeDigest(key string, old, next cache.Stamp) {
 	switch {
-	case old == next, l.onDemand && l.uncounted[l.table.ShardOf(l.table.Hash(key))]:
-		return
 	case old.IsZero():
 		l.digest.Add(key, next)
 	case next.IsZero():
@@ -90,10 +97,9 @@ func (l *Layer) EnsureDigest(now int64) {
 		return
 	}
 	l.idle.Store(false)
-	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
-		l.uncounted[shard] = false
-		for rec := range records {
-			l.ReplaceInDigest(rec.Key, cache.Stamp{}, rec.SharedVersion())
+	l.table.Advance(&l.counted, func(e *store.Entry) {
+		if version := e.SharedVersion(); !version.IsZero() {
+			l.changeDigest(e.LentKey(), cache.Stamp{}, version)
 		}
 	})
 }
@@ -108,12 +114,19 @@ func (l *Layer) DropIdleDigest(now int64) {
 	if l == nil || !l.onDemand {
 		return
 	}
-	l.countMu.Lock()
+	// Housekeeping must not wait while EnsureDigest scans the table.
+	locked := l.countMu.TryLock()
+	if !locked {
+		return
+	}
 	defer l.countMu.Unlock()
 	if l.lastCountAt == 0 || now-l.lastCountAt < digestKeepMillis {
 		return
 	}
-	l.table.LockEach(func(shard int) { l.uncounted[shard], l.sums[shard] = true, 0 })
+	l.table.LockEach(func(shard int) {
+		l.counted.Rewind(shard)
+		l.sums[shard] = 0
+	})
 	l.lastCountAt = 0
 	l.idle.Store(true)
 	l.resetToRanges()

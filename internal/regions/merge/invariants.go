@@ -36,8 +36,10 @@ func (l *Layer) checkDigest() {
 	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
 		var sum uint64
 		for rec := range records {
-			sum += digestTerm(l.table.Hash(rec.Key), rec.SharedVersion())
+			if l.isCounted(rec.Key) {
+				sum += digestTerm(l.table.Hash(rec.Key), rec.SharedVersion())
+			}
 		}
-		invariant.Check(sum == l.sums[shard] || l.uncounted[shard], "the digest of region %s differs from its elements", l.region)
+		invariant.Check(sum == l.sums[shard], "the digest of region %s differs from its elements", l.region)
 	})
 }

@@ -55,10 +55,10 @@ type Layer struct {
 	sums [store.MaxShards]uint64
 
 	// These fields change only with Config.OnDemand.
-	uncounted   [store.MaxShards]bool // the digest omits the shard; guarded by the shard lock
-	idle        atomic.Bool           // the digest omits all shards
-	countMu     sync.Mutex            // guards lastCountAt, and is held to change uncounted and idle
-	lastCountAt int64                 // when EnsureDigest was last called, in ms; 0 while the digest is off
+	counted     store.Frontier // the digest covers the keys that this frontier has passed
+	idle        atomic.Bool    // the digest omits all shards
+	countMu     sync.Mutex     // guards lastCountAt, and is held to change counted and idle
+	lastCountAt int64          // when EnsureDigest was last called, in ms; 0 while the digest is off
 	onDemand    bool
 
 	ranges  rangeTombstones
@@ -87,9 +87,6 @@ func New(c Config) *Layer {
 	}
 	l.forgot, l.onDemand = c.Table.Forgot(), c.OnDemand
 	l.idle.Store(c.OnDemand)
-	for shard := range l.uncounted {
-		l.uncounted[shard] = c.OnDemand
-	}
 	l.members = Members{Layer: l, TierMerges: c.TierMerges}
 	return l
 }

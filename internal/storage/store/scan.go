@@ -37,6 +37,14 @@ type scan struct {
 	skipped int // entries that were not live
 }
 
+func (sc *scan) add(e *Entry) {
+	if e.liveAt(sc.now) {
+		sc.keys = append(sc.keys, e.Key())
+	} else {
+		sc.skipped++
+	}
+}
+
 func (sc *scan) done() bool {
 	return len(sc.keys) >= sc.want || (sc.skipped-minSkips)/skipsPerKey >= sc.want
 }
@@ -65,7 +73,7 @@ func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
 		return shardEnd - at
 	}
 	for range bucketsPerLock / bucketsAtOnce {
-		at = s.scanBuckets(sc, at)
+		at = s.scanBuckets(at, min(sc.want-len(sc.keys), bucketsAtOnce), sc.add)
 		if at == shardEnd || sc.done() {
 			break
 		}
@@ -76,17 +84,17 @@ func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
 // A probedEntry is an entry that may belong to the bucket at a scan position.
 type probedEntry struct{ slot, position uint32 }
 
-// scanBuckets adds the keys of a few buckets to sc, starting at position at, and returns the
+// scanBuckets calls visit with the entries of n buckets, starting at position at, and returns the
 // position after them. Buckets that are adjacent in scan order are far apart in memory, so it
 // prefetches all entries, then all keys, before it reads any.
-func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
+func (s *shard) scanBuckets(at uint64, n int, visit func(*Entry)) (next uint64) {
 	mask := s.index.mask()
 	width := shardEnd / uint64(len(s.index.cells)) // scan positions per bucket
 	bucketTag := tagOf(s.index.storedBuckets()-1) &^ s.index.slotMask
 	probed := make([]probedEntry, 0, 2*bucketsAtOnce)
 	// Collect the entries that may belong to each bucket. A bucket holds less than one key on
 	// average, so this rarely yields more keys than wanted.
-	for n := min(sc.want-len(sc.keys), bucketsAtOnce); n > 0 && at < shardEnd; n-- {
+	for ; n > 0 && at < shardEnd; n-- {
 		bucket := bits.Reverse32(uint32(at)) & mask
 		for i := bucket; s.index.cells[i] != 0; i = (i + 1) & mask {
 			if (s.index.cells[i]^tagOf(bucket))&bucketTag != 0 {
@@ -107,10 +115,8 @@ func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 		case (hash^bits.Reverse32(c.position))&mask != 0: // belongs to another bucket, and was displaced by probing
 		// a previous call returned this key, before the index shrank and its bucket was merged
 		case bits.Reverse32(hash) < c.position:
-		case e.liveAt(sc.now):
-			sc.keys = append(sc.keys, e.Key())
 		default:
-			sc.skipped++
+			visit(e)
 		}
 	}
 	return at

@@ -78,8 +78,9 @@ func TestLockIsHeldForFewEntries(t *testing.T) {
 			all, _ := g.Scan(g.now, 0, math.MaxInt)
 			visited = len(all)
 		}, done: visitedAll},
-		"Since": {prepare: fill, work: func(g *fixture) { g.Since(g.now, 0, math.MaxInt, func(int64, string) { visited++ }) }, done: visitedAll},
-		"Clear": {prepare: fill, work: clearAll, done: visitedAll},
+		"Advance": {prepare: fill, work: func(g *fixture) { g.Advance(new(Frontier), func(*Entry) { visited++ }) }, done: visitedAll},
+		"Since":   {prepare: fill, work: func(g *fixture) { g.Since(g.now, 0, math.MaxInt, func(int64, string) { visited++ }) }, done: visitedAll},
+		"Clear":   {prepare: fill, work: clearAll, done: visitedAll},
 		"Clear while the index grows": {prepare: func(g *fixture) {
 			fill(g)
 			g.shards[0].beginResize(2 * g.cells())

@@ -159,7 +159,8 @@ func (t *Table) Reset(cutoff uint64, whileLocked func()) (elements int, dropped 
 }
 
 // EachShard calls visit with the records of each shard in turn. The shard is read-locked during the
-// whole call, which blocks its writers for a time proportional to its size. Prefer Each.
+// whole call, which blocks its writers for a time proportional to its size. It is meant for
+// checking builds.
 func (t *Table) EachShard(visit func(shard int, records iter.Seq[Record])) {
 	for i := range t.shards {
 		t.shards[i].withRecords(func(records iter.Seq[Record]) { visit(i, records) })
