@@ -23,7 +23,7 @@ func (c *Set) Regions() (names []string) {
 // Snapshot freezes the content of a database for comparison with other replicas, and calls
 // atSnapshot at that moment. The returned function computes the checksum, and must be called once.
 // It is nil if this replica may legitimately differ from the others.
-func (c *Set) Snapshot(region string, now int64, atSnapshot func()) (sum func() replication.Sum) {
+func (c *Set) Snapshot(region string, now int64, atSnapshot func()) (sum func(pause func()) replication.Sum) {
 	m := c.Owner.Database(region)
 	if m == nil || !m.RegionAdapter.HoldsOnlyTheLog() {
 		return nil
@@ -31,8 +31,8 @@ func (c *Set) Snapshot(region string, now int64, atSnapshot func()) (sum func() 
 	sink := &sumSink{now: now, sum: replication.Sum{Known: true}}
 	snapshot := m.Keys.Table.NewSnapshot(sink, false)
 	snapshot.Take(atSnapshot)
-	return func() replication.Sum {
-		snapshot.Copy() // its sink does not fail
+	return func(pause func()) replication.Sum {
+		snapshot.CopyPausing(pause) // its sink does not fail
 		return sink.sum
 	}
 }

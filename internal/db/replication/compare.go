@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/cpushare"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"
 )
@@ -34,7 +35,23 @@ const (
 	// maxSumWait limits how long the primary waits for the replicas' checksums after it has
 	// computed its own.
 	maxSumWait = 5 * time.Minute
+	// maxUnhurriedSum is how long a background comparison takes rests. A comparison that the operator
+	// requests may have to wait for it.
+	maxUnhurriedSum = 30 * time.Second
 )
+
+// backgroundBit is set in the ID of a comparison that nobody is waiting for. Older releases treat it as
+// part of the ID.
+const backgroundBit = 1 << 40
+
+// pauseFor returns what a host calls between the steps of its checksum for the comparison id. All
+// hosts compute their checksums at the same time, so at full speed every write would be delayed.
+func pauseFor(ctx context.Context, id uint64) (pause func()) {
+	if id&backgroundBit != 0 {
+		return cpushare.Resting(ctx, maxUnhurriedSum)
+	}
+	return cpushare.Yield
+}
 
 // A Sum is the checksum of a region's content.
 type Sum struct {
@@ -140,7 +157,7 @@ func (c *Comparisons) compare(region string) Comparison {
 		return Comparison{}
 	}
 	c.lead.flushLog()
-	own := sum()
+	own := sum(pauseFor(term.Context(), id))
 	if !own.Known {
 		return Comparison{}
 	}
@@ -179,7 +196,10 @@ func (c *Comparisons) stillFollows(a comparedReplica) *replicaState {
 func (c *Comparisons) begin() (id uint64, asked []comparedReplica) {
 	c.core.mu.Lock()
 	defer c.core.mu.Unlock()
-	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
+	c.lastID, c.sums = (c.lastID&^backgroundBit)+1, map[cache.NodeID]Sum{}
+	if c.running {
+		c.lastID |= backgroundBit
+	}
 	for process, f := range c.lead.replicas {
 		if f.listed && f.feed != nil {
 			asked = append(asked, comparedReplica{process, f.subscription})
@@ -191,7 +211,7 @@ func (c *Comparisons) begin() (id uint64, asked []comparedReplica) {
 // takeSnapshot takes the primary's snapshot, and appends the compare mark to the log at the same
 // moment. It returns a function that computes the checksum. The term is nil if this host is not the
 // active primary, or if its data cannot be compared.
-func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum) {
+func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func(pause func()) Sum) {
 	c.core.commandLock.Lock()
 	defer c.core.commandLock.Unlock()
 	term := c.executor.Enter()
@@ -267,7 +287,7 @@ func (t subscriptionTarget) Compare(mark string) {
 	if in.Bad != "" || link == nil || !awaited {
 		return
 	}
-	var sum func() Sum
+	var sum func(pause func()) Sum
 	if _, partial := t.core.log.Position(); !partial {
 		t.core.commandLock.RLock()
 		sum = t.core.host.Copy.Snapshot(in.Rest, now, func() {})
@@ -276,7 +296,7 @@ func (t subscriptionTarget) Compare(mark string) {
 	go func() {
 		var s Sum
 		if sum != nil {
-			s = sum()
+			s = sum(pauseFor(t.core.runCtx, id))
 		}
 		message := binary.AppendUvarint(binary.AppendUvarint([]byte{sumMessage}, id), s.Keys)
 		link.Send(append(binary.BigEndian.AppendUint64(message, s.Hash), byte(bit(s.Known))), true)

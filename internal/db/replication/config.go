@@ -201,8 +201,8 @@ type Copy interface {
 	// Snapshot captures the content of a region, and calls the given function at the same moment.
 	// It is called under the command lock. The caller must then call sum exactly once; the checksum
 	// leaves out the keys that have expired at the given time. sum is nil if this host's data may
-	// legitimately differ from that of other hosts.
-	Snapshot(region string, now int64, also func()) (sum func() Sum)
+	// legitimately differ from that of other hosts. sum calls pause between small steps.
+	Snapshot(region string, now int64, also func()) (sum func(pause func()) Sum)
 
 	// Prepare, Admit and EffectCost guard this host's memory before a write is applied; see replica.Target.
 	Prepare(size int)

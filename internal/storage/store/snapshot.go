@@ -148,14 +148,18 @@ func (m *Snapshot) flushQueue() {
 }
 
 // Copy sends all remaining elements to the sink, and closes the snapshot.
-func (m *Snapshot) Copy() error {
+func (m *Snapshot) Copy() error { return m.CopyPausing(cpushare.Yield) }
+
+// CopyPausing sends all remaining elements to the sink, and closes the snapshot. It calls pause after
+// each small step, with no lock held.
+func (m *Snapshot) CopyPausing(pause func()) error {
 	defer m.Close()
 	for i, p := range m.parts {
 		for from := uint32(0); int(from/chunkSize) < len(p.chunks); from += snapshotStep {
 			if err := m.copyStep(&m.table.shards[i], p, from); err != nil {
 				return err
 			}
-			cpushare.Yield()
+			pause()
 		}
 	}
 	return nil
