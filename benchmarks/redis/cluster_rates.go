@@ -130,6 +130,10 @@ func (h *host) profile(kind, path string, length time.Duration) error {
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("the profile of %s: %s", h.name, response.Status)
 	}
-	data, err := io.ReadAll(response.Body)
-	return errors.Join(err, os.WriteFile(path, data, 0o600))
+	file, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, response.Body)
+	return errors.Join(err, file.Close())
 }
