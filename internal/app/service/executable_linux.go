@@ -16,10 +16,7 @@ import (
 // them. Pages that are still needed are faulted back in from the page cache. If any call in this
 // file fails, the only cost is memory.
 
-const (
-	programBytes = 8 << 20 // about how much of the executable a node uses under a steady load
-	stripeBytes  = 16 << 10
-)
+const stripeBytes = 16 << 10
 
 func residentBytes() (all, ofFiles int64) {
 	statm, _ := os.ReadFile("/proc/self/statm")

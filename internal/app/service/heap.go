@@ -221,6 +221,9 @@ func (c *idleCollector) tick(collections, used int64, swollen bool) (due bool) {
 	return due
 }
 
+// programBytes is about how much of the executable a node uses under a steady load.
+const programBytes = 8 << 20
+
 // trimProgramAbove releases the resident pages of the executable if the process is larger than
 // size. It does nothing if size is 0, or so large that the executable does not matter.
 func trimProgramAbove(size int64) {
