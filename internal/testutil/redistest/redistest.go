@@ -86,7 +86,14 @@ func (s *Server) Start() {
 
 // startOnOwnThread starts a command from a thread that lives until the test ends. Linux kills the server
 // when that thread exits, and an ordinary thread exits if a test with network namespaces has locked it.
+//
+// Inside lab.Host.Do, the command starts from the host's own thread, so that it inherits the host's namespaces.
 func startOnOwnThread(t testing.TB, cmd *exec.Cmd) error {
+	ordinary := make(chan string)
+	go func() { ordinary <- threadNetwork() }()
+	if threadNetwork() != <-ordinary {
+		return cmd.Start()
+	}
 	started, ended := make(chan error), make(chan struct{})
 	t.Cleanup(func() { close(ended) })
 	go func() {
@@ -96,6 +103,12 @@ func startOnOwnThread(t testing.TB, cmd *exec.Cmd) error {
 		<-ended
 	}()
 	return <-started
+}
+
+// threadNetwork identifies the network namespace of the calling thread. It returns "" on other systems than Linux.
+func threadNetwork() string {
+	name, _ := os.Readlink("/proc/thread-self/ns/net")
+	return name
 }
 
 // Kill sends the server SIGKILL and waits until it has exited.
