@@ -24,7 +24,7 @@ first_boot() {
 	dpkg -i /run/lateral_1.1.0_amd64.deb | tee /run/dpkg
 	say "upgraded: runs $(version), has $(redis-cli get key), advice $(grep -c 'systemctl restart lateral@web' /run/dpkg), $(default_service)"
 	lateral config check
-	say "doctor warns of $(lateral doctor | awk '$1 == "!" { print $2 }'), and sees $(lateral doctor | grep -o '[0-9]* failures*')"
+	say "doctor warns of $(lateral doctor | awk '$1 == "!" { print $2 }' | paste -sd' '), and sees $(lateral doctor | grep -o '[0-9]* failures*')"
 	systemctl restart lateral@web
 	redis-cli set key again
 	say "restarted: runs $(version), region has $(lateral get SessionCache key)"

@@ -29,7 +29,7 @@ func testUpgradeOfRelease(t *testing.T, next string) {
 	out := packagetest.Boot(t, "reboot.sh", "released.sh", release.LatestWithout(release.Invitations).Package(t), next)
 	packagetest.ExpectSaid(t, out,
 		"upgraded: runs 0.9.0, has value, advice 1, default service inactive, disabled",
-		"doctor warns of security, and sees 0 failures",
+		"doctor warns of neighbours security, and sees 0 failures", // the host is alone, and has no secret
 		"restarted: runs 1.1.0, region has again",
 		"rebooted: runs 1.1.0, PONG, default service inactive, disabled")
 }
