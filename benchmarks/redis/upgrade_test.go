@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"syscall"
 	"testing"
 
@@ -18,7 +19,7 @@ import (
 )
 
 // A rolling upgrade from the latest release, with hosts at their memory limit and unchanged settings, does not lower
-// the dataset limit. No key is lost, except through evictions by the old release.
+// the dataset limit. No key is lost, except through evictions by the old release, and those that free memory for roots.
 func TestUpgradeOfFullHosts(t *testing.T) {
 	lab.Long(t)
 	execute(t, &upgradeCheck{largeCheck{t: t}})
@@ -71,18 +72,31 @@ func (j *upgradeCheck) upgrade(t *testing.T, run largeRun) {
 	if before.held < f.written/2 || after.held+after.evicted != before.held+before.evicted || countKeys(f.hosts[0]).held != after.held {
 		t.Errorf("wrote %d keys; counts were %+v before the primary's upgrade, and %+v and %+v after it; want no loss and equal hosts", f.written, before, after, countKeys(f.hosts[0]))
 	}
+	check(f.operate(f.hosts[0], "verify"))
+	allowed := 0
+	if run.evicts() && !release.Latest().Has(release.Roots) {
+		const rootBytes = 10 // per key, as docs/reference/upgrade.md states
+		allowed = before.held * rootBytes / len(pageKey(0)+pageValue(0))
+	}
 	for _, h := range f.hosts {
 		stats, err := f.command(h, []string{"stats", "--json", "--runtime-dir", h.runDir()}).Output()
 		check(err)
-		if !noOwnEvictions.Match(stats) || h.info("memory", "lateral_dataset_limit") < room {
-			t.Errorf("%s: want no evictions of its own and a dataset limit of at least %d bytes, got stats %s", h.name, room, stats)
+		match := ownEvictions.FindSubmatch(stats)
+		if match == nil {
+			t.Fatalf("%s: the stats have no count of evictions: %s", h.name, stats)
+		}
+		if evicted, _ := strconv.Atoi(string(match[1])); evicted > allowed {
+			t.Errorf("%s has evicted %d of %d keys, want at most %d", h.name, evicted, before.held, allowed)
+		}
+		if limit := h.info("memory", "lateral_dataset_limit"); limit < room {
+			t.Errorf("%s: dataset limit = %d bytes, want at least %d", h.name, limit, room)
 		}
 	}
 }
 
-// noOwnEvictions matches the JSON of a cache.MemoryStatus with zero evictions. That counter excludes
+// ownEvictions matches the evictions in the JSON of a cache.MemoryStatus. That counter excludes
 // evictions replicated from another host.
-var noOwnEvictions = regexp.MustCompile(`"evictions": *0,\s*"session_evictions"`)
+var ownEvictions = regexp.MustCompile(`"evictions": *(\d+),\s*"session_evictions"`)
 
 type keyCount struct{ held, evicted int }
 

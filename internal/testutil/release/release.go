@@ -49,6 +49,8 @@ const (
 	ClusterTakeover
 	// SQLWitness covers the setting sql-witness.
 	SQLWitness
+	// Roots means that each key of a large table takes 10 more bytes for its root (see package store).
+	Roots
 )
 
 // A Release is a commit with which later builds stay compatible.
