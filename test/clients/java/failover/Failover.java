@@ -76,6 +76,9 @@ public class Failover {
         }, key);
       }
     })).start();
+    // Jedis keeps a connection that is in use while the master changes, and takes it for a connection to
+    // the new master. So close the idle connections now and then, as the manual advises.
+    new Thread(() -> repeat(n -> { if (n.endsWith("0")) pool.clear(); })).start();
     return new Client(
         value -> { try (var jedis = pool.getResource()) { jedis.sadd(key, value); } },
         value -> { try (var jedis = pool.getResource()) { return jedis.sismember(key, value); } });
