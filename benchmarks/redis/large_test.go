@@ -5,9 +5,11 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"flag"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"testing"
@@ -91,9 +93,19 @@ func (r largeRun) check(t *testing.T, f *fullCache, c largeCase) {
 	if c.group != "" && f.c.do("EXISTS src").Int() != 1 {
 		t.Error("src is gone, although it has no TTL")
 	}
-	for _, breach := range r.breaches(c, o) {
-		t.Error(breach)
+	if errors.Is(o.refusal, io.EOF) && r.bound != "" && r.clients > 1 && f.hasDiscardedReply() {
+		o.refusal = nil
 	}
+	for _, breach := range r.breaches(c, o) {
+		t.Error(f.explain(errors.New(breach)))
+	}
+}
+
+// hasDiscardedReply reports whether the replica has closed a connection because the replies to other clients had
+// used up its memory. The manual allows that in limits.md, "What a host receives".
+func (f *fullCache) hasDiscardedReply() bool {
+	log, _ := os.ReadFile(f.hosts[1].process.Log)
+	return bytes.Contains(log, []byte("no memory for the reply to a command that may have written"))
 }
 
 func TestLargeOutcomesAreChecked(t *testing.T) {
