@@ -21,6 +21,9 @@ type product struct {
 	server        bool // Redis or Valkey
 }
 
+// errNoServer refuses an empty -servers in a scenario whose results are ratios to a server.
+var errNoServer = errors.New("-servers must not be empty in this scenario")
+
 // A bench is the products that a scenario compares.
 type bench struct {
 	tools       string

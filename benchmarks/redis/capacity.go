@@ -55,6 +55,9 @@ func (j *capacityJob) Measure(r *harness.Run) error {
 	if slices.Equal(j.parts, []string{"peaks"}) {
 		j.serverNames = nil // none is started, so none has to be installed
 	}
+	if len(j.serverNames) == 0 && slices.Contains(j.parts, "shapes") {
+		return errNoServer
+	}
 	if err := j.openWithOneServer(r); err != nil {
 		return err
 	}

@@ -73,6 +73,9 @@ func (j *clusterJob) Measure(r *harness.Run) error {
 	if j.duration <= 0 || j.keys < 1000 {
 		return errors.New("-time must be positive, and -keys at least 1000")
 	}
+	if len(j.serverNames) == 0 {
+		return errNoServer
+	}
 	if err := j.open(r); err != nil {
 		return err
 	}

@@ -36,6 +36,9 @@ func (j *lightJob) Flags(flags *flag.FlagSet) {
 }
 
 func (j *lightJob) Measure(r *harness.Run) (err error) {
+	if len(j.serverNames) == 0 {
+		return errNoServer
+	}
 	err = j.openWithOneServer(r)
 	if err == nil && slices.Contains(j.parts, "pages") {
 		err = j.measurePages()

@@ -5,6 +5,7 @@
 package main
 
 import (
+	"errors"
 	"testing"
 
 	"lateral/benchmarks/internal/harness"
@@ -19,6 +20,15 @@ func execute(t *testing.T, job harness.Job, flags ...string) {
 	line := append([]string{"run", "-tools", lab.Tool(t, "")}, flags...)
 	if err := harness.Execute([]harness.Scenario{{Name: "run", Dir: t.TempDir(), Job: job}}, line, nil); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestComparisonsRefuseAnEmptyListOfServers(t *testing.T) {
+	for _, job := range []harness.Job{new(capacityJob), new(clusterJob), new(lightJob), new(pagesJob), new(requestsJob)} {
+		err := harness.Execute([]harness.Scenario{{Name: "run", Dir: t.TempDir(), Job: job}}, []string{"run", "-servers", ""}, nil)
+		if !errors.Is(err, errNoServer) {
+			t.Errorf("error of %T without a server = %v, want %v", job, err, errNoServer)
+		}
 	}
 }
 

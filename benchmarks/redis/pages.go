@@ -56,6 +56,9 @@ const (
 )
 
 func (j *pagesJob) Measure(r *harness.Run) error {
+	if len(j.serverNames) == 0 {
+		return errNoServer
+	}
 	if err := j.openWithOneServer(r); err != nil {
 		return err
 	}

@@ -53,6 +53,9 @@ func (j *requestsJob) Measure(r *harness.Run) error {
 	if err != nil {
 		return fmt.Errorf("-rows: %w", err)
 	}
+	if len(j.serverNames) == 0 {
+		return errNoServer
+	}
 	if err := j.openWithOneServer(r); err != nil {
 		return err
 	}
