@@ -26,8 +26,8 @@ func needNode(t *testing.T) (dir string) {
 	t.Helper()
 	tool(t, "node", "apt-get install nodejs npm")
 	npm := tool(t, "npm", "apt-get install nodejs npm")
-	files := []string{manifest(t, "node/package.json"), source(t, "node/app.js"), source(t, "node/client.js"), source(t, "node/failover.js")}
-	sessions := snippet(t, "sessions.js")
+	files := []string{manifest(t, "node/package.json"), source(t, "node/app.mjs"), source(t, "node/client.js"), source(t, "node/failover.js")}
+	sessions := snippet(t, "sessions.mjs")
 	node.do(t, func() error {
 		node.dir = filepath.Join(filepath.Dir(binary), "node")
 		if err := os.Mkdir(node.dir, 0o755); err != nil {
@@ -45,7 +45,7 @@ func needNode(t *testing.T) (dir string) {
 		if out, err := exec.Command(npm, "install", "--prefix", node.dir, fmt.Sprint("--prefer-offline=", !*newest), "--no-audit", "--no-fund", "--silent").CombinedOutput(); err != nil {
 			return fmt.Errorf("npm install: %w\n%s", err, out)
 		}
-		return os.WriteFile(filepath.Join(node.dir, "sessions.js"), []byte(sessions), 0o644)
+		return os.WriteFile(filepath.Join(node.dir, "sessions.mjs"), []byte(sessions), 0o644)
 	})
 	return node.dir
 }

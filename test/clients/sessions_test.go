@@ -206,7 +206,7 @@ func pythonWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 func nodeWeb(t *testing.T) func(h *lab.Host) *exec.Cmd {
 	dir := needNode(t)
 	return func(h *lab.Host) *exec.Cmd {
-		cmd := exec.Command("node", filepath.Join(dir, "app.js"), h.Addr.String(), webPort)
+		cmd := exec.Command("node", filepath.Join(dir, "app.mjs"), h.Addr.String(), webPort)
 		cmd.Env = append(os.Environ(), "SESSION_SECRET=of the test alone")
 		return cmd
 	}

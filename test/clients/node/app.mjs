@@ -2,9 +2,9 @@
 //
 // One of the five web applications that sessions_test.go knows.
 //
-//   node app.js HOST PORT       with sessions.js of docs/reference/frameworks.md beside it
-const express = require('express')
-const sessions = require('./sessions.js')
+//   node app.mjs HOST PORT       with sessions.mjs of docs/reference/frameworks.md beside it
+import express from 'express'
+import sessions from './sessions.mjs'
 
 const app = express()
 app.get('/', (_, res) => res.send('ready'))
