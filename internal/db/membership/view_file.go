@@ -13,6 +13,10 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
+// historySpace is the padding for the part of a record that grows with each failover. A view lists
+// up to 64 epochs of about 200 bytes each, and a vote contains the next view in base64.
+const historySpace = 32 << 10
+
 // WriteRecord durably stores the file with the host's identity, view and vote. text consists of two
 // identical lines. If the file cannot be replaced, it is overwritten in place, so that a host with
 // a full disk can still vote. Each line is padded for that purpose, to leave space for a vote and
@@ -20,7 +24,7 @@ import (
 func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	const block, spare = 4 << 10, 4
 	line := text[:len(text)/2]
-	unreplaced := vfs.ReplaceFile(fsys, path, bytes.Repeat(padLine(line, (spare*len(line)/block+1)*block), 2))
+	unreplaced := vfs.ReplaceFile(fsys, path, bytes.Repeat(padLine(line, (spare*len(line)/block+1)*block+historySpace), 2))
 	if unreplaced == nil {
 		return nil
 	}
