@@ -44,7 +44,7 @@ const (
 	largeInput = 64 << 10
 	// calmAfter is how long the traffic must stay low before the large read buffer is released. A
 	// moderate load with an occasional large value must not allocate a new buffer for each.
-	calmAfter = 5 * time.Second
+	calmAfter = 2 * time.Second
 )
 
 func newConnReader(conn net.Conn) *connReader {
