@@ -19,7 +19,8 @@ import (
 )
 
 // A rolling upgrade from the latest release, with hosts at their memory limit and unchanged settings, does not lower
-// the dataset limit. No key is lost, except through evictions by the old release, and those that free memory for roots.
+// the dataset limit. No key is lost, except through evictions: by the old release, or by the new build to free the
+// additional memory that each key needs (see release.Roots).
 func TestUpgradeOfFullHosts(t *testing.T) {
 	lab.Long(t)
 	execute(t, &upgradeCheck{largeCheck{t: t}})

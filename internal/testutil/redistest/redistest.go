@@ -89,6 +89,7 @@ func (s *Server) Start() {
 //
 // Inside lab.Host.Do, the command starts from the host's own thread, so that it inherits the host's namespaces.
 func startOnOwnThread(t testing.TB, cmd *exec.Cmd) error {
+	// A new goroutine never runs on a locked thread, so it reports the namespace of the test process.
 	ordinary := make(chan string)
 	go func() { ordinary <- threadNetwork() }()
 	if threadNetwork() != <-ordinary {
