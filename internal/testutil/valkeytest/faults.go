@@ -51,10 +51,10 @@ func (v *Valkey) Restart(master int, losing time.Duration) {
 	s.rewind(s.offsetBefore(losing))
 	s.replica.acked, s.replica.applied = s.offset, s.offset // it syncs with the restarted master
 	s.run, s.evicted, s.promotion = s.run+1, 0, promotion{}
-	for conn := range s.conns {
+	for _, conn := range s.conns {
 		conn.Close()
 	}
-	clear(s.conns)
+	s.conns = nil
 }
 
 // Evict makes a master drop the keys with the given prefix, as an eviction policy would.

@@ -69,10 +69,12 @@ type shard struct {
 	promotion promotion
 	isolation isolation
 	epoch     int // the configuration epoch of the master
-	conns     map[net.Conn]bool
 	run       int // number of restarts
 	evicted   int
 	down      bool
+	// conns holds the connections accepted since the last restart, oldest first. A map would close
+	// them in an order that depends on their addresses, and a seeded simulation would not repeat.
+	conns []net.Conn
 }
 
 // The Sentinels of a standalone server listen on consecutive ports from the first port plus
@@ -89,7 +91,7 @@ func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listene
 	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*move{}, policy: "noeviction"}
 	v.life, v.end = context.WithCancel(context.Background())
 	for i := range shards {
-		v.shards = append(v.shards, &shard{ports: [2]int{port + 2*i, port + 2*i + 1}, dataset: newDataset(), replica: replica{syncs: 1}, conns: map[net.Conn]bool{}})
+		v.shards = append(v.shards, &shard{ports: [2]int{port + 2*i, port + 2*i + 1}, dataset: newDataset(), replica: replica{syncs: 1}})
 	}
 	const blocks = masters.Slots / blockSlots
 	for block := range blocks {
@@ -138,7 +140,7 @@ func (v *Valkey) accept(listener net.Listener, s *shard, port int) {
 		}
 		v.locked(func() {
 			v.lastID++
-			s.conns[conn] = true
+			s.conns = append(s.conns, conn)
 			c := &client{shard: s, port: port, id: v.lastID, run: s.run}
 			v.tasks.Go(func() { v.serve(conn, c) })
 		})
