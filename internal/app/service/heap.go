@@ -140,8 +140,10 @@ func (k *heapKeeper) afterCollection() {
 		debug.SetGCPercent(min(p.gcPercent(h.live, k.largest.Load()), k.mapping.gcPercent(p, h.live)))
 	}
 	k.applyLocked()
-	// do not wait for the next tick: the executable's resident pages can grow quickly
+	// Do not wait for the next tick. The executable's resident pages can grow quickly, and a fast
+	// machine can fill the heap within a second of its start.
 	trimProgramAbove(p.limit - p.limit/32)
+	p.trimProgramBeyond(startPages)
 	k.collected <- h
 	// The next collection frees this new object, which runs afterCollection again.
 	runtime.AddCleanup(new(*byte), (*heapKeeper).afterCollection, k)
@@ -188,10 +190,7 @@ func (k *heapKeeper) reconcile() (swollen bool) {
 	k.largest.Store(k.largest.Load() / 8)
 	k.replanLocked()
 	p := k.plan.Load()
-	// Each release delays requests by a few milliseconds, so under a large limit, tolerate more pages.
-	if _, ofFiles := residentBytes(); ofFiles > programBytes+p.limit/128 {
-		trimProgramAbove(p.limit / 4)
-	}
+	p.trimProgramBeyond(programBytes)
 	return k.overhead > 0 || readHeap().resident-p.usual/32 > p.usual
 }
 
@@ -221,8 +220,22 @@ func (c *idleCollector) tick(collections, used int64, swollen bool) (due bool) {
 	return due
 }
 
-// programBytes is about how much of the executable a node uses under a steady load.
-const programBytes = 8 << 20
+const (
+	// programBytes is about how much of the executable a node uses under a steady load.
+	programBytes = 8 << 20
+	// startPages estimates how much of the executable startup has made resident, beyond
+	// programReserve.
+	startPages = 24 << 20
+)
+
+// trimProgramBeyond releases the resident pages of the executable if they take more than tolerated
+// bytes, unless the process is far below its limit. Each release delays requests by a few
+// milliseconds, so a large limit adds to the tolerance.
+func (p *heapPlan) trimProgramBeyond(tolerated int64) {
+	if _, ofFiles := residentBytes(); ofFiles > tolerated+p.limit/128 {
+		trimProgramAbove(p.limit / 4)
+	}
+}
 
 // trimProgramAbove releases the resident pages of the executable if the process is larger than
 // size. It does nothing if size is 0, or so large that the executable does not matter.

@@ -86,10 +86,8 @@ func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Durat
 func (k *heapKeeper) Throttle(size int64, by store.Step) {
 	k.expectAllocation(size)
 	p, h := k.plan.Load(), readHeap()
-	// startPages estimates how much of the executable startup has made resident, beyond
-	// programReserve. A full sync can fill the heap before those pages are released, so release
-	// them here if memory gets tight.
-	const startPages = 24 << 20
+	// A full sync can fill the heap before the pages that startup has made resident are released,
+	// so release them here if memory gets tight.
 	if h.resident > p.usual-startPages {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
 	}
