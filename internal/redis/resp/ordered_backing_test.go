@@ -48,9 +48,10 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	expectPrefix(t, replica.Words("RPUSH l1 b"), "-OOM")
 	server.CLI("CONFIG", "SET", "maxmemory", "0")
 	replica.Until("OK", "SET", "k", "v")
-	writeLists(replica, 10, "c")
-	expectLists(replica, 0, 1, "[a b c]")
-	expectLists(replica, 1, 10, "[a c]")
+	replica.Until("#3", "RPUSH", "l0", "c") // l0 cannot grow until its own write has been retried
+	writeLists(replica, 10, "d")
+	expectLists(replica, 0, 1, "[a b c d]")
+	expectLists(replica, 1, 10, "[a d]")
 
 	replica.Run("SET k last")
 	for _, n := range s.nodes {

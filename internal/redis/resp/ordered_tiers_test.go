@@ -34,12 +34,22 @@ func onDisksIn(dir string, inMemory map[int]int, attributes map[int]string) func
 	}
 }
 
+// writeLists appends an item to the lists l0, l1 and so on, in one pipeline. It fails the test if a
+// write is refused, which would otherwise look like a lost write later.
 func writeLists(conn *respconn.Conn, count int, item string) {
-	var requests []string
+	conn.T.Helper()
+	var requests []byte
 	for i := range count {
-		requests = append(requests, fmt.Sprintf("RPUSH l%d %s", i, item))
+		requests = fmt.Appendf(requests, "RPUSH l%d %s\r\n", i, item)
 	}
-	conn.Try(requests...)
+	if _, err := conn.Write(requests); err != nil {
+		conn.T.Fatal(err)
+	}
+	for i := range count {
+		if got := conn.Receive(); !strings.HasPrefix(got, "#") {
+			conn.T.Fatalf("RPUSH l%d %.20s = %s, want the length of the list", i, item, got)
+		}
+	}
 }
 
 func expectLists(conn *respconn.Conn, from, to int, want string) {
