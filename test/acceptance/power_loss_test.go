@@ -65,6 +65,16 @@ func (p *diskPair) client(h *process.Host) *respconn.Conn {
 	return client
 }
 
+// uploadBytes is more than all files that a new host has replaced, such as view.json. Their blocks
+// keep their space in a full pool, so a smaller write may reuse them and be synced successfully.
+const uploadBytes = 1 << 20
+
+// upload writes a value that a host with a full pool cannot sync.
+func (p *diskPair) upload() {
+	p.T.Helper()
+	p.client(p.replica).Expect("OK", "SET", "upload", strings.Repeat("x", uploadBytes))
+}
+
 // cutPower simulates a power failure: no further data reaches the host's disk or its peer.
 func (p *diskPair) cutPower(h *process.Host) {
 	p.T.Helper()
@@ -199,7 +209,7 @@ func TestRebootAfterAFailedSync(t *testing.T) {
 			for _, h := range p.Hosts {
 				p.disks[h].FillPool()
 			}
-			p.client(p.replica).Expect("OK", "SET", "upload", strings.Repeat("x", 50_000))
+			p.upload()
 			for _, h := range p.Hosts {
 				h.AwaitReport("status", 1, "disk")
 			}

@@ -5,7 +5,7 @@
 package acceptance
 
 import (
-	"strings"
+	"fmt"
 	"syscall"
 	"testing"
 )
@@ -16,14 +16,14 @@ func TestStartOnAFullThinVolume(t *testing.T) {
 	p := startDiskPair(t)
 	full := p.primary
 	p.disks[full].FillPool()
-	p.client(p.replica).Expect("OK", "SET", "upload", strings.Repeat("x", 50_000))
+	p.upload()
 	full.AwaitOutput("status", 1, syscall.ENOSPC.Error())
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		full.Proc.Signal(signal)
 		full.AwaitExit()
 		full.Launch()
 		full.AwaitOutput("status", 1, syscall.ENOSPC.Error())
-		p.client(full).Until("#50000", "STRLEN", "upload")
+		p.client(full).Until(fmt.Sprint("#", uploadBytes), "STRLEN", "upload")
 	}
 	acknowledged := p.increment(full).stop()
 
