@@ -69,15 +69,25 @@ func (j *upgradeCheck) upgrade(t *testing.T, run largeRun) {
 	replace(f.hosts[1])
 	before := countKeys(f.hosts[1])
 	replace(f.hosts[0])
-	after := countKeys(f.hosts[1])
-	if before.held < f.written/2 || after.held+after.evicted != before.held+before.evicted || countKeys(f.hosts[0]).held != after.held {
-		t.Errorf("wrote %d keys; counts were %+v before the primary's upgrade, and %+v and %+v after it; want no loss and equal hosts", f.written, before, after, countKeys(f.hosts[0]))
+	var after keyCount
+	check(f.await("the same number of keys on both hosts", func() bool { // the new primary may still be evicting
+		after = countKeys(f.hosts[1])
+		return countKeys(f.hosts[0]).held == after.held
+	}))
+	if before.held < f.written/2 || after.held+after.evicted != before.held+before.evicted {
+		t.Errorf("wrote %d keys; counts were %+v before the primary's upgrade, and %+v after it; want no loss", f.written, before, after)
 	}
 	check(f.operate(f.hosts[0], "verify"))
 	allowed := 0
 	if run.evicts() && !release.Latest().Has(release.Roots) {
 		const rootBytes = 10 // per key, as docs/reference/upgrade.md states
 		allowed = before.held * rootBytes / len(pageKey(0)+pageValue(0))
+	}
+	// Under a ulimit, a host evicts keys to make up for a few MiB of buffers and fragmentation,
+	// once it has measured them for ten seconds. A slow machine takes that long to get here.
+	if run.bound == "ulimit" {
+		const overheadPart = 32
+		allowed += run.mib << 20 / overheadPart / len(pageKey(0)+pageValue(0))
 	}
 	for _, h := range f.hosts {
 		stats, err := f.command(h, []string{"stats", "--json", "--runtime-dir", h.runDir()}).Output()
