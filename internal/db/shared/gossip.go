@@ -103,7 +103,7 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 		}
 		entries := slices.DeleteFunc(slices.Clone(c.Entries), Entry.isProposed)
 		if len(entries) > 0 {
-			send(l, frameSettings, AppendEntries(kind, entries))
+			send(l, frameSettings, AppendEntries(kind, g.store.entriesFor(l, entries)))
 		}
 	})
 }

@@ -65,6 +65,7 @@ type Config struct {
 // A Store holds one host's replica of the shared settings. It is safe for concurrent use.
 type Store struct {
 	config  Config
+	secrets *Secrets                         // nil if there are none
 	entries atomic.Pointer[map[string]Entry] // copy-on-write: a published map is never modified
 
 	mu       sync.Mutex // held while entries are replaced and watchers are called
@@ -235,7 +236,7 @@ func (s *Store) Save() error {
 	if latest == s.saved || s.config.Save == nil {
 		return nil
 	}
-	if err := s.config.Save(encodeFile(s.Entries())); err != nil {
+	if err := s.config.Save(encodeFile(s.entriesToSave())); err != nil {
 		return err
 	}
 	s.saved = latest
