@@ -2,6 +2,8 @@
 
 package cache
 
+import "time"
+
 // A SQLWitnessStatus describes the SQL server that decides which of two hosts continues when they lose contact. It shows
 // one node's view.
 type SQLWitnessStatus struct {
@@ -13,6 +15,12 @@ type SQLWitnessStatus struct {
 	Hosts []SQLWitnessHost `json:"hosts,omitempty"`
 	// Disagrees is set if both hosts reach a server, but have found different rows in several checks.
 	Disagrees bool `json:"disagrees,omitempty"`
+	// FailingFor is how long an error has kept the witness from being ready, or 0.
+	FailingFor time.Duration `json:"failing_for_ns,omitempty"`
+	// LocalAccepted is set if the server runs on the machine of one host, and the operator has confirmed that.
+	LocalAccepted bool `json:"local_accepted,omitempty"`
+	// Unencrypted is set if this node's links may carry the password without encryption.
+	Unencrypted bool `json:"unencrypted,omitempty"`
 	// Wait says why the witness does not let this node continue without the other host, for example
 	// SQLWitnessChoseOther. It is "" unless the node has asked.
 	Wait string `json:"wait,omitempty"`
@@ -30,9 +38,13 @@ type SQLWitnessHost struct {
 	Name    string `json:"name"`
 	Self    bool   `json:"self,omitempty"`
 	State   string `json:"state"`             // such as SQLWitnessReachable
-	Problem string `json:"problem,omitempty"` // why the host's last check has failed
-	// ServerIsLocal is set if the host reaches the server, or a pooler in front of it, on its own machine.
+	Problem string `json:"problem,omitempty"` // why the host's last check or login has failed
+	Refused bool   `json:"refused,omitempty"` // Problem is a refused login or permission
+	// ServerIsLocal is set if the server, or a pooler in front of it, runs on the host's machine.
 	ServerIsLocal bool `json:"server_is_local,omitempty"`
+	// Pooled is set if the host reaches the server through a pooler, and SharesPool if an application may use the same pool.
+	Pooled     bool `json:"pooled,omitempty"`
+	SharesPool bool `json:"shares_pool,omitempty"`
 }
 
 // The values of SQLWitnessHost.State.

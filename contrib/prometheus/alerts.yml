@@ -539,24 +539,64 @@ groups:
 
       - alert: LateralSqlWitnessDiffers
         expr: lateral_health_problems{code="sql-witness-differs"} > 0
-        for: 5m
-        labels: {severity: warning}
+        for: 2m
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: SQL servers differ"
-          description: "lateral status has the details. Why it matters: the URL leads them to different servers, so the cluster may not fail over. What to do: check DNS, proxies and poolers on both hosts, or give an address that means the same server on both: lateral config set sql-witness -."
+          description: "lateral status has the details. Why it matters: if a host stops responding now, the other host serves nothing until you run lateral takeover. What to do: check DNS, proxies and poolers on both hosts, or give an address that means the same server on both: lateral config set sql-witness -."
+
+      - alert: LateralSqlWitnessOnHost
+        expr: lateral_health_problems{code="sql-witness-on-host"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: SQL witness on a host"
+          description: "lateral status has the details. Why it matters: if that machine fails, the other host loses its peer and the witness at once, and serves nothing until you run lateral takeover. What to do: use a SQL server on a third machine. To accept the risk instead, give the same URL again, and confirm it at the prompt or with --yes: lateral config set sql-witness -."
+
+      - alert: LateralSqlWitnessOnHostAccepted
+        expr: lateral_health_problems{code="sql-witness-on-host-accepted"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: SQL witness on a host"
+          description: "lateral status has the details. Why it matters: if that machine fails, the other host loses its peer and the witness at once, and serves nothing until you run lateral takeover. What to do: use a SQL server on a third machine: lateral config set sql-witness -."
+
+      - alert: LateralSqlWitnessSharesPool
+        expr: lateral_health_problems{code="sql-witness-shares-pool"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: SQL pool shared"
+          description: "lateral status has the details. Why it matters: during a failover, workers that wait for Redis can hold all connections of the pool, and the failover then waits for those workers. What to do: give the witness a SQL user of its own, as docs/reference/sql-witness.md shows, or bypass the pooler. Then give the new URL: lateral config set sql-witness -."
 
       - alert: LateralSqlWitnessUnavailable
         expr: lateral_health_problems{code="sql-witness-unavailable"} > 0
-        for: 5m
-        labels: {severity: warning}
+        for: 2m
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: SQL witness down"
           description: "lateral status has the details. Why it matters: if the other host stops responding now, this host's clients wait until that host or the SQL server returns. What to do: correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL: lateral config set sql-witness -."
 
+      - alert: LateralSqlWitnessUnencrypted
+        expr: lateral_health_problems{code="sql-witness-unencrypted"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: SQL password exposed"
+          description: "lateral status has the details. Why it matters: whoever can read that traffic, or reaches the port for peers, gets the password. What to do: follow \"Adding a secret to a running cluster\" in docs/jcs/security.md, and then change the SQL password."
+
+      - alert: LateralSqlWitnessUnready
+        expr: lateral_health_problems{code="sql-witness-unready"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: SQL witness unready"
+          description: "lateral status has the details. Why it matters: if a host stops responding now, the other host serves nothing until you run lateral takeover. What to do: check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again: lateral config set sql-witness -."
+
       - alert: LateralSqlWitnessUnsupported
         expr: lateral_health_problems{code="sql-witness-unsupported"} > 0
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: SQL witness unused"
           description: "lateral status has the details. Why it matters: if the primary stops responding, clients wait for lateral takeover. What to do: upgrade that host. To stay on the earlier release, turn the witness off first: lateral config set sql-witness off."

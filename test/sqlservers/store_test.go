@@ -154,8 +154,9 @@ func testLogin(f fixture) {
 	f.readFails(withPassword(""), sqltest.User)
 
 	s := f.openURL(f.server.URL()+"?"+f.server.SocketOption(), "cluster")
-	if f.read(s, ""); !s.ServerIsLocal() {
-		f.Error("ServerIsLocal = false for a Unix socket, want true")
+	f.read(s, "")
+	if route, err := s.Inspect(); route != (arbiter.Route{Local: true, RunsHere: true}) || err != nil {
+		f.Errorf("Inspect for a Unix socket = %+v, %v, want a direct route to a local server", route, err)
 	}
 	s.Close()
 	f.readFails(s, "closed")
@@ -199,10 +200,13 @@ func testLockedTable(f fixture) {
 	f.server.AwaitSQL(sessions, "1")
 	unlock := f.server.LockTable("lateral_witness")
 	defer unlock()
-	for range 3 {
-		f.abandon(func(ctx context.Context) error { _, err := s.Swap(ctx, row, "abandoned"); return err })
+	for range 5 {
+		f.abandon(func(ctx context.Context) error {
+			_, err := s.Swap(ctx, arbiter.Row{Value: "other", Server: row.Server}, "abandoned")
+			return err
+		})
 	}
-	f.server.AwaitSQL(sessions, "0")
+	f.server.AwaitSQL(strings.Replace(sessions, "count(*)", "CASE WHEN count(*) <= 2 THEN 'few' END", 1), "few")
 	unlock()
 	f.replace(s, "first", "second")
 }

@@ -31,22 +31,27 @@ func (r *runningService) selector() *inspect.Selector {
 // sendConfig sends LATERAL.CONFIG with the given arguments, and returns the settings in effect
 // afterwards.
 func (r *runningService) sendConfig(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
+	err = r.askConfig(ctx, &settings, words...)
+	return settings, err
+}
+
+// askConfig sends LATERAL.CONFIG with the given arguments, and decodes the JSON of its reply.
+func (r *runningService) askConfig(ctx context.Context, into any, words ...string) error {
 	raw, err := r.selector().DialRESP(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	conn := respclient.New(raw, time.Minute)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	reply, err := conn.Do(append([]string{"LATERAL.CONFIG"}, words...)...)
 	if respclient.Is(err, "ERR unknown command") {
-		return nil, &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
+		return &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
 	}
 	if err != nil {
-		return nil, &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral config show lists the settings", Err: err}
+		return &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral config show lists the settings", Err: err}
 	}
-	err = json.Unmarshal([]byte(reply.Text), &settings)
-	return settings, err
+	return json.Unmarshal([]byte(reply.Text), into)
 }
 
 // A settingChange holds the flags that config set and config unset share.
@@ -131,10 +136,12 @@ in /etc/lateral/flags, for example LATERAL_BIND=10.0.0.1, and restart the host.
 
 The setting sql-witness lets a SQL server decide which of two hosts continues after a
 failure. Its value is a URL such as mysql://USER:PASSWORD@HOST/DATABASE, the same with
-postgres://, or off. Nothing changes unless both hosts can use the server.
+postgres://, or off. Give it a SQL user of its own; at a prompt, the command shows the
+statements. Nothing changes unless both hosts can use the same server.
 
 At a prompt, the command asks before a change that evicts keys, deletes saved states,
 shortens the period that backups cover, locks clients out, or removes the SQL witness.
+It also asks before it accepts a SQL server that runs on one of the two hosts.
 It saves the keys that may be evicted, and prints how to undo the change.
 
 Exit status: 0 changed; 1 not confirmed; 2 refused.

@@ -36,8 +36,15 @@ type confirmation struct {
 // In a script, and with --yes, confirm prints the effects as warnings and does not ask. Neither does
 // it ask if standard error is redirected, because the question would be invisible.
 func (c *confirmation) confirm(ctx context.Context, s *console.Streams, effects ...string) error {
+	_, err := c.askToConfirm(ctx, s, effects...)
+	return err
+}
+
+// askToConfirm implements confirm. It also reports whether the operator has agreed to the effects, at the prompt or
+// with --yes. A script without --yes continues, but has agreed to nothing.
+func (c *confirmation) askToConfirm(ctx context.Context, s *console.Streams, effects ...string) (agreed bool, err error) {
 	if len(effects) == 0 {
-		return nil
+		return false, nil
 	}
 	caller := findCaller()
 	asks := !c.Yes && s.Err.Terminal && caller != calledByScript
@@ -55,15 +62,15 @@ func (c *confirmation) confirm(ctx context.Context, s *console.Streams, effects 
 		s.Err.Printf("%s\n", console.Escape(effect))
 	}
 	if !asks {
-		return nil
+		return c.Yes, nil
 	}
 	// An empty line, the end of the input and Ctrl-C all decline.
 	answer, err := s.ReadLine(ctx, "Continue? [y/N]")
 	if err == nil && slices.Contains([]string{"y", "yes"}, strings.ToLower(answer)) {
-		return nil
+		return true, nil
 	}
 	s.Err.Printf("nothing was changed\n")
-	return console.No
+	return false, console.No
 }
 
 // irreversible is the effect of a step that cannot be undone. why may be empty.

@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
 )
@@ -27,7 +28,8 @@ type leaveCmd struct {
 func (*leaveCmd) Help() string {
 	return `Retires this host. The running server hands its role over, and is removed from the
 list of hosts. The command then removes the cluster's settings from cache.ccf,
-deletes cluster.secret, and stops the server. At a prompt, it asks first.
+deletes cluster.secret and the password of a SQL witness, and stops the server. At a
+prompt, it asks first.
 
 If the server starts again, it moves its old keys to a backup directory, and serves
 no clients until you run lateral join, invite or takeover. The last host of a cluster
@@ -84,6 +86,9 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 			return err
 		}
 	}
+	if last && node.Status.Order.SQLWitness != nil {
+		c.removeSQLWitness(ctx, s)
+	}
 	if unfit != nil {
 		s.Err.Printf("The server keeps running but serves no clients, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
 		printRejoin(s.Err, node.Status.Host)
@@ -98,6 +103,14 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		s.Err.Printf("to undo this, run lateral invite on another host, and its output on this host\n")
 	}
 	return nil
+}
+
+// removeSQLWitness deletes the SQL password on the last host. Any other host deletes it when it is removed or reset.
+func (c *leaveCmd) removeSQLWitness(ctx context.Context, s *console.Streams) {
+	service := runningService{Locator: c.Locator, Service: c.Service}
+	if _, err := service.sendConfig(ctx, "unset", witnessadmin.Name); err != nil {
+		s.Err.Printf("warning: the password of the SQL witness could not be deleted, so change it: %v\n", err)
+	}
 }
 
 // leaveEffects describes what is lost if this host leaves its cluster.

@@ -134,6 +134,7 @@ func (n *Node) openReplicator() error {
 func (n *Node) openSQLWitness(ctx context.Context) {
 	if e := n.orderedEndpoint(); e != nil {
 		n.sqlWitness = witnessadmin.New(ctx, witnessadmin.Config{Shared: n.shared, Replicator: e.replicator, Mesh: e.mesh, Log: n.local.Log})
+		n.registry.SQLWitness = n.sqlWitness
 	}
 }
 

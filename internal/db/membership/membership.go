@@ -83,6 +83,7 @@ type Registry struct {
 	membership membership // the record as it was at startup
 	Recorder   membershipRecorder
 	Founding   foundingState
+	SQLWitness *witnessadmin.Admin // nil on a node without databases
 }
 
 // A membershipRecorder holds the state for writing cluster.json.
@@ -229,6 +230,7 @@ func (reg *Registry) setDataDirAside() error {
 		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 	}
 	reg.DropFlushes(aside)
+	reg.forgetSQLPasswords()
 	reg.Process.Log.Warn("this host starts as a new host; its previous data has been moved to a backup directory, and lateral restore brings back any keys", "kept_in", aside)
 	if err := reg.Process.LockDataDir(); err != nil {
 		return err
@@ -273,6 +275,9 @@ func (reg *Registry) Reset(hl *List, rejoin bool) error {
 		reg.updateMembership(func(m *membership) { m.Reset, m.Rejoins = false, reg.membership.Rejoins })
 	}
 	reg.Recorder.Resetting.Store(err == nil)
+	if err == nil {
+		reg.forgetSQLPasswords()
+	}
 	return err
 }
 

@@ -30,8 +30,7 @@ func (v *Views) arbiterInput() view.ArbiterInput {
 	}
 	was, state := v.arbiterState, v.arbiter.State()
 	v.arbiterState, v.core.state.Arbiter, in.Token = state, state.Report, state.Token
-	local, _ := v.arbiterStore.(interface{ ServerIsLocal() bool })
-	v.core.state.ArbiterIsLocal = local != nil && local.ServerIsLocal()
+	v.core.state.ArbiterIsLocal = state.Local
 	if state.Outcome == arbiter.Won {
 		in.Won = state.Claimed
 	}
@@ -44,7 +43,7 @@ func (v *Views) logArbiter(was, state arbiter.State) {
 	switch {
 	case state.Problem != "" && was.Problem == "":
 		log.Warn("the SQL witness is unavailable", "error", state.Problem)
-	case state.Problem == "" && was.Problem != "" && state.Token != "":
+	case state.Problem == "" && was.Problem != "" && state.Server != 0:
 		log.Info("the SQL witness is available again")
 	}
 	switch {
@@ -82,9 +81,9 @@ func (v *Views) reconcileArbiter(claim string) {
 	v.arbiter.Update(store, r)
 
 	own := v.arbiterState.Report
-	bothHaveChecked := own.Token != "" && r.Peer.Token != "" && own.Problem == "" && r.Peer.Problem == ""
+	bothHaveChecked := own.HasChecked() && r.Peer.HasChecked() && own.Problem == "" && r.Peer.Problem == ""
 	switch {
-	case !bothHaveChecked, own.Token == r.Peer.Token:
+	case !bothHaveChecked, own.Token == r.Peer.Token && !own.ReachesOtherServer(r.Peer):
 		v.tokensDifferSince = time.Time{}
 	case v.tokensDifferSince.IsZero():
 		v.tokensDifferSince = time.Now()
@@ -104,8 +103,9 @@ func (v *Views) arbiterHost(h view.Host) ArbiterHost {
 		}
 		state = &m.state
 	}
-	return ArbiterHost{Name: h.Name, Self: h.ID == v.core.self, Linked: true, Report: state.Arbiter,
-		ServerIsLocal: state.ArbiterIsLocal, Unsupported: !state.KnowsArbiter}
+	host := ArbiterHost{Name: h.Name, Self: h.ID == v.core.self, Linked: true, InSync: h.Current, Report: state.Arbiter, Unsupported: !state.KnowsArbiter}
+	host.Local = state.ArbiterIsLocal
+	return host
 }
 
 // An ArbiterStatus describes the arbiter as this host sees it.
@@ -118,7 +118,7 @@ type ArbiterStatus struct {
 	// of each has found the view's token.
 	Ready bool
 	Hosts []ArbiterHost // the two hosts, sorted by name
-	// Disagrees means that the two hosts keep finding different tokens, as when each reaches its own store.
+	// Disagrees means that the two hosts keep finding different tokens or servers.
 	Disagrees bool
 
 	// Claiming means that this host cannot continue without the other host unless it wins the token. Outcome is the
@@ -128,12 +128,12 @@ type ArbiterStatus struct {
 }
 
 // An ArbiterHost is one host's access to the arbiter. Its Report is zero unless the host is linked. A linked host has
-// neither a token nor a problem before its first check has ended, or if its release does not know the arbiter.
+// an empty Report too before its first check has ended, or if its release does not know the arbiter.
 type ArbiterHost struct {
-	Name          string
-	Self, Linked  bool
-	ServerIsLocal bool // the host reaches the store on its own machine
-	Unsupported   bool // the host's release does not know the arbiter
+	Name         string
+	Self, Linked bool
+	InSync       bool
+	Unsupported  bool // the host's release does not know the arbiter
 	arbiter.Report
 }
 

@@ -5,106 +5,61 @@ package sqlwitness
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"net"
-	"slices"
-	"sync/atomic"
 	"time"
 )
 
-const (
-	// connectionLifetime limits how long a host stays with a server to which the URL's name no longer leads.
-	connectionLifetime = 10 * time.Minute
-	// cancelTimeout limits the extra connection on which pgx cancels an abandoned statement.
-	cancelTimeout = time.Second
-)
+// cancelTimeout limits the extra connection on which pgx cancels a statement.
+const cancelTimeout = time.Second
 
-var errClosed = errors.New("the connection to the SQL server has been closed")
-
-// A connection is the single connection to the server. It is opened on demand.
+// A connection is one login on the server. Only one goroutine uses it at a time.
 type connection struct {
-	target  Target
-	closed  context.Context // done after close
-	cancel  context.CancelFunc
-	isLocal atomic.Bool
+	lifetime context.Context // its end interrupts the login or the statement in progress
+	end      context.CancelFunc
 
-	turn   chan struct{} // a lock whose wait can be canceled; guards the fields below
-	db     *sql.DB
-	socket net.Conn
+	db        *sql.DB
+	conn      *sql.Conn // unlike db, it neither pings nor reconnects
+	socket    *socket
+	sessionID uint32 // the ID that the server, or a pooler in its place, has sent during the login; 0 if unknown
+	isLocal   bool   // the socket ends on this machine
 }
 
-// inUse is a context key that marks the calls of connection.use.
-type inUse struct{}
+// loginMark is a context key that tells the dials of a login from those of a cancel request.
+type loginMark struct{}
 
-func newConnection(t Target) *connection {
-	c := &connection{target: t, turn: make(chan struct{}, 1)}
-	c.closed, c.cancel = context.WithCancel(context.Background())
-	return c
-}
-
-// use calls f with exclusive use of the connection. After an error it disconnects, so that the next call resolves the
-// server's name and reads the certificates again. A demoted server would otherwise keep the connection.
-func (c *connection) use(ctx context.Context, f func(context.Context, *sql.DB) error) error {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if c.closed.Err() != nil {
-		return errClosed
-	}
-	ctx, cancel := context.WithCancel(context.WithValue(ctx, inUse{}, true))
-	defer cancel()
-	defer context.AfterFunc(c.closed, cancel)()
-
-	if err := c.open(); err != nil {
-		return err
-	}
-	err := f(ctx, c.db)
-	if err == nil {
-		return nil
-	}
-	c.disconnect()
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return err
-}
-
-func (c *connection) open() error {
-	if c.db != nil {
-		return nil
-	}
-	tlsConfig, err := c.target.tlsConfig()
+// logIn connects to the server. It reads the certificates again each time.
+func (c *connection) logIn(t Target, names *resolver) error {
+	tlsConfig, err := t.tlsConfig()
 	if err != nil {
 		return err
 	}
-	connector, err := c.target.dialect.connector(c.target, tlsConfig, c.dial)
+	connector, err := t.dialect.connector(t, tlsConfig, func(ctx context.Context, network, address string) (net.Conn, error) {
+		if ctx.Value(loginMark{}) == nil {
+			return dialForCancel(ctx, network, address)
+		}
+		conn, err := dialServer(ctx, names, network, address)
+		if err != nil {
+			return nil, err
+		}
+		c.closeSocket() // pgx dials again if the server has no TLS
+		c.socket = &socket{Conn: conn}
+		return c.socket, nil
+	})
 	if err != nil {
 		return err
 	}
 	c.db = sql.OpenDB(connector)
-	c.db.SetMaxOpenConns(1)
-	c.db.SetConnMaxLifetime(connectionLifetime)
-	return nil
+	if c.conn, err = c.db.Conn(context.WithValue(c.lifetime, loginMark{}, true)); err != nil {
+		return err
+	}
+	c.isLocal = isLocalIP(c.socket.remoteIP())
+	return c.conn.Raw(func(driverConn any) error {
+		c.sessionID = t.dialect.sessionID(driverConn, c.socket.greeting)
+		return nil
+	})
 }
 
-func (c *connection) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if ctx.Value(inUse{}) == nil {
-		return dialForCancel(ctx, network, address)
-	}
-	c.closeSocket()
-	socket, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	c.socket = socket
-	c.isLocal.Store(isLocalAddress(socket.RemoteAddr()))
-	return socket, nil
-}
-
-// dialForCancel connects for a cancel request, which pgx sends in the background. Without the request, each statement
+// dialForCancel connects for a cancel request, which pgx sends in the background. Without the request, a statement
 // that waits for a lock would occupy one of the server's connections until the lock is released.
 func dialForCancel(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Deadline: time.Now().Add(cancelTimeout)}
@@ -115,10 +70,19 @@ func dialForCancel(ctx context.Context, network, address string) (net.Conn, erro
 	return socket, err
 }
 
-func (c *connection) disconnect() {
+// isBroken reports whether the connection has ended. An error in a statement does not break it.
+func (c *connection) isBroken() bool {
+	return c.conn == nil || c.socket.isBroken.Load() || c.lifetime.Err() != nil
+}
+
+// close disconnects. No statement may be in progress.
+func (c *connection) close() {
+	c.end()
+	if c.conn != nil {
+		_ = c.conn.Close()
+	}
 	if c.db != nil {
 		_ = c.db.Close()
-		c.db = nil
 	}
 	c.closeSocket()
 }
@@ -127,27 +91,31 @@ func (c *connection) disconnect() {
 func (c *connection) closeSocket() {
 	if c.socket != nil {
 		_ = c.socket.Close()
-		c.socket = nil
 	}
 }
 
-// close interrupts the call in progress, and makes all later calls fail.
-func (c *connection) close() {
-	c.cancel()
-	c.turn <- struct{}{}
-	c.disconnect()
-	<-c.turn
+// A session runs the statements of one call on a connection. When the caller gives up, the statement in progress
+// continues, because the drivers can interrupt it only by disconnecting. No further statement starts.
+type session struct {
+	*connection
+	caller context.Context
 }
 
-// isLocalAddress reports whether an address is a Unix socket, or belongs to this machine.
-func isLocalAddress(address net.Addr) bool {
-	tcp, isTCP := address.(*net.TCPAddr)
-	if !isTCP || tcp.IP.IsLoopback() {
-		return true
+func (s session) exec(statement string, args ...any) (rows int64, err error) {
+	if err := s.caller.Err(); err != nil {
+		return 0, err
 	}
-	own, _ := net.InterfaceAddrs() // without the list, only loopback counts as local
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
-		network, ok := a.(*net.IPNet)
-		return ok && network.IP.Equal(tcp.IP)
-	})
+	result, err := s.conn.ExecContext(s.lifetime, statement, args...)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
+}
+
+// query runs a statement that selects one row, and stores its columns in into.
+func (s session) query(into []any, statement string, args ...any) error {
+	if err := s.caller.Err(); err != nil {
+		return err
+	}
+	return s.conn.QueryRowContext(s.lifetime, statement, args...).Scan(into...)
 }

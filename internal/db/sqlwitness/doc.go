@@ -7,6 +7,15 @@
 // without prepared statements. So a dead host holds no lock, and a pooler may use any server connection. Of
 // concurrent swaps, only one succeeds [8].
 //
+// # Connections
+//
+// During a failover, the application's workers wait for Redis while they hold their SQL connections, so the server or
+// its pooler may have none left. A Store therefore keeps its connection until another connection has proved to work
+// (pool.go). It logs in and resolves names in the background, and keeps the last good addresses (resolver.go).
+//
+// A Store does not reserve a pooler's server connection with an open transaction. That would take the connection from
+// the application, and would block the pooler's PAUSE. The remedy for a shared pool is a user with a pool of its own.
+//
 // # The server's identity
 //
 // arbiter.Row.Server has to change when the server may have lost a commit. It consists only of values that an ordinary

@@ -4,10 +4,13 @@ package sqlwitness
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"database/sql/driver"
 	"errors"
+	"net/netip"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,15 +33,21 @@ var postgresDialect = dialect{
 	defaultPort: "5432",
 	connector:   postgresConnector,
 	classify:    classifyPostgresError,
+	sessionID:   func(driverConn any, _ []byte) uint32 { return driverConn.(*stdlib.Conn).Conn().PgConn().PID() },
+	isHere:      isOwnServerAddress,
 
 	create:  `CREATE TABLE IF NOT EXISTS {table} (name text COLLATE "C" PRIMARY KEY, value text COLLATE "C" NOT NULL)`,
 	account: `SELECT quote_ident(current_user)`,
-	read:    `SELECT (SELECT value FROM {table} WHERE name = $1), {server}, current_setting('transaction_read_only')::boolean`,
+	read:    `SELECT (SELECT value FROM {table} WHERE name = $1), {server}, current_setting('transaction_read_only')::boolean, pg_backend_pid(), {place}`,
 	update:  `UPDATE {table} SET value = $1 WHERE name = $2 AND value = $3 COLLATE "C" AND {server} = $4 AND ` + postgresDurable,
 	// ON CONFLICT (name) fails while the table has no primary key, as in the middle of a restore.
 	insert: `INSERT INTO {table} (name, value) SELECT $1, $2 WHERE {server} = $3 AND ` + postgresDurable + ` ON CONFLICT (name) DO NOTHING`,
 	remove: `DELETE FROM {table} WHERE name = $1`,
 
+	instance:     `SELECT ` + postgresStartTime,
+	publishesAll: `SELECT EXISTS (SELECT FROM pg_publication WHERE puballtables)`,
+
+	place: `coalesce(host(inet_server_addr()), '127.0.0.1')`, // NULL stands for a Unix socket
 	// A WAL file's name begins with the current timeline. The timeline in pg_control_checkpoint() would stay unchanged
 	// until the first checkpoint after a promotion.
 	server: `((SELECT to_hex(system_identifier) FROM pg_control_system())
@@ -56,6 +65,7 @@ func postgresConnector(t Target, tlsConfig *tls.Config, dial dialFunc) (driver.C
 	port, _ := strconv.ParseUint(t.port, 10, 16) // ParseURL has checked the port
 	c.User, c.Password, c.Database = t.user, t.password, t.database
 	c.Host, c.Port, c.DialFunc = cmp.Or(t.socket, t.host), uint16(port), dial
+	c.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil } // dial resolves the name
 	c.TLSConfig, c.ChannelBinding = tlsConfig, cmp.Or(t.channelBinding, "prefer")
 	if tlsConfig != nil && t.tls.mode == tlsPrefer {
 		c.Fallbacks = []*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}
@@ -83,9 +93,28 @@ func blankPostgresConfig() (*pgx.ConnConfig, error) {
 	return pgx.ParseConfig("host=unused user=unused password=unused sslmode=disable sslrootcert='' sslcert='' sslkey=''")
 }
 
+func isOwnServerAddress(address string) bool {
+	ip, err := netip.ParseAddr(address)
+	return err == nil && isLocalIP(ip)
+}
+
+// poolerRefusal matches the messages with which PgBouncer refuses a login. All its errors have the code 08P01.
+var poolerRefusal = regexp.MustCompile(`authentication failed|no such (user|database)|login rejected|not allowed|not permitted to log in`)
+
+func refusesLogin(e *pgconn.PgError) bool {
+	// Class 28 is invalid_authorization_specification, and 3D000 is invalid_catalog_name.
+	return strings.HasPrefix(e.Code, "28") || e.Code == "3D000" || (e.Code == "08P01" && poolerRefusal.MatchString(e.Message))
+}
+
 func classifyPostgresError(err error) errorKind {
 	e, ok := errors.AsType[*pgconn.PgError](err)
-	if _, isLogin := errors.AsType[*pgconn.ConnectError](err); !ok || isLogin {
+	_, isLogin := errors.AsType[*pgconn.ConnectError](err)
+	switch {
+	case !ok:
+		return otherError
+	case refusesLogin(e), isLogin && e.Code == "42501":
+		return loginRefused
+	case isLogin:
 		return otherError
 	}
 	switch e.Code {

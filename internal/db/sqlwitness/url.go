@@ -102,6 +102,13 @@ func (t Target) String() string { return t.redacted }
 // Host returns the server's name or IP address without the port, or "localhost" for a Unix socket.
 func (t Target) Host() string { return t.host }
 
+// hasOwnUser reports whether the user's name shows that no application uses it. The server cannot tell, because an
+// application that is idle or not deployed yet has no sessions.
+func (t Target) hasOwnUser() bool {
+	name := strings.ToLower(t.user)
+	return strings.Contains(name, "lateral") || strings.Contains(name, "witness")
+}
+
 // unescape decodes %XX sequences. Text that is not validly escaped, such as the password "100%", is taken literally.
 func unescape(text string) string {
 	if decoded, err := url.PathUnescape(text); err == nil {

@@ -3,12 +3,15 @@
 package witnessadmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -35,11 +38,15 @@ type Admin struct {
 	fixed    arbiter.Store // see WithFixedStore
 	requests *mesh.Requests[stepResult]
 
+	hasLeft, hasDroppedURL atomic.Bool // see password.go
+
 	mu      sync.Mutex // guards the fields below
 	applied Setting    // zero while the witness is off
 	isOn    bool
 	store   Store   // nil unless the setting could be opened
 	retired []Store // replaced stores, which Run closes
+	// failingSince is the time since which an error has kept the witness from being ready, or zero.
+	failingSince time.Time
 }
 
 // New returns an Admin, and registers its frames with a mesh that is not running yet. ctx is the context of lateral.Open.
@@ -47,6 +54,7 @@ func New(ctx context.Context, c Config) *Admin {
 	a := &Admin{config: c, open: openerOf(ctx), requests: mesh.NewRequests[stepResult](c.Mesh)}
 	a.fixed, _ = ctx.Value(fixedStoreKey{}).(arbiter.Store)
 	a.handleFrames()
+	c.Shared.SetSecrets(shared.Secrets{Strip: WithoutURL, AreNeeded: a.needsURL})
 	return a
 }
 
@@ -70,14 +78,14 @@ func (a *Admin) apply() {
 	if a.store != nil {
 		a.retired = append(a.retired, a.store)
 	}
-	a.applied, a.isOn, a.store = s, isOn, nil
+	a.applied, a.isOn, a.store, a.failingSince = s, isOn, nil, time.Time{}
 	if !isOn {
 		a.config.Log.Info("the SQL witness is turned off")
 		a.config.Replicator.Views.SetArbiter(a.fixed)
 		return
 	}
 	a.config.Log.Info("the cluster has a SQL witness", "server", s.Server)
-	store, _, err := a.open(s.URL, s.Row)
+	store, _, err := a.openStore(s.URL, s.Row)
 	if err != nil {
 		a.config.Replicator.Views.SetArbiter(&unusableStore{err})
 		return
@@ -86,21 +94,35 @@ func (a *Admin) apply() {
 	a.config.Replicator.Views.SetArbiter(store)
 }
 
-// Run closes the stores that are no longer needed, and keeps takeover-after at never, until ctx ends.
+// openStore returns the store for a row, without connecting. server is the URL without its password.
+func (a *Admin) openStore(url, row string) (store Store, server string, err error) {
+	if url == "" {
+		return nil, "", errNoURL
+	}
+	if store, server, err = a.open(url, row); err != nil {
+		return nil, "", err
+	}
+	return &locatedStore{store, a}, server, nil
+}
+
+// Run does the background work of the setting until ctx ends.
 func (a *Admin) Run(ctx context.Context) {
 	changed, stop := a.config.Shared.Changes()
 	defer stop()
 	defer a.closeStores(true)
 	for ctx.Err() == nil {
 		a.closeStores(false)
-		var retry <-chan time.Time
-		if !a.keepTakeoverOff(ctx) {
-			retry = time.After(time.Second)
+		var again <-chan time.Time
+		if _, isOn := Stored(a.config.Shared); isOn {
+			a.keepTakeoverOff(ctx)
+			a.noteFailure(a.config.Replicator.Views.ArbiterStatus())
+			_ = a.dropNeedlessURL() // the node reports a settings file that cannot be written
+			again = time.After(time.Second)
 		}
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-retry:
+		case <-again:
 		}
 	}
 }
@@ -119,40 +141,44 @@ func (a *Admin) closeStores(includingCurrent bool) {
 }
 
 // keepTakeoverOff sets takeover-after to never again, if an operator has changed it during a rollback and all hosts have
-// been upgraded since. It reports whether nothing is left to do.
-func (a *Admin) keepTakeoverOff(ctx context.Context) (done bool) {
+// been upgraded since.
+func (a *Admin) keepTakeoverOff(ctx context.Context) {
 	settings := a.config.Shared
 	changes := func() []shared.Entry {
 		s, isOn := Stored(settings)
-		if value, _ := settings.Get(takeoverEntry); !isOn || value == never {
+		if value, _ := settings.Get(takeoverEntry); !isOn || value == never || s.URL == "" {
 			return nil
 		}
 		s.TakeoverAfter = ownTakeoverAfter(settings)
 		return s.entriesToTurnOn()
 	}
 	if changes() == nil {
-		return true
+		return
 	}
 	if _, err := a.testedHosts(); err != nil || !a.config.Replicator.IsActivePrimary() {
-		return false
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
 	defer cancel()
-	return settings.Change(ctx, func() ([]shared.Entry, error) { return changes(), nil }) == nil
+	_ = settings.Change(ctx, func() ([]shared.Entry, error) { return changes(), nil }) // Run tries again
 }
 
 // Set makes the SQL server at url the cluster's witness, provided that all hosts can use it. It then waits briefly until
-// a failover would work. No error contains the password.
-func (a *Admin) Set(ctx context.Context, url string) error {
-	next, err := a.try(ctx, url)
+// a failover would work. acceptsHost means that the operator has agreed to a server on the machine of a host. No error
+// contains the password.
+func (a *Admin) Set(ctx context.Context, url string, acceptsHost bool) error {
+	next, found, err := a.try(ctx, url)
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if acceptsHost {
+		next.AcceptedHost = found.OnHost
 	}
 	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
 	defer cancel()
 	err = a.config.Shared.Change(ctx, func() ([]shared.Entry, error) {
 		if old, _ := Stored(a.config.Shared); old.Server == next.Server {
-			next.Row = old.Row
+			next.Row, next.AcceptedHost = old.Row, cmp.Or(next.AcceptedHost, old.AcceptedHost)
 		}
 		next.TakeoverAfter = ownTakeoverAfter(a.config.Shared)
 		return next.entriesToTurnOn(), nil
@@ -163,23 +189,51 @@ func (a *Admin) Set(ctx context.Context, url string) error {
 	return err
 }
 
+// Try tests a URL as Set does, but changes no setting.
+func (a *Admin) Try(ctx context.Context, url string) (Findings, error) {
+	_, found, err := a.try(ctx, url)
+	if err != nil {
+		return found, fmt.Errorf("nothing was changed: %w", err)
+	}
+	return found, nil
+}
+
 // try returns the setting for url, after all hosts have passed the test with it.
-func (a *Admin) try(ctx context.Context, url string) (Setting, error) {
-	s := Setting{URL: url, Row: fmt.Sprintf("%016x", rand.Uint64())}
+func (a *Admin) try(ctx context.Context, url string) (s Setting, found Findings, err error) {
+	s = Setting{URL: url, Row: fmt.Sprintf("%016x", rand.Uint64())}
 	if len(url) > maxURL {
-		return s, fmt.Errorf("the URL has more than %d bytes", maxURL)
+		return s, found, fmt.Errorf("the URL has more than %d bytes", maxURL)
 	}
 	store, server, err := a.open(url, s.Row)
 	if err != nil {
-		return s, err
+		return s, found, err
 	}
 	store.Close()
 	s.Server = server
 	hosts, err := a.testedHosts()
 	if err != nil {
-		return s, err
+		return s, found, err
 	}
-	return s, a.testHosts(ctx, s, hosts)
+	found, err = a.testHosts(ctx, s, hosts)
+	return s, found, err
+}
+
+// Renew makes this host log in to the SQL server again, and returns the resulting state and problem. The state is
+// unknown on a host that does not use the server.
+func (a *Admin) Renew(ctx context.Context) cache.SQLWitnessHost {
+	a.mu.Lock()
+	store := a.store
+	a.mu.Unlock()
+	isSelf := func(h replication.ArbiterHost) bool { return h.Self }
+	if store == nil || !slices.ContainsFunc(a.config.Replicator.Views.ArbiterStatus().Hosts, isSelf) {
+		return cache.SQLWitnessHost{State: cache.SQLWitnessUnknown}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if err := store.Renew(ctx); err != nil {
+		return cache.SQLWitnessHost{State: cache.SQLWitnessFailing, Problem: mesh.Clean(err.Error(), maxProblem), Refused: errors.Is(err, arbiter.ErrRefused)}
+	}
+	return cache.SQLWitnessHost{State: cache.SQLWitnessReachable}
 }
 
 // testedHosts returns the hosts that may have to ask the witness. It fails unless all of them can be tested now.
@@ -227,39 +281,4 @@ func (a *Admin) TurnOff(ctx context.Context) error {
 		}
 		return Setting{TakeoverAfter: ownTakeoverAfter(a.config.Shared)}.entriesToTurnOff(), nil
 	})
-}
-
-// Status returns the state of the SQL witness as this host sees it, or nil if the cluster has none.
-func (a *Admin) Status() *cache.SQLWitnessStatus {
-	from := a.config.Replicator.Views.ArbiterStatus()
-	if !from.Enabled {
-		return nil
-	}
-	s, _ := Stored(a.config.Shared)
-	st := &cache.SQLWitnessStatus{Server: s.Server, Used: from.Used, Ready: from.Ready, Disagrees: from.Disagrees}
-	for _, h := range from.Hosts {
-		st.Hosts = append(st.Hosts, cache.SQLWitnessHost{Name: h.Name, Self: h.Self, State: accessOf(h), Problem: mesh.Clean(h.Problem, maxProblem), ServerIsLocal: h.ServerIsLocal})
-	}
-	switch {
-	case !from.Claiming, from.Outcome == arbiter.Won:
-	case from.Outcome == arbiter.Lost:
-		st.Wait = cache.SQLWitnessChoseOther
-	case from.Outcome == arbiter.Void:
-		st.Wait = cache.SQLWitnessCannotChoose
-	default:
-		st.Wait = cache.SQLWitnessUnanswered
-	}
-	return st
-}
-
-func accessOf(h replication.ArbiterHost) string {
-	switch {
-	case h.Unsupported:
-		return cache.SQLWitnessUnsupported
-	case h.Problem != "":
-		return cache.SQLWitnessFailing
-	case h.Token == "":
-		return cache.SQLWitnessUnknown
-	}
-	return cache.SQLWitnessReachable
 }

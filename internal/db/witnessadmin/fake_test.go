@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"net/url"
+	"slices"
 	"sync"
 
 	"lateral/internal/db/replication/arbiter"
@@ -24,11 +26,15 @@ type fakeServers struct {
 	local     map[int]bool         // the hosts that find the server on their own machine
 	detour    map[int]string       // the server that a host reaches, whatever the URL says
 	connected map[int]int          // the open connections of each host
+	address   netip.Addr           // the address of all servers
+	pooled    bool                 // all hosts share a pool with an application
+	shared    bool                 // all servers have the same rows, as if they replicated to each other at once
+	writes    map[string]int       // the statements that have changed a row, by server
 }
 
 func newFakeServers() *fakeServers {
 	return &fakeServers{rows: map[[2]string]string{}, passwords: []string{password}, down: map[int]bool{}, hanging: map[int]bool{},
-		local: map[int]bool{}, detour: map[int]string{}, connected: map[int]int{}}
+		local: map[int]bool{}, detour: map[int]string{}, connected: map[int]int{}, writes: map[string]int{}}
 }
 
 // with calls do under the mutex.
@@ -65,10 +71,6 @@ type fakeStore struct {
 func (s *fakeStore) request(ctx context.Context, do func(server string)) (err error) {
 	f, hangs := s.servers, false
 	f.with(func() {
-		accepted := false
-		for _, p := range f.passwords {
-			accepted = accepted || p == s.password
-		}
 		switch {
 		case s.closed:
 			err = errors.New("the store is closed")
@@ -76,8 +78,8 @@ func (s *fakeStore) request(ctx context.Context, do func(server string)) (err er
 			err = errors.New("connection refused")
 		case f.hanging[s.host]:
 			hangs = true
-		case !accepted:
-			err = errors.New("access denied")
+		case !s.connected && s.loginError() != nil:
+			err = s.loginError()
 		default:
 			if !s.connected {
 				s.connected = true
@@ -97,39 +99,77 @@ func (s *fakeStore) request(ctx context.Context, do func(server string)) (err er
 	return err
 }
 
+// loginError returns the error of a new connection. An open connection survives a change of the password.
+func (s *fakeStore) loginError() error {
+	if slices.Contains(s.servers.passwords, s.password) {
+		return nil
+	}
+	return fmt.Errorf("access denied: %w", arbiter.ErrRefused)
+}
+
+// key returns the key of a row in fakeServers.rows.
+func (f *fakeServers) key(server, row string) [2]string {
+	if f.shared {
+		server = "db"
+	}
+	return [2]string{server, row}
+}
+
+func (s *fakeStore) Instance(ctx context.Context) (instance string, err error) {
+	err = s.request(ctx, func(server string) { instance = server })
+	return instance, err
+}
+
 func (s *fakeStore) Read(ctx context.Context) (row arbiter.Row, err error) {
 	err = s.request(ctx, func(server string) {
-		row = arbiter.Row{Value: s.servers.rows[[2]string{server, s.row}], Server: server}
+		row = arbiter.Row{Value: s.servers.rows[s.servers.key(server, s.row)], Server: server}
 	})
 	return row, err
 }
 
 func (s *fakeStore) Swap(ctx context.Context, old arbiter.Row, value string) (swapped bool, err error) {
 	err = s.request(ctx, func(server string) {
-		key := [2]string{server, s.row}
+		key := s.servers.key(server, s.row)
 		if swapped = old == (arbiter.Row{Value: s.servers.rows[key], Server: server}); swapped {
 			s.servers.rows[key] = value
+			s.servers.writes[server]++
 		}
 	})
 	return swapped, err
 }
 
 func (s *fakeStore) WriteTestRow(ctx context.Context, name, value string) error {
-	return s.request(ctx, func(server string) { s.servers.rows[[2]string{server, "test " + name}] = value })
+	return s.request(ctx, func(server string) {
+		s.servers.rows[s.servers.key(server, "test "+name)] = value
+		s.servers.writes[server]++
+	})
 }
 
 func (s *fakeStore) ReadTestRow(ctx context.Context, name string) (value string, err error) {
-	err = s.request(ctx, func(server string) { value = s.servers.rows[[2]string{server, "test " + name}] })
+	err = s.request(ctx, func(server string) { value = s.servers.rows[s.servers.key(server, "test "+name)] })
 	return value, err
 }
 
 func (s *fakeStore) DeleteTestRow(ctx context.Context, name string) error {
-	return s.request(ctx, func(server string) { delete(s.servers.rows, [2]string{server, "test " + name}) })
+	return s.request(ctx, func(server string) { delete(s.servers.rows, s.servers.key(server, "test "+name)) })
 }
 
-func (s *fakeStore) ServerIsLocal() (isLocal bool) {
-	s.servers.with(func() { isLocal = s.servers.local[s.host] })
-	return isLocal
+func (s *fakeStore) Inspect() (route arbiter.Route, err error) {
+	f := s.servers
+	f.with(func() {
+		route, err = arbiter.Route{Local: f.local[s.host], Pooled: f.pooled, SharesPool: f.pooled}, s.loginError()
+	})
+	return route, err
+}
+
+func (s *fakeStore) Address() (address netip.Addr) {
+	s.servers.with(func() { address = s.servers.address })
+	return address
+}
+
+func (s *fakeStore) Renew(context.Context) error {
+	_, err := s.Inspect()
+	return err
 }
 
 func (s *fakeStore) Close() {

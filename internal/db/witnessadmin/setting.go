@@ -23,9 +23,11 @@ const (
 
 // A Setting is the JSON value of the shared entry for the SQL witness.
 type Setting struct {
-	URL    string `json:"url"`    // contains the password
-	Server string `json:"server"` // the URL without the password
-	Row    string `json:"row"`    // random, because clusters that share a table may have the same name
+	URL    string `json:"url,omitempty"` // contains the password; must be the first field, see WithoutURL
+	Server string `json:"server"`        // the URL without the password
+	Row    string `json:"row"`           // random, because clusters that share a table may have the same name
+	// AcceptedHost is the name of the host on whose machine the operator has accepted the server, or "".
+	AcceptedHost string `json:"accepted_host,omitempty"`
 	// TakeoverAfter is the cluster's takeover-after without the witness, or "" if that was not set.
 	TakeoverAfter string `json:"takeover_after,omitempty"`
 }

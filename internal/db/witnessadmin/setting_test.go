@@ -53,7 +53,7 @@ func TestRefusalNamesTheHostAndChangesNothing(t *testing.T) {
 		{name: "malformed URL", url: password, want: "the URL is malformed"},
 		{name: "long URL", url: witnessURL + strings.Repeat("x", 5000), want: "the URL has more than"},
 		{name: "wrong password", url: "mysql://app:typo@db/shop", want: "h1 cannot use the SQL server: access denied"},
-		{name: "a server on each host", url: "mysql://app:" + password + "@localhost/shop", want: "h1 does not see the test row that h2 has written"},
+		{name: "a server on each host", url: "mysql://app:" + password + "@localhost/shop", want: "the URL leads h1 and h2 to different servers"},
 		{name: "refused on one host", prepare: func(r rig) { r.sql.with(func() { r.sql.down[2] = true }) }, want: "h2 cannot use the SQL server: connection refused"},
 		{name: "firewall on one host", prepare: func(r rig) { r.sql.with(func() { r.sql.hanging[2] = true }) }, want: "h2 cannot use the SQL server: it has not answered"},
 		{name: "stopped host", prepare: func(r rig) { r.Stop(2) }, want: "h2 is not connected"},

@@ -5,6 +5,7 @@ package witnessadmin
 import (
 	"context"
 	"errors"
+	"net/netip"
 
 	"lateral/internal/db/replication/arbiter"
 )
@@ -12,11 +13,16 @@ import (
 // A Store is a cluster's row on a SQL server. It must be comparable, and safe for concurrent use.
 type Store interface {
 	arbiter.Store
+	arbiter.Inspector
+	// Instance returns a value that differs between two servers that replicate to each other. It writes nothing.
+	Instance(ctx context.Context) (string, error)
 	WriteTestRow(ctx context.Context, name, value string) error
 	ReadTestRow(ctx context.Context, name string) (string, error) // "" if there is no such row
 	DeleteTestRow(ctx context.Context, name string) error
-	// ServerIsLocal reports whether the last connection went to this machine. It must not block.
-	ServerIsLocal() bool
+	// Address returns the IP address that the last successful read has used, if any. It must not block.
+	Address() netip.Addr
+	// Renew logs in again, and returns the error that Inspect reports from then on.
+	Renew(ctx context.Context) error
 	Close()
 }
 

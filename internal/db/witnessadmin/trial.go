@@ -14,10 +14,12 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/arbiter"
 )
 
-// This file tests a URL before it is stored. Each host writes a test row, and then reads the rows of the other hosts,
-// because an address such as 127.0.0.1 may lead each host to a different server.
+// This file tests a URL before it is stored. An address such as 127.0.0.1 may lead each host to a different server. So
+// the hosts first compare their servers without writing anything, because those servers may replicate to each other.
+// Each host then writes a test row, and reads the row of another host.
 
 // The layouts of the frames, which are sent only to hosts whose heartbeats have the field knows_arbiter:
 //
@@ -39,6 +41,7 @@ const (
 
 // The actions of a step. These are wire values.
 const (
+	identify  = "identify"
 	writeRow  = "write"
 	readRow   = "read"
 	deleteRow = "delete"
@@ -51,67 +54,113 @@ type step struct {
 	Row     string `json:"row"` // as in Setting
 	Action  string `json:"action"`
 	TestRow string `json:"test_row"` // both the name and the value of the test row
+	// Instance is the server that the earlier steps have reached, or "". On another server, the step does nothing.
+	Instance string `json:"instance,omitempty"`
 }
 
 type stepResult struct {
 	Number  uint64 `json:"number"`
 	Found   bool   `json:"found,omitempty"` // readRow has found the test row
 	Problem string `json:"problem,omitempty"`
+
+	// Release a7161a0a sends none of the fields below.
+	Instance string        `json:"instance,omitempty"` // see Store.Instance
+	Route    arbiter.Route `json:"route,omitzero"`
+	Local    bool          `json:"local,omitempty"` // Route.Local, which the JSON of a Route lacks
 }
 
-// testHosts checks that all hosts can write to the server of s, and see each other's writes.
-func (a *Admin) testHosts(ctx context.Context, s Setting, hosts []replication.HostState) error {
-	stepOf := func(action string, writer int) step {
-		return step{URL: s.URL, Row: s.Row, Action: action, TestRow: fmt.Sprintf("%s-%d", s.Row, writer)}
+// Findings lists what an operator should know about a URL that has passed the test.
+type Findings struct {
+	Server     string `json:"server"`            // the URL without the password
+	OnHost     string `json:"on_host,omitempty"` // the name of the host whose machine runs the server
+	Pooled     bool   `json:"pooled,omitempty"`
+	SharesPool bool   `json:"shares_pool,omitempty"`
+}
+
+// A trial is one test of a URL.
+type trial struct {
+	admin   *Admin
+	setting Setting
+	// The first answer names the server that every later step must reach. Each step has a new connection, so this also
+	// tends to reveal a load balancer that alternates between servers.
+	instance, firstHost string
+}
+
+const adviseOneServer = "use an address that means the same server on all hosts"
+
+// testHosts checks that all hosts reach the same server, can write to it, and see each other's writes.
+func (a *Admin) testHosts(ctx context.Context, s Setting, hosts []replication.HostState) (Findings, error) {
+	t, found := &trial{admin: a, setting: s}, Findings{Server: s.Server}
+	for _, h := range hosts {
+		if result, err := t.run(ctx, h, identify, 0); err != nil {
+			if err := a.excuseOldHost(s, h, result, err); err != nil {
+				return found, err
+			}
+		}
 	}
 	// The hosts take turns, so that only the first host has to create the table.
 	for i, h := range hosts {
-		if _, err := a.runOn(ctx, h, stepOf(writeRow, i)); err != nil {
-			return err
+		if _, err := t.run(ctx, h, writeRow, i); err != nil {
+			return found, err
 		}
-		defer a.runOn(ctx, h, stepOf(deleteRow, i)) // a test row that remains does no harm
+		defer t.run(ctx, h, deleteRow, i) // a test row that remains does no harm
 	}
+	var routes []arbiter.Route
 	for i, reader := range hosts {
 		writer := (i + 1) % len(hosts)
-		found, err := a.runOn(ctx, reader, stepOf(readRow, writer))
+		result, err := t.run(ctx, reader, readRow, writer)
 		if err != nil {
-			return err
+			return found, err
 		}
-		if !found {
-			return fmt.Errorf("%s does not see the test row that %s has written, so the URL leads them to different servers; "+
-				"use an address that means the same server on all hosts", textfmt.Host(reader.Name), textfmt.Host(hosts[writer].Name))
+		if !result.Found {
+			return found, fmt.Errorf("%s does not see the test row that %s has written, so the URL leads them to different servers; %s",
+				textfmt.Host(reader.Name), textfmt.Host(hosts[writer].Name), adviseOneServer)
 		}
+		result.Route.Local = result.Local
+		routes = append(routes, result.Route)
+		found.Pooled, found.SharesPool = found.Pooled || result.Route.Pooled, found.SharesPool || result.Route.SharesPool
 	}
-	return nil
+	if i := onlyServerMachine(routes[0], routes[1]); i >= 0 && len(hosts) == 2 {
+		found.OnHost = hosts[i].Name
+	}
+	return found, nil
 }
 
-// runOn runs a step on the given host. An error says which host has failed.
-func (a *Admin) runOn(ctx context.Context, h replication.HostState, s step) (found bool, err error) {
-	var result stepResult
+// run runs a step on the given host, with the test row of the numbered writer. An error says which host has failed.
+func (t *trial) run(ctx context.Context, h replication.HostState, action string, writer int) (result stepResult, err error) {
+	s := step{URL: t.setting.URL, Row: t.setting.Row, Action: action, TestRow: fmt.Sprintf("%s-%d", t.setting.Row, writer), Instance: t.instance}
 	if h.Self {
-		result = a.runHere(ctx, s)
+		result = t.admin.runHere(ctx, s)
 	} else {
-		result, err = a.askPeer(ctx, h, s)
+		result, err = t.admin.askPeer(ctx, h, s)
 	}
+	name := textfmt.Host(h.Name)
 	switch {
 	case err != nil:
-		return false, fmt.Errorf("%s %w", textfmt.Host(h.Name), err)
+		return result, fmt.Errorf("%s %w", name, err)
 	case result.Problem != "":
-		return false, fmt.Errorf("%s cannot use the SQL server: %s", textfmt.Host(h.Name), mesh.Clean(result.Problem, maxProblem))
+		return result, fmt.Errorf("%s cannot use the SQL server: %s", name, mesh.Clean(result.Problem, maxProblem))
+	case t.instance == "":
+		t.instance, t.firstHost = result.Instance, name
+	case result.Instance == "", result.Instance == t.instance:
+	case name == t.firstHost:
+		return result, fmt.Errorf("the URL leads %s to different servers from one connection to the next; use an address that always means the same server", name)
+	default:
+		return result, fmt.Errorf("the URL leads %s and %s to different servers, and it is not enough that they replicate to each other; %s", t.firstHost, name, adviseOneServer)
 	}
-	return result.Found, nil
+	return result, nil
 }
 
 // runHere runs a step on a connection of its own, so that a witness that is in use is not disturbed.
 func (a *Admin) runHere(ctx context.Context, s step) stepResult {
 	result := stepResult{Number: s.Number}
-	store, _, err := a.open(s.URL, s.Row)
+	store, _, err := a.openStore(s.URL, s.Row)
 	if err == nil {
 		defer store.Close()
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
-		result.Found, err = s.run(ctx, store)
-		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = s.run(ctx, store, &result)
+		if errors.Is(err, context.DeadlineExceeded) {
 			err = fmt.Errorf("it has not answered within %v; check its address, and the firewall", stepTimeout)
 		}
 	}
@@ -121,21 +170,28 @@ func (a *Admin) runHere(ctx context.Context, s step) stepResult {
 	return result
 }
 
-func (s step) run(ctx context.Context, store Store) (found bool, err error) {
+func (s step) run(ctx context.Context, store Store, result *stepResult) (err error) {
+	if result.Instance, err = store.Instance(ctx); err != nil || (s.Instance != "" && s.Instance != result.Instance) {
+		return err
+	}
 	switch s.Action {
+	case identify:
+		return nil
 	case writeRow:
-		return false, store.WriteTestRow(ctx, s.TestRow, s.TestRow)
+		return store.WriteTestRow(ctx, s.TestRow, s.TestRow)
 	case deleteRow:
-		return false, store.DeleteTestRow(ctx, s.TestRow)
+		return store.DeleteTestRow(ctx, s.TestRow)
 	case readRow:
 		// Reading the cluster's row also asks the server for its identity, which may need further privileges.
 		if _, err := store.Read(ctx); err != nil {
-			return false, err
+			return err
 		}
 		value, err := store.ReadTestRow(ctx, s.TestRow)
-		return value == s.TestRow, err
+		result.Route, _ = store.Inspect() // the login has just succeeded
+		result.Found, result.Local = value == s.TestRow, result.Route.Local
+		return err
 	}
-	return false, errors.New("this release does not know the test")
+	return errors.New(unknownStep)
 }
 
 var errNotConnected = errors.New("is not connected")
@@ -145,10 +201,8 @@ func (a *Admin) askPeer(ctx context.Context, h replication.HostState, s step) (s
 	answers := make(chan mesh.Response[stepResult], 1)
 	s.Number = a.requests.Open(answers)
 	defer a.requests.Close(s.Number)
-	links := a.config.Mesh.MemberList().Links()
-	i := slices.IndexFunc(links, func(l *mesh.Link) bool { return l.Member().Node() == h.Process })
 	text, _ := json.Marshal(s) // strings cannot fail
-	if i < 0 || !a.requests.Expect(links[i], s.Number) || !links[i].Send(frameTest, text) {
+	if l := a.linkTo(h); l == nil || !a.requests.Expect(l, s.Number) || !l.Send(frameTest, text) {
 		return stepResult{}, errNotConnected
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
@@ -162,6 +216,15 @@ func (a *Admin) askPeer(ctx context.Context, h replication.HostState, s step) (s
 		}
 		return answer.Value, nil
 	}
+}
+
+// linkTo returns the link to another host, or nil.
+func (a *Admin) linkTo(h replication.HostState) *mesh.Link {
+	links := a.config.Mesh.MemberList().Links()
+	if i := slices.IndexFunc(links, func(l *mesh.Link) bool { return l.Member().Node() == h.Process }); i >= 0 {
+		return links[i]
+	}
+	return nil
 }
 
 func (a *Admin) handleFrames() {

@@ -28,6 +28,8 @@ func ofEndpoint(e cache.EndpointStatus) cache.Status {
 
 func ofOrder(o cache.OrderStatus) cache.Status { return cache.Status{Order: &o} }
 
+var localSQLServer = cache.SQLWitnessHost{Name: "b/s", State: cache.SQLWitnessReachable, ServerIsLocal: true}
+
 func ofSQLWitnessHost(h cache.SQLWitnessHost) cache.Status {
 	return ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Used: true, Hosts: []cache.SQLWitnessHost{h}}})
 }
@@ -93,7 +95,13 @@ var examples = map[string]struct {
 		"a/s: timeout 1 of --timeout has no effect; it is 2 (cluster)"},
 	"takeover-differs":        {differingConfig("takeover-after"), "takeover-after is 1 on a/s (--flag), but 2 on b/s"},
 	"sql-witness-unavailable": {ofSQLWitnessHost(cache.SQLWitnessHost{Name: "a/s", Self: true, State: cache.SQLWitnessFailing, Problem: "x"}), "a/s cannot use the SQL witness: x"},
-	"sql-witness-differs":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Disagrees: true}}), "the two hosts keep finding different rows in the SQL witness"},
+	"sql-witness-differs":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Disagrees: true}}), "the URL of the SQL witness leads the two hosts to different servers"},
+	"sql-witness-unready":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{FailingFor: sqlWitnessGrace}}), "the hosts reach the SQL witness, but it has not become ready for a failover"},
+	"sql-witness-on-host":     {ofSQLWitnessHost(localSQLServer), "the SQL witness runs on the machine of host b/s"},
+	"sql-witness-on-host-accepted": {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{LocalAccepted: true, Hosts: []cache.SQLWitnessHost{localSQLServer}}}),
+		"the SQL witness runs on the machine of host b/s"},
+	"sql-witness-shares-pool": {ofSQLWitnessHost(cache.SQLWitnessHost{SharesPool: true}), "the SQL witness is reached through a pooler, and may share its pool with an application"},
+	"sql-witness-unencrypted": {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Unencrypted: true}}), "the password of the SQL witness travels between the hosts over unencrypted links"},
 	"sql-witness-unsupported": {ofSQLWitnessHost(cache.SQLWitnessHost{Name: "b/s", State: cache.SQLWitnessUnsupported}), "host b/s runs an earlier release, which has no SQL witness"},
 	"removed-host-runs":       {ofOrder(cache.OrderStatus{RemovedHosts: []string{"b/s"}}), "host b/s was removed from the cluster, but is still running"},
 	"unknown-variable":        {cache.Status{UnknownVariables: []string{"X: unknown"}}, "a/s: X: unknown"},
@@ -210,7 +218,7 @@ func TestHealthyNodesHaveNoProblems(t *testing.T) {
 // TestRows checks that each condition has the fields it needs to appear correctly in every output.
 func TestRows(t *testing.T) {
 	alerts := map[string]bool{}
-	checks := []string{"", "clock", "disk-tier", "exact", "links", "memory", "persistence", "regions", "remote-tier", "security"}
+	checks := []string{"", "clock", "disk-tier", "exact", "links", "memory", "persistence", "regions", "remote-tier", "security", CheckSQLWitness}
 	for _, c := range Conditions {
 		demand := func(ok bool, what string) {
 			if !ok {

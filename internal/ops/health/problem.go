@@ -5,6 +5,7 @@ package health
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
@@ -24,6 +25,8 @@ type Problem struct {
 	Key     string `json:"key,omitempty"`
 	Subject string `json:"subject,omitempty"` // defaults to the region, or else the node
 	Value   string `json:"-"`
+	// Lasted is how long the problem has existed, if the node's status says so. See Condition.Grace.
+	Lasted time.Duration `json:"-"`
 
 	Text    string   `json:"text"`
 	Why     string   `json:"why,omitempty"`

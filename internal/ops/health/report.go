@@ -70,7 +70,7 @@ func HasCode(list []Problem, code string) bool {
 func (r *Report) Add(p Problem, lasted time.Duration) {
 	switch c := p.Condition(); {
 	case p.Level == OK:
-	case c.Advisory, lasted < c.Grace:
+	case c.Advisory, max(lasted, p.Lasted) < c.Grace:
 		p.Level = Warning
 		r.Warnings = append(r.Warnings, p)
 	default:

@@ -138,8 +138,8 @@ func (s *Server) checkPersistent() error {
 // runLateralConfig implements LATERAL.CONFIG for the "lateral config" tool, which must work even if
 // CONFIG is renamed.
 func runLateralConfig(c *client, args [][]byte) (err error) {
-	if url, isChange := witnessChangeIn(args); isChange {
-		return c.changeWitness(url)
+	if verb, value := witnessRequestIn(args); verb != "" {
+		return c.runWitnessRequest(verb, value)
 	}
 	switch {
 	case wire.IsWord(args[1], "set"):

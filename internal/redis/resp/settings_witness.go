@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 
@@ -38,33 +39,53 @@ func (s *Server) witnessSetting() cache.Setting {
 	return cache.Setting{Value: witnessadmin.Off, Where: "default"}
 }
 
-// witnessChangeIn returns the new value if a request of LATERAL.CONFIG sets or unsets sql-witness.
-func witnessChangeIn(args [][]byte) (url string, isChange bool) {
-	switch {
-	case len(args) < 3 || settingName(args[2]) != witnessadmin.Name:
-	case len(args) == 4 && wire.IsWord(args[1], "set"):
-		return string(args[3]), true
-	case len(args) == 3 && wire.IsWord(args[1], "unset"):
-		return witnessadmin.Off, true
+// witnessRequestIn returns the verb and the value of a request of LATERAL.CONFIG about sql-witness, or "". The verbs are:
+//
+//	set URL, set off  changes the setting
+//	accept URL        also records that the operator accepts a server on the machine of a host
+//	try URL           changes nothing, and replies with witnessadmin.Findings
+//	login             logs in to the current server again, and replies with a cache.SQLWitnessHost
+func witnessRequestIn(args [][]byte) (verb, value string) {
+	if len(args) < 3 || settingName(args[2]) != witnessadmin.Name {
+		return "", ""
 	}
-	return "", false
+	switch verb := strings.ToLower(string(args[1])); {
+	case len(args) == 4 && (verb == "set" || verb == "accept" || verb == "try"):
+		return verb, string(args[3])
+	case len(args) == 3 && verb == "unset":
+		return "set", witnessadmin.Off
+	case len(args) == 3 && verb == "login":
+		return verb, ""
+	}
+	return "", ""
 }
 
-// changeWitness sets sql-witness to a URL or to off, and replies with all settings.
-func (c *client) changeWitness(url string) (err error) {
+// runWitnessRequest runs the result of witnessRequestIn. A change replies with all settings.
+func (c *client) runWitnessRequest(verb, value string) (err error) {
 	admin := c.server.config.SQLWitness
 	if admin == nil {
 		return wire.Error("ERR a SQL witness needs databases with Mode=ordered, and this service has none")
 	}
 	defer beginLongCommand(c)()
-	if strings.EqualFold(url, witnessadmin.Off) {
-		err = admin.TurnOff(c.server.stopped)
-	} else {
-		err = admin.Set(c.server.stopped, url)
+	var reply any
+	switch ctx := c.server.stopped; {
+	case verb == "login":
+		reply = admin.Renew(ctx)
+	case verb == "try":
+		reply, err = admin.Try(ctx, value)
+	case strings.EqualFold(value, witnessadmin.Off):
+		err = admin.TurnOff(ctx)
+	default:
+		err = admin.Set(ctx, value, verb == "accept")
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return finishLongCommand(c, "", wire.Error("ERR "+err.Error()))
+	case reply == nil:
+		c.writeAllSettings()
+	default:
+		text, _ := json.Marshal(reply) // cannot fail for strings and booleans
+		c.out.Bytes(text)
 	}
-	c.writeAllSettings()
 	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -89,6 +91,12 @@ func (s *sqlServer) do(f func()) {
 		s.inFlight = s.inFlight[1:]
 	}
 	f()
+	// Nobody can win a token from a missing row or from another server's row, and no host writes such a row alone.
+	if !strings.Contains(s.row.Value, strconv.Quote(s.row.Server)) {
+		for i := range s.paths {
+			s.paths[i].awaited = nil
+		}
+	}
 }
 
 func (s *sqlServer) execute(w *sqlSwap) {

@@ -60,9 +60,9 @@ func (*Cmd) Help() string {
 	return `Checks what a cluster needs from this host: interfaces, multicast routes and
 delivery, reachability of peers, ports, packet filter, name resolution, file
 limits, disk space, the state directory, disk and remote tiers, the cluster secret,
-Java nodes and the configuration. It changes nothing and uses only the configured
-interfaces. Of a packaged service it also checks the flags file, and what the user
-lateral may read and write.
+Java nodes, the SQL witness and the configuration. It changes nothing and uses only
+the configured interfaces. Of a packaged service it also checks the flags file, and
+what the user lateral may read and write.
 
 Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
 a command that fixes it now, "do:" has manual steps and how to make the fix
@@ -132,7 +132,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(running) > 0 {
 		o.Checks = append(o.Checks, memory(running, sysinfo.RAM()))
 		o.Checks = append(o.Checks, clocks(running), regionSettingsMatch(running, services), peersMoved(running, services, sysinfo.SystemLookup))
-		o.Last = append(o.Last, links(running), exactRegions(running), c.health(running))
+		o.Last = append(o.Last, links(running), exactRegions(running), c.sqlWitness(running), c.health(running))
 	}
 	if len(o.Groups) > 0 {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)

@@ -16,9 +16,10 @@ type memoryStore struct {
 	mu           sync.Mutex
 	row          Row
 	reads        int
-	hangingReads int    // this many reads wait until their context ends
-	lostAnswers  int    // this many swaps take effect, and then return an error
-	beforeSwap   func() // runs once, between a read and its swap
+	hangingReads int           // this many reads wait until their context ends
+	queue        time.Duration // each read waits for this long, as in a pooler's queue
+	lostAnswers  int           // this many swaps take effect, and then return an error
+	beforeSwap   func()        // runs once, between a read and its swap
 }
 
 func (s *memoryStore) with(change func()) {
@@ -28,6 +29,14 @@ func (s *memoryStore) with(change func()) {
 }
 
 func (s *memoryStore) Read(ctx context.Context) (row Row, err error) {
+	var queue time.Duration
+	s.with(func() { queue = s.queue })
+	if queue > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(queue):
+		}
+	}
 	hangs := false
 	s.with(func() {
 		s.reads++
@@ -58,7 +67,8 @@ func (s *memoryStore) Swap(_ context.Context, old Row, value string) (swapped bo
 
 // startClient returns a running client of host 1 that has checked a new store once, and the request for its token.
 func startClient(t *testing.T) (*Client, *memoryStore, Request) {
-	c, store, r := NewClient(func() {}), &memoryStore{row: Row{Server: "a"}}, Request{Host: 1, Process: 11}
+	c, store := NewClient(func() {}), &memoryStore{row: Row{Server: "a"}}
+	r := Request{Host: 1, Process: 11, PeerHost: 2, Peer: Report{Server: store.row.serverHash()}}
 	go c.Run(t.Context())
 	c.Update(store, r)
 	synctest.Wait()
@@ -126,5 +136,51 @@ func TestIdleClientChecksAtALowRate(t *testing.T) {
 				t.Errorf("reads in ten intervals = %d, want 11 with the first check", store.reads)
 			}
 		})
+	})
+}
+
+// A pooler's queue can be longer than any timeout. A claim that started over would never reach the front.
+func TestClaimKeepsItsPlaceInAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, store, claim := startClient(t)
+		store.with(func() { store.queue = time.Minute })
+		c.Update(store, claim)
+		advanceClock(time.Minute - time.Second)
+		if got := c.State(); got.OutcomeOf(claim.Claim) != Undecided || got.Problem == "" {
+			t.Errorf("state in the queue = %+v, want no outcome, and a problem", got)
+		}
+		advanceClock(time.Second)
+		if got := c.State(); got.OutcomeOf(claim.Claim) != Won || got.Problem != "" {
+			t.Errorf("state at the front of the queue = %+v, want the outcome Won, and no problem", got)
+		}
+	})
+}
+
+func TestClaimOnADeadConnectionIsRepeatedInParallel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, store, claim := startClient(t)
+		store.with(func() { store.hangingReads = 1 })
+		c.Update(store, claim)
+		advanceClock(claimInterval)
+		if got := c.State(); got.OutcomeOf(claim.Claim) != Won || got.Problem != "" {
+			t.Errorf("state after the repetition = %+v, want the outcome Won, and no problem", got)
+		}
+	})
+}
+
+// A claim has no timeout, so the checks would never resume unless its withdrawal ended it.
+func TestWithdrawnClaimEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, store, r := startClient(t)
+		token := r.Claim
+		store.with(func() { store.hangingReads = 1 })
+		c.Update(store, r)
+		synctest.Wait()
+		r.Claim = ""
+		c.Update(store, r)
+		advanceClock(CheckInterval)
+		if got := c.State(); got.Token != token || got.Claimed != "" {
+			t.Errorf("state after the withdrawal = %+v, want the unclaimed token %s", got, token)
+		}
 	})
 }

@@ -30,4 +30,16 @@
 //     losing host then reaches the server before the winner's next check.
 //   - One host begins to use a clone with the same Row.Server, and the hosts lose contact before either has checked its
 //     copy against a newer mark of the other host.
+//
+// # Servers that replicate to each other
+//
+// A URL can come to lead the hosts to two writable servers that replicate to each other. If both hosts then wrote the
+// row, the conflict could stop that replication. So each host announces the server that it reaches, and follows these rules:
+//
+//   - The row belongs to the server on which it was last written. A host that reaches another server only reads the row.
+//   - One host, the host with the lower ID, may create the row or adopt it from another server. It does so only after
+//     both hosts have announced the same server.
+//   - While the hosts announce different servers, neither host writes, except to claim the token.
+//
+// A host that may not write reports no token, and its claim is void.
 package arbiter

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/respclient"
+)
+
+// sqlWitness returns the check of the SQL witness. It makes each service log in to the SQL server again, because an
+// old connection survives a change of the password.
+func (c *Cmd) sqlWitness(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: health.CheckSQLWitness, Run: func(ctx context.Context) (out []doctor.Finding) {
+		for _, st := range running {
+			if st.Order != nil && st.Order.SQLWitness != nil {
+				out = append(out, sqlWitnessFindings(st, c.logInAgain(ctx, st.Service))...)
+			}
+		}
+		return out
+	}}
+}
+
+// loginPatience is shorter than the default of --timeout, so that the check can still report what the status shows.
+const loginPatience = 2 * time.Second
+
+// logInAgain returns the result of a fresh login. Its State is "" if the service has not answered in time.
+func (c *Cmd) logInAgain(ctx context.Context, service string) (login cache.SQLWitnessHost) {
+	raw, err := (&inspect.Selector{Locator: c.Locator, Service: service}).DialRESP(ctx)
+	if err != nil {
+		return login
+	}
+	conn := respclient.New(raw, loginPatience)
+	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)()
+	if reply, err := conn.Do("LATERAL.CONFIG", "login", "sql-witness"); err == nil {
+		_ = json.Unmarshal([]byte(reply.Text), &login) // an unreadable reply counts as no answer
+	}
+	return login
+}
+
+// sqlWitnessFindings describes the SQL witness of a service, given the result of a fresh login.
+func sqlWitnessFindings(st cache.Status, login cache.SQLWitnessHost) (out []doctor.Finding) {
+	// Other checks read the status at the same time, so change a copy.
+	st.Order = new(*st.Order)
+	w := new(*st.Order.SQLWitness)
+	st.Order.SQLWitness, w.Hosts = w, slices.Clone(w.Hosts)
+	for i := range w.Hosts {
+		switch h := &w.Hosts[i]; {
+		case h.Self && login.State == cache.SQLWitnessFailing:
+			h.State, h.Problem, h.Refused = login.State, login.Problem, login.Refused
+		case !h.Self && h.State == cache.SQLWitnessFailing:
+			name := textfmt.Host(h.Name)
+			out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: console.Printable(name + " cannot use the SQL witness: " + h.Problem),
+				Why: "that host cannot continue if this host stops responding", Do: "run lateral doctor on " + name})
+		}
+	}
+	for _, p := range problems(health.CheckSQLWitness, st) {
+		f := doctor.FindingOf(p)
+		if p.Lasted < p.Condition().Grace {
+			f.Severity = doctor.Warning
+		}
+		out = append(out, f)
+	}
+	if len(out) > 0 {
+		return out
+	}
+	f := doctor.Finding{Saw: console.Printable(health.WitnessText(st.Order))}
+	switch {
+	case w.Used && !w.Ready:
+		f.Severity, f.Why, f.Do = doctor.Warning, "a failover needs two hosts that are in sync, and that have both checked the witness", "run lateral status"
+	case login.State == cache.SQLWitnessReachable:
+		f.Details = []string{"a fresh login has succeeded"}
+	}
+	return []doctor.Finding{f}
+}
