@@ -79,7 +79,9 @@ interface Health { now: number, tiles: Tile[], findings: Finding[], notes: strin
 interface Status {
   now: string, healthy: boolean, summary: string, hosts: StatusHost[], databases: StatusDatabase[]
   backup: { at: string, host: string } | null, survives: { text: string[] }, problems: Problem[], warnings: Problem[]
+  sql_witness?: SQLWitness
 }
+interface SQLWitness { server: string, used: boolean, ready: boolean, hosts?: { state: string }[] }
 interface StatusHost {
   name: string, id?: string, address?: string, self?: boolean, role: string, phase: string, reported: boolean, version?: string
   memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean, light?: LightStatus

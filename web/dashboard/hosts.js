@@ -3,7 +3,7 @@
 import { $, el, put, mark, field, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
 import { pollClients, showClients } from './clients.js'
 import { format } from './units.js'
-import { labelOf, nodesOf, roleOf, roleWord, stateOf, stateWord } from './nodes.js'
+import { labelOf, nodesOf, roleOf, roleWord, showSQLWitness, stateOf, stateWord } from './nodes.js'
 import { describeRole, isQuiet, share } from './status.js'
 import { named } from './words.js'
 
@@ -26,7 +26,9 @@ export function show(v, status) {
   $('#hosts-filter').hidden = list.length < filterFrom
   const wanted = list.length < filterFrom ? '' : field('#hosts-filter', 'name').value
   const rows = list.filter(n => named(n.name).includes(wanted)).sort((a, b) => Number(isQuiet(a.host)) - Number(isQuiet(b.host)))
-  fill($('#loads tbody'), rows, n => `${n.name}|${n.pid}`, row, (tr, n) => {
+  const witness = status?.sql_witness?.server.includes(wanted) ? [status.sql_witness] : []
+  fill($('#loads tbody'), [...rows, ...witness], n => 'server' in n ? n.server : `${n.name}|${n.pid}`, row, (tr, n) => {
+    if ('server' in n) return showSQLWitness(tr, n)
     const l = n.load
     const texts = [[labelOf(n), ''], n.host ? describeRole(n.host) : roleWord(roleOf(n)), stateWord(stateOf(n)),
       ...l ? [memory(l), [process(l), 'number'], [format(l.operations, 'rate'), 'number'],
@@ -41,7 +43,7 @@ export function show(v, status) {
 }
 
 function row() {
-  const tr = cells(8)
+  const tr = cells(8, [4, 5, 6])
   const heads = $('#loads thead tr').children
   for (const [i, cell] of [...tr.children].entries()) {
     cell.append(el('span'))

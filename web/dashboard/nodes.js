@@ -2,6 +2,7 @@
 
 // The role and state of each host, in the words of lateral status. All views get them from here.
 
+import { $, put, mark, line, setGauge } from './dom.js'
 import { named } from './words.js'
 
 /** @typedef {[text: string, className: string]} Word */
@@ -34,6 +35,24 @@ export function stateOf(n) {
   if (n.asked) return n.unready?.length ? 'loading' : 'ready'
   if (n.stale || n.up === 0) return 'unreachable'
   return n.listed?.state === 'behind' ? 'syncing' : 'ready'
+}
+
+/** Returns the name, role and state of the SQL witness, which is listed after the hosts. @param {SQLWitness} w @returns {Word[]} */
+function describeSQLWitness(w) {
+  const fails = w.hosts?.some(h => h.state === 'failing')
+  /** @type {Word} */
+  const state = w.ready ? ['ready', 'up'] : !w.used ? ['unused', ''] : fails ? ['failing', 'bad'] : ['not ready', 'warn']
+  return [[w.server.replace(/\?.*/, ''), ''], ['SQL witness', ''], state]
+}
+
+/** Fills a row of a table of hosts with the SQL witness. Each cell begins with a span. @param {HTMLElement} tr @param {SQLWitness} w */
+export function showSQLWitness(tr, w) {
+  const words = describeSQLWitness(w)
+  for (const [i, cell] of [...tr.children].entries()) {
+    put($('span', cell), line(words[i]?.[0] ?? '–'))
+    if (words[i]) mark(cell, 'class', words[i][1])
+  }
+  setGauge(tr, undefined, undefined)
 }
 
 /** @param {NodeRow} n */

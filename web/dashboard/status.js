@@ -3,7 +3,7 @@
 // The top of the overview: what lateral status prints.
 
 import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, sizeText, number, millis, line } from './dom.js'
-import { roleWord, stateWord } from './nodes.js'
+import { roleWord, showSQLWitness, stateWord } from './nodes.js'
 import { table } from './table.js'
 import { format } from './units.js'
 import { redis, nouns } from './words.js'
@@ -43,7 +43,7 @@ export function show(s) {
   if (!s) return
   showProblems(s)
   showFigures(s)
-  showHosts(s.hosts)
+  showHosts(s.hosts, s.sql_witness)
   showDatabases(s.databases, s.hosts.some(h => h.self && (isLight(h) || h.role === 'witness')))
   fill($('#survives'), s.survives.text, text => text, text => el('li', {}, line(text)))
   put($('#backup span'), s.backup ? `${millis(Math.max(Date.parse(s.now) - Date.parse(s.backup.at), 0))} ago on ${line(s.backup.host)}` : 'none known')
@@ -103,12 +103,13 @@ function showFigures({ hosts, databases }) {
 /** @param {Latency | undefined} l */
 export const showLatency = l => figure('latency', l ? format(l.p50, 'seconds') : '–', l ? `p99 ${format(l.p99, 'seconds')}, last minute` : 'no request was sampled')
 
-/** @param {StatusHost[]} hosts */
-function showHosts(hosts) {
+/** @param {StatusHost[]} hosts @param {SQLWitness | undefined} witness */
+function showHosts(hosts, witness) {
   const summed = hosts.length > maxHosts ? hosts.filter(h => isQuiet(h) && !h.self) : []
   const single = summed.length > 1 ? hosts.filter(h => !summed.includes(h)) : hosts
   const rows = [...single.filter(h => !isQuiet(h)), ...single.filter(isQuiet), ...summed.length > 1 ? [together(summed)] : []]
-  fill($('#status-hosts tbody'), rows, h => [h.name, h.id, h.address].join('|'), hostRow, (tr, h) => {
+  fill($('#status-hosts tbody'), [...rows, ...witness ? [witness] : []], h => 'server' in h ? h.server : [h.name, h.id, h.address].join('|'), hostRow, (tr, h) => {
+    if ('server' in h) return showSQLWitness(tr, h)
     const figures = [share(h.memory, h.memory_limit), number(h.keys), number(h.clients), millis(h.lag_ms), h.on_disk ? 'yes' : 'no']
     const texts = [h.name + (h.self ? ' (this)' : ''), describeRole(h)[0], h.phase, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']
     texts.forEach((text, i) => put($('span', tr.children[i]), line(text)))
