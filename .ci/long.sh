@@ -3,7 +3,7 @@
 
 # The steps that guard data.
 release=(faults failover packages restarts transfer upgrades)
-nightly=(processes acceptance exact queues large tier sql soak systemd chart clients newest drivers valkey jcs browser
+nightly=(processes acceptance exact queues applications large tier sql soak systemd chart clients newest drivers valkey jcs browser
   benchmarks mutants exploration heavy modules workflow gosec advisories cross)
 
 # The directories whose packages a step tests; a final $ excludes subdirectories. Step processes tests all the remaining packages.
@@ -17,6 +17,7 @@ declare -A directories=(
   [acceptance]=test/acceptance
   [exact]=test/exact
   [queues]=test/queues
+  [applications]=test/applications
   [tier]='internal/db/backing test/tier'
   [sql]=test/sqlservers
   [soak]=test/soak

@@ -67,7 +67,8 @@ need_for_long_steps() {
   need_packages python3-redis python3-flask-session
   need_packages php-{cli,redis,nrk-predis} php-illuminate-{bus,cache,events,queue,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
   need_packages php-symfony-{event-dispatcher,messenger,redis-messenger}
-  need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace}
+  need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace,railties} puma
+  need_packages wordpress wordpress-theme-twentytwentythree php-mysql
 }
 
 # These tools check the remedies that doctor prints. They are unpacked, not installed:

@@ -81,7 +81,7 @@ jobs:
         run: |
           case $CHECK in
           search) .ci/run search 5h30m ;;
-          valkey | clients | drivers | benchmarks) .ci/run checkouts "$CHECK" ;;
+          valkey | clients | drivers | applications | benchmarks) .ci/run checkouts "$CHECK" ;;
           *) .ci/run "$CHECK" ;;
           esac
       - uses: actions/upload-artifact@v4
