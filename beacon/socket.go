@@ -22,9 +22,8 @@ type groupSocket struct {
 	p6    *ipv6.PacketConn
 }
 
-// listen opens the receiving socket on the group's port, which it shares with other processes. It
-// binds the wildcard address, because a socket bound to ff02::x would be tied to one interface.
-func listen(group netip.AddrPort) (*groupSocket, error) {
+// bindWildcard binds the group's port on all addresses, and shares it with other processes.
+func bindWildcard(group netip.AddrPort) (net.PacketConn, error) {
 	network := "udp6"
 	if group.Addr().Is4() {
 		network = "udp4"
@@ -37,7 +36,12 @@ func listen(group netip.AddrPort) (*groupSocket, error) {
 		return err
 	}}
 	// Binding sends no packet and resolves no name, so it needs no cancellable context.
-	c, err := lc.ListenPacket(context.Background(), network, ":"+strconv.Itoa(int(group.Port())))
+	return lc.ListenPacket(context.Background(), network, ":"+strconv.Itoa(int(group.Port())))
+}
+
+// listen opens the receiving socket on the group's port.
+func listen(group netip.AddrPort) (*groupSocket, error) {
+	c, err := bind(group)
 	if err != nil {
 		return nil, err
 	}
