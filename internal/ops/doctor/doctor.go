@@ -36,6 +36,7 @@ type Group struct {
 	At         string // where it is configured: "groupware/cache.ccf:212"
 	Service    string
 	Cluster    string // the cluster's name
+	TCPPort    uint16 // the endpoint's listener; 0 if it has none
 	// Set returns the shell command that changes an attribute in this group's configuration. Set is
 	// nil, or returns "", if there is no such command.
 	Set func(key, value string) string

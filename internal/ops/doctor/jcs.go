@@ -194,6 +194,11 @@ func (j JCS) checkAddresses(nodes []JavaNode) []Finding {
 				f.Do = "let this host's own name resolve to its network address (see hostname), and restart the Java process"
 			}
 			all = append(all, f)
+		case j.Has(a) && !j.Has(n.Source):
+			all = append(all, Finding{Severity: Warning, About: n.about(),
+				Saw: fmt.Sprintf("%s announces %s, which is also an address of this host", n.name(), n.Host),
+				Why: "Lateral dials the source of its datagrams instead, but JCS 1.3 nodes with that address dial themselves",
+				Do:  fmt.Sprintf("on that host, let its own name resolve to %s in /etc/hosts, and restart the Java process", n.Source)})
 		default:
 			all = append(all, Finding{Severity: Warning, About: n.about(),
 				Saw: fmt.Sprintf("%s announces %s, and its datagrams come from %s", n.name(), n.Host, n.Source),

@@ -44,7 +44,11 @@ func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 	}
 	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", textfmt.Count(far, "peer"), near)}
 	for _, n := range s.heard.all {
-		f.Details = append(f.Details, fmt.Sprintf("%s %s%s", n.Name, n.Addr, describeSource(n)))
+		name := n.Name
+		if n.Addr.IsValid() {
+			name += " " + n.Addr.String()
+		}
+		f.Details = append(f.Details, name+describeSource(n))
 	}
 	refused := s.rejectedFindings(heard)
 	if far == 0 {
@@ -124,16 +128,22 @@ func (s *hostChecker) otherInterfacesRemedy() string {
 }
 
 // dnsPeersRemedy returns text to append to a remedy, with the commands that switch the services
-// from multicast to DnsPeers. The services then find one member by name, and the rest through that
-// member. It returns "" if a service's configuration cannot be changed by a command.
+// from multicast to DnsPeers. Each endpoint lists all ports of its discovery group on one other host,
+// and finds the remaining members through those. It returns "" if a service's configuration cannot be
+// changed by a command.
 func (s *hostChecker) dnsPeersRemedy() string {
 	text := ":"
 	for _, g := range s.Groups {
-		i := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Service == g.Service })
-		if g.Set == nil || i < 0 {
+		var peers []string
+		for _, other := range s.Groups {
+			if other.Addr == g.Addr && other.Cluster == g.Cluster && other.TCPPort != 0 {
+				peers = append(peers, fmt.Sprintf("MEMBER:%d", other.TCPPort))
+			}
+		}
+		if g.Set == nil || len(peers) == 0 {
 			return ""
 		}
-		for _, kv := range [][2]string{{"DnsPeers", fmt.Sprintf("MEMBER:%d", s.Ports[i].Port)}, {"UdpDiscoveryEnabled", "false"}} {
+		for _, kv := range [][2]string{{"DnsPeers", strings.Join(distinct(peers), ",")}, {"UdpDiscoveryEnabled", "false"}} {
 			c := g.Set(kv[0], kv[1])
 			if c == "" {
 				return ""

@@ -255,6 +255,9 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 		o.Groups = append(o.Groups, doctor.Group{Addr: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)),
 			Interfaces: l.Interface, At: ccffiles.Position(a, "UdpDiscoveryAddr").String(), Service: service, Cluster: l.ClusterName, TTL: l.UdpTTL, Running: runs,
 			Set: func(key, value string) string { return setValue(a, key, value) }})
+		if l.Receive {
+			o.Groups[len(o.Groups)-1].TCPPort = uint16(l.TcpListenerPort)
+		}
 	}
 	if l.Receive {
 		addr, _ := netip.ParseAddr(l.TcpListenerHost) // zero: all addresses

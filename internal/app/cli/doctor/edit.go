@@ -92,7 +92,7 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 
 // isShellSafe reports whether text is non-empty and can be put into a sed command without quoting.
 func isShellSafe(text string) bool {
-	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes, r) })
+	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes+",", r) })
 }
 
 // joinClusterCommand returns a command that sets ClusterName on all endpoints in a multicast group,

@@ -31,12 +31,29 @@ import (
 // findNeighbours returns a function that lists the other nodes on the network. It uses the status
 // of the running services. If none is running, it uses multicast discovery for up to maxWait.
 func findNeighbours(running []cache.Status, services []ccf.Service, maxWait time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
-	if len(running) > 0 {
-		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }
+	return func(ctx context.Context) (members []doctor.Neighbour, err error) {
+		var java []doctor.JavaNode
+		var listening sync.WaitGroup
+		listening.Go(func() { java, _ = javaNodes(running, services).Heard(ctx) }) // the same error occurs below
+		if len(running) > 0 {
+			members = knownMembers(running, services)
+		} else {
+			members, err = discoverNeighbours(ctx, services, maxWait)
+		}
+		listening.Wait()
+		return append(members, javaNeighbours(java)...), err
 	}
-	return func(ctx context.Context) ([]doctor.Neighbour, error) {
-		return discoverNeighbours(ctx, services, maxWait)
+}
+
+// javaNeighbours describes Java nodes as neighbours. They get no Addr, because the JCS checks test their
+// connections.
+func javaNeighbours(nodes []doctor.JavaNode) (out []doctor.Neighbour) {
+	interfaces, _ := sysinfo.Interfaces()
+	for _, n := range nodes {
+		own := slices.ContainsFunc(interfaces, func(i sysinfo.Interface) bool { return i.Has(n.Source) })
+		out = append(out, doctor.Neighbour{Name: "Java node", Group: n.Group, HeardFrom: n.Source, ThisHost: own || n.Source.IsLoopback()})
 	}
+	return out
 }
 
 // knownMembers returns the members that running services have discovered by
