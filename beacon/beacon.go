@@ -57,6 +57,9 @@ type InterfaceStatus struct {
 	// MissingRoute is the command that adds a route to the group. It is set if loopback was chosen for lack of
 	// a route, although another interface could reach other hosts.
 	MissingRoute string
+	// NoAddress is set if loopback was chosen because the host's other interfaces have no IPv4 address. It
+	// says so, and gives the remedy.
+	NoAddress string
 
 	Sent   uint64 // packets sent
 	Failed uint64 // packets that could not be sent

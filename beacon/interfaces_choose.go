@@ -24,6 +24,7 @@ type choice struct {
 
 	// missingRoute is the command that adds a route to the group; see InterfaceStatus.MissingRoute.
 	missingRoute string
+	noAddress    string // see InterfaceStatus.NoAddress
 }
 
 // choose selects which of the host's interfaces to use for a multicast group. It has no side
@@ -72,7 +73,7 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 				how = fmt.Sprintf("ip route add %v dev IFACE", group)
 			}
 			usable := usableInterfaces(all, sends)
-			if group.Is4() && len(usable) == 0 && len(usableInterfaces(all, func(*net.Interface) bool { return true })) > 0 {
+			if lacksIPv4(group, all, sends) {
 				// No route can help if no interface has an IPv4 address.
 				how = ipv6GroupAdvice
 			}
@@ -84,8 +85,18 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 			}
 		}
 	}
+	fellBack := len(list) == 1 && list[0].ifi != nil && list[0].ifi.Flags&net.FlagLoopback != 0 && (list[0].reason != "" || slices.Equal(names, []string{"*"}))
+	if fellBack && lacksIPv4(group, all, sends) {
+		list[0].noAddress = ipv6GroupAdvice
+	}
 	slices.SortFunc(list, func(a, b choice) int { return strings.Compare(a.name, b.name) })
 	return list
+}
+
+// lacksIPv4 reports whether the host has interfaces for multicast, but none with an address from which to
+// send to an IPv4 group.
+func lacksIPv4(group netip.Addr, all []net.Interface, sends func(*net.Interface) bool) bool {
+	return group.Is4() && len(usableInterfaces(all, sends)) == 0 && len(usableInterfaces(all, func(*net.Interface) bool { return true })) > 0
 }
 
 // withInterface replaces the placeholder IFACE in a command if there is only one usable interface.

@@ -94,7 +94,7 @@ func (b *Beacon) adjustLocked(p *port, c choice) {
 		p.closeSender("")
 		p.link = l
 	}
-	s.Index, s.MTU, s.MissingRoute = p.link.index, 0, c.missingRoute
+	s.Index, s.MTU, s.MissingRoute, s.NoAddress = p.link.index, 0, c.missingRoute, c.noAddress
 	if c.ifi != nil {
 		s.MTU = c.ifi.MTU
 	}

@@ -31,9 +31,11 @@ type Status struct {
 	Overridden  []Override         `json:"overridden,omitempty"`
 	// UnknownVariables describes each environment variable that begins with LATERAL_ and has no
 	// effect.
-	UnknownVariables []string      `json:"unknown_variables,omitempty"`
-	Backup           *BackupStatus `json:"backup,omitempty"` // nil without Redis databases, and on a witness
-	Access           ClientAccess  `json:"access,omitzero"`
+	UnknownVariables []string `json:"unknown_variables,omitempty"`
+	// UndefinedAuxiliaries describes each line that gives a region an auxiliary that no line defines.
+	UndefinedAuxiliaries []string      `json:"undefined_auxiliaries,omitempty"`
+	Backup               *BackupStatus `json:"backup,omitempty"` // nil without Redis databases, and on a witness
+	Access               ClientAccess  `json:"access,omitzero"`
 
 	// Profiles holds this node's profile, followed by those of its linked peers. Releases up to
 	// ac8f50ed send none. The profiles must not be modified.
@@ -99,6 +101,22 @@ type EndpointStatus struct {
 	Others map[string]string `json:"others,omitempty"`
 	// MissingRoute is the command that adds a route to Group, if discovery cannot reach other hosts without one.
 	MissingRoute string `json:"missing_route,omitempty"`
+	// NoInterface says why discovery has no interface that could reach another host.
+	NoInterface string `json:"no_interface,omitempty"`
+	// Unheard lists the linked peers whose multicast announcements used to arrive, and no longer do.
+	// UnheardCause is the cause, if this node can tell.
+	Unheard      []string `json:"unheard,omitempty"`
+	UnheardCause string   `json:"unheard_cause,omitempty"`
+	// MissingPeers lists the peers that may be running behind a partition, and that discovery no
+	// longer reports. Invalidated regions keep their values for at most StaleMax meanwhile.
+	MissingPeers []MissingPeer `json:"missing_peers,omitempty"`
+}
+
+// A MissingPeer is a former peer that is unreachable, and did not shut down cleanly.
+type MissingPeer struct {
+	Name  string    `json:"name"` // host/service.endpoint, or the address of a Java node
+	Java  bool      `json:"java,omitempty"`
+	Since time.Time `json:"since"`
 }
 
 // Security says how an endpoint authenticates members.
@@ -184,6 +202,8 @@ type SilentMember struct {
 	ID       string `json:"id"`               // the ID of the member's last known run
 	Listed   bool   `json:"listed,omitempty"` // the member is in the member list of the ordered regions
 	Strict   bool   `json:"strict,omitempty"` // strict regions are not served because of this member
+	// Remembered is set if the member is known only as a peer of an earlier process, or as a Java node.
+	Remembered bool `json:"remembered,omitempty"`
 	// Dropped is the number of elements of invalidated regions that this node dropped when the
 	// member was forgotten.
 	Dropped int `json:"dropped,omitempty"`

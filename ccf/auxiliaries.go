@@ -102,6 +102,14 @@ func (r *reader) reportUndefinedAuxiliary(name string, e entry, defined []string
 		do = "separate the names by commas"
 	}
 	r.badValue(e, problem{"auxiliary " + printable(name) + " is not defined", "regions run without that auxiliary, as in JCS", do, Warning})
+	// A typing error on the line has its own wording, and may have been reported already.
+	i, explained := r.fs.explained[e.pos]
+	if !explained {
+		i = len(r.fs.list) - 1
+	}
+	if i >= 0 {
+		r.fs.list[i].Code = CodeUndefinedAuxiliary
+	}
 }
 
 // pruneLists removes the auxiliaries that do not exist from each region's list. merged maps

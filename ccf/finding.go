@@ -50,6 +50,8 @@ type Finding struct {
 const (
 	CodeUnreadablePeer = "unreadable-peer" // an address in TcpServers is never dialled
 	CodeLateralDiffers = "lateral-differs" // two services of a host differ in IsLateral
+
+	CodeUndefinedAuxiliary = "undefined-auxiliary" // a region lists an auxiliary that no line defines
 )
 
 // String prints the finding as file:line: key: saw; why; do.

@@ -171,6 +171,9 @@ func (r *Ring) closeRevokedLinksLocked() {
 // a detailed reason.
 var ErrTheyRefuse = errors.New("it does not accept this host's certificate")
 
+// ErrOverloaded is the error for a handshake that the peer has refused without looking at the credentials.
+var ErrOverloaded = errors.New("it takes no handshakes for now: too many from this address, or from unauthenticated peers, have failed; its log names them")
+
 // explainTLSError converts a TLS error into a message that an operator can act on.
 func explainTLSError(err error) error {
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
@@ -178,7 +181,7 @@ func explainTLSError(err error) error {
 	}
 	if op := (*net.OpError)(nil); isRemote(err) && errors.As(err, &op) {
 		if op.Err.Error() == "tls: access denied" { // sent by package mesh before any cryptography
-			return errors.New("it takes no handshakes for now: too many from this address, or from unauthenticated peers, have failed; its log names them")
+			return ErrOverloaded
 		}
 		return fmt.Errorf("%w (%w): its secret differs, or the clocks do; its log says which", ErrTheyRefuse, op.Err)
 	}

@@ -271,6 +271,14 @@ groups:
           summary: "Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys"
           description: "They wrote concurrently, and JCS keeps the last write to arrive. lateral verify lists the keys and nodes; writing a key again repairs it."
 
+      - alert: LateralJavaLags
+        expr: lateral_health_problems{code="java-lags"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Java node lags"
+          description: "lateral status has the details. Why it matters: it serves stale values for that long. What to do: check that the Java process is not paused, and that no firewall drops the connection; a dead connection is replaced within half a minute."
+
       - alert: LateralJavaNodeDown
         expr: lateral_java_nodes_down > 0
         for: 5m
@@ -334,6 +342,14 @@ groups:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
           description: "A link is down, a setting differs, a region refuses writes, or a disk fails. lateral status on a host says which and why."
 
+      - alert: LateralMulticastLost
+        expr: lateral_health_problems{code="multicast-lost"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Multicast lost"
+          description: "lateral status has the details. Why it matters: the links still work, and return after a restart, but a new host would not find the cluster. What to do: let the firewalls and switches pass multicast again; a switch with IGMP snooping needs a querier. Or list some hosts in TcpServers on all hosts. To see which direction fails: lateral doctor --cluster."
+
       - alert: LateralNoMajority
         expr: lateral_health_problems{code="no-majority"} > 0
         for: 1m
@@ -342,13 +358,21 @@ groups:
           summary: "{{ $labels.instance }}: No quorum"
           description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, or restore the network. If those hosts are gone for good, on one host with data: lateral takeover."
 
+      - alert: LateralNoMulticastInterface
+        expr: lateral_health_problems{code="no-multicast-interface"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: No interface for discovery"
+          description: "lateral status has the details. Why it matters: that node finds no new host, and no new host finds it. What to do: correct Interface or UdpDiscoveryAddr in the ccf, and restart the service; or bring the interface up. To list the interfaces: lateral doctor."
+
       - alert: LateralNoMulticastRoute
         expr: lateral_health_problems{code="no-multicast-route"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: No multicast route"
-          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
+          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so new hosts miss its changes. What to do: add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
@@ -404,6 +428,14 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
           description: "The peer is connected, but does not acknowledge changes: it is overloaded, or the network drops packets."
+
+      - alert: LateralPeerMissing
+        expr: lateral_health_problems{code="peer-missing"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Peer missing"
+          description: "lateral status has the details. Why it matters: it may be running behind a partition, so invalidated regions keep their values for at most StaleMax. What to do: restore its links. If it is gone for good: lateral forget NAME."
 
       - alert: LateralPeerSynced
         expr: increase(lateral_log_fallen_cursors_total[15m]) > 0
@@ -684,6 +716,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Too few replicas"
           description: "lateral status has the details. Why it matters: clients get NOREPLICAS. What to do: start or add a host, or accept fewer replicas: lateral config set NAME 0."
+
+      - alert: LateralUndefinedAuxiliary
+        expr: lateral_health_problems{code="undefined-auxiliary"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Undefined auxiliary"
+          description: "lateral status has the details. Why it matters: the region runs without that auxiliary, so its changes may not reach the other nodes. What to do: correct the line, and restart that service."
 
       - alert: LateralUnhealthy
         expr: lateral_healthy == 0

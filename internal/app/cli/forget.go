@@ -28,6 +28,9 @@ kept for it, and strict regions bypass memory. Without PEER, the command lists
 the unreachable peers. With PEER, it tells the whole cluster that this node has
 stopped permanently. If the node is in fact running, it rejoins as a new node.
 
+A peer that has shut down cleanly is not listed, but is still dialled for a week.
+Forgetting it stops that. A Java node is named by its address.
+
 A host with Redis databases or other ordered regions is listed even after a clean
 shutdown. Forgetting such a host has the effect of lateral remove, so it does not
 rejoin by itself.
@@ -114,6 +117,10 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 			text = "removed from the list of hosts"
 		case x.Listed:
 			text = "the host is missing"
+		case x.Remembered && c.Member != "":
+			text = "no longer dialled"
+		case x.Remembered:
+			text = "cached values expire after StaleMax"
 		case c.Member != "":
 			text = fmt.Sprintf("%d keys dropped", x.Dropped)
 		case x.ID == "":

@@ -135,7 +135,7 @@ func (d meshDirectory) Rename(id cache.NodeID) {
 func (d meshDirectory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
 func (d meshDirectory) Unreachable(addr string, reason error) { d.Refresh() }
 
-// unidentified returns a configured peer address that regions must wait for before they serve
+// unidentified returns a configured address or a remembered peer that regions must wait for before they serve
 // clients, or "" if there is none. It implements repair.Config.Unidentified.
 //
 // Until the first link is up, the inviting host is awaited even if it refuses connections. It may
@@ -146,8 +146,8 @@ func (e *endpoint) unidentified() string {
 			return address
 		}
 	}
-	if e.Java == nil {
-		return ""
+	if name := e.remembered.Awaited(); name != "" || e.Java == nil {
+		return name
 	}
 	return e.Java.Links.Unidentified()
 }

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/cluster/remembered"
 	"lateral/internal/cluster/rotation"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
@@ -48,7 +49,8 @@ type endpoint struct {
 	log            *changelog.Log
 	replicationLog *changelog.Log // the log of the databases; nil unless isOrdered
 	prober         link.Prober
-	rotator        *rotation.Rotator // replaces the cluster secret; nil unless Net.Rotates
+	remembered     *remembered.Keeper // nil unless the endpoint finds the peers of cache regions by multicast
+	rotator        *rotation.Rotator  // replaces the cluster secret; nil unless Net.Rotates
 
 	hadRecord bool // the file membership.ViewFile existed at startup
 
@@ -56,7 +58,7 @@ type endpoint struct {
 
 // openEndpoint opens the sockets of a lateral auxiliary, and connects its discovery, mesh and
 // protocols. Nothing is served until run is called.
-func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
+func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.local.Network.Dial}}
 	e.Net = endpoints.Endpoint{Owner: e, Process: &n.local, Name: e.name, Config: e.c}
 	e.hosts = membership.List{Net: &e.Net, Registry: &n.registry, Owner: e, Persists: e.orderedFiles() != nil}
@@ -123,6 +125,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.mesh.On.LinkUp.Add(func(l *mesh.Link) { e.Java.Links.Recheck(l.Addrs()) })
 	}
 	e.registerProtocols()
+	e.rememberPeers(ctx)
 	return e, nil
 }
 
@@ -161,7 +164,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		Clock: &n.local.Clock, MaxSkew: c.MaxClockSkew, Now: n.local.Wall, HeardClock: n.receiveClock, Logger: n.local.Log.With("endpoint", e.name)}
 	// Java nodes connect to the same listener, so the mesh passes their connections on.
 	if e.Java != nil {
-		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.HasPeers() }
+		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.HasPeers() || e.remembered.OwesJava() }
 	}
 	if c.ListenOnly {
 		// a listen-only endpoint accepts connections only through the JCS protocol

@@ -62,7 +62,7 @@ func TestForget(t *testing.T) {
 				t.Errorf("%s: silent are %q, want %q", name, got, want)
 			}
 		}
-		for _, wrong := range []string{"", "h2", "h2/s2.", "h2/s2.LTC", "h1/s1.LTCP", "/"} {
+		for _, wrong := range []string{"", "h", "h2/s2.", "h2/s2.LTC", "h1/s1.LTCP", "/"} {
 			if gone, err := c.nodes["1"].Forget(wrong); !errors.Is(err, cache.ErrNoMember) || gone != nil {
 				t.Errorf("forget %q: %v, %v", wrong, gone, err)
 			}

@@ -53,6 +53,7 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 		sleep.Wake(m.n.regions.expiryWake)
 	}
 	m.cached.DropLost()
+	m.cached.ExpireWhilePeerMissing()
 	m.cached.NotifyIfBypassed()
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()

@@ -32,6 +32,9 @@ func (n *Node) Silent() []cache.SilentMember {
 		for _, h := range e.hosts.MissingHosts() {
 			out = e.hosts.WithHost(out, h)
 		}
+		for _, p := range e.remembered.Missing() {
+			out = e.withMember(out, p.Name)
+		}
 	}
 	return out
 }
@@ -60,8 +63,8 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	return gone, nil
 }
 
-// forgetMember removes a member from the meshes, from the exact regions, and from the stored lists
-// of members with data files. It does not change the databases' list of hosts.
+// forgetMember removes a member from the meshes, from the exact regions, from the remembered peers, and
+// from the stored lists of members with data files. It does not change the databases' list of hosts.
 func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
@@ -76,6 +79,14 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 			name += "." + e.name
 			if !slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.Name == name }) {
 				gone = append(gone, cache.SilentMember{Endpoint: e.name, Name: name})
+			}
+		}
+	}
+	for _, e := range n.endpoints {
+		if names := e.remembered.Forget(member); len(names) > 0 {
+			e.mesh.SpreadForget(member)
+			for _, name := range names {
+				gone = e.withMember(gone, name)
 			}
 		}
 	}

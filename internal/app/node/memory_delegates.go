@@ -88,7 +88,6 @@ type regionView interface {
 // cacheView lists the methods of cached.Region that a memoryEngine exposes unchanged, by embedding.
 type cacheView interface {
 	lease.Elector
-	Get(now int64, key string) (cache.Element, bool)
 	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
 	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
 	Known(now int64, key string) cache.Known
@@ -96,6 +95,11 @@ type cacheView interface {
 	HoldKey(ctx context.Context, key string) (release func(), err error)
 	AwaitDisks(maxWait time.Duration)
 	ExportDisks(to journal.Output) error
+}
+
+// Get answers a get from a Lateral or Java peer.
+func (m *memoryEngine) Get(now int64, key string) (cache.Element, bool) {
+	return m.cached.GetForPeer(now, key)
 }
 
 // The mesh's protocols look for these methods with type assertions, and silently skip a region that

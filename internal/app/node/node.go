@@ -151,7 +151,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		if a.Lateral == nil {
 			continue
 		}
-		e, err := n.openEndpoint(a)
+		e, err := n.openEndpoint(ctx, a)
 		if err != nil {
 			for _, e := range n.endpoints {
 				e.Net.CloseSockets()

@@ -24,8 +24,12 @@ func (n *Node) Status() cache.Status {
 		Started: n.local.Started, Now: n.local.Wall(), Stopping: n.local.Stopping.Load() || n.local.Closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
 	for _, f := range n.local.CCF.Findings {
 		st.Warnings = append(st.Warnings, f.String())
-		if f.Code == ccf.CodeUnknownVariable {
+		switch f.Code {
+		case ccf.CodeUnknownVariable:
 			st.UnknownVariables = append(st.UnknownVariables, f.File+": "+f.Saw)
+		case ccf.CodeUndefinedAuxiliary:
+			f.Why = "" // the health condition gives the consequence
+			st.UndefinedAuxiliaries = append(st.UndefinedAuxiliaries, f.String())
 		}
 	}
 	for _, e := range n.endpoints {
@@ -115,16 +119,16 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 	return e.replicator == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
-// missingRoute returns the command that adds a missing multicast route, or "" if none is needed
-// (cache.EndpointStatus.MissingRoute).
-func (e *endpoint) missingRoute() (command string) {
+// describeMulticast adds the faults of multicast to the status of an endpoint that depends on it.
+func (e *endpoint) describeMulticast(st *cache.EndpointStatus) {
 	if e.Net.Conn == nil || !e.needsMulticast(e.boundEngines()) {
-		return ""
+		return
 	}
 	for _, s := range e.Net.Conn.Status() {
-		command = cmp.Or(command, s.MissingRoute)
+		st.MissingRoute = cmp.Or(st.MissingRoute, s.MissingRoute)
 	}
-	return command
+	st.NoInterface = e.Net.NoInterface()
+	st.Unheard, st.UnheardCause = e.remembered.Unheard()
 }
 
 func (m *memoryEngine) Status() cache.RegionStatus {
@@ -197,7 +201,8 @@ func partyText(p cache.Party) string {
 
 func (e *endpoint) status() cache.EndpointStatus {
 	st := e.Net.Status()
-	st.MissingRoute, st.Security.Rotation = e.missingRoute(), e.rotationStatus()
+	st.MissingPeers, st.Security.Rotation = e.missingPeers(), e.rotationStatus()
+	e.describeMulticast(&st)
 	if e.Java != nil {
 		e.Java.Status(&st)
 	}

@@ -253,6 +253,9 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	// Use the background context, because the node must still hand over its changes after SIGTERM.
 	ctx := membership.WithOrigin(limits.WithHeap(context.Background(), v.heap), origin)
 	ctx = witnessadmin.WithOpener(ctx, openSQLWitness)
+	if peersDir, err := o.dirForData(); err == nil {
+		ctx = node.WithPeersDir(ctx, peersDir)
+	}
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	// Stop the heap keeper when the node has stopped, or has failed to open.

@@ -335,6 +335,16 @@ func (d *Discoverer) updateTable(change func(now time.Time) bool) {
 	}
 }
 
+// AnnouncedAt returns when the latest multicast packet of the member id arrived, or the zero time.
+func (d *Discoverer) AnnouncedAt(id cache.NodeID) (at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if e := d.table.members[id]; e != nil {
+		at = e.packet
+	}
+	return at
+}
+
 // HeardAt returns the last time that a packet, hello or peer report placed a member at addr. It
 // returns the zero time if no member is known there.
 func (d *Discoverer) HeardAt(addr string) (at time.Time) {

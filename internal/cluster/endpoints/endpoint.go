@@ -22,7 +22,10 @@ import (
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/ops/sysinfo"
+	"lateral/secret"
 )
 
 // An Endpoint holds the listener, discovery and mesh of one lateral auxiliary. It knows nothing
@@ -133,6 +136,48 @@ func (e *Endpoint) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return e.Process.Network.Dial(ctx, addr)
 	}
 	return conn, err
+}
+
+// DialQuietly connects to an address that is known to have a Lateral node, and authenticates the connection
+// if that is configured. If the node does not share the secret, it records nothing, and returns
+// mesh.ErrStranger.
+func (e *Endpoint) DialQuietly(ctx context.Context, addr string) (net.Conn, error) {
+	raw, err := e.Process.Network.Dial(ctx, addr)
+	if err != nil || e.Auth.Guard == nil {
+		return raw, err
+	}
+	safe, err := e.Auth.Guard.Client(ctx, rawsock.UnderTLS(raw))
+	if err == nil {
+		return safe, nil
+	}
+	raw.Close()
+	switch {
+	case e.Auth.mayGoPlain(err):
+		return e.Process.Network.Dial(ctx, addr)
+	case netconn.Interrupted(err) || errors.Is(err, secret.ErrOverloaded):
+		return nil, err
+	}
+	return nil, fmt.Errorf("%w: %w", mesh.ErrStranger, err)
+}
+
+// NoInterface says why discovery has no interface that could reach another host, or returns "". A host
+// without a network, or an endpoint that is deliberately confined to loopback, has nothing to report.
+func (e *Endpoint) NoInterface() string {
+	if host, err := netip.ParseAddr(e.Config.TcpListenerHost); e.Conn == nil || err == nil && host.IsLoopback() {
+		return ""
+	}
+	var reasons []string
+	for _, s := range e.Conn.Status() {
+		switch {
+		case s.NoAddress != "":
+			reasons = append(reasons, s.NoAddress)
+		case s.Ready():
+			return ""
+		default:
+			reasons = append(reasons, s.Interface+": "+s.Reason)
+		}
+	}
+	return strings.Join(reasons, "; ")
 }
 
 // Advertise returns the host that peers should dial, or "" to let them use this node's source

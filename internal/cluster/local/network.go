@@ -41,6 +41,11 @@ type TierNetwork interface {
 	TierDialer() func(ctx context.Context, addr string) (net.Conn, error)
 }
 
+// A DatagramNetwork is a Network that can also send a UDP datagram to a single host.
+type DatagramNetwork interface {
+	SendDatagram(from netip.Addr, to netip.AddrPort, datagram []byte) error
+}
+
 // Machine is the Network of this machine.
 type Machine struct{}
 
@@ -57,6 +62,17 @@ func (Machine) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	// minutes.
 	d := net.Dialer{KeepAlive: -1}
 	return d.DialContext(ctx, "tcp", addr)
+}
+
+// SendDatagram implements DatagramNetwork.
+func (Machine) SendDatagram(from netip.Addr, to netip.AddrPort, datagram []byte) error {
+	conn, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), net.UDPAddrFromAddrPort(to))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = conn.Write(datagram)
+	return err
 }
 
 func (Machine) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) error, error) {

@@ -344,7 +344,9 @@ func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte
 	if string(opening) != q {
 		return opening, false, nil
 	}
-	_, err = io.WriteString(conn, Magic)
+	if _, err = io.WriteString(conn, Magic); err == nil {
+		m.answerWho(conn)
+	}
 	return nil, true, err
 }
 

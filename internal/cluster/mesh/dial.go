@@ -88,9 +88,18 @@ func (e wrongMemberError) Error() string {
 // dial that only finds out which member answers, and must not replace a link. It is used for
 // anyMember, and if a different member answered at addr last time.
 func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPermit) (*Link, error) {
+	return m.dialWith(ctx, addr, id, t, nil)
+}
+
+// dialWith implements dial. r is nil unless the address is only remembered; see Dialer.Recall.
+func (m *Mesh) dialWith(ctx context.Context, addr string, id cache.NodeID, t *dialPermit, r *Recall) (*Link, error) {
 	m.counters.dialled.Add(1)
+	connect := m.c.Dial
+	if r != nil {
+		connect = r.Dial
+	}
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
-	conn, err := m.c.Dial(dctx, addr)
+	conn, err := connect(dctx, addr)
 	cancel()
 	if err != nil {
 		var name *net.DNSError
@@ -117,6 +126,11 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 	}
 	if bye := (errGoodbye{}); errors.As(err, &bye) && bye.saysDead() {
 		m.rejoin(addr)
+	}
+	// An unrelated node at a remembered address is nobody's mistake, so it must leave no record.
+	if r != nil && m.dismissStranger(conn, l, err, r) {
+		conn.Close()
+		return nil, ErrStranger
 	}
 	if m.c.Rejected != nil && wantsSecret(err) {
 		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this host has none: set ClusterSecretFile"))

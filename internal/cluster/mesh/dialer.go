@@ -22,6 +22,7 @@ type Dialer struct {
 	redialFast   bool
 	dialSlots    chan struct{} // semaphore that limits concurrent dials; see acquirePermit
 	restartLoops chan struct{} // wakes manageDialLoops after a rejoin
+	former       FormerPeers   // set before Run
 
 	mu sync.Mutex // guards the maps below; taken before MemberList.mu
 	// The keys of dialLoops, failures and warned are Peer.Key values.

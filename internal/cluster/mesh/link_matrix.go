@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 )
 
@@ -221,6 +222,9 @@ func (l *Link) handleRow(s *Payload) error {
 	var f rowFrame
 	if err := s.JSON(&f); err != nil {
 		return err
+	}
+	if forget := l.m.dialer.former.Forget; f.Forget != "" && forget != nil && l.Role() != role.Removed {
+		forget(f.Forget)
 	}
 	l.peer.mu.Lock()
 	named := l.peer.row.apply(&f)

@@ -59,6 +59,12 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 	for id, name := range m.leases.Counted() {
 		note(id, name, true)
 	}
+	// A missing peer may have dropped out of the member set, after a rejoin or MaxAbsence.
+	for id, p := range m.lostPeers() {
+		if _, listed := silent[id]; !listed && !p.exited && p.over(time.Now()) {
+			note(id, p.name, false)
+		}
+	}
 	delete(silent, m.ID())
 	for _, p := range m.memberList.Linked() {
 		delete(silent, p.id)
@@ -67,7 +73,7 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 }
 
 // Forget removes the unreachable members that match name from the member set of every node, and
-// returns them. name is an ID, host/service.endpoint or host/service. The caller vouches that these
+// returns them. name is an ID, or a name that MatchesName accepts. The caller vouches that these
 // processes have exited for good.
 //
 // Their last invalidations may have been missed, so this node empties its non-replicated regions.
@@ -75,7 +81,7 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 // turns out to be alive rejoins with a new ID.
 func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	for id, s := range m.silent() {
-		if !matchesName(s, name) {
+		if name != s.ID && !MatchesName(s.Name, name) {
 			continue
 		}
 		s.Dropped = m.DropStale()
@@ -94,9 +100,12 @@ func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	return gone // peers are notified with the next heartbeat, or before their next lease
 }
 
-func matchesName(s cache.SilentMember, name string) bool {
-	service := s.Name[:max(0, strings.LastIndex(s.Name, "."))]
-	return name != "" && (name == s.ID || name == s.Name || name == service)
+// MatchesName reports whether an operator's name refers to the member called host/service.endpoint.
+// The name may leave out the endpoint, or both the service and the endpoint.
+func MatchesName(member, name string) bool {
+	host, _, _ := strings.Cut(member, "/")
+	service := member[:max(0, strings.LastIndex(member, "."))]
+	return name != "" && (name == member || name == service || name == host)
 }
 
 // Reported returns all members that this node has heard of: from discovery, from its own member
@@ -152,6 +161,7 @@ func portOf(p Peer) int {
 func (m *Mesh) reconcileMembers(known []Peer) {
 	m.dropReplaced(slices.Concat(known, m.silentPeers()))
 	m.pruneDroppedPeers(known)
+	m.noteExitedPeers()
 	m.On.MembersReported.emit()
 }
 

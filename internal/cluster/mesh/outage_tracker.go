@@ -3,6 +3,7 @@
 package mesh
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,20 +18,28 @@ import (
 // delivered all of the peer's changes (caughtUp). If discovery drops the peer instead, the mesh
 // empties the regions that may be stale, and the outage ends after the delay in Settle.
 //
-// The exported fields must be set before the tracker is passed to New. The method Since takes a
-// lock only when such a delay has just expired.
+// Unless its process is known to have exited, the peer then counts as missing, because it may still
+// be removing elements behind a partition. It stays missing until it has caught up, or until it turns
+// out to have exited.
+//
+// The exported fields must be set before the tracker is passed to New. The methods Since and Missing
+// take a lock only when such a delay has just expired.
 type OutageTracker struct {
 	Directory
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
+	// OthersMissing reports whether a peer that the mesh does not know is missing, such as a peer of
+	// an earlier process. It must be cheap, and may be nil.
+	OthersMissing func() bool
 
 	// state summarizes the current outages by their earliest start and earliest known end; nil if
 	// there are none.
-	state  atomic.Pointer[outage]
-	losses atomic.Uint64
+	state   atomic.Pointer[outage]
+	missing atomic.Bool // some peer is missing
+	losses  atomic.Uint64
 
-	mu     sync.Mutex // guards what follows, and the writing of state
-	missed map[cache.NodeID]outage
+	mu     sync.Mutex // guards what follows, and the writing of state and missing
+	missed map[cache.NodeID]lostPeer
 }
 
 // An outage is a period during which a peer's changes may have been missed. A zero until means that
@@ -39,19 +48,37 @@ type outage struct{ since, until time.Time }
 
 func (s *outage) over(now time.Time) bool { return !s.until.IsZero() && !now.Before(s.until) }
 
+// A lostPeer is a peer whose link has closed without a goodbye, and that has not caught up since.
+type lostPeer struct {
+	outage
+	name   string // host/service.endpoint
+	exited bool   // its process has exited, so it is not missing after its outage
+}
+
 // Since returns when the oldest current outage began; ok is false if there is none.
 func (s *OutageTracker) Since() (since time.Time, ok bool) {
+	if p := s.current(); p != nil {
+		return p.since, true
+	}
+	return time.Time{}, false
+}
+
+// Missing reports whether a peer whose outage has ended may still be running.
+func (s *OutageTracker) Missing() bool {
+	s.current()
+	return s.missing.Load() || s.OthersMissing != nil && s.OthersMissing()
+}
+
+// current returns the summary of the outages, after updating it if one of them has just ended.
+func (s *OutageTracker) current() *outage {
 	p := s.state.Load()
 	if p != nil && p.over(time.Now()) {
 		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.publishSummaryLocked()
-		p = s.state.Load()
-		s.mu.Unlock()
+		return s.state.Load()
 	}
-	if p == nil {
-		return time.Time{}, false
-	}
-	return p.since, true
+	return p
 }
 
 // Losses counts links that ended without a goodbye. It may be one too high for a moment while
@@ -60,20 +87,21 @@ func (s *OutageTracker) Losses() uint64 { return s.losses.Load() }
 
 // Linked records that a link came up or went down.
 func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
+	peer, _ := s.Directory.Peer(id)
 	s.mu.Lock()
 	d, missed := s.missed[id]
 	switch {
 	case !up:
-		if !missed || d.over(time.Now()) {
-			d.since = time.Now()
+		// A missing peer stays missing. A new outage would let regions keep their values for longer.
+		if !missed || d.exited {
+			d = lostPeer{outage: outage{since: time.Now()}, name: peer.Host + "/" + peer.Service + "." + peer.Endpoint}
 		}
-		d.until = time.Time{}
 		s.losses.Add(1)
 		s.setOutageLocked(id, d)
 	// Discovery had dropped the peer, so its outage was set to end on a timer. Now that the peer is
 	// back, the outage must last until caughtUp is called.
-	case missed && !d.until.IsZero():
-		d.until = time.Time{}
+	case missed && !d.over(time.Now()):
+		d.until, d.exited = time.Time{}, false
 		s.setOutageLocked(id, d)
 	}
 	s.mu.Unlock()
@@ -83,7 +111,7 @@ func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
 // caughtUp ends the outage of a peer that has now sent everything it had changed. A new link
 // alone is not enough: it may go silent before it has delivered anything.
 func (s *OutageTracker) caughtUp(id cache.NodeID) {
-	if s.state.Load() == nil {
+	if s.state.Load() == nil && !s.missing.Load() {
 		return
 	}
 	s.mu.Lock()
@@ -113,6 +141,23 @@ func (s *OutageTracker) cancelOutage(id cache.NodeID) {
 	}
 }
 
+// markExited records that a lost peer's process has exited, so that the peer is not missing.
+func (s *OutageTracker) markExited(id cache.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d, missed := s.missed[id]; missed {
+		d.exited = true
+		s.setOutageLocked(id, d)
+	}
+}
+
+// lost returns the peers that have an outage or are missing.
+func (s *OutageTracker) lost() map[cache.NodeID]lostPeer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.missed)
+}
+
 // Peers returns the peers that discovery reports. As a side effect, the outage of any peer that is
 // no longer reported is set to end after Settle, by which time the mesh has noticed the loss too.
 func (s *OutageTracker) Peers() []Peer {
@@ -136,22 +181,26 @@ func (s *OutageTracker) Peers() []Peer {
 }
 
 // setOutageLocked stores a peer's outage and updates the summary. The caller holds s.mu.
-func (s *OutageTracker) setOutageLocked(id cache.NodeID, d outage) {
+func (s *OutageTracker) setOutageLocked(id cache.NodeID, d lostPeer) {
 	if s.missed == nil {
-		s.missed = map[cache.NodeID]outage{}
+		s.missed = map[cache.NodeID]lostPeer{}
 	}
 	s.missed[id] = d
 	s.publishSummaryLocked()
 }
 
-// publishSummaryLocked drops the outages that are over, and stores a summary of the others in
-// s.state. The caller holds s.mu.
+// publishSummaryLocked drops the exited peers whose outages are over, and stores a summary of the
+// other peers in s.state and s.missing. The caller holds s.mu.
 func (s *OutageTracker) publishSummaryLocked() {
 	now := time.Now()
 	var all *outage
+	missing := false
 	for id, d := range s.missed {
 		if d.over(now) {
-			delete(s.missed, id)
+			if d.exited {
+				delete(s.missed, id)
+			}
+			missing = missing || !d.exited
 			continue
 		}
 		if all == nil {
@@ -164,5 +213,7 @@ func (s *OutageTracker) publishSummaryLocked() {
 			all.until = d.until
 		}
 	}
+	// Store missing first, so that a reader never finds a lost peer in neither of the two.
+	s.missing.Store(missing)
 	s.state.Store(all)
 }

@@ -18,7 +18,8 @@ type recordingDirectory struct {
 	heard []string
 }
 
-func (r *recordingDirectory) Peers() []Peer { return r.peers }
+func (r *recordingDirectory) Peers() []Peer                  { return r.peers }
+func (r *recordingDirectory) Peer(cache.NodeID) (Peer, bool) { return Peer{}, false }
 func (r *recordingDirectory) Linked(id cache.NodeID, up bool) {
 	r.heard = append(r.heard, map[bool]string{true: "up", false: "down"}[up])
 }

@@ -36,6 +36,7 @@ func New(c Config) *Mesh {
 	m.memberList.m, m.memberList.c, m.memberList.peers = m, &m.c, map[cache.NodeID]*Member{}
 	m.memberList.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
+	m.On.MembersEnded.Add(m.noteExitedPeers)
 	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise, LightPeer: c.LightPeer}
 	if c.Listener != nil {
 		if a, ok := c.Listener.Addr().(*net.TCPAddr); ok {

@@ -52,6 +52,17 @@ var configConditions = []*Condition{
 		}),
 	},
 	{
+		Code: "undefined-auxiliary", Level: Warning, Topic: TopicAgreement, Headline: "Undefined auxiliary", Delay: 15 * time.Minute,
+		Sentence: "{node}: {value}",
+		Why:      "the region runs without that auxiliary, so its changes may not reach the other nodes",
+		Remedy:   "correct the line, and restart that service",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			for _, text := range n.UndefinedAuxiliaries {
+				report(Problem{Key: text, Value: text})
+			}
+		}),
+	},
+	{
 		Code: "unknown-variable", Level: Warning, Topic: TopicAgreement, Headline: "Variable without effect", Advisory: true,
 		Sentence: "{node}: {value}",
 		Why:      "the variable has no effect, so a password or a limit may be missing",

@@ -143,7 +143,9 @@ func newerBackup(a, b *Backup) *Backup {
 // explainingCodes maps a code to the codes of the problems that explain it, provided that both have
 // the same subject.
 var explainingCodes = map[string][]string{
-	Behind:          {HostMissing, Down},
+	Behind:          {HostMissing, Down, peerMissing},
+	peerMissing:     {HostMissing},
+	javaDown:        {peerMissing},
 	HostBehind:      {HostSlow},
 	Stalled:         {HostMissing, Down, HostSlow},
 	NoAnswer:        {HostMissing, Down, Stalled},

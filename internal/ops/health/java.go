@@ -11,9 +11,15 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
+const javaDown = "java-down"
+
+// javaLagLimit is how long a Java node may leave a change unacknowledged. It exceeds the time for which a new
+// connection holds changes back.
+const javaLagLimit = 5 * time.Second
+
 var javaConditions = []*Condition{
 	{
-		Code: "java-down", Level: Warning, Topic: TopicMesh, Headline: "Java node down", Only: InMesh | InAlerts,
+		Code: javaDown, Level: Warning, Topic: TopicMesh, Headline: "Java node down", Only: InMesh | InAlerts,
 		Sentence: "Java node at {subject}: {value}",
 		Why:      "that Java node receives no changes from this node",
 		Remedy:   "check that the Java process runs, and that {subject} is reachable",
@@ -34,6 +40,22 @@ var javaConditions = []*Condition{
 		Remedy: "wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. " +
 			"JCS 2 connects only to the nodes in its TcpServers",
 		Find: findUnconnectedJava(true),
+	},
+	{
+		Code: "java-lags", Level: Warning, Topic: TopicSpeed, Headline: "Java node lags", Delay: time.Minute,
+		Sentence: "the Java node at {subject} lags by {value}",
+		Why:      "it serves stale values for that long",
+		Remedy:   "check that the Java process is not paused, and that no firewall drops the connection; a dead connection is replaced within half a minute",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			for _, e := range n.Endpoints {
+				for _, l := range e.Links {
+					// A lag that is older than the connection stems from the outage before it.
+					if lag := min(time.Duration(l.Lag.Millis)*time.Millisecond, n.Now.Sub(l.Since)); l.Protocol != "mesh" && lag > javaLagLimit {
+						report(Problem{Subject: l.To.Addr, Value: lag.Round(time.Second).String()})
+					}
+				}
+			}
+		}),
 	},
 	{
 		Code: "java-one-way", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Java node only receives", Only: InMesh | InOverview,

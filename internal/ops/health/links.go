@@ -47,13 +47,6 @@ var linkConditions = []*Condition{
 		Find:     findMissingLinks, Sampled: true,
 	},
 	{
-		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Only: InMesh | InOverview | InAlerts, // doctor reads the routes itself
-		Sentence: "{node} has no multicast route to {value}",
-		Why:      "discovery finds only the nodes of that host, so the other hosts miss its changes",
-		Remedy:   "add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
-		Find:     EachNode(findMissingRoute), Delay: time.Minute,
-	},
-	{
 		Code: NoOtherHost, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No other host",
 		Only:     InOverview, // mesh and doctor say it in their own words
 		Sentence: "{node} has heard no other host",
@@ -115,18 +108,6 @@ var linkConditions = []*Condition{
 			"A peer of {{ $labels.instance }} fell behind the start of the change log",
 			"It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."},
 	},
-}
-
-// findMissingRoute reports a node that has no multicast route. It reports only the first affected
-// endpoint, because one route usually serves all of a node's groups.
-func findMissingRoute(n *cache.Status, report func(Problem)) {
-	for _, e := range n.Endpoints {
-		if e.MissingRoute != "" {
-			report(Problem{Value: e.Group, Remedy: "in the ccf set Interface or turn discovery off with UdpDiscoveryEnabled=false, or add the route on " +
-				n.Host + ":\n    " + e.MissingRoute})
-			return
-		}
-	}
 }
 
 // maxMissing limits how many missing links are listed.

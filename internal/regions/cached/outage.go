@@ -3,11 +3,14 @@
 package cached
 
 import (
+	"cmp"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/region"
 )
 
@@ -32,6 +35,15 @@ type outage struct {
 	// for the policy "drop": how often each source had been lost when the region was last emptied
 	seen []atomic.Uint64
 
+	endpoints []*mesh.OutageTracker // the sources that can have missing peers
+	// lifetime is how long values are kept while a peer is missing, in milliseconds.
+	lifetime int64
+	// expiresAt is when the region must next be emptied because a peer is missing, in Unix
+	// milliseconds. It is 0 while no peer is missing.
+	expiresAt atomic.Int64
+	expiry    sync.Mutex // guards emptiedAt, and the writing of expiresAt
+	emptiedAt int64
+
 	Bypassed atomic.Uint64
 }
 
@@ -45,7 +57,7 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 	silent := time.Duration(0)
 	for _, e := range endpoints {
 		if e.Net.Config.Receive {
-			o.sources = append(o.sources, e.Net.Outages)
+			o.sources, o.endpoints = append(o.sources, e.Net.Outages), append(o.endpoints, e.Net.Outages)
 			silent = max(silent, e.Net.Config.LinkTimeout)
 		}
 	}
@@ -64,6 +76,7 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 	o.seen = make([]atomic.Uint64, len(o.sources))
 	s.Quiet = o.staleMax + silent
 	o.maxStaleMillis = s.Quiet.Milliseconds()
+	o.lifetime = cmp.Or(o.staleMax, silent).Milliseconds()
 	return o
 }
 
@@ -89,6 +102,9 @@ func (m *Region) Stale() (most, now time.Duration) {
 		return 0, 0
 	}
 	most = m.Region.Settings().Quiet
+	if m.Outage.peerMissing() {
+		return most, time.Duration(m.Outage.lifetime) * time.Millisecond
+	}
 	for _, d := range m.Outage.sources {
 		if since, ok := d.Since(); ok {
 			return most, most - m.Outage.staleMax + min(time.Since(since), m.Outage.staleMax)

@@ -12,8 +12,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Get returns a live element from memory, or reports a miss while memory must be bypassed. Gets
-// from peers use it too.
+// Get returns a live element from memory, or reports a miss while memory must be bypassed.
 func (m *Region) Get(now int64, key string) (cache.Element, bool) {
 	if m.Strict != nil {
 		return m.strictGet(now, key)
@@ -48,6 +47,8 @@ func (m *Region) BypassAt(now int64) bool {
 			return true
 		}
 	}
+	// Check this last. An outage that ends meanwhile may leave a missing peer.
+	m.expireIfDue(now)
 	return false
 }
 
@@ -102,7 +103,7 @@ func (m *Region) fetchAndFill(ctx context.Context, key string, t region.Ticket, 
 		return m.askTiers(ctx, key)
 	}
 	fetch := m.Region.FetchFromTiers
-	if peers {
+	if peers && !m.Outage.peerMissing() { // the peers may have missed the same removals
 		fetch = m.Region.Fetch
 	}
 	e, from, ok, err := fetch(ctx, key)

@@ -15,8 +15,10 @@ import (
 
 	"lateral/beacon"
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/netconn"
 )
 
 // Datagrams returns the JCS discovery messages to send along with a Lateral discovery message of
@@ -28,10 +30,7 @@ import (
 // ignores trailing bytes. Those in the second result, such as encrypted ones, each need their own
 // datagram.
 func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
-	var names []string
-	for _, r := range j.regions.All() {
-		names = append(names, r.Name())
-	}
+	names := j.regionNames()
 	// A listen-only endpoint has no regions until Java nodes announce theirs. Java nodes ignore a
 	// REQUEST without regions, so send a placeholder name.
 	if len(names) == 0 && j.e.Config.ListenOnly && k == discovery.Solicit {
@@ -81,6 +80,13 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	return front, alone
 }
 
+func (j *Side) regionNames() (names []string) {
+	for _, r := range j.regions.All() {
+		names = append(names, r.Name())
+	}
+	return names
+}
+
 // placeholderRegion is the region name in the REQUEST of a listen-only endpoint that has no regions
 // yet. Java nodes ignore a REQUEST without regions, but accept any name. The placeholder is never
 // announced in a PASSIVE message.
@@ -116,9 +122,13 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 	if err != nil || p.Requester == j.Requester.Load() || j.e.Discoverer.Knows(cache.NodeID(p.Requester)) {
 		return
 	}
+	defer sleep.Wake(j.heard)
 	j.addGeneration(p.Gen)
 	j.trackRegionless(p)
-	addr, ip, err := dialAddr(from.Addr.Addr(), from.Loopback, p)
+	addr, ip, err := dialAddr(from.Addr.Addr(), from.Loopback, p, j.e.Process.HasIP)
+	if err == nil && j.isOwnListener(addr) {
+		err = fmt.Errorf("it announces %s, which is this node's own listener", addr)
+	}
 	j.recordSender(from, p, addr)
 	j.createAnnouncedRegions(p)
 	if err == nil && !javaAllowedFrom(j.e.Config, ip) {
@@ -144,11 +154,14 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 //
 // For JCS 1.3 it is the host named in the datagram, if that is a plausible unicast IP address. A
 // loopback address is plausible only in a datagram that arrived over loopback, and any other
-// address only in one that did not.
-func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip netip.Addr, err error) {
+// address only in one that did not. An address of this host is plausible only in a datagram from this
+// host: every Docker host has the same address on docker0, for example.
+func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet, isOwn func(ip string) bool) (addr string, ip netip.Addr, err error) {
 	ip = source.Unmap()
 	if h, herr := netip.ParseAddr(p.Host); herr == nil && p.Gen.Family == jcs.JCS13.Family && !h.IsMulticast() && !h.IsUnspecified() && h.IsLoopback() == loopback {
-		ip = h.Unmap()
+		if h = h.Unmap(); h == ip || !isOwn(h.String()) || isOwn(ip.String()) {
+			ip = h
+		}
 	}
 	if p.Port == 0 {
 		return "", ip, errors.New("it announces port 0")
@@ -157,6 +170,24 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 		return "", ip, fmt.Errorf("it announces %s, which is not reachable from other hosts", ip)
 	}
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
+}
+
+// isOwnListener reports whether a connection to addr would reach this endpoint.
+func (j *Side) isOwnListener(addr string) bool {
+	to, err := netip.ParseAddrPort(addr)
+	if err != nil || j.e.Listener == nil {
+		return false
+	}
+	j.mu.Lock()
+	ports := []int{j.e.Discoverer.Port(), j.port, j.extraJCS13Port}
+	j.mu.Unlock()
+	if !slices.Contains(ports, int(to.Port())) {
+		return false
+	}
+	if bound := netconn.IP(j.e.Listener.Addr().String()); bound.IsValid() && !bound.IsUnspecified() {
+		return bound == to.Addr()
+	}
+	return j.e.Process.HasIP(to.Addr().String())
 }
 
 // addGeneration adds g to the JCS versions in whose format this node announces itself. A ccf file

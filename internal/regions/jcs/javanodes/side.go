@@ -18,6 +18,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"
@@ -32,6 +33,8 @@ type Side struct {
 	Requester atomic.Int64 // the endpoint's ID, which identifies this node in JCS announcements
 	ser       jcs.Serializer
 	gen       *jcs.Generation // the JCS version configured in the ccf file
+
+	heard chan struct{} // wakes watch when a Java node has been heard or recalled
 
 	portCursor int // selects the last port of ReconnectPorts that was opened; used only by watch
 
@@ -81,7 +84,7 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 		e.Process.Log.Error("communication with Java nodes is disabled: "+err.Error(), "endpoint", e.Name, "at", a.Where.String())
 		return nil
 	}
-	j := &Side{e: e, regions: regions, ser: ser, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
+	j := &Side{e: e, heard: make(chan struct{}, 1), regions: regions, ser: ser, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
 	j.Requester.Store(int64(id))
 	switch a.Generation {
 	case "2":
@@ -124,23 +127,27 @@ func (j *Side) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// watchEvery is the interval of the periodic checks in watch.
-const watchEvery = 100 * time.Millisecond
+// watchEvery is the interval of the periodic checks in watch. idleWatchEvery applies while no Java node is
+// known, as in most clusters.
+const (
+	watchEvery     = 100 * time.Millisecond
+	idleWatchEvery = 5 * time.Second
+)
 
 // watch runs the periodic checks. It repeats discovery requests, forgets Java nodes that have
 // stopped announcing themselves, and opens a new port if some nodes do not dial the current one.
 func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
+	unicast := map[string]unicastState{}
 	forFramed, forJCS13 := newFreshPort(framedPatience, 0), newFreshPort(jcs13Patience, firstRetryPause)
 	if j.e.Config.ReconnectPorts.Len() > 0 { // a node may know the first port from an earlier process
 		forFramed.schedule.retryPause = firstRetryPause
 	}
 	for {
-		select {
-		case <-ctx.Done():
+		if !j.knowsNodes() {
+			sleep.Until(ctx, j.heard, idleWatchEvery)
+		}
+		if sleep.For(ctx, watchEvery); ctx.Err() != nil {
 			return
-		case <-tick.C:
 		}
 		if j.askAgain(time.Now()) {
 			j.e.Discoverer.Solicit()
@@ -148,7 +155,14 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 		j.Links.Expire(j.memberTimeout())
 		j.expireSeen(j.memberTimeout())
 		j.offerFreshPorts(ctx, g, forFramed, forJCS13)
+		j.announceDirectly(time.Now(), unicast)
 	}
+}
+
+func (j *Side) knowsNodes() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.Links.HasPeers() || len(j.seen)+len(j.regionless) > 0
 }
 
 // Status adds the Java nodes and their links to the endpoint's status.

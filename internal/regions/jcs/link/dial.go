@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -61,8 +62,10 @@ func (p *peer) recordDisconnect(err error) {
 	if p.conn == nil {
 		// a failed dial suggests that the process has exited, and did not reject the last put
 		p.suspectPut = nil
+	} else {
+		p.lostAt = time.Now()
 	}
-	p.conn = nil
+	p.conn, p.downErr = nil, err
 }
 
 // releaseLateralAddr removes a peer that has turned out to be a Lateral node, so that the mesh can
@@ -98,6 +101,9 @@ func (p *peer) connect(ctx context.Context) error {
 	p.mu.Lock()
 	p.identified = !errors.Is(err, errLateral)
 	p.mu.Unlock()
+	if err == nil && p.mayBeReassigned() {
+		err = p.verify(ctx, g)
+	}
 	if err != nil {
 		return err
 	}
@@ -118,15 +124,13 @@ func (p *peer) connect(ctx context.Context) error {
 	// Read in the background to notice a closed connection even when there is nothing to send. The
 	// first error from either direction becomes the result.
 	work, stop := context.WithCancelCause(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		stop(s.read())
-	}()
+	var watchers sync.WaitGroup
+	watchers.Go(func() { stop(s.read()) })
+	watchers.Go(func() { stop(watchAcks(work, conn)) })
 	err = s.write(work)
 	stop(err)
 	conn.Close()
-	<-done
+	watchers.Wait()
 	if cause := context.Cause(work); cause != nil {
 		err = cause
 	}
@@ -141,7 +145,11 @@ func (p *peer) connect(ctx context.Context) error {
 func (l *Links) dial(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.c.OpenTime)
 	defer cancel()
-	return l.c.Dial(ctx, addr)
+	conn, err := l.c.Dial(ctx, addr)
+	if err == nil {
+		keepAlive(conn, outgoingKeepAlive)
+	}
+	return conn, err
 }
 
 // A session is one outgoing connection that carries changes to a peer.

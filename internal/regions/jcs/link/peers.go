@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
 )
 
@@ -52,7 +53,9 @@ type peer struct {
 	tried       time.Time  // when it was last dialled
 	conn        net.Conn   // nil without a connection
 	since       time.Time
-	downReason  string // why there is no connection
+	downReason  string    // why there is no connection
+	downErr     error     // how the last connection or dial ended
+	lostAt      time.Time // when the last connection ended
 	// the connection of an unanswered probe, which detectGeneration continues to use
 	pendingProbe      *probeConn
 	unansweredProbeAt time.Time      // when it last left a probe unanswered
@@ -72,6 +75,11 @@ type peer struct {
 // Announced records that a Java node listens at addr and has the regions in p. It returns true if
 // the node is new, or is a new process at a known address.
 func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
+	return l.announced(addr, p, false)
+}
+
+// announced implements Announced. If fromStart is true, a new node is sent the log from its beginning.
+func (l *Links) announced(addr string, p *jcs.Packet, fromStart bool) (fresh bool) {
 	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -82,6 +90,9 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 		}
 		x = l.newPeer(addr, p.Gen)
 		fresh = true
+		if fromStart {
+			x.rewind()
+		}
 		// Start dialing only after the fields below are set.
 		defer l.addLocked(x)
 	}
@@ -123,8 +134,7 @@ func (l *Links) configure(addr string, asked *probeConn) {
 		}
 		p = l.newPeer(addr, l.c.Gen)
 		// The address has been configured since startup, so send the log from its beginning.
-		p.own.acked = 0
-		p.acked.Store(0)
+		p.rewind()
 		defer l.addLocked(p)
 	}
 	p.mu.Lock()
@@ -142,6 +152,12 @@ func (l *Links) newPeer(addr string, g *jcs.Generation) *peer {
 		own: &feed{log: l.c.Log, acked: l.c.Log.Next() - 1}, relayed: map[*changelog.Log]*feed{}}
 	p.acked.Store(p.own.acked)
 	return p
+}
+
+// rewind makes a peer that is not being dialled yet start at the beginning of the log.
+func (p *peer) rewind() {
+	p.own.acked = 0
+	p.acked.Store(0)
 }
 
 // addLocked starts dialling a peer whose fields are all set.
@@ -170,17 +186,28 @@ func (l *Links) startLocked(p *peer) {
 // Withdrawn records that the Java node at addr has left.
 func (l *Links) Withdrawn(addr string) { l.drop(addr, "it shut down") }
 
-// Expire drops Java nodes that have no connection and sent no datagram for the given time.
+// Expire drops Java nodes that have had no connection and sent no datagram for the given time. It keeps a
+// former peer whose host does not answer, because that node may be running behind a partition, and then
+// needs the changes that it has missed.
 func (l *Links) Expire(silence time.Duration) {
 	for _, p := range l.list() {
 		p.mu.Lock()
-		gone := !p.configured && p.conn == nil && time.Since(p.announcedAt) > silence
+		partitioned := !p.lostAt.IsZero() && netconn.Unanswered(p.downErr)
+		gone := !p.configured && p.conn == nil && p.silenceLocked() > silence && !partitioned
 		p.mu.Unlock()
 		if gone {
 			l.drop(p.addr, "no datagram for "+silence.String())
 		}
 	}
 }
+
+// silenceLocked returns the time since the peer's last datagram or connection.
+func (p *peer) silenceLocked() time.Duration {
+	return min(time.Since(p.announcedAt), time.Since(p.lostAt))
+}
+
+// Forget drops the Java node at addr at an operator's request.
+func (l *Links) Forget(addr string) { l.drop(addr, "lateral forget") }
 
 func (l *Links) drop(addr, reason string) {
 	if l.removeDiscovered(addr) {

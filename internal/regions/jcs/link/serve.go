@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"lateral/internal/base/sleep"
@@ -63,7 +64,7 @@ func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	err := in.run(head)
 	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
+	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed), errors.Is(err, syscall.ETIMEDOUT):
 		l.c.Logger.Info("jcs: a Java node's connection has closed", "from", conn.RemoteAddr().String(), "generation", in.family())
 	default:
 		l.counters.refused.Add(1)
@@ -107,6 +108,7 @@ func (in *inboundConn) family() string {
 
 // run applies messages until the connection ends, and returns the reason.
 func (in *inboundConn) run(head []byte) error {
+	keepAlive(in.conn, incomingKeepAlive)
 	enlargeReceiveBuffer(in.conn)
 	bytes, stop := readAhead(newQuickAckReader(in.conn, &in.l.counters.bytesIn), &in.l.readAheadBytes)
 	defer stop()

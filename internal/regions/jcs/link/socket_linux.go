@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,6 +25,20 @@ func sendQueueSize(conn net.Conn) (unacked, unsent int, ok bool) {
 		}
 	})
 	return unacked, unsent, cerr == nil && err == nil
+}
+
+// unansweredFor returns the time since the peer's kernel last sent anything, if this kernel is repeating
+// data or window probes in vain. Otherwise it returns 0.
+func unansweredFor(conn net.Conn) (d time.Duration) {
+	if raw := rawConn(conn); raw != nil {
+		raw.Control(func(fd uintptr) {
+			// A single probe may just be in flight.
+			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && (info.Retransmits > 0 || info.Probes > 1) {
+				d = time.Duration(info.Last_ack_recv) * time.Millisecond
+			}
+		})
+	}
+	return d
 }
 
 // enlargeReceiveBuffer makes the kernel use the largest receive buffer (net.ipv4.tcp_rmem) from the start. By

@@ -7,10 +7,14 @@ package link
 import (
 	"net"
 	"sync/atomic"
+	"time"
 )
 
 // sendQueueSize always fails here, because the size of the send queue is read only on Linux.
 func sendQueueSize(net.Conn) (unacked, unsent int, ok bool) { return 0, 0, false }
+
+// unansweredFor always returns 0 here, because the state of a connection is read only on Linux.
+func unansweredFor(net.Conn) time.Duration { return 0 }
 
 // enlargeReceiveBuffer does nothing here. Enlarging the receive buffer relies on Linux behavior.
 func enlargeReceiveBuffer(net.Conn) {}

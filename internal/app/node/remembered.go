@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/remembered"
+)
+
+type peersDirKey struct{}
+
+// WithPeersDir returns a context that makes Open remember the node's peers in dir, even if the node has no
+// state directory for anything else. The directory is created when the first peer is linked.
+func WithPeersDir(ctx context.Context, dir string) context.Context {
+	return context.WithValue(ctx, peersDirKey{}, dir)
+}
+
+// rememberPeers makes the endpoint remember the peers that it finds by multicast. The hosts of databases
+// have their own list, so an endpoint that can have only databases needs no other.
+func (e *endpoint) rememberPeers(ctx context.Context) {
+	if e.Net.Conn == nil || e.c.ListenOnly || !e.mayHaveCacheRegions() {
+		return
+	}
+	var java remembered.Java
+	if e.Java != nil {
+		java = e.Java
+	}
+	dir, _ := ctx.Value(peersDirKey{}).(string)
+	e.remembered = remembered.Open(&e.Net, cmp.Or(e.n.local.StateDir, dir), java)
+}
+
+// mayHaveCacheRegions reports whether the configuration gives the endpoint any region that is not a database.
+func (e *endpoint) mayHaveCacheRegions() bool {
+	isCache := func(r ccf.Region) bool {
+		return slices.Contains(r.Auxiliaries, e.name) && coherence.Mode(r.Mode) != coherence.Ordered
+	}
+	c := e.n.local.CCF
+	return !e.isOrdered() || slices.ContainsFunc(c.Regions, isCache) || isCache(c.Default)
+}
+
+// missingPeers lists the peers that may be running behind a partition; see cache.MissingPeer. It leaves the
+// hosts of databases to their list of hosts.
+func (e *endpoint) missingPeers() []cache.MissingPeer {
+	list := append(e.mesh.MissingPeers(), e.remembered.Missing()...)
+	if len(list) == 0 || !e.c.Receive || !e.hasCacheRegions() {
+		return nil
+	}
+	slices.SortStableFunc(list, func(a, b cache.MissingPeer) int { return strings.Compare(a.Name, b.Name) })
+	return slices.CompactFunc(list, func(a, b cache.MissingPeer) bool { return a.Name == b.Name })
+}
+
+func (e *endpoint) hasCacheRegions() bool {
+	return e.replicator == nil || slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
+}
+
+// withMember adds an entry for the named member of this endpoint, unless the list has one.
+func (e *endpoint) withMember(list []cache.SilentMember, name string) []cache.SilentMember {
+	if slices.ContainsFunc(list, func(s cache.SilentMember) bool { return s.Name == name }) {
+		return list
+	}
+	return append(list, cache.SilentMember{Endpoint: e.name, Name: name, Remembered: true})
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"lateral/cache"
+)
+
+// This file is the mesh's part in dialling the addresses of former peers; see package remembered.
+//
+// An unrelated node may have taken over such an address. It must not be sent a hello, because a
+// listener adopts a link before it replies, and reports a failed authentication to its operator. So
+// the dialler first asks who listens. It sends Config.Question, reads Magic, and sends whoRequest. The
+// listener replies with its Fingerprint. Releases up to a7161a0a close the connection instead.
+
+// A FormerPeers connects the mesh to the record of former peers.
+type FormerPeers struct {
+	// Interfaces describes the setting that selects the interfaces for discovery. It is not empty.
+	Interfaces string
+	// Forget is called with a name that an operator has passed to lateral forget on a peer.
+	Forget func(name string)
+}
+
+// SetFormerPeers must be called before Run.
+func (d *Dialer) SetFormerPeers(former FormerPeers) { d.former = former }
+
+const (
+	whoRequest = "?"
+	// digestSize is the size of each of the two parts of a Fingerprint.
+	digestSize = 8
+)
+
+// A Fingerprint identifies an endpoint across restarts, without revealing its names. It is a digest of
+// the cluster, the discovery group and host/service.endpoint, followed by a digest of
+// FormerPeers.Interfaces.
+type Fingerprint []byte
+
+// Matches reports whether f belongs to the named endpoint. If interfaces is "", any value matches.
+func (f Fingerprint) Matches(cluster, group, name, interfaces string) bool {
+	want := fingerprintOf(cluster, group, name, interfaces)
+	if interfaces == "" {
+		want = want[:digestSize]
+	}
+	return bytes.HasPrefix(f, want)
+}
+
+func fingerprintOf(cluster, group, name, interfaces string) Fingerprint {
+	names, network := sha256.Sum256([]byte(cluster+"\x00"+group+"\x00"+name)), sha256.Sum256([]byte(interfaces))
+	return append(names[:digestSize], network[:digestSize]...)
+}
+
+// answerWho sends this endpoint's Fingerprint if the client of a probe asks for it. Most clients close
+// the connection instead.
+func (m *Mesh) answerWho(conn net.Conn) {
+	var request [len(whoRequest)]byte
+	if _, err := io.ReadFull(conn, request[:]); err == nil && string(request[:]) == whoRequest {
+		conn.Write(fingerprintOf(m.c.Cluster, m.c.Group, m.Name(), m.dialer.former.Interfaces))
+	}
+}
+
+// ErrStranger reports that something other than the expected peer listens at a remembered address.
+var ErrStranger = errors.New("an unrelated program listens there")
+
+// AskWho returns the Fingerprint of the endpoint at the other end of a new, unencrypted connection, or
+// nil if its release has none. It returns ErrStranger if the listener is not a Lateral node.
+func (d *Dialer) AskWho(conn net.Conn) (Fingerprint, error) {
+	conn.SetDeadline(time.Now().Add(d.c.OpenTimeout))
+	if _, err := io.WriteString(conn, d.c.Question); err != nil {
+		return nil, err
+	}
+	var reply [len(Magic)]byte
+	n, err := io.ReadFull(conn, reply[:])
+	if string(reply[:n]) != Magic[:n] {
+		return nil, ErrStranger
+	}
+	if err != nil {
+		return nil, err
+	}
+	f := make(Fingerprint, 2*digestSize)
+	if _, err = io.WriteString(conn, whoRequest); err == nil {
+		_, err = io.ReadFull(conn, f)
+	}
+	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+		return nil, err
+	}
+	if err != nil {
+		return nil, nil // an older release has closed the connection
+	}
+	return f, nil
+}
+
+// A Recall describes a dial to a remembered address.
+type Recall struct {
+	// Dial replaces Config.Dial. It must not record a failed authentication.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Knows reports whether host/service.endpoint is the name of a former peer.
+	Knows func(name string) bool
+}
+
+// Recall dials a remembered address, and keeps the link if a former peer in the same discovery group
+// answers. It returns nil if that peer is linked afterwards. It must be called from a task of the mesh.
+func (d *Dialer) Recall(ctx context.Context, addr string, r Recall) error {
+	t := d.acquirePermit(ctx)
+	if t == nil {
+		return ctx.Err()
+	}
+	defer t.release()
+	l, err := d.m.dialWith(ctx, addr, anyMember, t, &r)
+	if err == nil {
+		d.m.serveLink(l)
+	}
+	if errors.Is(err, errDuplicate) {
+		return nil
+	}
+	return err
+}
+
+// dismissStranger reports whether the hellos of a Recall have shown that the listener is no former
+// peer. l and err are the results of exchangeHellos. If the listener has already adopted the link, it
+// gets a goodbye, so that it neither expects this node back nor suspects a crash.
+func (m *Mesh) dismissStranger(conn net.Conn, l *Link, err error, r *Recall) bool {
+	if err != nil {
+		bye, _ := errors.AsType[errGoodbye](err)
+		return errors.Is(err, ErrProtocol) || wantsSecret(err) || strings.Contains(bye.Reason, belongsElsewhere)
+	}
+	if h := &l.peerHello; h.Group == m.c.Group && r.Knows(h.name()) {
+		return false
+	}
+	m.writeRefusal(conn, goaway{Reason: "it has dialled a former peer's address", Leaving: true})
+	// Wait for the listener to close. Closing with unread data would reset the connection.
+	conn.SetReadDeadline(time.Now().Add(goawayTimeout))
+	io.Copy(io.Discard, conn)
+	return true
+}
+
+// belongsElsewhere is part of the refusal of another cluster or discovery group, in every release.
+const belongsElsewhere = "it belongs to "
+
+// A LastingIdentity holds what is needed to find a linked peer again.
+type LastingIdentity struct {
+	ID                      cache.NodeID
+	Name, Group, Interfaces string
+	Addrs                   []string // empty if the peer is never dialled
+}
+
+// LastingIdentity returns what package remembered records about the link's peer.
+func (l *Link) LastingIdentity() LastingIdentity {
+	h := &l.peerHello
+	p := LastingIdentity{ID: cache.NodeID(h.ID), Name: h.name(), Group: h.Group, Interfaces: Clean(h.Interfaces, MaxName)}
+	if h.isDialled() {
+		p.Addrs = l.Addrs()
+	}
+	return p
+}
+
+// SpreadForget tells the linked peers that an operator has passed name to lateral forget, so that they
+// stop dialling the former peers of that name too.
+func (m *Mesh) SpreadForget(name string) {
+	for _, l := range m.memberList.Links() {
+		l.Out.Queue(appendJSON(nil, frameRow, rowFrame{Forget: name}))
+	}
+}

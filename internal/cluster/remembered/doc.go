@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package remembered keeps a cluster together that was formed by multicast, even if multicast stops
+// working. An endpoint remembers the peers that it has been linked with, and dials them when discovery
+// does not bring them back. It also notices when a linked peer's announcements stop.
+//
+//   - book.go: the remembered peers and their states. It has no clock and no I/O.
+//   - keeper.go: the Keeper, which follows an endpoint's links and maintains the book.
+//   - dial.go: how a remembered address is dialled.
+//   - java.go: the same for Java nodes.
+//   - multicast.go: the detection of lost multicast.
+//   - file.go: the file in the state directory.
+//
+// # States
+//
+//	linked   there is a link, or there was one when this node stopped
+//	lost     the link closed without a goodbye
+//	left     the peer's process has exited
+//
+// A peer without a link is dialled in every state. A peer that has left is no failure, and is forgotten
+// after a week. The other peers may be running behind a partition, so they can count as missing. The mesh
+// tracks that for the Lateral peers of the current process (mesh.OutageTracker). The book does it for
+// Java nodes, and for the peers of an earlier process.
+//
+// # Keeping clusters apart
+//
+// Only peers in the endpoint's own discovery group are remembered. The file is ignored if the cluster's
+// name, the group or the Interface setting has changed, or if it was written on another machine. The
+// dialled node must still have a remembered name, and the same three settings as before.
+package remembered
