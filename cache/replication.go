@@ -51,6 +51,9 @@ type OrderStatus struct {
 	Obstacle  string `json:"obstacle,omitempty"`
 	Unsaved   string `json:"unsaved,omitempty"`   // why the member list cannot be written to disk
 	Resetting bool   `json:"resetting,omitempty"` // the node will start as a new host next time
+	// UnsavedSettings says why the cluster's settings, users and function libraries cannot be written
+	// to this node's disk.
+	UnsavedSettings string `json:"unsaved_settings,omitempty"`
 
 	Partitions []Partition `json:"partitions,omitempty"` // the most recent partitions, in order
 	// TierLoss describes how the Valkey backing tier has lost keys. It is cleared when an operator

@@ -175,6 +175,7 @@ func (n *Node) replicationStatus() *cache.OrderStatus {
 	st.TierLoss, _ = n.shared.Get(tieradmin.LossSetting)
 	st.SQLWitness = n.sqlWitness.Status()
 	st.Resetting, st.Brought = n.registry.Recorder.Resetting.Load(), n.broughtSettings()
+	st.UnsavedSettings = n.shared.Unsaved()
 	if obstacle, problem := e.hosts.WhyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem
 	}

@@ -28,7 +28,7 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 // openShared loads the shared settings from the data directory. It fails if the file cannot be
 // read, because the node might otherwise serve clients without its password.
 func (n *Node) openShared() error {
-	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
+	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared, Replicate: n.replicateShared}
 	if n.local.DataLock != nil {
 		path := filepath.Join(n.local.DataDir(), membership.SharedFile)
 		var err error
@@ -80,6 +80,20 @@ func (n *Node) confirmShared(ctx context.Context) error {
 		return err
 	}
 	return n.awaitCurrentHosts(ctx) // an in-sync replica may have no direct link to this host
+}
+
+// replicateShared waits until this host's changes to the shared settings are in force on all hosts
+// that serve clients. A disk that cannot store them is no error, because the status reports it.
+func (n *Node) replicateShared(ctx context.Context) error {
+	e := n.orderedEndpoint()
+	if e == nil {
+		n.shared.Save()
+		return nil
+	}
+	if err := e.gossip.Replicate(ctx); err != nil {
+		return err
+	}
+	return n.awaitCurrentHosts(ctx)
 }
 
 // runSharedSettings runs until ctx ends. It decides whether the settings that this host had before

@@ -15,6 +15,9 @@
 // If a holder writes after its lock has expired, its entries lose against those of the next holder,
 // as with a fencing token. A holder's entries are sent before its request to unlock.
 //
+// A client's change first sends a reservation to the in-sync replicas (reservation.go). A change that
+// was stranded on a failed host therefore loses against every later change.
+//
 // # Proposals
 //
 // A host that joins a cluster discards its keys, but keeps its settings and users as proposals. A
@@ -32,4 +35,7 @@
 // An entry is a uvarint version, the name and the value as length-prefixed texts, and one byte that
 // is 1 if the setting was unset and 0 otherwise. The file consists of the line "lateral settings
 // 1", the entries, and the big-endian CRC-32 of both.
+//
+// The entry "reservation" is always unset. Its value lists the unsettled names as length-prefixed
+// texts.
 package shared

@@ -3,11 +3,13 @@
 package shared
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/role"
@@ -171,8 +173,8 @@ func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 		if err := g.store.Save(); err != nil {
 			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
 		}
-		if l.IsLightPeer() && problem == "" {
-			problem = g.confirmForLightPeer(ctx, l)
+		if l.IsLightPeer() {
+			problem = cmp.Or(problem, g.confirmForLightPeer(ctx, l))
 		}
 		for _, number := range numbers {
 			send(l, frameStored, append(binary.AppendUvarint(nil, number), problem...))
@@ -206,11 +208,28 @@ func (g *Gossip) Confirm(ctx context.Context) error {
 	return g.confirmWith(ctx, g.mesh.MemberList().Links())
 }
 
-func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) error {
+// confirmWith waits for the answers of all the links, and returns the first problem that they report.
+func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) (problem error) {
+	answers, expected, done := g.askToConfirm(links)
+	defer done()
+	for range expected {
+		select {
+		case <-ctx.Done():
+			return cmp.Or(problem, context.Cause(ctx))
+		case a := <-answers:
+			if a.Value != "" && problem == nil {
+				problem = errors.New(a.Value)
+			}
+		}
+	}
+	return problem
+}
+
+// askToConfirm sends a confirm request over the links that support it, and returns how many answers
+// will arrive. The caller must call done.
+func (g *Gossip) askToConfirm(links []*mesh.Link) (_ <-chan mesh.Response[string], expected int, done func()) {
 	answers := make(chan mesh.Response[string], len(links))
 	number := g.requests.Open(answers)
-	defer g.requests.Close(number)
-	expected := 0
 	for _, l := range links {
 		asked := sharesSettings(l) && l.Permits(frameConfirm) && g.requests.Expect(l, number)
 		if asked {
@@ -218,14 +237,56 @@ func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) error {
 			expected++
 		}
 	}
-	for range expected {
+	return answers, expected, func() { g.requests.Close(number) }
+}
+
+// slowDiskTime is how long Replicate waits for the other disks once one disk has the entries. A disk
+// that takes longer is faulty, as it is for keys.
+const slowDiskTime = time.Second
+
+// Replicate saves this member's entries, and blocks until the light hosts have them in force and the
+// healthy disks have stored them. It ignores witnesses, and fails only if ctx is done.
+//
+// The caller must also wait for the in-sync replicas, because Replicate stops waiting for a host
+// whose disk is slow.
+func (g *Gossip) Replicate(ctx context.Context) error {
+	var lights, others []*mesh.Link
+	for _, l := range g.mesh.MemberList().Links() {
+		switch {
+		case l.Role() < role.Full:
+		// A light peer has no links to the other light peers, and reaches them through the answer of
+		// a host with all keys.
+		case l.IsLight(), g.mesh.Config().LightPeer:
+			lights = append(lights, l)
+		default:
+			others = append(others, l)
+		}
+	}
+	inForce, awaitedLights, endLights := g.askToConfirm(lights)
+	defer endLights()
+	stored, awaitedDisks, endOthers := g.askToConfirm(others)
+	defer endOthers()
+	saved := make(chan error, 1)
+	go func() { saved <- g.store.Save() }()
+	awaitedDisks++
+
+	slow := time.NewTimer(slowDiskTime)
+	defer slow.Stop()
+	var isOnDisk, isLate bool
+	for awaitedLights > 0 || (awaitedDisks > 0 && !(isOnDisk && isLate)) {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case a := <-answers:
-			if a.Value != "" {
-				return errors.New(a.Value)
-			}
+		case <-inForce:
+			awaitedLights--
+		case a := <-stored:
+			awaitedDisks--
+			isOnDisk = isOnDisk || (a.Lost == nil && a.Value == "")
+		case err := <-saved:
+			awaitedDisks--
+			isOnDisk = isOnDisk || err == nil
+		case <-slow.C:
+			isLate = true
 		}
 	}
 	return nil

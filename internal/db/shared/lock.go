@@ -43,6 +43,8 @@ type Lock struct {
 	version  uint64 // version for the next entry; 0 if no primary granted the lock
 	used     bool
 	proposes bool // the cluster is not founded yet, so changes apply only on this host
+
+	reservation *reservation // nil until Reserve
 }
 
 // Change calls edit under the Lock, stores the entries that it returns, and waits until the other
@@ -61,6 +63,16 @@ func (s *Store) Change(ctx context.Context, edit func() ([]Entry, error)) error 
 // WithLock calls change under the Lock, and then waits until the other hosts have confirmed the
 // entries that change has put. The caller must not hold the command lock.
 func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
+	return s.withLock(ctx, change, s.confirm)
+}
+
+// WithLockLikeKeys calls change under the Lock, and then waits as Replicate does, so that a faulty
+// disk does not fail the change. The caller must not hold the command lock.
+func (s *Store) WithLockLikeKeys(ctx context.Context, change func(*Lock) error) error {
+	return s.withLock(ctx, change, func(ctx context.Context, _ *Lock) error { return s.Replicate(ctx) })
+}
+
+func (s *Store) withLock(ctx context.Context, change func(*Lock) error, confirm func(context.Context, *Lock) error) error {
 	l, err := s.Lock(ctx)
 	if err != nil {
 		return err
@@ -70,7 +82,7 @@ func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 	if err != nil {
 		return err
 	}
-	if err := s.confirm(ctx, l); err != nil {
+	if err := confirm(ctx, l); err != nil {
 		return err
 	}
 	return doubt
@@ -127,25 +139,7 @@ func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bo
 	return min(answer, maxVersion), len(reply) > 0, err
 }
 
-// reservationName is the name of the entry that Reserve writes. Only its version matters.
-const reservationName = "reservation"
-
-// Reserve tells all in-sync replicas which versions the holder's next count entries will have. Any
-// later primary then grants higher versions, whatever its clock says. Without a reservation, a host
-// could store an entry, crash before sending it, and replace an acknowledged change on its return.
-func (l *Lock) Reserve(ctx context.Context, count int) error {
-	if l.version == 0 || l.store.config.Admit == nil {
-		return nil
-	}
-	last := min(l.version+uint64(count), maxVersion)
-	l.store.Merge(Change{Entries: []Entry{{Name: reservationName, Unset: true, Version: last}}})
-	if err := l.store.config.Admit(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	return nil
-}
-
-// Put assigns versions to the entries and applies them atomically. It does not wait: the file and
+// Put assigns a version to the entries and applies them atomically. It does not wait: the file and
 // the other hosts are updated in the background.
 func (l *Lock) Put(entries ...Entry) error {
 	if len(entries) == 0 {
@@ -155,8 +149,9 @@ func (l *Lock) Put(entries ...Entry) error {
 		return err
 	}
 	l.used = true
+	l.reservation.noteWritten(entries)
 	if l.version != 0 {
-		l.version += uint64(len(entries))
+		l.version++
 	}
 	return nil
 }
@@ -168,6 +163,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if l.version == 0 {
 		return nil
 	}
+	l.endReservation()
 	held, _, err := l.ask(ctx, requestUnlock)
 	if err == nil && held == 0 {
 		err = errLockLost

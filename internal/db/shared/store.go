@@ -60,6 +60,9 @@ type Config struct {
 	Ask func(ctx context.Context, request []byte) (reply []byte, err error)
 	// Confirm blocks until the other hosts have all of this host's entries.
 	Confirm func(context.Context) error
+	// Replicate saves this host's entries, and blocks until they are in force on all hosts that
+	// serve clients. It tolerates faulty disks; see Gossip.Replicate.
+	Replicate func(context.Context) error
 }
 
 // A Store holds one host's replica of the shared settings. It is safe for concurrent use.
@@ -79,6 +82,10 @@ type Store struct {
 	// because waiting for a sync.Mutex would stop simulated time in tests.
 	saving chan struct{}
 	saved  *map[string]Entry
+	// unsaved is the error of the last attempt to write the file, or nil if that has succeeded.
+	unsaved atomic.Pointer[error]
+	// savingSince is when the write of the file began, or nil if none is in progress.
+	savingSince atomic.Pointer[time.Time]
 
 	hasMissed atomic.Bool // a Change with Missed was applied since the last successful SaveMissed
 }
@@ -148,8 +155,8 @@ func (s *Store) nextVersion() uint64 {
 	return version
 }
 
-// put assigns versions to entries and applies them. The versions start at the one that the primary
-// granted with l, or at nextVersion if there was no grant.
+// put assigns a version to entries and applies them. The version is the one that the primary granted
+// with l, or nextVersion if there was no grant.
 func (s *Store) put(l *Lock, entries []Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,7 +165,7 @@ func (s *Store) put(l *Lock, entries []Entry) error {
 	entries = slices.Clone(entries)
 	for i := range entries {
 		e := &entries[i]
-		e.Version = min(version+uint64(i), maxVersion)
+		e.Version = min(version, maxVersion)
 		if l.proposes {
 			e.Version = proposedVersion
 		}
@@ -183,9 +190,29 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 	return bytes
 }
 
-// Confirm waits until this host's entries are on its disk, and the other hosts have confirmed them.
-// It completes a change that was made with Store.Lock.
-func (s *Store) Confirm(ctx context.Context) error { return s.confirm(ctx, new(Lock)) }
+// Replicate waits until this host's entries are in force on all hosts that serve clients, and stored
+// on their healthy disks. As with a write to a key, a faulty disk is no error: Unsaved reports it.
+func (s *Store) Replicate(ctx context.Context) error {
+	if s.config.Replicate == nil {
+		s.Save()
+		return nil
+	}
+	if err := s.config.Replicate(ctx); err != nil {
+		return fmt.Errorf("the change is in effect on this host, but not all other hosts have confirmed it: %w", err)
+	}
+	return nil
+}
+
+// AwaitCurrent waits until this host has every change that has been acknowledged.
+func (s *Store) AwaitCurrent(ctx context.Context) error {
+	if s.config.Admit == nil {
+		return nil
+	}
+	if err := s.config.Admit(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return nil
+}
 
 // confirm writes the file, and waits until the other hosts have confirmed this host's entries.
 func (s *Store) confirm(ctx context.Context, l *Lock) error {
@@ -205,6 +232,10 @@ func (s *Store) confirm(ctx context.Context, l *Lock) error {
 func (s *Store) Merge(c Change) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mergeLocked(c)
+}
+
+func (s *Store) mergeLocked(c Change) {
 	next := maps.Clone(*s.entries.Load())
 	news := Change{Missed: c.Missed}
 	for _, e := range c.Entries {
@@ -236,11 +267,26 @@ func (s *Store) Save() error {
 	if latest == s.saved || s.config.Save == nil {
 		return nil
 	}
+	s.savingSince.Store(new(time.Now()))
+	defer s.savingSince.Store(nil)
 	if err := s.config.Save(encodeFile(s.entriesToSave())); err != nil {
+		s.unsaved.Store(&err)
 		return err
 	}
 	s.saved = latest
+	s.unsaved.Store(nil)
 	return nil
+}
+
+// Unsaved returns why the settings file cannot be written, or "".
+func (s *Store) Unsaved() string {
+	if since := s.savingSince.Load(); since != nil && time.Since(*since) > ChangeTimeout {
+		return "the disk does not respond"
+	}
+	if err := s.unsaved.Load(); err != nil {
+		return (*err).Error()
+	}
+	return ""
 }
 
 // SaveMissed writes the settings file if this host has caught up on entries. Such entries may have

@@ -23,6 +23,26 @@ func (cmd *Command) AddsLibraries(args [][]byte) bool {
 	return cmd.Has(ManagesLibraries) && hasAnyWord(args[1:2], "load", "restore")
 }
 
+// LibrariesAddedBy returns the names of the libraries that a transaction may add. It skips invalid
+// requests, which fail when they run.
+func LibrariesAddedBy(queued []Request) (names []string) {
+	for _, q := range queued {
+		if !q.Command.AddsLibraries(q.Args) || len(q.Args) < 3 {
+			continue
+		}
+		sources := []string{string(q.Args[len(q.Args)-1])}
+		if isWord(q.Args[1], "restore") {
+			sources, _ = rdb.DecodeLibraryPayload(q.Args[2])
+		}
+		for _, source := range sources {
+			if name, err := library.NameOf(source); err == nil {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 // A LibraryDraft holds a transaction's changes of the function libraries, which only its own later
 // commands see. The client's host stores the changes after the commit. If the transaction runs on
 // the primary, the primary builds the same draft for the transaction's calls, and then drops it.
@@ -66,14 +86,15 @@ func (r *Runner) changeLibraries(edit library.Edit) error {
 	return nil
 }
 
-// loadSources compiles libraries and runs their top levels, outside the event loop.
+// loadSources compiles the libraries whose code is new and runs their top levels, outside the event
+// loop.
 func (r *Runner) loadSources(sources ...string) ([]*library.Library, error) {
 	r.Session.MayWait()
 	var heap script.Heap
 	if r.Session.Keyspace().Budget().Measured() {
 		heap = r.Session
 	}
-	return library.LoadAll(sources, heap, r.Logger)
+	return r.libraries().LoadAll(sources, heap, r.Logger)
 }
 
 func loadLibrary(r *Runner, w *wire.Writer, options [][]byte, source []byte) error {

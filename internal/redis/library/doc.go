@@ -11,10 +11,13 @@
 // eviction or tier can touch it, and light hosts have it too. A release without functions stores and
 // forwards the entries without interpreting them, so a rollback loses neither keys nor libraries.
 //
-// A change is acknowledged when all connected hosts have it on disk, and all in-sync replicas have
-// it in force. Any other host receives the change before it receives a lease. While a change is in
-// progress, one host may already run the new code and another the old. Replicas cannot diverge
-// because of that, since the log holds the results of a call.
+// A change is acknowledged when all in-sync replicas and light hosts have it in force, and the healthy
+// disks of the connected hosts have stored it. Any other host receives the change before it receives a
+// lease. While a change is in progress, one host may already run the new code and another the old.
+// Replicas cannot diverge because of that, since the log holds the results of a call.
+//
+// Loading unchanged code stores nothing, unless a failed host may hold an unsent change of that
+// library (change.go).
 //
 // # Format
 //

@@ -108,11 +108,22 @@ func Load(source string, heap script.Heap, log *slog.Logger) (*Library, error) {
 	return decode(name, encode(source, declarations)), nil
 }
 
-// LoadAll loads the libraries of a backup or of FUNCTION DUMP. heap may be nil.
-func LoadAll(sources []string, heap script.Heap, log *slog.Logger) (all []*Library, err error) {
+// load loads a library. If the set has a library with the same source, it reuses that library's
+// functions instead of compiling the source.
+func (s *Set) load(source string, heap script.Heap, log *slog.Logger) (*Library, error) {
+	name, _ := NameOf(source) // Load reports a bad header
+	if known := s.Library(name); known != nil && known.Source == source {
+		// Return a copy, because a change tells loaded libraries from untouched ones by their address.
+		return new(*known), nil
+	}
+	return Load(source, heap, log)
+}
+
+// LoadAll loads libraries that are to be added to the set. heap may be nil.
+func (s *Set) LoadAll(sources []string, heap script.Heap, log *slog.Logger) (all []*Library, err error) {
 	bytes := 0
 	for _, source := range sources {
-		lib, err := Load(source, heap, log)
+		lib, err := s.load(source, heap, log)
 		if err != nil {
 			return nil, err
 		}

@@ -148,6 +148,20 @@ func TestUnsentLoadLosesAgainstALaterChange(t *testing.T) {
 	}
 }
 
+func TestUnchangedSourceIsNotCompiled(t *testing.T) {
+	lib := mustLoad(t, "app", returning("f", 1))
+	set, _ := new(Set).With(Append, lib)
+	for source, wantReused := range map[string]bool{lib.Source: true, lib.Source + " ": false} {
+		loaded, err := set.LoadAll([]string{source}, nil, noLog)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if reused := loaded[0].Functions[0] == lib.Functions[0]; reused != wantReused {
+			t.Errorf("loading %q reuses the functions: %t, want %t", source, reused, wantReused)
+		}
+	}
+}
+
 func FuzzHeader(f *testing.F) {
 	for _, seed := range []string{"#!lua name=a\n", "#!LUA NAME='a'\r\nx", "#!\n", "#!lua name=\"a\n", "\xef\xbb\xbf#!lua name=a\n"} {
 		f.Add(seed)

@@ -25,6 +25,7 @@ var errFull = wire.OverLimit("function libraries are limited to %d, with %d MiB 
 type Set struct {
 	libraries map[string]*Library
 	functions map[string]*Function // by the name as registered, and by the name in lower case
+	flushed   bool                 // the set results from an edit that has removed all libraries
 }
 
 // newSet indexes the functions of the libraries. The two sides of a split brain may have loaded
@@ -92,6 +93,7 @@ const (
 // would be too large.
 func (s *Set) With(policy Policy, added ...*Library) (*Set, error) {
 	next := newSet(s.remaining(policy, added))
+	next.flushed = s.flushed || policy == Flush
 	for _, lib := range added {
 		if next.libraries[lib.Name] != nil {
 			return nil, wire.Error(fmt.Sprintf("ERR Library %s already exists", lib.Name))
@@ -140,7 +142,9 @@ func (s *Set) Without(name string) (*Set, error) {
 	}
 	kept := s.cloneLibraries()
 	delete(kept, name)
-	return newSet(kept), nil
+	next := newSet(kept)
+	next.flushed = s.flushed
+	return next, nil
 }
 
 // An Edit computes the next set of libraries from the current set.

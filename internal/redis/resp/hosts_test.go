@@ -43,7 +43,7 @@ func TestWitnessHoldsNothing(t *testing.T) {
 		c.Boot(3)
 		c.Client(2).Expect("OK", "SET", "k", "w")
 		const refusal = " -> -ERR this host is a witness"
-		dialogue(c.Client(3), "PING -> PONG", "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
+		dialogue(c.Client(3), "PING"+refusal, "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
 		if st := c.Nodes[3].Status(); st.Regions[0].Elements != 0 || strings.Contains(c.Client(3).Words("INFO persistence"), "loading:1") {
 			t.Errorf("regions of the witness = %+v, want them empty and not loading", st.Regions)
 		}

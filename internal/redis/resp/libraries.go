@@ -52,10 +52,8 @@ func checkLibraryRequest(c *client, cmd *command.Command, args [][]byte) error {
 	case !cmd.AddsLibraries(args):
 		return nil
 	}
-	if err := s.checkLibraryHosts(); err != nil {
-		return err
-	}
-	return c.session.CheckMemory()
+	// A full cache is no reason to refuse a library, because libraries have their own limit.
+	return s.checkLibraryHosts()
 }
 
 // libraryHost adapts a client to command.LibraryHost.
@@ -75,7 +73,14 @@ func (h libraryHost) wait(timeout time.Duration, f func(context.Context) error) 
 }
 
 func (h libraryHost) ChangeLibraries(edit library.Edit) error {
-	return h.wait(library.ChangeTimeout, func(ctx context.Context) error { return h.c.server.libraries.Change(ctx, edit) })
+	request := h.c.beginChange()
+	editIfWanted := func(s *library.Set) (*library.Set, error) {
+		if err := request.checkWanted(); err != nil {
+			return nil, err
+		}
+		return edit(s)
+	}
+	return h.wait(library.ChangeTimeout, func(ctx context.Context) error { return h.c.server.libraries.Change(ctx, editIfWanted) })
 }
 
 func (h libraryHost) AwaitLibraries() error {
@@ -114,7 +119,7 @@ func (h libraryHost) storeDraft(lock *shared.Lock) {
 	}
 	err := library.Put(lock, draft.Before, draft.After)
 	if err == nil {
-		err = h.wait(library.ChangeTimeout, c.server.config.Shared.Confirm)
+		err = h.wait(library.ChangeTimeout, c.server.config.Shared.Replicate)
 	}
 	if err != nil {
 		forwardClient{c}.CloseInDoubt(err)

@@ -105,7 +105,7 @@ func (c *client) needsData(cmd *command.Command) bool {
 	case cmd.Has(command.Executes):
 		return c.tx.runnable()
 	case cmd.Has(command.Probe):
-		return c.subscriptions.count == 0 && !c.server.isWitness() // subscribers are served while regions load
+		return c.subscriptions.count == 0 // subscribers are served while regions load
 	case c.tx.open:
 		return false // commands are only queued in MULTI, and WATCH is an error there
 	}
@@ -270,6 +270,7 @@ func (s *Server) logLoading(why error) {
 // and sends no invalidations. It also retries the blocked reads that were waiting for a region to
 // load.
 func (s *Server) checkLoading() {
+	s.pollOutage()
 	for _, r := range s.space.Regions() {
 		// Skip a light host's databases. Such a host already clears the clients' caches when it
 		// loses its primary.

@@ -45,6 +45,7 @@ type Server struct {
 	primaryChanges atomic.Uint64
 	longReply      chan struct{} // a semaphore: one relayed read at a time may fetch a long reply
 	attempts       attemptHistories
+	outages        outageWatch
 	loops          *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that were not added to an event loop

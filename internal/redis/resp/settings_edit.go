@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -10,7 +11,6 @@ import (
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
-	"lateral/internal/redis/library"
 	"lateral/internal/redis/wire"
 )
 
@@ -36,11 +36,17 @@ func (c *client) editUsers(change settingsEdit) error {
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
-	before := c.access.currentUser()
+	before, request := c.access.currentUser(), c.beginChange()
 	c.beginWait()
 	defer c.endWait()
 	var refusal error
 	err := c.server.config.Shared.WithLock(ctx, func(l *shared.Lock) error {
+		if err := l.Reserve(ctx); err != nil {
+			return err
+		}
+		if refusal = request.checkWanted(); refusal != nil {
+			return refusal
+		}
 		// The client may have lost its permission while it waited for the lock.
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 		if !c.killed.Load() && c.access.currentUser().Permissions() == before.Permissions() {
@@ -96,6 +102,10 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 		return
 	}
 	lock := c.lockSettings()
+	if lock == nil && c.closing {
+		c.endTransaction()
+		return
+	}
 	if lock == nil && c.tx.changesLibraries {
 		c.endTransaction()
 		c.fail(command.Aborted(keyspace.ErrLoading))
@@ -114,7 +124,8 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 }
 
 // lockSettings takes the cluster's settings lock, or returns nil if it cannot. It does not wait on
-// a host that is partitioned from the primary.
+// a host that is partitioned from the primary. It sets c.closing if the client has disconnected
+// during the wait.
 func (c *client) lockSettings() *shared.Lock {
 	s := c.server
 	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.HasLease() && !s.relays() {
@@ -122,20 +133,28 @@ func (c *client) lockSettings() *shared.Lock {
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
+	request := c.beginChange()
 	c.beginWait()
 	defer c.endWait()
 	lock, err := s.config.Shared.Lock(ctx)
-	if err == nil && c.tx.changesLibraries {
-		err = library.Reserve(ctx, lock)
-		if err != nil {
-			go s.unlockSettings(lock)
-		}
+	if err == nil {
+		err = c.reserveForTransaction(ctx, lock)
 	}
-	if err != nil {
-		s.log.Warn("a transaction cannot change settings", "error", err)
-		return nil
+	if err = cmp.Or(request.checkWanted(), err); err == nil {
+		return lock
 	}
-	return lock
+	if lock != nil {
+		go s.unlockSettings(lock)
+	}
+	s.log.Warn("a transaction cannot change settings", "error", err)
+	return nil
+}
+
+func (c *client) reserveForTransaction(ctx context.Context, lock *shared.Lock) error {
+	if !c.tx.changesLibraries {
+		return lock.Reserve(ctx)
+	}
+	return c.server.libraries.Reserve(ctx, lock, command.LibrariesAddedBy(c.tx.queued))
 }
 
 func (s *Server) unlockSettings(lock *shared.Lock) {

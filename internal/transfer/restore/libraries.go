@@ -33,11 +33,13 @@ func (j *Job) planLibraries() error {
 	switch scope := j.options.Scope; {
 	case len(differing) == 0, registry == nil:
 		return nil
+	case scope != nil && scope.KeysOnly:
+		return nil
 	case scope != nil && len(scope.Databases) > 0:
 		j.note("function libraries belong to no database, and are not restored with single databases: %d", len(differing))
 		return nil
 	}
-	added, err := library.LoadAll(differing, nil, j.config.Logger)
+	added, err := present.LoadAll(differing, nil, j.config.Logger)
 	if err != nil {
 		return libraryError(err, "change or delete the library on the source")
 	}

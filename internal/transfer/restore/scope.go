@@ -18,7 +18,8 @@ import (
 type Scope struct {
 	Regions   []string `json:"regions,omitempty"`
 	Databases []int    `json:"databases,omitempty"`
-	Force     bool     `json:"force,omitempty"` // restore even if there is no disk space to undo it
+	Force     bool     `json:"force,omitempty"`     // restore even if there is no disk space to undo it
+	KeysOnly  bool     `json:"keys_only,omitempty"` // leave the function libraries as they are
 }
 
 // resolveScope opens the databases of the Scope.
