@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -26,7 +27,9 @@ type Call struct {
 
 	since     time.Time // when the wait for a primary began
 	withdrawn bool
-	declines  int // how many times a primary had no memory for the request
+	// overdue is the callback of Park, and nil for any other call.
+	overdue  func()
+	declines int // how many times a primary had no memory for the request
 	// expires is the time after which the call fails with ErrWithdrawn instead of being sent. Zero
 	// means no limit.
 	expires time.Time
@@ -100,6 +103,8 @@ var (
 	ErrUnsuited = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary closed before the reply arrived", cache.ErrInDoubt)
+	// errOutcomeOverdue fails a call that was in flight when this host lost its primary.
+	errOutcomeOverdue = fmt.Errorf("%w: no primary has reported its outcome within %v", cache.ErrInDoubt, maxNoPrimaryWait)
 	// errLogSkipped accompanies the reply to a barrier if this host did not wait until it had
 	// applied the log up to the barrier; see abandonBarriers.
 	errLogSkipped = errors.New("the replica is doing a full sync")
@@ -174,17 +179,32 @@ func (cs *Calls) Reach(ctx context.Context) error {
 	return err
 }
 
-// Block submits a request that the primary may park, such as BLPOP, and waits for the reply. When
-// wait is done, Block withdraws the request and returns ErrWithdrawn, unless the request has been
-// answered meanwhile. If ctx is done before the outcome is known, Block fails with
-// cache.ErrInDoubt.
+// Block submits a request and waits for the reply. When wait is done, Block withdraws the request
+// and returns ErrWithdrawn, unless the request has been answered meanwhile. If ctx is done before
+// the outcome is known, Block fails with cache.ErrInDoubt.
 func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
+	return cs.block(ctx, wait, &Call{service: s, payload: payload})
+}
+
+// Park submits a request that the primary may keep waiting, such as BLPOP, and waits for the reply.
+// The contexts have the same meaning as for Block. The time for which the primary keeps the request
+// does not count towards maxNoPrimaryWait.
+//
+// If the request may have written and its outcome is unknown after maxNoPrimaryWait, Park withdraws
+// it and calls overdue, which must not block. Park then keeps waiting, because the reply may hold a
+// popped item that the caller has to put back.
+func (cs *Calls) Park(ctx, wait context.Context, s Service, payload []byte, overdue func()) ([]byte, error) {
+	return cs.block(ctx, wait, &Call{service: s, payload: payload, overdue: sync.OnceFunc(overdue)})
+}
+
+func (cs *Calls) block(ctx, wait context.Context, c *Call) ([]byte, error) {
 	type result struct {
 		reply []byte
 		err   error
 	}
 	results := make(chan result, 1)
-	c := cs.Submit(s, payload, func(reply []byte, err error) { results <- result{reply, err} })
+	c.since, c.done = time.Now(), func(reply []byte, err error) { results <- result{reply, err} }
+	cs.submit(c)
 	cs.Flush()
 	select {
 	case r := <-results:
@@ -354,8 +374,12 @@ func (cs *Calls) handleRefusal(c *Call, s replyStatus, then *callbacks) {
 		cs.resend(c, then)
 	case s == statusUnsuited:
 		cs.finish(c, nil, ErrUnsuited, then)
-	case c.to != nil && c.service.waitsWithoutTimeout():
-		// A primary that is stopping does not know the outcome, but the next primary will.
+	case c.to != nil && c.service.asksUntilTimeout():
+		// A primary that is stopping or deposed does not know the outcome, but the next primary will.
+		// An active primary has waited for maxNoPrimaryWait already.
+		if c.to.received.Stopping || !c.to.state.Acting {
+			c.endParking()
+		}
 		cs.orphan(c)
 		cs.core.wake()
 	default:
@@ -436,7 +460,15 @@ func (cs *Calls) orphanAll(m *member) {
 	// Sort by id, so that blocked clients keep their order when they are sent again.
 	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) })
 	for _, c := range orphans {
+		c.endParking()
 		cs.orphan(c)
+	}
+}
+
+// endParking starts the timeout of a call that its primary may have kept waiting until now.
+func (c *Call) endParking() {
+	if c.overdue != nil {
+		c.since = time.Now()
 	}
 }
 
@@ -466,6 +498,7 @@ var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", c
 // reconcile asks the primary whether the calls that lost their link have run, and sends and
 // delivers what it can. It fails the calls that have waited too long for a primary.
 func (cs *Calls) reconcile(now time.Time, then *callbacks) {
+	cs.failOverdueOrphans(now, then)
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
 		cs.addBarrier(inquiryAbout(orphans), now, func(answer []byte, err error) { cs.resolve(orphans, answer, err) })
@@ -493,6 +526,27 @@ func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 			cs.sendWithdrawal(c)
 		}
 	}
+}
+
+// failOverdueOrphans ends the calls whose outcome is still unknown after maxNoPrimaryWait, or tells
+// the caller of Park. Such a call is never sent again, even if it turns out that it has not run.
+func (cs *Calls) failOverdueOrphans(now time.Time, then *callbacks) {
+	for _, c := range cs.sent {
+		isOrphan := c.to != nil && c.link == nil
+		if !isOrphan || !c.service.asksUntilTimeout() || now.Sub(c.since) <= maxNoPrimaryWait {
+			continue
+		}
+		switch onlyReads := cs.readOnly[c.service]; {
+		case onlyReads != nil && onlyReads(stringOf(c.payload)):
+			cs.finish(c, nil, errNoPrimary, then)
+		case c.overdue != nil:
+			c.withdrawn, c.since = true, now
+			then.add(c.overdue)
+		default:
+			cs.finish(c, nil, errOutcomeOverdue, then)
+		}
+	}
+	cs.orphans = slices.DeleteFunc(cs.orphans, func(c *Call) bool { return cs.sent[c.id] != c })
 }
 
 func (cs *Calls) addBarrier(inquiry []byte, now time.Time, done func(answer []byte, err error)) {
@@ -539,8 +593,8 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 			known = cs.outcomeInLog(c, barrierErr)
 		}
 		switch {
-		case cs.sent[c.id] != c: // the Replicator has been closed
-		case !wasAnswered(barrierErr) && c.service.waitsWithoutTimeout() && !cs.core.isRemoved():
+		case cs.sent[c.id] != c: // the call has timed out, or the Replicator has been closed
+		case !wasAnswered(barrierErr) && c.service.asksUntilTimeout() && !cs.core.isRemoved():
 			// No primary has answered. Keep the call for another inquiry.
 			cs.orphans = append(cs.orphans, c)
 			cs.core.wake()

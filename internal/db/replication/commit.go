@@ -74,8 +74,8 @@ func (e *Executor) Leave() {
 	}
 }
 
-// maxNoPrimaryWait limits how long a command waits for a primary. It is longer than the default of
-// Host.TakeoverAfter, so that commands survive a takeover.
+// maxNoPrimaryWait limits how long a command waits for a primary, or for its outcome. It is longer
+// than the default of Host.TakeoverAfter, so that commands survive a takeover.
 const maxNoPrimaryWait = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no host became the primary within %v", cache.ErrLoading, maxNoPrimaryWait)
@@ -129,10 +129,9 @@ type pendingCommit struct {
 	origin *member
 	// link is the link on which done queues the reply, and which must be flushed afterwards. It may
 	// be nil.
-	link      Link
-	term      *Term
-	since     time.Time
-	noTimeout bool // the commit may wait longer than maxNoPrimaryWait
+	link  Link
+	term  *Term
+	since time.Time
 	// afterDiscard is true if the local data was discarded before the commit was added. position is
 	// then not an index in the term's log.
 	afterDiscard bool
@@ -179,38 +178,22 @@ func (t *Term) dataDiscarded() bool { return t.dataDiscards != t.lead.core.dataD
 // Commit calls done when everything that has been written so far may be acknowledged, or with an
 // error that wraps cache.ErrInDoubt. done may be called on any goroutine, and must not block. The
 // changes are sent by the next Calls.Flush.
-func (t *Term) Commit(done func(error)) { t.commit(false, done) }
-
-// CommitWithoutTimeout calls done when everything that has been written so far may be acknowledged,
-// or when the outcome is known to be in doubt. Unlike Commit, it does not give up after
-// maxNoPrimaryWait.
-//
-// This suits Redis clients. A client that is disconnected loses the item that it has popped,
-// whereas a client that waits learns the outcome when the network recovers.
-func (t *Term) CommitWithoutTimeout(done func(error)) { t.commit(true, done) }
-
-func (t *Term) commit(noTimeout bool, done func(error)) {
+func (t *Term) Commit(done func(error)) {
 	var then callbacks
 	t.lead.core.mu.Lock()
 	defer t.lead.core.unlock(&then)
-	t.lead.addCommit(pendingCommit{position: t.lead.core.logEnd(), term: t, noTimeout: noTimeout, done: done}, &then)
+	t.lead.addCommit(pendingCommit{position: t.lead.core.logEnd(), term: t, done: done}, &then)
 	t.lead.advanceLocked(&then)
 }
 
 // Await sends the log, and blocks until everything that has been written so far may be
 // acknowledged. It fails if the commit fails or times out, or if ctx is done.
-func (t *Term) Await(ctx context.Context) error { return t.await(ctx, false) }
-
-// AwaitWithoutTimeout sends the log, and blocks until the commit has a result or ctx is done. See
-// CommitWithoutTimeout for why it has no timeout of its own.
-func (t *Term) AwaitWithoutTimeout(ctx context.Context) error { return t.await(ctx, true) }
-
-func (t *Term) await(ctx context.Context, noTimeout bool) error {
+func (t *Term) Await(ctx context.Context) error {
 	if t.Alone() {
 		return nil
 	}
 	result := make(chan error, 1)
-	t.commit(noTimeout, func(err error) { result <- err })
+	t.Commit(func(err error) { result <- err })
 	t.lead.flushLog()
 	select {
 	case err := <-result:
@@ -313,7 +296,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		case c.term.settled():
 			// The local log was discarded, so the view decides whether the writes survived.
 			err = c.settledResult()
-		case l.core.reconciled.Sub(c.since) > maxNoPrimaryWait && (!c.noTimeout || l.core.isRemoved()):
+		case l.core.reconciled.Sub(c.since) > maxNoPrimaryWait:
 			err = errNoCopies
 		default:
 			return false

@@ -131,9 +131,10 @@
 // view which of its own writes have survived (primary_deposed.go).
 //
 // The caller can withdraw a request that has had no effect, and does so when its client disconnects
-// (Calls.Try and Calls.Block). A Redis client's request that may have run waits for its outcome
-// without a timeout. The outcome remains unknown ("in doubt") only in these cases:
+// (Calls.Try and Calls.Block). The outcome of a Redis client's request remains unknown ("in doubt")
+// only in these cases:
 //
+//   - No primary reports the outcome within 40 s. The request is then never sent again.
 //   - The origin needs a full sync, and the primary has restarted or had a full sync too.
 //   - No end mark contains the reply, because the reply exceeds 8 MiB, or depends on a remote
 //     cache, on other regions or on a minimum number of replicas.

@@ -59,10 +59,10 @@ const (
 	services
 )
 
-// waitsWithoutTimeout reports whether a call that may have run waits indefinitely for its outcome.
-// Only Redis commands do, because the callers of other services can be given an error that says "in
-// doubt"; see Term.CommitWithoutTimeout.
-func (s Service) waitsWithoutTimeout() bool { return s == RESP }
+// asksUntilTimeout reports whether the origin of a call that may have run keeps asking for its
+// outcome until maxNoPrimaryWait has passed. Only Redis commands need that, because their client
+// cannot be told "in doubt" except by closing its connection.
+func (s Service) asksUntilTimeout() bool { return s == RESP }
 
 // A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Postpone, Defer and Decline.
 type Handler func(r *Request)

@@ -205,10 +205,7 @@ func (e *Executor) commitAnswers() {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		// Only calls from this host wait without a timeout. Another host can ask for the outcome
-		// later.
-		patient := a.request.Local() && a.request.service.waitsWithoutTimeout()
-		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
+		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0

@@ -4,6 +4,8 @@ package forward
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"lateral/internal/redis/command"
@@ -50,8 +52,11 @@ func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 
 // A ParkedCall sends a request that the executing host may hold until an item is available. When
 // wait is done, the request is withdrawn, and the call fails with ErrNotRun unless it has been
-// answered meanwhile.
-type ParkedCall func(ctx, wait context.Context, request []byte) (reply []byte, err error)
+// answered meanwhile. The call invokes overdue, on any goroutine, if the client has waited too long
+// for an unreachable host, and then goes on waiting for the outcome.
+type ParkedCall func(ctx, wait context.Context, request []byte, overdue func()) (reply []byte, err error)
+
+var errOverdue = errors.New("no primary has reported the outcome of a blocking command in time")
 
 // Park implements Target.Block for modes in which a blocked command waits on the executing host. It
 // sends the command with call, and writes the reply.
@@ -64,11 +69,16 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
 	began := time.Now()
 	wait, resume := s.client.Suspend(args, timeout)
-	var result struct { // one allocation for the closure's two results
-		reply []byte
-		err   error
+	var result struct { // one allocation for the results of the closures
+		reply        []byte
+		err          error
+		disconnected atomic.Bool
 	}
-	s.client.Unlocked(func() { result.reply, result.err = call(ks.Context(), wait, request) })
+	disconnect := func() {
+		result.disconnected.Store(true)
+		s.client.Disconnect(errOverdue)
+	}
+	s.client.Unlocked(func() { result.reply, result.err = call(ks.Context(), wait, request, disconnect) })
 	cause := context.Cause(wait)
 	resume()
 	// Record the write again: SendReplies has waited for the earlier writes, and cleared the
@@ -80,7 +90,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	}
 	// If the client hung up while a slow reply was on its way, put the popped item back; see
 	// putback.go.
-	abandoned := result.err == nil && time.Since(began) > promptReply && s.client.Abandoned()
+	abandoned := result.err == nil && time.Since(began) > promptReply && (s.client.Abandoned() || result.disconnected.Load())
 	if abandoned {
 		pop, _ := s.ParseBlockingRead(cmd, args)
 		s.putBack(target, undoPop(&pop, firstOutcome(result.reply).reply))

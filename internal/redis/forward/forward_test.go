@@ -94,6 +94,7 @@ func (o *origin) Abandoned() bool                    { return false }
 func (o *origin) Returned(forward.Unit)              {}
 func (o *origin) Closing() bool                      { return o.closing }
 func (o *origin) CloseInDoubt(error)                 { o.closing = true }
+func (o *origin) Disconnect(error)                   {}
 func (o *origin) DelayRefusal(bool)                  { o.delayed++ }
 func (o *origin) GiveUp(error)                       { o.Out.Simple("blocked") }
 

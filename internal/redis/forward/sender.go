@@ -52,6 +52,9 @@ type Client interface {
 	// CloseInDoubt closes the connection instead of replying, because the command's outcome is
 	// unknown.
 	CloseInDoubt(why error)
+	// Disconnect closes the connection of a suspended client whose command has an unknown outcome.
+	// It may be called on any goroutine.
+	Disconnect(why error)
 	// DelayRefusal slows down a client that would retry a refused command immediately. more is true
 	// if further commands of its pipeline are about to be refused.
 	DelayRefusal(more bool)

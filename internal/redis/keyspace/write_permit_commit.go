@@ -112,16 +112,15 @@ func (t *WritePermit) TakeNeedsReplicas() bool {
 // Pending reports whether there is anything to wait for.
 func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 
-// Notify arranges for done to be called when the commit has succeeded or failed; see
-// replication.Term.CommitWithoutTimeout.
+// Notify arranges for done to be called when the commit has succeeded or failed.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
 		c.replicator.Reads.CommitRead(c.ticket, done)
 	case c.ticket == 0 && !c.confirmReplicas:
-		c.term.CommitWithoutTimeout(done)
+		c.term.Commit(done)
 	default:
-		c.term.CommitWithoutTimeout(func(err error) { c.afterWrites(err, done) })
+		c.term.Commit(func(err error) { c.afterWrites(err, done) })
 	}
 }
 
@@ -139,7 +138,7 @@ func (c Commit) afterWrites(err error, done func(error)) {
 // Await blocks until the commit has succeeded or failed, or ctx is done.
 func (c Commit) Await(ctx context.Context) (err error) {
 	if c.term != nil {
-		err = c.term.AwaitWithoutTimeout(ctx)
+		err = c.term.Await(ctx)
 	}
 	if err == nil && c.confirmReplicas {
 		err = c.replicator.ConfirmReplicas()

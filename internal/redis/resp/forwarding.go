@@ -144,8 +144,17 @@ func (f forwardClient) Abandoned() bool {
 }
 
 func (f forwardClient) CloseInDoubt(why error) {
-	f.c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", f.c.String(), "error", why)
+	f.logInDoubt(why)
 	f.c.closing, f.c.restart.state = true, nil
+}
+
+func (f forwardClient) Disconnect(why error) {
+	f.logInDoubt(why)
+	closeAtOnce(f.c.conn)
+}
+
+func (f forwardClient) logInDoubt(why error) {
+	f.c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", f.c.String(), "error", why)
 }
 
 // DelayRefusal slows down workers that retry a refused command at once, as Celery and BullMQ do. A

@@ -76,8 +76,8 @@ func expectJobsTakenOnce(conn *respconn.Conn) {
 
 func TestOutcomesReachAPartitionedHost(t *testing.T) {
 	for name, meanwhile := range map[string]func(c *cluster.Cluster){
-		"for minutes":  func(*cluster.Cluster) { time.Sleep(2 * time.Minute) },
-		"and refilled": func(c *cluster.Cluster) { outrunLog(c.Client(1)) },
+		"for half a minute": func(*cluster.Cluster) { time.Sleep(25 * time.Second) },
+		"and refilled":      func(c *cluster.Cluster) { outrunLog(c.Client(1)) },
 		"and refilled by another primary": func(c *cluster.Cluster) {
 			outrunLog(c.Client(1))
 			c.Kill(1)
@@ -118,7 +118,7 @@ func TestOutcomesReachAPartitionedHost(t *testing.T) {
 //
 //ci:race
 func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
-	for _, cut := range []time.Duration{5 * time.Second, 2 * time.Minute} {
+	for _, cut := range []time.Duration{5 * time.Second, 36 * time.Second} {
 		onThreeSmallHosts(t, func(c *cluster.Cluster) {
 			queueJobs(c.Client(1))
 			c.Client(1).Run("LPUSH d job", "LPUSH e job")

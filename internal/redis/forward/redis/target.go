@@ -117,11 +117,11 @@ func (primaryTarget) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args 
 // Block sends the command to the primary, where it waits in one queue with the blocked pops of all
 // hosts.
 func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
-	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
-		reply, err := p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
+	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte, overdue func()) ([]byte, error) {
+		reply, err := p.replicator.Calls.Park(ctx, wait, replication.RESP, request, overdue)
 		// A read-only command can safely run twice, so retry it if its outcome is unknown.
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil {
-			reply, err = p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
+			reply, err = p.replicator.Calls.Park(ctx, wait, replication.RESP, request, overdue)
 		}
 		return p.Result(reply, err)
 	})
