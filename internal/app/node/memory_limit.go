@@ -356,19 +356,29 @@ const usesInterval = 2 * time.Millisecond
 // hundreds of light hosts.
 const lightUsesInterval = 250 * time.Millisecond
 
-// sendUses tells the peers which keys were read on this node, so that their evictions take these
-// reads into account. It runs until ctx ends.
+// lazyUsesDelay is how long reads are batched if the peers need them only for OBJECT IDLETIME.
+const lazyUsesDelay = 250 * time.Millisecond
+
+// sendUses tells the peers which keys were read on this node, so that their evictions and idle times
+// take these reads into account. It runs until ctx ends.
 func (n *Node) sendUses(ctx context.Context) {
 	var uses []byte
 	interval := usesInterval
 	if n.isLight() {
 		interval = lightUsesInterval
 	}
+	urgent, lazy := n.local.Limiter.Budget.Reported()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.local.Limiter.Budget.Reported():
+		case <-urgent:
+		case <-lazy:
+			select {
+			case <-ctx.Done():
+			case <-urgent:
+			case <-time.After(lazyUsesDelay):
+			}
 		}
 		for _, m := range n.regions.memoryEngines() {
 			uses = m.Region.Table().TakeUses(uses[:0])

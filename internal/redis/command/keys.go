@@ -121,7 +121,7 @@ func runMemory(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err := checkSamples(args[3:]); err != nil {
 		return err
 	}
-	v := ks.Get(args[2])
+	v := keyspace.LookupWithoutUse(ks, ks.Key(args[2]))
 	if !v.Found() {
 		w.Null()
 		return nil

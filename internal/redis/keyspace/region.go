@@ -99,6 +99,15 @@ func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	return r.Get(now, name)
 }
 
+// probeWithoutUse reads a key from memory. If the region has direct memory access, it counts neither
+// a hit nor a use of the key.
+func (r *Region) probeWithoutUse(now int64, name string) (cache.Element, bool) {
+	if r.memory != nil {
+		return r.memory.Region.Table().ProbeWithoutUse(now, name)
+	}
+	return r.Get(now, name)
+}
+
 func (k Key) inMemory(now int64) bool {
 	_, found := k.Region.probe(now, k.Name)
 	return found

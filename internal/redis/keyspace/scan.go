@@ -215,8 +215,7 @@ func (l keyLister) hasKind(r *Region, name, kind string) bool {
 			return e != nil && collection.KindOf(&e.Value).String() == kind
 		}
 	}
-	var e cache.Element
-	found := Key{r, name}.find(l.Session, &e)
+	e, found := r.probeWithoutUse(l.Session.NowIn(r), name)
 	if !found && r.searchesOnMiss.Load() {
 		e, found = l.readFromDisk(r, name)
 	}

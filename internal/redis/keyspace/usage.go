@@ -7,13 +7,31 @@ import "lateral/internal/storage/eviction"
 // InspectWithoutUse reads the type and TTL of a key, where possible without marking it as used for the
 // eviction policy. It is for commands that Redis does not count as a use.
 func InspectWithoutUse(s *Session, k Key) Value {
-	if m := s.memoryOf(k.Region); m != nil {
-		if head, ok := m.Region.Table().Glance(s.now, k.Name); ok && exists(&head) {
-			s.Hits++
-			return Value{element: head, region: k.Region, now: s.now, found: true}
-		}
+	if v, found := glance(s, k, false); found {
+		return v
 	}
 	return s.Inspect(k)
+}
+
+// LookupWithoutUse reads a key with its value, where possible without marking it as used.
+func LookupWithoutUse(s *Session, k Key) Value {
+	if v, found := glance(s, k, true); found {
+		return v
+	}
+	return s.Lookup(k)
+}
+
+func glance(s *Session, k Key, withValue bool) (_ Value, found bool) {
+	m := s.memoryOf(k.Region)
+	if m == nil {
+		return Value{}, false
+	}
+	e, ok := m.Region.Table().Glance(s.now, k.Name, withValue)
+	if !ok || !exists(&e) {
+		return Value{}, false
+	}
+	s.Hits++
+	return Value{element: e, region: k.Region, now: s.now, found: true}, true
 }
 
 // A Usage is what the eviction policy knows of a key.

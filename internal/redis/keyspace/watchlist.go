@@ -69,7 +69,7 @@ func versionOf(k Key) (v watchedVersion) {
 		// change.
 		removals = k.Region.Removals(k.Name)
 	}
-	e, _ := k.Region.probe(k.Region.Now(), k.Name)
+	e, _ := k.Region.probeWithoutUse(k.Region.Now(), k.Name)
 	v.portable = portableVersion(k.Region, &e)
 	// For an ordered region, the primary compares the versions and is sent only the stamp. Use a
 	// stamp that also changes with the TTL.

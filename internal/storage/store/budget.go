@@ -54,10 +54,11 @@ type Budget struct {
 	replicatedUsed   atomic.Int64 // the part of used that belongs to tables with a Config.Order
 	_                [64]byte
 
-	now      func() int64
-	changed  chan struct{} // signalled when Pressure may have risen; capacity 1
-	reported chan struct{} // signalled when TakeUses may have reports; capacity 1
-	tables   atomic.Pointer[[]*Table]
+	now     func() int64
+	changed chan struct{} // signalled when Pressure may have risen; capacity 1
+	// These channels are signalled when TakeUses may have reports; see Reported. They have capacity 1.
+	reported, reportedLazily chan struct{}
+	tables                   atomic.Pointer[[]*Table]
 
 	evictions, sessionEvictions atomic.Uint64
 
@@ -84,7 +85,7 @@ var NoBudget = NewBudget(func() int64 { return 0 })
 // NewBudget returns a Budget without a limit. now returns the current time in Unix ms, and serves
 // as the clock for all of the Budget's tables.
 func NewBudget(now func() int64) *Budget {
-	b := &Budget{now: now, changed: make(chan struct{}, 1), reported: make(chan struct{}, 1)}
+	b := &Budget{now: now, changed: make(chan struct{}, 1), reported: make(chan struct{}, 1), reportedLazily: make(chan struct{}, 1)}
 	b.reportThreshold.Store(unlimitedReportThreshold)
 	b.tables.Store(new([]*Table))
 	return b

@@ -25,6 +25,9 @@ type activeRule struct {
 // SetRule changes the table's eviction rule. It takes no lock, and does not evict anything itself.
 func (t *Table) SetRule(r eviction.Rule) {
 	chosen := r
+	if r.Database {
+		t.usesKnownSince.CompareAndSwap(0, t.budget.now())
+	}
 	// If evicted keys survive elsewhere, eviction loses nothing, so replace noeviction and
 	// volatile-ttl with the default policy.
 	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) {

@@ -150,6 +150,14 @@ func (t *Table) ManyExpired(now int64) bool {
 	return expired >= draws/10
 }
 
+// IsCheapToSweep reports whether elements may expire, and the table is so small that ExpireDue can
+// run every second.
+func (t *Table) IsCheapToSweep() bool {
+	const maxElements = 10_000
+	elements := t.Len()
+	return t.hadVolatile.Load() && elements > 0 && elements <= maxElements
+}
+
 // A HighWater is a timestamp that only increases. It is safe for concurrent use.
 type HighWater struct{ atomic.Uint64 }
 

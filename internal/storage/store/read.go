@@ -73,7 +73,15 @@ func (t *Table) findForRead(s *shard, key string, hash uint64, now int64) (e *En
 // Probe returns a live element without counting a hit or a miss, though it does record an access.
 // It is for callers that are about to write the key, or that have already counted this read. If the
 // element or one of its fields has expired, Probe falls back to Get, which does count.
-func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
+func (t *Table) Probe(now int64, key string) (cache.Element, bool) { return t.probe(now, key, true) }
+
+// ProbeWithoutUse returns a live element without counting a hit, a miss or a use. It records an
+// access only if the element has an idle timeout. Expired elements are handled as in Probe.
+func (t *Table) ProbeWithoutUse(now int64, key string) (cache.Element, bool) {
+	return t.probe(now, key, false)
+}
+
+func (t *Table) probe(now int64, key string, isUse bool) (el cache.Element, ok bool) {
 	hash := t.Hash(key)
 	s := t.shard(hash)
 	t.rlock(s)
@@ -83,8 +91,10 @@ func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
 		t.runlock(s)
 		return t.Get(now, key) // Get removes what has expired
 	}
-	if ok {
+	if ok && (isUse || e.attr.MaxIdle > 0) {
 		t.touch(s, e, now)
+	}
+	if ok {
 		e.load(&el)
 	}
 	t.runlock(s)

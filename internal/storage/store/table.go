@@ -87,6 +87,7 @@ type Table struct {
 	expiredFields atomic.Uint64
 
 	budgetEvictions atomic.Uint64 // the evictions that EvictedForBounds ignores
+	usesKnownSince  atomic.Int64  // when the table became a database, in Unix ms; see Usage
 	overflowed      atomic.Bool   // elements without a TTL or a copy elsewhere are being evicted
 }
 
@@ -232,7 +233,7 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByAccess:
 		atomic.StoreUint64(&e.accessed, s.nextAccessTime(now))
 	case t.policy == ByStamp && t.budget.recordsReads() && IsVolatile(e.attr):
-		t.recordRead(e, now)
+		t.recordRead(s, e, now)
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
 		// Only the idle timeout needs this read. If readers race, their times are nearly equal, so
 		// a failed swap is not retried.
@@ -249,8 +250,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 		if e.touchPeriod(old) != e.touchPeriod(accessed) {
 			t.hooks.Touched(e.CopyOfKey(), now)
 		}
-	case r.Database && t.policy == ByStamp && !t.hasCopies.Load():
-		e.noteRead(now)
+	case r.Database && t.policy == ByStamp:
+		t.noteRead(s, e, now)
 	}
 }
 

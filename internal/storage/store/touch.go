@@ -64,7 +64,7 @@ func (e *Entry) readPeriod(access uint64) int64 {
 
 // recordRead records a read of a replicated element while the Budget needs read times to choose
 // victims. It reports the read to the peers if a report is due.
-func (t *Table) recordRead(e *Entry, now int64) {
+func (t *Table) recordRead(s *shard, e *Entry, now int64) {
 	old := atomic.LoadUint64(&e.accessed)
 	bits := uint64(wasRead)
 	if t.budget.sendsReads.Load() {
@@ -77,7 +77,7 @@ func (t *Table) recordRead(e *Entry, now int64) {
 	idles := e.attr.MaxIdle > 0
 	if accessed == old || (!due && !idles) {
 		if t.rule.Load().Database {
-			e.noteRead(now)
+			t.noteRead(s, e, now)
 		}
 		return
 	}
@@ -90,6 +90,8 @@ func (t *Table) recordRead(e *Entry, now int64) {
 	forEviction := due && bits == readBits
 	if forEviction || (idles && e.touchPeriod(old) != e.touchPeriod(accessed)) {
 		t.hooks.Touched(e.CopyOfKey(), now)
+	} else if e.readPeriod(old) != e.readPeriod(accessed) && t.rule.Load().Database {
+		t.reportIdleTime(s, e)
 	}
 }
 

@@ -4,6 +4,7 @@ package store
 
 import (
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/eviction"
 	"math/bits"
@@ -92,7 +93,7 @@ func (t *Table) trackRead(s *shard, e *Entry, now int64) {
 	written := e.Stamp().UnixMilli()
 	period := t.reportPeriod(now - written)
 	if raised || old&wasSent == 0 || (last-written)>>period != (now-written)>>period {
-		t.reportUse(s, e.LentKey(), frequency)
+		t.reportUse(s, e.LentKey(), frequency, true)
 	}
 }
 
@@ -109,11 +110,25 @@ func (t *Table) reportPeriod(age int64) int {
 	return min(period, longest)
 }
 
-// noteRead records a read for OBJECT IDLETIME only, when no eviction policy needs it. It updates
-// the entry at most twice per second.
-func (e *Entry) noteRead(now int64) {
-	if old := atomic.LoadUint64(&e.accessed); now >= int64(old>>tickBits)+500 {
-		atomic.CompareAndSwapUint64(&e.accessed, old, uint64(now)<<tickBits|old&readBits)
+// noteRead records a read of a database's key for OBJECT IDLETIME, when no eviction policy needs it.
+// It updates the entry at most twice per second.
+func (t *Table) noteRead(s *shard, e *Entry, now int64) {
+	old := atomic.LoadUint64(&e.accessed)
+	if now < int64(old>>tickBits)+500 {
+		return
+	}
+	accessed := uint64(now)<<tickBits | old&readBits
+	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
+	if swapped && e.readPeriod(old) != e.readPeriod(accessed) {
+		t.reportIdleTime(s, e)
+	}
+}
+
+// reportIdleTime tells the other replicas, without hurry, that an element is in use. It is called for
+// the first read of each readPeriod, which bounds the error of their OBJECT IDLETIME.
+func (t *Table) reportIdleTime(s *shard, e *Entry) {
+	if e.shared && t.hooks.Touched != nil {
+		t.reportUse(s, e.LentKey(), newFrequency, false)
 	}
 }
 
@@ -124,27 +139,38 @@ type useReports struct {
 	encoded []byte
 }
 
-// maxUseReports is the buffer size, in bytes, at which a shard drops further reports.
-const maxUseReports = 32 << 10
+const (
+	// maxUseReports is the buffer size, in bytes, at which a shard drops further reports.
+	maxUseReports = 32 << 10
+	// urgentUseReports is the buffer size at which reports are sent at once, so that none is dropped.
+	urgentUseReports = maxUseReports / 16
+)
 
-func (t *Table) reportUse(s *shard, key string, frequency uint8) {
+// reportUse buffers the report of a read. An urgent report is needed for eviction.
+func (t *Table) reportUse(s *shard, key string, frequency uint8, urgent bool) {
 	q := &s.reports
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.encoded) == 0 {
-		t.hasReports.Store(true)
-		select {
-		case t.budget.reported <- struct{}{}:
-		default:
-		}
+	before := len(q.encoded)
+	if before >= maxUseReports {
+		return
 	}
-	if len(q.encoded) < maxUseReports {
-		q.encoded = append(valuecodec.AppendText(q.encoded, key), frequency)
+	q.encoded = append(valuecodec.AppendText(q.encoded, key), frequency)
+	isFirst, isFilling := before == 0, before < urgentUseReports && len(q.encoded) >= urgentUseReports
+	if isFirst {
+		t.hasReports.Store(true)
+	}
+	switch {
+	case isFilling, isFirst && urgent:
+		sleep.Wake(t.budget.reported)
+	case isFirst:
+		sleep.Wake(t.budget.reportedLazily)
 	}
 }
 
-// Reported returns a channel that receives a value when a table may have reports for TakeUses.
-func (b *Budget) Reported() <-chan struct{} { return b.reported }
+// Reported returns two channels that receive a value when a table may have reports for TakeUses. The
+// reports that lazy announces may wait for a fraction of a second.
+func (b *Budget) Reported() (urgent, lazy <-chan struct{}) { return b.reported, b.reportedLazily }
 
 // TakeUses appends the buffered reports of reads to dst, for sending to the other replicas, and
 // clears the buffers.
@@ -171,30 +197,36 @@ func (t *Table) MergeUse(now int64, key string, frequency uint8) {
 	r := t.rule.Load()
 	t.withLive(key, func(e *Entry) {
 		old := atomic.LoadUint64(&e.accessed)
-		next := withUsage(old, max(now, int64(old>>tickBits)), max(frequency, r.frequency(old, now)))
+		// A lower counter comes from a replica that has missed other uses, such as a light host that
+		// has just fetched the key. Its read must still count here.
+		if frequency < r.frequency(old, now) {
+			frequency, _ = r.count(old, now)
+		}
+		next := withUsage(old, max(now, int64(old>>tickBits)), frequency)
 		atomic.StoreUint64(&e.accessed, next|readBits)
 	})
 }
 
 // Usage returns when an element was last used, and its frequency counter. The call does not count
-// as a use.
+// as a use. The table does not know the reads from before its process started, so, as in Redis, a restart
+// counts as a use of every element.
 func (t *Table) Usage(now int64, key string) (last int64, frequency uint8) {
 	frequency = newFrequency
 	t.withLive(key, func(e *Entry) {
-		last, frequency = e.lastUse(), t.rule.Load().frequency(atomic.LoadUint64(&e.accessed), now)
+		last, frequency = max(e.lastUse(), t.usesKnownSince.Load()), t.rule.Load().frequency(atomic.LoadUint64(&e.accessed), now)
 	})
 	return last, frequency
 }
 
 // Glance returns a live element and counts a hit, without recording a use for eviction. A value of
-// form cache.FormBytes is left out of the result. ok is false if the element has expired fields, or
-// has an idle timeout that the read would have to reset.
-func (t *Table) Glance(now int64, key string) (head cache.Element, ok bool) {
+// form cache.FormBytes is left out of the result, unless withValue is set. ok is false if the element
+// has expired fields, or has an idle timeout that the read would have to reset.
+func (t *Table) Glance(now int64, key string, withValue bool) (head cache.Element, ok bool) {
 	t.withLive(key, func(e *Entry) {
 		ok = e.liveAt(now) && !e.FieldsDue(now) && e.attr.MaxIdle <= 0
 		switch {
 		case !ok:
-		case e.form == cache.FormBytes:
+		case e.form == cache.FormBytes && !withValue:
 			head = cache.Element{Key: e.Key(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: cache.Live}
 		default:
 			e.load(&head)
