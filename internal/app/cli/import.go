@@ -325,11 +325,11 @@ func (v *importView) note(text string) { v.printPermanent("note: " + text) }
 
 // confirmer returns the function for importer.Config.Confirm. It clears the progress line before it
 // asks.
-func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(effect string) error {
-	return func(effect string) error {
+func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(effects ...string) error {
+	return func(effects ...string) error {
 		v.End()
 		v.Progress = console.Progress{Screen: v.Screen}
-		return c.confirm(ctx, s, effect)
+		return c.confirm(ctx, s, effects...)
 	}
 }
 

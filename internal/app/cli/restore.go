@@ -35,7 +35,8 @@ type restoreCmd struct {
 	Merge    bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
 	Replace  bool   `xor:"action" help:"Remove the present keys. This is the default for backups and flushes."`
 	Evict    bool   `help:"Evict keys if the data does not fit into memory."`
-	Settings bool   `help:"Also restore the backup's settings and users."`
+	Settings bool   `xor:"extent" help:"Also restore the backup's settings and users."`
+	KeysOnly bool   `xor:"extent" help:"Restore only the keys, and leave the function libraries as they are."`
 	Force    bool   `help:"Restore even if there is too little disk space to save the present keys."`
 	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and leave the cluster unchanged."`
 	Delete   bool   `xor:"action" help:"Delete the named data on all hosts."`
@@ -59,8 +60,9 @@ func (*restoreCmd) Help() string {
 
 With a name, the command replaces the listed databases with that data, on all hosts.
 Clients wait meanwhile, so they see either the old or the new data. Keys that have
-expired are not restored. At a prompt, the command asks before it changes or
-removes keys. It then prints how to undo the restore.
+expired are not restored. The saved function libraries are restored too, unless you
+give --keys-only or --db. At a prompt, the command lists the keys and libraries that
+it would change, and asks. It then prints how to undo the restore.
 
 A backup also has the cluster's settings and users. The command shows how they
 differ, and restores them with --settings.
@@ -76,6 +78,7 @@ Examples:
   lateral restore flush
   lateral restore backup-20270104-000000-5c1e --db 2
   lateral restore dump.rdb
+  lateral restore dump.rdb --keys-only
   lateral restore - --settings < dump.rdb
   lateral config set backup-every 1d,keep=30
   lateral config set keep-flushed 24h,max=2gb`
@@ -158,12 +161,12 @@ func fileProblem(path string, err error) error {
 func (c *restoreCmd) changesData() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
-	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force || c.Settings
+	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force || c.Settings || c.KeysOnly
 	switch {
 	case c.Name == "" && (ofLoad || !c.changesData()):
 		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
 	case ofLoad && !c.changesData():
-		return &console.Problem{Saw: "--db, --evict, --force and --settings do not apply to --to or --delete", Do: "leave them out"}
+		return &console.Problem{Saw: "--db, --evict, --force, --keys-only and --settings do not apply to --to or --delete", Do: "leave them out"}
 	case c.Name == "-" && !c.changesData():
 		return &console.Problem{Saw: "--to and --delete do not apply to standard input", Do: "give a name that lateral restore lists"}
 	}
@@ -317,7 +320,7 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		return err
 	}
 	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir,
-		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note, Confirm: view.confirmer(ctx, s, &c.confirmation)}, file)
+		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force, KeysOnly: c.KeysOnly}, Progress: view.show, Note: view.note, Confirm: view.confirmer(ctx, s, &c.confirmation)}, file)
 	view.End()
 	switch {
 	case errors.Is(err, importer.ErrSettings):
@@ -336,7 +339,11 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 	}
 	s.Out.Printf("\n")
 	if result.Undo != "" {
-		printUndo(s.Out, commandLine(&c.Selector, "restore", result.Undo))
+		undo := []string{"restore", result.Undo}
+		if c.KeysOnly {
+			undo = append(undo, "--keys-only")
+		}
+		printUndo(s.Out, commandLine(&c.Selector, undo...))
 	}
 	return nil
 }

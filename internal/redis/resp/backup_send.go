@@ -180,7 +180,7 @@ func runLayout(c *client, _ [][]byte) error {
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
 	layout.Functions = layout.LoadsFiles && c.server.sharesLibraries()
-	layout.Renumbers = layout.LoadsFiles
+	layout.Renumbers, layout.KeysOnly = layout.LoadsFiles, layout.LoadsFiles
 	if c.server.archive != nil {
 		layout.NotKept = c.server.archive.WhyNotKept()
 	}

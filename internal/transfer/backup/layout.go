@@ -18,6 +18,7 @@ type Layout struct {
 	LoadsFiles bool `json:"loads_files"` // the node supports LATERAL.IMPORT and LATERAL.CHANGED
 	Renumbers  bool `json:"renumbers"`   // LATERAL.IMPORT can load a database under another number
 	Functions  bool `json:"functions"`   // the node can store function libraries
+	KeysOnly   bool `json:"keys_only"`   // a restore can leave the function libraries out
 	MaxRequest int  `json:"max_request"` // the current size limit of a request in bytes; 0 if unknown
 	// NotKept says why an import cannot be undone on this node, or is "" if it can.
 	NotKept string `json:"not_kept,omitempty"`

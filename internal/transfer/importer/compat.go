@@ -24,7 +24,7 @@ func (j *importJob) storeEach(ctx context.Context, file io.Reader, existing Poli
 		}
 	}
 	j.result.Keys, j.result.Expired = 0, 0
-	err := j.eachEntry(context.WithoutCancel(ctx), file, func(e *rdb.Entry, _ int64) error {
+	_, err := j.eachEntry(context.WithoutCancel(ctx), file, func(e *rdb.Entry, _ int64) error {
 		j.report(Loading, int64(j.result.Keys+j.result.Expired), int64(c.total))
 		if expired(e) {
 			j.result.Expired++

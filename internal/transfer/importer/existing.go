@@ -39,7 +39,7 @@ func (c *fileCensus) affectedRegions(existing Policy) []string {
 }
 
 // checkExisting applies the policy to the keys in the affected regions. It refuses the load, or has
-// the operator confirm it.
+// the operator confirm everything that it replaces.
 func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 	j := c.job
 	regions := j.target.layout.Regions
@@ -56,11 +56,28 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 			return j.notEmptyError(name, keys)
 		}
 	}
+	ofLibraries, err := c.libraryEffects(existing)
 	// A further snapshot of a followed source replaces only the keys that the import has loaded.
-	if present == 0 || j.config.Confirm == nil || j.target.changed {
+	if err != nil || j.config.Confirm == nil || j.target.changed {
+		return err
+	}
+	var effects []string
+	if present > 0 {
+		effects = append(effects, c.keyEffect(existing, affected, present, strings.Join(names, ", ")))
+	}
+	effects = append(effects, ofLibraries...)
+	if j.settings != nil && j.config.Scope != nil {
+		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
+	}
+	if len(effects) == 0 {
 		return nil
 	}
-	loaded, place := 0, strings.Join(names, ", ")
+	return j.config.Confirm(effects...)
+}
+
+// keyEffect describes what a load does to the keys that are present in the given place.
+func (c *fileCensus) keyEffect(existing Policy, affected []string, present int, place string) string {
+	j, loaded := c.job, 0
 	for _, name := range affected {
 		loaded += c.keys[name]
 	}
@@ -72,7 +89,7 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 	if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
 		effect += " This cannot be undone, because " + why + "."
 	}
-	return j.config.Confirm(effect)
+	return effect
 }
 
 func (j *importJob) notEmptyError(region string, keys int) error {

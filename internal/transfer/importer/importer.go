@@ -42,9 +42,9 @@ type Config struct {
 	// operator should see. The two are never called concurrently.
 	Progress func(Progress)
 	Note     func(text string)
-	// Confirm is called before a load removes or overwrites keys of the target, with a sentence that
-	// says so. An error cancels the import. Confirm may be nil.
-	Confirm func(effect string) error
+	// Confirm is called before a load replaces keys or function libraries of the target, with a
+	// sentence for each effect. An error cancels the import. Confirm may be nil.
+	Confirm func(effects ...string) error
 }
 
 // A Phase is what an import is doing.

@@ -68,11 +68,7 @@ func (j *importJob) checkOwnLibraries(added []string) error {
 	if len(added) == 0 || j.config.Existing != Refuse || !j.target.layout.Functions {
 		return nil
 	}
-	reply, err := j.target.do("FUNCTION", "DUMP")
-	if err != nil {
-		return err
-	}
-	present, err := rdb.DecodeLibraryPayload(borrow.Bytes(reply.Text))
+	present, err := j.target.librarySources()
 	own := map[string]string{}
 	for _, code := range present {
 		name, _ := library.NameOf(code)
@@ -85,6 +81,50 @@ func (j *importJob) checkOwnLibraries(added []string) error {
 		}
 	}
 	return err
+}
+
+func (t *target) librarySources() ([]string, error) {
+	reply, err := t.do("FUNCTION", "DUMP")
+	if err != nil {
+		return nil, err
+	}
+	return rdb.DecodeLibraryPayload(borrow.Bytes(reply.Text))
+}
+
+// libraryEffects describes how a load changes the code that the target runs. An import is expected
+// to add libraries. A restore is not, because the operator may have deleted them since the backup.
+func (c *fileCensus) libraryEffects(existing Policy) (effects []string, err error) {
+	t, scope := c.job.target, c.job.config.Scope
+	switch {
+	case len(c.libraries) == 0, !t.layout.Functions:
+		return nil, nil
+	case scope != nil && scope.KeysOnly && !t.layout.KeysOnly:
+		return nil, errorWithRemedy("restart the service, so that it runs this build", "the service runs an earlier build, which cannot restore only the keys")
+	case scope != nil && (scope.KeysOnly || len(scope.Databases) > 0):
+		return nil, nil
+	}
+	present, err := t.librarySources()
+	if err != nil {
+		return nil, err
+	}
+	added, replaced := library.Compare(present, c.libraries)
+	// Without a policy that allows it, the service refuses to replace a library.
+	if len(replaced) > 0 && existing == Refuse {
+		return nil, nil
+	}
+	for _, name := range replaced {
+		effects = append(effects, fmt.Sprintf("This replaces the function library %s with the saved code.", name))
+	}
+	if scope == nil {
+		return effects, nil
+	}
+	for _, name := range added {
+		effects = append(effects, fmt.Sprintf("This adds the function library %s.", name))
+	}
+	if len(effects) > 0 {
+		effects = append(effects, "To leave the function libraries as they are, add --keys-only.")
+	}
+	return effects, nil
 }
 
 func (t *target) changeLibraries(removedNames, addedSources []string) error {

@@ -26,7 +26,7 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	size := info.Size()
 	// The first pass finds damage and unsupported keys before anything is changed.
 	c := fileCensus{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
-	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
+	c.libraries, err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
 		j.report(Checking, offset, size)
 		// Work on a copy, because the reader still needs the source's number for the key's next part.
 		entry := *e
@@ -68,8 +68,8 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
 
 // eachEntry calls f for each key in an RDB file. A large key is passed in several parts, unless the
-// target is too old to load files.
-func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
+// target is too old to load files. It returns the sources of the file's function libraries.
+func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) (libraries []string, err error) {
 	r := rdb.NewReader(file)
 	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
 	part := func(e *rdb.Entry) error {
@@ -85,16 +85,16 @@ func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb
 				j.note("%s", text)
 			}
 			j.noteLibraries(r.Libraries()...)
-			return r.CheckEnd()
+			return r.Libraries(), r.CheckEnd()
 		}
 		if err == nil {
 			err = f(&e, r.Offset())
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return errInterrupted
+	return nil, errInterrupted
 }
 
 // A fileCensus holds what the checking pass has learned about an RDB file.
@@ -103,6 +103,8 @@ type fileCensus struct {
 	total  int
 	keys   map[string]int       // number of unexpired keys per region
 	shared map[uint64]sharedKey // keys visible in several databases, by the hash of region and key
+
+	libraries []string // the sources of the function libraries
 
 	// size and sum accumulate over the parts of the current key.
 	size int
