@@ -32,9 +32,9 @@ var guideTasks = []guideTask{
 		name: "make a cache",
 		after: `web2> CONFIG GET maxmemory-db1  …"536870912"
 			web2> CONFIG SET maxmemory-db1 100kb  OK
-			web2$ seq -f 'SET %0500g v' 1000 | redis-cli -n 1 --pipe  …errors: 0, replies: 1000
+			web2$ seq -f 'SET %0500g v EX 600' 1000 | redis-cli -n 1 --pipe  …errors: 0, replies: 1000
 			web2$ redis-cli -n 1 DBSIZE | xargs test 500 -gt
-			web2$ lateral status --wait 20s  …allkeys-lru…`,
+			web2$ lateral status --wait 20s  …volatile-lru…`,
 	},
 	{
 		name:   "undo a FLUSHALL",

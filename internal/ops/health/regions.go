@@ -155,7 +155,7 @@ const (
 	acknowledgeRemedy   = "To clear this alert, on any host:\n    lateral acknowledge"
 	evictionWhy         = "memory is full, so keys are evicted before they expire; an evicted session is a logged-out user"
 	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the TTLs of its elements"
-	evictionRedisRemedy = "raise maxmemory on all hosts, or the database's own limit if it has one. If the database is a cache, give it an eviction policy:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
+	evictionRedisRemedy = "raise maxmemory on all hosts, or the database's own limit if it has one. If the database is a cache without tags, let it evict any key:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
 )
 
 func findUnwritable(n *cache.Status, report func(Problem)) {

@@ -164,7 +164,7 @@ func (k *Keyspace) Probe() {
 }
 
 // Contended reports whether the command lock is held exclusively, or a session is waiting to hold
-// it exclusively. It is for tests.
+// it exclusively.
 func (k *Keyspace) Contended() bool {
 	acquired := k.commandLock.Try(cmdlock.Shared)
 	if acquired {

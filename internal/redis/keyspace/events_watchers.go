@@ -192,6 +192,11 @@ func (k *Keyspace) SettleAll() {
 	if hold == nil {
 		k.commandLock.Unlock()
 	}
+	k.SettleQueued()
+}
+
+// SettleQueued blocks until the events that all regions have produced so far have been handled.
+func (k *Keyspace) SettleQueued() {
 	if all := k.watchers.all.Load(); all != nil {
 		for _, w := range *all {
 			k.handleEvents(w)

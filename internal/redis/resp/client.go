@@ -237,6 +237,7 @@ func (c *client) settleReplies() {
 	c.counters.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.published.update(c)
 	c.session.SettleEvents()
+	c.server.tracking.settleFlush(c)
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)
 	}

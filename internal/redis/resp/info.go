@@ -243,6 +243,7 @@ func writeMemory(s *Server, r *infoReport) {
 			r.line("lateral_used_memory_db"+strconv.Itoa(index), bytes)
 		}
 	}
+	s.writeDatabasePolicies(r, s.evictionPolicy(&st))
 }
 
 // evictionPolicy returns the maxmemory-policy to report. The value matters to clients: Symfony's

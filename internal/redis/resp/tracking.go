@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/redis/command"
@@ -31,6 +32,8 @@ const (
 // they change (CLIENT TRACKING).
 type tracking struct {
 	server *Server
+	// flushPending is set from the event of a flush until its invalidation is sent.
+	flushPending atomic.Bool
 
 	mu sync.Mutex // guards the fields below
 	// readers maps each tracked key to the clients that have read it. It holds IDs rather than
@@ -272,7 +275,9 @@ func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
 		e := &events[i]
 		name, removed := e.Element.Key, e.Kind == cache.Removed
 		switch {
-		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveAll, removed && e.Op == cache.RemoveTag:
+		case removed && e.Op == cache.RemoveAll:
+			t.noteFlushLocked()
+		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveTag:
 			t.invalidateAllLocked()
 		// Ignore the removal of a JCS group, whose members Redis clients cannot read.
 		case removed && e.Op == cache.RemoveGroup:
