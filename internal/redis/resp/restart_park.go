@@ -181,6 +181,7 @@ func (c *client) snapshot() *handover.Client {
 		Authenticated: c.authenticated, User: []byte(c.user()), Password: l.password[:],
 		Database: c.session.Database().Index, RESP3: c.out.RESP3, Monitors: c.monitoring.Load(),
 		Name: []byte(c.name.String()), LibName: []byte(c.libName.String()), LibVersion: []byte(c.libVersion.String()),
+		ReadsReplicas: c.readsReplicas, UsedAsMaster: c.usedAsMaster.Load(),
 	}
 	switch c.replyMode {
 	case replyOff:

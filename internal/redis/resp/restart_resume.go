@@ -142,6 +142,8 @@ func (c *client) restoreSession(state *handover.Client) (restored bool) {
 	c.name.set(string(state.Name))
 	c.libName.set(string(state.LibName))
 	c.libVersion.set(string(state.LibVersion))
+	c.readsReplicas = state.ReadsReplicas
+	c.usedAsMaster.Store(state.UsedAsMaster)
 	c.replyMode = map[handover.ReplyMode]replyMode{handover.RepliesOff: replyOff, handover.SkipsNext: replySkipNext}[state.Replies]
 	if state.Monitors {
 		runMonitor(c, nil) // cannot fail

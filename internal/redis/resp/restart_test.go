@@ -462,3 +462,21 @@ func TestRestartOfSockets(t *testing.T) {
 	close(done)
 	counting.Wait()
 }
+
+// CLUSTER SLOTS lists a dead host to redis-py, unless the connection has sent READONLY and would read
+// from that host.
+func TestRestartKeepsReadOnly(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(1)
+		plain, readOnly := c.ClientFrom(2, 2, cluster.ClusterPort), c.ClientFrom(2, 2, cluster.ClusterPort)
+		plain.Run("CLIENT SETINFO LIB-NAME redis-py")
+		readOnly.Run("CLIENT SETINFO LIB-NAME redis-py", "READONLY")
+		restartWithClients(c, 2)
+		time.Sleep(time.Minute)
+		for conn, want := range map[*respconn.Conn]bool{plain: true, readOnly: false} {
+			if slots := conn.Words("CLUSTER SLOTS"); strings.Contains(slots, cluster.Addr(1).String()) != want {
+				t.Errorf("CLUSTER SLOTS after a restart = %s, want the dead host listed: %t", slots, want)
+			}
+		}
+	})
+}

@@ -31,6 +31,7 @@ func (c *Cluster) serveWithDiscovery(n *Node, config resp.Config, listeners ...n
 	clusterListener, err := n.Edge.Listen("", ClusterPort)
 	c.check(err)
 	config.ClusterPort, config.ClusterEnabled = ClusterPort, c.ClusterEnabled
+	config.Listeners[clusterListener.Addr().String()] = "cluster"
 	n.Serve(config, append(listeners, clusterListener)...)
 	server := sentinel.New(sentinel.Config{Directory: config.Hosts, MasterNames: []string{"mymaster"}, Logger: n.logger,
 		MaxConnections: n.Server.MaxClients, OnRefusal: n.Server.CountRefusal})

@@ -67,6 +67,9 @@ type Client struct {
 	LibName    []byte    `json:",omitempty"`
 	LibVersion []byte    `json:",omitempty"`
 
+	ReadsReplicas bool `json:",omitempty"` // the client has sent READONLY
+	UsedAsMaster  bool `json:",omitempty"` // a Cluster client has had this host as its master
+
 	Subscriptions [SubscriptionKinds][][]byte `json:",omitzero"` // the names, by bus.Kind
 	Tracking      *Tracking                   `json:",omitempty"`
 	Transaction   *Transaction                `json:",omitempty"`
