@@ -56,7 +56,14 @@ func TestWayBackToRedis(t *testing.T) {
 	expectOutput(m, "lateral config show", "maxmemory-db0=104857600")
 	m.Type(`printf '%s\n' 'set shop:1 after' 'del gone' 'acl setuser audit on >eyes ~* +@read' 'config set requirepass PASSWORD' | redis-cli -e -p 6380 -a old`)
 
-	m.Type("cd /root" + string(recipe[1]))
+	// A user that Redis cannot load must stop the script while Lateral still runs.
+	const lateral = "redis-cli -e -p 6380 --no-auth-warning -a PASSWORD "
+	m.Type(lateral + "acl setuser cache on '>page' '~*' +@all db=1")
+	expectOutput(m, "cd /root; cat > back.sh <<'END'"+string(recipe[1])+"END\nsh back.sh 2>&1 || echo refused", "Lateral still runs\nrefused")
+	expectOutput(m, lateral+"get shop:1", "after")
+	m.Type(lateral + "acl setuser cache alldbs")
+
+	m.Type("cd /root; sh back.sh")
 	m.Type("systemctl restart redis-server")
 	for command, want := range map[string]string{
 		"get shop:1":                          "NOAUTH",
