@@ -174,6 +174,9 @@ func parseDuration(text string) (time.Duration, bool) {
 var sizePattern = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
 
 func readSize(k *key, text string) (any, *problem) {
+	if strings.Contains(text, "#") {
+		return refuse(text, "is not a size", "move the comment to a line of its own")
+	}
 	m := sizePattern.FindStringSubmatch(strings.ToUpper(text))
 	if m == nil || m[2] != "" && m[3] == "" {
 		return refuse(text, "is not a size", "write it as 512K, 64M or 1.5G, without thousands separators")

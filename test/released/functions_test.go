@@ -31,9 +31,10 @@ func TestLibrariesSurviveRollback(t *testing.T) {
 		c.restart(first, p.old, keys, c.awaitMesh)
 		keys.await(c.nodes...)
 
-		for _, n := range c.nodes {
-			c.restart(n, p.current, keys, c.awaitMesh)
-		}
+		// The restart makes the other host the primary, whose release lacks SWAPDB too.
+		c.restart(first, p.current, keys, c.awaitMesh)
+		awaitRefused(t, target{first, database0.name, "0"}, second, command("SWAPDB", 0))
+		c.restart(second, p.current, keys, c.awaitMesh)
 		must(t, target{second, database0.name, "count"}, call)
 		awaitAnswer(t, target{first, database0.name, "calls"}, "2", command("GET"))
 	})

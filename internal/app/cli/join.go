@@ -215,7 +215,7 @@ func (c *joinCmd) keepRole(m *localMember) {
 	l := m.endpoint.Lateral
 	c.Witness, c.Light, c.Ephemeral = l.Witness, l.Light, l.Ephemeral
 	for _, s := range c.role().Settings() {
-		m.change.addMessage("This host keeps the role --%s; use --full to make it an ordinary host.", strings.ToLower(s.Key))
+		m.change.addMessage("This host keeps the role --%s. To make it an ordinary host, run lateral leave, and then this command with --full.", strings.ToLower(s.Key))
 	}
 }
 

@@ -33,6 +33,12 @@ func (r *MemberList) HostWithoutFunctions() string {
 	return r.connectedHostName(func(m *member) bool { return !m.witness && !m.state.Functions })
 }
 
+// PrimaryWithoutFunctions returns the name of the primary if its release knows neither function
+// libraries nor SWAPDB, or "".
+func (r *MemberList) PrimaryWithoutFunctions() string {
+	return r.connectedHostName(func(m *member) bool { return m == r.primary && !m.state.Functions })
+}
+
 // HostWithoutArbiter returns the name of a connected host whose release does not know the arbiter, or "".
 func (r *MemberList) HostWithoutArbiter() string {
 	return r.connectedHostName(func(m *member) bool { return !m.state.KnowsArbiter })

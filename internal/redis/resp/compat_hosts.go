@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
 )
 
@@ -16,10 +17,24 @@ func (s *Server) checkUpgraded(feature string) error {
 	if s.config.Replicator == nil {
 		return nil
 	}
-	if host := s.config.Replicator.MemberList.HostWithoutFunctions(); host != "" {
-		return wire.Error("ERR " + textfmt.Host(host) + " runs an earlier release, which has no " + feature + "; upgrade it first")
+	return lacksFeature(s.config.Replicator.MemberList.HostWithoutFunctions(), feature)
+}
+
+// checkPrimaryKnows refuses a command that is newer than release ac8f50ed, while the primary runs that
+// release or an older one.
+func (s *Server) checkPrimaryKnows(cmd *command.Command) error {
+	if s.config.Replicator == nil {
+		return nil
 	}
-	return nil
+	return lacksFeature(s.config.Replicator.MemberList.PrimaryWithoutFunctions(), cmd.Name)
+}
+
+// lacksFeature returns the error for a host of an earlier release, or nil if host is "".
+func lacksFeature(host, feature string) error {
+	if host == "" {
+		return nil
+	}
+	return wire.Error("ERR " + textfmt.Host(host) + " runs an earlier release, which has no " + feature + "; upgrade it first")
 }
 
 // checkDatabaseRules refuses users that an older host would disable, because it cannot parse their

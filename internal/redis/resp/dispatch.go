@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -126,6 +127,8 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 		return keyspace.ErrScriptBusy
 	case cmd.NeedsLibraries(args):
 		return checkLibraryRequest(c, cmd, args)
+	case cmd.Has(command.Swaps):
+		return cmp.Or(c.server.checkPrimaryKnows(cmd), cmd.CheckMemory(c.session))
 	case cmd.Has(command.Executes) && c.tx.runnable():
 		return command.CheckMemoryOfAll(c.session, c.tx.queued)
 	}

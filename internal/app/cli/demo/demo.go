@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 )
 
 // Cmd is the command lateral demo. Its fields are the flags.
@@ -159,6 +160,6 @@ func (d *demo) printThingsToTry(ports []int, command, url string) {
 	for _, c := range commands {
 		d.say("  %-40s%s\n", c[0], d.s.Out.Paint(console.Faint, "# "+c[1]))
 	}
-	d.say("  lateral %s --runtime-dir %s\n", command, d.Hosts[0].Runtime)
+	d.say("  %s %s --runtime-dir %s\n", ownProgram(), command, textfmt.ShellQuote(d.Hosts[0].Runtime))
 	d.say("\nDashboard: %s\n\n", d.s.Out.Paint(console.Bold, url))
 }

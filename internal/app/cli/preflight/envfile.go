@@ -11,10 +11,13 @@ const blanks = " \t\r\n"
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
+var trailingComment = regexp.MustCompile(`(^|[^\\])[ \t]#`)
+
 // parseEnvironment parses the text of a systemd EnvironmentFile= (see systemd.exec(5)). skipped
 // holds the numbers of the lines that systemd ignores because they are neither a comment nor a
-// valid assignment.
-func parseEnvironment(text string) (variables map[string]string, skipped []int) {
+// valid assignment. commented holds the numbers of the assignments that seem to end in a comment,
+// which systemd takes as part of the value.
+func parseEnvironment(text string) (variables map[string]string, skipped, commented []int) {
 	variables = map[string]string{}
 	rest := strings.TrimLeft(text, blanks)
 	for rest != "" {
@@ -29,8 +32,12 @@ func parseEnvironment(text string) (variables map[string]string, skipped []int) 
 			rest = rest[len(line):]
 		default:
 			var value string
+			var hasComment bool
 			// A value can span several lines, so parse it from all the remaining text.
-			value, rest = cutValue(rest[len(name)+1:])
+			value, rest, hasComment = cutValue(rest[len(name)+1:])
+			if hasComment {
+				commented = append(commented, number)
+			}
 			name = strings.TrimRight(name, blanks)
 			if variableName.MatchString(name) {
 				variables[name] = value
@@ -40,7 +47,7 @@ func parseEnvironment(text string) (variables map[string]string, skipped []int) 
 		}
 		rest = strings.TrimLeft(rest, blanks)
 	}
-	return variables, skipped
+	return variables, skipped, commented
 }
 
 func lineEnd(text string) int {
@@ -51,10 +58,11 @@ func lineEnd(text string) int {
 }
 
 // cutValue parses the value after the equals sign: any number of quoted parts, followed by unquoted
-// text. It also returns the remaining input.
-func cutValue(text string) (value, rest string) {
+// text. It also returns the remaining input, and whether the unquoted text has a # after a blank.
+func cutValue(text string) (value, rest string, hasComment bool) {
 	var b strings.Builder
 	for {
+		untrimmed := text
 		text = strings.TrimLeft(text, " \t")
 		var part string
 		switch {
@@ -64,7 +72,7 @@ func cutValue(text string) (value, rest string) {
 			part, text = cutDoubleQuoted(text[1:])
 		default:
 			part, text = cutPlain(text)
-			return b.String() + part, text
+			return b.String() + part, text, trailingComment.MatchString(untrimmed[:len(untrimmed)-len(text)])
 		}
 		b.WriteString(part)
 	}

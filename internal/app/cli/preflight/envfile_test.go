@@ -25,9 +25,17 @@ var environments = []struct {
 	{"A=\"open", map[string]string{"A": "open"}, nil},
 }
 
+// systemd has no comments after a value, so config check warns about them. A quoted # is no comment.
+func TestTrailingCommentsAreFound(t *testing.T) {
+	const text = "A=2G # note\n# B=1 # note\nC=pass#word\nD='a # b'\nE=\"a\" # note\nF=#a\nG= # none\r\nH=a\t#note\nI=a\\ #b\n"
+	if _, _, got := parseEnvironment(text); !slices.Equal(got, []int{1, 5, 7, 8}) {
+		t.Errorf("lines with a trailing comment = %v, want 1, 5, 7 and 8", got)
+	}
+}
+
 func TestParseEnvironment(t *testing.T) {
 	for _, c := range environments {
-		got, skipped := parseEnvironment(c.text)
+		got, skipped, _ := parseEnvironment(c.text)
 		if !maps.Equal(got, c.want) || !slices.Equal(skipped, c.skipped) {
 			t.Errorf("%q: %q, skipped %v; want %q, %v", c.text, got, skipped, c.want, c.skipped)
 		}
@@ -51,7 +59,7 @@ func FuzzEnvironment(f *testing.F) {
 		parseEnvironment(text)
 		splitWords(text)
 		quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text) + `"`
-		if got, _ := parseEnvironment("A=" + quoted + "\n"); got["A"] != text {
+		if got, _, _ := parseEnvironment("A=" + quoted + "\n"); got["A"] != text {
 			t.Errorf("the variable is %q, want %q", got["A"], text)
 		}
 		if got := splitWords(quoted); !slices.Equal(got, []string{text}) {

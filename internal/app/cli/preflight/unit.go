@@ -144,10 +144,14 @@ func (u systemdUnit) launchSpec() (s launchSpec, found []ccf.Finding) {
 		found = append(found, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: err.Error(),
 			Why: "the service's flags are not checked", Do: "run this command as root"})
 	}
-	variables, skipped := parseEnvironment(string(text))
+	variables, skipped, commented := parseEnvironment(string(text))
 	for _, line := range skipped {
 		found = append(found, ccf.Finding{File: s.origin, Line: line, Severity: ccf.Warning, Saw: "the line is not NAME=VALUE",
 			Why: "systemd skips it", Do: "write LATERAL_PORT=6380 or LATERAL_FLAGS=--port 6380, without export and without a byte order mark"})
+	}
+	for _, line := range commented {
+		found = append(found, ccf.Finding{File: s.origin, Line: line, Severity: ccf.Warning, Saw: "the line seems to end in a comment",
+			Why: "systemd takes the # and the text after it as part of the value", Do: "move the comment to a line of its own, or put the value in quotes if the # belongs to it"})
 	}
 	found = append(found, unprefixedSettings(s.origin, variables)...)
 	maps.Copy(s.env, variables)
