@@ -27,6 +27,9 @@ func (c *cluster) checkDefault() {
 	if c.p.Set.FullMemory {
 		c.readPages()
 	}
+	if c.p.Set.Abandons {
+		c.checkRegisters()
+	}
 	c.checkStreamOrder(push)
 	c.checkStreamOrder(claim)
 }

@@ -117,6 +117,8 @@
 //     linearizable together with all other calls (default_polls.go).
 //   - A client that times out disconnects and retries. A command that it abandoned while there was
 //     no primary never runs.
+//   - Clients also abandon changes of a library, a setting and a user. Such a change never replaces a
+//     newer one that was acknowledged (default_changes.go).
 //
 // Flavour light adds one or two light hosts to a default cluster (light.go), with the same clients
 // and checkers. The light hosts are partitioned, paused, throttled, delayed and terminated, also

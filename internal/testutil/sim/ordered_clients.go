@@ -144,6 +144,9 @@ func (c *cluster) startClients(l *incarnation) {
 	if c.p.Set.Functions && c.p.isDefault() {
 		jobs = append(jobs, (*application).useFunctions)
 	}
+	if c.p.Set.Abandons {
+		jobs = append(jobs, (*application).changeImpatiently)
+	}
 	for i, job := range jobs {
 		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
 		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}

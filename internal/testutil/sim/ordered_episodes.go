@@ -72,6 +72,9 @@ type orderedRun struct {
 	libraries  []libraryLoad             // the latest version of each library
 	backups    [MaxNodes + 1]*memfs.Disk // per host, a copy of its disk from the end of its first episode
 
+	registerCalls []registerCall
+	versions      atomic.Int64 // the number of versions that changeImpatiently has used
+
 	striking sync.WaitGroup         // fault steps in progress
 	session  atomic.Pointer[string] // the key whose write has begun last
 	excited  atomic.Int64           // plan time (ns) until which clients send at a high rate

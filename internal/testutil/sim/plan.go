@@ -88,6 +88,7 @@ type Settings struct {
 	Password   bool          `json:",omitempty"`
 	FullMemory bool          `json:",omitempty"` // keys with a TTL are evicted for each write
 	Functions  bool          `json:",omitempty"` // clients load and call functions
+	Abandons   bool          `json:",omitempty"` // clients abandon changes of libraries, settings and users
 }
 
 // DefaultSettings are what a story starts from.
