@@ -569,6 +569,14 @@ groups:
           summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
           description: "Clients get different answers from them. lateral status shows the configuration lines."
 
+      - alert: LateralSettingsUnsaved
+        expr: lateral_health_problems{code="settings-unsaved"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Settings not saved"
+          description: "lateral status has the details. Why it matters: the host's disk lacks the latest settings, users or function libraries, and a restart without the other hosts would undo them. What to do: free disk space in the host's state directory, or repair the disk; Lateral saves them by itself."
+
       - alert: LateralSqlWitnessDiffers
         expr: lateral_health_problems{code="sql-witness-differs"} > 0
         for: 2m

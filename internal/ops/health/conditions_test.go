@@ -149,6 +149,7 @@ var examples = map[string]struct {
 	"host-removed":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRemoved}), "a/s was removed from its cluster; lateral join --again brings it back"},
 	"host-outdated":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleOutdated}), "a/s is outdated, and waits for the hosts that continued without it"},
 	"no-majority":      {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s can reach neither a primary nor a quorum to elect one"},
+	"settings-unsaved": {ofOrder(cache.OrderStatus{UnsavedSettings: "x"}), "a/s cannot save the cluster's settings: x"},
 	"hosts-unsaved":    {ofOrder(cache.OrderStatus{Unsaved: "x"}), "a/s cannot write the list of hosts: x"},
 	"unwritable":       {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R refuses writes on a/s: {node}"},
 	"region-full":      {ofRegion(cache.RegionStatus{Full: "x"}), "region R is full: x"},

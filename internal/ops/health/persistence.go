@@ -32,6 +32,17 @@ var persistenceConditions = []*Condition{
 			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."},
 	},
 	{
+		Code: "settings-unsaved", Level: Failure, Topic: TopicLoss, Headline: "Settings not saved", Fault: true, Delay: time.Minute,
+		Sentence: "{node} cannot save the cluster's settings: {value}",
+		Why:      "the host's disk lacks the latest settings, users or function libraries, and a restart without the other hosts would undo them",
+		Remedy:   "free disk space in the host's state directory, or repair the disk; Lateral saves them by itself",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order != nil && n.Order.UnsavedSettings != "" {
+				report(Problem{Value: n.Order.UnsavedSettings})
+			}
+		}),
+	},
+	{
 		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files not loaded", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "Lateral has started without some of its data files",
