@@ -89,7 +89,7 @@ func (m *memoryEngine) logFlush() {
 }
 
 // shrinkIfDue removes expired elements if the shrink interval has passed, or if many elements have
-// expired.
+// expired. It does so on every call for a small database.
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
 	if m.sweepPending.Load() {
 		return
@@ -103,6 +103,12 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 	if m.nextShrink.Load() <= now.UnixMilli() || m.Region.Table().ManyExpired(now.UnixMilli()) {
 		m.shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
+		return
+	}
+	// Applications and their tests expect DBSIZE to drop soon after a key has expired.
+	if t := m.Region.Table(); t.ChosenRule().Database && t.IsCheapToSweep() {
+		m.sweepPending.Store(true)
+		sleep.Wake(m.n.regions.sweepWake)
 	}
 }
 
