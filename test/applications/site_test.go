@@ -83,11 +83,15 @@ func (m *machine) launch(env []string, name string, args ...string) *lab.Proc {
 	return proc
 }
 
-// losePower disconnects the machine, and then kills Lateral and the application.
-func (m *machine) losePower() {
+// freeze begins a power failure: from now on the other hosts hear nothing from this machine's Lateral.
+func (m *machine) freeze() {
 	m.powerChanges.Add(1)
 	m.Pause()
 	m.frozenAt = time.Now()
+}
+
+// turnOff completes a power failure. It disconnects the machine, and then kills Lateral and the application.
+func (m *machine) turnOff() {
 	m.PowerOff()
 	for _, proc := range m.procs {
 		if err := syscall.Kill(-proc.PID, syscall.SIGKILL); err != nil {
@@ -243,14 +247,15 @@ func (s *site) interruptPower(ctx context.Context, role string, h *process.Host)
 		survivors = []*process.Host{s.cluster.After(h)}
 	}
 	s.t.Logf("%s: the %s %s loses power", time.Now().Format(time.StampMilli), role, h.Name)
-	victim.losePower()
-	if !h.Witness && s.afterPowerLoss != nil {
-		s.afterPowerLoss(victim)
-	}
+	victim.freeze()
 	// A login is a write. Starting one now makes a request wait for the whole failover, whatever the
 	// other visitors are doing. The new visitor then returns rarely, to keep the load low.
 	s.addVisitor(ctx, survivors[0].Name, 10*s.pace)
+	victim.turnOff()
 	if !h.Witness {
+		if s.afterPowerLoss != nil {
+			s.afterPowerLoss(victim)
+		}
 		s.awaitBalancer(h, "DOWN")
 	}
 	survivors[0].AwaitProblem(h)

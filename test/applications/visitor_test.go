@@ -157,7 +157,10 @@ func (v *visitor) send(method, path, form string, wantStatus int) (string, error
 		err = fmt.Errorf("status %s, want %d: …%s", response.Status, wantStatus, tail(string(body)))
 	}
 	lostPower := changesBefore[servedBy]%2 == 1 || m.powerChanges.Load() != changesBefore[servedBy]
-	if err != nil && lostPower && !errors.Is(err, errLoggedOut) {
+	// A page without a Content-Length ends when the connection closes, so a page that the power failure
+	// has cut short causes no error. A complete reply counts, even if the machine died right afterwards.
+	mayBeIncomplete := err != nil || response.ContentLength < 0
+	if lostPower && mayBeIncomplete && !errors.Is(err, errLoggedOut) {
 		v.site.tally.addInterrupted()
 		return "", errPowerLost
 	}
