@@ -21,6 +21,8 @@ const (
 	renewalRetry    = 10 * time.Second
 	// maxMainSilence is how long the main connection may owe an answer before a third connection may take its place.
 	maxMainSilence = 10 * time.Second
+	// maxIdleTime ends the connection of a host that no longer uses the witness, as after a third voter has joined.
+	maxIdleTime = 10 * time.Minute
 )
 
 var (
@@ -35,9 +37,10 @@ type pool struct {
 	logIn func(*connection) error
 	probe func(session) error // proves that a new connection can replace the main connection
 
-	closed  context.Context // done after close
-	cancel  context.CancelFunc
-	workers sync.WaitGroup
+	closed    context.Context // done after close
+	cancel    context.CancelFunc
+	workers   sync.WaitGroup
+	idleTimer *time.Timer
 
 	mu        sync.Mutex // guards the fields below, and those of the slots
 	slots     []*slot
@@ -60,6 +63,7 @@ type slot struct {
 func newPool(logIn func(*connection) error, probe func(session) error) *pool {
 	p := &pool{logIn: logIn, probe: probe, changed: make(chan struct{})}
 	p.closed, p.cancel = context.WithCancel(context.Background())
+	p.idleTimer = time.AfterFunc(maxIdleTime, p.dropIdle)
 	return p
 }
 
@@ -223,6 +227,7 @@ func (s *slot) isSpare() bool { return !s.isBusy || !s.abandonedAt.IsZero() }
 func (p *pool) release(s *slot, err error, isAbandoned bool) {
 	defer p.notify()
 	s.isBusy, s.abandonedAt = false, time.Time{}
+	p.idleTimer.Reset(maxIdleTime)
 	_, isBroken := errors.AsType[brokenError](err)
 	switch {
 	case isBroken, s.isReplaced, !slices.Contains(p.slots, s):
@@ -264,6 +269,14 @@ func (p *pool) drop(s *slot) {
 	}
 }
 
+func (p *pool) dropIdle() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for s := p.idleSlot(); s != nil; s = p.idleSlot() {
+		p.drop(s)
+	}
+}
+
 // renew tries a fresh login now, and returns its error.
 func (p *pool) renew(ctx context.Context) error {
 	p.mu.Lock()
@@ -297,4 +310,5 @@ func (p *pool) close() {
 	p.notify()
 	p.mu.Unlock()
 	p.workers.Wait()
+	p.idleTimer.Stop()
 }

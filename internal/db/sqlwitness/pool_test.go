@@ -212,3 +212,12 @@ func TestErrorStartsARenewal(t *testing.T) {
 		f.expectCallOn(2)
 	})
 }
+
+func TestUnusedConnectionIsClosed(t *testing.T) {
+	withFakeServer(t, func(f *fakeServer) {
+		f.expectCallOn(1)
+		time.Sleep(maxIdleTime)
+		synctest.Wait()
+		f.expectOpen()
+	})
+}

@@ -4,8 +4,11 @@ package sqlwitness
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -84,6 +87,9 @@ func dialServer(ctx context.Context, names *resolver, network, address string) (
 	results := make(chan result)
 	dial := func(ip netip.Addr) {
 		conn, err := dialer.DialContext(ctx, network, net.JoinHostPort(ip.Unmap().String(), port))
+		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+			err = fmt.Errorf("%s has not answered within %v; check the address, and the firewall", ip.Unmap(), dialTimeout)
+		}
 		select {
 		case results <- result{conn, err}:
 		case <-ctx.Done():

@@ -105,7 +105,7 @@ var examples = map[string]struct {
 	"takeover-differs":        {differingConfig("takeover-after"), "takeover-after is 1 on a/s (--flag), but 2 on b/s"},
 	"sql-witness-unavailable": {ofSQLWitnessHost(cache.SQLWitnessHost{Name: "a/s", Self: true, State: cache.SQLWitnessFailing, Problem: "x"}), "a/s cannot use the SQL witness: x"},
 	"sql-witness-differs":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Disagrees: true}}), "the URL of the SQL witness leads the two hosts to different servers"},
-	"sql-witness-unready":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{FailingFor: sqlWitnessGrace}}), "the hosts reach the SQL witness, but it has not become ready for a failover"},
+	"sql-witness-unready":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{FailingFor: SQLWitnessGrace}}), "the hosts reach the SQL witness, but it has not become ready for a failover"},
 	"sql-witness-on-host":     {ofSQLWitnessHost(localSQLServer), "the SQL witness runs on the machine of host b/s"},
 	"sql-witness-on-host-accepted": {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{LocalAccepted: true, Hosts: []cache.SQLWitnessHost{localSQLServer}}}),
 		"the SQL witness runs on the machine of host b/s"},

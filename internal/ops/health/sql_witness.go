@@ -13,9 +13,9 @@ import (
 // CheckSQLWitness is the check of lateral doctor that lists the conditions of the SQL witness.
 const CheckSQLWitness = "sql-witness"
 
-// sqlWitnessGrace is how long an error of the SQL witness is only a warning. It covers a restart or a failover of the
+// SQLWitnessGrace is how long an error of the SQL witness is only a warning. It covers a restart or a failover of the
 // SQL server. A refused login or permission does not end by itself, and so gets no grace.
-const sqlWitnessGrace = 2 * time.Minute
+const SQLWitnessGrace = 2 * time.Minute
 
 const (
 	setWitnessCommand = "\n    lateral config set sql-witness -"
@@ -24,7 +24,7 @@ const (
 
 var sqlWitnessConditions = []*Condition{
 	{
-		Code: "sql-witness-unavailable", Level: Failure, Grace: sqlWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: sqlWitnessGrace,
+		Code: "sql-witness-unavailable", Level: Failure, Grace: SQLWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "{node} cannot use the SQL witness: {value}",
 		Why:      "if the other host stops responding now, this host's clients wait until that host or the SQL server returns",
 		Remedy:   "correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL:" + setWitnessCommand,
@@ -32,8 +32,9 @@ var sqlWitnessConditions = []*Condition{
 			for _, h := range w.Hosts {
 				if h.Self && h.State == cache.SQLWitnessFailing {
 					p := Problem{Subject: h.Name, Value: h.Problem, Lasted: w.FailingFor}
+					p.LocalText = "this host cannot use the SQL witness: " + h.Problem
 					if h.Refused {
-						p.Lasted = sqlWitnessGrace
+						p.Lasted = SQLWitnessGrace
 					}
 					report(p)
 				}
@@ -41,7 +42,7 @@ var sqlWitnessConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "sql-witness-differs", Level: Failure, Grace: sqlWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL servers differ", Check: CheckSQLWitness, Delay: sqlWitnessGrace,
+		Code: "sql-witness-differs", Level: Failure, Grace: SQLWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL servers differ", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "the URL of the SQL witness leads the two hosts to different servers",
 		Why:      noFailoverWhy,
 		Remedy:   "check DNS, proxies and poolers on both hosts, or give an address that means the same server on both:" + setWitnessCommand,
@@ -52,7 +53,7 @@ var sqlWitnessConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "sql-witness-unsupported", Level: Failure, Grace: sqlWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL witness unused", Check: CheckSQLWitness, Delay: 15 * time.Minute,
+		Code: "sql-witness-unsupported", Level: Failure, Grace: SQLWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL witness unused", Check: CheckSQLWitness, Delay: 15 * time.Minute,
 		Sentence: "host {subject} runs an earlier release, which has no SQL witness",
 		Why:      "if the primary stops responding, clients wait for lateral takeover",
 		Remedy:   "upgrade that host. To stay on the earlier release, turn the witness off first:\n    lateral config set sql-witness off",
@@ -73,7 +74,7 @@ var sqlWitnessConditions = []*Condition{
 			hasCause := func(h cache.SQLWitnessHost) bool {
 				return h.State == cache.SQLWitnessFailing || h.State == cache.SQLWitnessUnsupported
 			}
-			if w.FailingFor >= sqlWitnessGrace && !w.Disagrees && !slices.ContainsFunc(w.Hosts, hasCause) {
+			if w.FailingFor >= SQLWitnessGrace && !w.Disagrees && !slices.ContainsFunc(w.Hosts, hasCause) {
 				report(Problem{})
 			}
 		}),

@@ -5,6 +5,8 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"os"
 	"slices"
 	"time"
 
@@ -33,7 +35,7 @@ func (c *Cmd) sqlWitness(running []cache.Status) doctor.Check {
 // loginPatience is shorter than the default of --timeout, so that the check can still report what the status shows.
 const loginPatience = 2 * time.Second
 
-// logInAgain returns the result of a fresh login. Its State is "" if the service has not answered in time.
+// logInAgain returns the result of a fresh login. Its State is "" if the service cannot be asked, as in an earlier release.
 func (c *Cmd) logInAgain(ctx context.Context, service string) (login cache.SQLWitnessHost) {
 	raw, err := (&inspect.Selector{Locator: c.Locator, Service: service}).DialRESP(ctx)
 	if err != nil {
@@ -42,9 +44,11 @@ func (c *Cmd) logInAgain(ctx context.Context, service string) (login cache.SQLWi
 	conn := respclient.New(raw, loginPatience)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
-	if reply, err := conn.Do("LATERAL.CONFIG", "login", "sql-witness"); err == nil {
-		_ = json.Unmarshal([]byte(reply.Text), &login) // an unreadable reply counts as no answer
+	reply, err := conn.Do("LATERAL.CONFIG", "login", "sql-witness")
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return cache.SQLWitnessHost{State: cache.SQLWitnessUnknown, Problem: "a fresh login has not finished within " + loginPatience.String()}
 	}
+	_ = json.Unmarshal([]byte(reply.Text), &login) // an error leaves State empty
 	return login
 }
 
@@ -58,9 +62,15 @@ func sqlWitnessFindings(st cache.Status, login cache.SQLWitnessHost) (out []doct
 		switch h := &w.Hosts[i]; {
 		case h.Self && login.State == cache.SQLWitnessFailing:
 			h.State, h.Problem, h.Refused = login.State, login.Problem, login.Refused
+		case h.Self && login.Problem != "" && h.Problem == "":
+			h.State, h.Problem = cache.SQLWitnessFailing, login.Problem
 		case !h.Self && h.State == cache.SQLWitnessFailing:
 			name := textfmt.Host(h.Name)
-			out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: console.Printable(name + " cannot use the SQL witness: " + h.Problem),
+			severity := doctor.Warning
+			if h.Refused || w.FailingFor >= health.SQLWitnessGrace {
+				severity = doctor.Failure
+			}
+			out = append(out, doctor.Finding{Severity: severity, Saw: console.Printable(name + " cannot use the SQL witness: " + h.Problem),
 				Why: "that host cannot continue if this host stops responding", Do: "run lateral doctor on " + name})
 		}
 	}

@@ -190,8 +190,8 @@ func (c *Client) attempt(ctx context.Context, store Store, claim string, timeout
 	case err == nil:
 		c.state = next
 		c.results++
-	case errors.Is(err, context.Canceled):
-	case errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(ctx.Err(), context.Canceled):
+	case errors.Is(err, ctx.Err()):
 		c.state.setProblem(fmt.Errorf("the server has not answered within %v", timeout))
 	default:
 		c.state.setProblem(err)
