@@ -68,10 +68,8 @@ func newFleet() *fleet {
 	return f
 }
 
-// In a cluster of 100 hosts, the first screen shows the hosts that store the data and the hosts that
-// have problems.
-func TestDashboardOfLightHosts(t *testing.T) {
-	p, f := chromium(t).tab(), newFleet()
+// openDashboard serves the fleet's dashboard, and opens it in a tab.
+func (f *fleet) openDashboard(t *testing.T, p *tab) {
 	m, view := history.New("app1/lateral", "test", f), web.NodeView(f.status, cache.MeshStatus{Complete: true})
 	view.Redis = true
 	var running sync.WaitGroup
@@ -80,6 +78,13 @@ func TestDashboardOfLightHosts(t *testing.T) {
 	front := web.Front{Dashboard: &web.Dashboard{History: m, Look: func(context.Context) web.View { return view }}}
 	d := newDoor(t, front.Handler())
 	p.open(d.url()+"dashboard/", 1280, 900, false, false)
+}
+
+// In a cluster of 100 hosts, the first screen shows the hosts that store the data and the hosts that
+// have problems.
+func TestDashboardOfLightHosts(t *testing.T) {
+	p, f := chromium(t).tab(), newFleet()
+	f.openDashboard(t, p)
 	p.wait(shows("#figures", `100 of 100 ready 97 light, 89 % local reads Memory for keys 2.0 GiB of 8.0 GiB Keys 50,000 `))
 	p.wait(shows("#status-hosts tbody", `^app50 light host, 90 % .* db1 primary .* db2 replica .* small witness .* app1 \(this\) light host, 50 % local reads .* `+
 		`95 more hosts light host, 90 % local reads ready 5.8 GiB of 5.9 GiB, 98 % 3,800 190 `))
@@ -102,4 +107,14 @@ func TestDashboardOfLightHosts(t *testing.T) {
 	if _, problems := p.noted(); len(problems) > 0 {
 		t.Errorf("unexpected console messages: %.400q", problems)
 	}
+}
+
+func TestDashboardListsTheSQLWitness(t *testing.T) {
+	p, f := chromium(t).tab(), newFleet()
+	f.status.Order.SQLWitness = &cache.SQLWitnessStatus{Server: "mysql://<b>@db/witness?charset=utf8", Used: true,
+		Hosts: []cache.SQLWitnessHost{{Name: "db1/lateral", State: cache.SQLWitnessFailing}}}
+	f.openDashboard(t, p)
+	p.wait(shows("#status-hosts tbody", ` mysql://<b>@db/witness SQL witness failing – `))
+	p.run(`location.hash = "#nodes"`)
+	p.wait(shows("#loads tbody", ` mysql://<b>@db/witness SQL witness failing – `))
 }

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/ops/health"
@@ -28,7 +29,11 @@ type witnessSite struct {
 const thirdHost = 2
 
 func newWitnessSite(t *testing.T, kind sqltest.Kind, serverHost int) witnessSite {
-	s := newRedisSite(t).start()
+	return startWitnessSite(t, newRedisSite(t), kind, serverHost)
+}
+
+func startWitnessSite(t *testing.T, s *redisSite, kind sqltest.Kind, serverHost int) witnessSite {
+	s.start()
 	_, err := s.lateral(0, "status", "--wait", "1m")
 	s.check(err)
 	return witnessSite{s, sqltest.Start(t, kind, s.Hosts[serverHost])}
@@ -36,14 +41,18 @@ func newWitnessSite(t *testing.T, kind sqltest.Kind, serverHost int) witnessSite
 
 // stopFirstHost cuts the first host's power. After a mere exit of Lateral, the other host needs no witness.
 func (s witnessSite) stopFirstHost() {
+	s.t.Helper()
+	if hosts := s.clusterStatus(0).Hosts; hosts[0].Role != "primary" {
+		s.t.Fatalf("hosts = %+v, want the first host to be the primary", hosts)
+	}
 	s.Partition(s.Hosts[0], s.Hosts[1])
 	s.Partition(s.Hosts[0], s.Hosts[thirdHost])
 	s.redisSite.stopFirstHost()
 }
 
 // setWitness pipes a URL into lateral config set on the first host.
-func (s witnessSite) setWitness(url string) (output string, exitStatus int) {
-	cmd := s.Hosts[0].Command(s.binary, "config", "set", "sql-witness", "-")
+func (s witnessSite) setWitness(url string, flags ...string) (output string, exitStatus int) {
+	cmd := s.Hosts[0].Command(s.binary, append([]string{"config", "set", "sql-witness", "-"}, flags...)...)
 	cmd.Env, cmd.Stdin = s.environment(0), strings.NewReader(url+"\n")
 	out, err := cmd.CombinedOutput()
 	if _, failed := errors.AsType[*exec.ExitError](err); !failed {
@@ -68,11 +77,13 @@ func (s witnessSite) clusterStatus(host int) (st health.Status) {
 }
 
 // turnOn sets the witness, and waits until a failover would work.
-func (s witnessSite) turnOn() {
-	if out, status := s.setWitness(s.server.URL()); status != 0 {
-		s.t.Fatalf("config set: exit status %d, want 0: %s", status, out)
+func (s witnessSite) turnOn(url string, flags ...string) (output string) {
+	output, status := s.setWitness(url, flags...)
+	if status != 0 {
+		s.t.Fatalf("config set: exit status %d, want 0: %s", status, output)
 	}
 	s.awaitWitness("is ready", func(w *cache.SQLWitnessStatus) bool { return w.Ready })
+	return output
 }
 
 func (s witnessSite) awaitWitness(what string, holds func(*cache.SQLWitnessStatus) bool) {
@@ -139,32 +150,46 @@ func TestSQLWitnessIsRefused(t *testing.T) {
 			own[1].Boot()
 			refuse("a server on each host", strings.Replace(own[0].URL(), s.Hosts[0].Addr.String(), "127.0.0.1", 1), first, second)
 
-			if rows := s.server.SQL("SELECT name FROM lateral_witness;"); rows != "" {
-				t.Errorf("rows after the refusals = %q, want none", rows)
+			for _, server := range append(own, s.server) {
+				if tables := server.SQL("SELECT table_name FROM information_schema.tables WHERE table_name = 'lateral_witness';"); tables != "" {
+					t.Errorf("tables after the refusals = %q, want none", tables)
+				}
 			}
-			s.turnOn()
+			s.turnOn(url)
 		})
 	}
 }
 
-// TestSQLWitnessBreaksLater checks the effect and the diagnosis of mistakes that are made after the set-up.
+// redirect sends a host's new connections to the SQL server to another port of the same machine, and ends its old connections.
+func (s witnessSite) redirect(host, port int) {
+	h, from := s.Hosts[host], fmt.Sprint(s.server.Port)
+	h.Run("iptables", "-w", "-t", "nat", "-I", "OUTPUT", "-p", "tcp", "--dport", from, "-j", "DNAT", "--to", fmt.Sprint(s.Hosts[thirdHost].Addr, ":", port))
+	h.Run("iptables", "-w", "-I", "OUTPUT", "-p", "tcp", "--dport", from, "-m", "conntrack", "!", "--ctstate", "DNAT", "-j", "REJECT", "--reject-with", "tcp-reset")
+}
+
+// verdictWithin covers the time until the next fresh login, and the two minutes for which an error is only a warning.
+const verdictWithin = 4 * time.Minute
+
+// TestSQLWitnessBreaksLater makes each mistake in a running cluster, and then cuts the power of the primary's machine.
+// Either the other host serves, or the status has failed before.
 func TestSQLWitnessBreaksLater(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	unavailable := outcome{harms: true, names: "sql-witness-unavailable", reason: "a failing status would block a rolling restart, which needs no witness"}
-	try := func(name string, serverHost, survivedHosts int, want outcome, mistake func(witnessSite)) {
+	unavailable := reported("sql-witness-unavailable")
+	hidden := latent("sql-witness-unavailable", "the old connection still works")
+	tryOn := func(kind sqltest.Kind, name string, serverHost, survivedHosts int, want outcome, mistake func(witnessSite)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newWitnessSite(t, sqltest.PostgreSQL, serverHost)
-			s.turnOn()
+			s := newWitnessSite(t, kind, serverHost)
+			s.turnOn(s.server.URL())
 			mistake(s)
 			for host := range 2 {
-				lab.Eventually(t, lab.MaxWait, func() error {
-					if got := s.clusterStatus(host).Survives.Hosts; got != survivedHosts {
-						return fmt.Errorf("survives.hosts on host %d = %d, want %d", host, got, survivedHosts)
+				s.check(retry(verdictWithin, func() error {
+					if st := s.clusterStatus(host); st.Survives.Hosts != survivedHosts || st.Healthy == want.fails {
+						return fmt.Errorf("host %d reports survives.hosts = %d and %q, want %d and healthy = %t", host, st.Survives.Hosts, st.Summary, survivedHosts, !want.fails)
 					}
 					return nil
-				})
+				}))
 				for _, command := range []string{"status --json", "doctor --json", "stats --json", "config show", "backup -"} {
 					out, err := s.lateral(host, strings.Fields(command)...)
 					if len(out) == 0 {
@@ -177,18 +202,67 @@ func TestSQLWitnessBreaksLater(t *testing.T) {
 			checkOutcome(t, s, want)
 		})
 	}
-	try("no mistake", thirdHost, 1, harmless, func(witnessSite) {})
-	try("dropped table", thirdHost, 1, harmless, func(s witnessSite) {
+	try := func(name string, survivedHosts int, want outcome, mistake func(witnessSite)) {
+		tryOn(sqltest.PostgreSQL, name, thirdHost, survivedHosts, want, mistake)
+	}
+	try("no mistake", 1, harmless, func(s witnessSite) {
+		if out, _ := s.lateral(1, "doctor"); !strings.Contains(string(out), "is ready for a failover") {
+			s.t.Errorf("the doctor says:\n%s\nwant a ready witness", out)
+		}
+	})
+	try("dropped table", 1, harmless, func(s witnessSite) {
 		s.server.SQL("DROP TABLE lateral_witness;")
 		s.server.AwaitSQL("SELECT count(*) FROM lateral_witness;", "1")
 	})
-	try("firewall", thirdHost, 0, unavailable, func(s witnessSite) { s.blockServer(1) })
-	try("changed password", thirdHost, 0, unavailable, func(s witnessSite) {
+	try("firewall", 0, unavailable, func(s witnessSite) { s.blockServer(1) })
+	try("firewall for new connections", 0, hidden, func(s witnessSite) {
+		s.Hosts[1].Run("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--syn", "--dport", fmt.Sprint(s.server.Port), "-j", "DROP")
+	})
+	try("stopped server", 0, unavailable, func(s witnessSite) { s.server.Stop() })
+	try("changed password", 0, hidden, func(s witnessSite) {
+		s.server.SQL("ALTER USER " + sqltest.User + " PASSWORD 'another';")
+		if found := s.doctor(); !strings.Contains(found, "password authentication failed") {
+			s.t.Errorf("right after the change, the doctor finds %q, want the refused login", found)
+		}
+	})
+	try("changed password and restart", 0, unavailable, func(s witnessSite) {
 		s.server.SQL("ALTER USER " + sqltest.User + " PASSWORD 'another';")
 		s.server.Stop()
 		s.server.Boot()
 	})
-	try("server on the first host", 0, 0, outcome{harms: true, reason: "the operator may have chosen this, so only survives.hosts reports it"}, func(s witnessSite) {
+	try("revoked permission", 0, unavailable, func(s witnessSite) { s.server.SQL("REVOKE UPDATE ON lateral_witness FROM " + sqltest.User + ";") })
+	tryOn(sqltest.MariaDB, "revoked permission in MariaDB", thirdHost, 0, unavailable, func(s witnessSite) {
+		s.server.SQL("REVOKE UPDATE ON shop.* FROM " + sqltest.User + ";")
+	})
+	tryOn(sqltest.MariaDB, "read-only server", thirdHost, 0, unavailable, func(s witnessSite) { s.server.SQL("SET GLOBAL read_only = 1;") })
+	tryOn(sqltest.MariaDB, "servers that replicate to each other", thirdHost, 0, reported("sql-witness-differs"), func(s witnessSite) {
+		twin := s.server.StartTwin()
+		s.redirect(1, twin.Port)
+		if out, status := s.setWitness(s.server.URL()); status != 2 || !strings.Contains(out, "different servers") {
+			s.t.Errorf("config set: exit status %d, want 2 and a refusal of different servers: %s", status, out)
+		}
+		// Without replication, each host would insert the row on its own server.
+		s.server.SQL("DELETE FROM lateral_witness;")
+		s.server.AwaitTwin(twin)
+		s.server.SQL("STOP REPLICA;")
+		twin.SQL("STOP REPLICA;")
+		s.awaitWitness("reports different servers", func(w *cache.SQLWitnessStatus) bool { return w.Disagrees })
+		s.server.SQL("START REPLICA;")
+		twin.SQL("START REPLICA;")
+		s.server.AwaitTwin(twin)
+	})
+	tryOn(sqltest.PostgreSQL, "server on the first host", 0, 0, reported("sql-witness-on-host"), func(s witnessSite) {
 		s.awaitWitness("runs on the first host", func(w *cache.SQLWitnessStatus) bool { return w.Hosts[0].ServerIsLocal && !w.Hosts[1].ServerIsLocal })
 	})
+}
+
+// An operator who confirms a server on one of the hosts gets a warning instead of a failing status.
+func TestSQLServerOnAHostCanBeAccepted(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	s := newWitnessSite(t, sqltest.PostgreSQL, 1)
+	if out := s.turnOn(s.server.URL(), "--yes"); !strings.Contains(out, "runs on the machine of "+s.Hosts[1].Name) {
+		t.Errorf("config set prints %q, want the name of the server's host", out)
+	}
+	checkOutcome(t, s, warned("sql-witness-on-host-accepted"))
 }

@@ -38,7 +38,7 @@ func TestStore(t *testing.T) {
 // The store needs no session state, so it works through a pooler in transaction mode.
 func TestPgBouncer(t *testing.T) {
 	f := start(t, sqltest.PostgreSQL)
-	testRace(f, f.server.StartPgBouncer())
+	testRace(f, f.server.StartPgBouncer().URL())
 }
 
 // Case, trailing spaces and SQL's special characters all count, in values and in the names of clusters.

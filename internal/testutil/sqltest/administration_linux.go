@@ -4,12 +4,10 @@ package sqltest
 
 import (
 	"bufio"
+	"crypto/rand"
 	"fmt"
-	"net"
+	"os/exec"
 	"sync"
-	"syscall"
-
-	"lateral/internal/testutil/lab"
 )
 
 // Dump returns the SQL that replaces the tables of Database with their present contents.
@@ -31,19 +29,51 @@ func (s *Server) LockTable(table string) (unlock func()) {
 	if s.Kind == PostgreSQL {
 		lock = "BEGIN; LOCK TABLE %s; SELECT 1;\n"
 	}
-	cmd := s.client(Database)
-	stdin, err := cmd.StdinPipe()
+	unlock, err := s.hold(s.client(Database), fmt.Sprintf(lock, table))
 	s.check(err)
-	stdout, err := cmd.StdoutPipe()
-	s.check(err)
-	s.check(cmd.Start())
-	fmt.Fprintf(stdin, lock, table)
-	_, err = bufio.NewReader(stdout).ReadString('\n')
-	s.check(err)
-	return sync.OnceFunc(func() {
+	return unlock
+}
+
+// hold starts a client, waits for the first row of its statements, and keeps its session open until release is called
+// or the test ends.
+func (d directory) hold(client *exec.Cmd, statements string) (release func(), err error) {
+	d.t.Helper()
+	stdin, err := client.StdinPipe()
+	d.check(err)
+	stdout, err := client.StdoutPipe()
+	d.check(err)
+	d.check(client.Start())
+	release = sync.OnceFunc(func() {
 		stdin.Close()
-		s.check(cmd.Wait())
+		_ = client.Wait() // the server may have refused the client, or may be gone
 	})
+	d.t.Cleanup(release)
+	fmt.Fprint(stdin, statements)
+	_, err = bufio.NewReader(stdout).ReadString('\n')
+	return release, err
+}
+
+// asApplication returns the command of a client that logs in as User, through the Unix socket for the given port.
+func (s *Server) asApplication(d directory, port int) *exec.Cmd {
+	if s.Kind != PostgreSQL {
+		return d.command("mariadb", "--no-defaults", "--socket="+d.file("socket"), "--user="+User, "--password="+Password, "--batch", "--unbuffered", Database)
+	}
+	cmd := d.command("psql", "--host", d.path, "--port", fmt.Sprint(port), "--username", User, "--quiet", "--tuples-only", "--no-align", Database)
+	cmd.Env = append(cmd.Env, "PGPASSWORD="+Password)
+	return cmd
+}
+
+// OccupyConnections opens connections as User until the server refuses one, and keeps them until the test ends. The
+// server needs a low max_connections for that.
+func (s *Server) OccupyConnections() {
+	s.t.Helper()
+	const most = 30
+	for range most {
+		if _, err := s.hold(s.asApplication(s.directory, s.Port), "SELECT 1;\n"); err != nil {
+			return
+		}
+	}
+	s.t.Fatalf("the server has accepted %d connections, want a lower limit", most)
 }
 
 // StartReplica starts a read-only server that replicates a server on loopback asynchronously.
@@ -59,13 +89,40 @@ func (s *Server) StartReplica() *Server {
 	r.initialize()
 	r.Settings = []string{"read-only=1"}
 	r.Boot()
+	r.follow(s)
+	return r
+}
+
+// follow makes a MariaDB or MySQL server replicate a server on loopback in its own network namespace.
+func (s *Server) follow(source *Server) {
 	follow := "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=%d, MASTER_USER='root'; START REPLICA;"
 	if s.Kind == MySQL {
 		follow = "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='root', GET_SOURCE_PUBLIC_KEY=1; START REPLICA;"
 	}
-	_, err := output(r.client(""), fmt.Sprintf(follow, s.Port))
+	_, err := output(s.client(""), fmt.Sprintf(follow, source.Port))
 	s.check(err)
-	return r
+}
+
+// StartTwin starts a second writable server on the machine of a MariaDB server. The two servers replicate to each other.
+func (s *Server) StartTwin() *Server {
+	s.t.Helper()
+	twin := newServer(s.t, s.Kind, s.host)
+	twin.initialize()
+	twin.Boot()
+	twin.follow(s)
+	s.follow(twin)
+	s.AwaitTwin(twin)
+	return twin
+}
+
+// AwaitTwin waits until two servers have applied each other's writes so far. It fails if their replication has stopped.
+func (s *Server) AwaitTwin(twin *Server) {
+	s.t.Helper()
+	for _, pair := range [][2]*Server{{s, twin}, {twin, s}} {
+		mark := rand.Text()
+		pair[0].SQL("CREATE TABLE IF NOT EXISTS marks (mark char(26) PRIMARY KEY); INSERT INTO marks VALUES ('" + mark + "');")
+		pair[1].AwaitSQL("SELECT count(*) FROM marks WHERE mark = '"+mark+"';", "1")
+	}
 }
 
 // Promote makes a replica writable.
@@ -76,37 +133,4 @@ func (s *Server) Promote() {
 	} else {
 		s.SQL("STOP REPLICA; SET GLOBAL read_only = 0;")
 	}
-}
-
-// StartPgBouncer puts PgBouncer in transaction mode before a PostgreSQL server on loopback, and returns its URL.
-// All clients share one server connection, whose session state is discarded after each transaction.
-func (s *Server) StartPgBouncer() string {
-	s.t.Helper()
-	d, port := newDirectory(s.t), lab.Port(s.t)
-	users := d.WriteFile("users", fmt.Sprintf("%q %q\n", User, Password))
-	config := d.WriteFile("pgbouncer.ini", fmt.Sprintf(`[databases]
-* = host=127.0.0.1 port=%d
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = %d
-unix_socket_dir =
-auth_type = scram-sha-256
-auth_file = %s
-pool_mode = transaction
-default_pool_size = 1
-server_reset_query_always = 1
-`, s.Port, port, users))
-	pooler := d.startDaemon(nil, d.command("pgbouncer", config))
-	s.t.Cleanup(func() {
-		pooler.end(syscall.SIGKILL)
-		d.logIfFailed()
-	})
-	lab.Eventually(s.t, lab.MaxWait, func() error {
-		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-		if err == nil {
-			conn.Close()
-		}
-		return err
-	})
-	return s.urlAt("127.0.0.1", port)
 }

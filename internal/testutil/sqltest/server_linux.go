@@ -93,10 +93,7 @@ func (s *Server) initialize() {
 // Boot starts a server that is down, and waits until it accepts connections.
 func (s *Server) Boot() {
 	s.t.Helper()
-	listen, port := "127.0.0.1", strconv.Itoa(s.Port)
-	if s.host != nil {
-		listen = "0.0.0.0"
-	}
+	listen, port := s.listenAddress(), strconv.Itoa(s.Port)
 	mysqlFlags := []string{"--no-defaults", "--datadir=" + s.file("data"), "--socket=" + s.file("socket"), "--bind-address=" + listen,
 		"--port=" + port, "--server-id=" + port, "--log-bin=binlog", "--sync-binlog=1", "--performance-schema=0", "--innodb-buffer-pool-size=16M"}
 	var cmd *exec.Cmd
@@ -116,6 +113,13 @@ func (s *Server) Boot() {
 		_, err := output(s.client(""), "SELECT 1;")
 		return err
 	})
+}
+
+func (s *Server) listenAddress() string {
+	if s.host != nil {
+		return "0.0.0.0"
+	}
+	return "127.0.0.1"
 }
 
 // Stop shuts the server down cleanly.
@@ -146,15 +150,13 @@ func (s *Server) Pause() { s.daemon.signalAll(syscall.SIGSTOP) }
 func (s *Server) Resume() { s.daemon.signalAll(syscall.SIGCONT) }
 
 // URL returns the URL with which User reaches Database.
-func (s *Server) URL() string {
+func (s *Server) URL() string { return s.urlAt(s.Port) }
+
+func (s *Server) urlAt(port int) string {
 	address := "127.0.0.1"
 	if s.host != nil {
 		address = s.host.Addr.String()
 	}
-	return s.urlAt(address, s.Port)
-}
-
-func (s *Server) urlAt(address string, port int) string {
 	scheme := "mysql"
 	if s.Kind == PostgreSQL {
 		scheme = "postgres"
