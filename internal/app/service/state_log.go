@@ -54,9 +54,11 @@ const (
 	// stateInterval is how often the state is polled. One poll takes half a millisecond of CPU with
 	// the regions of Open-Xchange.
 	stateInterval = 500 * time.Millisecond
-	// The cost of a poll grows with the number of regions. A ready service therefore waits one more
-	// stateInterval for each regionsPerInterval regions, and at most maxStateInterval.
+	// The cost of a poll grows with the number of regions, and with the number of peers, whose settings
+	// it compares. A ready service therefore waits one more stateInterval for each regionsPerInterval
+	// regions and for each linksPerInterval links, and at most maxStateInterval.
 	regionsPerInterval = 100
+	linksPerInterval   = 6
 	maxStateInterval   = 5 * time.Second
 	// meshGrace is how long a mesh may be incomplete before that is logged. It is
 	// incomplete for a moment whenever a member joins.
@@ -98,12 +100,20 @@ func (v *service) logState(ctx context.Context) {
 			return
 		}
 		c.update(time.Now(), &st, health.Mesh(st), v.unreadyReasons(&st))
-		interval := stateInterval
-		if c.ready {
-			interval = min(stateInterval*time.Duration(1+len(st.Regions)/regionsPerInterval), maxStateInterval)
-		}
-		sleep.For(ctx, interval)
+		sleep.For(ctx, c.pollInterval(&st))
 	}
+}
+
+// pollInterval returns the time until the next poll.
+func (c *stateLog) pollInterval(st *cache.Status) time.Duration {
+	if !c.ready {
+		return stateInterval
+	}
+	links := 0
+	for i := range st.Endpoints {
+		links += len(st.Endpoints[i].Links)
+	}
+	return min(stateInterval*time.Duration(1+len(st.Regions)/regionsPerInterval+links/linksPerInterval), maxStateInterval)
 }
 
 // update logs what has changed since the last call.
