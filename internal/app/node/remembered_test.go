@@ -371,6 +371,13 @@ func (c *machines) expectLifetime(name string, lifetime time.Duration) {
 	}
 }
 
+func (c *machines) expectAdviceToForget(name, peer string) {
+	c.T.Helper()
+	if !slices.ContainsFunc(c.problems(name), func(p health.Problem) bool { return strings.Contains(p.Remedy, "lateral forget "+peer) }) {
+		c.T.Errorf("problems of node %s = %+v, want the command that forgets %s", name, c.problems(name), peer)
+	}
+}
+
 func (c *machines) expectNoExpiry(name string) {
 	c.T.Helper()
 	c.local(name, "Inv", "k", "v")
@@ -384,6 +391,8 @@ func TestLongPartitionBoundsStaleValues(t *testing.T) {
 		setting := attribute("Inv", "WhenLinkDown="+policy)
 		onMachines(t, 2, func(c *machines) {
 			c.Net.Partition(hostAddr(1), hostAddr(2))
+			time.Sleep(time.Minute)
+			c.expectAdviceToForget("1", "h2/s")
 			time.Sleep(10 * time.Minute)
 			for restarted := range 2 {
 				for _, name := range []string{"1", "2"} {
@@ -396,9 +405,7 @@ func TestLongPartitionBoundsStaleValues(t *testing.T) {
 					time.Sleep(5 * time.Second)
 				}
 			}
-			if remedy := c.problems("1")[0].Remedy; !strings.Contains(remedy, "lateral forget h2/s") {
-				t.Errorf("remedy = %q, want the command that forgets h2/s", remedy)
-			}
+			c.expectAdviceToForget("1", "h2/s")
 			c.heal()
 			time.Sleep(settle)
 			for _, name := range []string{"1", "2"} {

@@ -70,6 +70,8 @@ type Neighbour struct {
 	Group     string         // the group it was heard in, "224.0.0.1:6780"; may be empty
 	ThisHost  bool           // it runs on this host
 	HeardFrom netip.Addr     // source of its packet; zero if unknown
+	// Unheard is set for a linked peer whose announcements have stopped arriving.
+	Unheard bool
 
 	// The following fields are set for a sender that this host does not accept as a member.
 	Cluster string // the name of the different cluster that the sender announces
@@ -78,8 +80,8 @@ type Neighbour struct {
 	Fix     string // the remedy for Refused; may be empty
 }
 
-// isMember reports whether n belongs to this host's cluster and its announcements are accepted.
-func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" }
+// isMember reports whether n belongs to this host's cluster and its announcements arrive and are accepted.
+func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" && !n.Unheard }
 
 // Options select what Run checks. The zero value checks only the host itself.
 type Options struct {

@@ -73,7 +73,11 @@ func (s *hostChecker) checkFilterOfPort(ctx context.Context, fs packetFilters, p
 	case p.Last != 0:
 		f.Why = "these are ReconnectPorts; a Java node that dials a blocked one also delays its changes to other Java nodes"
 	}
-	// Open the port only to the networks that peers connect from.
+	// Open the port only to the networks that peers connect from. The files do not say where clients and
+	// invited hosts are, so assume that they are in the host's own private network.
+	if len(sources) == 0 || p.Announced {
+		blocked = append(blocked, s.privateNetworks(p, blocked)...)
+	}
 	for _, from := range blocked {
 		rule.dev, rule.from = from.dev, from.net
 		f.Run = append(f.Run, fs.allowCommands(rule)...)
@@ -82,6 +86,20 @@ func (s *hostChecker) checkFilterOfPort(ctx context.Context, fs packetFilters, p
 		f.Do = "lateral ports lists all ports; add a rule for each other network with peers; " + fs.persistRules(f.Run)
 	}
 	return f
+}
+
+// privateNetworks returns the private IPv4 networks of the main interface from which a port can be reached,
+// except for those that are listed already.
+func (s *hostChecker) privateNetworks(p Port, listed []peerSource) (all []peerSource) {
+	main, _ := s.findInterface(s.mainInterface())
+	for _, addr := range main.Addrs {
+		source := peerSource{main.Name, addr.Masked()}
+		listens := !p.Addr.IsValid() || p.Addr.IsUnspecified() || p.Addr == addr.Addr()
+		if addr.Addr().Is4() && addr.Addr().IsPrivate() && listens && !slices.Contains(listed, source) {
+			all = append(all, source)
+		}
+	}
+	return all
 }
 
 // evaluateForPeers predicts the fate of the packet k for each IP version that peers use, and returns

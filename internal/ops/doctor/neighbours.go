@@ -71,7 +71,8 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 	f.Saw = fmt.Sprintf("no peer on another host was heard (%d on this one)", near)
 	f.Why = "if there are others, their packets don't arrive here"
 	f.Do = "run lateral doctor on the other hosts too; check that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
-	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" }) {
+	// A container's network is not to blame if multicast crosses it, or has done so before.
+	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" || n.Unheard }) {
 		f.Saw += "; this is a container (" + how + ") in its own network"
 		f.Why = "multicast does not leave a container's bridge"
 		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name instead of multicast (attribute DnsPeers)" + s.dnsPeersRemedy() + listenLonger

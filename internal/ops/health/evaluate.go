@@ -28,6 +28,7 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 		seen.Add(p, 0)
 	}
 	seen.addMissingLinks(cluster.Links(), nodeName(n))
+	seen.adviseForgetting(unreachableServices(cluster.Nodes, cluster.Links()))
 	seen.addBlockedLinks(reports)
 	for _, r := range append([]Report{seen}, reports...) {
 		s.Problems = mergeProblems(s.Problems, reportedBy(r.Host.Name, r.Problems))
@@ -77,6 +78,15 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 		}
 	}
 	r.Problems = append(r.Problems, down...)
+}
+
+// adviseForgetting adds the command that forgets a member to the problems about the given unreachable members.
+func (r *Report) adviseForgetting(unreachable []string) {
+	for i := range r.Problems {
+		if p := &r.Problems[i]; p.Code == Down && slices.Contains(unreachable, p.Subject) {
+			p.Remedy += forgetAdvice(p.Subject)
+		}
+	}
 }
 
 // addBlockedLinks adds the links that neither end could open again. One direction is enough for a link.

@@ -122,7 +122,7 @@ func findMissingLinks(c *Cluster, report func(Problem)) {
 	}
 	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
 	for _, name := range unreachableServices(c.Nodes, links) {
-		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(name), textfmt.ShellQuote(textfmt.Host(name)))
+		p.Remedy += forgetAdvice(name)
 	}
 	for i, m := range links.Missing {
 		if i == maxMissing {
@@ -133,6 +133,10 @@ func findMissingLinks(c *Cluster, report func(Problem)) {
 		p.About = append(p.About, m.From.Addr, m.To.Addr)
 	}
 	report(p)
+}
+
+func forgetAdvice(member string) string {
+	return fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(member), textfmt.ShellQuote(textfmt.Host(member)))
 }
 
 // LinksUp says how many of the expected links exist.

@@ -72,6 +72,9 @@ func knownMembers(running []cache.Status, services []ccf.Service) (out []doctor.
 				elsewhere := slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.PeerID == m.ID && health.LeavesHost(l) })
 				out = append(out, doctor.Neighbour{Name: m.Host + " " + m.Service, Addr: addr, Group: e.Group, ThisHost: m.Host == st.Host && !elsewhere, HeardFrom: linkedFrom(e, m.ID)})
 			}
+			for _, name := range e.Unheard {
+				out = append(out, doctor.Neighbour{Name: name, Group: e.Group, Unheard: true})
+			}
 			for addr, cluster := range e.Others {
 				n := doctor.Neighbour{Group: e.Group, Cluster: cluster, Join: joinClusterCommand(services, e.Group, cluster)}
 				n.HeardFrom, _ = netip.ParseAddr(addr)
