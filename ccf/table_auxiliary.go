@@ -86,7 +86,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "MaxClockSkew", tTime, "500ms", "Refuse a peer whose clock is ahead by more than this, because its writes would always win. Does not apply if both nodes have ordered regions; 0 disables the check.").least(0),
 	mine(scopeLateral, "LinkTimeout", tTime, "5s", "Close a link after receiving nothing for this long.").least(20),
 	mine(scopeLateral, "AnnounceInterval", tTime, "10s", "Interval between multicast announcements.").least(10),
-	mine(scopeLateral, "MemberTimeout", tTime, "180s", "Forget a member that has been unreachable for this long.").least(20),
+	mine(scopeLateral, "MemberTimeout", tTime, "180s", "Drop a member from discovery after it has been unreachable for this long.").least(20),
 	mine(scopeLateral, "ReconnectPorts", tString, "", "Range of TCP ports that are offered to Java nodes that do not reconnect. Open it in the firewall first. If empty, JCS 1.3 is offered none, and JCS 3 and 4 any free port.").shown("57600-57619"),
 	mine(scopeLateral, "Bridge", tBool, "false", "Relay changes between JCS generations. Enable it on one node only."),
 	mine(scopeLateral, "ListenOnly", tBool, "false", "Observe Java nodes; local writes are refused.").mustMeet(),

@@ -53,9 +53,9 @@ var cacheKeys = []*key{
 	mine(scopeCache, "AckTimeout", tTime, "250ms", "How long a put waits for acknowledgements. With Acks=linked or Mode=ordered, the put then succeeds without the late peers.").least(1).
 		notIn(coherence.Exact),
 	mine(scopeCache, "WhenLinkDown", tWord, "serve",
-		"What an invalidated region does while a link is down: keep serving, miss on every get, or clear itself once. After StaleMax, every get misses.").of("serve", "bypass", "drop").
+		"What an invalidated region does while a link is down: keep serving, miss on every get, or clear itself once. After StaleMax, every get misses, until MemberTimeout has passed.").of("serve", "bypass", "drop").
 		notIn(coherence.Exact),
-	mine(scopeCache, "StaleMax", tTime, "10s", "How long an invalidated region may serve stale values while a link is down, in addition to LinkTimeout.").least(0).
+	mine(scopeCache, "StaleMax", tTime, "10s", "How long an invalidated region may serve stale values while a link is down, in addition to LinkTimeout. Also the lifetime of its values while a peer is missing.").least(0).
 		notIn(coherence.Exact),
 	mine(scopeCache, "Founders", tInt, "0", "Mode=exact: number of processes that must connect to form the Raft group. 0 means all that are discovered, listed or remembered, which must be on two hosts or number at least three.").
 		onlyIn(coherence.Exact),

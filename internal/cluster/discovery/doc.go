@@ -92,7 +92,7 @@
 // A member is dropped after 180 s without a packet, report or link. If its address came from the
 // configuration or DNS, the address remains. Reports from other members only add information, and
 // do not bring back a member that has left. After a member has said goodbye on a link, its packets
-// do not bring it back either.
+// do not bring it back either. Package remembered keeps the addresses of former members for longer.
 //
 // # Security limits
 //

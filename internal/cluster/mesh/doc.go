@@ -43,8 +43,8 @@
 // hello; beyond that, the oldest is closed.
 //
 // To find out whether a member listens at an address, a dialler sends Config.Question on a separate
-// connection. The listener replies with Magic, unencrypted and before any authentication, and
-// closes the connection.
+// connection. The listener replies with Magic, unencrypted and before any authentication. If the
+// dialler then sends "?", the listener adds its Fingerprint (dial_remembered.go).
 //
 // Several protocols share the port, and the first bytes of a connection select one. Any other
 // connection is closed, counted and logged.
@@ -71,6 +71,7 @@
 //	             spoke (the sender is a light peer, see member_light_peer.go), receive (it wants changes), messages (it supports message frames),
 //	             persists (it stores regions in files), rotates (see package rotation), dial (sequence number of the dial, 0 from a listener),
 //	             now (its clock, ms), synced (that clock shows a primary's time), age (ms since the process started),
+//	             interfaces (the Interface setting, if the sender remembers its peers),
 //	             settings (database map, modes, limits and Acks with their source lines, for comparison; see hello_settings.go), in_force (see exact_mode_switch.go),
 //	             silent (from version 9: member ID → time in ms since which the sender has had no link with that member),
 //	             order (the replication state, if the sender may have databases; a database is listed with the mode replicate and the flag ordered)
@@ -82,7 +83,8 @@
 //	             from version 9, between nodes with a replicator: int64 ns by which the sender's clock is ahead of its machine's clock
 //	 7 row       JSON with the changes to the sender's row: up (linked members and where to dial them), ids (linked members as base64 of 8-byte IDs),
 //	             gone (IDs of links that ended), down (ID or address → why there is no link; "" clears the entry),
-//	             whole (replaces everything sent before), "who" (encoded like ids; requests the up entries of these members)
+//	             whole (replaces everything sent before), "who" (encoded like ids; requests the up entries of these members),
+//	             forget (a name that was passed to lateral forget)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (it leaves with changes that the receiver has not acknowledged, which counts as a gap),
 //	             duplicate (another link is kept), ended (from version 8: IDs of members that have exited, 8 bytes each), exits (from version 9: a shutdown, not a rejoin)

@@ -64,6 +64,8 @@
 // broken connection it resumes at the first unacknowledged change. Changes that have left the log
 // by then are counted as a gap, which JCS has no message to report.
 //
+// Keepalives and a watchdog end a connection whose other end has vanished (dead_connections.go).
+//
 // No changes are sent for Config.Settle after each dial, because JCS listens before it has created
 // its regions, and loses what it receives until then.
 //
@@ -89,7 +91,7 @@
 // Sending the wrong first bytes kills the listener of a JCS 3.2.1 node for all its peers. So the
 // first connection sends a probe that is harmless to every listener, and the reaction identifies
 // the listener (probe_listener.go). A JCS 1.3 node is not dialed while it may be opening its port
-// (dial_startup.go).
+// (dial_startup.go). An address that is only remembered must also answer a request (recall.go).
 //
 // # Observer mode
 //
