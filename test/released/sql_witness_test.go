@@ -90,6 +90,43 @@ func TestSQLWitnessRollback(t *testing.T) {
 	})
 }
 
+// A SQL witness that the release has set up stays ready through an upgrade and a rollback, and the mixed hosts replace a
+// deleted row.
+func TestSQLWitnessUpgrade(t *testing.T) {
+	lab.Heavy(t) // the gate does not install SQL servers
+	eachRelease(t, release.SQLWitness, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 2, regions: databases, invited: true})
+		for _, n := range c.nodes {
+			c.add(n, p.old)
+			n.AwaitReady()
+		}
+		c.awaitMesh()
+		first, second := c.nodes[0], c.nodes[1]
+		server := sqltest.Start(t, sqltest.PostgreSQL, c.network.Lab.AddHost())
+		keys := newLedger(t, database0, samplesOf(p.Release))
+		keys.write(first)
+		setWitness := func(n *node) {
+			t.Helper()
+			if _, err := n.run(p.current, "config", "set", "sql-witness", server.URL()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		setWitness(first)
+		for _, step := range []struct {
+			n     *node
+			build build
+		}{{first, p.current}, {second, p.current}, {first, p.old}} {
+			c.restart(step.n, step.build, keys, c.awaitMesh)
+			c.awaitSQLWitness()
+			server.SQL("DELETE FROM lateral_witness;")
+			server.AwaitSQL("SELECT count(*) FROM lateral_witness;", "1")
+			setWitness(step.n)
+			c.awaitSQLWitness()
+		}
+		keys.await(c.nodes...)
+	})
+}
+
 func (c *cluster) awaitSQLWitness() {
 	c.t.Helper()
 	for _, n := range c.nodes {
