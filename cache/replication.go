@@ -42,6 +42,12 @@ type OrderStatus struct {
 	// TakeoverPending is set while this node has lost its primary, and will take over by itself
 	// when TakeoverAfter has passed.
 	TakeoverPending bool `json:"takeover_pending,omitempty"`
+	// DownAfter is how long a host may be silent before the other hosts continue without it. It is longer than the
+	// setting down-after while a host needs more time, for example because it runs an earlier release.
+	DownAfter time.Duration `json:"down_after_ns,omitempty"`
+	// FalseSuspicions lists the hosts that this node has taken for dead within the last hour, although they were only
+	// silent for a few seconds. It is sorted by name.
+	FalseSuspicions []FalseSuspicions `json:"false_suspicions,omitempty"`
 	// SQLWitness is nil unless the cluster has the setting sql-witness.
 	SQLWitness *SQLWitnessStatus `json:"sql_witness,omitempty"`
 	// RemovedHosts lists the hosts that were removed from the cluster, but are still running.
@@ -62,6 +68,13 @@ type OrderStatus struct {
 	// Brought reports on the Redis settings and users that this host had before it joined the
 	// cluster. It is nil if the host had none.
 	Brought *BroughtSettings `json:"brought,omitempty"`
+}
+
+// FalseSuspicions sums up how often a running host was taken for dead.
+type FalseSuspicions struct {
+	Host    string        `json:"host"`
+	Count   int           `json:"count"`
+	Longest time.Duration `json:"longest_ns"` // the longest of its silences
 }
 
 // BroughtSettings reports what happened to the settings and users that a host had before it joined

@@ -151,6 +151,14 @@ groups:
           summary: "{{ $labels.instance }}: No client failover"
           description: "lateral status has the details. Why it matters: Sentinel and Cluster clients lose Redis while their own host is down. What to do: on that host, add --bind 0.0.0.0 or LATERAL_BIND=0.0.0.0 and restart it; the cluster also needs a password: lateral config set requirepass -."
 
+      - alert: LateralFalseSuspicions
+        expr: lateral_health_problems{code="false-suspicions"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Host pauses"
+          description: "lateral status has the details. Why it matters: each time, clients wait for a moment, and the cluster has one in-sync host less until that host has caught up. What to do: check the CPU load and quota, swap and network of NAME. If its pauses are normal, raise down-after above the longest."
+
       - alert: LateralFoundersMissing
         expr: lateral_health_problems{code="founders-missing"} > 0
         for: 10m

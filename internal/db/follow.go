@@ -91,7 +91,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
 	// During a full sync the key may not have arrived yet. Report it to watchers as existing,
 	// because the primary had it.
-	if d.partial.inFullSync.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) {
+	if d.partial.awaits(w.key) && (p.Op == cache.Remove || !p.Replaced.IsZero()) {
 		w.change.found = true
 	}
 	if p.Op == cache.Remove {
@@ -110,7 +110,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	case err != journal.ErrNoBase:
 	case replacedHere: // The application has replaced the value on this host only.
 		err = nil
-	case d.partial.inFullSync.Load(): // The key will arrive later in the full sync, unless only a tier has it.
+	case d.partial.awaits(w.key): // The key will arrive later in the full sync, unless only a tier has it.
 		d.passLostEffect(p)
 		w.at.Drop()
 		w.notifyUnappliedWrite()
@@ -141,7 +141,7 @@ func (w *Write) notifyUnappliedWrite() {
 // followNotice repeats an expiry or eviction that the primary has logged. During a full sync, it
 // notifies watchers even if the key has not arrived yet.
 func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
-	absent, inFullSync := !w.at.Live(), w.db.partial.inFullSync.Load()
+	absent, inFullSync := !w.at.Live(), w.db.partial.awaits(w.key)
 	switch {
 	case absent && !inFullSync:
 	case absent && heat == idleHeat:
@@ -164,6 +164,14 @@ type partialState struct {
 	last       atomic.Uint64
 	dropped    atomic.Bool
 	inFullSync atomic.Bool // a missing key may still arrive in the full sync
+	// resent holds the keys that a rewind is going to bring. The map is never modified, and is nil at other times.
+	resent atomic.Pointer[map[string]bool]
+}
+
+// awaits reports whether a key may be missing because a full sync or a rewind has not brought it yet.
+func (p *partialState) awaits(key string) bool {
+	resent := p.resent.Load()
+	return p.inFullSync.Load() || (resent != nil && (*resent)[key])
 }
 
 // dropPartial removes the key from this replica's memory and disks, which may hold an outdated
@@ -194,7 +202,7 @@ func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
 	if found || (!laterPart && c.Replaced.IsZero()) {
 		return true
 	}
-	if !d.partial.inFullSync.Load() {
+	if !d.partial.awaits(c.Key) {
 		w := d.open(c.Key, hash, cache.FromLateral)
 		defer w.close()
 		w.by.Now = now
@@ -211,6 +219,19 @@ func (d *DB) Reset() {
 	d.partial.dropped.Store(false)
 	d.partial.inFullSync.Store(true)
 	d.watchers.SendMissed()
+}
+
+// ResetKeys removes some keys, in preparation for a full sync that brings only these keys. Nothing is written to the log
+// or the files.
+func (d *DB) ResetKeys(now int64, keys []string) {
+	resent := map[string]bool{}
+	for _, key := range keys {
+		resent[key] = true
+		removal := journal.Removal(d.keys.Name, cache.Remove, key, cache.Stamp{})
+		d.keys.Restore(now, journal.Dropped, &removal, journal.FullSync) // dropping a key cannot fail
+	}
+	d.keys.DropParts()
+	d.partial.resent.Store(&resent)
 }
 
 // BeginImport must be called before the first record of a full sync. It tells watchers that they
@@ -241,6 +262,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 // EndImport must be called after the last record of a full sync.
 func (d *DB) EndImport() {
 	d.partial.inFullSync.Store(false)
+	d.partial.resent.Store(nil)
 	d.table.SetLoading(false)
 	if d.tiered.Load() {
 		d.table.Evict()

@@ -53,6 +53,7 @@ func (c *Channels) open(n *Node) {
 	c.bus = bus.New(bus.Config{
 		Deliver:    func(t bus.Topic, text string) { c.deliverToProgram(t.CompatChannel(), text) },
 		Hub:        n.hub,
+		DownAfter:  n.downAfter,
 		CanReceive: func(bytes int64) bool { return n.local.Limiter.Budget.CanReceive(bytes) },
 	})
 }

@@ -74,6 +74,7 @@ func (n *Node) openReplicator() error {
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
 	e.configureTakeover(&h)
+	h.HasOwnLinkTimeout = e.c.Where["LinkTimeout"] != ccf.Pos{}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
 	// Only lateral run manages the heap, so without that the node is embedded in an application.
 	// The application may store a loaded value at any time, on this node only and bypassing the
@@ -124,7 +125,10 @@ func (n *Node) openReplicator() error {
 	e.replicator.Open(h)
 	// Follow the cluster's setting here and not in the Redis server, which starts only after the
 	// replicator, and which an embedded node does not have.
-	n.shared.Watch(func(shared.Change) { e.replicator.Views.SetClusterTakeoverAfter(n.clusterTakeoverAfter()) })
+	n.shared.Watch(func(shared.Change) {
+		e.replicator.Views.SetClusterTakeoverAfter(n.clusterTakeoverAfter())
+		e.replicator.Views.SetClusterDownAfter(n.clusterDownAfter())
+	})
 	n.sqlWitness.Follow()
 	return nil
 }
@@ -161,6 +165,23 @@ func (n *Node) clusterTakeoverAfter() time.Duration {
 	text, _ := n.shared.Get(shared.ConfigPrefix + setting.TakeoverAfter.Name)
 	value, _ := setting.TakeoverAfter.Type.Parse(text) // the zero Value if it is not set
 	return time.Duration(value.Number)
+}
+
+// clusterDownAfter returns the cluster's setting down-after, or else the value of this host's flag or
+// redis.conf. It is 0 if neither is set.
+func (n *Node) clusterDownAfter() time.Duration {
+	text, _ := n.shared.Get(shared.ConfigPrefix + setting.DownAfter.Name)
+	own := n.local.CCF.Directives[setting.DownAfter.Name].Value
+	value, _ := setting.DownAfter.Type.Parse(cmp.Or(text, own)) // the zero Value if it is not set
+	return time.Duration(value.Number)
+}
+
+// downAfter returns how long clients wait for a silent host, or 0 if this node has no databases.
+func (n *Node) downAfter() time.Duration {
+	if e := n.orderedEndpoint(); e != nil {
+		return e.replicator.Views.DownAfter()
+	}
+	return 0
 }
 
 // startReplicator tells the replicator what was restored from the data files, and starts it. It

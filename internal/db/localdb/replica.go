@@ -87,6 +87,7 @@ func (c *Set) Export(to *replica.FullSync) error {
 // Clear removes all keys from all databases, in preparation for a full sync.
 func (c *Set) Clear() {
 	c.Coverage.setPartial(true)
+	c.rewinding.Store(false)
 	if store := c.Files; store != nil {
 		store.BeginFullSync()
 	}
@@ -104,6 +105,10 @@ func (c *Set) Clear() {
 
 // BeginFullSync is called before the first record of a full sync.
 func (c *Set) BeginFullSync() {
+	// A rewind skips no part of the log, so watchers miss nothing.
+	if c.rewinding.Load() {
+		return
+	}
 	for _, m := range c.Owner.Databases() {
 		m.DB.BeginImport()
 	}

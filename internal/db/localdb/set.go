@@ -43,6 +43,7 @@ type Set struct {
 
 	Newest       atomic.Int64 // time in ms of the newest stamp in any database
 	RestoresCopy atomic.Bool  // true while files that have a replication log position are being loaded
+	rewinding    atomic.Bool  // the full sync in progress brings only some keys; see BeginRewind
 	Copies       journal.Copies
 	Coverage     orderedCoverage
 	SplitBrains  splitBrains

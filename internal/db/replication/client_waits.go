@@ -107,6 +107,9 @@ func (o *Replicator) awaitsMessage(m *member) bool {
 	if m.link == nil || o.closed {
 		return false
 	}
+	if len(m.rollCall.waiting) > 0 {
+		return true
+	}
 	if f := o.Lead.replicas[m.process]; f != nil {
 		return f.awaited() && f.acked < o.Syncs.flushed
 	}

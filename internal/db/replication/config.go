@@ -22,7 +22,7 @@ type Config struct {
 	Name string
 
 	// Silence is how long a link to the primary may go without a frame before it is closed. It is
-	// also the length of a lease.
+	// also the length of the longest lease. The usual lease is shorter; see down_after.go.
 	Silence     time.Duration
 	LinkTimeout time.Duration
 
@@ -107,12 +107,15 @@ type Host struct {
 	// HasOwnTakeoverAfter means that the operator has set TakeoverAfter on this host, so the
 	// cluster's setting cannot shorten it.
 	HasOwnTakeoverAfter bool
+	// HasOwnLinkTimeout means that a file sets LinkTimeout. This host then uses Config.Silence instead of
+	// DefaultDownAfter.
+	HasOwnLinkTimeout bool
 	// TakeoverAtStart makes TakeoverAfter apply even if the other host was never reached.
 	TakeoverAtStart bool
 	MaxRestartWait  time.Duration // how long a restarted host waits for missing hosts
 	Discovery       time.Duration // how long the other hosts may need to find a host that has started
 	// AckTimeout is how long a replica may regularly take to acknowledge a write. An occasional
-	// write may take half a lease.
+	// write may take half of Config.Silence.
 	AckTimeout time.Duration
 
 	Copy Copy
@@ -218,6 +221,12 @@ type Copy interface {
 	SetAside(SplitBrain) error
 	BeginFullSync()
 	Filled(context.Context)
+
+	// A rewind is a full sync of a few keys. If CanRewind allows it, the replica calls BeginRewind instead of
+	// Fits and Clear, under the command lock. The primary calls ExportKeys instead of Export.
+	CanRewind() bool
+	BeginRewind(keys []replica.Key)
+	ExportKeys(to *replica.FullSync, keys []replica.Key) error
 }
 
 // Files is the on-disk storage of the data. persist.Store implements it.

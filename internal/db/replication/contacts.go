@@ -54,7 +54,7 @@ func (o *Replicator) Announce(c Contact) {
 func (o *Replicator) Contacts() (all Contacts) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	leased, inForce := o.Reads.HasLease(), o.View()
+	leased, inForce := o.Views.expectsLease(), o.View()
 	all.HasPrimary = inForce != nil && !o.isRemoved() && (leased || o.MemberList.primaryActs())
 	all.Self = HostContact{Contact: o.state.Contact, ID: o.self, InSync: leased && inForce.IsInSync(o.config.Node), Responds: true,
 		Light: o.IsLight(), Witness: o.host.Witness}

@@ -80,7 +80,7 @@
 // One goroutine runs the reconcile pass (reconcile.go). The pass steps the state machine of package
 // view, stores the resulting record, and applies the result. Only then does it send heartbeats.
 // Votes are sent once the record is on disk. A link to the primary is closed after Config.Silence
-// without a frame, which is also the length of a lease.
+// without a frame. A silent host is suspected sooner, and loses its lease (down_after.go).
 //
 // A replica becomes in sync in two steps (primary_replicas.go). As soon as it keeps up with the log, new
 // writes wait for it. Once it also has all earlier writes, the primary proposes a view that lists

@@ -109,6 +109,7 @@ type Request struct {
 	originRoom int64 // bytes that the sending host has free for one command, or 0
 
 	invalidations      partial.Wait
+	rollCalls          atomic.Int32 // the hosts that still have to show that they are alive; see ConfirmHostOf
 	postponed, resumed bool
 	withdrawn          bool // a withdrawal arrived while the request was postponed; see Blocks
 }
@@ -279,8 +280,8 @@ type executorJob struct {
 	resume   *Request // a postponed request to run again
 	call     func()   // a function to run; see PostponeFor
 	withdraw requestKey
-	// abandon is a link whose parked requests must be canceled, because it has closed or its host
-	// was removed.
+	// abandon is a link whose parked requests must be canceled, because it has closed, or its host
+	// was removed or has stopped responding.
 	abandon Link
 	// endOfTerm returns all waiting requests to their hosts, which resend them to the next primary.
 	endOfTerm bool

@@ -49,7 +49,8 @@ type Following struct {
 	// subscribedAt is the log position from which the subscription asked to resume.
 	subscribedAt view.Position
 
-	cleared bool // the data has been discarded for a full sync
+	cleared bool           // the data has been discarded for a full sync
+	rewind  *rewindRequest // set if only some keys have been discarded; used for one subscription
 	// cancelFilled cancels the work that completes a full sync (Copy.Filled). It is nil if none is
 	// running.
 	cancelFilled context.CancelFunc
@@ -108,8 +109,8 @@ func (f *Following) reconcile() {
 	if f.wantsFullSync {
 		position, f.wantsFullSync = view.Position{}, false
 	}
-	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
-	f.cleared, f.subscribedAt = false, position
+	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared && f.rewind == nil, Rewind: f.rewind, compatSubscribe: ownCompatSubscribe})
+	f.cleared, f.rewind, f.subscribedAt = false, nil, position
 }
 
 func (f *Following) sendSubscribe(s subscribeRequest) {
@@ -373,7 +374,12 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	// discarded.
 	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
 	diverged := splitBrain != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
+	common, forked := f.core.View().ForkPoint(position)
+	rewinds := forked && splitBrain == nil && m.state.Rewinds && !f.core.followed.fullSyncPending && f.subscribedAt == position
 	f.discardData(func() error {
+		if rewinds && f.beginRewind(common) {
+			return nil
+		}
 		err := f.core.host.Copy.Fits(size)
 		if err == nil && diverged {
 			err = f.core.host.Copy.SetAside(*splitBrain)
@@ -415,10 +421,15 @@ func (f *Following) discardData(clear func() error) {
 func (f *Following) clearData() {
 	f.core.commandLock.Lock()
 	defer f.core.commandLock.Unlock()
+	f.forgetLog()
+	f.core.host.Copy.Clear()
+}
+
+// forgetLog marks the data as partial, and drops everything that this host knows from its log.
+func (f *Following) forgetLog() {
 	f.core.log.Reset(view.Position{}, true)
 	f.core.ledger.reset()
 	f.ticks.reached.Store(0)
-	f.core.host.Copy.Clear()
 }
 
 // subscriptionTarget implements replica.Target for this host's subscription.

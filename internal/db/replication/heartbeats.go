@@ -4,7 +4,6 @@ package replication
 
 import (
 	"encoding/json"
-	"slices"
 	"time"
 
 	"lateral/cache"
@@ -20,7 +19,8 @@ type Heartbeats struct {
 	ticks      *Ticks
 	views      *Views
 
-	announced State // core.state as it was last sent
+	announced State     // core.state as it was last sent
+	nextDue   time.Time // when the next periodic heartbeat is due, as of the last call of announce
 }
 
 // A State is what a host announces about itself, in its hello (the first frame of a link) and in
@@ -61,6 +61,7 @@ type State struct {
 	EpochNumber uint64 `json:"claim,omitempty"`  // the number of the epoch's first view
 	Acting      bool   `json:"acting,omitempty"` // it accepts writes
 
+	Rewinds   bool `json:"rewinds,omitempty"`   // as the primary, it can serve a rewind; false up to release a7161a0a
 	Announces bool `json:"announces,omitempty"` // as the primary, it can notify light hosts of changed keys
 
 	// The following fields identify long-running scripts by their cmdlock.Hold.ID; see scripts.go.
@@ -95,12 +96,13 @@ type heartbeat struct {
 func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	changed := b.core.state != b.announced
 	b.announced = b.core.state
+	b.nextDue = now.Add(b.core.config.Silence)
 	ticked := false
 	for _, m := range b.memberList.members {
 		if !m.participates() || b.ignores(m) {
 			continue
 		}
-		due := changed || m.heartbeatSentAt.IsZero() || (now.Sub(m.heartbeatSentAt) >= b.beatInterval(m) && b.needsPeriodicHeartbeats(m) && m.link.Idle())
+		due := b.isPeriodicDue(m, now) || changed || m.heartbeatSentAt.IsZero()
 		var rules *view.Heartbeat
 		if stepped {
 			rules = b.rulesFor(m, due)
@@ -121,6 +123,26 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	}
 }
 
+// isPeriodicDue reports whether a member should get its periodic heartbeat now, and updates nextDue.
+// A heartbeat may go out a little early, so that one pass serves all members.
+func (b *Heartbeats) isPeriodicDue(m *member, now time.Time) bool {
+	// Do not pile up heartbeats on a link that is blocked. A link that is merely busy gets them.
+	blocked := m.sent.Sent-m.received.Ack >= b.core.config.Silence || m.sent.Sent == 0
+	if !b.needsPeriodicHeartbeats(m) || (blocked && !m.link.Idle()) {
+		return false
+	}
+	interval := b.beatInterval(m)
+	next := m.heartbeatSentAt.Add(interval)
+	due := next.Sub(now) <= interval/4
+	if due {
+		next = now.Add(interval)
+	}
+	if next.Before(b.nextDue) {
+		b.nextDue = next
+	}
+	return due
+}
+
 // ignores reports whether a member needs no further heartbeats. Two light hosts only need to
 // exchange their names once.
 func (b *Heartbeats) ignores(m *member) bool {
@@ -133,7 +155,7 @@ func (b *Heartbeats) beatInterval(m *member) time.Duration {
 	if b.core.IsLight() || m.state.Light {
 		return b.core.config.Silence / 3
 	}
-	return b.core.config.Silence / beatsPerSilence
+	return b.views.renewalInterval(m)
 }
 
 // needsPeriodicHeartbeats reports whether a member gets heartbeats even when nothing has changed.
@@ -156,7 +178,7 @@ func (b *Heartbeats) needsPeriodicHeartbeats(m *member) bool {
 // send one.
 func (b *Heartbeats) rulesFor(m *member, due bool) *view.Heartbeat {
 	h, last := b.views.heartbeat(m), m.sent
-	if !due && !m.unanswered && !isNews(&h, &last) {
+	if !due && !m.unanswered && !h.IsNewsAfter(&last) {
 		return nil
 	}
 	m.sent, m.unanswered = h, false
@@ -164,10 +186,6 @@ func (b *Heartbeats) rulesFor(m *member, due bool) *view.Heartbeat {
 		h.View = nil
 	}
 	return new(h)
-}
-
-func isNews(h, last *view.Heartbeat) bool {
-	return h.Status != last.Status || (h.Lease == 0) != (last.Lease == 0) || !slices.Equal(h.Remove, last.Remove)
 }
 
 func (b *Heartbeats) heartbeat(to *member, rules *view.Heartbeat) []byte {

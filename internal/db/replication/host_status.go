@@ -82,6 +82,7 @@ func (v *Views) Hosts() (list []HostState) {
 			// heartbeats that it receives carry no time, so all senders would appear to be loading.
 			h := linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
 			h.CannotVote, h.Stopping = m.received.CannotVote, m.received.Stopping
+			h.Silent = h.Silent || (m.suspect == m.process && !h.Current)
 		case i >= 0:
 			// The view state machine ignores a loading host, so only the link shows that it is
 			// running.
@@ -257,6 +258,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 	}
 	var willTakeOver bool
 	st.TakeoverAfter, willTakeOver = o.Views.takeoverOutlook()
+	st.DownAfter, st.FalseSuspicions = o.Views.suspicionStatus()
 	st.LightHosts, st.RemovedHosts = o.Grants.lightHosts(), o.Views.linkedRemovedHosts()
 	var self HostState
 	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
@@ -332,7 +334,7 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 // Unready returns a message that explains why this host has no lease, or "" if it is ready. A
 // witness is ready once the view lists it, and a light host once it can reach the primary.
 func (o *Replicator) Unready() string {
-	if o.Reads.HasLease() || (o.IsLight() && o.Reads.Relays()) {
+	if o.Views.expectsLease() || (o.IsLight() && o.Reads.Relays()) {
 		return ""
 	}
 	o.mu.Lock()

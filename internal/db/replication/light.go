@@ -60,7 +60,7 @@ func (l *Light) reconcile(then *callbacks) {
 		l.session.end()
 		l.session.link, l.epoch, l.renewedAt = link, l.core.View().Epoch(), time.Now()
 		l.session.holder.Begin(now, partialLink{link}.Send)
-	case time.Since(l.renewedAt) >= l.core.config.Silence/beatsPerSilence || !l.session.holder.Leased(now):
+	case time.Since(l.renewedAt) >= l.views.renewalInterval(l.memberList.primary)*3/4 || !l.session.holder.Leased(now):
 		l.renewedAt = time.Now()
 		l.session.holder.Renew(now)
 	}

@@ -55,6 +55,9 @@ func (g *Grants) addLightHostInput(in *view.Input) {
 	}
 	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
 	in.KnowsLeases, in.LeasedLights = true, g.reconcileDirectory(in.LinkedLights)
+	if len(g.core.View().Lights) > 0 {
+		in.LightLease = g.terms.Lease
+	}
 	g.linked = in.LinkedLights
 }
 
@@ -71,7 +74,7 @@ func (g *Grants) reconcilePace(m *member) {
 // applyStep updates which light hosts may get a lease, and until when, after a step of the view
 // state machine on the primary.
 func (g *Grants) applyStep(out view.Output) {
-	g.terms = partial.Terms{Lease: g.core.config.Silence, Entries: directoryEntries(g.core.host.Room().Bytes)}
+	g.terms = partial.Terms{Lease: min(out.DownAfter, g.core.config.Silence), Entries: directoryEntries(g.core.host.Room().Bytes)}
 	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
 	if out.Writes && g.core.state.Announces {
 		g.terms.Until = out.Lease
@@ -162,12 +165,12 @@ func (r *Request) Invalidate(region, key string) {
 	r.executor.grants.directory.Invalidate(region, key, &r.invalidations)
 }
 
-// AwaitsInvalidations reports whether a light host still caches a key that was passed to
-// Invalidate.
-func (r *Request) AwaitsInvalidations() bool { return r.invalidations.Pending() }
+// AwaitsHosts reports whether a light host still caches a key that was passed to Invalidate, or a
+// host has yet to answer ConfirmHostOf.
+func (r *Request) AwaitsHosts() bool { return r.invalidations.Pending() || r.rollCalls.Load() > 0 }
 
-// Postpone sets the request aside, and calls the handler again when its invalidations have
-// completed. The request must have had no effect so far.
+// Postpone sets the request aside, and calls the handler again when it no longer waits for other
+// hosts (see AwaitsHosts). The request must have had no effect so far.
 func (r *Request) Postpone() {
 	r.postponed, r.withdraw = true, func() {}
 	r.executor.core.queue.parked[r.requestKey] = r
@@ -176,10 +179,10 @@ func (r *Request) Postpone() {
 // Resumed reports whether the request has been postponed before.
 func (r *Request) Resumed() bool { return r.resumed }
 
-// resume runs a postponed request again, unless it still waits for invalidations or is no longer
+// resume runs a postponed request again, unless it still waits for other hosts or is no longer
 // parked.
 func (e *Executor) resume(r *Request) {
-	if !r.postponed || r.AwaitsInvalidations() || e.core.queue.parked[r.requestKey] != r {
+	if !r.postponed || r.AwaitsHosts() || e.core.queue.parked[r.requestKey] != r {
 		return
 	}
 	delete(e.core.queue.parked, r.requestKey)

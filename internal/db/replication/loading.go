@@ -94,7 +94,7 @@ func (v *Views) heartbeat(to *member) (h view.Heartbeat) {
 		// A light host needs this to report which failures the cluster can survive.
 		h.CannotVote, h.LongerWait = v.out.CannotVote, v.machine.LongerWait()
 	}
-	h.Stopping = v.stopping
+	h.Stopping, h.DownAfter = v.stopping, v.DownAfter()
 	// Always send the view, because a primary runs only requests from members that are in its own
 	// epoch.
 	h.Identity, h.View = v.identity(v.core.self), v.core.View()

@@ -52,6 +52,7 @@ type member struct {
 	synced, syncAnswered syncPoint
 	confirmed            uint64 // Calls.ended when the member was last told which calls have finished
 	probing              probeState
+	rollCall             rollCall
 	old                  oldHost // the last heartbeat, if the member runs release 7ef80dee
 
 	stall     time.Duration  // the delay that the member last reported for itself
@@ -76,6 +77,10 @@ type member struct {
 	// it.
 	watched         time.Time
 	heartbeatSentAt time.Time // when it was last sent a heartbeat
+
+	// suspect is the member's process that was last suspected and has not been heard from since, or 0.
+	suspect            cache.NodeID
+	suspectSilentSince time.Time
 }
 
 // participates reports whether a member has a link and takes part in replication.

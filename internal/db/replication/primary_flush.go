@@ -91,7 +91,7 @@ type flusher struct {
 	done  chan struct{} // receives a value when an overdue flush finishes; nil if there is none
 }
 
-// flush flushes the log, and waits at most a quarter of a lease for the files. It does nothing
+// flush flushes the log, and waits for the files for less than a heartbeat interval. It does nothing
 // while an earlier flush is still running.
 func (f *flusher) flush() {
 	// The check cannot become outdated, because only this goroutine makes the host the primary.
@@ -110,7 +110,7 @@ func (f *flusher) flush() {
 	select {
 	case <-done:
 		f.done = nil
-	case <-time.After(f.lead.core.config.Silence / 4):
+	case <-time.After(f.lead.core.config.Silence / beatsPerSilence / 4):
 		f.done = done
 	}
 }

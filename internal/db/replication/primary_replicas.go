@@ -230,6 +230,8 @@ type subscribeRequest struct {
 	Epoch    view.EpochID  `json:"epoch"`
 	Position view.Position `json:"position"`
 	Cleared  bool          `json:"cleared,omitempty"` // the replica has discarded its data, and is ready for a full sync
+	// Rewind is set if the replica has discarded only some keys. Releases up to a7161a0a ignore it.
+	Rewind *rewindRequest `json:"rewind,omitempty"`
 	compatSubscribe
 }
 
@@ -260,7 +262,9 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	case f.feed != nil:
 		m.link.Wake()
 	case s.Cleared:
-		l.beginFullSync(f)
+		l.beginFullSync(f, nil)
+	case l.mayRewind(s.Rewind):
+		l.beginFullSync(f, s.Rewind)
 	default:
 		f.needsFullSync = true
 	}
@@ -282,8 +286,8 @@ func (f *replicaState) unsubscribe() {
 	f.fullSyncFeed, f.needsFullSync, f.joined = nil, false, false
 }
 
-// beginFullSync starts a goroutine that sends all keys to a replica.
-func (l *Lead) beginFullSync(f *replicaState) {
+// beginFullSync starts a goroutine that sends all keys to a replica, or only the keys of a rewind.
+func (l *Lead) beginFullSync(f *replicaState, rewind *rewindRequest) {
 	ctx, cancel := context.WithCancel(l.core.runCtx)
 	f.endFullSync, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
@@ -291,13 +295,13 @@ func (l *Lead) beginFullSync(f *replicaState) {
 	l.core.tasks.Go(func() {
 		defer l.activeFullSyncs.Add(-1)
 		emit, flush := link.Bulk(ctx)
-		fullSync, err := l.core.log.FullSync(id, &l.core.commandLock, emit, func() error {
+		fullSync, export, err := l.openFullSync(id, rewind, emit, func() error {
 			l.core.transferred.Add(1)
 			return flush(false)
 		})
 		if err == nil {
 			l.setFullSyncFeed(f, id, fullSync.Feed)
-			err = l.core.host.Copy.Export(fullSync)
+			err = export(fullSync)
 		}
 		if err == nil {
 			err = fullSync.Finish()

@@ -108,8 +108,10 @@ func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {
 	}
 }
 
-func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
-	trip := time.Since(p.began) - time.Duration(in.Uvarint64())
+// receivePong measures the round trip of a probe, and returns the time that the probe carried.
+func (p *probes) receivePong(m *member, in *valuecodec.Reader) (echoed time.Duration) {
+	echoed = time.Duration(in.Uvarint64())
+	trip := time.Since(p.began) - echoed
 	// Cap the sample. The first pong from a host that was paused could otherwise make the interval
 	// between probes exceed maxProbeGap. No probe would then be sent, so no pong could correct the
 	// estimate.
@@ -117,4 +119,5 @@ func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
 	if in.Bad == "" && trip > 0 && (m.probing.minRoundTrip == 0 || trip < m.probing.minRoundTrip) {
 		m.probing.minRoundTrip = trip
 	}
+	return echoed
 }

@@ -23,8 +23,10 @@ type Reads struct {
 	memberList *MemberList
 	probes     *probes
 
-	lease  atomic.Int64 // the view.Time at which the lease expires; 0 once it has been given up
-	relays atomic.Bool  // a primary is active, and would run this host's commands
+	lease atomic.Int64 // the view.Time at which the lease expires; 0 once it has been given up
+	// leasedAt is the last view.Time at which a step left this host with a lease, or 0.
+	leasedAt atomic.Int64
+	relays   atomic.Bool // a primary is active, and would run this host's commands
 	// served is true if this host has had a lease or relayed commands since it started, and has not
 	// been removed.
 	served  atomic.Bool
@@ -43,6 +45,9 @@ type Reads struct {
 func (rs *Reads) renew(out view.Output, relays bool) {
 	rs.lease.Store(int64(out.Lease))
 	rs.relays.Store(relays)
+	if now := rs.core.clock.last; now < out.Lease {
+		rs.leasedAt.Store(int64(now))
+	}
 	serves := relays || rs.HasLease()
 	rs.served.Store((serves || rs.served.Load()) && !rs.core.View().HasRemoved(rs.core.self) && !out.Apart)
 }
@@ -57,6 +62,14 @@ func (rs *Reads) HasLease() bool {
 	// against the lease.
 	now, step := rs.core.clock.read()
 	return now+max(step, 0) < until
+}
+
+// HasJustLapsed reports whether this host has lost its lease so recently that its link to the
+// primary need not have closed.
+func (rs *Reads) HasJustLapsed() bool {
+	now, _ := rs.core.clock.read()
+	leasedAt := view.Time(rs.leasedAt.Load())
+	return !rs.HasLease() && leasedAt != 0 && now-leasedAt < rs.core.config.Silence*3/4
 }
 
 // Relays reports whether this host has no lease, but can have the primary run its commands.

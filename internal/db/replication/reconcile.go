@@ -27,6 +27,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	o.Views.reconcileOldHosts(now)
 	// Decide this host's role first. The heartbeats and votes below announce the result.
 	o.reconcileRole(&then)
+	o.Views.publishDownAfter()
 	o.reconcilePeerMemory()
 	// Read the clock again, because storing the record may have taken a while.
 	now = time.Now()
@@ -40,6 +41,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	// Complete or time out the commits, reads and calls that are waiting.
 	o.Lead.advanceLocked(&then)
 	o.reconcileSettlement(now)
+	o.Executor.reconcileRollCalls(o.Views.DownAfter())
 	o.Calls.reconcile(now, &then)
 	o.Calls.reconcileOutcomes(now)
 	o.Comparisons.reconcile(now)
@@ -70,6 +72,7 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	if o.Views.machine.View == nil {
 		return
 	}
+	o.Views.reconcileSuspicions(time.Now())
 	o.applyStep(out)
 	o.Views.reconcileArbiter(out.Claim)
 	room := o.host.Room()
@@ -82,15 +85,15 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	}
 }
 
-// nextReconcile returns the time until the next pass: short while something is pending, half a
+// nextReconcile returns the time until the next pass: short while something is pending, at most a
 // heartbeat interval normally, and long on a primary without peers.
 func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
 	electing := !o.MemberList.noPrimarySince.IsZero() && o.MemberList.hasElectedPrimary()
 	switch {
-	case unsettled, electing, o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
+	case unsettled, electing, o.Views.expectsSuspicion(), o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
 		return reconcileSoon
 	case o.MemberList.hasPeers.Load(), len(o.Lead.commits) > 0, !o.IsActivePrimary(), view.Time(o.Reads.lease.Load()) != view.Never:
-		return o.config.Silence / beatsPerSilence / 2
+		return min(o.config.Silence/beatsPerSilence/2, time.Until(o.Heartbeats.nextDue))
 	}
 	o.reconciled = time.Time{}
 	return o.config.Silence / 2
@@ -103,7 +106,10 @@ func (o *Replicator) stepViews() view.Output {
 	for {
 		epoch := v.machine.View.Epoch()
 		in := o.input()
-		out := v.machine.Step(v.now(), in)
+		now := v.now()
+		v.machine.SetDownAfter(v.neededDownAfter())
+		v.reportSignsOfLife(now)
+		out := v.machine.Step(now, in)
 		if v.machine.View.Epoch() != epoch {
 			v.noteTakeover()
 			v.takeover = false

@@ -82,7 +82,7 @@ func New(c Config) *Replicator {
 	o.Executor.Handle(comparison, o.Comparisons.answer)
 	o.watchdog = watchdog.Watchdog{Period: c.Silence / beatsPerSilence / 2, Delegate: o.delegate}
 	o.Calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState}
+	o.state = State{compatState: ownCompatState, Rewinds: true}
 	o.runCtx, o.cancelRun = context.WithCancel(context.Background())
 	return o
 }
@@ -91,7 +91,7 @@ const (
 	// reconcileSoon is the interval between reconcile passes while the host is waiting for
 	// something, such as an election.
 	reconcileSoon = 20 * time.Millisecond
-	// beatsPerSilence is the number of heartbeats in Config.Silence.
+	// beatsPerSilence is the least number of heartbeats in Config.Silence.
 	beatsPerSilence = 10
 )
 
@@ -238,7 +238,7 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	case probeMessage:
 		o.probes.receiveProbe(m, &r)
 	case pongMessage:
-		o.probes.receivePong(m, &r)
+		o.Executor.receiveRollCallAnswer(m, o.probes.receivePong(m, &r))
 	case partialMessage:
 		return o.receivePartial(m, r.Rest, &then)
 	case replyMessage:
@@ -326,6 +326,7 @@ func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 // subscriptions and the light host session.
 func (o *Replicator) unlink(m *member, now time.Time) {
 	o.queue.push(executorJob{abandon: m.link})
+	o.Executor.endRollCall(m)
 	o.Calls.orphanAll(m)
 	o.Lead.endFeed(m)
 	if o.followed.link == m.link {
@@ -378,7 +379,7 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	rules.View = cmp.Or(rules.View, m.received.View)
 	answer := o.runsRules() && !m.state.Light && v.machine.Receive(v.now(), *rules, m.addrs)
 	m.unanswered = m.unanswered || answer
-	if answer || isNews(rules, &m.received) || !o.isSettled() {
+	if answer || rules.IsNewsAfter(&m.received) || !o.isSettled() {
 		o.wake()
 	}
 	// The state machine ignores heartbeats without a send time. Clear the time, so that it never

@@ -30,7 +30,7 @@ func (v *Views) ownTakeoverAfter() time.Duration {
 		if d < 0 {
 			return view.Never
 		}
-		return min(max(d, 2*v.core.config.Silence), view.Never)
+		return min(max(d, 2*v.core.config.Silence, v.clusterDownAfter), view.Never)
 	}
 	own := bounded(v.core.host.TakeoverAfter)
 	switch {

@@ -47,6 +47,9 @@ type Views struct {
 	// clusterTakeoverAfter is the cluster's setting takeover-after. It is 0 if that is not set, and
 	// negative for never.
 	clusterTakeoverAfter time.Duration
+	clusterDownAfter     time.Duration    // the cluster's setting down-after, or 0
+	downAfter            atomic.Int64     // see DownAfter
+	falseSuspicions      []falseSuspicion // oldest first
 
 	arbiterStore arbiter.Store   // nil unless the cluster has an arbiter
 	arbiter      *arbiter.Client // nil until it is needed
@@ -99,7 +102,7 @@ func (v *Views) now() view.Time {
 func (v *Views) newMachine() {
 	h := &v.core.host
 	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: v.ownTakeoverAfter(), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart = v.core.maxGoodRoundTrip(), h.TakeoverAtStart
+	c.Prompt, c.TakeoverAtStart, c.DownAfter = v.core.maxGoodRoundTrip(), h.TakeoverAtStart, v.ownDownAfter()
 	v.core.clock.last = max(time.Since(v.core.clock.began), v.core.clock.last+1)
 	v.machine = view.New(v.core.clock.last, c, v.identity(view.HostID(v.core.config.Node)&view.MaxHostID), v.stored)
 }

@@ -142,6 +142,7 @@ var examples = map[string]struct {
 	"state-lost":       {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoState}), "a/s has lost its state directory, and waits for another host of its cluster"},
 	"host-left":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft}), "a/s has left its cluster"},
 	"host-missing":     {ofHost(cache.HostMissing), "host b/s is unreachable"},
+	"false-suspicions": {ofOrder(cache.OrderStatus{FalseSuspicions: []cache.FalseSuspicions{{Host: "b/s", Count: 3, Longest: time.Second}}}), "host b/s was taken for dead 3 times within an hour, but was only silent for up to 1s"},
 	"host-slow":        {slowHost(), "host b/s is slow"},
 	"host-behind":      {ofHost(cache.HostBehind), "host b/s is syncing"},
 	"host-unadmitted":  {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},

@@ -76,6 +76,9 @@ type Waiter struct {
 	err     error
 	served  chan struct{}
 	deliver func(reply []byte, err error) // if set, called instead of closing served; see Delegate
+	// request is the forwarded request of a pop that would lose its item if the client's host were
+	// dead. waiterRegistry.mu guards it.
+	request *replication.Request
 }
 
 // noReplyMemory is a wire.Room that refuses every reservation. One stream entry may wake thousands
@@ -271,16 +274,26 @@ func (w *Waiter) finish() {
 }
 
 // Delegate arranges for deliver to be called when the read is served. It is used instead of Wait
-// for reads forwarded by another host. deliver runs under the exclusive command lock and in the
+// for reads that another host has forwarded as request r. deliver runs under the exclusive command lock and in the
 // given term. Calling withdraw under the command lock before then cancels the read.
-func (w *Waiter) Delegate(term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
+func (w *Waiter) Delegate(r *replication.Request, term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
+	// A stream entry or a moved item stays in the database, where the queue library can find it again.
+	if w.Kind != collection.Stream && w.Destination == nil && !r.Local() {
+		w.session.space.waiters.setRemote(w, r)
+	}
 	// Let the goroutine that serves the read build even a large reply. The client is on another
 	// host, so it cannot repeat the read to build the reply itself.
 	w.reply.Room = nil
 	w.session.writes.written = nil // Drop the slice, which is shared with a session that is still in use.
 	return w.Cancel
 }
+
+// HasRemotePops reports whether a pop of another host's client is blocked on any key.
+func (s *Session) HasRemotePops() bool { return s.space.waiters.remote.Load() > 0 }
+
+// RemotePops returns the requests of other hosts whose pops are blocked on a key.
+func (s *Session) RemotePops(k Key) []*replication.Request { return s.space.waiters.remoteRequests(k) }
 
 // Cancel withdraws a read that no goroutine is waiting on. The caller holds the command lock.
 func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }

@@ -10,13 +10,15 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/db/replication"
 )
 
 // A waiterRegistry holds the blocked reads of all sessions.
 type waiterRegistry struct {
-	count atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
-	due   atomic.Bool   // ready is not empty
-	wake  chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
+	count  atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
+	remote atomic.Int64  // number of those reads that have Waiter.request set
+	due    atomic.Bool   // ready is not empty
+	wake   chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
 	// postponed is set when a read was skipped because its region was unavailable; see
 	// RetryPostponed.
 	postponed atomic.Bool
@@ -51,6 +53,10 @@ func (ws *waiterRegistry) remove(w *Waiter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.count.Add(-1)
+	if w.request != nil {
+		w.request = nil
+		ws.remote.Add(-1)
+	}
 	for _, k := range w.keys {
 		queue := slices.DeleteFunc(ws.byKey[k], func(other *Waiter) bool { return other == w })
 		if len(queue) == 0 {
@@ -59,6 +65,25 @@ func (ws *waiterRegistry) remove(w *Waiter) {
 			ws.byKey[k] = queue
 		}
 	}
+}
+
+func (ws *waiterRegistry) setRemote(w *Waiter, r *replication.Request) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	w.request = r
+	ws.remote.Add(1)
+}
+
+func (ws *waiterRegistry) remoteRequests(k Key) (list []*replication.Request) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, w := range ws.byKey[k] {
+		// One request per host is enough, and a queue may have thousands of workers.
+		if w.request != nil && !slices.ContainsFunc(list, w.request.SharesOrigin) {
+			list = append(list, w.request)
+		}
+	}
+	return list
 }
 
 // awaited reports whether a read is blocked on a key.

@@ -84,7 +84,7 @@ type client struct {
 	hungUp    bool // the client disconnected while it was blocked; valid after the wait
 	batch     requestBatch
 	out       wire.Writer  // replies that have not been passed to output yet
-	held      *[]heldReply // the parts of out that wait for a commit; nil if there are none
+	held      *heldReplies // the parts of out that wait for a commit; nil if there are none
 
 	reading readState
 	// measureLimit is the reply size that the running read may reach without reserving memory,

@@ -222,7 +222,7 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	c.trackReads(cmd, args)
 	// Run the command, and record which log entries it wrote. If the commit fails, whether those
 	// entries survived shows whether the reply is still valid.
-	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
+	held, pending, tx := heldReply{kind: c.commit.begin(cmd)}, c.batch.pending, c.commit.transactionOf(cmd)
 	from := c.runUnderCommandLock(cmd, args)
 	c.session.RetriesMisses = false
 	if held.kind != heldRead {
@@ -275,8 +275,11 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// If the reply depends on uncommitted writes, remember its position, so that it can be replaced
 	// if the commit fails.
 	if c.session.WritePermit.Uncommitted() {
-		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
-		c.commit.hold(cmd, held)
+		series := pending[min(1, len(pending)):][:len(pending)-len(c.batch.pending)]
+		held.from, held.requests = from, int32(1+len(series))
+		if c.commit.hold(cmd, held) {
+			c.commit.keep(cmd, args, series, tx)
+		}
 	}
 	c.counters.noteReply(&c.server.counts, c.counters.command, c.out.B, from)
 }

@@ -143,7 +143,7 @@ func (s *Server) askForClusterInfo(ctx context.Context) (*clusterInfo, error) {
 	if primary == 0 || !s.relays() {
 		return nil, errNoClusterInfo
 	}
-	replies, _ := s.config.Bus.Ask(ctx, primary, verbInfo, "") // a failure leaves no reply
+	replies, _ := s.config.Bus.Survey(ctx, primary, verbInfo, "") // a failure leaves no reply
 	if len(replies) == 0 || replies[0].Text == noClusterInfo {
 		return nil, errNoClusterInfo
 	}

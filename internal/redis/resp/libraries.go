@@ -99,7 +99,7 @@ func (h libraryHost) RemoteCall() (call *library.Call) {
 	}
 	// FUNCTION STATS must answer even if some host does not, so errors are ignored.
 	h.wait(receiptTimeout, func(ctx context.Context) error {
-		replies, err := peers.Ask(ctx, 0, verbSlowCall, "")
+		replies, err := peers.Survey(ctx, 0, verbSlowCall, "")
 		for i := 0; i < len(replies) && call == nil; i++ {
 			json.Unmarshal([]byte(replies[i].Text), &call)
 		}

@@ -22,7 +22,7 @@ const (
 	roundTrip = 2 * cluster.Hop
 	// lightLease is the longest time that a write waits for an unresponsive host that has cached its key. It covers that
 	// host's read lease, one renewal in flight, and the primary's next periodic check.
-	lightLease = 2400 * time.Millisecond
+	lightLease = 750 * time.Millisecond
 )
 
 // withLights runs a test on a primary, a replica and the given number of light hosts, which are numbered from 3. A

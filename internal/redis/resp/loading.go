@@ -277,6 +277,10 @@ func (s *Server) checkLoading() {
 		if r.Ordered && s.isLight() {
 			continue
 		}
+		// After a short silence, the host gets the missed changes from the log, and sends their invalidations then.
+		if r.Ordered && s.config.Replicator.Reads.HasJustLapsed() {
+			continue
+		}
 		unloaded := r.BecameUnloaded()
 		if unloaded {
 			s.tracking.invalidateRegion(r)

@@ -15,8 +15,9 @@ import (
 
 // All replies of a pipeline wait for one commit. If the primary is deposed in the meantime, the new
 // primary may have the pipeline's first writes but not the rest. The client then gets the real
-// replies for the writes that survived, and LOADING for the others. Dropping all replies instead
-// would lose, for example, a job that was popped.
+// replies for the writes that survived. The others are repeated on the new primary if possible
+// (ordered_repeat.go), and otherwise get LOADING. Dropping all replies instead would lose, for
+// example, a job that was popped.
 
 // A heldReply is a reply in client.out that may be sent only if the pending commit succeeds.
 type heldReply struct {
@@ -25,6 +26,13 @@ type heldReply struct {
 	kind     heldKind
 	database *keyspace.Database // the only database used; nil if the request may have used others
 	span     replication.Span
+	kept     keptRequest
+}
+
+// heldReplies holds the replies that wait for one commit, and a copy of their requests.
+type heldReplies struct {
+	list     []heldReply
+	requests []byte
 }
 
 // A heldKind says when a held reply may be replaced by an error.
@@ -40,7 +48,7 @@ const (
 
 // heldLists pools the lists of held replies, so that no client keeps the memory of its longest
 // pipeline.
-var heldLists = sync.Pool{New: func() any { return new([]heldReply) }}
+var heldLists = sync.Pool{New: func() any { return new(heldReplies) }}
 
 // begin is called before a command runs. It returns whether the reply could be replaced by an error
 // after a failed commit. Unless the command is read-only, it also starts recording which log
@@ -62,11 +70,12 @@ func (c commitWait) begin(cmd *command.Command) heldKind {
 	return heldOpaque
 }
 
-// hold records the reply of a command that has just run and must wait for a commit.
-func (c commitWait) hold(cmd *command.Command, r heldReply) {
+// hold records the reply of a command that has just run and must wait for a commit. It
+// returns false if the reply does not depend on the commit.
+func (c commitWait) hold(cmd *command.Command, r heldReply) (held bool) {
 	migrates := cmd.Has(command.Connection) && cmd.Has(command.MayReplicate)
 	if !cmd.TouchesData() && !cmd.Has(command.Executes) && !migrates {
-		return
+		return false
 	}
 	r.to = len(c.client.out.B)
 	if c.client.replyMode != replyOn {
@@ -76,25 +85,26 @@ func (c commitWait) hold(cmd *command.Command, r heldReply) {
 		r.database = c.client.session.Database()
 	}
 	c.add(r)
+	return true
 }
 
 func (c commitWait) add(r heldReply) {
 	if c.client.held == nil {
-		c.client.held = heldLists.Get().(*[]heldReply)
+		c.client.held = heldLists.Get().(*heldReplies)
 	}
-	*c.client.held = append(*c.client.held, r)
+	c.client.held.list = append(c.client.held.list, r)
 }
 
 func (c commitWait) release() {
-	if c.client.held != nil {
-		clear(*c.client.held)
-		*c.client.held = (*c.client.held)[:0]
-		heldLists.Put(c.client.held)
+	if held := c.client.held; held != nil {
+		clear(held.list)
+		held.list, held.requests = held.list[:0], held.requests[:0]
+		heldLists.Put(held)
 		c.client.held = nil
 	}
 }
 
-// revise replaces the replies that a failed commit has made wrong with LOADING errors. If the
+// revise replaces the replies that a failed commit has made wrong. If the
 // outcome of any request is unknown, it changes nothing and returns false.
 func (c commitWait) revise(failure error) (revised bool) {
 	deposed := errors.Is(failure, replication.ErrDeposed)
@@ -106,7 +116,7 @@ func (c commitWait) revise(failure error) (revised bool) {
 		return true
 	}
 	var refused []heldReply
-	for _, r := range *c.client.held {
+	for _, r := range c.client.held.list {
 		stands, refusable := c.classifyReply(&r, deposed)
 		switch {
 		case stands:
@@ -116,7 +126,13 @@ func (c commitWait) revise(failure error) (revised bool) {
 			return false
 		}
 	}
-	c.refuseHeld(refused)
+	switch {
+	case len(refused) == 0:
+	case c.mayRepeat(refused):
+		c.repeat(refused)
+	default:
+		c.refuseHeld(refused)
+	}
 	return true
 }
 
@@ -147,9 +163,6 @@ func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable 
 // refuseHeld rebuilds the reply buffer with LOADING errors in place of the refused replies, and
 // refuses the rest of the pipeline.
 func (c commitWait) refuseHeld(refused []heldReply) {
-	if len(refused) == 0 {
-		return
-	}
 	replies, rest, next := slices.Clone(c.client.out.B), c.client.out.Rest, 0
 	c.client.out.Truncate(0)
 	for _, r := range refused {

@@ -121,7 +121,7 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 	for _, cut := range []time.Duration{5 * time.Second, 36 * time.Second} {
 		onThreeSmallHosts(t, func(c *cluster.Cluster) {
 			queueJobs(c.Client(1))
-			c.Client(1).Run("LPUSH d job", "LPUSH e job")
+			c.Client(1).Run("LPUSH d job", "LPUSH e job", "CONFIG SET down-after 2s") // The lease must outlast the slow script.
 			worker, pipeline, late, blocked := c.Client(1), c.Client(1), c.Client(1), c.Client(1)
 			worker.Send("BRPOP", "small", "0")
 			time.Sleep(moment)

@@ -185,6 +185,7 @@ func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
 		settle()
 		c.Partition(1, 2)
 		one.Run("SET k v")
+		time.Sleep(3 * time.Second) // The link closes, so the replica cannot get the log from its buffers.
 		one.Run("XADD jobs 1 f v")
 		for range 40 {
 			one.Expect("OK", "SET", "ballast", strings.Repeat("x", 128<<10))

@@ -143,7 +143,7 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 	c.session.WritePermit.Release()
 	ctx, cancel := context.WithTimeout(c.session.Context(), peerReplyTimeout)
 	defer cancel()
-	replies, err := peers.Ask(ctx, 0, verbClient, request)
+	replies, err := peers.Survey(ctx, 0, verbClient, request)
 	if err != nil {
 		return nil, fmt.Errorf("a linked host has not answered: %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -220,8 +221,8 @@ func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 				awaitLeases(c)
 				subscriberAt(c, 3)
 				c.Isolate(3)
-				if _, took := timed(c.Client(2), "PUBLISH c waits"); took < 2*time.Second || took > lightLease {
-					c.T.Errorf("PUBLISH took %v, want 2s to %v", took, lightLease)
+				if _, took := timed(c.Client(2), "PUBLISH c waits"); took < replication.DefaultDownAfter || took > lightLease {
+					c.T.Errorf("PUBLISH took %v, want %v to %v", took, replication.DefaultDownAfter, lightLease)
 				}
 			})
 		})

@@ -350,7 +350,7 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		c.Isolate(1)
 		lost := on(1)
 		lost.Send("EVAL", "redis.call('LPOP','jobs') redis.call('SET','owner','second') redis.call('SET','lock','1')", "0")
-		time.Sleep(time.Second)
+		time.Sleep(300 * time.Millisecond) // The primary still waits for its replica.
 		c.Kill(1)
 		c.Heal()
 		time.Sleep(takeoverTime)

@@ -185,7 +185,7 @@ func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	peers := b.server.config.Bus
 	switch node {
 	case 0:
-		peers.Ask(ctx, 0, verbDrain, "")
+		peers.Survey(ctx, 0, verbDrain, "")
 	case peers.Node():
 		b.settle(ctx)
 	default:

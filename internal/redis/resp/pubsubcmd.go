@@ -88,7 +88,7 @@ func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuer
 	ctx, cancel := context.WithTimeout(ks.Context(), peerReplyTimeout)
 	defer cancel()
 	question, _ := json.Marshal(q) // cannot fail for these field types
-	replies, _ := s.config.Bus.Ask(ctx, hub, verbListing, string(question))
+	replies, _ := s.config.Bus.Survey(ctx, hub, verbListing, string(question))
 	if len(replies) > 0 {
 		err = json.Unmarshal([]byte(replies[0].Text), &all)
 	}

@@ -208,6 +208,7 @@ func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
 	for hosts, roles := range map[int]string{2: "c!P", 3: "c!Pc"} {
 		cluster.Run(t, withSettings(hosts, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			c.Client(2).Run("CONFIG SET down-after 2s")
 			c.Throttle(1, 100*time.Millisecond, 800*time.Millisecond)
 			var unready []error
 			for range 300 {

@@ -56,7 +56,7 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 		}
 		reader.Run("GET k")
 		c.Isolate(3)
-		time.Sleep(lightLease)
+		time.Sleep(2400 * time.Millisecond) // until the silent link is closed
 		expectWakings(reader, 1, "the loss of the primary")
 	})
 }

@@ -59,6 +59,8 @@ var (
 		Help: "Milliseconds by which the last in-sync replica may delay writes."})
 	TakeoverAfter = add(Setting{Name: "takeover-after", Type: waitOrNever, Default: "30s", Scope: Cluster,
 		Help: "In a cluster of two hosts, how long the replica waits for an unresponsive primary before it takes over, or never. If a host's own value is longer, that host uses its own value."})
+	DownAfter = add(Setting{Name: "down-after", Type: silence, Default: "500ms", Scope: Cluster,
+		Help: "How long a host may be silent before the others continue without it. Raise it for noisy machines or distant zones."})
 	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,
 		Help: "With always, a write is synced to disk before it is acknowledged."})
 	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Harmless: true,

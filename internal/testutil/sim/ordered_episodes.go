@@ -17,7 +17,9 @@ import (
 
 // These are the time limits that the product guarantees with the default LinkTimeout.
 const (
-	pauseForExit    = time.Second     // longest wait on other hosts after a process has provably exited
+	pauseForExit = time.Second // longest wait on other hosts after a process has provably exited
+	// pauseForDeath is the longest wait on the other hosts after one machine has died, or has lost all its links.
+	pauseForDeath   = 800 * time.Millisecond
 	pauseForSilence = 3 * time.Second // longest wait on the majority after any other fault
 	defaultTakeover = 30 * time.Second
 )
@@ -38,6 +40,9 @@ type trouble struct {
 	at    time.Duration  // when it began
 	ends  bool           // the fault is the termination of a process
 	slows bool           // the fault affects links or the CPU, so a host may be demoted as slow
+	// silences means that one host stops responding to all others at once. If that is the episode's only fault,
+	// pauseForDeath replaces pause.
+	silences bool
 
 	lightsSick bool // the light hosts may have no primary
 
@@ -133,6 +138,9 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 		return usualWrite, true
 	}
 	for _, t := range begun.troubles {
+		if t.silences && len(begun.troubles) == 1 {
+			t.pause = pauseForDeath
+		}
 		pause += t.pause
 		sick = sick || o.began < t.undecidedUntil
 		if t.until == 0 || o.began < t.until {

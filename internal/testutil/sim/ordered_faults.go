@@ -209,7 +209,8 @@ func (c *cluster) cut(l *incarnation, others []*incarnation, s Step) {
 	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*incarnation).isPrimary) {
 		sick = slices.Concat(side, others)
 	}
-	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: sick})()
+	isolates := len(side) == 1 && len(others) == len(c.fullNodes())-1 && s.Args[2] == "both" && kind != "flap"
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, silences: isolates, sick: sick})()
 	c.cutWays(side, others, s)
 }
 
@@ -287,7 +288,7 @@ func (l *incarnation) addPauses(n int32) {
 // freeze suspends a process for a while. With the argument "machine" it also cuts the host's
 // network; otherwise the kernel still accepts connections and data.
 func (c *cluster) freeze(l *incarnation, others []*incarnation, s Step) {
-	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: c.stoppedWith(l, others)})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, silences: true, sick: c.stoppedWith(l, others)})()
 	if s.Args[1] == "machine" {
 		c.blockHost(l.host, true)
 		defer c.blockHost(l.host, false)
@@ -321,7 +322,7 @@ func (c *cluster) stoppedWith(l *incarnation, others []*incarnation) []*incarnat
 // pause imitates a suspended host by partitioning it while its clients are idle. The clients resume
 // just before the network does.
 func (c *cluster) pause(l *incarnation, others []*incarnation, lasts time.Duration) {
-	defer c.begin(trouble{slows: true, pause: pauseForSilence, sick: c.stoppedWith(l, others)})()
+	defer c.begin(trouble{slows: true, pause: pauseForSilence, silences: true, sick: c.stoppedWith(l, others)})()
 	c.partitionIdle(l, lasts)
 }
 

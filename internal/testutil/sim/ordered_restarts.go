@@ -35,7 +35,7 @@ func pauseFor(how string) time.Duration {
 // ending describes the fault of terminating l. If l is the primary of two hosts and its exit cannot
 // be proven, the replica need not serve until TakeoverAfter has passed, unless there is an arbiter.
 func (c *cluster) ending(l *incarnation, others []*incarnation, how string) trouble {
-	t := trouble{pause: pauseFor(how), ends: true}
+	t := trouble{pause: pauseFor(how), ends: true, silences: pauseFor(how) == pauseForSilence}
 	if t.pause == pauseForSilence && len(others) == 1 && l.replicator().IsActivePrimary() && !c.p.hasArbiter() {
 		t.sick, t.until = others, c.now()+c.p.takeoverAfter()
 	}

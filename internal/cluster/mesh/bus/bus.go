@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh"
@@ -40,6 +41,9 @@ type Config struct {
 	// CanReceive reports whether this node has enough memory for the given number of additional
 	// bytes. It may wait for the garbage collector.
 	CanReceive func(bytes int64) bool
+	// DownAfter returns how long clients wait for a silent peer. If it is nil or returns 0, they wait
+	// until the link is closed. It must take no lock.
+	DownAfter func() time.Duration
 }
 
 // A Bus is one node's end of the bus. Its methods may be called concurrently.
@@ -47,8 +51,8 @@ type Bus struct {
 	config Config
 	meshes []*mesh.Mesh
 
-	// counts the times that a peer without a link was left with an unacknowledged message; changed
-	// under mu
+	// counts the times that a disconnected or suspected peer was left with an unacknowledged message;
+	// changed under mu
 	debts        atomic.Uint64
 	settledDebts atomic.Uint64 // the value of debts at the last successful Settle
 
@@ -67,6 +71,9 @@ type Bus struct {
 	peersCreated int // used to assign each new peer its bit
 	requests     map[uint64]*pendingRequest
 	watching     bool // a silence check is scheduled; see watchSilence
+	// abandonedWaits counts the times that clients stopped waiting for a peer, because its last link
+	// closed or it was suspected.
+	abandonedWaits uint64
 	// changed is closed when a waiter should recheck its condition; nil if there is no waiter.
 	changed chan struct{}
 }
@@ -134,6 +141,9 @@ func (b *Bus) send(p *peer, r record) Receipt {
 	b.lastSerial++
 	r.serial = b.lastSerial
 	p.queue = append(p.queue, r)
+	if p.suspected {
+		p.unawaitedBytes += recordWeight + r.size()
+	}
 	p.links[0].Link.Out.Wake()
 	return Receipt{b.lastSerial, p.bit}
 }
@@ -160,13 +170,20 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	}
 	b.mu.Unlock()
 	// Pattern matching may be slow, so it runs without the lock.
-	wanted = slices.DeleteFunc(wanted, func(c candidate) bool { return c.size(t.Name, matches) == 0 })
+	for i := range wanted {
+		wanted[i].direct = wanted[i].size(t.Name, matches)
+	}
+	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		p.recordTopic(t) // the peer may have asked for recording while the lock was released
 	}
 	for _, c := range wanted {
+		if c.direct == 0 {
+			c.unsentAt = now
+			continue
+		}
 		receipt.Add(b.sendMessage(c.peer, t, text))
 	}
 	return receipt
@@ -210,6 +227,9 @@ func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	p.links[0].Link.CountMessages(0, 1, 0)
 	receipt = b.send(p, r)
 	p.lastMessage = receipt.serial
+	if p.suspected && t != lossTopic {
+		b.markOwed(p)
+	}
 	return receipt
 }
 
@@ -243,10 +263,10 @@ func (b *Bus) IsBacklogged() bool {
 	return false
 }
 
-// Await waits until each peer has handled the records covered by the receipt, or has lost its link.
-// It returns an error if ctx is done first.
+// Await waits until each peer has handled the records covered by the receipt, has lost its link, or
+// is suspected. It returns an error if ctx is done first.
 func (b *Bus) Await(ctx context.Context, r Receipt) error {
-	behind := func(p *peer) bool { return p.hasUnacked(r) }
+	behind := func(p *peer) bool { return p.hasUnacked(r) && p.isAwaited() }
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.awaitLocked(ctx, func() bool { return !slices.ContainsFunc(b.peers, behind) })

@@ -6,8 +6,8 @@
 // Each node sends every peer a stream of records, which the peer acknowledges once it has handled
 // them. Records for a linked peer are never dropped. The queues stay bounded because callers wait
 // for the acknowledgements before they reply to a client. So a confirmed subscription is in effect
-// on all nodes, and a message is sent only to nodes that want it. A peer that stays silent during
-// such a wait is disconnected (peer_timeout.go).
+// on all nodes, and a message is sent only to nodes that want it. If a peer stays silent during
+// such a wait, the callers continue without it, and it is later disconnected (peer_timeout.go).
 //
 // Messages are numbered, so a peer that reconnects quickly resumes where it left off. Where
 // delivery cannot be guaranteed, the bus reports a loss, which means that it tells the [Server]

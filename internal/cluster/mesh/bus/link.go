@@ -82,7 +82,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 		p.queue = nil // release the array, which a burst may have made large
 	}
 	p.encoder.sent -= int(n)
-	p.silenceChecks = 0
+	p.unackedFor, p.suspected = 0, false
 	p.reconcileSubscription()
 	l.bus.wake()
 	return nil
@@ -177,6 +177,9 @@ func (b *Bus) handleBusRequest(p *peer, r *record) (forServer bool) {
 	switch r.name {
 	case verbOvertakes:
 		b.noteOvertaking(r.body)
+	case verbPing:
+	case verbUnsent:
+		b.send(p, record{kind: replyRecord, number: r.number, body: p.unsentAge()})
 	case verbOnward:
 		b.passOnward(p, r)
 	case verbRecord:

@@ -4,6 +4,7 @@ package bus
 
 import (
 	"context"
+	"slices"
 	"strconv"
 
 	"lateral/cache"
@@ -11,7 +12,7 @@ import (
 
 // One client's messages can be sent by two nodes: its own node, or the primary if it publishes from
 // a script or transaction. Before the client switches nodes, it waits until all linked peers have
-// acknowledged its messages. It never waits for a peer without a link. At such a peer, its next
+// acknowledged its messages. It never waits for a peer that is suspected or has no link. At such a peer, its next
 // message could therefore overtake an earlier one that is still in a backlog, stuck in an old
 // socket, or waiting for a commit.
 //
@@ -38,26 +39,29 @@ func (b *Bus) Node() cache.NodeID {
 }
 
 // Unsettled reports whether a publisher may have received its reply while its message is still
-// undelivered to a disconnected peer.
+// undelivered to a disconnected or suspected peer.
 func (b *Bus) Unsettled() bool { return b.debts.Load() != b.settledDebts.Load() }
 
 // Settle waits until no message from another node can overtake the messages that this node has
 // published so far, or until ctx is done.
 func (b *Bus) Settle(ctx context.Context) {
 	for {
-		owings := b.dropOwedMessages()
+		owings, abandoned := b.dropOwedMessages()
 		err := b.Await(ctx, b.Unacknowledged())
 		if err != nil {
 			return
 		}
-		if b.debts.Load() == owings { // no link has ended during the wait
+		b.mu.Lock()
+		acknowledged := b.abandonedWaits == abandoned
+		b.mu.Unlock()
+		if acknowledged {
 			b.settledDebts.Store(owings)
 			return
 		}
 	}
 }
 
-// markOwed records that a peer without a link has not acknowledged a message, so that Settle can
+// markOwed records that a disconnected or suspected peer has not acknowledged a message, so that Settle can
 // keep later messages from overtaking it.
 func (b *Bus) markOwed(p *peer) {
 	if !p.owed && !p.owedDropped {
@@ -68,16 +72,20 @@ func (b *Bus) markOwed(p *peer) {
 
 // dropOwedMessages discards the backlog of each disconnected peer that has unacknowledged messages.
 // On reconnecting, the peer then detects a loss instead of receiving those messages out of order.
-// The other nodes are asked to send that peer a loss notice too. It returns the current value of
-// b.debts.
-func (b *Bus) dropOwedMessages() (owings uint64) {
+// The other nodes are asked to send that peer a loss notice too. A suspected peer keeps its queue,
+// and gets only that notice. dropOwedMessages returns the current values of b.debts and
+// b.abandonedWaits.
+func (b *Bus) dropOwedMessages() (owings, abandonedWaits uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if !p.owed {
 			continue
 		}
-		p.owed, p.owedDropped = false, true
+		p.owed, p.owedDropped = false, !p.linked()
+		if p.linked() && !p.suspected { // The peer has returned, so Settle waits for it.
+			continue
+		}
 		if p.absence != nil {
 			p.dropQueue()
 		}
@@ -85,7 +93,7 @@ func (b *Bus) dropOwedMessages() (owings uint64) {
 			b.announceOvertaking(p.node)
 		}
 	}
-	return b.debts.Load()
+	return b.debts.Load(), b.abandonedWaits
 }
 
 // announceOvertaking asks all other linked peers to send a loss notice to node.
@@ -114,14 +122,31 @@ func (b *Bus) noteOvertaking(text string) {
 // Drain then reports a loss to all peers and returns true, and the caller must notify its own
 // subscribers. It returns false if ctx is done.
 func (b *Bus) Drain(ctx context.Context, node cache.NodeID, verb string) (lost bool) {
-	replies, _ := b.Ask(ctx, node, verb, "")
-	if len(replies) > 0 || b.hasLeft(ctx, node) || ctx.Err() != nil {
+	replies, _ := b.Survey(ctx, node, verb, "")
+	if len(replies) > 0 || b.hasLeft(ctx, node) || ctx.Err() != nil || b.fenceOnlyPeer(node) {
 		return false
 	}
 	b.ReportLoss()
 	b.mu.Lock()
 	b.announceOvertaking(node)
 	b.mu.Unlock()
+	return true
+}
+
+// fenceOnlyPeer handles a suspected node that is the only peer with subscribers or publishers. Only
+// this node can then receive that node's messages out of order, so it is enough to report a loss if
+// one of them arrives late. fenceOnlyPeer returns false in any other situation.
+func (b *Bus) fenceOnlyPeer(node cache.NodeID) (fenced bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.peerOf(node)
+	isThird := func(other *peer) bool { return other != p && !other.isExcluded() && !other.ended && !other.left }
+	if p == nil || !p.suspected || slices.ContainsFunc(b.peers, isThird) {
+		return false
+	}
+	b.lastSerial++
+	p.fence = b.lastSerial
+	b.askToFlush(p)
 	return true
 }
 

@@ -36,17 +36,22 @@ type peer struct {
 
 	// The fields in this group describe the stream to the peer. stream identifies the numbering of
 	// its messages.
-	stream        string
-	queue         []record // records that the peer has not acknowledged
-	silenceChecks int      // silence checks since the peer's last acknowledgement; see peer_timeout.go
-	encoder       encoder
-	lastMessage   uint64 // serial of the last message, or verbOvertakes request, that was queued
+	stream      string
+	queue       []record // records that the peer has not acknowledged
+	encoder     encoder
+	lastMessage uint64 // serial of the last message, or verbOvertakes request, that was queued
 	// subscription is the serial of the unacknowledged record that reports a new subscriber, or 0.
 	subscription uint64
 	published    uint64 // number of messages for the peer, including dropped messages
 	// onward holds the serials of this node's requests that the peer is still relaying to light
 	// hosts that this node has no link with.
 	onward []uint64
+
+	// The fields in this group belong to peer_timeout.go.
+	unackedFor     time.Duration // the time since the peer's last acknowledgement, counted in silence checks
+	suspected      bool          // the peer is linked but silent, so clients do not wait for it
+	unawaitedBytes int           // the bytes that were queued while the peer was suspected
+	unsentAt       time.Time     // when this node last published a message that the peer had no subscriber for
 
 	from        *link // the link on which the peer sends its stream
 	theirStream string
@@ -67,7 +72,7 @@ type peer struct {
 	// messages may be out of order, and are reported as missed instead of being delivered.
 	fence uint64
 
-	// These flags are false while the peer is linked.
+	// These flags are reset when the peer gets a link.
 	owed        bool // a message for the peer is unacknowledged, but its publisher has stopped waiting
 	owedDropped bool // those messages were discarded, so the peer will detect a loss
 
@@ -183,7 +188,7 @@ func (b *Bus) openStream(p *peer) {
 	if serves {
 		head = append(head, record{kind: servingRecord})
 	}
-	p.queue, p.encoder, p.silenceChecks = append(head, p.queue...), encoder{}, 0
+	p.queue, p.encoder, p.unackedFor, p.suspected = append(head, p.queue...), encoder{}, 0, false
 	b.askToFlush(p)
 	p.links[0].Link.Out.Wake()
 }
@@ -220,6 +225,8 @@ func (b *Bus) linkEnding(l *link) {
 		return
 	}
 	// That was the last link, so the grace period begins.
+	p.suspected = false
+	b.abandonedWaits++
 	if len(p.queue) > 0 {
 		b.markOwed(p)
 	}

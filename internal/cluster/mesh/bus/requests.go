@@ -38,6 +38,8 @@ type pendingRequest struct {
 	replies    []Reply
 	err        error
 	onAnswered func() // see whenAnswered
+	// skipsSuspected means that a suspected peer's reply is not awaited; see Survey.
+	skipsSuspected bool
 }
 
 func (q *pendingRequest) addReply(from *peer, r *record) {
@@ -51,19 +53,30 @@ func (q *pendingRequest) addReply(from *peer, r *record) {
 // Ask sends a request to the Server of the given node, or of all nodes if node is 0, and returns
 // the replies. It returns an error if one of those nodes loses its link before replying.
 func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
+	return b.collect(ctx, node, verb, text, false)
+}
+
+// Survey sends a request to the Server of the given node, or of all nodes if node is 0, on behalf of
+// a waiting client. A node that is silent for DownAfter still gets the request, but its reply is
+// left out. Survey returns an error if a node loses its link before that.
+func (b *Bus) Survey(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
+	return b.collect(ctx, node, verb, text, true)
+}
+
+func (b *Bus) collect(ctx context.Context, node cache.NodeID, verb, text string, skipsSuspected bool) ([]Reply, error) {
 	hub := b.Hub()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if node != 0 {
-		return b.awaitReplies(ctx, b.ask(verb, text, func(p *peer) bool { return p.node == node }))
+		return b.awaitReplies(ctx, b.ask(verb, text, func(p *peer) bool { return p.node == node }), skipsSuspected)
 	}
 	direct := b.ask(verb, text, func(p *peer) bool { return !p.isExcluded() && !b.isBeyondHub(p) })
 	onward := b.askOnward(b.peerOf(hub), verb, text)
-	replies, err := b.awaitReplies(ctx, direct)
+	replies, err := b.awaitReplies(ctx, direct, skipsSuspected)
 	if onward == nil {
 		return replies, err
 	}
-	_, unanswered := b.awaitReplies(ctx, onward)
+	_, unanswered := b.awaitReplies(ctx, onward, skipsSuspected)
 	more, failure := onwardReplies(onward)
 	return append(replies, more...), cmp.Or(err, unanswered, failure)
 }
@@ -71,20 +84,35 @@ func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]
 // ask sends a request to each linked peer that has a Server and for which addressed returns true.
 // The caller holds b.mu.
 func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *pendingRequest {
-	b.lastSerial++
-	q := &pendingRequest{id: b.lastSerial, awaited: map[cache.NodeID]bool{}}
-	b.requests[q.id] = q
+	q := b.newRequest()
 	for _, p := range b.peers {
 		if p.linked() && p.serves && addressed(p) {
-			q.awaited[p.node] = true
-			b.send(p, record{kind: requestRecord, number: q.id, name: verb, body: text})
+			b.addRecipient(q, p, verb, text)
 		}
 	}
 	return q
 }
 
-func (b *Bus) awaitReplies(ctx context.Context, q *pendingRequest) ([]Reply, error) {
+func (b *Bus) newRequest() *pendingRequest {
+	b.lastSerial++
+	q := &pendingRequest{id: b.lastSerial, awaited: map[cache.NodeID]bool{}}
+	b.requests[q.id] = q
+	return q
+}
+
+func (b *Bus) addRecipient(q *pendingRequest, p *peer, verb, text string) {
+	q.awaited[p.node] = true
+	b.send(p, record{kind: requestRecord, number: q.id, name: verb, body: text})
+}
+
+func (b *Bus) awaitReplies(ctx context.Context, q *pendingRequest, skipsSuspected bool) ([]Reply, error) {
 	defer delete(b.requests, q.id)
+	q.skipsSuspected = skipsSuspected
+	for _, p := range b.peers {
+		if skipsSuspected && !p.isAwaited() {
+			delete(q.awaited, p.node)
+		}
+	}
 	err := b.awaitLocked(ctx, func() bool { return len(q.awaited) == 0 })
 	return q.replies, cmp.Or(err, q.err)
 }

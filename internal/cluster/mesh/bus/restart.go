@@ -123,7 +123,7 @@ func decodeRecord(reply string) (topics []Topic, ok bool) {
 func (b *Bus) RecordMissed(ctx context.Context) (peers []cache.NodeID, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	replies, err := b.awaitReplies(ctx, b.ask(verbRecord, "", func(p *peer) bool { return p.mayPublish() && !p.isExcluded() }))
+	replies, err := b.awaitReplies(ctx, b.ask(verbRecord, "", func(p *peer) bool { return p.mayPublish() && !p.isExcluded() }), false)
 	for _, r := range replies {
 		if r.Text == recordMark {
 			peers = append(peers, r.Node)

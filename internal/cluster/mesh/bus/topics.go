@@ -117,6 +117,9 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 		for _, p := range b.peers {
 			p.subscription = b.lastSerial
 			p.reconcileSubscription()
+			if p.suspected {
+				b.checkForUnsent(p)
+			}
 		}
 	}
 	return receipt

@@ -83,7 +83,7 @@ func (d *Directory) Wants(to cache.NodeID, region, key string) bool {
 const maxQueued = 2 * MaxValue
 
 func (d *Directory) wants(s *directorySession, f fingerprint) bool {
-	if s == nil || s.slot == noSlot || s.revoked || d.invalidations[f] != nil || d.table.has(f, s.slot) {
+	if s == nil || s.slot == noSlot || s.revoked || s.owesReleases || d.invalidations[f] != nil || d.table.has(f, s.slot) {
 		return false
 	}
 	return s.backlog() < maxQueued
@@ -146,7 +146,7 @@ func (d *Directory) evictIfNearlyFull() {
 }
 
 // invalidate asks every session that holds a key to drop it, and returns the invalidation, which
-// may already be in progress. It returns nil if no session holds the key.
+// may already be in progress. It returns nil if no session with a lease holds the key.
 func (d *Directory) invalidate(f fingerprint) *invalidation {
 	if !d.table.isHeld(f) {
 		return nil
@@ -156,11 +156,17 @@ func (d *Directory) invalidate(f fingerprint) *invalidation {
 	}
 	for at := range d.table.slotsOf(f) {
 		s := d.bySlot[at]
-		if s.invalidatedAt == 0 {
+		if s.invalidatedAt == 0 && !s.lapsed {
 			s.timed, s.invalidatedAt = f, d.clock()
 		}
 		d.buffer = appendKeyMessage(d.buffer[:0], invalidationMessage, s.id, f)
 		s.link.Send(d.buffer)
+		if s.lapsed {
+			d.table.remove(f, at)
+		}
+	}
+	if !d.table.isHeld(f) {
+		return nil
 	}
 	d.invalidations[f] = new(invalidation)
 	return d.invalidations[f]
@@ -202,7 +208,10 @@ func (d *Directory) ChangingMany(logEnd uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.bySlot {
-		if s.barrier == nil {
+		if s.lapsed {
+			d.revoke(s)
+			d.closeSession(s)
+		} else if s.barrier == nil {
 			s.barrier = d.raiseBarrier(logEnd)
 			d.revoke(s)
 		}

@@ -30,7 +30,9 @@
 //
 // Grants belong to a session, and are valid only while the session has a lease. A holder begins a
 // new session, with an empty cache, for each link and each primary, and when its session is
-// revoked. The directory ends a session when the next one begins, or when its lease expires.
+// revoked. The directory ends a session when the next one begins, or when it has neither a lease nor a
+// link. If only the lease expires, writes stop waiting for the holder, which keeps its keys and is
+// still sent their invalidations.
 //
 // A new primary learns from the view which light hosts may hold a lease from its predecessor. It
 // commits nothing until each of them has begun a new session, has exited, or has been silent for a

@@ -91,8 +91,9 @@ func TestInvalidationGoesOnlyToHolders(t *testing.T) {
 	for host := range cache.NodeID(hosts) {
 		listed, pipes[host] = append(listed, host), new(pipe)
 	}
+	linked := true
 	reconcile := func(now Time) {
-		d.Reconcile(now, Terms{lease, now + lease, listed, 1000}, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
+		d.Reconcile(now, Terms{lease, now + lease, listed, 1000}, func(cache.NodeID) bool { return linked }, func(cache.NodeID) bool { return false })
 	}
 	d.Begin(func() Time { return 1 }, lease, nil)
 	reconcile(1)
@@ -111,6 +112,7 @@ func TestInvalidationGoesOnlyToHolders(t *testing.T) {
 	for host, p := range pipes {
 		must(d.Receive(1, 0, host, p, string(appendKeyMessage(nil, releaseMessage, 1, fingerprintOf("R", "0")))))
 	}
+	linked = false
 	reconcile(2 * lease)
 	if done != 1 || d.Entries() != 0 || d.Active() {
 		t.Errorf("the wait has ended %d times, and %d entries outlast the leases; want 1 and 0", done, d.Entries())

@@ -191,7 +191,7 @@ func (w *world) state() string {
 	d, s, own := &w.directory, w.directory.sessions[process], w.holder.session
 	fmt.Fprint(&b, w.now, w.log, w.committed, *w.up, *w.down, w.store, d.Barrier(), w.holder.lease.Load(), own.id, own.asked)
 	if s != nil {
-		fmt.Fprint(&b, s.id, s.until, s.asked, s.revoked, s.barrier != nil)
+		fmt.Fprint(&b, s.id, s.until, s.asked, s.revoked, s.barrier != nil, s.lapsed, s.owesReleases)
 	}
 	for _, key := range []string{"a", "b"} {
 		f := fingerprintOf("R", key)

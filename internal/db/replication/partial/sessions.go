@@ -38,6 +38,11 @@ type directorySession struct {
 	asked   Time // the light host's clock when it requested that lease
 	revoked bool // the session gets no more leases or keys
 	barrier *commitBarrier
+	// lapsed means that the lease has expired, while the light host has kept its link and its keys; see lapse.
+	lapsed bool
+	// owesReleases means that keys were invalidated during a lapse, and their releases may still arrive. The session
+	// gets no grants meanwhile, because such a release would be taken for the end of the new grant.
+	owesReleases bool
 	// queued counts the bytes of grants and change notifications since the link was last idle.
 	queued int
 
@@ -72,8 +77,8 @@ func (d *Directory) End() {
 	d.publishBarrier()
 }
 
-// Reconcile sets the limits for new leases, and closes the sessions whose lease has expired or
-// whose process has exited. It forgets the hosts that have neither a lease nor a link. It returns
+// Reconcile sets the limits for new leases, and stops waiting for the sessions whose lease has expired
+// or whose process has exited. It forgets the hosts that have neither a lease nor a link. It returns
 // the processes that may still hold a lease, sorted.
 func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
 	d.mu.Lock()
@@ -81,8 +86,12 @@ func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID
 	d.terms = t
 	for _, process := range slices.Sorted(maps.Keys(d.sessions)) {
 		s := d.sessions[process]
-		if s.until != 0 && (now >= s.until || ended(process)) {
+		switch {
+		case s.until == 0:
+		case ended(process), now >= s.until && s.revoked:
 			d.closeSession(s)
+		case now >= s.until:
+			d.lapse(s)
 		}
 		if s.until != 0 {
 			leased = append(leased, process)
@@ -104,6 +113,17 @@ func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measur
 		waited, s.waited = s.waited, 0
 	}
 	return waited, waited > 0
+}
+
+// lapse stops waiting for a session whose lease has expired, but lets the light host keep its keys. The host is still
+// sent invalidations. It reads them before its next lease, which follows on the same link, so it never serves a key
+// that has changed in the meantime.
+func (d *Directory) lapse(s *directorySession) {
+	s.until, s.lapsed, s.owesReleases = 0, true, true
+	for f := range d.invalidations {
+		d.table.remove(f, s.slot)
+		d.finishInvalidation(f)
+	}
 }
 
 // closeSession releases all keys of a session. It may be called only when the light host provably
@@ -202,6 +222,8 @@ func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *direct
 		d.bySlot[s.slot] = s
 		d.active.Store(true)
 	}
+	// If the request echoes a lease from after the lapse, the host has answered all earlier invalidations.
+	s.owesReleases, s.lapsed = s.lapsed, false
 	s.asked, s.until = asked, max(s.until, now+withClockMargin(lease))
 	message := binary.AppendUvarint(appendHead(d.buffer[:0], leaseMessage, s.id), uint64(asked))
 	d.buffer = binary.AppendUvarint(binary.AppendUvarint(message, uint64(lease)), uint64(clock))

@@ -5,7 +5,8 @@
 // Every host keeps the most recent part of the log (log.go), so any of them can continue it as the
 // next primary. A replica subscribes with its position (subscription.go). If the primary's log
 // still has that position, a [Feed] resumes from there (feed.go). Otherwise the replica discards
-// its data, and gets a full sync. There is no third case.
+// its data, and gets a full sync. If only the last few records of the replica are wrong, that full
+// sync brings only their keys (rewind.go).
 //
 // A full sync reads a few hundred keys at a time while writes are locked out, and inserts them into
 // the stream at that log position. On the replica, these keys replace whatever the earlier log

@@ -154,12 +154,7 @@ func (l *Log) FullSync(subscription uint64, commandLock sync.Locker, emit Emit, 
 	commandLock.Lock()
 	defer commandLock.Unlock()
 	from, _ := l.Position()
-	f, err := l.Resume(subscription, from)
-	if err != nil {
-		return nil, err
-	}
-	f.start.FullSync = true
-	return &FullSync{Feed: f, commandLock: commandLock, emit: emit, flush: flush}, nil
+	return l.Rewind(subscription, from, commandLock, emit, flush)
 }
 
 // Begin starts a step, and locks writers out until End. The records of the previous step must have

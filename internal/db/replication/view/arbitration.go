@@ -106,7 +106,7 @@ func (m *Machine) arbitratedLease() Time {
 	if p == nil || !p.Grants || p.View.Epoch() != m.View.Epoch() || p.Echo <= m.voidBefore {
 		return 0
 	}
-	return p.Echo + m.config.Lease
+	return m.promisedBy(p)
 }
 
 // noteReplicaExit records the exit of the replica, if the replica cannot have continued alone before its exit.
@@ -180,7 +180,9 @@ func (m *Machine) MayClaim() bool {
 // replicaClaimIsDue reports whether this replica should claim the token now. It leaves the primary a head start, so
 // that a partition normally causes no failover. After a pause, it first waits for the primary's heartbeats.
 func (m *Machine) replicaClaimIsDue() bool {
-	promiseEnded := m.now >= m.promisedUntil+m.config.Lease/8
+	// The hosts have last heard each other up to a heartbeat interval apart, so the head start must be longer than that.
+	headStart := min(m.config.Lease/8, m.downAfter/4)
+	promiseEnded := m.now >= m.supportEnd()+headStart
 	return m.free && m.MayClaim() && promiseEnded && m.now-m.awakeSince >= m.config.Lease/2 && !m.awaitsPeerWithMoreWrites()
 }
 

@@ -19,10 +19,14 @@ func (m *Machine) bootstrap() {
 	} else if m.founderSince == 0 {
 		m.founderSince = m.now
 	}
-	unaware := func(p peer) bool { return m.isResponsive(&p) && p.Ack < m.founderSince }
+	// Wait longer than DownAfter for a silent peer, because overlooking it would create a second cluster.
+	mayRun := func(p peer) bool {
+		return m.isResponsive(&p) || (p.heardAt != 0 && !p.ended && m.now-p.heardAt < m.config.Lease)
+	}
+	unaware := func(p peer) bool { return mayRun(p) && p.Ack < m.founderSince }
 	better := func(p peer) bool {
 		newer := cmp.Compare(p.Position.Time, m.in.Position.Time)
-		return m.isResponsive(&p) && p.Founder && cmp.Or(newer, prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
+		return mayRun(p) && p.Founder && cmp.Or(newer, prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
 	}
 	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, unaware) && !slices.ContainsFunc(m.peers, better)
 	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {

@@ -70,13 +70,13 @@
 // # Leases
 //
 // Reads are local, and require a lease. A voter that receives a heartbeat from the primary promises
-// not to elect another primary for Config.Lease. The primary's lease lasts as long as it has
+// not to elect another primary for Config.DownAfter (down_after.go). The primary's lease lasts as long as it has
 // promises from a majority, and a replica's lease ends no later than the primary's.
 //
 // A lease counts from when its holder sent the request, and a promise from when the request
 // arrived. So a promise always outlasts the lease that relies on it, and the clocks only need to
-// run at about the same rate. For example, with a lease of 2 s, a heartbeat that is sent at 10.0 s
-// and arrives at 10.1 s gives a lease until 12.0 s, and a promise until at least 12.1 s.
+// run at about the same rate. For example, with a lease of 0.5 s, a heartbeat that is sent at 10.0 s
+// and arrives at 10.1 s gives a lease until 10.5 s, and a promise until at least 10.6 s.
 //
 // No view that excludes a host is proposed while that host may have a lease. A view is therefore
 // safe no matter when a host learns of it.

@@ -27,7 +27,7 @@ func (m *Machine) endEpoch() {
 	// With at most two voters and no arbiter, the primary grants leases without asking the other
 	// voter. It may have done so until just now, so wait a whole lease period.
 	if !m.epochEnded && len(m.View.Voters()) <= 2 && !m.View.IsArbitrated() {
-		m.promisedUntil = m.now + withClockMargin(m.config.Lease)
+		m.holdOffUntil = m.now + withClockMargin(m.config.Lease)
 	}
 	// Retry soon, because a primary that woke up during an election and then resigned may have
 	// split the vote.
@@ -51,7 +51,7 @@ func (m *Machine) promisesHaveEnded() bool {
 		gaveUp := h.Process == m.self.Process || (p != nil && p.Over && p.View.Epoch() == m.View.Epoch())
 		return h.Current && h.ID != m.View.Primary && !gaveUp && !m.hasEnded(h)
 	}
-	return m.now >= max(m.promisedUntil, m.grantedUntil()) || (m.epochEnded && !slices.ContainsFunc(m.View.Hosts, mayRead))
+	return m.now >= max(m.supportEnd(), m.grantedUntil()) || (m.epochEnded && !slices.ContainsFunc(m.View.Hosts, mayRead))
 }
 
 // grantedUntil returns when the last lease expires that this host has granted as the primary.

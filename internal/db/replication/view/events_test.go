@@ -26,6 +26,7 @@ func (w *world) events() (list []event) {
 		if h.machine == nil {
 			kinds = []string{"start"}
 		}
+		kinds = append(kinds, h.downAfterEvents()...)
 		for _, what := range kinds {
 			list = append(list, event{what: what, host: i})
 		}
@@ -138,6 +139,14 @@ func (w *world) apply(e event) {
 		w.arbiter = arbiterModel{exists: true, serial: w.arbiter.serial + 1}
 	case "toggle": // a change of the arbiter's setting reaches one host
 		h.usesArbiter = !h.usesArbiter
+	case "shorten":
+		h.setDownAfter(shortDownAfter)
+	case "lengthen":
+		h.setDownAfter(longDownAfter)
+	case "swap-release": // a host is upgraded or rolled back; the other hosts see its process exit
+		w.end(e.host, true)
+		h.fixedLeases = !h.fixedLeases
+		w.start(e.host)
 	case "lossy":
 		h.lossy = true
 	case "linger":

@@ -20,6 +20,7 @@ const (
 	commands      = " stop failover"
 	arbiterFaults = " forget"
 	diskFaults    = " hang linger"
+	leaseChanges  = " shorten lengthen swap-release"
 	allEvents     = messageFaults + linkFaults + exits + commands + arbiterFaults
 )
 
@@ -31,6 +32,9 @@ const takeoverWindow = 4 * lease
 
 // arbitrated is the setup of two hosts that have agreed on the arbiter's first token.
 const arbitrated = "arbiter; 2s; token t0"
+
+// shortLeases makes all hosts use shortDownAfter, with five heartbeats per lease as in the product.
+const shortLeases = "interval 160ms; down-after 800ms; 2.5s"
 
 // explorations lists the model checker's configurations, each with the maximum number of events in regular and
 // nightly runs. docs/contributing/safety.md has the same table.
@@ -81,6 +85,20 @@ var explorations = []struct {
 	// The witness process is being removed, so the arbiter takes its place.
 	{"arbiter-shrinking", scope{"ddw", "arbiter; 1s; resizing; remove 0 2", allEvents, lease}, 1, 1},
 	{"arbiter-timing", scope{"dd", "interval 200ms; " + arbitrated, " cut stall isolate pause heal crash start", failoverWindow}, 1, 2},
+	{"short-pair", scope{"dd", "takeover-after never; " + shortLeases, allEvents, lease}, 1, 2},
+	{"short-witness", scope{"ddw", shortLeases, allEvents, lease}, 1, 1},
+	{"short-arbiter", scope{"dd", arbitrated + "; " + shortLeases, allEvents, lease}, 1, 2},
+	// The hosts disagree about the length of a lease, because the setting or a host's release changes.
+	{"changing-witness", scope{"ddw", shortLeases, leaseChanges + " isolate", lease / 2}, 1, 2},
+	{"changing-arbiter", scope{"dd", arbitrated + "; " + shortLeases, leaseChanges + " cut isolate", lease / 2}, 1, 2},
+	// All hosts have just shortened their leases, and the long leases are still running.
+	{"shortened-witness", scope{"ddw", "interval 160ms; 1s; down-after 800ms", " cut isolate kill crash start", lease}, 1, 2},
+	// The witness has shortened its leases, and restarts while the primary relies on its earlier promise.
+	{"shortened-restart", scope{"ddw", "interval 160ms; 1s; shorten 1; shorten 2; cut 0 1; 0.6s; cut 0 2; crash 2", " start", lease}, 1, 1},
+	// Only the primary, or only the other hosts, run a release with fixed leases.
+	{"fixed-primary", scope{"ddw", shortLeases + "; swap-release 0; 3s; failover 1 0; 3s; is Pf-", " cut isolate pause crash", lease}, 1, 2},
+	{"fixed-voters", scope{"ddw", shortLeases + "; swap-release 1; 3s; swap-release 2; 3s; is Pf-", " cut isolate pause crash", lease}, 1, 2},
+	{"fixed-arbiter", scope{"dd", arbitrated + "; " + shortLeases + "; swap-release 0; 3s; failover 1 0; 3s; is Pf", " cut isolate pause crash", lease}, 1, 2},
 }
 
 func TestMain(m *testing.M) {

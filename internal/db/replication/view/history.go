@@ -84,6 +84,23 @@ func (v *View) Contains(p Position) bool {
 	return false
 }
 
+// ForkPoint returns the last position that the primary's log has in common with a log that ends at p. forked is false
+// unless that log continues an earlier epoch beyond the point at which a later primary took over.
+func (v *View) ForkPoint(p Position) (common Position, forked bool) {
+	p = v.Earliest(p)
+	common.Index = math.MaxUint64
+	for i := v.find(v.Epoch()); i >= 0 && !p.Inexact; i = v.parent(i) {
+		e := &v.Epochs[i]
+		if e.EpochID == p.Epoch {
+			return common, common.Index < p.Index
+		}
+		if e.Start.Index < common.Index {
+			common = e.Start
+		}
+	}
+	return common, false
+}
+
 // End returns the index up to which the current primary's log includes the log of the given earlier
 // epoch.
 //

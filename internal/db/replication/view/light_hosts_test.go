@@ -24,6 +24,9 @@ type lightLease struct {
 
 func (w *world) describeLights(h *host, in *Input) {
 	in.KnowsLeases = h.out.Leads
+	if h.out.Leads && w.lights > 0 {
+		in.LightLease = min(h.out.DownAfter, lease)
+	}
 	for i, until := range h.waitsUntil {
 		if w.now < until {
 			in.LeasedLights = append(in.LeasedLights, firstLight+Process(i))
@@ -54,7 +57,7 @@ func (w *world) leaseLights(h *host) {
 			w.fail("the primary does not wait for the lease of light host %d", i)
 		}
 	}
-	i, until := w.lights-1, min(w.now+lease, h.out.Lease)
+	i, until := w.lights-1, min(w.now+min(h.out.DownAfter, lease), h.out.Lease)
 	if h.out.Writes && w.now < until && slices.Contains(h.out.Lights, firstLight+Process(i)) {
 		w.leases[i], h.waitsUntil[i] = lightLease{until, epoch}, max(h.waitsUntil[i], until)
 	}

@@ -20,7 +20,12 @@ const Never Time = math.MaxInt64 / 8
 
 // Config holds the settings of a host.
 type Config struct {
+	// Lease is the longest that any lease or promise may last, and must be the same on all hosts. It is called a lease
+	// period, and is also the unit of the timeouts for rare faults.
 	Lease time.Duration
+	// DownAfter is how long a host may be silent before this host suspects it. Up to Lease, it is also the length of
+	// new leases (down_after.go). 0 means Lease. Machine.SetDownAfter changes it.
+	DownAfter time.Duration
 	// TakeoverAfter is how long a host in a two-host cluster waits for the other before it
 	// continues alone. It is at least two leases, and may be Never. Machine.SetTakeoverAfter
 	// changes it.
@@ -74,8 +79,9 @@ type Input struct {
 	Late    []Process // replicas that delay writes
 	Drained bool      // no write is in progress, and all writes are committed
 
-	LinkedLights []Process // light hosts that want a lease
-	LeasedLights []Process // light hosts that may hold a lease
+	LinkedLights []Process     // light hosts that want a lease
+	LeasedLights []Process     // light hosts that may hold a lease
+	LightLease   time.Duration // the length of the leases that light hosts have been getting since the last step
 	// KnowsLeases is true if LeasedLights is valid. It is false just after an election, when every
 	// light host in the view may hold a lease.
 	KnowsLeases bool
@@ -101,6 +107,8 @@ type Output struct {
 	Lease   Time      // until when it may answer reads
 	Awaited []Process // the replicas that every write must reach
 	Lights  []Process // the light hosts that may be given a lease
+	// DownAfter is Config.DownAfter, or a longer time that another host needs.
+	DownAfter time.Duration
 	// LeasesEnded means that the leases of all earlier primaries had expired when this primary was
 	// elected.
 	LeasesEnded bool
@@ -153,6 +161,13 @@ type Machine struct {
 	// that epoch back, but this process must not lead it again.
 	abandoned EpochID
 
+	downAfter time.Duration // see reconcileDownAfter
+	// promisedUntil is the time until which this host has promised not to elect another primary. It outlasts views,
+	// because the primary keeps relying on the promise.
+	promisedUntil Time
+	// lightLeasesEnd is, on a primary, the time by which the leases that light hosts have received so far expire.
+	lightLeasesEnd Time
+
 	epochState
 	viewState
 }
@@ -179,10 +194,12 @@ type viewState struct {
 	installedAt Time
 	// unblockedAt is the last time at which the primary's own bad links were not blocking a view
 	// change.
-	unblockedAt   Time
-	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
-	quorumSince   Time          // since when a majority has been ready to elect a new primary
-	promisedUntil Time          // until when this host must not elect another primary
+	unblockedAt Time
+	blockedFor  time.Duration // the time since unblockedAt, as of the last step as the primary
+	quorumSince Time          // since when a majority has been ready to elect a new primary
+	// holdOffUntil is the time until which this host elects no other primary, because leases may be running that do not
+	// rest on a promise of this process. They may rest on other voters, or on this host's previous process.
+	holdOffUntil Time
 	// sealed means that this host has voted for a new primary, and accepts no more log from the old
 	// one.
 	sealed         bool
@@ -211,6 +228,7 @@ func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Behind = r.Behind || r.mayLackSharedVotes()
 	m := &Machine{Record: r, config: c, self: self, now: now, awakeSince: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
+	m.reconcileDownAfter()
 	m.sealed = r.Voted
 	return m
 }
@@ -232,7 +250,7 @@ func (m *Machine) draftView() *View {
 }
 
 func (m *Machine) beginView() {
-	m.viewState = viewState{installedAt: m.now, unblockedAt: m.now, quorumSince: m.now, promisedUntil: m.now + withClockMargin(m.config.Lease)}
+	m.viewState = viewState{installedAt: m.now, unblockedAt: m.now, quorumSince: m.now, holdOffUntil: m.now + withClockMargin(m.config.Lease)}
 }
 
 // withClockMargin lengthens a duration by 1/64, in case this host's clock runs faster than the
@@ -244,6 +262,9 @@ func withClockMargin(d time.Duration) time.Duration { return d + d/64 }
 func (m *Machine) advance(now Time) {
 	if now-m.now >= m.config.Lease {
 		m.awakeSince = now
+	}
+	if now-m.now >= min(m.downAfter, m.config.Lease)/2 {
+		m.excusePause(now)
 	}
 	m.now = now
 }
@@ -262,6 +283,9 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if !in.Unsaved {
 		m.savedAt = now
 	}
+	if in.LightLease > 0 {
+		m.lightLeasesEnd = max(m.lightLeasesEnd, now+in.LightLease)
+	}
 	// Update what is known about the peers, and adopt a newer view if one of them has it.
 	m.forgetPeers()
 	m.noteLossyLinks()
@@ -271,8 +295,9 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if m.View == nil {
 		m.bootstrap()
 	}
+	m.reconcileDownAfter()
 	if m.View == nil || m.View.HasRemoved(m.Host) {
-		return out
+		return Output{DownAfter: m.downAfter}
 	}
 	// Work toward the next view. Both stepPrimary and stepElection may install a view, so
 	// Record.Behind is updated before and after them.
@@ -296,7 +321,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
 	}
 	out.Unsteady, out.LeasesEnded = lateLinks > 1 && m.isUnsteady(m.config.Lease/2), m.leasesEnded
-	out.Refused, out.LeasesAge = m.wasRefused(), m.leasesAge
+	out.Refused, out.LeasesAge, out.DownAfter = m.wasRefused(), m.leasesAge, m.downAfter
 	if out.Leads {
 		m.lease = m.primaryLease()
 		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover
@@ -305,7 +330,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if out.Apart {
 		m.lease = 0
 	}
-	out.Follows = m.supportsPrimary() && now < m.promisedUntil && !in.Takeover
+	out.Follows = m.supportsPrimary() && now < m.supportEnd() && !in.Takeover
 	if m.View.IsInSync(m.self.Process) && !m.epochEnded && !rival {
 		out.Lease = m.lease
 	}
@@ -316,7 +341,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.epochEnded }
 
 // supportsPrimary reports whether this host accepts another host as the primary. With each
-// heartbeat it then promises again not to elect a different one for a lease period.
+// heartbeat it then promises again not to elect a different one.
 func (m *Machine) supportsPrimary() bool {
 	return m.View != nil && !m.leads() && !m.epochEnded && !m.sealed
 }
@@ -337,19 +362,24 @@ func (m *Machine) Decided(now Time, v *View) {
 }
 
 // install makes v the current view. The host then elects no other primary for a lease period,
-// because v's primary may still hold a lease from the voters of the previous view.
+// because v's primary may still hold a lease from the voters of the previous view. The primary's
+// next heartbeat can shorten that wait; see shortenHoldOff.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
 		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v), leasesAge: m.minLeaseAge(v)}
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}
+		// The light hosts may still hold leases from the previous primary.
+		if len(v.Lights) > 0 && !m.leasesEnded {
+			m.lightLeasesEnd = m.now + m.config.Lease
+		}
 	}
 	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
 	m.beginView()
 	// Do not wait a whole lease period for a primary that cannot have a lease.
 	if m.newPrimaryIsSilent() {
-		m.promisedUntil = m.now + m.config.Lease/8
+		m.promisedUntil, m.holdOffUntil = m.now, m.now+m.config.Lease/8
 	}
 }
 

@@ -31,6 +31,19 @@ type Heartbeat struct {
 	// Lease is the lease that a primary grants, counted from Echo. If it is 0, the receiver gives
 	// up the lease that it has.
 	Lease time.Duration `json:"lease,omitempty"`
+
+	// The next two fields are valid only if Status.DownAfter is set.
+	//
+	// Promise is how long, counted from Echo, the sender will elect no other primary than the receiver.
+	Promise time.Duration `json:"promise,omitempty"`
+	// Outstanding is sent by the primary. All leases that other hosts have received so far expire within this time.
+	Outstanding time.Duration `json:"outstanding,omitempty"`
+}
+
+// IsNewsAfter reports whether a heartbeat differs so much from the previous one that it must not wait for the next
+// heartbeat interval.
+func (h *Heartbeat) IsNewsAfter(last *Heartbeat) bool {
+	return h.Status != last.Status || (h.Lease == 0) != (last.Lease == 0) || (h.Promise == 0) != (last.Promise == 0) || !slices.Equal(h.Remove, last.Remove)
 }
 
 // Status is the part of a Heartbeat that is sent as soon as it changes.
@@ -40,6 +53,8 @@ type Status struct {
 	Addr string `json:"addr,omitempty"` // the receiver's address, as the sender would dial it
 
 	Grants bool `json:"grants,omitempty"` // the sender promises, counted from Echo, to elect no other primary
+	// DownAfter is how long the sender wants hosts to wait for each other. Releases up to a7161a0a do not send it.
+	DownAfter time.Duration `json:"down_after,omitempty"`
 	// Leased means that the sender holds a lease.
 	Leased bool `json:"leased,omitempty"`
 	// Over means that the sender knows that the primary has exited or resigned.
@@ -97,6 +112,7 @@ type peer struct {
 	echo Time
 
 	arrivedAt     Time // when the last heartbeat of any kind arrived
+	downAt        Time // when the peer becomes unresponsive, unless it is heard from again
 	lateAt        Time // when a heartbeat was last late or the link was lossy, or 0
 	badLinksSince Time // 0 while its links are good; see timeBadLinks
 	stoppingSince Time
@@ -150,10 +166,11 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	// Decide whether to answer at once instead of at the next heartbeat. Renewing a lease takes two
 	// round trips, and a host that gets CPU time only now and then must complete both within one
 	// time slice.
-	gap := min(m.config.Prompt, m.config.Lease/2)
+	halfLease := m.leaseLength(p) / 2
+	gap := min(m.config.Prompt, halfLease)
 	stale := p.heardAt == 0 || now-p.heardAt > gap
 	renews := h.Ack > p.Ack || p.heardAt == 0
-	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
+	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > halfLease || h.Sent-p.echo > gap))
 	// The link is late if heartbeats in either direction have taken longer than Config.Prompt.
 	if p.Ack != 0 && now-min(p.arrivedAt, h.Ack) > m.config.Prompt {
 		p.lateAt = now
@@ -166,6 +183,7 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	if renews {
 		p.heardAt, p.echo = now, h.Sent
 	}
+	m.postponeSuspicion(p, now+m.downAfterOf(p))
 	// If the peer's view is a regular successor of this host's, adopt it at once. All other cases
 	// wait for comparePeerViews.
 	descends, contested := h.View.descendsFrom(m.View)
@@ -182,8 +200,9 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 // to elect another primary, and updates its lease.
 func (m *Machine) receivePrimary(p *peer) {
 	if m.supportsPrimary() {
-		m.promisedUntil = max(m.promisedUntil, p.heardAt+withClockMargin(m.config.Lease))
+		m.promisedUntil = max(m.promisedUntil, p.heardAt+withClockMargin(m.leaseLength(p)))
 	}
+	m.shortenHoldOff(p)
 	if p.Lease == 0 || p.Echo < m.voidBefore {
 		m.lease = 0
 	} else {
@@ -222,7 +241,7 @@ func (m *Machine) Refused(now Time, addr string) {
 // primary, it may grant a lease.
 func (m *Machine) Heartbeat(to Process) Heartbeat {
 	p := m.ensurePeer(to)
-	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo}
+	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo, Promise: m.promiseTo(p)}
 	h.Status = m.OwnStatus()
 	h.Clone, h.Spared = m.isClone(p), m.leads() && m.spares(p)
 	if m.free {
@@ -245,6 +264,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	}
 	if m.leads() {
 		h.Lease = m.grantLease(p)
+		h.Outstanding = m.outstandingLeases()
 	}
 	return h
 }
@@ -257,7 +277,7 @@ func (m *Machine) OwnStatus() Status {
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
 		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
 		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), LongerWait: m.LongerWait(),
-		ArbiterToken: m.in.Arbiter.Token, AsksWaiver: m.asksWaiver, Waived: m.waived,
+		ArbiterToken: m.in.Arbiter.Token, AsksWaiver: m.asksWaiver, Waived: m.waived, DownAfter: m.downAfter,
 	}
 }
 
@@ -268,14 +288,14 @@ func (m *Machine) HasAnnouncedStop(id HostID) bool {
 	return p != nil && p.Stopping
 }
 
-// isResponsive reports whether a peer has answered within the last lease period, and has not
-// exited. p may be nil.
+// isResponsive reports whether a peer has been heard from within DownAfter, and has not exited. p
+// may be nil.
 func (m *Machine) isResponsive(p *peer) bool {
-	return p != nil && p.heardAt != 0 && !p.ended && m.now-p.heardAt < m.config.Lease
+	return p != nil && p.heardAt != 0 && !p.ended && m.now < p.downAt
 }
 
-// Misses reports whether this host is a voter, and another voter has been unresponsive for a lease
-// period. Only voters are certain to send each other heartbeats.
+// Misses reports whether this host is a voter, and another voter is unresponsive. Only voters are
+// certain to send each other heartbeats.
 func (m *Machine) Misses(id HostID) bool {
 	return id != m.Host && m.View.Host(id).Votes && m.View.Host(m.Host).Votes && m.runningPeer(id) == nil
 }

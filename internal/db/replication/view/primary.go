@@ -152,7 +152,7 @@ func (m *Machine) majorityLease(voters []HostID) Time {
 	for _, id := range voters {
 		p := m.runningPeer(id)
 		if p != nil && p.Grants && p.View.Epoch() == m.View.Epoch() && p.Echo > m.voidBefore && m.holdsVote(p.Identity, p.Moved) {
-			ends = append(ends, p.Echo+m.config.Lease)
+			ends = append(ends, m.promisedBy(p))
 		}
 	}
 	others := len(voters) / 2
@@ -172,15 +172,18 @@ func (m *Machine) grantLease(p *peer) time.Duration {
 	if h.Process != p.Process || !m.keepsInSync(h) || dropping || m.lease <= m.now {
 		return 0
 	}
-	lease := min(m.config.Lease, m.lease-m.now)
+	// The replica counts the lease from when it sent the heartbeat that arrived at heardAt.
+	lease := min(m.leaseLength(p), m.lease-p.heardAt)
 	p.grantedAt, p.leasedUntil = m.now, max(p.leasedUntil, p.heardAt+withClockMargin(lease))
 	return lease
 }
 
-// hasFailed reports whether the listed process of another host has exited, or has been unresponsive
-// for a lease period.
+// hasFailed reports whether the listed process of another host has exited, or is unresponsive.
 func (m *Machine) hasFailed(h Host) bool {
-	return m.hasEnded(h) || (!m.isResponsive(m.peer(h.Process)) && m.now-m.awakeSince >= m.config.Lease)
+	// After a start or a long pause of this process, the other host may need a lease period to reconnect.
+	p := m.peer(h.Process)
+	hadTime := m.now-m.awakeSince >= m.config.Lease || (p != nil && p.heardAt > m.awakeSince)
+	return m.hasEnded(h) || (!m.isResponsive(p) && hadTime)
 }
 
 // isDeparting reports whether a host should be dropped from the in-sync hosts because it is being

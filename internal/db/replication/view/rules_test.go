@@ -65,6 +65,11 @@ func (w *world) play(step string) {
 		w.recover()
 	case what == "interval":
 		w.interval, _ = time.ParseDuration(want)
+	case what == "down-after":
+		d, _ = time.ParseDuration(want)
+		for i := range w.hosts {
+			w.hosts[i].setDownAfter(d)
+		}
 	case step == "takeover-after never":
 		w.config.TakeoverAfter = Never
 		w.setTakeoverAfter(Never)

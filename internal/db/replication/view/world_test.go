@@ -77,6 +77,11 @@ type host struct {
 	oldRelease bool            // the host runs a release that does not know light hosts
 	waitsUntil [maxLights]Time // on a primary, when each light host's lease expires
 
+	// These settings survive a restart. fixedLeases means that the host runs a release up to a7161a0a, which ignores
+	// downAfter.
+	downAfter   time.Duration
+	fixedLeases bool
+
 	usesArbiter bool // the host's setting, which survives a restart
 	client      arbiterClient
 
@@ -209,7 +214,9 @@ func (w *world) start(i int) {
 	w.started++
 	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.oldRelease}
 	h.startedAt = w.time()
-	h.machine = New(h.startedAt, w.config, self, h.record)
+	config := w.config
+	config.DownAfter = h.ownDownAfter()
+	h.machine = New(h.startedAt, config, self, h.record)
 	w.step(i, true)
 }
 
@@ -466,7 +473,10 @@ func (w *world) beginEpoch(i int) {
 func (w *world) announce(from, to int, due bool) (news bool) {
 	h, receiver := &w.hosts[from], w.hosts[to].machine.self.Process
 	b, last := h.machine.Heartbeat(receiver), &h.sent[to]
-	news = b.Status != last.Status || (b.Lease == 0) != (last.Lease == 0)
+	if h.fixedLeases || w.hosts[to].fixedLeases {
+		b.DownAfter, b.Promise, b.Outstanding = 0, 0, 0
+	}
+	news = b.IsNewsAfter(last)
 	if news || due || last.Sent == 0 || (b.Position != last.Position && receiver == b.View.Epoch().Process) {
 		*last = b
 		m := message{from: from, to: to, beat: new(b), log: h.log, leads: h.out.Leads, awaits: slices.Contains(h.out.Awaited, receiver)}

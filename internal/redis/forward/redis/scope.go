@@ -86,7 +86,7 @@ type primaryScope struct {
 
 	// For light hosts (light.go).
 	prepared        bool // Prepare has been called for the request's first units
-	invalidating    bool // the next units must wait until light hosts release their keys
+	invalidating    bool // the next units must wait for other hosts; see invalidateNextUnits
 	grantCandidates []grantCandidate
 
 	// For a backing tier (tier.go).
@@ -262,7 +262,7 @@ func (s *primaryScope) EndUnit() (written int) {
 // park suspends the request until a session that writes one of its keys serves the blocked read.
 func (s *primaryScope) park(w *keyspace.Waiter) {
 	r := s.request
-	r.Park(w.Delegate(s.session.WritePermit.Term(), func(reply []byte, err error) {
+	r.Park(w.Delegate(r, s.session.WritePermit.Term(), func(reply []byte, err error) {
 		if w.Missed() {
 			r.Repeat()
 			return

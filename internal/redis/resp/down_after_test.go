@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/ops/health"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// maxPause is the longest that a command may wait on a surviving host, with the default settings.
+const maxPause = 800 * time.Millisecond
+
+func witnessed() cluster.Options { return withSettings(3, map[int]string{3: "Witness=true"}) }
+
+// afterStartup lets the time pass in which a host that has just started keeps its predecessor's promise.
+func afterStartup() { time.Sleep(3 * time.Second) }
+
+// silence cuts a host off for long enough to be suspected, but too briefly for its links to close.
+func silence(c *cluster.Cluster, host int, meanwhile func()) {
+	began := time.Now()
+	c.Isolate(host)
+	meanwhile()
+	time.Sleep(time.Until(began.Add(900 * time.Millisecond)))
+	c.Heal()
+	time.Sleep(3 * time.Second)
+}
+
+func TestNoCommandWaitsLongForADeadHost(t *testing.T) {
+	commands := []string{"INCR n", "GET n", "PUBLISH c hello", "SUBSCRIBE other", "CLIENT LIST", "SCRIPT LOAD return", `EVAL "redis.call('publish','c','x')" 0`}
+	for name, options := range map[string]cluster.Options{"witness": witnessed(), "three hosts": {Hosts: 3}} {
+		for dead := 1; dead <= 2; dead++ {
+			for _, command := range commands {
+				t.Run(fmt.Sprintf("%s/h%d/%s", name, dead, command), func(t *testing.T) {
+					cluster.Run(t, options, func(c *cluster.Cluster) {
+						afterStartup()
+						subscriberAt(c, dead)
+						survivor := c.Client(3 - dead)
+						c.Isolate(dead)
+						for range 2 {
+							if reply, took := timed(survivor, command); took > maxPause || strings.HasPrefix(reply, "-") {
+								t.Errorf("%s = %.60q after %v, want success within %v", command, reply, took, maxPause)
+							}
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestDownAfterDelaysTheFailover(t *testing.T) {
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		two := c.Client(2)
+		two.Expect("OK", "CONFIG", "SET", "down-after", "4s")
+		afterStartup()
+		c.Isolate(1)
+		if _, took := timed(two, "INCR n"); took < 3500*time.Millisecond || took > 4*time.Second+maxPause {
+			t.Errorf("the write waited for %v, want about 4s", took)
+		}
+		for _, bad := range []string{"100ms", "21s", "500", "never"} {
+			if reply := two.Try("CONFIG SET down-after " + bad); !strings.Contains(reply, "from 500ms to 20s") {
+				t.Errorf("CONFIG SET down-after %s = %q, want the valid range", bad, reply)
+			}
+		}
+	})
+}
+
+// A LinkTimeout in a file sets the lease to two fifths of its value, even if the value is the default.
+func TestLinkTimeoutOfAFileKeepsItsMeaning(t *testing.T) {
+	for timeout, want := range map[string]time.Duration{"5s": 2 * time.Second, "10s": 4 * time.Second} {
+		line := "LinkTimeout=" + timeout + "\n"
+		cluster.Run(t, withSettings(2, map[int]string{1: line, 2: line}), func(c *cluster.Cluster) {
+			if got := c.Nodes[2].Status().Order.DownAfter; got != want {
+				t.Errorf("DownAfter with LinkTimeout=%s is %v, want %v", timeout, got, want)
+			}
+		})
+	}
+}
+
+func TestFalseSuspicionKeepsSubscribers(t *testing.T) {
+	for silent := 1; silent <= 2; silent++ {
+		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+			afterStartup()
+			other := 3 - silent
+			far, near, publisher := subscriberAt(c, silent), subscriberAt(c, other), c.Client(other)
+			late := c.Client(other)
+			silence(c, silent, func() {
+				late.Run("SUBSCRIBE c")
+				publisher.Run("PUBLISH c during")
+			})
+			c.Client(silent).Run("PUBLISH c after")
+			for _, text := range []string{"during", "after"} {
+				expectMessage(far, text)
+				expectMessage(near, text)
+				expectMessage(late, text)
+			}
+		})
+	}
+}
+
+// A subscription is confirmed without a suspected host. If that host publishes before it learns of the subscription, the
+// subscriber has missed a message, and must be disconnected.
+func TestSubscriberThatASuspectedHostOverlookedIsDisconnected(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		afterStartup()
+		c.Partition(2, 3)
+		subscriber := subscriberAt(c, 2)
+		c.Client(3).Run("PUBLISH c missed")
+		c.Heal()
+		time.Sleep(time.Second)
+		if reply := subscriber.Try("PING"); strings.Contains(reply, "pong") {
+			t.Errorf("PING = %q, want the subscriber disconnected", reply)
+		}
+	})
+}
+
+func TestFalseSuspicionKeepsALightHostsCache(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		one, light := c.Client(1), c.Client(3)
+		one.Run("MSET kept 1 changed 1")
+		expectLocal(c, light, "1", "GET kept")
+		expectLocal(c, light, "1", "GET changed")
+		silence(c, 3, func() {
+			if _, took := timed(one, "SET changed 2"); took > maxPause {
+				t.Errorf("the write waited for %v, want at most %v", took, maxPause)
+			}
+		})
+		if reply, took := timed(light, "GET kept"); reply != "1" || took > 0 {
+			t.Errorf("GET kept = %q after %v, want 1 from the cache", reply, took)
+		}
+		expectLocal(c, light, "2", "GET changed")
+	})
+}
+
+// A load balancer must not drop the replica because the primary pauses.
+func TestReplicaStaysReadyWhileThePrimaryIsBrieflySilent(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Isolate(1)
+		time.Sleep(time.Second)
+		if err := c.Nodes[2].Ready(); err != nil {
+			t.Errorf("Ready after 1s = %v, want nil", err)
+		}
+		time.Sleep(time.Second)
+		if c.Nodes[2].Ready() == nil {
+			t.Error("Ready after 2s = nil, want an error")
+		}
+	})
+}
+
+func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
+	for name, options := range map[string]cluster.Options{"pair": {}, "witness": witnessed()} {
+		cluster.Run(t, options, func(c *cluster.Cluster) {
+			remedy := func() string {
+				st := c.Nodes[1].Status()
+				for _, p := range health.Evaluate(&st, health.ReportOf(&st, nil)).Warnings {
+					if p.Code == "false-suspicions" {
+						return p.Remedy
+					}
+				}
+				return ""
+			}
+			afterStartup()
+			for i := range 3 {
+				if got := remedy(); got != "" {
+					t.Errorf("%s: status reports %q after %d false suspicions", name, got, i)
+				}
+				silence(c, 2, func() {})
+			}
+			_, command, found := strings.Cut(remedy(), "lateral ")
+			if !found {
+				t.Fatalf("%s: remedy = %q, want a command", name, remedy())
+			}
+			c.Client(2).Run(command)
+			view := c.Nodes[1].Status().Order.View
+			silence(c, 2, func() {})
+			if got, now := remedy(), c.Nodes[1].Status().Order.View; got != "" || now != view {
+				t.Errorf("%s: after %q, status reports %q, and the view went from %d to %d", name, command, got, view, now)
+			}
+		})
+	}
+}
+
+// An item that is pushed after a host has died must not go to a worker that was blocked on that host.
+func TestDeadHostsWorkersTakeNoJob(t *testing.T) {
+	pushes := [][]string{{"LPUSH q job"}, {"MULTI", "LPUSH q job", "EXEC"}, {`EVAL "return redis.call('LPUSH',KEYS[1],'job')" 1 q`}}
+	for name, options := range map[string]cluster.Options{"replica": {Hosts: 3}, "light host": {Hosts: 3, Light: 3}} {
+		for _, push := range pushes {
+			for pusher := 1; pusher <= 2; pusher++ {
+				cluster.Run(t, options, func(c *cluster.Cluster) {
+					awaitLeases(c)
+					afterStartup()
+					for range 3 {
+						c.Client(3).Send("BRPOP", "q", "0")
+					}
+					settle()
+					conn := c.Client(pusher)
+					c.Isolate(3)
+					for _, delay := range []time.Duration{0, time.Second} {
+						time.Sleep(delay)
+						if _, took := timed(conn, push...); took > maxPause {
+							t.Errorf("%s: %q on h%d took %v, want at most %v", name, push, pusher, took, maxPause)
+						}
+					}
+					conn.Expect("#2", "LLEN", "q")
+				})
+			}
+		}
+	}
+}
+
+// Workers on a host that was only silent keep waiting, and get the jobs when their host is back.
+func TestSuspectedHostsWorkersKeepWaiting(t *testing.T) {
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		worker := c.Client(2)
+		worker.Send("BRPOP", "q", "0")
+		settle()
+		silence(c, 2, func() { c.Client(1).Expect("#1", "LPUSH", "q", "job") })
+		expectReplies(worker, "[q job]")
+	})
+}
+
+// A primary that was only silent returns with writes that its successor lacks. It takes them back without a full sync,
+// and its clients notice nothing but the pause.
+func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
+	writes := map[string]string{"INCR n": "#12", "RPUSH list old": "#3", "DEL gone": "#1", "RENAME from to": "OK", "HSET new f v": "#1"}
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		afterStartup()
+		one, two, tracking := c.Client(1), c.Client(2), c.Client(1)
+		two.Run("CONFIG SET notify-keyspace-events Kl", "MSET n 1 gone 1 from 1 untouched 1", "RPUSH list first")
+		events := c.Client(1)
+		events.Run("SUBSCRIBE __keyspace@0__:other")
+		tracking.Run("HELLO 3", "CLIENT TRACKING ON", "GET untouched")
+		pending := map[string]*respconn.Conn{}
+		for write := range writes {
+			pending[write] = c.Client(1)
+		}
+		pipeline := c.Client(1)
+		silence(c, 1, func() {
+			fmt.Fprint(pipeline, "SADD s a\r\nSADD s b\r\nECHO between\r\nMULTI\r\nINCR m\r\nEXEC\r\nSCARD s\r\n")
+			for write, conn := range pending {
+				conn.Send(strings.Fields(write)...)
+			}
+			two.Run("INCRBY n 10", "RPUSH list new", "RPUSH other item")
+		})
+		expectPrimary(c, 2)
+		for write, want := range writes {
+			if got := pending[write].Receive(); got != want {
+				t.Errorf("%s on the deposed primary = %s, want %s", write, got, want)
+			}
+		}
+		expectReplies(pipeline, "#1", "#1", "between", "OK", "QUEUED", "[#1]", "#2")
+		if !orderOf(c.Nodes[1]).Reads.HasLease() {
+			t.Fatal("the deposed primary has no lease, want it back in sync")
+		}
+		for _, conn := range []*respconn.Conn{one, two} {
+			conn.Expect("[12 nil nil 1 1]", "MGET", "n", "gone", "from", "to", "untouched")
+			conn.Expect("[first new old]", "LRANGE", "list", "0", "-1")
+		}
+		// A full sync would have cleared the client's cache, and disconnected the subscriber.
+		expectWakings(tracking, 0, "the rewind")
+		expectReplies(events, "[message __keyspace@0__:other rpush]")
+	})
+}
