@@ -85,7 +85,7 @@ var faults = []fault{
 //
 // Lateral must keep serving and keep acknowledged writes wherever the manual promises it. With a SQL witness,
 // a surviving host must serve again within 3 seconds, plus any time for which the machine stalled. The other downtimes
-// are only printed; TestOneOrder in test/faults checks them.
+// are only printed; TestFailoverPauses and TestOneOrder in test/faults check them.
 func TestFailover(t *testing.T) {
 	lab.Long(t)
 	rows := [][]string{{"fault"}}
@@ -208,9 +208,10 @@ type application struct {
 	conn  *respconn.Conn
 	count atomic.Int64 // number of acknowledged writes
 
-	answered    []string
-	unserved    time.Duration // total of the delays between acknowledgements that exceeded pace
-	longestWait time.Duration // the longest of those delays, less the time for which the machine stalled
+	answered     []string
+	unserved     time.Duration // total of the delays between acknowledgements that exceeded pace
+	longestPause time.Duration // the longest of those delays
+	longestWait  time.Duration // the longest of those delays, less the time for which the machine stalled
 }
 
 func (a *application) run(ctx context.Context, stalls *lab.StallMeter) {
@@ -221,7 +222,7 @@ func (a *application) run(ctx context.Context, stalls *lab.StallMeter) {
 			continue
 		}
 		if wait := time.Since(last) - pace; wait > pace {
-			a.unserved += wait
+			a.unserved, a.longestPause = a.unserved+wait, max(a.longestPause, wait)
 			a.longestWait = max(a.longestWait, wait-(stalls.Total()-lastStalls))
 		}
 		last, lastStalls, a.answered = time.Now(), stalls.Total(), append(a.answered, strconv.Itoa(n))

@@ -47,8 +47,8 @@ func TestSQLWitness(t *testing.T) {
 }
 
 func (r *sqlTrial) undergoAll() {
-	powerFailure := fault{"power failure", afterSilence, itself, r.restart((*process.Host).PowerOff)}
-	cut := fault{"cut from both other machines", afterSilence, itself, r.cutWithSilentHost}
+	powerFailure := fault{"power failure", afterDeath, itself, r.restart((*process.Host).PowerOff)}
+	cut := fault{"cut from both other machines", afterDeath, itself, r.cutWithSilentHost}
 	for _, f := range []fault{powerFailure, cut} {
 		r.AwaitSQLWitness()
 		r.undergo(r.After(r.primary), f)
@@ -56,7 +56,7 @@ func (r *sqlTrial) undergoAll() {
 	for _, f := range []fault{
 		powerFailure,
 		cut,
-		{"pause", afterSilence, itself, r.pause},
+		{"pause", afterDeath, itself, r.pause},
 		{"cut between the hosts", afterSilence, everybody, r.cutBetweenHosts},
 		{"restarts without the SQL server", afterExit, nobody, r.restartHostsWithoutServer},
 		{"power failure after a crash of the SQL server", afterSilence, itself, r.restart(r.crashServerThenHost)},

@@ -27,9 +27,10 @@ type trial struct {
 
 // The documented latency limits for hosts that stay available during a fault.
 const (
-	afterExit     = time.Second // after a process has provably exited
-	afterSilence  = 3 * time.Second
-	takeoverAfter = 30 * time.Second // until the replica in a two-host cluster takes over
+	afterExit     = time.Second            // after a process has provably exited
+	afterDeath    = 800 * time.Millisecond // after one host has stopped responding to all others
+	afterSilence  = 3 * time.Second        // after any other fault
+	takeoverAfter = 30 * time.Second       // until the replica in a two-host cluster takes over
 )
 
 // cutTime is long enough for the cluster to fail over from an unreachable host.
@@ -82,12 +83,12 @@ func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 		{"clean stop", afterExit, itself, stop},
 		{"kill", afterExit, itself, r.restart(kill)},
 		{"kill beside a slow host", afterSilence, itself, r.restart(r.killBesideSlowHost)},
-		{"power failure", afterSilence, silent, r.restart((*process.Host).PowerOff)},
-		{"pause", afterSilence, silent, r.pause},
-		{"cut", afterSilence, minority, r.cut(r.Isolate)},
+		{"power failure", afterDeath, silent, r.restart((*process.Host).PowerOff)},
+		{"pause", afterDeath, silent, r.pause},
+		{"cut", afterDeath, minority, r.cut(r.Isolate)},
 		{"one-way cut", afterSilence, minority, r.cut(r.mute)},
 		{"cut of one link", afterSilence, linkEnd, r.cut(func(h *process.Host) { r.Partition(h, r.After(h)) })},
-		{"rejecting firewall", afterSilence, minority, r.cut(r.Reject)},
+		{"rejecting firewall", afterDeath, minority, r.cut(r.Reject)},
 		{"flapping link", afterSilence, linkEnd, r.flap},
 		{"clock steps", afterExit, nobody, r.stepClock},
 	}

@@ -46,6 +46,16 @@ func (s *soak) fail(h *host, wait time.Duration) {
 	s.traffic.jobs.expectLostAnswers()
 }
 
+// failSilently tells the checkers that h is about to stop responding to all other hosts. The latest release has longer
+// leases.
+func (s *soak) failSilently(h *host) {
+	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
+		s.fail(h, afterSilence)
+		return
+	}
+	s.fail(h, calmWait)
+}
+
 // checkSurvivors checks that the other hosts report an unavailable host and keep serving, then runs an
 // operator task on one of them.
 func (s *soak) checkSurvivors(away *host) {
@@ -108,7 +118,7 @@ func (s *soak) crashUnderWrites(h *host) {
 }
 
 func (s *soak) powerOff(h *host) {
-	s.fail(h, afterSilence)
+	s.failSilently(h)
 	h.life.ends()
 	h.PowerOff()
 }
@@ -123,7 +133,7 @@ func (s *soak) powerFailure(h *host) {
 // pause suspends a service with SIGSTOP, as if its whole machine were paused. It disables systemd's
 // watchdog, which would restart the service during a long task.
 func (s *soak) pause(h *host) {
-	s.fail(h, afterSilence)
+	s.failSilently(h)
 	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
 	s.checkSurvivors(h)
 	s.repair()
@@ -136,7 +146,7 @@ func (s *soak) heal() {
 }
 
 func (s *soak) cut(h *host) {
-	s.fail(h, afterSilence)
+	s.failSilently(h)
 	s.Isolate(h.Host)
 	s.checkSurvivors(h)
 	s.awaitProblem([]*host{h}, h)
@@ -146,7 +156,7 @@ func (s *soak) cut(h *host) {
 // longCut partitions a host until its clients get LOADING, and for longer than the takeover delay of a
 // cluster without a witness.
 func (s *soak) longCut(h *host) {
-	s.fail(h, afterSilence)
+	s.failSilently(h)
 	s.Isolate(h.Host)
 	s.awaitBlame(h)
 	time.Sleep(38 * time.Second)
@@ -163,7 +173,7 @@ func (s *soak) mute(h *host) {
 }
 
 func (s *soak) reject(h *host) {
-	s.fail(h, afterSilence)
+	s.failSilently(h)
 	s.Reject(h.Host)
 	s.checkSurvivors(h)
 	s.heal()

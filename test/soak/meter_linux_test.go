@@ -99,10 +99,10 @@ type moment struct {
 
 func (m *meter) now() moment { return moment{time.Now(), m.starved()} }
 
-// pausedSince reports whether the starvation since then was long enough for a host's lease to expire.
+// pausedSince reports whether the starvation since then was long enough for a host's links to close.
 func (m *meter) pausedSince(then moment) bool {
-	const lease = 2 * time.Second
-	return time.Since(then.at)-m.since(then) > lease
+	const silence = 2 * time.Second
+	return time.Since(then.at)-m.since(then) > silence
 }
 
 // since returns the time elapsed since then, minus CPU starvation. After a long interval it waits for

@@ -13,8 +13,8 @@ import (
 
 // The longest waits that the guide promises on the hosts that keep serving.
 const (
-	calmWait     = time.Second // without a fault, or after a process has provably exited
-	afterSilence = 3 * time.Second
+	calmWait     = 800 * time.Millisecond // without a fault, or after one host has exited or stopped responding to all others
+	afterSilence = 3 * time.Second        // after any other fault
 )
 
 // returnLimit bounds the time from the repair of a fault until the host serves again. The guide gives
