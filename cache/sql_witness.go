@@ -13,7 +13,7 @@ type SQLWitnessStatus struct {
 	// Ready is set if either host would continue without the other host now.
 	Ready bool             `json:"ready"`
 	Hosts []SQLWitnessHost `json:"hosts,omitempty"`
-	// Disagrees is set if both hosts reach a server, but have found different rows in several checks.
+	// Disagrees is set if the hosts reach different servers, or have found different rows in several checks.
 	Disagrees bool `json:"disagrees,omitempty"`
 	// FailingFor is how long an error has kept the witness from being ready, or 0.
 	FailingFor time.Duration `json:"failing_for_ns,omitempty"`
@@ -22,7 +22,7 @@ type SQLWitnessStatus struct {
 	// Unencrypted is set if this node's links may carry the password without encryption.
 	Unencrypted bool `json:"unencrypted,omitempty"`
 	// Wait says why the witness does not let this node continue without the other host, for example
-	// SQLWitnessChoseOther. It is "" unless the node has asked.
+	// SQLWitnessChoseOther. It is "" unless the node waits.
 	Wait string `json:"wait,omitempty"`
 }
 
@@ -30,7 +30,7 @@ type SQLWitnessStatus struct {
 const (
 	SQLWitnessUnanswered   = "unanswered"    // the server has not answered yet
 	SQLWitnessChoseOther   = "chose-other"   // the other host may continue
-	SQLWitnessCannotChoose = "cannot-choose" // the server has changed, or has lost writes
+	SQLWitnessCannotChoose = "cannot-choose" // the server has changed or has lost writes, or was not ready for this process
 )
 
 // A SQLWitnessHost describes one host's access to the SQL witness.

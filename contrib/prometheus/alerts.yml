@@ -480,7 +480,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Clients get errors"
-          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: the error in the application's log shows the cause. To list the limits: lateral config show."
+          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits: lateral config show."
 
       - alert: LateralRegionEmptied
         expr: increase(lateral_region_gaps_total[15m]) > 0
@@ -623,7 +623,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: SQL witness down"
-          description: "lateral status has the details. Why it matters: if the other host stops responding now, this host's clients wait until that host or the SQL server returns. What to do: correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL: lateral config set sql-witness -."
+          description: "lateral status has the details. Why it matters: if the other host stops responding now, this host's clients wait for that host or for the SQL server, and may need lateral takeover. What to do: correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL: lateral config set sql-witness -."
 
       - alert: LateralSqlWitnessUnencrypted
         expr: lateral_health_problems{code="sql-witness-unencrypted"} > 0
@@ -635,11 +635,11 @@ groups:
 
       - alert: LateralSqlWitnessUnready
         expr: lateral_health_problems{code="sql-witness-unready"} > 0
-        for: 1m
+        for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: SQL witness unready"
-          description: "lateral status has the details. Why it matters: if a host stops responding now, the other host serves nothing until you run lateral takeover. What to do: check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again: lateral config set sql-witness -."
+          description: "lateral status has the details. Why it matters: if a host stops responding now, the other host serves nothing until you run lateral takeover. What to do: if this lasts, check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again: lateral config set sql-witness -."
 
       - alert: LateralSqlWitnessUnsupported
         expr: lateral_health_problems{code="sql-witness-unsupported"} > 0

@@ -83,7 +83,7 @@ func (v *Views) reconcileArbiter(claim string) {
 	own := v.arbiterState.Report
 	bothHaveChecked := own.HasChecked() && r.Peer.HasChecked() && own.Problem == "" && r.Peer.Problem == ""
 	switch {
-	case !bothHaveChecked, own.Token == r.Peer.Token && !own.ReachesOtherServer(r.Peer):
+	case !bothHaveChecked, own.Token == r.Peer.Token:
 		v.tokensDifferSince = time.Time{}
 	case v.tokensDifferSince.IsZero():
 		v.tokensDifferSince = time.Now()
@@ -118,13 +118,15 @@ type ArbiterStatus struct {
 	// of each has found the view's token.
 	Ready bool
 	Hosts []ArbiterHost // the two hosts, sorted by name
-	// Disagrees means that the two hosts keep finding different tokens or servers.
+	// Disagrees means that the two hosts reach different servers, or keep finding different tokens.
 	Disagrees bool
 
 	// Claiming means that this host cannot continue without the other host unless it wins the token. Outcome is the
 	// answer so far.
 	Claiming bool
 	Outcome  arbiter.Outcome
+	// LacksToken means that this host has lost both its lease and the other host, and has no token that it may claim.
+	LacksToken bool
 }
 
 // An ArbiterHost is one host's access to the arbiter. Its Report is zero unless the host is linked. A linked host has
@@ -158,8 +160,12 @@ func (v *Views) ArbiterStatus() ArbiterStatus {
 			st.Ready = st.Ready && v.machine.MayClaim()
 		}
 	}
+	isGone := func(h ArbiterHost) bool { return !h.Linked }
+	isSelf := func(h ArbiterHost) bool { return h.Self }
+	st.LacksToken = slices.ContainsFunc(st.Hosts, isSelf) && slices.ContainsFunc(st.Hosts, isGone) && !v.reads.HasLease() && !v.machine.MayClaim()
 	slices.SortStableFunc(st.Hosts, func(a, b ArbiterHost) int { return cmp.Compare(a.Name, b.Name) })
-	st.Disagrees = !v.tokensDifferSince.IsZero() && time.Since(v.tokensDifferSince) > maxTokenDifference
+	tokensDiffer := !v.tokensDifferSince.IsZero() && time.Since(v.tokensDifferSince) > maxTokenDifference
+	st.Disagrees = tokensDiffer || st.Hosts[0].ReachesOtherServer(st.Hosts[1].Report)
 	return st
 }
 
@@ -194,8 +200,11 @@ func (v *Views) arbiterWaitText() string {
 		return ", which may have continued without this host; the SQL witness cannot tell, because its server has changed or has lost writes"
 	case v.out.Claim != "" && v.arbiterState.Problem != "":
 		return " or for the SQL witness"
-	case v.arbiterStore != nil && v.core.View().SuitsArbiter() && !v.core.View().IsInSync(v.core.config.Node) && !v.out.LacksWrites && !v.out.Refused:
+	case v.arbiterStore == nil, !v.core.View().SuitsArbiter(), v.out.LacksWrites, v.out.Refused:
+	case !v.core.View().IsInSync(v.core.config.Node):
 		return ", which may have continued without this host; the SQL witness cannot choose a host that has restarted or is outdated"
+	case !v.core.View().IsArbitrated():
+		return ", which may have continued without this host; the SQL witness cannot choose, because it was not ready when the hosts lost contact"
 	}
 	return ""
 }

@@ -34,6 +34,8 @@ func (s *Store) explainLogin(err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case strings.Contains(err.Error(), "server_login_retry"): // PgBouncer does not say whether the server is down or refuses it
+		return fmt.Errorf("%w; the pooler cannot log in to the server, and its log says why", s.oneLine(err))
 	case s.isKind(err, loginRefused):
 		return refusal{s.oneLine(err)}
 	}

@@ -99,6 +99,20 @@ func (r *resolver) runLookup(host string, name *resolvedName) {
 	name.pending = nil
 }
 
+// recheck returns the error of the last lookup of a name. After an error it starts another lookup, so that a repair is
+// noticed soon.
+func (r *resolver) recheck(host string) (err error) {
+	r.mu.Lock()
+	if name := r.names[host]; name != nil {
+		err = name.err
+	}
+	r.mu.Unlock()
+	if err != nil {
+		r.refresh(host)
+	}
+	return err
+}
+
 // isResolving reports whether the first lookup of a name is still in progress.
 func (r *resolver) isResolving(host string) bool {
 	r.mu.Lock()

@@ -47,8 +47,14 @@ func TestResolverKeepsTheLastGoodAddress(t *testing.T) {
 		expect("during a slow lookup", "10.0.0.1")
 		answers <- "failure"
 		expect("after a failed lookup", "10.0.0.1")
-		time.Sleep(lookupTimeout)
+		if r.recheck("db") == nil {
+			t.Error("recheck after a failed lookup = nil, want its error")
+		}
+		answers <- "10.0.0.1"
 		synctest.Wait()
+		if err := r.recheck("db"); err != nil {
+			t.Errorf("recheck after the repair = %v, want nil", err)
+		}
 		answers <- "10.0.0.2"
 		expect("after the name has moved", "10.0.0.2")
 	})

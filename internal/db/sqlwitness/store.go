@@ -60,6 +60,8 @@ func (s *Store) Inspect() (arbiter.Route, error) {
 	err := s.pool.lastLoginError()
 	if err != nil {
 		err = fmt.Errorf("a new connection fails: %w", err)
+	} else if err = s.names.recheck(s.target.host); err != nil {
+		err = fmt.Errorf("the server's last known address still works, but would be lost in a restart: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

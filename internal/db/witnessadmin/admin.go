@@ -105,17 +105,29 @@ func (a *Admin) openStore(url, row string) (store Store, server string, err erro
 	return &locatedStore{store, a}, server, nil
 }
 
+// disagreementRetry is the time between two fresh logins while the hosts reach different servers.
+const disagreementRetry = 10 * time.Second
+
 // Run does the background work of the setting until ctx ends.
 func (a *Admin) Run(ctx context.Context) {
 	changed, stop := a.config.Shared.Changes()
 	defer stop()
 	defer a.closeStores(true)
+	var renewedAt time.Time
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
 	for ctx.Err() == nil {
 		a.closeStores(false)
 		var again <-chan time.Time
 		if _, isOn := Stored(a.config.Shared); isOn {
 			a.keepTakeoverOff(ctx)
-			a.noteFailure(a.config.Replicator.Views.ArbiterStatus())
+			st := a.config.Replicator.Views.ArbiterStatus()
+			a.noteFailure(st)
+			// The server's name may have moved, while this host's connection still leads to the old server.
+			if st.Disagrees && time.Since(renewedAt) >= disagreementRetry {
+				renewedAt = time.Now()
+				renewals.Go(func() { a.Renew(ctx) })
+			}
 			_ = a.dropNeedlessURL() // the node reports a settings file that cannot be written
 			again = time.After(time.Second)
 		}
@@ -273,6 +285,9 @@ func (a *Admin) awaitReady(ctx context.Context) {
 // TurnOff removes the cluster's SQL witness, if it has one. It needs a primary, but neither the SQL server nor the other
 // host.
 func (a *Admin) TurnOff(ctx context.Context) error {
+	if _, isOn := Stored(a.config.Shared); isOn && a.config.Replicator.Status().Obstacle != "" {
+		return errors.New("nothing was changed: this host has no primary; start the other host, or run lateral takeover if it is gone for good")
+	}
 	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
 	defer cancel()
 	return a.config.Shared.Change(ctx, func() ([]shared.Entry, error) {

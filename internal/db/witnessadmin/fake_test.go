@@ -3,6 +3,7 @@
 package witnessadmin_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type fakeServers struct {
 	hanging   map[int]bool         // the hosts whose requests are never answered
 	local     map[int]bool         // the hosts that find the server on their own machine
 	detour    map[int]string       // the server that a host reaches, whatever the URL says
+	stale     map[int]string       // the server that a host reaches until its next fresh login
 	connected map[int]int          // the open connections of each host
 	address   netip.Addr           // the address of all servers
 	pooled    bool                 // all hosts share a pool with an application
@@ -85,11 +87,7 @@ func (s *fakeStore) request(ctx context.Context, do func(server string)) (err er
 				s.connected = true
 				f.connected[s.host]++
 			}
-			server, detoured := f.detour[s.host]
-			if !detoured {
-				server = s.server
-			}
-			do(server)
+			do(cmp.Or(f.stale[s.host], f.detour[s.host], s.server))
 		}
 	})
 	if hangs {
@@ -168,6 +166,7 @@ func (s *fakeStore) Address() (address netip.Addr) {
 }
 
 func (s *fakeStore) Renew(context.Context) error {
+	s.servers.with(func() { delete(s.servers.stale, s.host) })
 	_, err := s.Inspect()
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/db/replication/arbiter"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
@@ -84,8 +85,8 @@ func TestAdviceDuringAnOutageWorks(t *testing.T) {
 			t.Helper()
 			s := r.health(survivor)
 			for _, p := range slices.Concat(s.Problems, s.Warnings) {
-				if strings.Contains(p.Remedy, "config set") || (p.Code == "sql-witness-unavailable" && !strings.Contains(p.Remedy, want)) {
-					t.Errorf("remedy of %s = %q, want %q and no config set", p.Code, p.Remedy, want)
+				if strings.Contains(p.Remedy, "config set") || (want == "lateral takeover" && strings.Contains(p.Remedy, "lateral remove")) || (p.Code == "sql-witness-unavailable" && !strings.Contains(p.Remedy, want)) {
+					t.Errorf("remedy of %s = %q, want %q and no command that is refused now", p.Code, p.Remedy, want)
 				}
 			}
 			if !health.HasCode(s.Problems, "sql-witness-unavailable") {
@@ -93,6 +94,9 @@ func TestAdviceDuringAnOutageWorks(t *testing.T) {
 			}
 		}
 		expectAdvice("lateral takeover")
+		if reply := r.tool(survivor, "LATERAL.CONFIG", "set", "sql-witness", "off"); !strings.Contains(reply, "lateral takeover") {
+			t.Errorf("reply to turning the witness off = %.200s, want a refusal that advises lateral takeover", reply)
+		}
 		if _, err := r.Nodes[survivor].Takeover(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
@@ -176,6 +180,37 @@ func TestSharedPoolIsAWarning(t *testing.T) {
 		r.expectHealth("sql-witness-shares-pool", false)
 		if got := r.health(1, 2).Survives.Hosts; got != 0 {
 			t.Errorf("survives.hosts = %d, want 0", got)
+		}
+	})
+}
+
+// The server's name has moved to a new server, and the old server is still writable. A restarted host reaches the new server.
+func TestHostsFollowAMovedName(t *testing.T) {
+	run(t, cluster.Options{}, func(t testing.TB, r rig) {
+		r.turnOn(1)
+		r.sql.with(func() { r.sql.stale, r.sql.detour[1], r.sql.detour[2] = map[int]string{1: "db"}, "green", "green" })
+		r.Restart(2)
+		r.AwaitPrimary()
+		r.expectFailover()
+	})
+}
+
+func TestWitnessThatIsNotReadyIsExplained(t *testing.T) {
+	run(t, cluster.Options{}, func(t testing.TB, r rig) {
+		r.turnOn(1)
+		r.Stop(2)
+		r.sql.with(func() { r.sql.detour[2] = "other" })
+		r.Boot(2)
+		time.Sleep(time.Second)
+		r.expectHealth("sql-witness-differs", false)
+		r.Partition(1, 2)
+		r.PowerFail(1)
+		time.Sleep(10 * time.Second)
+		if err := r.Nodes[2].Ready(); err == nil || !strings.Contains(err.Error(), "was not ready when the hosts lost contact") {
+			t.Errorf("readiness of the survivor = %v, want the witness as the reason", err)
+		}
+		if got := r.witness(2).Wait; got != cache.SQLWitnessCannotChoose {
+			t.Errorf("wait of the survivor = %q, want %q", got, cache.SQLWitnessCannotChoose)
 		}
 	})
 }

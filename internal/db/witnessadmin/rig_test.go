@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/app/node"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
@@ -128,9 +129,10 @@ func (r rig) expectFailover() (oldPrimary, newPrimary int) {
 	r.Partition(primary, replica)
 	r.await("the failover", 3*time.Second, func() bool { return r.Nodes[replica].Status().Order.IsPrimary && r.Nodes[replica].Ready() == nil })
 	r.Client(replica).Expect("v", "GET", "k")
-	if r.Nodes[primary].Ready() == nil {
-		r.T.Errorf("the old primary h%d is ready alongside the new primary", primary)
+	if node.OfNode(r.Nodes[primary].Node).Replicator().Reads.HasLease() {
+		r.T.Errorf("the old primary h%d has a lease alongside the new primary", primary)
 	}
+	r.await("the old primary to be unready", 3*time.Second, func() bool { return r.Nodes[primary].Ready() != nil })
 	return primary, replica
 }
 

@@ -271,7 +271,9 @@ func TestTakeoverByHandSpendsTheToken(t *testing.T) {
 		r.awaitReady(primary, replica)
 		r.sql.with(func() { r.sql.down[primary], r.sql.down[replica] = true, true })
 		r.Partition(primary, replica)
-		r.await("the replica's claim", time.Minute, func() bool { return r.witness(replica).Wait == cache.SQLWitnessUnanswered })
+		r.await("the replica's claim", time.Minute, func() bool {
+			return r.witness(replica).Wait == cache.SQLWitnessUnanswered && r.Nodes[replica].Status().Order.Obstacle != ""
+		})
 		if _, err := r.Nodes[replica].Takeover(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}

@@ -30,6 +30,8 @@ func (a *Admin) Status() *cache.SQLWitnessStatus {
 		}
 	}
 	switch {
+	case from.LacksToken && !from.Claiming && !a.config.Replicator.Loading():
+		st.Wait = cache.SQLWitnessCannotChoose
 	case !from.Claiming, from.Outcome == arbiter.Won:
 	case from.Outcome == arbiter.Lost:
 		st.Wait = cache.SQLWitnessChoseOther
@@ -58,7 +60,7 @@ func accessOf(h replication.ArbiterHost) string {
 func (a *Admin) noteFailure(st replication.ArbiterStatus) time.Duration {
 	hasProblem := slices.ContainsFunc(st.Hosts, func(h replication.ArbiterHost) bool { return h.Problem != "" || h.Unsupported })
 	lacksHost := slices.ContainsFunc(st.Hosts, func(h replication.ArbiterHost) bool { return !h.Linked || !h.InSync })
-	isFailing := hasProblem || (st.Used && !st.Ready && !lacksHost)
+	isFailing := hasProblem || st.Disagrees || (st.Used && !st.Ready && !lacksHost)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {

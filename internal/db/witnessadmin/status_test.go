@@ -3,6 +3,7 @@
 package witnessadmin_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -71,7 +72,9 @@ func TestWaitingHostSaysWhy(t *testing.T) {
 		expectWait := func(host int, wait, remedy string) {
 			t.Helper()
 			r.await("the reason "+wait, time.Minute, func() bool {
-				explains := func(p health.Problem) bool { return p.Code == "no-majority" && strings.Contains(p.Remedy, remedy) }
+				explains := func(p health.Problem) bool {
+					return p.Code == "no-majority" && strings.Contains(fmt.Sprint(p.Details, p.Remedy), remedy)
+				}
 				return r.witness(host).Wait == wait && slices.ContainsFunc(r.health(host).Problems, explains)
 			})
 		}

@@ -31,7 +31,7 @@ var clientConditions = []*Condition{
 		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
 		Sentence: "{subject} has just refused commands with {value}",
 		Why:      "clients get errors for valid commands",
-		Remedy:   "the error in the application's log shows the cause. To list the limits:\n    lateral config show",
+		Remedy:   "LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits:\n    lateral config show",
 	},
 	{
 		Code: "failover-unreachable", Level: Warning, Topic: TopicMesh, Headline: "No client failover", Delay: 15 * time.Minute,

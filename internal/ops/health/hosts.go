@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -182,6 +183,10 @@ func findMissingHosts(c *Cluster, report func(Problem)) {
 		}
 		p := problemOfHost(h)
 		p.Remedy = start + removeRemedy + name
+		// Of two hosts, the remaining host cannot remove the other host until it has taken over.
+		if len(all) == 2 && slices.ContainsFunc(c.Nodes, func(n cache.Status) bool { return n.Order != nil && n.Order.Obstacle == cache.ObstacleNoMajority }) {
+			p.Remedy = strings.TrimSuffix(start, ". ")
+		}
 		report(p)
 	})
 }

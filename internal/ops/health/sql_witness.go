@@ -26,7 +26,7 @@ var sqlWitnessConditions = []*Condition{
 	{
 		Code: "sql-witness-unavailable", Level: Failure, Grace: SQLWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "{node} cannot use the SQL witness: {value}",
-		Why:      "if the other host stops responding now, this host's clients wait until that host or the SQL server returns",
+		Why:      "if the other host stops responding now, this host's clients wait for that host or for the SQL server, and may need lateral takeover",
 		Remedy:   "correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL:" + setWitnessCommand,
 		Find: eachSQLWitness(func(w *cache.SQLWitnessStatus, report func(Problem)) {
 			for _, h := range w.Hosts {
@@ -66,16 +66,16 @@ var sqlWitnessConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "sql-witness-unready", Level: Failure, Relative: true, Topic: TopicMesh, Headline: "SQL witness unready", Check: CheckSQLWitness, Delay: time.Minute,
+		Code: "sql-witness-unready", Level: Failure, Grace: SQLWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL witness unready", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "the hosts reach the SQL witness, but it has not become ready for a failover",
 		Why:      noFailoverWhy,
-		Remedy:   "check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again:" + setWitnessCommand,
+		Remedy:   "if this lasts, check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again:" + setWitnessCommand,
 		Find: eachSQLWitness(func(w *cache.SQLWitnessStatus, report func(Problem)) {
 			hasCause := func(h cache.SQLWitnessHost) bool {
 				return h.State == cache.SQLWitnessFailing || h.State == cache.SQLWitnessUnsupported
 			}
-			if w.FailingFor >= SQLWitnessGrace && !w.Disagrees && !slices.ContainsFunc(w.Hosts, hasCause) {
-				report(Problem{})
+			if w.FailingFor > 0 && !w.Disagrees && !slices.ContainsFunc(w.Hosts, hasCause) {
+				report(Problem{Lasted: w.FailingFor})
 			}
 		}),
 	},
@@ -179,7 +179,7 @@ const takeoverIfGone = "If the other host is gone for good:\n    lateral takeove
 var sqlWitnessWaitRemedies = map[string]string{
 	cache.SQLWitnessUnanswered:   "restore this host's access to the SQL witness, or to the other host. " + takeoverIfGone,
 	cache.SQLWitnessChoseOther:   "restore the network to the other host, which the SQL witness has chosen to continue. " + takeoverIfGone,
-	cache.SQLWitnessCannotChoose: "start the other host, or restore the network; the SQL witness cannot choose, because its server has changed or has lost writes. " + takeoverIfGone,
+	cache.SQLWitnessCannotChoose: "start the other host, or restore the network; the SQL witness cannot choose a host. " + takeoverIfGone,
 }
 
 // survivalWithSQLWitness returns how many hosts a cluster of two in-sync hosts can lose, and the same as a sentence.

@@ -26,8 +26,8 @@ var ErrRefused = errors.New("the server has refused the user")
 
 // An Inspector is a Store that can describe its connection.
 type Inspector interface {
-	// Inspect returns the route of the last successful read. Its error says why the last attempt at a new connection has
-	// failed, even if an older connection still works. Inspect does no I/O.
+	// Inspect returns the route of the last successful read. Its error says why a new process could not connect, even if
+	// an older connection still works. Inspect does not wait for the network.
 	Inspect() (Route, error)
 }
 
