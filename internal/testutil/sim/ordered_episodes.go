@@ -22,6 +22,9 @@ const (
 	pauseForDeath   = 800 * time.Millisecond
 	pauseForSilence = 3 * time.Second // longest wait on the majority after any other fault
 	defaultTakeover = 30 * time.Second
+
+	// pauseForDeath holds for disks that sync within assumedSync.
+	assumedSync, syncsPerFailover = 5 * time.Millisecond, 16
 )
 
 const (
@@ -41,8 +44,9 @@ type trouble struct {
 	ends  bool           // the fault is the termination of a process
 	slows bool           // the fault affects links or the CPU, so a host may be demoted as slow
 	// silences means that one host stops responding to all others at once. If that is the episode's only fault,
-	// pauseForDeath replaces pause.
-	silences bool
+	// pauseForDeath plus diskDelay replaces pause.
+	silences  bool
+	diskDelay time.Duration // what disks that are slower than the manual assumes may add to a failover
 
 	lightsSick bool // the light hosts may have no primary
 
@@ -92,6 +96,7 @@ type orderedRun struct {
 // the returned function when the fault ends.
 func (c *cluster) begin(t trouble) (end func()) {
 	hosts := len(c.fullNodes())
+	t.diskDelay = syncsPerFailover * max(c.p.Set.Sync-assumedSync, 0)
 	full := slices.DeleteFunc(slices.Clone(t.sick), func(l *incarnation) bool { return c.p.isLight(l.host) })
 	t.lightsSick = len(full) > 0 && 2*len(full) >= hosts
 	if c.p.hasArbiter() && slices.ContainsFunc(full, func(l *incarnation) bool { return !c.p.isEphemeral(l.host) }) {
@@ -139,7 +144,7 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	}
 	for _, t := range begun.troubles {
 		if t.silences && len(begun.troubles) == 1 {
-			t.pause = pauseForDeath
+			t.pause = pauseForDeath + t.diskDelay
 		}
 		pause += t.pause
 		sick = sick || o.began < t.undecidedUntil

@@ -101,7 +101,8 @@ func (m *Machine) supportEnd() Time {
 // Heard records that a process last sent data of any kind at the given time. A host whose heartbeats wait behind other
 // work is busy, but not dead.
 func (m *Machine) Heard(process Process, at Time) {
-	if p := m.peer(process); p != nil {
+	// Before its first heartbeat, the peer's DownAfter is not known.
+	if p := m.peer(process); p != nil && p.heardAt != 0 {
 		m.postponeSuspicion(p, at+m.downAfterOf(p))
 	}
 }
