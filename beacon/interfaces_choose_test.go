@@ -45,6 +45,8 @@ func TestChooseInterfaces(t *testing.T) {
 		{name: "star and what sends nothing, named", names: []string{"*", "veth0"}, all: append(all[:4:4], veth0), want: "eth0/2 veth0/5"},
 		{name: "star and one of them", names: []string{"*", "eth0"}, all: all, want: "eth0/2"},
 		{name: "star with loopback only", names: []string{"*"}, all: []net.Interface{lo, eth1}, want: "lo/1"},
+		{name: "star and no IPv4 address", names: []string{"*"}, all: []net.Interface{lo, veth0}, want: "lo/1"},
+		{name: "lo on purpose", names: []string{"lo"}, all: []net.Interface{lo, veth0}, want: "lo/1"},
 		{name: "star and lo", names: []string{"*", "lo"}, all: all, want: "eth0/2 lo/1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -53,6 +55,9 @@ func TestChooseInterfaces(t *testing.T) {
 			}
 			list := choose(netip.MustParseAddr(c.group), c.names, c.all, func(netip.Addr) (string, error) { return c.route, c.err },
 				func(i *net.Interface) bool { return i.Name != "veth0" })
+			if lacks := strings.Contains(c.name, "no IPv4 address"); (list[0].noAddress != "") != lacks {
+				t.Errorf("noAddress = %q, want it set: %t", list[0].noAddress, lacks)
+			}
 			var got []string
 			for _, l := range list {
 				index := 0

@@ -31,6 +31,7 @@ func (e *endpoint) rememberPeers(ctx context.Context) {
 	var java remembered.Java
 	if e.Java != nil {
 		java = e.Java
+		e.Java.Links.KeepPartitioned()
 	}
 	dir, _ := ctx.Value(peersDirKey{}).(string)
 	e.remembered = remembered.Open(&e.Net, cmp.Or(e.n.local.StateDir, dir), java)

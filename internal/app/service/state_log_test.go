@@ -11,6 +11,16 @@ import (
 	"lateral/cache"
 )
 
+// A node of a large mesh polls its state less often, but only once it is ready.
+func TestPollIntervalGrowsWithTheMesh(t *testing.T) {
+	st := cache.Status{Endpoints: []cache.EndpointStatus{{Links: make([]cache.LinkStatus, 19)}}}
+	for ready, want := range map[bool]time.Duration{false: 500 * time.Millisecond, true: 2 * time.Second} {
+		if got := (&stateLog{ready: ready}).pollInterval(&st); got != want {
+			t.Errorf("ready = %t: interval = %v, want %v", ready, got, want)
+		}
+	}
+}
+
 // Each state change is logged once. A briefly incomplete mesh, as when a member joins, is not logged.
 func TestStateLog(t *testing.T) {
 	var b bytes.Buffer

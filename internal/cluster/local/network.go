@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/zeebo/xxh3"
+	"golang.org/x/net/ipv4"
 
 	"lateral/beacon"
 	"lateral/internal/ops/sysinfo"
@@ -41,7 +42,8 @@ type TierNetwork interface {
 	TierDialer() func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// A DatagramNetwork is a Network that can also send a UDP datagram to a single host.
+// A DatagramNetwork is a Network that can also send a UDP datagram to a single host. A datagram to a
+// multicast group reaches only the sockets of this host.
 type DatagramNetwork interface {
 	SendDatagram(from netip.Addr, to netip.AddrPort, datagram []byte) error
 }
@@ -71,6 +73,11 @@ func (Machine) SendDatagram(from netip.Addr, to netip.AddrPort, datagram []byte)
 		return err
 	}
 	defer conn.Close()
+	if to.Addr().IsMulticast() {
+		if err := ipv4.NewPacketConn(conn).SetMulticastTTL(0); err != nil {
+			return err
+		}
+	}
 	_, err = conn.Write(datagram)
 	return err
 }

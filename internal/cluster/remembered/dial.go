@@ -47,7 +47,7 @@ func (k *Keeper) dial(ctx context.Context, r record) outcome {
 	defer context.AfterFunc(k.e.Process.Life, cancel)()
 	switch {
 	case len(r.Addrs) == 0:
-		return undecided
+		return absent
 	case r.Java != "":
 		return k.dialJava(ctx, r)
 	case slices.ContainsFunc(k.e.Discoverer.Members(), r.describes):

@@ -19,6 +19,8 @@ type Java interface {
 	Recall(ctx context.Context, n JavaNode) error
 	// Forget stops dialling a Java node.
 	Forget(addr string)
+	// Introduce tells the Java nodes of this host about linked peers whose multicast does not arrive.
+	Introduce(addrs []string)
 }
 
 // A JavaNode is the state of one Java peer.

@@ -47,7 +47,7 @@ func (b *book) hear(p *peer, at time.Time) {
 // reviewMulticast updates which of the linked peers are unheard.
 func (k *Keeper) reviewMulticast(now time.Time) {
 	interval := cmp.Or(k.e.Config.AnnounceInterval, discovery.DefaultAnnounceInterval)
-	anySilent := false
+	var silent []string // the addresses of the silent peers
 	var askedAt time.Time
 	k.update(func() {
 		askedAt = k.listener.askedAt
@@ -64,10 +64,13 @@ func (k *Keeper) reviewMulticast(now time.Time) {
 				ask, limit = neverHeardAfter/4.0, neverHeardAfter
 			}
 			isSilent := p.Heard && silence > ask && !k.isOwnHost(p.Addrs[0])
-			p.unheard, anySilent = isSilent && silence > limit, anySilent || isSilent
+			p.unheard = isSilent && silence > limit
+			if isSilent {
+				silent = append(silent, p.Addrs[0])
+			}
 		}
 	})
-	if !anySilent || now.Sub(askedAt) < interval/2 {
+	if len(silent) == 0 || now.Sub(askedAt) < interval/2 {
 		return
 	}
 	counts, cause := k.e.Discoverer.Heard(), k.interfaceFault()
@@ -84,6 +87,9 @@ func (k *Keeper) reviewMulticast(now time.Time) {
 		*l = multicastListener{now, counts, cause}
 	})
 	k.e.Discoverer.Solicit()
+	if k.java != nil {
+		k.java.Introduce(silent)
+	}
 }
 
 func (k *Keeper) isOwnHost(addr string) bool {

@@ -56,6 +56,17 @@ func (h *Host) SwitchMTU(bytes int) {
 	h.link("MTU of the switch", h.lab.bridge, h.port(), func(l netlink.Link) error { return netlink.LinkSetMTU(l, bytes) })
 }
 
+// SwitchMulticast sets whether the host's switch port passes multicast to the host. No rule on the host
+// shows that it does not, as with a snooping switch that has forgotten a group.
+func (h *Host) SwitchMulticast(passes bool) {
+	h.lab.t.Helper()
+	bridge, flood := h.lab.tool("bridge", "iproute2"), map[bool]string{true: "on", false: "off"}[passes]
+	// The command inherits the network namespace of the thread that starts it.
+	h.link("multicast of the switch", h.lab.bridge, h.port(), func(netlink.Link) error {
+		return exec.Command(bridge, "link", "set", "dev", h.port(), "mcast_flood", flood).Run()
+	})
+}
+
 // normalMTU is the standard Ethernet MTU, and the lab's default.
 const normalMTU = 1500
 

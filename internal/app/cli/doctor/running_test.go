@@ -14,6 +14,15 @@ import (
 	"lateral/internal/ops/doctor"
 )
 
+// A Java node on another host counts as a neighbour.
+func TestJavaNodesAreNeighbours(t *testing.T) {
+	st := cache.Status{Endpoints: []cache.EndpointStatus{{JavaNodes: []cache.JavaNode{{ID: "1", Source: "192.0.2.7"}, {ID: "2", Source: "127.0.0.1"}}}}}
+	got, err := findNeighbours([]cache.Status{st}, nil, 0)(t.Context())
+	if err != nil || len(got) != 2 || got[0].ThisHost || !got[1].ThisHost {
+		t.Errorf("neighbours = %+v, %v, want one on another host and one on this host", got, err)
+	}
+}
+
 func TestDoctorClocks(t *testing.T) {
 	link := func(host string, skew time.Duration) cache.LinkStatus {
 		return cache.LinkStatus{To: cache.Party{Host: host, Service: "s", Endpoint: "A"}, Protocol: "mesh", Skew: skew}

@@ -20,7 +20,8 @@ import (
 // peer that multicast does not seem to reach is sent the announcements directly.
 //
 // The kernel passes such a datagram to only one of the sockets on a port. If several Java processes of one
-// host share the discovery port, the others are not reached, and are reported as not connected.
+// host share the discovery port, the others are reached only through a Lateral node on their own host; see
+// Introduce. Without one, they are reported as not connected.
 
 const (
 	// unicastInterval is the time between announcements to a connected Java node.
@@ -106,10 +107,47 @@ func (j *Side) packetsFor(n link.DiscoveredNode, from netip.Addr, oldPort int, a
 	announce(jcs.Passive, extraPort)
 	// JCS 1.3 dials the host that a datagram names, so it can also be introduced to the other Java nodes.
 	for _, other := range all {
-		addr, err := netip.ParseAddrPort(other.Addr)
-		if err == nil && other.Addr != n.Addr && other.Gen == n.Gen && !addr.Addr().IsLoopback() {
-			packets = append(packets, jcs.Packet{Gen: n.Gen, Kind: jcs.Passive, Host: addr.Addr().String(), Port: int(addr.Port()), Requester: own.Requester, Regions: other.Regions})
+		if other.Addr != n.Addr && other.Gen == n.Gen {
+			packets = append(packets, j.introduction(n.Gen, other.Addr, other.Regions)...)
 		}
 	}
 	return packets, port
+}
+
+// introduction returns the announcement of another node for JCS 1.3, or nothing if the address is unsuitable.
+func (j *Side) introduction(g *jcs.Generation, addr string, regions []string) []jcs.Packet {
+	at, err := netip.ParseAddrPort(addr)
+	if err != nil || at.Addr().IsLoopback() {
+		return nil
+	}
+	return []jcs.Packet{{Gen: g, Kind: jcs.Passive, Host: at.Addr().String(), Port: int(at.Port()), Requester: j.Requester.Load(), Regions: regions}}
+}
+
+// Introduce implements remembered.Java. Multicast still works within a host, so it announces the peers to the
+// JCS 1.3 nodes of this host on the peers' behalf.
+func (j *Side) Introduce(addrs []string) {
+	network, ok := j.e.Process.Network.(local.DatagramNetwork)
+	nodes := j.Links.Discovered()
+	i := slices.IndexFunc(nodes, func(n link.DiscoveredNode) bool {
+		return n.Gen.Family == jcs.JCS13.Family && n.Local != nil && j.e.Process.HasIP(netconn.IP(n.Addr).String())
+	})
+	if !ok || i < 0 {
+		return
+	}
+	var packets []jcs.Packet
+	for _, addr := range addrs {
+		switch known := slices.IndexFunc(nodes, func(n link.DiscoveredNode) bool { return n.Addr == addr }); {
+		case known >= 0 && nodes[known].Gen == nodes[i].Gen:
+			packets = append(packets, j.introduction(nodes[i].Gen, addr, nodes[known].Regions)...)
+		case known < 0 && !j.e.Config.Secured(): // a Lateral node with a secret may not admit these Java nodes
+			packets = append(packets, j.introduction(nodes[i].Gen, addr, j.regionNames())...)
+		}
+	}
+	for _, s := range j.e.Conn.Status() {
+		for _, p := range packets {
+			if b, err := p.Encode(&j.ser); err == nil && s.Ready() {
+				network.SendDatagram(s.Addr, j.e.Group, b) // the caller repeats this
+			}
+		}
+	}
 }

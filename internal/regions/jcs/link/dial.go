@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"lateral/cache"
@@ -65,6 +66,7 @@ func (p *peer) recordDisconnect(err error) {
 	} else {
 		p.lostAt = time.Now()
 	}
+	p.mayRun = (p.mayRun || p.conn != nil) && !errors.Is(err, syscall.ECONNREFUSED)
 	p.conn, p.downErr = nil, err
 }
 

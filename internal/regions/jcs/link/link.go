@@ -80,7 +80,8 @@ type Config struct {
 type Links struct {
 	hasPeers atomic.Bool // whether peers is not empty; written under mu
 
-	c Config
+	c                Config
+	keepsPartitioned bool // see KeepPartitioned
 
 	mu               sync.Mutex                // guards what follows
 	inbound          map[*inboundConn]bool     // all values are true

@@ -56,6 +56,7 @@ type peer struct {
 	downReason  string    // why there is no connection
 	downErr     error     // how the last connection or dial ended
 	lostAt      time.Time // when the last connection ended
+	mayRun      bool      // it has been connected, and has refused no dial since
 	// the connection of an unanswered probe, which detectGeneration continues to use
 	pendingProbe      *probeConn
 	unansweredProbeAt time.Time      // when it last left a probe unanswered
@@ -186,13 +187,16 @@ func (l *Links) startLocked(p *peer) {
 // Withdrawn records that the Java node at addr has left.
 func (l *Links) Withdrawn(addr string) { l.drop(addr, "it shut down") }
 
-// Expire drops Java nodes that have had no connection and sent no datagram for the given time. It keeps a
-// former peer whose host does not answer, because that node may be running behind a partition, and then
-// needs the changes that it has missed.
+// KeepPartitioned makes Expire keep a former peer whose host does not answer. That node may be running behind
+// a partition, and then needs the changes that it has missed. The caller must offer a way to call Forget.
+// KeepPartitioned must be called before Run.
+func (l *Links) KeepPartitioned() { l.keepsPartitioned = true }
+
+// Expire drops Java nodes that have had no connection and sent no datagram for the given time.
 func (l *Links) Expire(silence time.Duration) {
 	for _, p := range l.list() {
 		p.mu.Lock()
-		partitioned := !p.lostAt.IsZero() && netconn.Unanswered(p.downErr)
+		partitioned := l.keepsPartitioned && p.mayRun && netconn.Unanswered(p.downErr) && !jcs.IsObserver(p.requester)
 		gone := !p.configured && p.conn == nil && p.silenceLocked() > silence && !partitioned
 		p.mu.Unlock()
 		if gone {
