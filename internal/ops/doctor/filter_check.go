@@ -40,11 +40,11 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 // range.
 func (s *hostChecker) checkFilterOfPort(ctx context.Context, fs packetFilters, p Port) Finding {
 	dev, sources := s.inboundInterface(p.Service), s.peerSources(ctx, p.Service)
-	// Clients can only arrive on the main interface if the host has no other.
+	// Clients and invited hosts can only arrive on the main interface if the host has no other.
 	isOther := func(i sysinfo.Interface) bool {
 		return i.Up && !i.Loopback && len(i.Addrs) > 0 && i.Name != s.mainInterface()
 	}
-	if p.Announced && !slices.ContainsFunc(s.ifs, isOther) {
+	if (p.Announced || dev == "") && !slices.ContainsFunc(s.ifs, isOther) {
 		dev = s.mainInterface()
 	}
 	where, v, blocked := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: p.Port}, p.Addr, sources)

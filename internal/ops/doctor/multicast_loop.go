@@ -73,6 +73,9 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 		err = s.loop(ctx, netip.AddrPortFrom(g, 0), dev)
 	}
 	if err == nil {
+		err = s.loopFilteredPorts(ctx, g, dev)
+	}
+	if err == nil {
 		f.Saw = fmt.Sprintf("%s on %s: a datagram came back", g, dev)
 		return f
 	}
@@ -92,7 +95,7 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 	if through {
 		return Finding{About: f.About, Saw: fmt.Sprintf("%s on %s: a datagram to discovery's port came back; a packet filter drops other ports", g, dev)}
 	}
-	f.Severity = Failure
+	f.Severity, f.Run = Failure, distinct(f.Run)
 	f.Saw = fmt.Sprintf("%s on %s: %v", g, dev, err)
 	f.Why = "local services find each other this way, and the same rule drops packets from other hosts"
 	f.Do = "that allows discovery until the packet filter is reloaded; " + filters.persistRules(f.Run)
@@ -106,6 +109,23 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 		f.Do = "check that the interface is up, has an address and can multicast: ip addr show dev " + dev
 	}
 	return f
+}
+
+// loopFilteredPorts tries the discovery ports of the group g that a packet filter's rules may single out.
+func (s *hostChecker) loopFilteredPorts(ctx context.Context, g netip.Addr, dev string) error {
+	filters, _ := s.filters()
+	for _, o := range s.Groups {
+		if o.Addr.Addr() != g {
+			continue
+		}
+		if _, verdict := filters.evaluate(probePacket{dev: dev, proto: "udp", port: o.Addr.Port(), ipv6: g.Is6()}); verdict == verdictAccept {
+			continue
+		}
+		if err := s.loop(ctx, o.Addr, dev); errors.Is(err, errLost) {
+			return fmt.Errorf("UDP port %d: %w", o.Addr.Port(), err)
+		}
+	}
+	return nil
 }
 
 // errLost reports that the probe datagram did not come back in time.

@@ -53,7 +53,7 @@ func NewPair(keep bool, port int) (*Site, error) {
 			return nil, errors.Join(err, s.Close())
 		}
 		s.Hosts = append(s.Hosts, h)
-		s.Procs = append(s.Procs, &Proc{Host: h, Service: defaultService, Args: []string{"--state-dir", filepath.Join(home, "state")}})
+		s.Procs = append(s.Procs, &Proc{Host: h, Service: defaultService})
 		s.Cable.attach(ctx, at(h.Addr), at(private))
 	}
 	return s, nil
