@@ -171,6 +171,7 @@ var otherFileCases = []fileCase{
 	{name: "mailcache.ccf is missing", edit: func(f files) { delete(f, "groupware/mailcache.ccf") }},
 	{name: "sessions have no auxiliary", edit: withKey(sessionFile, "jcs.region.SessionCache", ""), want: reported("SessionCache")},
 	{name: "users have no auxiliary", edit: withKey(groupwareFile, "jcs.region.User", ""), want: reported("User")},
+	{name: "misspelled auxiliary", edit: withKey(adminFile, "jcs.region.User", "LTPC"), want: reported("LTPC")},
 	{name: "misspelled region", want: reported("SessionCache"),
 		edit: func(f files) { f[sessionFile] = strings.ReplaceAll(f[sessionFile], "SessionCache", "Sessioncache") }},
 	{name: "renamed auxiliary", edit: func(f files) { f[sessionFile] = strings.ReplaceAll(f[sessionFile], "SessionLTCP", "Sessions") }},

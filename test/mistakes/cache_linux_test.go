@@ -6,6 +6,7 @@ package mistakes
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 
 	"lateral/ccf/stock"
@@ -27,7 +28,11 @@ func (r *realHosts) writeAll(host int, f files) {
 
 func startCaches(r *realHosts, second files) *cacheSite {
 	s := &cacheSite{realHosts: r}
-	for host, f := range []files{stockFiles(), second} {
+	for host := range r.services {
+		f := stockFiles()
+		if host == 1 {
+			f = second
+		}
 		r.writeAll(host, f)
 		for _, service := range stock.Services {
 			client := web.NewClient(service, r.run(host, service, "--service", service, "--config", service))
@@ -36,6 +41,13 @@ func startCaches(r *realHosts, second files) *cacheSite {
 		}
 	}
 	return s
+}
+
+func (s *cacheSite) restart(signal syscall.Signal, hosts ...int) {
+	s.realHosts.restart(signal, hosts...)
+	if len(hosts) == len(s.services) {
+		s.sessions = nil // they are kept only in memory
+	}
 }
 
 func (s *cacheSite) stopFirstHost() {
@@ -71,6 +83,7 @@ func TestNetworkOfCaches(t *testing.T) {
 	}
 	try("no route", reported("no-multicast-route"), shell("ip route del 224.0.0.0/8"))
 	try("second interface", undetectable("ip route add 224.0.0.0/8 dev eth0", looksLikeOneHost), shell(secondInterface))
+	try("only IPv6", reported("no-multicast-interface"), shell("ip -4 addr flush dev eth0"))
 	try("cloned name", warned("same-identity"), shell("hostname oxgw01"))
 
 	r := newRealHosts(t)

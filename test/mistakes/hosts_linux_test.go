@@ -11,7 +11,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,22 +28,31 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// realHosts are two hosts that run lateral, and a third for clients.
+// realHosts are hosts that run lateral, usually two, and one more for clients.
 type realHosts struct {
 	*lab.Lab
 	t        *testing.T
 	binary   string
-	sockets  string // a short path, as unix sockets need
-	services [2][]*lab.Proc
+	sockets  string       // a short path, as unix sockets need
+	services [][]*service // by host
 }
 
-func newRealHosts(t *testing.T) *realHosts {
-	r := &realHosts{t: t, binary: program.Build(t)}
+// A service is a process of lateral run, with what is needed to start it again.
+type service struct {
+	*lab.Proc
+	binary, name string
+	args         []string
+}
+
+func newRealHosts(t *testing.T) *realHosts { return newHostsAndClient(t, 2) }
+
+func newHostsAndClient(t *testing.T, hosts int) *realHosts {
+	r := &realHosts{t: t, binary: program.Build(t), services: make([][]*service, hosts)}
 	var err error
 	r.sockets, err = os.MkdirTemp("", "run")
 	r.check(err)
 	t.Cleanup(func() { os.RemoveAll(r.sockets) })
-	r.Lab = lab.New(t, lab.Options{Hosts: 3})
+	r.Lab = lab.New(t, lab.Options{Hosts: hosts + 1})
 	return r
 }
 
@@ -77,13 +88,19 @@ func (r *realHosts) lateral(host int, args ...string) ([]byte, error) {
 }
 
 // run starts a service, and waits until it has opened its socket or has refused to start.
-func (r *realHosts) run(host int, service string, args ...string) (socket string) {
-	cmd := exec.Command(r.binary, append([]string{"run"}, args...)...)
+func (r *realHosts) run(host int, name string, args ...string) (socket string) {
+	s := &service{binary: r.binary, name: name, args: args}
+	r.services[host] = append(r.services[host], s)
+	return r.launch(host, s)
+}
+
+func (r *realHosts) launch(host int, s *service) (socket string) {
+	cmd := exec.Command(s.binary, append([]string{"run"}, s.args...)...)
 	cmd.Env = r.environment(host)
 	p, err := r.Hosts[host].StartCmd(cmd)
 	r.check(err)
-	r.services[host] = append(r.services[host], p)
-	socket = filepath.Join(r.runtimeDir(host), service+".sock")
+	s.Proc = p
+	socket = filepath.Join(r.runtimeDir(host), s.name+".sock")
 	lab.Eventually(r.t, lab.MaxWait, func() error {
 		if hasExited(p) {
 			return nil
@@ -94,16 +111,44 @@ func (r *realHosts) run(host int, service string, args ...string) (socket string
 	return socket
 }
 
+// restart stops all services of the hosts with a signal, and then starts them again.
+func (r *realHosts) restart(signal syscall.Signal, hosts ...int) {
+	for _, host := range hosts {
+		for _, s := range r.services[host] {
+			s.Signal(signal)
+		}
+	}
+	for _, host := range hosts {
+		for _, s := range r.services[host] {
+			if err := s.Wait(lab.MaxWait); errors.Is(err, lab.ErrRunning) {
+				r.t.Fatalf("%s of host %d has not stopped: %v", s.name, host+1, err)
+			}
+		}
+	}
+	for _, host := range hosts {
+		for _, s := range r.services[host] {
+			r.launch(host, s)
+		}
+	}
+}
+
+func (r *realHosts) allHosts() (hosts []int) {
+	for host := range r.services {
+		hosts = append(hosts, host)
+	}
+	return hosts
+}
+
 func hasExited(p *lab.Proc) bool { return !errors.Is(p.Wait(time.Millisecond), lab.ErrRunning) }
 
 func (r *realHosts) status() (healthy bool, text string) {
 	for _, p := range r.services[1] {
-		if hasExited(p) {
+		if hasExited(p.Proc) {
 			return false, strings.Join(p.Lines(), "\n")
 		}
 	}
 	healthy = true
-	for host := range 2 {
+	for host := range r.services {
 		var st health.Status
 		out, err := r.lateral(host, "status", "--json")
 		healthy = healthy && err == nil
@@ -117,15 +162,19 @@ func (r *realHosts) status() (healthy bool, text string) {
 // doctor returns the problems that the doctor shows on the second host. It leaves out the missing
 // secret, whose finding mentions every port.
 func (r *realHosts) doctor() (text string) {
-	var report doctor.Report
-	out, _ := r.lateral(1, "doctor", "--json")
-	_ = json.Unmarshal(out, &report) // invalid output counts as no findings
-	for _, f := range report.Findings {
-		if f.Severity != doctor.Ok && f.Because == "" && f.Check != "security" {
-			text += fmt.Sprintln(f.Check, f.Saw, f.Run, f.Do)
-		}
+	for _, f := range r.findings(1) {
+		text += fmt.Sprintln(f.Check, f.Saw, f.Run, f.Do)
 	}
 	return text
+}
+
+func (r *realHosts) findings(host int) []doctor.Finding {
+	var report doctor.Report
+	out, _ := r.lateral(host, "doctor", "--json")
+	_ = json.Unmarshal(out, &report) // invalid output counts as no findings
+	return slices.DeleteFunc(report.Findings, func(f doctor.Finding) bool {
+		return f.Severity == doctor.Ok || f.Because != "" || f.Check == "security"
+	})
 }
 
 func (r *realHosts) stopFirstHost() {

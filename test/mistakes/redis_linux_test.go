@@ -157,10 +157,7 @@ func TestNetworkOfRedis(t *testing.T) {
 		}
 	})
 
-	s := newRedisSite(t)
-	delete(s.flags[0], "sentinel-master-name")
-	s.write(0, "flags", "LATERAL_FLAGS="+strings.Join(s.flags[0].args(), " "))
-	for p := range s.ports(s.Hosts[0].Dir) {
+	for p := range redisPorts(t) {
 		one, both := reported(fmt.Sprint(p.Port)), reported(fmt.Sprint(p.Port))
 		switch p.Use {
 		case "discovery by multicast": // invited hosts know each other's addresses
@@ -171,6 +168,14 @@ func TestNetworkOfRedis(t *testing.T) {
 		try(fmt.Sprint(p, " on one host"), one, func(s *redisSite) { s.block(1, p) })
 		try(fmt.Sprint(p, " on both hosts"), both, func(s *redisSite) { s.block(0, p); s.block(1, p) })
 	}
+}
+
+// redisPorts returns the ports that lateral ports lists for a redisSite.
+func redisPorts(t *testing.T) map[port]bool {
+	s := newRedisSite(t)
+	delete(s.flags[0], "sentinel-master-name")
+	s.write(0, "flags", "LATERAL_FLAGS="+strings.Join(s.flags[0].args(), " "))
+	return s.ports(s.Hosts[0].Dir)
 }
 
 // Both hosts send clients away from a host whose Redis port is blocked, and back when it is open again.
@@ -203,24 +208,4 @@ func TestClientsAvoidABlockedHost(t *testing.T) {
 	awaitMaster("10.77.0.2")
 	_, err := s.lateral(1, "status", "--wait", "1m")
 	s.check(err)
-}
-
-// A restartingSite restarts its second host, instead of stopping the first.
-type restartingSite struct{ *redisSite }
-
-func (s restartingSite) stopFirstHost() {
-	s.services[1][0].Kill()
-	s.run(1, "lateral", s.flags[1].args()...)
-}
-
-// A firewall rule that blocks only new peer connections is reported at once, although clients are not affected until a restart.
-func TestPeerPortIsBlockedLater(t *testing.T) {
-	lab.Long(t)
-	t.Parallel()
-	s := newRedisSite(t).start()
-	lab.Eventually(t, lab.MaxWait, s.use)
-	for _, h := range s.Hosts[:2] {
-		h.Run("iptables", "-w", "-A", "INPUT", "-p", "tcp", "--syn", "--dport", "7462", "-j", "DROP")
-	}
-	checkOutcome(t, restartingSite{s}, reported("link-blocked"))
 }
