@@ -107,6 +107,8 @@ type EndpointStatus struct {
 	// UnheardCause is the cause, if this node can tell.
 	Unheard      []string `json:"unheard,omitempty"`
 	UnheardCause string   `json:"unheard_cause,omitempty"`
+	// PeersUnreadable says why the file with the peers of the previous process could not be read.
+	PeersUnreadable string `json:"peers_unreadable,omitempty"`
 	// MissingPeers lists the peers that may be running behind a partition, and that discovery no
 	// longer reports. Invalidated regions keep their values for at most StaleMax meanwhile.
 	MissingPeers []MissingPeer `json:"missing_peers,omitempty"`

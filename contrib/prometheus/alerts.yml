@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Java node not connected"
-          description: "lateral status has the details. Why it matters: this node misses the puts and removals of that Java node, and may serve stale values. What to do: wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. JCS 2 connects only to the nodes in its TcpServers."
+          description: "lateral status has the details. Why it matters: this node misses the puts and removals of that Java node, and may serve stale values. What to do: wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. JCS 2 connects only to the nodes in its TcpServers. Without multicast, the Java host must accept unicast UDP on the discovery port."
 
       - alert: LateralJavaUntold
         expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
@@ -451,6 +451,14 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} fell behind the start of the change log"
           description: "It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."
+
+      - alert: LateralPeersUnreadable
+        expr: lateral_health_problems{code="peers-unreadable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Former peers unknown"
+          description: "lateral status has the details. Why it matters: it has had peers before, and exchanges no changes with them. What to do: if there should be no other host, remove the file, and restart the service. Otherwise find out why multicast fails: lateral doctor."
 
       - alert: LateralPersistBesideSmall
         expr: lateral_health_problems{code="persist-beside-small"} > 0

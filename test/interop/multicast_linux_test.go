@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
@@ -28,6 +29,7 @@ type mixedSite struct {
 	services map[int]*lab.Proc
 	jvms     map[int]*jvm
 	round    int
+	more     []string // additional ccf lines for the nodes that start from now on
 }
 
 func newMixedSite(t *testing.T, g generation, hosts int) *mixedSite {
@@ -42,7 +44,7 @@ func newMixedSite(t *testing.T, g generation, hosts int) *mixedSite {
 func (s *mixedSite) runtimeDir(host int) string { return filepath.Join(s.sockets, fmt.Sprint(host)) }
 
 func (s *mixedSite) node(port int) node {
-	return node{g: s.g, port: port, more: []string{".UdpDiscoveryEnabled=true", ".UdpDiscoveryAddr=224.0.0.1", ".UdpDiscoveryPort=6780"}}
+	return node{g: s.g, port: port, more: append([]string{".UdpDiscoveryEnabled=true", ".UdpDiscoveryAddr=224.0.0.1", ".UdpDiscoveryPort=6780"}, s.more...)}
 }
 
 func (s *mixedSite) stopMulticast() {
@@ -160,6 +162,32 @@ func TestJavaBesideLateralWithoutMulticast(t *testing.T) {
 		}
 		s.restart(0)
 	}
+}
+
+// JCS 1.3 loses the removal by which it notices that Lateral has restarted. Lateral must not keep the value.
+func TestRemovalThatJavaLosesAfterARestart(t *testing.T) {
+	needJava(t)
+	t.Parallel()
+	s := newMixedSite(t, generations[0], 2)
+	s.restart(0, 1)
+	s.checkMesh("at first")
+	s.more = []string{"jcs.region.alpha.cacheattributes.Mode=invalidate"}
+	s.restart(0)
+	client := web.NewClient("live", filepath.Join(s.runtimeDir(0), "live.sock"))
+	defer client.Close()
+	eventually(t, "Java is found not to have connected for a while", func() bool {
+		st, err := client.Status(t.Context())
+		return err == nil && len(st.Endpoints[0].JavaUnconnected) > 0 && st.Now.Sub(st.Endpoints[0].Links[0].Since) > 3*time.Second
+	})
+	put, has := s.cacheOf(0)
+	if put("user"); !has("user") {
+		t.Fatal("Lateral has not cached the value")
+	}
+	s.jvms[1].want("ok", "remove alpha s:user")
+	eventually(t, "the value is gone", func() bool {
+		javaPuts(s.jvms[1])("other") // makes Java notice that its connection is closed
+		return !has("user")
+	})
 }
 
 // A connection to a Java node whose packets are dropped is reported as lagging, and is replaced without

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -210,13 +211,18 @@ func TestChangedFileKeepsClustersApart(t *testing.T) {
 }
 
 func TestCopiedStateDirectoryJoinsNothing(t *testing.T) {
-	onMachines(t, 2, func(c *machines) {
-		c.dropMulticast(1)
-		c.disks[3] = c.disks[2].Clone()
-		c.boot(3)
-		time.Sleep(time.Minute)
-		c.expectAlone("3")
-	})
+	for _, name := range []string{"h3", "h2"} {
+		onMachines(t, 2, func(c *machines) {
+			c.dropMulticast(1)
+			c.disks[3] = c.disks[2].Clone()
+			if name == "h3" {
+				c.stop("2")
+			}
+			c.bootAs(name, 3)
+			time.Sleep(time.Minute)
+			c.expectAlone("3")
+		})
+	}
 }
 
 // A renamed host, or one with a new address, still finds its peers.
@@ -230,6 +236,64 @@ func TestHostChangesItsNameOrAddress(t *testing.T) {
 		c.disks[3] = c.disks[2]
 		c.bootAs("renamed", 3)
 		c.within(reformsWithin, 2)
+	})
+}
+
+// Hosts that all get new names, or each other's addresses, still find each other. So does a host whose file
+// now names the interface that it has always used.
+func TestHostsChangeTogether(t *testing.T) {
+	for name, boot := range map[string]func(c *machines){
+		"names": func(c *machines) { c.bootAs("a", 1); c.bootAs("b", 2) },
+		"addresses": func(c *machines) {
+			c.disks[1], c.disks[2] = c.disks[2], c.disks[1]
+			c.bootAs("h2", 1)
+			c.bootAs("h1", 2)
+		},
+		"Interface": func(c *machines) { c.boot(1, "Interface=eth0"); c.boot(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMachines(t, 2, func(c *machines) {
+				c.dropMulticast(1)
+				c.stop("1")
+				c.stop("2")
+				boot(c)
+				c.within(reformsWithin, 2)
+			})
+		})
+	}
+}
+
+// Hosts that stop at the same moment report a partition that is there when they start.
+func TestPartitionAfterStoppingTogether(t *testing.T) {
+	onMachines(t, 2, func(c *machines) {
+		c.Net.SetDelay(hostAddr(1), hostAddr(2), time.Millisecond)
+		c.Net.SetDelay(hostAddr(2), hostAddr(1), time.Millisecond)
+		var stopping sync.WaitGroup
+		for _, n := range c.nodes {
+			stopping.Go(func() { n.Close() })
+		}
+		stopping.Wait()
+		c.Net.Partition(hostAddr(1), hostAddr(2))
+		c.boot(1)
+		c.boot(2)
+		time.Sleep(5 * time.Second)
+		c.expectProblems("1", "peer-missing")
+		c.expectProblems("2", "peer-missing")
+	})
+}
+
+// A damaged file is reported for as long as the node finds no other host.
+func TestDamagedFileOfPeers(t *testing.T) {
+	onMachines(t, 2, func(c *machines) {
+		c.stop("2")
+		c.stop("1")
+		c.disks[1].Corrupt("/state/s.LTCP.peers", 0)
+		c.boot(1)
+		c.ready()
+		c.expectProblems("1", "peers-unreadable")
+		c.boot(2)
+		c.within(time.Second, 2)
+		c.expectProblems("1")
 	})
 }
 
@@ -334,7 +398,7 @@ func TestLostMulticastIsReported(t *testing.T) {
 		c.expectProblems("1", "multicast-lost")
 		c.stop("2")
 		c.boot(2)
-		time.Sleep(reformsWithin)
+		c.ready()
 		c.expectProblems("1", "multicast-lost")
 		c.expectProblems("2", "multicast-lost")
 		c.dropMulticast(0)

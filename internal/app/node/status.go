@@ -127,7 +127,7 @@ func (e *endpoint) describeMulticast(st *cache.EndpointStatus) {
 	for _, s := range e.Net.Conn.Status() {
 		st.MissingRoute = cmp.Or(st.MissingRoute, s.MissingRoute)
 	}
-	st.NoInterface = e.Net.NoInterface()
+	st.NoInterface, st.PeersUnreadable = e.Net.NoInterface(), e.remembered.Unreadable()
 	st.Unheard, st.UnheardCause = e.remembered.Unheard()
 }
 

@@ -4,11 +4,13 @@ package mesh
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,8 +26,11 @@ import (
 
 // A FormerPeers connects the mesh to the record of former peers.
 type FormerPeers struct {
-	// Interfaces describes the setting that selects the interfaces for discovery. It is not empty.
-	Interfaces string
+	// FormerHost is the name under which former peers may know this host, or "".
+	FormerHost string
+	// Reaches reports whether discovery could find a peer that is connected to the given local address.
+	// A nil function means false.
+	Reaches func(local net.Addr) bool
 	// Forget is called with a name that an operator has passed to lateral forget on a peer.
 	Forget func(name string)
 }
@@ -40,31 +45,35 @@ const (
 )
 
 // A Fingerprint identifies an endpoint across restarts, without revealing its names. It is a digest of
-// the cluster, the discovery group and host/service.endpoint, followed by a digest of
-// FormerPeers.Interfaces.
+// the cluster, the discovery group and host/service.endpoint, followed by the same for the host's former
+// name. It is all zeros if the endpoint does not want to be found over that connection.
 type Fingerprint []byte
 
-// Matches reports whether f belongs to the named endpoint. If interfaces is "", any value matches.
-func (f Fingerprint) Matches(cluster, group, name, interfaces string) bool {
-	want := fingerprintOf(cluster, group, name, interfaces)
-	if interfaces == "" {
-		want = want[:digestSize]
-	}
-	return bytes.HasPrefix(f, want)
+// Matches reports whether f belongs to the named endpoint.
+func (f Fingerprint) Matches(cluster, group, name string) bool {
+	want := digestOf(cluster, group, name)
+	return bytes.HasPrefix(f, want) || bytes.HasSuffix(f, want)
 }
 
-func fingerprintOf(cluster, group, name, interfaces string) Fingerprint {
-	names, network := sha256.Sum256([]byte(cluster+"\x00"+group+"\x00"+name)), sha256.Sum256([]byte(interfaces))
-	return append(names[:digestSize], network[:digestSize]...)
+func digestOf(cluster, group, name string) []byte {
+	sum := sha256.Sum256([]byte(cluster + "\x00" + group + "\x00" + name))
+	return sum[:digestSize]
 }
 
 // answerWho sends this endpoint's Fingerprint if the client of a probe asks for it. Most clients close
 // the connection instead.
 func (m *Mesh) answerWho(conn net.Conn) {
 	var request [len(whoRequest)]byte
-	if _, err := io.ReadFull(conn, request[:]); err == nil && string(request[:]) == whoRequest {
-		conn.Write(fingerprintOf(m.c.Cluster, m.c.Group, m.Name(), m.dialer.former.Interfaces))
+	if _, err := io.ReadFull(conn, request[:]); err != nil || string(request[:]) != whoRequest {
+		return
 	}
+	f := make(Fingerprint, 2*digestSize)
+	if former := m.dialer.former; former.Reaches != nil && former.Reaches(conn.LocalAddr()) {
+		before := m.self
+		before.Host = cmp.Or(former.FormerHost, before.Host)
+		f = slices.Concat(digestOf(m.c.Cluster, m.c.Group, m.Name()), digestOf(m.c.Cluster, m.c.Group, before.name()))
+	}
+	conn.Write(f)
 }
 
 // ErrStranger reports that something other than the expected peer listens at a remembered address.
@@ -147,15 +156,15 @@ const belongsElsewhere = "it belongs to "
 
 // A LastingIdentity holds what is needed to find a linked peer again.
 type LastingIdentity struct {
-	ID                      cache.NodeID
-	Name, Group, Interfaces string
-	Addrs                   []string // empty if the peer is never dialled
+	ID          cache.NodeID
+	Name, Group string
+	Addrs       []string // empty if the peer is never dialled
 }
 
 // LastingIdentity returns what package remembered records about the link's peer.
 func (l *Link) LastingIdentity() LastingIdentity {
 	h := &l.peerHello
-	p := LastingIdentity{ID: cache.NodeID(h.ID), Name: h.name(), Group: h.Group, Interfaces: Clean(h.Interfaces, MaxName)}
+	p := LastingIdentity{ID: cache.NodeID(h.ID), Name: h.name(), Group: h.Group}
 	if h.isDialled() {
 		p.Addrs = l.Addrs()
 	}

@@ -71,7 +71,6 @@
 //	             spoke (the sender is a light peer, see member_light_peer.go), receive (it wants changes), messages (it supports message frames),
 //	             persists (it stores regions in files), rotates (see package rotation), dial (sequence number of the dial, 0 from a listener),
 //	             now (its clock, ms), synced (that clock shows a primary's time), age (ms since the process started),
-//	             interfaces (the Interface setting, if the sender remembers its peers),
 //	             settings (database map, modes, limits and Acks with their source lines, for comparison; see hello_settings.go), in_force (see exact_mode_switch.go),
 //	             silent (from version 9: member ID → time in ms since which the sender has had no link with that member),
 //	             order (the replication state, if the sender may have databases; a database is listed with the mode replicate and the flag ordered)

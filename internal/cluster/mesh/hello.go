@@ -130,8 +130,6 @@ type hello struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
 	Group   string `json:"group,omitempty"` // discovery group; "" with a static list
-	// Interfaces is FormerPeers.Interfaces; "" up to release a7161a0a.
-	Interfaces string `json:"interfaces,omitempty"`
 	identity
 	Receive  bool `json:"receive"`            // the sender wants to receive changes
 	Messages bool `json:"messages,omitempty"` // supports message frames
@@ -231,7 +229,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
-	h.Rotates, h.Interfaces = m.c.Rotates, m.dialer.former.Interfaces
+	h.Rotates = m.c.Rotates
 	h.Silent = m.reconcileSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2

@@ -39,15 +39,15 @@ const (
 
 // A record is the part of a remembered peer that is stored in the file.
 type record struct {
-	Name       string    `json:"name"`         // host/service.endpoint, or the address of a Java node
-	ID         mesh.Word `json:"id,omitempty"` // the member ID of its last link
-	Addrs      []string  `json:"addrs"`
-	Interfaces string    `json:"interfaces,omitempty"` // see mesh.FormerPeers; "" if unknown
-	Java       string    `json:"java,omitempty"`       // the JCS version of a Java node
-	Regions    []string  `json:"regions,omitempty"`    // the regions that a Java node has announced
-	State      state     `json:"state"`
-	Since      time.Time `json:"since"`           // when State began
-	Heard      bool      `json:"heard,omitempty"` // its multicast announcements have arrived at some time
+	Name    string    `json:"name"`         // host/service.endpoint, or the address of a Java node
+	ID      mesh.Word `json:"id,omitempty"` // the member ID of its last link
+	Addrs   []string  `json:"addrs"`
+	Java    string    `json:"java,omitempty"`    // the JCS version of a Java node
+	Regions []string  `json:"regions,omitempty"` // the regions that a Java node has announced
+	State   state     `json:"state"`
+	Since   time.Time `json:"since"`             // when State began
+	Heard   bool      `json:"heard,omitempty"`   // its multicast announcements have arrived at some time
+	Unheard bool      `json:"unheard,omitempty"` // they had stopped during its last link
 }
 
 // A peer is a record, together with what the current process knows about the peer.
@@ -66,7 +66,6 @@ type peer struct {
 	doubts   int // consecutive dials at which a Java node could not be recognized
 
 	heardAt time.Time // the latest announcement that this process has received
-	unheard bool      // it is linked, but its announcements have stopped
 }
 
 // A book holds the remembered peers of one endpoint.
@@ -97,9 +96,10 @@ func (b *book) link(now time.Time, r record) *peer {
 			// Two running peers may share a name, as clones do, or an address, as behind NAT.
 			return false
 		case sameProcess, old.Name == r.Name && shareHost(old.Addrs, r.Addrs):
-			p.Heard = p.Heard || old.Heard
-			if sameProcess {
-				p.heardAt, p.survivor = old.heardAt, old.inherited || old.survivor
+			p.Heard, p.Unheard = p.Heard || old.Heard, old.Unheard
+			p.survivor = p.survivor || sameProcess && (old.inherited || old.survivor)
+			if sameProcess || old.Java != "" {
+				p.heardAt = old.heardAt
 			}
 			return true
 		case old.Name == r.Name:
@@ -107,8 +107,11 @@ func (b *book) link(now time.Time, r record) *peer {
 			p.Heard = p.Heard || old.Heard
 			b.setState(now, old, left)
 		}
-		// A peer that has left is not coming back to an address that another peer has taken.
-		return old.State == left && slices.Equal(old.Addrs, r.Addrs)
+		// A peer that has left is not coming back to an address that another peer has taken. It may have
+		// been renamed, and multicast from that address has worked in any case.
+		sameAddrs := slices.Equal(old.Addrs, r.Addrs)
+		p.Heard = p.Heard || sameAddrs && old.Heard
+		return old.State == left && sameAddrs
 	})
 	b.peers, b.dirty = append(b.peers, p), true
 	b.trim()
@@ -134,7 +137,7 @@ func (b *book) trim() {
 
 // unlink records that a peer's link has closed.
 func (b *book) unlink(now time.Time, p *peer, s state) {
-	p.up, p.unheard, p.pause, p.due = false, false, 0, now.Add(firstDialDelay)
+	p.up, p.pause, p.due = false, 0, now.Add(firstDialDelay)
 	b.setState(now, p, s)
 }
 

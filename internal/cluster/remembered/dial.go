@@ -5,10 +5,14 @@ package remembered
 import (
 	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"lateral/beacon"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/mesh"
@@ -80,10 +84,12 @@ func (k *Keeper) dialAddr(ctx context.Context, addr string) error {
 		return err
 	}
 	// An older release has no fingerprint, so only its hello can identify it.
-	if found != nil && !k.remembers(func(p *peer) bool { return found.Matches(k.scope.Cluster, k.scope.Group, p.Name, p.Interfaces) }) {
+	if found != nil && !k.remembers(func(p *peer) bool { return found.Matches(k.scope.Cluster, k.scope.Group, p.Name) }) {
 		return errOtherNode
 	}
-	knows := func(name string) bool { return k.remembers(func(p *peer) bool { return p.Name == name }) }
+	knows := func(name string) bool {
+		return found != nil || k.remembers(func(p *peer) bool { return p.Name == name })
+	}
 	return k.e.Mesh.Dialer().Recall(ctx, addr, mesh.Recall{Dial: k.e.DialQuietly, Knows: knows})
 }
 
@@ -106,7 +112,32 @@ func (k *Keeper) askWho(ctx context.Context, addr string) (mesh.Fingerprint, err
 		return nil, err
 	}
 	defer conn.Close()
+	if !k.reaches(conn.LocalAddr()) {
+		return nil, errOtherNode
+	}
 	return k.e.Mesh.Dialer().AskWho(conn)
+}
+
+// reaches reports whether discovery could find a peer that is connected to the given local address. It could
+// not if the setting Interface confines it to another network. An endpoint that advertises an address uses
+// different networks for discovery and for links on purpose.
+func (k *Keeper) reaches(local net.Addr) bool {
+	names, ip := k.e.Config.Interface, netconn.IP(local.String())
+	if len(names) == 0 || slices.Contains(names, "*") || k.e.Advertise() != "" {
+		return true
+	}
+	return slices.ContainsFunc(k.e.Conn.Status(), func(s beacon.InterfaceStatus) bool {
+		return slices.Contains(names, s.Interface) && (s.Addr == ip || hasAddr(s.Interface, ip))
+	})
+}
+
+// hasAddr reports whether an interface of the machine has the address ip, perhaps as a secondary address.
+func hasAddr(name string, ip netip.Addr) bool {
+	var addrs []net.Addr
+	if i, err := net.InterfaceByName(name); err == nil {
+		addrs, _ = i.Addrs()
+	}
+	return slices.ContainsFunc(addrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.WithZone("").String()+"/") })
 }
 
 // outcomeOf classifies the error of a dial.

@@ -25,6 +25,7 @@
 // # Keeping clusters apart
 //
 // Only peers in the endpoint's own discovery group are remembered. The file is ignored if the cluster's
-// name, the group or the Interface setting has changed, or if it was written on another machine. The
-// dialled node must still have a remembered name, and the same three settings as before.
+// name or the group has changed, or if it was written on another machine. The dialled node must still
+// have a remembered name, and the same cluster and group. The setting Interface of neither node may
+// exclude the network between them.
 package remembered

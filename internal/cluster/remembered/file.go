@@ -4,6 +4,7 @@ package remembered
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,9 +12,11 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/vfs"
 )
 
@@ -36,9 +39,8 @@ type file struct {
 
 // A scope holds the settings that decide which nodes discovery finds.
 type scope struct {
-	Cluster    string `json:"cluster"`
-	Group      string `json:"group"`
-	Interfaces string `json:"interfaces"`
+	Cluster string `json:"cluster"`
+	Group   string `json:"group"`
 }
 
 // Path returns the file in which an endpoint remembers its peers.
@@ -84,17 +86,63 @@ func (k *Keeper) load() []record {
 		return nil
 	case err != nil:
 		k.log.Warn("cannot read the remembered peers; only discovery can find them", "file", k.path, "error", err)
+		k.unreadable = fmt.Sprintf("%s: %v", k.path, err)
 		return nil
 	case f.scope != k.scope:
-		k.log.Info("ignoring the remembered peers, because ClusterName, the discovery group or Interface has changed", "file", k.path)
+		k.log.Info("ignoring the remembered peers, because ClusterName or the discovery group has changed", "file", k.path)
 	// A machine may get a new name or a new address. A file with neither in common was copied.
 	case f.Host != k.e.Process.Host && !slices.ContainsFunc(f.IPs, k.e.Process.HasIP):
 		k.log.Info("ignoring the remembered peers, because they are another machine's", "file", k.path, "host", mesh.Clean(f.Host, mesh.MaxName))
 	default:
-		k.ownIPs = slices.DeleteFunc(f.IPs, func(ip string) bool { return !k.e.Process.HasIP(ip) })
+		k.formerHost, k.formerIPs = f.Host, f.IPs
+		k.ownIPs = slices.DeleteFunc(slices.Clone(f.IPs), func(ip string) bool { return !k.e.Process.HasIP(ip) })
+		for i := range f.Peers {
+			f.Peers[i].followSwap(f.IPs, k.e.Process.HasIP)
+		}
 		return f.Peers
 	}
 	return nil
+}
+
+// disownIfClone drops the inherited peers if the node that wrote the file is still running at its old address.
+// This host is then a clone that has kept its name, rather than a host that has moved.
+func (k *Keeper) disownIfClone(ctx context.Context) {
+	if slices.ContainsFunc(k.formerIPs, k.e.Process.HasIP) {
+		return
+	}
+	for _, ip := range k.formerIPs {
+		addr := net.JoinHostPort(ip, strconv.Itoa(k.e.Discoverer.Port()))
+		if found, _ := k.askWho(ctx, addr); found.Matches(k.scope.Cluster, k.scope.Group, k.e.Mesh.Name()) {
+			k.log.Info("ignoring the remembered peers, because the node that stored them is running elsewhere", "file", k.path, "addr", addr)
+			k.update(func() { k.book.remove(func(p *peer) bool { return p.inherited }) })
+			return
+		}
+	}
+}
+
+// followSwap handles a peer whose address this host has taken over, as happens when containers start in
+// another order. The peer has then probably got one of this host's former IP addresses.
+func (r *record) followSwap(formerIPs []string, isOwn func(ip string) bool) {
+	if len(r.Addrs) == 0 || r.Java != "" {
+		return
+	}
+	host, port, _ := net.SplitHostPort(r.Addrs[0])
+	if netconn.IP(r.Addrs[0]).IsLoopback() || slices.Contains(formerIPs, host) || !isOwn(host) {
+		return
+	}
+	for _, ip := range formerIPs {
+		if addr := net.JoinHostPort(ip, port); netconn.IP(addr).IsValid() && !isOwn(ip) && len(r.Addrs) < maxAddrs {
+			r.Addrs = append(r.Addrs, addr)
+		}
+	}
+}
+
+// Unreadable returns why the file could not be read at startup, or "".
+func (k *Keeper) Unreadable() string {
+	if k == nil {
+		return ""
+	}
+	return k.unreadable
 }
 
 func readFile(fsys vfs.FS, path string) (file, error) {

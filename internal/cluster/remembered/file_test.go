@@ -11,9 +11,9 @@ import (
 
 // firstFormat is a file as the first release with remembered peers writes it.
 const firstFormat = `{
-	"cluster": "default", "group": "224.0.0.1:6780", "interfaces": "(route)", "host": "h1", "ips": ["10.0.0.1"],
+	"cluster": "default", "group": "224.0.0.1:6780", "host": "h1", "ips": ["10.0.0.1"],
 	"peers": [
-		{"name": "h2/groupware.LTCP", "id": "00000000000000ff", "addrs": ["10.0.0.2:57462"], "interfaces": "eth0", "state": "lost", "since": "2027-01-04T19:02:12Z", "heard": true},
+		{"name": "h2/groupware.LTCP", "id": "00000000000000ff", "addrs": ["10.0.0.2:57462"], "state": "lost", "since": "2027-01-04T19:02:12Z", "heard": true},
 		{"name": "10.0.0.3:57462", "addrs": ["10.0.0.3:57462"], "java": "1.3", "regions": ["User"], "state": "left", "since": "2027-01-04T19:02:12Z"}
 	]
 }

@@ -3,12 +3,10 @@
 package remembered
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +36,10 @@ type Keeper struct {
 	path  string // "" without a state directory
 	log   *slog.Logger
 
+	formerHost string   // the host's name when the file was written
+	formerIPs  []string // the addresses that the host had then
+	unreadable string   // see Unreadable
+
 	wake       chan struct{} // asks for a review
 	changed    chan struct{} // asks for the file to be written
 	anyMissing atomic.Bool
@@ -54,8 +56,7 @@ type Keeper struct {
 // the endpoint's mesh runs. The Keeper then runs for as long as the mesh does.
 func Open(e *endpoints.Endpoint, stateDir string, java Java) *Keeper {
 	k := &Keeper{e: e, java: java, log: e.Process.Log.With("endpoint", e.Name), wake: make(chan struct{}, 1), changed: make(chan struct{}, 1),
-		scope: scope{e.Cluster(), e.Group.String(), cmp.Or(strings.Join(e.Config.Interface, ","), "(route)")}}
-	k.scope.Interfaces = mesh.Clean(k.scope.Interfaces, mesh.MaxName)
+		scope: scope{e.Cluster(), e.Group.String()}}
 	if stateDir != "" {
 		k.path = Path(stateDir, e.Process.Service, e.Name)
 	}
@@ -65,7 +66,7 @@ func Open(e *endpoints.Endpoint, stateDir string, java Java) *Keeper {
 	}
 	m := e.Mesh
 	e.Outages.OthersMissing = k.anyMissing.Load
-	m.Dialer().SetFormerPeers(mesh.FormerPeers{Interfaces: k.scope.Interfaces, Forget: func(name string) { k.Forget(name) }})
+	m.Dialer().SetFormerPeers(mesh.FormerPeers{FormerHost: k.formerHost, Reaches: k.reaches, Forget: func(name string) { k.Forget(name) }})
 	m.On.LinkUp.Add(k.linkUp)
 	m.On.Unlinked.Add(k.linkDown)
 	m.On.Leaving.Add(func() { k.update(func() { k.leaving = true }) })
@@ -93,7 +94,8 @@ func (k *Keeper) linkUp(l *mesh.Link) {
 		return
 	}
 	k.update(func() {
-		k.book.link(time.Now(), record{Name: p.Name, ID: mesh.Word(p.ID), Addrs: p.Addrs, Interfaces: p.Interfaces})
+		peer := k.book.link(time.Now(), record{Name: p.Name, ID: mesh.Word(p.ID), Addrs: p.Addrs})
+		k.book.hear(peer, k.e.Discoverer.AnnouncedAt(p.ID))
 		k.noteOwnIPLocked(l.LocalAddr())
 	})
 }
@@ -109,15 +111,21 @@ func (k *Keeper) linkDown(u mesh.Unlinking) {
 	k.update(func() {
 		switch p := k.book.find(func(p *peer) bool { return p.ID == mesh.Word(u.Member.ID()) }); {
 		case p == nil:
+		// Hosts that stop together expect each other back. If both recorded the other's goodbye, neither
+		// would report a partition at their next start.
+		case k.isStopping() && u.Left, !u.Left && (k.leaving || k.e.Process.Life.Err() != nil):
+			k.book.unlink(time.Now(), p, linked)
 		case u.Left:
 			k.book.unlink(time.Now(), p, left)
-		case k.leaving || k.e.Process.Life.Err() != nil:
-			k.book.unlink(time.Now(), p, linked)
 		default:
 			k.book.unlink(time.Now(), p, lost)
 		}
 	})
 	sleep.Wake(k.wake)
+}
+
+func (k *Keeper) isStopping() bool {
+	return k.e.Process.Stopping.Load() || k.e.Process.Life.Err() != nil
 }
 
 // keepSaving writes the file after each change, and a last time when the mesh has stopped.
@@ -138,7 +146,8 @@ func (k *Keeper) keepSaving(ctx context.Context) error {
 }
 
 func (k *Keeper) keepReviewing(ctx context.Context) error {
-	for k.e.Process.Life.Err() == nil && ctx.Err() == nil {
+	k.disownIfClone(ctx)
+	for !k.isStopping() && ctx.Err() == nil {
 		now := time.Now()
 		k.reviewJava(now)
 		k.reviewExits(now)

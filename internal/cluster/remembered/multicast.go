@@ -39,8 +39,8 @@ type multicastListener struct {
 // hear records the time of a peer's latest announcement, which may be zero.
 func (b *book) hear(p *peer, at time.Time) {
 	if at.After(p.heardAt) {
-		b.dirty = b.dirty || !p.Heard
-		p.heardAt, p.Heard = at, true
+		b.dirty = b.dirty || !p.Heard || p.Unheard
+		p.heardAt, p.Heard, p.Unheard = at, true, false
 	}
 }
 
@@ -63,10 +63,12 @@ func (k *Keeper) reviewMulticast(now time.Time) {
 			if p.heardAt.IsZero() {
 				ask, limit = neverHeardAfter/4.0, neverHeardAfter
 			}
-			isSilent := p.Heard && silence > ask && !k.isOwnHost(p.Addrs[0])
-			p.unheard = isSilent && silence > limit
-			if isSilent {
-				silent = append(silent, p.Addrs[0])
+			if !p.Heard || silence <= ask && !p.Unheard || k.isOwnHost(p.Addrs[0]) {
+				continue
+			}
+			silent = append(silent, p.Addrs[0])
+			if silence > limit && !p.Unheard {
+				p.Unheard, k.book.dirty = true, true
 			}
 		}
 	})
@@ -133,7 +135,7 @@ func (k *Keeper) Unheard() (names []string, cause string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, p := range k.book.peers {
-		if p.unheard {
+		if p.up && p.Unheard {
 			names, cause = append(names, p.Name), k.listener.cause
 		}
 	}

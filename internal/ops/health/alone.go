@@ -62,7 +62,8 @@ func findAlone(n *cache.Status, report func(Problem)) {
 		return !e.Standalone && !invites && !listen.Addr().IsLoopback()
 	}
 	hasList := n.Order != nil && len(n.Order.Hosts) > 1
-	if !hasList && slices.ContainsFunc(n.Endpoints, searches) && OnOneHost(*n) {
+	missesPeer := slices.ContainsFunc(n.Endpoints, func(e cache.EndpointStatus) bool { return len(e.MissingPeers) > 0 })
+	if !hasList && !missesPeer && slices.ContainsFunc(n.Endpoints, searches) && OnOneHost(*n) {
 		report(Problem{})
 	}
 }

@@ -84,6 +84,8 @@ var examples = map[string]struct {
 	"no-multicast-interface": {ofEndpoint(cache.EndpointStatus{NoInterface: "eth9: x"}), "discovery on a/s has no usable interface: eth9: x"},
 	"multicast-lost": {ofEndpoint(cache.EndpointStatus{Group: "224.0.0.1:6780", Unheard: []string{"b/s.E", "b/t.E"}, UnheardCause: "x"}),
 		"a/s no longer hears the multicast of b in 224.0.0.1:6780: x"},
+	"peers-unreadable": {ofEndpoint(cache.EndpointStatus{PeersUnreadable: "x", Members: []cache.Member{{Host: "a"}}}),
+		"a/s has found no other host, and cannot read its remembered peers: x"},
 	"peer-missing": {ofEndpoint(cache.EndpointStatus{MissingPeers: []cache.MissingPeer{{Name: "b/s.E"}, {Name: "b/s.F"}}}),
 		"b/s has been unreachable since 0001-01-01 00:00:00 UTC"},
 	"java-lags": {ofEndpoint(cache.EndpointStatus{Links: []cache.LinkStatus{

@@ -44,6 +44,19 @@ var discoveryConditions = []*Condition{
 		Find: EachNode(findLostMulticast),
 	},
 	{
+		Code: "peers-unreadable", Level: Failure, Topic: TopicMesh, Headline: "Former peers unknown", Delay: time.Minute,
+		Sentence: "{node} has found no other host, and cannot read its remembered peers: {value}",
+		Why:      "it has had peers before, and exchanges no changes with them",
+		Remedy:   "if there should be no other host, remove the file, and restart the service. Otherwise find out why multicast fails:\n    lateral doctor",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			for _, e := range n.Endpoints {
+				if e.PeersUnreadable != "" && OnOneHost(cache.Status{Endpoints: []cache.EndpointStatus{e}}) {
+					report(Problem{Key: e.Endpoint, Value: e.PeersUnreadable})
+				}
+			}
+		}),
+	},
+	{
 		Code: peerMissing, Level: Failure, Topic: TopicMesh, Headline: "Peer missing", Delay: time.Minute,
 		Sentence: "{subject} has been unreachable since {value}",
 		Why:      "it may be running behind a partition, so invalidated regions keep their values for at most StaleMax",

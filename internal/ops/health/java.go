@@ -38,7 +38,7 @@ var javaConditions = []*Condition{
 		Sentence: "the Java node at {value} has not connected to {node}, and sends it no changes",
 		Why:      "this node misses the puts and removals of that Java node, and may serve stale values",
 		Remedy: "wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. " +
-			"JCS 2 connects only to the nodes in its TcpServers",
+			"JCS 2 connects only to the nodes in its TcpServers. Without multicast, the Java host must accept unicast UDP on the discovery port",
 		Find: findUnconnectedJava(true),
 	},
 	{

@@ -137,7 +137,7 @@ const (
 // watch runs the periodic checks. It repeats discovery requests, forgets Java nodes that have
 // stopped announcing themselves, and opens a new port if some nodes do not dial the current one.
 func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
-	unicast := map[string]unicastState{}
+	unicast, unconnectedSince := map[string]unicastState{}, map[string]time.Time{}
 	forFramed, forJCS13 := newFreshPort(framedPatience, 0), newFreshPort(jcs13Patience, firstRetryPause)
 	if j.e.Config.ReconnectPorts.Len() > 0 { // a node may know the first port from an earlier process
 		forFramed.schedule.retryPause = firstRetryPause
@@ -156,6 +156,7 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 		j.expireSeen(j.memberTimeout())
 		j.offerFreshPorts(ctx, g, forFramed, forJCS13)
 		j.announceDirectly(time.Now(), unicast)
+		j.dropAfterMissedRemovals(time.Now(), unconnectedSince)
 	}
 }
 
