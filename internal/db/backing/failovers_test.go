@@ -108,7 +108,7 @@ func TestRetryIsPromptAfterASlowCommit(t *testing.T) {
 	const commit, retry = 600 * time.Millisecond, 100 * time.Millisecond
 	runUnderSentinel(t, func(r rig) {
 		conn := r.Client(1)
-		conn.Run("SET k old")
+		conn.Run("SET k old", "CONFIG SET down-after 2s")
 		time.Sleep(time.Second)
 		r.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), commit)
 		began := time.Now()

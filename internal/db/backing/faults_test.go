@@ -264,7 +264,7 @@ func TestValkeyGetsNoUncommittedWrite(t *testing.T) {
 		r.Client(1).Send("SET", "k", "new")
 		time.Sleep(10 * time.Millisecond)
 		r.Client(1).Send("FLUSHDB")
-		time.Sleep(500 * time.Millisecond)
+		time.Sleep(300 * time.Millisecond) // The primary still waits for its replica.
 		r.expectValues("k", "old")
 	})
 }

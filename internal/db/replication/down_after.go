@@ -77,6 +77,15 @@ func (v *Views) expectsLease() bool {
 	return v.reads.HasLease() || (until != 0 && now < until+v.core.config.Silence-v.DownAfter())
 }
 
+// LearnsOfChangesSoon reports whether this host has no lease, but has lost it only just now, or keeps up with the log. It
+// then still learns of every change after a short delay, so its clients may keep their caches.
+func (o *Replicator) LearnsOfChangesSoon() bool {
+	now, _ := o.clock.read()
+	leasedAt, maxDelay := view.Time(o.Reads.leasedAt.Load()), max(o.config.Silence, o.Views.DownAfter())
+	keepsUp := !o.leading.Load() && o.config.Now().UnixMilli()-o.Ticks.reached.Load() < o.config.Silence.Milliseconds()/2
+	return !o.Reads.HasLease() && leasedAt != 0 && (now-leasedAt < maxDelay || keepsUp)
+}
+
 // reportSignsOfLife tells the view state machine when each link last delivered data. A link whose read loop is busy
 // counts as delivering, because the member's heartbeats may be waiting unread.
 func (v *Views) reportSignsOfLife(now view.Time) {

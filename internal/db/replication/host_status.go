@@ -363,6 +363,8 @@ func (o *Replicator) Unready() string {
 	case o.MemberList.primaryActs() && !o.MemberList.primary.state.Tier.admits(o.state.Tier):
 		return "this host has a different tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
 			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
+	case o.MemberList.primaryActs() && o.followed.fullSyncPending && o.followed.complete:
+		return "writing its data to disk, after catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs() && o.followed.fullSyncPending:
 		return "syncing all data from " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs() && o.MemberList.isSlow(o.config.Node):

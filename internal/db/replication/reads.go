@@ -64,14 +64,6 @@ func (rs *Reads) HasLease() bool {
 	return now+max(step, 0) < until
 }
 
-// HasJustLapsed reports whether this host has lost its lease so recently that its link to the
-// primary need not have closed.
-func (rs *Reads) HasJustLapsed() bool {
-	now, _ := rs.core.clock.read()
-	leasedAt := view.Time(rs.leasedAt.Load())
-	return !rs.HasLease() && leasedAt != 0 && now-leasedAt < rs.core.config.Silence*3/4
-}
-
 // Relays reports whether this host has no lease, but can have the primary run its commands.
 func (rs *Reads) Relays() bool { return rs.relays.Load() && !rs.HasLease() }
 

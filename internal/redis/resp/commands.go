@@ -101,7 +101,7 @@ func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
 	if err := c.server.checkRole(); err != nil {
 		return 0, err
 	}
-	return c.server.broker.publish(c.session, args, shard, c.peers.noteMessage)
+	return c.server.broker.publish(c.session, args, shard, false, c.peers.noteMessage)
 }
 
 func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {

@@ -106,6 +106,26 @@ func TestFalseSuspicionKeepsSubscribers(t *testing.T) {
 	}
 }
 
+// The message of a script that is undone and repeated arrives once.
+func TestUndoneMessageIsPublishedOnce(t *testing.T) {
+	for _, script := range []string{"redis.call('INCR','n') redis.call('PUBLISH','c','once')", "redis.call('PUBLISH','c','once')"} {
+		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+			afterStartup()
+			subscribers, publisher := []*respconn.Conn{subscriberAt(c, 1), subscriberAt(c, 2)}, c.Client(1)
+			silence(c, 1, func() {
+				publisher.Send("EVAL", script, "1", "n")
+				c.Client(2).Run("SET k v")
+			})
+			expectReplies(publisher, "nil")
+			publisher.Run("PUBLISH c last")
+			for _, s := range subscribers {
+				expectMessage(s, "once")
+				expectMessage(s, "last")
+			}
+		})
+	}
+}
+
 // A subscription is confirmed without a suspected host. If that host publishes before it learns of the subscription, the
 // subscriber has missed a message, and must be disconnected.
 func TestSubscriberThatASuspectedHostOverlookedIsDisconnected(t *testing.T) {

@@ -277,8 +277,7 @@ func (s *Server) checkLoading() {
 		if r.Ordered && s.isLight() {
 			continue
 		}
-		// After a short silence, the host gets the missed changes from the log, and sends their invalidations then.
-		if r.Ordered && s.config.Replicator.Reads.HasJustLapsed() {
+		if r.Ordered && s.config.Replicator.LearnsOfChangesSoon() {
 			continue
 		}
 		unloaded := r.BecameUnloaded()

@@ -245,6 +245,7 @@ func TestOrderedPartition(t *testing.T) {
 			c.Isolate(isolated)
 			r.awaitProgress()
 			waiting := max(isolated, 4-n)
+			time.Sleep(1500 * time.Millisecond) // A host stays ready through a silence that closes no link.
 			if c.Nodes[waiting].Ready() == nil {
 				c.T.Errorf("h%d reports that it is ready, although it has no primary", waiting)
 			}

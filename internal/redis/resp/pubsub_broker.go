@@ -4,6 +4,7 @@ package resp
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -46,12 +47,16 @@ type heldMessages struct {
 type message struct {
 	topic bus.Topic
 	text  string
+	// span is the log position of a message that is undone together with its request, which is then repeated or fails.
+	// Its Term is nil for other messages.
+	span          replication.Span
+	followsWrites bool // its publisher has uncommitted writes
 }
 
 // publish implements PUBLISH and SPUBLISH. If the reply has to wait for the delivery, publish
 // passes the callback what to wait for: a receipt from the bus, or the messages held for a commit.
 // In a transaction, the message is sent and the callback is called at the commit.
-func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent func(bus.Receipt, *heldMessages)) (receivers int, err error) {
+func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard, forwarded bool, sent func(bus.Receipt, *heldMessages)) (receivers int, err error) {
 	s := b.server
 	topic := bus.Topic{Kind: bus.Channel, Name: string(args[1])}
 	if shard {
@@ -64,9 +69,18 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 		return 0, err
 	}
 	s.space.Budget().Prepare(len(args[2]))
-	m := message{topic, string(args[2])}
+	m := message{topic: topic, text: string(args[2])}
+	isUndoable := forwarded || ks.Transaction().Active()
 	send := func() {
-		receipt, held := b.add(m, ks.WritePermit.UncommittedTerm())
+		term := ks.WritePermit.UncommittedTerm()
+		if term != nil && isUndoable {
+			// Start the request's group in the log, so that the message has a position even if nothing was written.
+			s.config.Replicator.Executor.Changing()
+			index := s.config.Replicator.Index()
+			m.span = replication.Span{Term: term, From: max(index, 1) - 1, To: index}
+		}
+		m.followsWrites = term != nil
+		receipt, held := b.add(m, term)
 		if held != nil || receipt != (bus.Receipt{}) {
 			sent(receipt, held)
 		}
@@ -82,7 +96,7 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 // publishForwarded publishes a message for a client of another node. That node waits for the
 // delivery by sending verbDrain.
 func (b *broker) publishForwarded(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (int, error) {
-	return b.publish(ks, args, shard, func(bus.Receipt, *heldMessages) { sent() })
+	return b.publish(ks, args, shard, true, func(bus.Receipt, *heldMessages) { sent() })
 }
 
 // add sends a message at once, or holds it if it follows uncommitted writes (term is not nil) or
@@ -127,9 +141,9 @@ func (b *broker) release(h, earlier *heldMessages) {
 	s := b.server
 	if h.term != nil {
 		s.config.Replicator.Executor.AwaitGroupBoundary()
-		// Wait for the commit. If it fails, the writes may or may not have survived, so drop the
-		// messages and report the loss to all subscribers.
-		if err := h.term.Await(context.Background()); err != nil {
+		// Wait for the commit. If it fails, and it is not known which requests have survived, drop
+		// the messages and report the loss to all subscribers.
+		if err := h.term.Await(context.Background()); err != nil && !h.dropUndone() {
 			h.list = nil
 			s.config.Bus.ReportLoss()
 			b.missed("this host")
@@ -153,6 +167,19 @@ func (b *broker) release(h, earlier *heldMessages) {
 	if b.last == h {
 		b.last = nil
 	}
+}
+
+// dropUndone is called after a failed commit. It removes the messages of the requests that were
+// undone, because those requests have had no effect. It returns false if the fate of any message is
+// unknown.
+func (h *heldMessages) dropUndone() (known bool) {
+	known = true
+	h.list = slices.DeleteFunc(h.list, func(m message) bool {
+		kept, undone := m.span.Fate()
+		known = known && (kept || undone || !m.followsWrites)
+		return undone
+	})
+	return known
 }
 
 // missed disconnects this node's subscribers, because messages from host may not have reached them.

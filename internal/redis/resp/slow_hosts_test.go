@@ -209,6 +209,7 @@ func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
 	for hosts, roles := range map[int]string{2: "c!P", 3: "c!Pc"} {
 		cluster.Run(t, withSettings(hosts, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 			c.Client(2).Run("CONFIG SET down-after 2s")
+			time.Sleep(time.Second) // until the hosts have renewed their leases
 			c.Throttle(1, 100*time.Millisecond, 800*time.Millisecond)
 			var unready []error
 			for range 300 {
