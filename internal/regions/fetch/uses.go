@@ -23,6 +23,8 @@ const (
 // A UseMerger is a region whose eviction policy also considers the reads on its peers.
 type UseMerger interface {
 	MergeUse(now int64, key string, frequency uint8)
+	// Warm prefetches keys into the CPU cache.
+	Warm(keys []string)
 }
 
 // SendUses tells the peers that replicate a region which keys were read here, and how often. uses
@@ -40,12 +42,21 @@ func (f *Fetcher) SendUses(region string, uses []byte) {
 func (f *Fetcher) receiveUses(_ *mesh.Link, p *mesh.Payload) error {
 	r, wants := f.mesh.ExistingRegion(p.TextUpTo(cache.MaxRegion)).(UseMerger)
 	now := f.c.Now().UnixMilli()
+	// The reported keys are rarely in the CPU cache, so prefetch them in batches.
+	const batch = 32
+	keys, frequencies := make([]string, 0, batch), make([]uint8, 0, batch)
 	for wants && p.Rest != "" {
-		key, frequency := p.TextUpTo(cache.MaxKey), p.Byte()
-		if err := p.Err(); err != nil {
-			return err
+		keys, frequencies = keys[:0], frequencies[:0]
+		for p.Rest != "" && len(keys) < batch {
+			keys, frequencies = append(keys, p.TextUpTo(cache.MaxKey)), append(frequencies, p.Byte())
+			if err := p.Err(); err != nil {
+				return err
+			}
 		}
-		r.MergeUse(now, key, frequency)
+		r.Warm(keys)
+		for i, key := range keys {
+			r.MergeUse(now, key, frequencies[i])
+		}
 	}
 	return nil
 }
