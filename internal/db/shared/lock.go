@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/base/sleep"
 )
 
@@ -93,10 +94,25 @@ func (s *Store) withLock(ctx context.Context, change func(*Lock) error, confirm 
 func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 	l := &Lock{store: s, ticket: rand.Uint64() | 1, proposes: s.config.Proposes != nil && s.config.Proposes()}
 	if err := l.acquire(ctx); err != nil {
-		return nil, fmt.Errorf("nothing was changed: %w", err)
+		return nil, nothingChanged(err)
 	}
 	return l, nil
 }
+
+// nothingChanged returns the error for a failed wait that precedes a change. The outcome of a request
+// to the primary may be unknown, but that of the change is not, so the error must not be ErrInDoubt.
+func nothingChanged(cause error) error {
+	if errors.Is(cause, cache.ErrInDoubt) || errors.Is(cause, context.DeadlineExceeded) {
+		cause = noAnswerError{}
+	}
+	return fmt.Errorf("nothing was changed: %w", cause)
+}
+
+// A noAnswerError counts as cache.ErrLoading, which tells clients that they may repeat the request.
+type noAnswerError struct{}
+
+func (noAnswerError) Error() string { return "no primary has answered in time" }
+func (noAnswerError) Unwrap() error { return cache.ErrLoading }
 
 func (l *Lock) acquire(ctx context.Context) error {
 	s := l.store

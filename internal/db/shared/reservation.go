@@ -5,7 +5,6 @@ package shared
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"lateral/internal/base/valuecodec"
@@ -53,8 +52,8 @@ func (l *Lock) Reserve(ctx context.Context, names ...string) error {
 	s.mergeLocked(reservationChange(r.version, slices.Concat(r.inherited, names)))
 	s.mu.Unlock()
 	l.reservation = r
-	if err := s.config.Admit(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
+	if err := s.AwaitCurrent(ctx); err != nil {
+		return err
 	}
 	// A later holder's reservation has replaced this one, and may lack its names.
 	if r.announces && (*s.entries.Load())[reservationName].Version != r.version {

@@ -209,7 +209,7 @@ func (s *Store) AwaitCurrent(ctx context.Context) error {
 		return nil
 	}
 	if err := s.config.Admit(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
+		return nothingChanged(err)
 	}
 	return nil
 }

@@ -42,10 +42,9 @@ func (r *Registry) confirmUnchanged(ctx context.Context, edit Edit) (done bool, 
 	if err != nil || !changesNothing() {
 		return false, nil
 	}
+	err = r.store.AwaitCurrent(ctx)
 	// The libraries may come from a change that is still on its way to the other hosts.
-	if r.replicated.Load() == before {
-		err = r.store.AwaitCurrent(ctx)
-	} else {
+	if err == nil && r.replicated.Load() != before {
 		err = inDoubt(r.store.Replicate(ctx))
 	}
 	if err != nil {

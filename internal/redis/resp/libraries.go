@@ -89,7 +89,7 @@ func (h libraryHost) AwaitLibraries() error {
 		return nil
 	}
 	// The primary's libraries arrive before any of its replies.
-	return h.wait(library.ChangeTimeout, o.Calls.Barrier)
+	return h.wait(library.ChangeTimeout, h.c.server.config.Shared.AwaitCurrent)
 }
 
 func (h libraryHost) RemoteCall() (call *library.Call) {

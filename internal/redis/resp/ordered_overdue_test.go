@@ -82,3 +82,19 @@ func TestReadInFlightFailsInTime(t *testing.T) {
 		}
 	})
 }
+
+// A load that has not reached a primary has changed nothing, so its reply must invite a retry.
+func TestLoadWithoutAPrimaryFailsInTime(t *testing.T) {
+	for version := range 2 {
+		withWitness(t, func(c *cluster.Cluster) {
+			conn := c.Client(2)
+			conn.Expect("app", loadVersion(0)...)
+			c.Isolate(2)
+			began := time.Now()
+			conn.Expect(loadingReply, loadVersion(version)...)
+			if took := time.Since(began); took > longestWait {
+				t.Errorf("FUNCTION LOAD took %v of virtual time, want at most %v", took, longestWait)
+			}
+		})
+	}
+}
