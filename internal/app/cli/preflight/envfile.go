@@ -11,7 +11,7 @@ const blanks = " \t\r\n"
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-var trailingComment = regexp.MustCompile(`(^|[^\\])[ \t]#`)
+var trailingComment = regexp.MustCompile(`(^|[^\\])[\t\pZ]#`)
 
 // parseEnvironment parses the text of a systemd EnvironmentFile= (see systemd.exec(5)). skipped
 // holds the numbers of the lines that systemd ignores because they are neither a comment nor a
