@@ -59,11 +59,11 @@ func TestWayBackToRedis(t *testing.T) {
 	// A user that Redis cannot load must stop the script while Lateral still runs.
 	const lateral = "redis-cli -e -p 6380 --no-auth-warning -a PASSWORD "
 	m.Type(lateral + "acl setuser cache on '>page' '~*' +@all db=1")
-	expectOutput(m, "cd /root; cat > back.sh <<'END'"+string(recipe[1])+"END\nsh back.sh 2>&1 || echo refused", "Lateral still runs\nrefused")
+	expectOutput(m, "cd /root; cat > back.sh <<'END'"+string(recipe[1])+"END\n! sh back.sh 2>&1", "Lateral still runs")
 	expectOutput(m, lateral+"get shop:1", "after")
 	m.Type(lateral + "acl setuser cache alldbs")
 
-	m.Type("cd /root; sh back.sh")
+	expectOutput(m, "cd /root; sh back.sh", "db0:keys=1,") // the trial loads the new backup, and not the old two keys
 	m.Type("systemctl restart redis-server")
 	for command, want := range map[string]string{
 		"get shop:1":                          "NOAUTH",
