@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,17 +84,14 @@ func (n *Node) confirmShared(ctx context.Context) error {
 }
 
 // replicateShared waits until this host's changes to the shared settings are in force on all hosts
-// that serve clients. A disk that cannot store them is no error, because the status reports it.
+// that serve clients. One disk that cannot store them is no error, because the status reports it.
 func (n *Node) replicateShared(ctx context.Context) error {
 	e := n.orderedEndpoint()
 	if e == nil {
-		n.shared.Save()
-		return nil
+		return n.shared.SaveAlone()
 	}
-	if err := e.gossip.Replicate(ctx); err != nil {
-		return err
-	}
-	return n.awaitCurrentHosts(ctx)
+	err := e.gossip.Replicate(ctx)
+	return cmp.Or(n.awaitCurrentHosts(ctx), err)
 }
 
 // runSharedSettings runs until ctx ends. It decides whether the settings that this host had before

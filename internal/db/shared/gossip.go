@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -245,7 +246,8 @@ func (g *Gossip) askToConfirm(links []*mesh.Link) (_ <-chan mesh.Response[string
 const slowDiskTime = time.Second
 
 // Replicate saves this member's entries, and blocks until the light hosts have them in force and the
-// healthy disks have stored them. It ignores witnesses, and fails only if ctx is done.
+// healthy disks have stored them. It ignores witnesses. It fails with ErrNotStored if every disk has
+// failed.
 //
 // The caller must also wait for the in-sync replicas, because Replicate stops waiting for a host
 // whose disk is slow.
@@ -254,9 +256,7 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 	for _, l := range g.mesh.MemberList().Links() {
 		switch {
 		case l.Role() < role.Full:
-		// A light peer has no links to the other light peers, and reaches them through the answer of
-		// a host with all keys.
-		case l.IsLight(), g.mesh.Config().LightPeer:
+		case l.IsLight():
 			lights = append(lights, l)
 		default:
 			others = append(others, l)
@@ -267,12 +267,15 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 	stored, awaitedDisks, endOthers := g.askToConfirm(others)
 	defer endOthers()
 	saved := make(chan error, 1)
-	go func() { saved <- g.store.Save() }()
-	awaitedDisks++
+	if g.store.IsPersisted() {
+		go func() { saved <- g.store.Save() }()
+		awaitedDisks++
+	}
 
 	slow := time.NewTimer(slowDiskTime)
 	defer slow.Stop()
 	var isOnDisk, isLate bool
+	var failure string
 	for awaitedLights > 0 || (awaitedDisks > 0 && !(isOnDisk && isLate)) {
 		select {
 		case <-ctx.Done():
@@ -281,13 +284,21 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 			awaitedLights--
 		case a := <-stored:
 			awaitedDisks--
-			isOnDisk = isOnDisk || (a.Lost == nil && a.Value == "")
+			isOnDisk, failure = isOnDisk || (a.Lost == nil && a.Value == ""), cmp.Or(failure, a.Value)
 		case err := <-saved:
 			awaitedDisks--
+			if err != nil {
+				failure = err.Error()
+			}
 			isOnDisk = isOnDisk || err == nil
 		case <-slow.C:
-			isLate = true
+			// A light peer has no links to the other light peers. It reaches them through the hosts
+			// with all keys, and so needs their answers.
+			isLate = !g.mesh.Config().LightPeer
 		}
+	}
+	if !isOnDisk && failure != "" {
+		return fmt.Errorf("%w: %s", ErrNotStored, failure)
 	}
 	return nil
 }

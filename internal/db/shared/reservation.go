@@ -55,6 +55,13 @@ func (l *Lock) Reserve(ctx context.Context, names ...string) error {
 	if err := s.AwaitCurrent(ctx); err != nil {
 		return err
 	}
+	// The names must survive a restart of all hosts, because the entries might do so on just one of
+	// them. This also refuses a change in time if no disk would store it.
+	if r.announces {
+		if err := s.Replicate(ctx); err != nil {
+			return nothingChanged(err)
+		}
+	}
 	// A later holder's reservation has replaced this one, and may lack its names.
 	if r.announces && (*s.entries.Load())[reservationName].Version != r.version {
 		return ErrReservationLost

@@ -43,6 +43,9 @@ const ProposedSource = "this host, until the cluster has a value"
 // ErrFull is returned for a change that would exceed MaxBytes.
 var ErrFull = errors.New("the shared settings would exceed 4 MiB")
 
+// ErrNotStored is returned by Replicate if no host with all keys could write its settings file.
+var ErrNotStored = errors.New("no host can store it on disk")
+
 // Config connects a Store with its node. The zero Config is that of a single node without files.
 type Config struct {
 	Entries []Entry // the entries read from the file
@@ -82,6 +85,9 @@ type Store struct {
 	// because waiting for a sync.Mutex would stop simulated time in tests.
 	saving chan struct{}
 	saved  *map[string]Entry
+	// onDisk holds the entries of the last successful write. Unlike saved, it can be read while the
+	// disk hangs.
+	onDisk atomic.Pointer[map[string]Entry]
 	// unsaved is the error of the last attempt to write the file, or nil if that has succeeded.
 	unsaved atomic.Pointer[error]
 	// savingSince is when the write of the file began, or nil if none is in progress.
@@ -105,6 +111,7 @@ func New(c Config) *Store {
 	s.Merge(Change{Entries: c.Entries})
 	s.noteProposals(c.Entries)
 	s.saved = s.entries.Load()
+	s.onDisk.Store(s.saved)
 	return s
 }
 
@@ -191,16 +198,32 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 }
 
 // Replicate waits until this host's entries are in force on all hosts that serve clients, and stored
-// on their healthy disks. As with a write to a key, a faulty disk is no error: Unsaved reports it.
+// on their healthy disks. As with a write to a key, a faulty disk is no error, and Unsaved reports it.
+// If no disk is left, Replicate fails with ErrNotStored.
 func (s *Store) Replicate(ctx context.Context) error {
 	if s.config.Replicate == nil {
-		s.Save()
-		return nil
+		return s.SaveAlone()
 	}
-	if err := s.config.Replicate(ctx); err != nil {
-		return fmt.Errorf("the change is in effect on this host, but not all other hosts have confirmed it: %w", err)
+	return s.config.Replicate(ctx)
+}
+
+// SaveAlone does the work of Replicate on a host without a cluster.
+func (s *Store) SaveAlone() error {
+	if err := s.Save(); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotStored, err)
 	}
 	return nil
+}
+
+// IsSaved reports whether this host's file has the current entries whose names begin with prefix.
+func (s *Store) IsSaved(prefix string) bool {
+	onDisk := *s.onDisk.Load()
+	for name, e := range *s.entries.Load() {
+		if strings.HasPrefix(name, prefix) && onDisk[name].Version != e.Version {
+			return false
+		}
+	}
+	return true
 }
 
 // AwaitCurrent waits until this host has every change that has been acknowledged.
@@ -274,6 +297,7 @@ func (s *Store) Save() error {
 		return err
 	}
 	s.saved = latest
+	s.onDisk.Store(latest)
 	s.unsaved.Store(nil)
 	return nil
 }

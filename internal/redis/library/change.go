@@ -45,7 +45,12 @@ func (r *Registry) confirmUnchanged(ctx context.Context, edit Edit) (done bool, 
 	err = r.store.AwaitCurrent(ctx)
 	// The libraries may come from a change that is still on its way to the other hosts.
 	if err == nil && r.replicated.Load() != before {
-		err = inDoubt(r.store.Replicate(ctx))
+		err = r.store.Replicate(ctx)
+		// Full disks may lack other settings, and still have the libraries.
+		if errors.Is(err, shared.ErrNotStored) && r.store.IsPersisted() && r.store.IsSaved(entryPrefix) {
+			err = nil
+		}
+		err = inDoubt(err)
 	}
 	if err != nil {
 		return true, err

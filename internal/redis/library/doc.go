@@ -12,9 +12,10 @@
 // forwards the entries without interpreting them, so a rollback loses neither keys nor libraries.
 //
 // A change is acknowledged when all in-sync replicas and light hosts have it in force, and the healthy
-// disks of the connected hosts have stored it. Any other host receives the change before it receives a
-// lease. While a change is in progress, one host may already run the new code and another the old.
-// Replicas cannot diverge because of that, since the log holds the results of a call.
+// disks of the connected hosts, of which there must be one, have stored it. Any other host receives
+// the change before it receives a lease. While a change is in progress, one host may already run the
+// new code and another the old. Replicas cannot diverge because of that, since the log holds the
+// results of a call.
 //
 // Loading unchanged code stores nothing, unless a failed host may hold an unsent change of that
 // library (change.go).

@@ -129,6 +129,25 @@ func TestOneFaultyDiskDoesNotStopLibraries(t *testing.T) {
 	}
 }
 
+// New code that no host with keys can store is refused, because a restart would lose it. An
+// application with unchanged code still starts.
+func TestLibraryNeedsOneDisk(t *testing.T) {
+	for _, o := range []cluster.Options{{Hosts: 1}, withSettings(3, map[int]string{3: "Witness=true"})} {
+		cluster.Run(t, o, func(c *cluster.Cluster) {
+			hosts := cluster.UpTo(min(o.Hosts, 2))
+			c.Client(1).Expect("app", loadVersion(1)...)
+			for _, host := range hosts {
+				c.Disks[host].SetFailure(syscall.ENOSPC)
+			}
+			for _, host := range hosts {
+				expectReplyStart(c.Client(host), "-ERR nothing was changed: no host can store it", loadVersion(2)...)
+				c.Client(host).Expect("app", loadVersion(1)...)
+				c.Client(host).Expect("#1", "FCALL_RO", "version", "0")
+			}
+		})
+	}
+}
+
 func TestUnchangedLibraryIsNotStoredAgain(t *testing.T) {
 	withWitness(t, func(c *cluster.Cluster) {
 		c.Client(1).Expect("app", loadVersion(1)...)
