@@ -66,6 +66,7 @@ func (c *client) endWait() {
 func (c *client) beginBlocking(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	c.beginWait()
 	ctx, cancel := withStopCause(ctx, stop)
+	c.blocksOnDatabase.Store(c.session.Database().Regions.AnyOrdered())
 	c.unblock.Store(&cancel)
 	return ctx, cancel
 }

@@ -64,6 +64,8 @@ type client struct {
 	// unblock cancels the wait of the current blocking command. It is nil if the client is not
 	// blocked.
 	unblock atomic.Pointer[context.CancelCauseFunc]
+	// the blocking command uses a database, and so depends on the primary; valid while unblock is set
+	blocksOnDatabase atomic.Bool
 
 	// These fields do their own locking.
 	output      outputQueue
@@ -278,8 +280,15 @@ func (c *client) writeReplies() {
 // REPLY OFF or SKIP it does nothing: there are no earlier replies, and dispatchMuted relies on its
 // offset into c.out to drop the current reply.
 func (c *client) flushBeforeWait() {
-	if c.replyMode == replyOn {
-		c.flush()
+	if c.replyMode != replyOn {
+		return
+	}
+	wasClosing := c.closing
+	c.flush()
+	// The earlier replies are lost, for example because a write is in doubt. Do not let the client
+	// wait any longer, or take the next reply for one of them.
+	if c.closing && !wasClosing {
+		closeAtOnce(c.conn)
 	}
 }
 

@@ -118,7 +118,7 @@ func TestOutcomesReachAPartitionedHost(t *testing.T) {
 //
 //ci:race
 func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
-	for _, cut := range []time.Duration{5 * time.Second, 36 * time.Second} {
+	for _, cut := range []time.Duration{5 * time.Second, 30 * time.Second} {
 		onThreeSmallHosts(t, func(c *cluster.Cluster) {
 			queueJobs(c.Client(1))
 			c.Client(1).Run("LPUSH d job", "LPUSH e job", "CONFIG SET down-after 2s") // The lease must outlast the slow script.

@@ -98,3 +98,21 @@ func TestLoadWithoutAPrimaryFailsInTime(t *testing.T) {
 		})
 	}
 }
+
+// Commands that wait on the partitioned host itself end in time too, and so do the writes before them.
+func TestBlockedCommandsEndInTime(t *testing.T) {
+	withWitness(t, func(c *cluster.Cluster) {
+		pop, stream, beforePop, beforeWait := c.Client(1), c.Client(1), c.Client(1), c.Client(1)
+		pop.Send("BLPOP", "jobs", "0")
+		stream.Send("XREAD", "BLOCK", "0", "STREAMS", "events", "$")
+		time.Sleep(5 * time.Minute) // waiting on a healthy host does not count
+		c.Isolate(1)
+		deadline := time.Now().Add(longestWait)
+		sendRaw(beforePop, "INCR n\r\nBLPOP other 0\r\n")
+		sendRaw(beforeWait, "SET k v\r\nWAIT 1 0\r\n")
+		expectReplies(pop, loadingReply)
+		expectReplies(stream, loadingReply)
+		expectClosedBy(deadline, beforeWait)
+		expectClosedBy(deadline, beforePop)
+	})
+}

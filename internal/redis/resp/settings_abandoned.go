@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"sync/atomic"
 	"time"
 
 	"lateral/internal/redis/wire"
@@ -50,38 +49,4 @@ func (r changeRequest) checkWanted() error {
 		return errAbandoned
 	}
 	return nil
-}
-
-// outageWatch remembers when this host was last unable to serve. Its times are nil until they are
-// first set.
-type outageWatch struct {
-	polled     atomic.Pointer[time.Time]
-	lastOutage atomic.Pointer[time.Time]
-}
-
-// pollOutage must be called once per loadingPoll.
-func (s *Server) pollOutage() {
-	now := time.Now()
-	if s.hasOutage(now) {
-		s.outages.lastOutage.Store(&now)
-	}
-	s.outages.polled.Store(&now)
-}
-
-// hasOutage reports whether this host has lost its primary, or has just resumed after a pause of its
-// process.
-func (s *Server) hasOutage(now time.Time) bool {
-	o, polled := s.config.Replicator, s.outages.polled.Load()
-	if o == nil || polled == nil {
-		return false
-	}
-	return (o.Reads.Interrupted() && !o.Reads.Relays()) || now.Sub(*polled) > 4*loadingPoll
-}
-
-func (s *Server) isRecovering(now time.Time) bool {
-	if s.hasOutage(now) {
-		return true
-	}
-	last := s.outages.lastOutage.Load()
-	return last != nil && now.Sub(*last) < recoveryTime
 }
