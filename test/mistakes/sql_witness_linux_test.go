@@ -41,9 +41,12 @@ func startWitnessSite(t *testing.T, s *redisSite, kind sqltest.Kind, serverHost 
 
 // stopFirstHost cuts the first host's power. After a mere exit of Lateral, the other host needs no witness.
 func (s witnessSite) stopFirstHost() {
-	s.t.Helper()
-	if hosts := s.clusterStatus(0).Hosts; hosts[0].Role != "primary" {
-		s.t.Fatalf("hosts = %+v, want the first host to be the primary", hosts)
+	// The first host has founded the cluster, but a busy machine may have moved the primary since.
+	if st := s.clusterStatus(0); st.Hosts[0].Role != "primary" {
+		lab.Eventually(s.t, lab.MaxWait, func() error { _, err := s.lateral(0, "failover", s.Hosts[0].Name); return err })
+		if st.SQLWitness.Ready {
+			s.awaitWitness("is ready", func(w *cache.SQLWitnessStatus) bool { return w.Ready })
+		}
 	}
 	s.Partition(s.Hosts[0], s.Hosts[1])
 	s.Partition(s.Hosts[0], s.Hosts[thirdHost])

@@ -81,7 +81,8 @@ func findProgram(t testing.TB, name string) string {
 func (d directory) command(name string, args ...string) *exec.Cmd {
 	d.t.Helper()
 	cmd := exec.Command(findProgram(d.t, name), args...)
-	cmd.Dir, cmd.Env = d.path, []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "HOME=" + d.path}
+	// A starting MariaDB deletes all temporary tables in TMPDIR, so servers must not share that directory.
+	cmd.Dir, cmd.Env = d.path, []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "HOME=" + d.path, "TMPDIR=" + d.path}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	// MySQL is installed in the source tree, which other users may be unable to read.
 	if os.Getuid() == 0 && name != "mysqld" {
