@@ -315,8 +315,9 @@ func (s *Store) Unsaved() string {
 
 // SaveMissed writes the settings file if this host has caught up on entries. Such entries may have
 // been acknowledged while this host was away, so no other host has waited for this host's disk.
+// SaveMissed also repeats a write that has failed, because the other hosts do not wait for that either.
 func (s *Store) SaveMissed() error {
-	if !s.hasMissed.Swap(false) {
+	if !s.hasMissed.Swap(false) && s.unsaved.Load() == nil {
 		return nil
 	}
 	err := s.Save()
