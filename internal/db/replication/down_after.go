@@ -128,14 +128,14 @@ func (v *Views) reconcileSuspicions(now time.Time) {
 	for _, m := range v.memberList.members {
 		// Only the silence of the primary, or of an in-sync replica towards the primary, changes the view.
 		matters := inForce.IsInSync(m.process) && (v.core.leading.Load() || m.process == inForce.Epoch().Process)
+		// Both ends of a silent link suspect each other. Only the host that has continued without the other reports it.
+		wasDropped := v.core.leading.Load() && !inForce.IsInSync(m.process)
 		switch {
 		case matters && m.suspect != m.process && v.machine.Suspects(m.process):
 			m.suspect, m.suspectSilentSince = m.process, now.Add(-v.machine.Silence(m.process))
 		case m.suspect == m.process && v.machine.Responds(m.process):
 			m.suspect = 0
-			// If the others have continued without this host, it was this host that was cut off.
-			wasOwnFault := v.machine.View.IsInSync(m.process) && !v.machine.View.IsInSync(v.core.config.Node)
-			if silence := now.Sub(m.suspectSilentSince); silence <= maxFalseSilence && !wasOwnFault {
+			if silence := now.Sub(m.suspectSilentSince); silence <= maxFalseSilence && wasDropped {
 				v.falseSuspicions = append(v.falseSuspicions, falseSuspicion{m.received.Name, now, silence})
 				v.core.config.Logger.Warn("a host was taken for dead, but had only been silent", "host", m.received.Name, "for", silence.Round(10*time.Millisecond))
 			}

@@ -35,7 +35,7 @@ func findFalseSuspicions(n *cache.Status, report func(Problem)) {
 		report(Problem{
 			Subject: s.Host,
 			Value:   fmt.Sprintf("%d times within an hour, but was only silent for up to %v", s.Count, s.Longest.Round(100*time.Millisecond)),
-			Remedy:  fmt.Sprintf("check the CPU load and quota, swap and network of that host. If such pauses are normal:\n    lateral config set down-after %v", enough),
+			Remedy:  fmt.Sprintf("check the CPU load and quota, swap and network of that host. If such pauses are normal, allow them, and give clients a timeout of at least %v:\n    lateral config set down-after %v", enough+time.Second, enough),
 		})
 	}
 }

@@ -194,6 +194,9 @@ func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
 				}
 				silence(c, 2, func() {})
 			}
+			if blamed := c.Nodes[2].Status().Order.FalseSuspicions; len(blamed) > 0 {
+				t.Errorf("%s: the host that was cut off reports %+v, want no false suspicions", name, blamed)
+			}
 			_, command, found := strings.Cut(remedy(), "lateral ")
 			if !found {
 				t.Fatalf("%s: remedy = %q, want a command", name, remedy())
