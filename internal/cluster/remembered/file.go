@@ -166,7 +166,9 @@ func (k *Keeper) save() (ok bool) {
 	text, err := json.MarshalIndent(file{k.scope, k.e.Process.Host, k.ownIPs, k.book.records()}, "", "\t")
 	k.book.dirty = false
 	k.mu.Unlock()
-	if err == nil {
+	// A directory that only holds peers is created on demand. The node's own state directory is not: if it
+	// has vanished, its volume is probably missing.
+	if err == nil && k.e.Process.StateDir == "" {
 		err = k.e.Process.FS.MkdirAll(filepath.Dir(k.path))
 	}
 	if err == nil {

@@ -21,8 +21,8 @@ import (
 const (
 	// reviewInterval is the longest time between two reviews of the book.
 	reviewInterval = time.Second
-	// savePause is the shortest time between two writes of the file, because a starting cluster
-	// brings many links at once. retrySavePause applies after a failure.
+	// savePause is how long changes are collected before the file is written, because a starting
+	// cluster brings many links at once. retrySavePause applies after a failure.
 	savePause      = 200 * time.Millisecond
 	retrySavePause = time.Minute
 )
@@ -59,6 +59,9 @@ func Open(e *endpoints.Endpoint, stateDir string, java Java) *Keeper {
 		scope: scope{e.Cluster(), e.Group.String()}}
 	if stateDir != "" {
 		k.path = Path(stateDir, e.Process.Service, e.Name)
+	}
+	if e.Process.StateDir != "" {
+		e.Process.FS.MkdirAll(e.Process.StateDir) // save reports a failure
 	}
 	k.book.inherit(time.Now(), k.load())
 	if java == nil {
@@ -137,11 +140,10 @@ func (k *Keeper) keepSaving(ctx context.Context) error {
 			return nil
 		case <-k.changed:
 		}
-		pause := savePause
+		sleep.For(ctx, savePause)
 		if !k.save() {
-			pause = retrySavePause
+			sleep.For(ctx, retrySavePause)
 		}
-		sleep.For(ctx, pause)
 	}
 }
 
