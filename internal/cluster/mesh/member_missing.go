@@ -44,7 +44,9 @@ func (m *Mesh) noteExitedPeers() {
 		replaces := func(s successor) bool {
 			return s.ID != id(m.ID()) && s.began.After(p.since.Add(-m.detectionDelay()))
 		}
-		if m.frontier.Ended(peerID) || slices.ContainsFunc(byName[p.name], replaces) {
+		// A light peer has no values that could be stale, and no member set reports an exit to it or about it.
+		isIrrelevant := !m.isCounted(m.memberList.Find(peerID))
+		if isIrrelevant || m.frontier.Ended(peerID) || slices.ContainsFunc(byName[p.name], replaces) {
 			m.c.Directory.(*OutageTracker).markExited(peerID)
 		}
 	}
