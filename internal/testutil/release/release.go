@@ -74,6 +74,9 @@ var All = []Release{
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions},
 	{Name: "ac8f50ed", Commit: "ac8f50ed0617c3413befbea11f4375ee2bbf2886", // mesh protocol 9
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions | ClusterTakeover},
+	{Name: "a7161a0a", Commit: "a7161a0a5b743f620c564a37ce03399db550a61b", // mesh protocol 9; function libraries, the SQL witness and its table
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions | ClusterTakeover |
+			Functions | SQLWitness | Roots},
 }
 
 // Latest returns the newest release.
