@@ -106,6 +106,27 @@ func TestFalseSuspicionKeepsSubscribers(t *testing.T) {
 	}
 }
 
+// A light host publishes through the primary, also while another host is suspected.
+func TestFalseSuspicionKeepsTheSubscribersOfALightHostsMessages(t *testing.T) {
+	for _, silent := range []int{2, 4} {
+		withLights(t, 2, func(c *cluster.Cluster) {
+			afterStartup()
+			subscribers, publisher := []*respconn.Conn{subscriberAt(c, 1), subscriberAt(c, 2), subscriberAt(c, 4)}, c.Client(3)
+			silence(c, silent, func() {
+				if _, took := timed(publisher, "PUBLISH c first", "PUBLISH c second"); took > maxPause {
+					t.Errorf("PUBLISH waited for %v, want at most %v", took, maxPause)
+				}
+			})
+			publisher.Run("PUBLISH c last")
+			for _, s := range subscribers {
+				expectMessage(s, "first")
+				expectMessage(s, "second")
+				expectMessage(s, "last")
+			}
+		})
+	}
+}
+
 // The message of a script that is undone and repeated arrives once.
 func TestUndoneMessageIsPublishedOnce(t *testing.T) {
 	for _, script := range []string{"redis.call('INCR','n') redis.call('PUBLISH','c','once')", "redis.call('PUBLISH','c','once')"} {

@@ -87,10 +87,8 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	case verb == verbInfo:
 		go func() { reply(s.Server.answerClusterInfo()) }()
 	case verb == verbDrain:
-		go func() {
-			s.Server.broker.settle(context.Background())
-			reply("")
-		}()
+		request := strings.Clone(text)
+		go func() { reply(s.Server.broker.answerDrain(request)) }()
 	case verb == bus.VerbFlush:
 		go func() {
 			s.Server.broker.awaitHeld(context.Background())

@@ -31,6 +31,8 @@ type broker struct {
 	last *heldMessages // the newest group; nil if all groups have been released
 
 	losses atomic.Uint64 // how often this node's subscribers may have missed messages
+	// postponedDrains is the set of the nodes, by cache.NodeID, that this light peer has yet to drain fully.
+	postponedDrains sync.Map
 }
 
 // heldMessages is a group of messages that wait for the same commit.
@@ -216,11 +218,18 @@ func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	case peers.Node():
 		b.settle(ctx)
 	default:
-		lost := peers.Drain(ctx, node, verbDrain)
-		if lost {
-			b.missed("the primary")
-			peers.Settle(ctx)
+		if peers.Hub() != node || !b.drainResponding(ctx, node) {
+			b.drainFully(ctx, node)
 		}
+	}
+}
+
+// drainFully waits until no later message can overtake those that another node has published so far.
+func (b *broker) drainFully(ctx context.Context, node cache.NodeID) {
+	peers := b.server.config.Bus
+	if lost := peers.Drain(ctx, node, verbDrain); lost {
+		b.missed("the primary")
+		peers.Settle(ctx)
 	}
 }
 
