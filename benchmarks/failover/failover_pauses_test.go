@@ -115,6 +115,7 @@ func undergo(s *site, l loss) *application {
 	s.Heal()
 	if !l.ofLink {
 		s.launch(lost)
+		lost.AwaitStarted()
 	}
 	return a
 }
