@@ -21,7 +21,8 @@ func TestOnlyAnUndetectableRestoreDelaysAHost(t *testing.T) {
 			write := func(c *sqlClient, value string) bool {
 				time.Sleep(time.Second)
 				row, _ := c.Read(t.Context())
-				swapped, _ := c.Swap(t.Context(), row, value)
+				// Like a real row, the value names its server.
+				swapped, _ := c.Swap(t.Context(), row, value+` on "`+row.Server+`"`)
 				return swapped
 			}
 			write(winner, "first check")
