@@ -278,7 +278,7 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
 		afterStartup()
 		one, two, tracking := c.Client(1), c.Client(2), c.Client(1)
-		two.Run("CONFIG SET notify-keyspace-events Kl", "MSET n 1 gone 1 from 1 untouched 1", "RPUSH list first")
+		two.Run("CONFIG SET notify-keyspace-events Kl", "MSET n 1 gone 1 from 1 untouched 1 spared 1", "RPUSH list first")
 		events := c.Client(1)
 		events.Run("SUBSCRIBE __keyspace@0__:other")
 		tracking.Run("HELLO 3", "CLIENT TRACKING ON", "GET untouched")
@@ -286,12 +286,14 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 		for write := range writes {
 			pending[write] = c.Client(1)
 		}
-		pipeline := c.Client(1)
+		pipeline, script := c.Client(1), c.Client(1)
 		silence(c, 1, func() {
 			fmt.Fprint(pipeline, "SADD s a\r\nSADD s b\r\nECHO between\r\nMULTI\r\nINCR m\r\nEXEC\r\nSCARD s\r\n")
 			for write, conn := range pending {
 				conn.Send(strings.Fields(write)...)
 			}
+			// The script deletes a key on the deposed primary, but not when it is repeated.
+			script.Send("EVAL", "return redis.call('EXISTS',KEYS[1]) == 0 and redis.call('DEL',KEYS[2])", "2", "other", "spared")
 			two.Run("INCRBY n 10", "RPUSH list new", "RPUSH other item")
 		})
 		expectPrimary(c, 2)
@@ -301,11 +303,12 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 			}
 		}
 		expectReplies(pipeline, "#1", "#1", "between", "OK", "QUEUED", "[#1]", "#2")
+		expectReplies(script, "nil")
 		if !orderOf(c.Nodes[1]).Reads.HasLease() {
 			t.Fatal("the deposed primary has no lease, want it back in sync")
 		}
 		for _, conn := range []*respconn.Conn{one, two} {
-			conn.Expect("[12 nil nil 1 1]", "MGET", "n", "gone", "from", "to", "untouched")
+			conn.Expect("[12 nil nil 1 1 1]", "MGET", "n", "gone", "from", "to", "untouched", "spared")
 			conn.Expect("[first new old]", "LRANGE", "list", "0", "-1")
 		}
 		// A full sync would have cleared the client's cache, and disconnected the subscriber.
