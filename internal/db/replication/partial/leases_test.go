@@ -76,6 +76,9 @@ func TestLateReleaseDoesNotEndANewGrant(t *testing.T) {
 		w.deliverUp()
 		w.grant("a")
 		w.deliverAll()
+		if _, local := w.read("a"); local && !w.directory.IsHeld("R", "a") {
+			t.Fatal("a is read locally, but is not in the directory, so a write would not invalidate it")
+		}
 	}
 	if _, local := w.read("a"); !local || !w.directory.IsHeld("R", "a") {
 		t.Errorf("a is read locally: %v, and is in the directory: %v; want both", local, w.directory.IsHeld("R", "a"))
