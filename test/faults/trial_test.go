@@ -82,14 +82,16 @@ func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 	faults := []fault{
 		{"clean stop", afterExit, itself, stop},
 		{"kill", afterExit, itself, r.restart(kill)},
+		// The faults of one link come before those that isolate a host. A primary that was isolated within the last ten
+		// seconds blames its own network, and hands over instead of dropping the replica.
+		{"cut of one link", afterSilence, linkEnd, r.cut(func(h *process.Host) { r.Partition(h, r.After(h)) })},
+		{"flapping link", afterSilence, linkEnd, r.flap},
 		{"kill beside a slow host", afterSilence, itself, r.restart(r.killBesideSlowHost)},
 		{"power failure", afterDeath, silent, r.restart((*process.Host).PowerOff)},
 		{"pause", afterDeath, silent, r.pause},
 		{"cut", afterDeath, minority, r.cut(r.Isolate)},
 		{"one-way cut", afterSilence, minority, r.cut(r.mute)},
-		{"cut of one link", afterSilence, linkEnd, r.cut(func(h *process.Host) { r.Partition(h, r.After(h)) })},
 		{"rejecting firewall", afterDeath, minority, r.cut(r.Reject)},
-		{"flapping link", afterSilence, linkEnd, r.flap},
 		{"clock steps", afterExit, nobody, r.stepClock},
 	}
 	if onDisk {
