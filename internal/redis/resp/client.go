@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
@@ -87,6 +88,8 @@ type client struct {
 	batch     requestBatch
 	out       wire.Writer  // replies that have not been passed to output yet
 	held      *heldReplies // the parts of out that wait for a commit; nil if there are none
+
+	waitedForDataAt time.Time // when a request last finished waiting for its regions to load
 
 	reading readState
 	// measureLimit is the reply size that the running read may reach without reserving memory,

@@ -155,6 +155,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions, source dataSource) bool {
 		return false
 	}
 	err := c.waitForRegions(regions, source)
+	c.waitedForDataAt = time.Now()
 	if err == nil {
 		return true
 	}

@@ -33,7 +33,7 @@ var transient = map[string]string{
 	"it is only used while a request runs": `bound relay partial attempt commit waiting unblock blocksOnDatabase connected held reading
 		measureLimit mayWait mayOverdraw sender refusals peers peerClientLists`,
 	"a client in this state is closed instead":        "killed hungUp closing sync upload",
-	"it is a statistic or a timer, which starts anew": "lastActive placement counters stopwatch waits",
+	"it is a statistic or a timer, which starts anew": "lastActive placement counters stopwatch waits waitedForDataAt",
 }
 
 // A new field of client must be handed over at a restart, or be listed as transient.

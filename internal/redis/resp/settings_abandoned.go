@@ -31,7 +31,8 @@ type changeRequest struct {
 
 func (c *client) beginChange() changeRequest {
 	now := time.Now()
-	if c.server.isRecovering(now) {
+	// A host that has just started has had no outage, but its clients may have waited for the first primary.
+	if c.server.isRecovering(now) || now.Sub(c.waitedForDataAt) < recoveryTime {
 		return changeRequest{client: c}
 	}
 	return changeRequest{c, now.Add(hangUpGrace)}
