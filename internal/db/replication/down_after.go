@@ -126,6 +126,7 @@ func (v *Views) reconcileSuspicions(now time.Time) {
 	v.falseSuspicions = slices.DeleteFunc(v.falseSuspicions, func(s falseSuspicion) bool { return now.Sub(s.at) > falseSuspicionMemory })
 	inForce := v.core.View()
 	for _, m := range v.memberList.members {
+		m.isSilent = !v.machine.Responds(m.process)
 		// Only the silence of the primary, or of an in-sync replica towards the primary, changes the view.
 		matters := inForce.IsInSync(m.process) && (v.core.leading.Load() || m.process == inForce.Epoch().Process)
 		// Both ends of a silent link suspect each other. Only the host that has continued without the other reports it.

@@ -81,6 +81,8 @@ type member struct {
 	// suspect is the member's process that was last suspected and has not been heard from since, or 0.
 	suspect            cache.NodeID
 	suspectSilentSince time.Time
+	// isSilent means that the view state machine has not heard from the process within DownAfter.
+	isSilent bool
 }
 
 // participates reports whether a member has a link and takes part in replication.

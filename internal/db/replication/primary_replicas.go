@@ -210,7 +210,8 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 		overdue = overdue || f.late || (waited > l.core.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
 	}
 	f.late = f.late || overdue
-	barred := overdue || f.isLeftOut()
+	// A silent replica has acknowledged everything if nothing was written, but must not be waited for again.
+	barred := overdue || f.isLeftOut() || (f.member != nil && f.member.isSilent)
 	f.joined = f.joined && !barred
 	if !f.complete || f.acked < f.sample {
 		return

@@ -316,3 +316,19 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 		expectReplies(events, "[message __keyspace@0__:other rpush]")
 	})
 }
+
+// A replica that dies while nobody writes has acknowledged the whole log. The primary must not take that for a replica that
+// has caught up, and wait for it again.
+func TestWriteAfterAQuietFailoverDoesNotWait(t *testing.T) {
+	for name, options := range map[string]cluster.Options{"pair": {}, "witness": witnessed()} {
+		cluster.Run(t, options, func(c *cluster.Cluster) {
+			afterStartup()
+			one := c.Client(1)
+			c.Isolate(2)
+			time.Sleep(maxPause)
+			if _, took := timed(one, "INCR n"); took > 100*time.Millisecond {
+				t.Errorf("%s: the write waited for %v, want no wait for the dead replica", name, took)
+			}
+		})
+	}
+}
