@@ -210,7 +210,7 @@ func WitnessText(o *cache.OrderStatus) string {
 	w := o.SQLWitness
 	switch {
 	case w == nil && isPair && !lacksPermanentHost(o):
-		return "For a safe failover in 3 seconds, add a witness: your SQL server (lateral config set sql-witness -), or a third machine (lateral join --witness)."
+		return "For a safe failover within a second, add a witness: your SQL server (lateral config set sql-witness -), or a third machine (lateral join --witness)."
 	case w == nil:
 		return ""
 	case w.Ready:
