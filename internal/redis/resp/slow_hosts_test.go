@@ -66,10 +66,14 @@ func TestSlowHostHarmsOnlyItself(t *testing.T) {
 			if took := meanWrite(c, 3, 10*time.Second); took > 2*usual {
 				t.Errorf("write latency with a slow h%d = %v, want at most twice the usual %v", slow, took, usual)
 			}
+			st := c.Nodes[3].Status()
+			// Either healthy replica may win the election that replaces a slow primary.
+			if slow == 1 && st.Order.IsPrimary {
+				roles = "b!cP"
+			}
 			for _, host := range c.Running() {
 				expectRoles(c, host, roles)
 			}
-			st := c.Nodes[3].Status()
 			if verdict := health.Evaluate(&st, health.ReportOf(&st, nil)); verdict.Summary != fmt.Sprintf("unhealthy: host h%d is slow", slow) {
 				t.Errorf("health = %q, want h%d reported as slow", verdict.Summary, slow)
 			}
