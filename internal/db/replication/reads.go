@@ -23,7 +23,7 @@ type Reads struct {
 	memberList *MemberList
 	probes     *probes
 
-	lease atomic.Int64 // the view.Time at which the lease expires; 0 once it has been given up
+	lease atomic.Int64 // the view.Time at which the lease expires; 0 once this host has released it
 	// leasedAt is the last view.Time at which a step left this host with a lease, or 0.
 	leasedAt atomic.Int64
 	relays   atomic.Bool // a primary is active, and would run this host's commands

@@ -99,8 +99,8 @@ func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 	return l, nil
 }
 
-// nothingChanged returns the error for a failed wait that precedes a change. The outcome of a request
-// to the primary may be unknown, but that of the change is not, so the error must not be ErrInDoubt.
+// nothingChanged returns the error for a failed wait that precedes a change. The change has certainly
+// not been made, even if a request to the primary got no answer, so the error must not be ErrInDoubt.
 func nothingChanged(cause error) error {
 	if errors.Is(cause, cache.ErrInDoubt) || errors.Is(cause, context.DeadlineExceeded) {
 		cause = noAnswerError{}

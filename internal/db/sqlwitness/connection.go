@@ -24,7 +24,7 @@ type connection struct {
 	isLocal   bool   // the socket ends on this machine
 }
 
-// loginMark is a context key that tells the dials of a login from those of a cancel request.
+// loginMark is a context key that marks a dial for a login, as opposed to a dial for a cancel request.
 type loginMark struct{}
 
 // logIn connects to the server. It reads the certificates again each time.

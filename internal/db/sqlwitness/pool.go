@@ -248,7 +248,7 @@ func (p *pool) release(s *slot, err error, isAbandoned bool) {
 }
 
 // promote makes a connection the main connection, and drops the other connection. A call in progress on the other
-// connection may finish first, unless its caller has given up.
+// connection may finish first, unless its caller has stopped waiting.
 func (p *pool) promote(s *slot) {
 	p.main = s
 	if other := p.find(func(o *slot) bool { return o != s && o.isSpare() }); other != nil {

@@ -90,7 +90,7 @@ func (f *fakeServer) expectCallOn(want uint32) {
 	}
 }
 
-// abandon makes a call that is answered only after its caller has given up.
+// abandon makes a call that is answered only after its caller has stopped waiting.
 func (f *fakeServer) abandon(takes time.Duration) {
 	f.Helper()
 	if _, err := f.run(takes, nil); err == nil {

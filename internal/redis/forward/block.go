@@ -53,7 +53,7 @@ func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 // A ParkedCall sends a request that the executing host may hold until an item is available. When
 // wait is done, the request is withdrawn, and the call fails with ErrNotRun unless it has been
 // answered meanwhile. The call invokes overdue, on any goroutine, if the client has waited too long
-// for an unreachable host, and then goes on waiting for the outcome.
+// for an unreachable host, and then keeps waiting for the outcome.
 type ParkedCall func(ctx, wait context.Context, request []byte, overdue func()) (reply []byte, err error)
 
 var errOverdue = errors.New("no primary has reported the outcome of a blocking command in time")
