@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // localRegion opens a node without a network, and returns a region that holds the key "key".

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/lateraltest"
 
 	"lateral"

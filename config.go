@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
-	"lateral/beacon"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/beacon"
 )
 
 // Version is the version of this build, and Commit identifies its commit and that commit's date.

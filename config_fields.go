@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/memnet"
-	"lateral/secret"
 )
 
 func openOn(t *testing.T, network *memnet.Net, address string, c lateral.Config) *lateral.Node {

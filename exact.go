@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/exact"
 )
 

@@ -5,7 +5,7 @@ package lateral
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )

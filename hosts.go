@@ -5,7 +5,7 @@ package lateral
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // RemoveHost permanently removes a host from the member list of the ordered regions. The name is

@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/region"
 )
 

@@ -5,9 +5,9 @@ package lateral
 import (
 	"context"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/tieradmin"
 )
 

@@ -8,8 +8,8 @@ import (
 	"iter"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

@@ -5,8 +5,8 @@ package lateral
 import (
 	"context"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

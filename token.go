@@ -5,7 +5,7 @@ package lateral
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/cached"
 )
 

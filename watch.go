@@ -6,7 +6,7 @@ import (
 	"context"
 	"iter"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // An Event describes a change in a region. [Region.Watch] yields events.

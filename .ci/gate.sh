@@ -54,7 +54,7 @@ step_smoke() {
 step_race() {
   local status=0 race=yes
   seeded
-  gotest -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
+  gotest -cpu 1 . ./internal/app/web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
     ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{replication,replication/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
   listed "$(marked race .)" -cpu 1 || status=1
@@ -67,8 +67,7 @@ step_lint() {
   go mod tidy -diff || status=1
   go vet -tags ci $(all_packages) || status=1
   go build $(packages_in benchmarks examples) || status=1 # without the tag, as the manual runs them
-  go -C test/api/program vet ./... || status=1 # uses the whole public API
-  npm_install tsc "$typescript" && "$tools/tsc/node_modules/.bin/tsc" -p web || status=1
+  npm_install tsc "$typescript" && "$tools/tsc/node_modules/.bin/tsc" -p internal/app/web || status=1
   go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" -tags ci $(all_packages) || status=1
   return $status
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // startTimeField is the name of the field that holds the session's start time, in milliseconds

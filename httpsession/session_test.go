@@ -17,8 +17,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
 	"lateral/httpsession"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 	"lateral/lateraltest"
 )

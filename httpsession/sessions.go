@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Defaults and limits.

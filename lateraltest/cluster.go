@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // AssertConverged waits until the running nodes agree, and fails the test if they do not within two

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/lateraltest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/lateraltest"
 )
 

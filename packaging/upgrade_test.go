@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
-	"lateral/web"
 )
 
 // A station is one host in the rolling upgrade test, with its service and its acknowledged writes.

@@ -37,7 +37,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Store stores scs sessions in a region. Its methods are safe for concurrent use.

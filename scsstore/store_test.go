@@ -22,8 +22,8 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/lateraltest"
 	"lateral/scsstore"
 )

@@ -88,7 +88,7 @@
 // user. The socket's mode is 0600, and any process that can open it has full access. The socket of
 // a dead process is removed by the next program that looks for services.
 //
-// Each route declares the access level that it requires (routes.go). [Front.ServeMetrics] serves
+// Each route declares the access level that it requires. [Front.ServeMetrics] serves
 // only /metrics, /healthz and /readyz. [Front.ServeTCP] checks bearer tokens if it is given a Door,
 // except for /healthz and the static files of the dashboard. The read-only token allows only GET
 // requests. Without a Door, which is meant for loopback listeners, it answers only requests whose
@@ -106,16 +106,8 @@
 // read, and the actual length while it is read; the buffer grows only as bytes arrive. The request
 // line and headers may have 256 KiB, because escaping can triple the size of a 64 KiB key. Headers
 // must arrive within 5 s, and a body within 60 s. An event stream stays open as long as its reader
-// keeps up (dashboard_events.go).
+// keeps up.
 //
 // A TCP listener allows 512 connections, and 64 per address. Beyond that, it closes the oldest
 // unauthenticated connection.
-//
-// # Reading order
-//
-//   - routes.go: the table of routes, and the access that each requires.
-//   - front.go: the Front, and the handlers for elements.
-//   - serve.go: the HTTP server and its shutdown; tcp_auth.go adds token checks.
-//   - client.go: the client side.
-//   - dashboard.go: the dashboard's routes, and the View that all readers share.
 package web

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral/benchmarks/internal/harness"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )

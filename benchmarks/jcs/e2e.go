@@ -22,10 +22,10 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
-	"lateral/cache"
 	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // An e2eJob measures replication end to end. The writer is a node of this process, and its peers are drivers that it

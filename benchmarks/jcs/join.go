@@ -17,7 +17,7 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/memnet"
 )
 

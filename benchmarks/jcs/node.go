@@ -20,8 +20,8 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/memnet"
 )
 

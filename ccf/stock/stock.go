@@ -13,7 +13,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 //go:embed groupware admindaemon

@@ -5,7 +5,7 @@ package db
 import (
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"

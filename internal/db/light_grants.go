@@ -6,7 +6,7 @@ import (
 	"errors"
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"

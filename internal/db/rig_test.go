@@ -16,9 +16,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/base/invariant"
 	"lateral/internal/db"
 	"lateral/internal/regions/region"

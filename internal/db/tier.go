@@ -5,7 +5,7 @@ package db
 import (
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"

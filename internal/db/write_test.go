@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

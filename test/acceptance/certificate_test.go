@@ -21,10 +21,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // An authority is a private CA that signs node certificates.

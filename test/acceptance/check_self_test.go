@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The checker detects lost, resurrected and invented values, and accepts legal outcomes.

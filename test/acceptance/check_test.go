@@ -12,7 +12,7 @@ import (
 	"sort"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // held maps keys to elements for one region on one host.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // clockOff is the environment variable that makes the test binary run as a service with the given wall

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 const (

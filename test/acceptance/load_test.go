@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 )
 
 // loaded lists the regions for which every host runs a writer.

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // A node without a cluster secret warns in its log, mesh status, lateral doctor and the dashboard. Its

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/ccf/stock"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 

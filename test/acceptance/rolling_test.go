@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // Rotating the cluster secret host by host loses no write. Links reconnect only when the old secret is

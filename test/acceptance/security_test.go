@@ -23,10 +23,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/discovery"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 const secretLine = "ClusterSecretFile=../cluster.secret\n"

@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // client returns a client for the control socket of a host's groupware service.

@@ -2,6 +2,7 @@
 
 //go:build ci
 
+// Package api protects the interfaces that programs rely on.
 package api
 
 import (

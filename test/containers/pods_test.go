@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/packagetest"
-	"lateral/secret"
 )
 
 // A pod runs commands on a host as the image's user, in a chroot with the image's files.

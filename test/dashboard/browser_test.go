@@ -15,10 +15,10 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 var listenerHost = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.\w+\.attributes\.)TcpListenerHost=.*$`)

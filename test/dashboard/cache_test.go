@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"lateral/web"
+	"lateral/internal/app/web"
 )
 
 // TestFullCacheAndStoppedHost opens the replica's dashboard while database 1 is at its memory limit, and then stops the primary.

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
 	"lateral/test/interop/jdk"
-	"lateral/web"
 )
 
 // labConfig is the base configuration of a service in the test's private network. Its format argument

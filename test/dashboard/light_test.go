@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
-	"lateral/web"
 )
 
 // A fleet simulates the status and the peers of a light host, which caches keys instead of storing a full replica.

@@ -17,12 +17,12 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/ccf/stock"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/loopback"
-	"lateral/secret"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 )
 
 // repository is the absolute path of the module's root.

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 

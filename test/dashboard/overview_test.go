@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 var later = flag.Duration("later", 0, "how long TestDashboardFaults waits before it looks for the faults in the plots")

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 const twoModes = `jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1

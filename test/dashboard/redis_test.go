@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
-	"lateral/web"
 )
 
 const databases = `jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1

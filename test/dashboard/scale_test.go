@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/history"
-	"lateral/web"
 )
 
 // A crowd is a history.Source with simulated peers.

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // members is a test cluster with one service on each host.

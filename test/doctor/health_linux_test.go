@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/history"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // A region that keeps evicting is reported, with the setting to raise.

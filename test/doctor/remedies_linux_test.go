@@ -13,9 +13,9 @@ import (
 	"sync"
 	"testing"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // crowd adds a container bridge and a VPN to a host. ways lists typical VPN routes: a private network, two /1 routes

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // fillIn returns a function that extracts the lines with a given prefix from a finding's advice, and fills in their

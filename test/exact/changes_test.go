@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster/process"
-	"lateral/secret"
 )
 
 // The tests of this file follow the manual's steps for changing a running cluster.

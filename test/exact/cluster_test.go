@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
-	"lateral/secret"
 )
 
 // emptyCluster returns hosts that map region X of x.ccf to database 0. It does not start their

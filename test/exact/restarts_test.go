@@ -19,7 +19,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )

@@ -77,7 +77,7 @@ var socketless = []string{"internal/redis/command", "internal/redis/keyspace", "
 // daemon lists imports reserved for the lateral program. The library must avoid them, because an
 // embedding program has its own metrics registry.
 var daemon = map[string]string{
-	"lateral/metrics":                     "the library offers Status; only the program has a registry",
+	"lateral/internal/ops/metrics":        "the library offers Status; only the program has a registry",
 	"github.com/prometheus/client_golang": "the library offers Status; only the program has a registry",
 }
 
@@ -215,7 +215,7 @@ func TestForbiddenImports(t *testing.T) {
 func TestDaemonOnly(t *testing.T) {
 	inRoot(t)
 	for _, p := range packages(t) {
-		if p.ImportPath == "lateral/metrics" || p.ImportPath == "lateral/internal/app/service" || strings.HasPrefix(p.ImportPath, "lateral/cmd/") {
+		if p.ImportPath == "lateral/internal/ops/metrics" || p.ImportPath == "lateral/internal/app/service" || strings.HasPrefix(p.ImportPath, "lateral/cmd/") {
 			continue
 		}
 		for _, imp := range p.Imports {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // second adds another lateral auxiliary for region beta. It has its own port and its own multicast group or peers, and

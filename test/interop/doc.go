@@ -4,7 +4,7 @@
 // Each node runs in its own JVM, which the tests control through java/Driver.java.
 //
 // Java also produces the golden files in internal/cluster/jcs/testdata/golden (java/Capture.java) and in
-// javaser/testdata (Golden.java). This command regenerates them:
+// internal/base/javaser/testdata (Golden.java). This command regenerates them:
 //
 //	LATERAL_FULL=1 go test -tags ci ./test/interop -run Goldens -update
 //

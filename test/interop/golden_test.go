@@ -18,8 +18,8 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 	"lateral/test/interop/jdk"
 )
 
@@ -202,12 +202,12 @@ func blank(v javaser.Value, met map[javaser.Value]bool) {
 // TestJavaGoldens checks that javaser's golden files equal the output of javaser/testdata/Golden.java byte for byte.
 func TestJavaGoldens(t *testing.T) {
 	needJava(t)
-	const golden = "../../javaser/testdata/java"
+	const golden = "../../internal/base/javaser/testdata/java"
 	fresh := t.TempDir()
 	if *update {
 		fresh = golden
 	}
-	if out, err := jdk.Java("../../javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {
+	if out, err := jdk.Java("../../internal/base/javaser/testdata/Golden.java", fresh).CombinedOutput(); err != nil {
 		t.Fatalf("Golden.java: %v: %s", err, out)
 	}
 	same(t, golden, fresh, func(_ string, b []byte) []byte { return b })

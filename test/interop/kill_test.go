@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"testing"
 
-	"lateral/cache"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 )
 
 // A process is a lateral run process with a client for its HTTP API.

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 // open opens a Lateral node that listens on loopback.

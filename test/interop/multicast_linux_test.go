@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // A mixedSite has a Lateral service on each even host, and a Java node on each odd host.

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"

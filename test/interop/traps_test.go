@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // A javaTrap is a misconfiguration of a Java node, and the finding that the doctor must report for it.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"lateral"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // TestNoConfigurationBreaksAJavaListener checks that no Lateral configuration breaks a Java peer's listener. A JCS 3 listener dies if it

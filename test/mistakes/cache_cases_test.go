@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
 	"lateral/ccf/stock"
+	"lateral/internal/base/ccf"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // cacheClients use the regions as Open-Xchange does.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"lateral/ccf/stock"
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // A cacheSite runs a groupware and an admindaemon on each host.

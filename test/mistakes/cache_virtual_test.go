@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/ccf/stock"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/memfs"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A target is a key in a region of a node.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/release"
 )
 

@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"testing"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
-	"lateral/javaser"
 )
 
 // objectKey returns the Redis keys of two equal Java lists, and their readable name. The shared list

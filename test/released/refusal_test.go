@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
-	"lateral/web"
 )
 
 // upgradePath returns the releases through which n must be upgraded before it can share ordered

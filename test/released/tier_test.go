@@ -11,10 +11,10 @@ import (
 	"sync"
 	"testing"
 
+	"lateral/internal/app/web"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
-	"lateral/web"
 )
 
 // releasedACL is the ACL for the backing Redis server, as documented by releases without release.TierPositions.

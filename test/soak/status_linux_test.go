@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/app/web"
 	"lateral/internal/ops/health"
-	"lateral/web"
 )
 
 // The time limits for lateral status to report a fault and a recovery. The guide does not specify them.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // tasks returns the guide's operator tasks that need all hosts to be up.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/base/ccf"
 )
 
 // mainFile is the file that defines jcs.default. A service reads it first.

@@ -5,8 +5,8 @@ package cli
 import (
 	"context"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
 )
 

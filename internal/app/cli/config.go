@@ -9,11 +9,11 @@ import (
 	"io/fs"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/secret"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 )
 
 type configCmd struct {

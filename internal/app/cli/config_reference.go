@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/base/ccf"
 )
 
 type referenceCmd struct {

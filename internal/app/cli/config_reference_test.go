@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // docs/jcs/configuration.md must match the generated configuration reference. The -update flag rewrites the page.

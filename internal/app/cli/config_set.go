@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/inspect"

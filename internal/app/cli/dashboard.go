@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type dashboardCmd struct {

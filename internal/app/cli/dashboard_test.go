@@ -16,8 +16,8 @@ import (
 
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // serveDashboards serves an empty dashboard on a Unix socket for each service, and returns the directory of the

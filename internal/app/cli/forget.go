@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
 )

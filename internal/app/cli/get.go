@@ -8,11 +8,11 @@ import (
 	"io"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type getCmd struct {

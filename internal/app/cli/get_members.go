@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

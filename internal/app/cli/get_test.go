@@ -6,8 +6,8 @@ import (
 	"bytes"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
 )
 

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/membership"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type removeCmd struct {

@@ -19,9 +19,9 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/password"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/reclaim"

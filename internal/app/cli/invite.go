@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/sysinfo"
 )

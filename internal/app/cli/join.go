@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/inspect"
 )

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // This file handles a join on a host whose files have a different cluster name, secret or role than

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

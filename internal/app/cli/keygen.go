@@ -13,7 +13,7 @@ import (
 
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 type keygenCmd struct {

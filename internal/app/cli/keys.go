@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type keysCmd struct {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
-	"lateral/web"
 )
 
 // printHolders lists each key with the nodes that hold it, reports nodes that could not be queried, and replaces

@@ -10,12 +10,12 @@ import (
 	"os"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type leaveCmd struct {

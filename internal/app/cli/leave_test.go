@@ -5,7 +5,7 @@ package cli
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestLeaveNeedsAnHeirOfExactRegions(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type loglevelCmd struct {

@@ -15,16 +15,16 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/vfs"
-	"lateral/secret"
-	"lateral/web"
 )
 
 // memberFlags holds the flags shared by lateral invite and lateral join.

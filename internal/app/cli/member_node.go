@@ -13,12 +13,12 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"

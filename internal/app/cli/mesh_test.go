@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // If a local service starts while lateral mesh queries the others, it is queried too before the mesh is reported as

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 )
 

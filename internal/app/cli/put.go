@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type putCmd struct {

@@ -8,11 +8,11 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type readyCmd struct {

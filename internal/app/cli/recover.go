@@ -7,8 +7,8 @@ import (
 	"context"
 
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type recoverCmd struct {

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"context"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type clearCmd struct {

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"

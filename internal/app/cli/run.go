@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
 )
 

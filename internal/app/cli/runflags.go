@@ -14,9 +14,9 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"lateral/ccf"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
 )
 

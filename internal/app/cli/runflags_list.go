@@ -11,7 +11,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/setting"
 )
 

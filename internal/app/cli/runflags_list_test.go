@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/setting"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"lateral/ccf"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 )

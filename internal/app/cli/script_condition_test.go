@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

@@ -26,9 +26,9 @@ import (
 
 	"lateral/ccf/stock"
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
-	"lateral/web"
 )
 
 var update = flag.Bool("update", false, "write what commands print into the scripts' golden files")

@@ -25,8 +25,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"lateral/secret"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/cluster/secret"
 )
 
 // A service must not reveal its cluster secret, HTTP tokens, passwords or TLS key in its log, status, metrics,

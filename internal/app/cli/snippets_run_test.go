@@ -179,7 +179,7 @@ func TestGoSnippets(t *testing.T) {
 // imported lists the packages that are imported automatically for the manual's Go code blocks.
 var imported = []string{
 	"context", "database/sql", "encoding/json", "errors", "fmt", "io", "iter", "log", "log/slog", "maps", "net", "net/http", "net/http/httptest", "os", "slices", "strings", "sync", "testing", "testing/synctest", "time",
-	"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest", "lateral/scsstore", "lateral/web",
+	"lateral", "lateral/cache", "lateral/ccf", "lateral/httpsession", "lateral/lateraltest", "lateral/scsstore", "lateral/web",
 	"github.com/redis/go-redis/v9", "github.com/alexedwards/scs/v2",
 }
 

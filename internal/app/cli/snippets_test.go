@@ -47,7 +47,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // A block is a fenced code block in a Markdown page.

@@ -8,8 +8,8 @@ import (
 
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type startCmd struct{}

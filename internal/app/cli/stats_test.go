@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // printLosses lists the changes that could not be sent to Java nodes. It limits the number of rows, and explains only

@@ -13,10 +13,10 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/db/backing"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/respclient"
-	"lateral/secret"
 )
 
 type tierCmd struct {

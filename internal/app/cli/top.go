@@ -12,9 +12,9 @@ import (
 	"golang.org/x/term"
 
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type topCmd struct {

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // A clusterOverview holds the data of the dashboard's overview page: the cluster's health, and a

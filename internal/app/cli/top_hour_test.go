@@ -7,7 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )

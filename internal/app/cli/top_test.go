@@ -13,8 +13,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // looks returns fake input for lateral top: the status of two services at the given time, with counters proportional

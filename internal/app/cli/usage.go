@@ -10,9 +10,9 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/ccf"
 )
 
 // normalize translates common spellings of other programs, such as help and

@@ -6,8 +6,8 @@ import (
 	"context"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
 )

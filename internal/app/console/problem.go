@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/ccf"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/ccf"
 )
 
 // A Problem is an error for the user. Saw is what was observed, Why is its consequence or

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // sessions returns the SessionCache region of the named node.

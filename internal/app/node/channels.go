@@ -14,7 +14,7 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/bus"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Channels carries publish/subscribe messages between connected nodes. A message is delivered at

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/cluster/clock"
 	"lateral/internal/storage/collection"
 )

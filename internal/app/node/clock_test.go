@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // TTLs set before and after the wall clock is set back expire on time.

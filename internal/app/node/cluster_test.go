@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/ccf/stock"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/cluster"
 )
 

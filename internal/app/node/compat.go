@@ -3,7 +3,7 @@
 package node
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // renews reports whether this node must write the old elements of the given writer again, with new

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/repair"

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // A way is a cluster with a random discovery configuration.

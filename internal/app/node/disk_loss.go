@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // When a file of a disk tier is corrupt, this host loses keys that must not be evicted, and that

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/regions/cached"
 	"lateral/internal/storage/disk"
 )

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // keys returns a region's matching keys, and checks that Keys, GetMatching and (without a pattern)

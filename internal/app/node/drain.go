@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A stopping node rejects writes to session regions (those with Acks), and waits until its peers hold all its

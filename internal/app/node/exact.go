@@ -6,8 +6,8 @@ import (
 	"context"
 	"fmt"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/regions/exact/consensus"
 	"lateral/internal/regions/exact/groups"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/collection"
 )
 

@@ -17,9 +17,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 )

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/memnet"
 	"lateral/lateraltest"
 )

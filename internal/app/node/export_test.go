@@ -5,7 +5,7 @@
 package node
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 

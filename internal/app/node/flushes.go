@@ -3,7 +3,7 @@
 package node
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/splitbrain"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/persist"

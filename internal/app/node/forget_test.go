@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // joinBehindPartition partitions strict nodes 1 and 2, then starts node 3, which can reach only node

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"

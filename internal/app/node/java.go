@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/jcs/resolve"
 	"lateral/internal/regions/jcs/resolve/openxchange"

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Without Java nodes, AskJava returns an empty list. It rejects invalid commands, observers and closed

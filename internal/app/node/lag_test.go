@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The status reports replication lag, the peer that causes it, and how stale an invalidated region may

@@ -5,8 +5,8 @@ package node
 import (
 	"slices"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // On a light host, the table of a database holds only the keys that the primary has allowed it to

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func (c *services) in(name, region string) *lateral.Region[string] {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 )
 
 const mbit = 1_000_000 / 8

@@ -17,8 +17,8 @@ import (
 
 	"lateral"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster"
-	"lateral/secret"
 )
 
 // A site is a group of hosts with state directories, configured through lateral.Config, on a network

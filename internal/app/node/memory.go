@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"

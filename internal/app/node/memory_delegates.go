@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/regions/fetch"

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/commands"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/region"

@@ -8,10 +8,10 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
-	"lateral/ccf"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/fields"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/merge"

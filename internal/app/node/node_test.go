@@ -14,9 +14,9 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // Write timestamps and expiry use the clock in Config.Now.

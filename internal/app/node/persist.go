@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db/cmdlock"

@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/store"

@@ -5,9 +5,9 @@ package node
 import (
 	"slices"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/shared"

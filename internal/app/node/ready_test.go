@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A joining node reports why it is not ready until it has loaded the cluster's data.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/regions/cached"

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // endpointLines converts space-separated "Key=value" pairs to ccf lines for the auxiliary LTCP.

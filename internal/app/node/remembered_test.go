@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/memfs"

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/redistest"

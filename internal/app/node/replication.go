@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"

@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/rotation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/vfs"
-	"lateral/secret"
 )
 
 func (e *endpoint) registerRotation() {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/secret"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 )
 
 // secretFile writes a file of secrets and returns its path.

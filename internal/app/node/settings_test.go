@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // regionLines converts space-separated "Key=value" pairs to ccf lines that set cache attributes of region R.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"

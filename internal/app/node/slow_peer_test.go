@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A slow Lateral node can be mistaken for a Java node at first. It must ignore changes sent in the JCS

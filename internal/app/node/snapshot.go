@@ -5,7 +5,7 @@ package node
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/snapshots"
 )

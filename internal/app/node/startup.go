@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // A host of a running cluster can serve clients before it has any data, by relaying their commands

@@ -7,7 +7,7 @@ package node
 import (
 	"testing"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/replication"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // overLoopback opens three nodes on loopback with the given Strict setting. It returns the first node's region Inv,

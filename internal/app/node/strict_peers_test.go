@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A strict read is discarded if the process pauses for a whole lease after the memory lookup, even if

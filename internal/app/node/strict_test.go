@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // lease is the lease duration of a strict region. waits is the longest that a removal can wait,

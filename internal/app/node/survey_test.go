@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
-	"lateral/secret"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 )
 
 // of returns a host's entry in the results of a network survey, and fails the test if there is none.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func (c *services) tagged(name, region, key, value string, tags ...string) {

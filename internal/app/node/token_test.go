@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // behind starts three nodes with k and p:k set to "old", then delays traffic from node 1 to node 2 by

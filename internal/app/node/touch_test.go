@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // idle returns ccf lines that make Rep a session region with an idle timeout and a TTL, in seconds.

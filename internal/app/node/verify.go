@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/regions/cached"

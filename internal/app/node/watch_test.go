@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // watch collects the events of Watch on one node. ended is closed when the iterator returns.

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/setting"
 )
 

@@ -24,7 +24,7 @@ import (
 	"strings"
 	"unicode"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/wire"
 )

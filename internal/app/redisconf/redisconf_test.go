@@ -15,7 +15,7 @@ import (
 	"testing/fstest"
 	"unicode/utf16"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
 )
 

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/eviction"

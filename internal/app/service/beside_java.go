@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 )
 

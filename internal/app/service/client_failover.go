@@ -11,8 +11,8 @@ import (
 	"strings"
 	"sync"
 
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/script"
 	"lateral/internal/redis/sentinel"
 	"lateral/internal/redis/setting"

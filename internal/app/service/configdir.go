@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/ccf"
 )
 
 var redisFileNames = []string{"redis.conf", "valkey.conf"}

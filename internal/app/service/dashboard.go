@@ -11,13 +11,13 @@ import (
 	"strings"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // newDashboard returns the dashboard of a service. Like lateral mesh and lateral stats, it combines

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
-	"lateral/web"
 )
 
 // dashboard returns the service's dashboard, including the key browser and the list of Redis

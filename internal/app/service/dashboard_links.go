@@ -8,11 +8,11 @@ import (
 	"net"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // missing lists the missing links of a discovery group, each with a reason and a remedy.

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/collection"
-	"lateral/web"
 )
 
 // A little is a fake cluster with one multicast group. up lists the links that each member reports.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/collection"
 )

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/redis/setting"
 )

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/cluster/local"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // recordHistory starts the node's history monitor, and gives it access to the readiness and the

@@ -22,10 +22,10 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/cluster/tlsport"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
-	"lateral/secret"
 )
 
 // listenerOptions holds the listener settings of one API, either RESP or HTTP.

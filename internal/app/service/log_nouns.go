@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp"
-	"lateral/secret"
 )
 
 // logins returns the users and passwords defined by this host's flags and files.

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/limits"
 )

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

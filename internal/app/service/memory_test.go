@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/sysinfo"
 )
 

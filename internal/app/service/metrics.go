@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
-	"lateral/metrics"
+	"lateral/internal/ops/metrics"
 )
 
 // metrics returns the handler for Prometheus scrapes.

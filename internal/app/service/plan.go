@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/sysinfo"
 )

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/eviction"

@@ -16,9 +16,9 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/shared"

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // diffSettings reports each changed configuration line once, even if regions inherit it, and ignores lines that only

@@ -16,11 +16,11 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/metrics"
+	"lateral/internal/ops/metrics"
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/redis/keyspace"

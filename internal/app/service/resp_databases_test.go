@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
 )
 

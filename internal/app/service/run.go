@@ -27,17 +27,17 @@ import (
 	"syscall"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/witnessadmin"
+	"lateral/internal/ops/metrics"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/limits"
-	"lateral/metrics"
-	"lateral/web"
 )
 
 // Run runs a service until ctx ends or the service fails. It logs to stderr. It also writes any

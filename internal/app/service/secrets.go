@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 
 	"lateral/internal/app/node"
+	"lateral/internal/app/web"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
-	"lateral/secret"
-	"lateral/web"
 )
 
 // secrets implements web.Secrets.

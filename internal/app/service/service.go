@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
+	"lateral/internal/ops/metrics"
 	"lateral/internal/ops/redial"
 	"lateral/internal/redis/clientpath"
 	"lateral/internal/redis/resp"
-	"lateral/metrics"
 )
 
 // Options are the settings of a service. Their tags are the flags of lateral

@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"

@@ -12,13 +12,13 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/local"
 	"lateral/internal/ops/sysinfo"
-	"lateral/web"
 )
 
 // stateDir returns the directory for the state that must survive a reboot, or "" if the service

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/ccf"
 )
 
 func TestStateDir(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/cluster/tlsport"
-	"lateral/secret"
 )
 
 // openTLS loads the TLS files of an API. It returns nil if the API has no certificate.

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // welcome prints where a server listens and what the user can do next.

@@ -2,7 +2,7 @@
 
 package agreement
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // EndpointSettings holds the part of a node's configuration that the peers of one endpoint compare with
 // their own. It is sent in the hello, because it does not change while a process runs.

@@ -10,7 +10,7 @@ import (
 	"errors"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 )

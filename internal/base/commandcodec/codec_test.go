@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // FuzzDecode checks that decoding never panics, and that a decoded command keeps its Op, Key, Value.Bytes and

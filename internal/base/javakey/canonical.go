@@ -16,7 +16,7 @@ package javakey
 import (
 	"slices"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // Kind marks a cache.JavaKey whose text is the stream of a serialized object.

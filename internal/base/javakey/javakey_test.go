@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/base/textfmt"
-	"lateral/javaser"
 )
 
 func text(s string) javaser.Value { return &javaser.String{S: s} }

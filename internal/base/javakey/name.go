@@ -12,7 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Reporter describes a set of TLS files without blocking. Implementations must be comparable.

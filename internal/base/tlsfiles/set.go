@@ -29,7 +29,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 

@@ -16,7 +16,7 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/certtest"
 )
 

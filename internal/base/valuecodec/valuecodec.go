@@ -7,7 +7,7 @@ package valuecodec
 import (
 	"encoding/binary"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // StampSize is the length of an encoded stamp.

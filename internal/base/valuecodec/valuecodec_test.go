@@ -8,7 +8,7 @@ import (
 	"math"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A field selects which method of the reader to call.

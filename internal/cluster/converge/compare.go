@@ -2,7 +2,7 @@
 
 package converge
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // A Replica is one node's copy of a replicated region.
 type Replica interface {

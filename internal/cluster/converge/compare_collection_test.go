@@ -5,7 +5,7 @@ package converge
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // oneElement is a replica of a single key.

@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Frontier tracks how far the members of one endpoint's mesh have received each other's changes.

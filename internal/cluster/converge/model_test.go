@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The model is a few nodes with one key, the product's Frontier, and every order in which they

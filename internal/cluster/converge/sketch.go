@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A sketch is an invertible Bloom lookup table (Goodrich and Mitzenmacher, Allerton 2011; Eppstein

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Stable returns the stable time S: every write up to S has reached all members. It returns 0 if no

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/beacon"
 )
 
 // TestOverRealLoopback: two nodes find each other by real multicast on lo, at the source

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Limits and layout of version 1; doc.go has the table.

@@ -10,9 +10,9 @@ import (
 	"net/netip"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
-	"lateral/secret"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/beacon"
+	"lateral/internal/cluster/secret"
 )
 
 // The sources from which a member is known, in Member.Source.

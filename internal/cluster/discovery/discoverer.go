@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 

@@ -61,7 +61,7 @@
 //
 // With a cluster secret, the section is sealed (encrypted and authenticated). It then consists of
 // the version 1, flags with bit 7 set, and the whole section above, sealed as described in
-// lateral/secret, which adds 60 bytes. A node with a secret accepts no other packets. Packets that
+// secret, which adds 60 bytes. A node with a secret accepts no other packets. Packets that
 // are forged, replayed, too old or sealed with another secret are counted and reported
 // (Config.Refuse), and do not add a member.
 //

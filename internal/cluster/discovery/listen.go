@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/beacon"
 )
 
 // Heard is an endpoint from which packets arrived on an interface.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/secret"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/secret"
 )
 
 // listen listens for one second and returns the ids of the senders.

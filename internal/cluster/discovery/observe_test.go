@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 )
 
 // A node with Config.Observe sends only JCS messages, solicits once, and passes received datagrams to the

@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"time"
 
-	"lateral/beacon"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/beacon"
 )
 
 const (

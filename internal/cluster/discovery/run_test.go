@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/testutil/memnet"
 
 	"go.uber.org/goleak"

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/beacon"
-	"lateral/secret"
+	"lateral/internal/cluster/beacon"
+	"lateral/internal/cluster/secret"
 )
 
 // An authError reports a packet that failed authentication. Its fields hold what the sender claims,

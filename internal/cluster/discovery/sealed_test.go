@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/memnet"
-	"lateral/secret"
 )
 
 // refusals are the refused senders that nodes reported.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // maxAnswers limits the addresses kept per DNS name, so that a huge answer cannot exhaust memory.

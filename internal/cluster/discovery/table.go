@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // MaxMembers limits the number of members that are known by ID. The mesh is designed for a few

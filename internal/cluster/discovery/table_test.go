@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/cluster/beacon"
 
 	"pgregory.net/rapid"
 )

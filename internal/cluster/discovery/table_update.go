@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 )
 
 // A packetOutcome is the result of processing a packet.

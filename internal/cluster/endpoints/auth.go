@@ -18,15 +18,15 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/cluster/rotation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
-	"lateral/secret"
 )
 
 // An authenticator decides which nodes may join through an endpoint. It uses the cluster secret,

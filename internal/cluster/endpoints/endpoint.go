@@ -16,16 +16,16 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"lateral/beacon"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/sysinfo"
-	"lateral/secret"
 )
 
 // An Endpoint holds the listener, discovery and mesh of one lateral auxiliary. It knows nothing

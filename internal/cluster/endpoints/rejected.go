@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/mesh"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 const (

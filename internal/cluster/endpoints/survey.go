@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/sysinfo"

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/sysinfo"
-	"lateral/secret"
 )
 
 // maxOwnAddresses keeps the invitation short on a host with many addresses.

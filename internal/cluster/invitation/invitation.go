@@ -23,7 +23,7 @@ import (
 	"strings"
 
 	"lateral/internal/base/textfmt"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 const (

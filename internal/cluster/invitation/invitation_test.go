@@ -9,7 +9,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/sysinfo"
 )
 

@@ -5,7 +5,7 @@ package jcs
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Cache converts the JCS attributes to the cache.Attributes that a region stores.

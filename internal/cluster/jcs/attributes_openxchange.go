@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // Later versions of Open-Xchange ship a modified JCS 1.3. Its ElementAttributes has the name, the

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // decoded returns v after a round trip through Java serialization.

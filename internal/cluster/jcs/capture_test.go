@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 var update = flag.Bool("update", false, "regenerate testdata/messages.txt")

@@ -2,7 +2,7 @@
 
 package jcs
 
-import "lateral/javaser"
+import "lateral/internal/base/javaser"
 
 // KeyAsWritten converts a Java key to the cache key under which releases up to 173fc03f stored it.
 // Those releases serialized a key object as it was received, including its back references, whereas

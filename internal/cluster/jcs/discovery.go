@@ -9,7 +9,7 @@ import (
 	"io"
 	"slices"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // A Kind is the kind of a discovery message, with the number that JCS uses.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // ForeignClasses returns the names of the non-JDK classes that a key and its value use. Only Java nodes

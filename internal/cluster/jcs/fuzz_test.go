@@ -7,9 +7,9 @@ import (
 	"encoding/binary"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/testutil/hostile"
-	"lateral/javaser"
 )
 
 // FuzzConnection checks that reading terminates on any input, and that each decoded message

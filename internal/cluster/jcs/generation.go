@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // A Generation describes one version of the JCS protocol. Two generations can talk to each other

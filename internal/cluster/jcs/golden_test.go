@@ -16,7 +16,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // goldens are the directories of testdata/golden, written by test/interop/java/Capture.java,

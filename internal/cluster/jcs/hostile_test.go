@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/testutil/hostile"
-	"lateral/javaser"
 )
 
 // allocated returns the number of bytes that f allocates in total.

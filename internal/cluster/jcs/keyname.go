@@ -7,8 +7,8 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // KeyMark is the prefix of every name that KeyName generates for a Java key. Ordinary keys rarely

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // KeyName and NamedKey are inverses, and group keys and malformed keys have no name.

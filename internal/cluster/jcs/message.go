@@ -5,7 +5,7 @@ package jcs
 import (
 	"time"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // An Op is the operation of a message. The values are the command numbers of JCS 1.3.

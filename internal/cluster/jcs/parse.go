@@ -14,8 +14,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // Types are the names of the types that Parse supports: String, Integer, Long, Short, Byte,

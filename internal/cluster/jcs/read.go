@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // ErrProtocol is wrapped by every error about input that is a valid Java object stream but not

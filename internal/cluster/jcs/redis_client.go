@@ -5,7 +5,7 @@ package jcs
 import (
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // KeyEscape is prepended to Redis keys that cannot be stored as they are: keys that are empty,

@@ -11,8 +11,8 @@ import (
 	"io"
 	"slices"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // Limits of a connection, in addition to those of its streams (javaser.Limits).

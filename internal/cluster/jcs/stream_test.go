@@ -13,8 +13,8 @@ import (
 	"testing/iotest"
 	"time"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 func put(g *Generation, key, value string) *Message {

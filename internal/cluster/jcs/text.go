@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 // minText is the lowest limit, in bytes, on the output of Text. The limit is eight times the size

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/testutil/hostile"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 // Parse returns a Java value of the requested type. Text prints it in a canonical form that parses to the same

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/javakey"
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // ValueOf converts a Java value to a cache value. A String that is valid Unicode is stored as its

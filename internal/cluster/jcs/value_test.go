@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/javaser"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 )
 
 func java(t testing.TB, p any) javaser.Value {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/javaser"
+	"lateral/internal/base/javaser"
 )
 
 // newObject builds an instance of the class. It calls get for the value of each field.

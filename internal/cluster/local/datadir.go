@@ -15,7 +15,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/storage/vfs"
 )
 

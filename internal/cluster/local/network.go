@@ -18,7 +18,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/net/ipv4"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/ops/sysinfo"
 )
 

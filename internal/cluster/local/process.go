@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/mesh"

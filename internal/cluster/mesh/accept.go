@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
 )

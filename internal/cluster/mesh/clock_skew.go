@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The write with the newest version wins, so a single clock that is ahead would win every conflict

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A timestamp in a peer's progress report (frameFront) does not advance the local clock if it is more than

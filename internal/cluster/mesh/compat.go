@@ -5,7 +5,7 @@ package mesh
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"

@@ -5,7 +5,7 @@ package mesh
 import (
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

@@ -5,8 +5,8 @@ package mesh
 import (
 	"testing"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 )

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file is the mesh's part in dialling the addresses of former peers; see package remembered.

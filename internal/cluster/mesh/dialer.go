@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Dialer decides when to dial each peer, and remembers the result of each dial. It runs one dial

@@ -5,7 +5,7 @@ package mesh
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 )
 

@@ -10,7 +10,7 @@ import (
 	"net/netip"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 

@@ -5,7 +5,7 @@ package mesh
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A replica may take over immediately if the process of its primary has exited. That requires a

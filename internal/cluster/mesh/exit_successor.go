@@ -5,7 +5,7 @@ package mesh
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // An address says where to dial a member, but does not identify the member. So another process at

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 )
 

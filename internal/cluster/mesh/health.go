@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // HealthVersion is the first protocol version with loaded and health frames. An older peer is

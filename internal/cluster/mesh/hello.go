@@ -15,8 +15,8 @@ import (
 	"time"
 	"unicode"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 )
 

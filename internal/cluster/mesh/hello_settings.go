@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"maps"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/ops/health"
 )

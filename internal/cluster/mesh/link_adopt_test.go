@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest/fake"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // handleLinkUp announces a new link to the directory, the subscribed protocols and the other

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/base/watchdog"
 	"lateral/internal/cluster/rawsock"

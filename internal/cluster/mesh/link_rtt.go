@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // RoundTrip returns the smallest TCP round-trip time on the link with the given node, or 0 if it is

@@ -5,7 +5,7 @@ package mesh
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A light peer is a light host whose regions are all databases. There may be hundreds of light

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A MemberList holds the records of the other members, whether or not they are linked.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // lostPeers returns the peers whose links have closed without a goodbye, and that have not caught up.

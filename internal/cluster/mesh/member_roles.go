@@ -5,7 +5,7 @@ package mesh
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/storage/changelog"
 )

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"

@@ -18,7 +18,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest/fake"

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // recordingDirectory is a Directory that records link events. The test sets its peers.

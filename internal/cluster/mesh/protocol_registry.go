@@ -7,7 +7,7 @@ import (
 	"context"
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 )

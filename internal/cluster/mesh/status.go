@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Status returns the state of the endpoint and of its peers, as seen from here.

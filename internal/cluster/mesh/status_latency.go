@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file measures replication latency: how long a peer takes to apply and acknowledge a change.

@@ -5,7 +5,7 @@ package mesh
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Repairs is the part of package repair that the mesh depends on.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/beacon"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // A message is the JSON form of a rotation's state, used both in frames and in the file.

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // A phase is a stage of a rotation; see the package comment. The values are part of the wire

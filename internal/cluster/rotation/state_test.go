@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 func TestSecretsInForce(t *testing.T) {

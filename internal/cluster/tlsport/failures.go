@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/netconn"
 )

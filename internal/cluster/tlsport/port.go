@@ -15,7 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/rawsock"
 )

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/testutil/certtest"
 )

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"

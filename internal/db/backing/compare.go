@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
 	"lateral/internal/db/backing/masters"

@@ -13,7 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/journal"

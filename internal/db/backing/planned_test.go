@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/ops/health"

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"

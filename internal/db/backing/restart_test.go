@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/shared"

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // SettingName is the name of the shared setting that configures the tier.

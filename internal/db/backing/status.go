@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote"
 )

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote"

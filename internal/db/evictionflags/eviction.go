@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/view"

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/journal"
 )

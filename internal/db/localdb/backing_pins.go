@@ -5,7 +5,7 @@ package localdb
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/commands"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/transfer/rdb/export"
 )

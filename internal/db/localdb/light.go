@@ -5,7 +5,7 @@ package localdb
 import (
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
 )

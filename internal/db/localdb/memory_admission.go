@@ -5,7 +5,7 @@ package localdb
 import (
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The methods in this file belong to replication.Copy. They protect this host from running out of

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"

@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/storage/journal"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/replica"
 )
 

@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/local"

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
-	"lateral/secret"
+	"lateral/internal/cluster/secret"
 )
 
 // Founding a cluster means creating its first view. A host without a view cannot tell whether its

@@ -20,7 +20,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/vfs"

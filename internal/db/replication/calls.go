@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

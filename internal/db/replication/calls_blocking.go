@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file has the calls whose result a goroutine waits for.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/cpushare"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/view"
 )
 

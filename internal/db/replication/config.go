@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/db/replication/partial"
 	"lateral/internal/db/replication/replica"

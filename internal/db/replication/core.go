@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/watchdog"
 	"lateral/internal/db/cmdlock"

@@ -13,8 +13,8 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/cmdlock"

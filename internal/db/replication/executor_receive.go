@@ -3,8 +3,8 @@
 package replication
 
 import (
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 )

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication/view"
 )

@@ -10,7 +10,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/db/replication/view"

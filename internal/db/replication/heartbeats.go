@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/arbiter"
 	"lateral/internal/db/replication/view"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/partial"
 	"lateral/internal/db/replication/view"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // On a busy link, the kernel repairs most lost packets within milliseconds (probes.go), so no heartbeat is late. Yet at

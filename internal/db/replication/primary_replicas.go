@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"

@@ -5,7 +5,7 @@ package replication
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A read of changes in an open group of writes completes when the group ends, without a flush. Otherwise the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"

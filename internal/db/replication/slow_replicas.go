@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Every write waits for the slowest in-sync replica. So the primary drops a slow replica from the

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/arbiter"
 	"lateral/internal/db/replication/ballot"
 	"lateral/internal/db/replication/view"

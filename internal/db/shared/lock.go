@@ -10,7 +10,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 

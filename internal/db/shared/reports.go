@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"maps"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/backing"

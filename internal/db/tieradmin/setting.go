@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/backing/masters"

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/arbiter"

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

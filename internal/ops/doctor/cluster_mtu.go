@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A hostInterface is a network interface over which a host exchanges multicast packets with other

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // surveyOf returns the network diagnostics of a healthy cluster with n members, one per host.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // OnOneHost reports whether all of the nodes are on one host, and know no Lateral or Java peer on any

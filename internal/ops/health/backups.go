@@ -5,7 +5,7 @@ package health
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 var backupConditions = []*Condition{

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Skewed is the code for changes that were rejected because the writer's clock was too far ahead.

@@ -5,7 +5,7 @@ package health
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 )
 

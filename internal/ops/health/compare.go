@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/setting"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
 )
 

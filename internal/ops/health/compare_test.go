@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func failingPath(behindNAT bool) cache.Status {

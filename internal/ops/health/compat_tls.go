@@ -2,7 +2,7 @@
 
 package health
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // findReleasedCertificates reads the status of releases up to a7161a0a, which has no Status.TLS and
 // describes only the certificate for peers.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/setting"
 )

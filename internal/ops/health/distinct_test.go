@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // evaluateHosts returns the status of a cluster whose hosts have the given statuses, as the first host

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestReplicaWithoutAVoteDoesNotTakeOver(t *testing.T) {

@@ -5,7 +5,7 @@ package health
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // foundingConditions are the reasons why a host that has no member list does not start a new

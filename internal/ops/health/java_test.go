@@ -5,7 +5,7 @@ package health
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestJavaProcessesAreCountedOnce(t *testing.T) {

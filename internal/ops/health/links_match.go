@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // matchLinks determines from the status of one or more nodes which links are up and which are

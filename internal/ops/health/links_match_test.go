@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A node's own report of its links takes precedence over a peer's newer copy of that report. Otherwise the mesh could

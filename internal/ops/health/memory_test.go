@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestMemoryTexts(t *testing.T) {

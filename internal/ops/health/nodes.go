@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Codes of conditions of whole nodes.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Codes of the warnings in cache.PersistenceStatus.

@@ -5,7 +5,7 @@ package health
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A host's phase is the one word with which every command and the dashboard describe its state.

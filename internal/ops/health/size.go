@@ -5,7 +5,7 @@ package health
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // SizeOf returns the size of one of n's regions as every view shows it, which is the memory that

@@ -5,7 +5,7 @@ package health
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Status is the health of a cluster, as one host sees it. Its JSON form is the output of lateral

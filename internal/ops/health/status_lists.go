@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // hostsOf builds Status.Hosts from the member list and the other mesh members that n knows, and

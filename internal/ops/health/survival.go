@@ -8,7 +8,7 @@ import (
 	"net"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/quorum"
 	"lateral/internal/base/textfmt"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // minFalseSuspicions is the number of false suspicions of one host, within an hour, from which they are reported.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Unstored is the code for writes that a disk or remote tier has dropped.

@@ -3,7 +3,7 @@
 package health
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The topics of the four tiles on the overview page. They are also the IDs of the tiles' charts.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 var tlsConditions = []*Condition{

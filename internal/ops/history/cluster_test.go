@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 	"lateral/lateraltest"

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
-	"lateral/metrics"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
+	"lateral/internal/ops/metrics"
 )
 
 func threadTime() time.Duration {

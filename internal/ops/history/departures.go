@@ -5,7 +5,7 @@ package history
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 )
 

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/ops/health"
 )

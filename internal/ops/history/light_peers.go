@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Light hosts (called light peers in package mesh) have no links to each other. A light host

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

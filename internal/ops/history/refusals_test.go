@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A refused connection is reported with the limit that it has reached.

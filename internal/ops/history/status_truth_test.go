@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"

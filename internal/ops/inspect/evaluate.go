@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"lateral/internal/app/web"
 	"lateral/internal/ops/health"
-	"lateral/web"
 )
 
 // Evaluate asks each service for its view of the cluster's health, which covers the other hosts

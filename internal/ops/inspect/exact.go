@@ -3,7 +3,7 @@
 package inspect
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

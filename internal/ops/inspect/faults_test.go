@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
-	"lateral/web"
 )
 
 func TestAllowChange(t *testing.T) {

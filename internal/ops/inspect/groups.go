@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // The printed connectivity matrix marks a link as missing only if the two members should be connected. Two send-only

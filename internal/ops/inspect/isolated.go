@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // StandaloneText describes a standalone node, which is not expected to have peers.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // lossNotes summarizes what an endpoint could not replicate between Java nodes and other nodes,

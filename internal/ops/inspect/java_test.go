@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Changes that could not be delivered to Java nodes are summarized in one note per kind of loss, with the most

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // PersistenceText describes in one line how much a node keeps on disk, and how far its files lag

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
 

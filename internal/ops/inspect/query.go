@@ -24,12 +24,12 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
-	"lateral/web"
 )
 
 // Timeout is the time limit for a request to a service on this host.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 // DiskEvents describes a disk tier's current or last fault, and the rare events that it has counted

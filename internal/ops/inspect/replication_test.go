@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 func TestOrdersArePrintedOnce(t *testing.T) {

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
-	"lateral/web"
 )
 
 // A Report is the state of the mesh, as the services on this host see it. Its JSON form is the

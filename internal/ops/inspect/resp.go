@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"lateral/internal/app/console"
-	"lateral/web"
+	"lateral/internal/app/web"
 )
 
 // RESPSocket returns the path of the Unix socket on which a service with Redis databases accepts

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 )
 
 func pidText(pid int) string {

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/ops/health"
 )

@@ -5,7 +5,7 @@ package command
 import (
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/storage/collection"
 	"lateral/internal/transfer/rdb"

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestRepliesKeepTheirText(t *testing.T) {

@@ -5,8 +5,8 @@ package command
 import (
 	"errors"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/command/hll"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"

@@ -3,8 +3,8 @@
 package command
 
 import (
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )

@@ -5,7 +5,7 @@ package command
 import (
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )

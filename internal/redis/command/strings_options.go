@@ -3,7 +3,7 @@
 package command
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )

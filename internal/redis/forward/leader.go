@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"

@@ -5,7 +5,7 @@ package keyspace
 import (
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )

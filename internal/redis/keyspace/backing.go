@@ -10,7 +10,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/store"
 )

@@ -3,7 +3,7 @@
 package keyspace
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/store"
 )
 

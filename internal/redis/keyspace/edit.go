@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"

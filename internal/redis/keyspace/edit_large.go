@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/storage/collection"
 	"lateral/internal/testutil/resptest"

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/collection"

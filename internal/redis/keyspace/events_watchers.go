@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/cmdlock"
 	"lateral/internal/storage/store"
 )

@@ -5,7 +5,7 @@ package keyspace
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/wire"
 )
 

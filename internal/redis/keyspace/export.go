@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/cmdlock"

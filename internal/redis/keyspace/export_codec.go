@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"

@@ -5,8 +5,8 @@ package keyspace
 import (
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Map assigns databases and key prefixes to regions.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file handles partial replicas: regions whose memory holds only some of the keys. That is the

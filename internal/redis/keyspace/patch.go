@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"

@@ -3,9 +3,9 @@
 package keyspace
 
 import (
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/collection"
 )
 

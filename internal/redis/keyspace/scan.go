@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

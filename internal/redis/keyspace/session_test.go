@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/storage/collection"
 	"lateral/internal/testutil/resptest"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Transaction groups the Session methods for running several commands atomically, for EXEC or a

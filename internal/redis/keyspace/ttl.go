@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // MaxTTL is the longest TTL that fits in a time.Duration, in ms: about 292 years.

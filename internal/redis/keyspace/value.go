@@ -5,9 +5,9 @@ package keyspace
 import (
 	"slices"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"iter"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/wire"
 )

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"strconv"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

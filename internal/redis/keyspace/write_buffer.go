@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

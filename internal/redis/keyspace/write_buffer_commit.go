@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

@@ -8,7 +8,7 @@ import (
 	"context"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
 )
 

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"

@@ -13,8 +13,8 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/cluster/tlsport"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/testutil/cluster"

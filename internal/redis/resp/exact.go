@@ -5,7 +5,7 @@ package resp
 import (
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/regions/exact"

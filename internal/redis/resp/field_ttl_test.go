@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"

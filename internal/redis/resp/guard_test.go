@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/redis/guard"
 	"lateral/internal/redis/resp"

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/transfer/rdb"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"

@@ -6,7 +6,7 @@ import (
 	"runtime/metrics"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/command"
 )
 

@@ -2,7 +2,7 @@
 
 package resp
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // A persistenceInfo holds the values of INFO persistence. It is sent to light hosts as JSON.
 type persistenceInfo struct {

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // Redis clients on every node read Java values as strings. Commands such as INCR preserve the Java type.

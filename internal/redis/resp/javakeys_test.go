@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // Redis clients address a non-String Java key by a name such as java:Integer:42. A Java String key with the same

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"

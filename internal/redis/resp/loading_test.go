@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/lab"

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"

@@ -13,8 +13,8 @@ import (
 
 	"lateral"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster"
-	"lateral/secret"
 )
 
 // A skewedCluster has hosts with adjustable clocks, and a key "session" with a TTL of ten minutes.

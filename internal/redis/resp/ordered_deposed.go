@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"

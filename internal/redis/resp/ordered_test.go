@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"

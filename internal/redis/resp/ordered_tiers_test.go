@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"

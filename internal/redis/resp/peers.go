@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"

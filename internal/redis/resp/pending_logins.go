@@ -5,7 +5,7 @@ package resp
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/setting"
 )

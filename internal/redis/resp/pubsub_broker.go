@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"

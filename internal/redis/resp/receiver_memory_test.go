@@ -16,7 +16,7 @@ import (
 
 	"lateral"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/acl"

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral"
-	"lateral/ccf"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"

@@ -13,7 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"

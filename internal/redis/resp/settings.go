@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"

@@ -10,7 +10,7 @@ import (
 	"maps"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"

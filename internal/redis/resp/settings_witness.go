@@ -7,7 +7,7 @@ import (
 	"errors"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"

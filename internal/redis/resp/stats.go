@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 )

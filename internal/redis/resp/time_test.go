@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"

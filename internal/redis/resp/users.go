@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"

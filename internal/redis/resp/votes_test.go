@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 // crash isolates hosts before killing them, so that their peers cannot tell the crash from a partition.

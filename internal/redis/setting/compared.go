@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 )
 
 // An Occasion says which hosts offer a setting to the other hosts for comparison.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Overridden returns the host's own flags and configuration lines that have no effect, because the

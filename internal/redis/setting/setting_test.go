@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 var update = flag.Bool("update", false, "write the manual's table of settings")

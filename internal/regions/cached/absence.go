@@ -5,7 +5,7 @@ package cached
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/mesh"
 )

@@ -5,8 +5,8 @@ package cached
 import (
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 const (

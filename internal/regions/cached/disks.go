@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/local"

@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/disk"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/region"

@@ -2,7 +2,7 @@
 
 package cached
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // A missing peer may be removing keys behind a partition, so no value may be kept for longer than
 // StaleMax. But the peer may also be dead, so bypassing memory would turn the cache off for good. While

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/region"
 )

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/region"
 )
 

@@ -8,7 +8,7 @@ import (
 	"context"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Another caller's load may finish between a miss and the call of join. In that case join returns

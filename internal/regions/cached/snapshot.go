@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/snapshots"

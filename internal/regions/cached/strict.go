@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/local"
 	"lateral/internal/regions/lease"

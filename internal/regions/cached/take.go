@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/lease"
 	"lateral/internal/storage/collection"

@@ -12,7 +12,7 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/regions/exact/consensus"
 	"lateral/internal/storage/collection"

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/collection"
 )

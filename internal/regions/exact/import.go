@@ -10,7 +10,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
 )

@@ -5,7 +5,7 @@ package exact
 import (
 	"github.com/tidwall/btree"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // An indexEntry is an item of an elementIndex. order is the hash of the key or an expiry time,

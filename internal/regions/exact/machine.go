@@ -5,8 +5,8 @@ package exact
 import (
 	"errors"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/regions/exact/consensus"
 )

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/sleep"

@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"runtime"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/regions/exact/consensus"
 	"lateral/internal/storage/collection"

@@ -5,7 +5,7 @@ package exact
 import (
 	"iter"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Snapshot returns the elements that this member has applied so far, including expired elements

@@ -5,7 +5,7 @@ package exact
 import (
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A writeBuffer holds uncommitted changes on top of a state.

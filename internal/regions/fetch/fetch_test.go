@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"

@@ -3,7 +3,7 @@
 package fetch
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 	"slices"

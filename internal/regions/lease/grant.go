@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 

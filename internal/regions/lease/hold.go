@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"

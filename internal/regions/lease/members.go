@@ -2,7 +2,7 @@
 
 package lease
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // refreshMembers updates the members that were never linked with this node but are reported by
 // discovery or by linked peers. See Leases.

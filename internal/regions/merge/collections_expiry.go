@@ -3,7 +3,7 @@
 package merge
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )

@@ -5,7 +5,7 @@ package merge
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/store"
 )

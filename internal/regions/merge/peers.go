@@ -5,7 +5,7 @@ package merge
 import (
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Peers holds the callbacks through which a Layer learns about the other nodes that hold its

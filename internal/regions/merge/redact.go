@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Keys can contain session IDs, and collision reports end up in logs and on screens. These

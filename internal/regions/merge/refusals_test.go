@@ -5,7 +5,7 @@ package merge
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Refusals remembers the most recently rejected changes by key hash, in a ring buffer of fixed

@@ -3,7 +3,7 @@
 package merge
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/store"
 )

@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/storage/store"
 )

@@ -5,7 +5,7 @@ package region
 import (
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // inEach runs f for several combinations of mode and eviction policy, and checks the region's

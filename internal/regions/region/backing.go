@@ -6,7 +6,7 @@ import (
 	"context"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/store"
 )
 

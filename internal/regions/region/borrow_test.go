@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )

@@ -3,7 +3,7 @@
 package region
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
 )

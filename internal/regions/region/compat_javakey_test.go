@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/storage/store"
-	"lateral/javaser"
 )
 
 // equalObjects returns the cache keys of two equal Java lists that serialize differently, because

@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Covering returns the range tombstones (prefix, group or tag removals) that deleted an element. A

@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Look lets a recorder act as a disk. If serves is set, it returns the last value put under key.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // voided returns the keys that were marked outdated on the disk since the last call.

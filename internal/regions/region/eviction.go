@@ -5,7 +5,7 @@ package region
 import (
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"

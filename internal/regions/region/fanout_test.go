@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A row states what Fanout must return for the given origins, auxiliary kinds and operations. In

@@ -3,8 +3,8 @@
 package region
 
 import (
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"

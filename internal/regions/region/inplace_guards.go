@@ -5,7 +5,7 @@ package region
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/store"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/regions/merge"
 )
 

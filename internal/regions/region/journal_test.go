@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"

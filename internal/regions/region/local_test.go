@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func (g *rig) putLocal(key, value string) {

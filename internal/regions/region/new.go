@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/journal"

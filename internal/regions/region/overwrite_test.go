@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // from applies a peer's put with stamp s. replaced is the stamp of the version that the put

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/lab"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/store"
 )
 

@@ -5,7 +5,7 @@ package region
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A value read from the backing server is cached unless the key was invalidated during the read. An

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // fillMany puts eight plain, prefixed and group keys, and discards the changes recorded so far.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // maxVersions limits how many source versions a region remembers, which bounds their memory to 5

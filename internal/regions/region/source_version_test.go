@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func (g *rig) fillVersion(key string, version uint64, want bool) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // SpoolAll writes the live elements to disk in key order. It calls its callback before each

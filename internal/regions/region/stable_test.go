@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/lab"

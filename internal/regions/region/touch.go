@@ -2,7 +2,7 @@
 
 package region
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // forwardTouches returns the table hook that reports reads to the peers that replicate the region,
 // or nil if there are no such peers.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // touchRecorder is a recorder that also records access notifications.

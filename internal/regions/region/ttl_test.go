@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 )
 

@@ -5,7 +5,7 @@ package region
 import (
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

@@ -7,8 +7,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // set writes one field as HSET does.

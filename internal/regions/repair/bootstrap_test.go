@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"

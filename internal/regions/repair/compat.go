@@ -3,7 +3,7 @@
 package repair
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 

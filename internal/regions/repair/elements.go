@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/memnet"

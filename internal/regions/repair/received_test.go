@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )

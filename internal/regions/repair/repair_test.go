@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/memnet"

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/memnet"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )

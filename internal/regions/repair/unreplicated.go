@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A node that crashes may have changes in its files that reached no peer. If the cluster keeps serving meanwhile,

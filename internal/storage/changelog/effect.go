@@ -7,8 +7,8 @@ import (
 	"math"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

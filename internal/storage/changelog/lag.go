@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"iter"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Lag summarises the changes after sequence number acked, that is, the changes that a peer has not

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

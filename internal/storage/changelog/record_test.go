@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 const owner = cache.NodeID(0xabc)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Collection is one version of a hash, set, sorted set, list or stream. It is immutable, except

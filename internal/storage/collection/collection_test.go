@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 func at(time int) cache.Stamp { return cache.Stamp{Time: uint64(time), Node: 1} }

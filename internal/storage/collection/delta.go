@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

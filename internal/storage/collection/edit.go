@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // MaxBytes is the maximum size of a collection in a cache region, where it has to fit into one

@@ -7,8 +7,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // A Dependency describes how an edit depends on the previous contents of the collection, as an

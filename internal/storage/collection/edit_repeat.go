@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

@@ -5,7 +5,7 @@ package collection
 import (
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This package never reads a clock. The code that stores a hash removes its expired fields before

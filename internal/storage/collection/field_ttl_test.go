@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"testing"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // fieldTTLs maps each field of a hash to "value@deadline".

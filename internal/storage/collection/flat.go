@@ -5,9 +5,9 @@ package collection
 import (
 	"fmt"
 
-	"lateral/cache"
-	"lateral/fields"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // In regions whose replicas merge, a hash within these limits is kept in the flat form of package

@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

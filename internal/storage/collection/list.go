@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The name of a list item is its position, written as a base-256 fraction so that a new position

@@ -2,7 +2,7 @@
 
 package collection
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // Merge returns the result of merging d, which must be of the same kind, into c. c is not modified.
 // now is the node's current time, as a cache.Stamp.Time. New tombstones are kept until all nodes

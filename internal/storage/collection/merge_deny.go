@@ -3,7 +3,7 @@
 package collection
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Deny keeps the delta d from bringing back members that replica has removed. It replaces each such

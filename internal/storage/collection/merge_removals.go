@@ -2,7 +2,7 @@
 
 package collection
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // LastRemoval returns the stamp time of the newest removal, of the key or of a member, that the
 // collection has a tombstone for. It returns 0 if there is none.

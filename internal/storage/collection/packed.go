@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

@@ -8,7 +8,7 @@ import (
 	"iter"
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

@@ -2,7 +2,7 @@
 
 package collection
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // A region merges a delta under a shard's lock, and a large delta would hold that lock for too
 // long. A large delta is therefore first merged into a snapshot of the collection, without a lock.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // Nodes that share a remote tier exchange whole versions of a collection, and cannot know when all

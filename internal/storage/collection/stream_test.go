@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 var someWords = [][]byte{[]byte("f"), []byte("v")}

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // maxAhead is how far stamps may be ahead of this node's clock. It matches what peers accept by

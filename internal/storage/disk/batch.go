@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 )
 

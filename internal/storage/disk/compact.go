@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/reclaim"

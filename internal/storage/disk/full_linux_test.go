@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 

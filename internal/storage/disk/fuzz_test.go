@@ -8,7 +8,7 @@ import (
 	"math"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // FuzzRecord checks that a record with a wrong checksum is always rejected. A record with a correct

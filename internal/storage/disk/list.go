@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // listChunk is how many records are read in one transaction: bbolt cannot reuse pages while a

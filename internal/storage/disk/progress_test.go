@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A put is stored even if a RemoveAll in the same batch has just emptied the bbolt buckets.

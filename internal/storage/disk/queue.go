@@ -9,7 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
 )

@@ -5,7 +5,7 @@ package disk
 import (
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // floors is a set of range tombstones, with the newest stamp of each.

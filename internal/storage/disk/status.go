@@ -5,7 +5,7 @@ package disk
 import (
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Status returns what is on disk, and the counters since the start.

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/lab"
 )

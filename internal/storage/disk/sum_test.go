@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Open detects a record that is missing, stored under the wrong key, or replaced by an older valid

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"

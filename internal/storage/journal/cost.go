@@ -3,7 +3,7 @@
 package journal
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"

@@ -3,7 +3,7 @@
 package journal
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"

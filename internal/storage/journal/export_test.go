@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // ttlSum is an Output that adds up the TTLs of its records.

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 )

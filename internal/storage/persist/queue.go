@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/changelog"

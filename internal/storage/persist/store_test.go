@@ -20,7 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The bytes that queue.excerpt returns stay valid after the queue has reused its buffers for new records,

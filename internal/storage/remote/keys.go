@@ -5,7 +5,7 @@ package remote
 import (
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // splitKey splits a key on the server into the escaped region name and the key within the region.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/valkey-io/valkey-go"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/remote/epochs"
 )
 

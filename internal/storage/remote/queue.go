@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/remote/format"
 )

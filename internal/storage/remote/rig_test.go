@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/auxtest"
 )
 

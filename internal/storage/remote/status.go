@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Status returns the status of the tier, without its name.

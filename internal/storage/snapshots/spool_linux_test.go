@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/store"
 )

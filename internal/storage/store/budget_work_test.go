@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 const workLimit = 4 << 20

@@ -5,8 +5,8 @@ package store
 import (
 	"sync"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

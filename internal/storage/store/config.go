@@ -2,7 +2,7 @@
 
 package store
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // Config holds the parameters for New.
 type Config struct {

@@ -3,8 +3,8 @@
 package store
 
 import (
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/collection"
 )

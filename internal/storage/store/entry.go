@@ -5,7 +5,7 @@ package store
 import (
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestEntrySize(t *testing.T) {

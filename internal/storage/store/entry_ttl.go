@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Most keys written by Redis clients differ from the region's default attributes only in their TTL,

@@ -5,7 +5,7 @@ package store
 import (
 	"math"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Each shard keeps its eviction order in a min-heap that is updated lazily. An entry's sort key

@@ -5,7 +5,7 @@ package store
 import (
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Role says which replica decides to remove a table's elements when memory is short or they are

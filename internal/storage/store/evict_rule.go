@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 )
 

@@ -5,7 +5,7 @@ package store
 import (
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The ByFrequency policy is a variant of W-TinyLFU (Einziger, Friedman and Manes, 2017). A new

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 )
 

@@ -5,7 +5,7 @@ package store
 import (
 	"cmp"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // When a region reaches its own bounds, it evicts elements with a TTL ("volatile") before elements

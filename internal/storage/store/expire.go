@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Expiry has two stages. First, each reader hides an element that has expired by the reader's own

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A freeze suspends expiry and eviction in all tables of a node while a multi-step command, such as

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func cpuTime(b *testing.B) time.Duration {

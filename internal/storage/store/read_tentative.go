@@ -2,7 +2,7 @@
 
 package store
 
-import "lateral/cache"
+import "lateral/internal/base/cache"
 
 // A tentative read belongs to a request that may still be abandoned and run on another host. It is
 // therefore not counted until the request has been answered.

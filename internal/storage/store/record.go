@@ -3,7 +3,7 @@
 package store
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
 

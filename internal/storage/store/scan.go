@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A scan visits the shards one after another, and visits the keys of each shard in the order of

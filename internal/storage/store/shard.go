@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 
 	"github.com/zeebo/xxh3"

@@ -4,7 +4,7 @@ package store
 
 import (
 	"fmt"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"runtime"
 	"slices"
 	"testing"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A mapSink collects a snapshot in a map. It concatenates the values of a repeated key, so that

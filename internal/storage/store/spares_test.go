@@ -12,7 +12,7 @@ import (
 	"time"
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 type soleOrder struct{}

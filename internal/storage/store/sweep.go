@@ -6,7 +6,7 @@ import (
 	"iter"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/cpushare"
 	"lateral/internal/base/invariant"
 )

@@ -14,7 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A modelEntry is the model's record of one key.

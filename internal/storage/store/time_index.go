@@ -6,7 +6,7 @@ import (
 	"math"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A timeIndex holds the keys of a table's elements sorted by stamp, which is the only order that

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A purgeRef identifies a tombstone, so that it can be purged without scanning the shard. It holds

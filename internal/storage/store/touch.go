@@ -5,7 +5,7 @@ package store
 import (
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // touchesPerIdle is how many times per idle timeout the peers are told about reads of an element in

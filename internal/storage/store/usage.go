@@ -3,7 +3,7 @@
 package store
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/eviction"

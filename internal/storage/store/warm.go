@@ -5,7 +5,7 @@ package store
 import (
 	"unsafe"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // WarmAtOnce is the maximum number of keys that one call to Warm prefetches.

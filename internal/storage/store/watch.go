@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/burst"
+	"lateral/internal/base/cache"
 )
 
 // An Interest selects the events that a watcher receives. Each level includes the levels before it.

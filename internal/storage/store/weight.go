@@ -5,8 +5,8 @@ package store
 import (
 	"cmp"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/eviction"

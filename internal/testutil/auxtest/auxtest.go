@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Region is the name of the region for which the auxiliary under test must be opened.

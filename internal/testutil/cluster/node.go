@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/beacon"
 	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/keyspace"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/resp"

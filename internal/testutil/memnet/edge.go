@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 )
 
 // An Edge is one simulated process's access to the network. It implements lateral.Network, so a

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 )
 
 // Interface is the name of the one interface each host has.

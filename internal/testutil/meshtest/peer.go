@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"

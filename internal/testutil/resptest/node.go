@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/testutil/memnet"
 )

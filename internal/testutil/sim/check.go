@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func (c *cluster) ctx() context.Context { return context.Background() }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // maxStaleness returns how stale a value from an invalidated region may be. A node notices a dead

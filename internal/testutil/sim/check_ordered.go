@@ -15,7 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // checkOrdered runs the final checks for databases. The cluster must have settled, and all clients

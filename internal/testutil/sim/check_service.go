@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file checks that clients get answers, and correct ones, while hosts restart or have faults.

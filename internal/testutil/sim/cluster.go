@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/membership"
 	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
 )
 

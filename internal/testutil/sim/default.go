@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
 )
 

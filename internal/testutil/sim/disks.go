@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 )
 
 // The disks in this file are real files in a temporary directory, because bbolt maps them into

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file generates plans for a default cluster with light hosts, which have the highest host

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // This file imitates Redis locks. SET NX PX acquires a lock, and a compare-and-delete script

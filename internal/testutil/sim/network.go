@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/beacon"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/testutil/memnet"
 )

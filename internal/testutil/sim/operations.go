@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // An Op is one client operation on a cache region, together with its result.

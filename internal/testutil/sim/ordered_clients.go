@@ -16,7 +16,7 @@ import (
 	"unicode"
 
 	"lateral"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // The clients on all hosts compete for these objects:

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // After a fault of its links or its CPU, a host may be demoted as slow: a primary hands over, and a

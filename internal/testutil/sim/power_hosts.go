@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/ccf"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // checkSessions checks that the history of each session key is linearizable. This is guaranteed

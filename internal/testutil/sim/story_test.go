@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 var updateFlag = flag.Bool("update", false, "write what the stories print into their files, and save the plans that catch mutants")

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // This file generates plans of flavour survival. An invited cluster goes through independently

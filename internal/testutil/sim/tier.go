@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/valkeytest"

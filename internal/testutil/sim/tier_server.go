@@ -11,8 +11,8 @@ import (
 	"net/netip"
 	"time"
 
-	"lateral/ccf"
 	"lateral/internal/app/node"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/backing"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 )
 
 // This file imitates session libraries that use the Redis protocol. A request reads a session,

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive/retention"

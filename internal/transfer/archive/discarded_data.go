@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 )

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/transfer/archive/retention"
 )
 

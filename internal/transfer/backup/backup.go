@@ -19,7 +19,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"

@@ -3,7 +3,7 @@
 package backup
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 )
 

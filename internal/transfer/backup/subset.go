@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Subset returns a Source that has only the keys of the listed regions that start with prefix. It

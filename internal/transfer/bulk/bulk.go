@@ -20,7 +20,7 @@ package bulk
 import (
 	"context"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Node is the interface through which an import uses the node that it runs on. Its writes succeed

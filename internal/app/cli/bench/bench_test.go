@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
-	"lateral/web"
+	"lateral/internal/app/web"
 )
 
 // answering starts a fake service that acknowledges every put and misses on every get, and returns its client. The

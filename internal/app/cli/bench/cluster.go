@@ -13,12 +13,12 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // A cluster is the set of services being measured. All members have the region, and writes go to

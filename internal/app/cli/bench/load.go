@@ -12,11 +12,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/web"
 )
 
 // A measurement is one run of lateral bench.

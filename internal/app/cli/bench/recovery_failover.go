@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/web"
 )
 
 // recovery fills the region, kills the last service, and measures how long the restarted service

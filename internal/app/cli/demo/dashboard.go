@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/app/cli/loopback"
-	"lateral/web"
+	"lateral/internal/app/web"
 )
 
 // dashboardAddr is the address of the dashboard. If it is taken, another port is used.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 )

@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 )

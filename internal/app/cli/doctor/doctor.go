@@ -28,16 +28,16 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/ops/sysinfo"
-	"lateral/web"
 )
 
 // Cmd is the command lateral doctor. Its fields are the flags.

@@ -11,8 +11,8 @@ import (
 	"runtime"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/app/ccffiles"
+	"lateral/internal/base/cache"
 )
 
 // Relative configuration paths are resolved against the working directory of the service's process. If that directory

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 )
 

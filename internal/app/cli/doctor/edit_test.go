@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 // Suggested sed commands edit the right line even after earlier edits, and are safe with special characters in file

@@ -7,13 +7,13 @@ import (
 	"context"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // problems returns the health problems of the running services that belong to the named check.

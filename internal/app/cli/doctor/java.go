@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/beacon"
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/doctor"

@@ -6,8 +6,8 @@ import (
 	"context"
 	"fmt"
 
-	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 )

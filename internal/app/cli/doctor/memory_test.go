@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 )
 

@@ -17,15 +17,15 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/beacon"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/cli/preflight"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/sysinfo"
-	"lateral/secret"
 )
 
 // findNeighbours returns a function that lists the other nodes on the network. It uses the status

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/sysinfo"
 )

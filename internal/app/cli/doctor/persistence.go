@@ -8,9 +8,9 @@ import (
 	"os"
 	"runtime"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/inspect"

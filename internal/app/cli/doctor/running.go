@@ -7,9 +7,9 @@ import (
 	"context"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 )

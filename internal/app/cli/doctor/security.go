@@ -11,14 +11,14 @@ import (
 	"slices"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
-	"lateral/secret"
 )
 
 // security returns the check of the services' secrets and certificates. It also reports the peers

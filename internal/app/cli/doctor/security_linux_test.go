@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
-	"lateral/secret"
 )
 
 func noError(t *testing.T, err error) {

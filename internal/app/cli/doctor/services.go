@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/redis/setting"
 )

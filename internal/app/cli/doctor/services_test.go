@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
-	"lateral/secret"
 )
 
 // The doctor checks multicast only if a node needs it to find peers, and runs the Java checks only if the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/doctor"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"lateral"
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 )

@@ -14,8 +14,8 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/sysinfo"
-	"lateral/secret"
 )
 
 // defaultService is the service name that lateral run uses by default.

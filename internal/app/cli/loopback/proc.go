@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/cache"
-	"lateral/web"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 )
 
 // A Host is a simulated host, with its own loopback address and directories.

@@ -16,8 +16,8 @@ import (
 
 	"lateral/ccf/stock"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // stockPorts are the TCP ports in Open-Xchange's stock cache.ccf files.

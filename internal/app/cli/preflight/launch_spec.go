@@ -13,10 +13,10 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 )
 
 // A launchSpec holds everything that determines how lateral run starts.

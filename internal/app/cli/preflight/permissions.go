@@ -11,12 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/remote/credentials"
-	"lateral/secret"
 )
 
 // Mode bits for access(2): X_OK and W_OK.

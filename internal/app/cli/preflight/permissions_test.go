@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/ccf"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/lab"
-	"lateral/secret"
 )
 
 const files = `jcs.default=DC,LTCP

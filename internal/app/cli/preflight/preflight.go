@@ -16,13 +16,13 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 // A Parser returns the options that lateral run would derive from the given arguments and

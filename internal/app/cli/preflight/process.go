@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/redis/setting"
-	"lateral/web"
 )
 
 // This file checks running services. It reads the arguments, environment, working directory and

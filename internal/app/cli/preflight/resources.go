@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 
-	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/ccf"
 	"lateral/internal/ops/sysinfo"
 )
 

@@ -3,9 +3,9 @@
 package preflight
 
 import (
-	"lateral/ccf"
 	"lateral/internal/app/service"
-	"lateral/secret"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 )
 
 // RotatedSecrets returns the secrets that an endpoint of the stopped services would start with.

@@ -14,11 +14,11 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
+	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
-	"lateral/web"
 )
 
 // These values mirror the systemd units in packaging/. TestUnitsAgree checks that they match.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // One client's messages can be sent by two nodes: its own node, or the primary if it publishes from

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Request sends a request to the Servers of all other nodes, without collecting replies.

@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"

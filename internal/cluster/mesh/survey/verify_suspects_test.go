@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // membersLacking finds the members that lack an element by comparing their earlier and current

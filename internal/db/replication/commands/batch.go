@@ -7,8 +7,8 @@ import (
 	"errors"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/transfer/bulk"
 )
 

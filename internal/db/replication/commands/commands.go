@@ -12,7 +12,7 @@ import (
 	"context"
 	"errors"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication"

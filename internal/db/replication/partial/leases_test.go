@@ -5,7 +5,7 @@ package partial
 import (
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func TestCachedKeyIsNotReadAfterTheLease(t *testing.T) {

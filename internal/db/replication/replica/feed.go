@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/changelog"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/changelog"
 )

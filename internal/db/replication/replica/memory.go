@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 )
 

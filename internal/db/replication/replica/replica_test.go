@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/changelog"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/changelog"
 )

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/changelog"

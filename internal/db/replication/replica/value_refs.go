@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
 )

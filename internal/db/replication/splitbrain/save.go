@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/rdb"

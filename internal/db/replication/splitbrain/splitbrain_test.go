@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 func session(key string, written int64) cache.Element {

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"

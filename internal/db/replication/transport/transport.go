@@ -10,7 +10,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"

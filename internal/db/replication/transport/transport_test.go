@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/changelog"

@@ -9,8 +9,8 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication"

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // tryFound founds (bootstraps) the first group once enough processes are linked, none of them is in

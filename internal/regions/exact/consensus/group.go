@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Group runs this process's member of a Raft group in real time. It is safe for concurrent use.

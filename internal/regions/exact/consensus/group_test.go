@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A trio is a test cluster of three members. Send delivers packets synchronously.

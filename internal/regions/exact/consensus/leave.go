@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A member that is told to leave accepts no new requests, waits for the replies to its outstanding

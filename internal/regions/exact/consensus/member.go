@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A Machine is the replicated state machine. All times are milliseconds on the group's clock.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A pendingRequest tracks a request at its origin, the member to which it was submitted.

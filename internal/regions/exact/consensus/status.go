@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // problem explains why this member cannot send requests to a leader. It returns "" if it can.

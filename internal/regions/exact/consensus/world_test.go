@@ -14,7 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // A world runs Raft members on simulated time and a simulated network. Each process runs in a

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/local"

@@ -7,8 +7,8 @@ import (
 	"context"
 	"fmt"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/regions/exact"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"

@@ -9,7 +9,7 @@ import (
 	"iter"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/snapshots"
 	"lateral/internal/storage/store"
 )

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/region"

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/cache"
-	"lateral/fields"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/collection"
 )
 

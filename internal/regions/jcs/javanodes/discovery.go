@@ -13,9 +13,9 @@ import (
 	"strconv"
 	"time"
 
-	"lateral/beacon"
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"

@@ -5,7 +5,7 @@ package link
 import (
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 )
 

@@ -6,9 +6,9 @@ import (
 	"context"
 	"time"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
-	"lateral/javaser"
 )
 
 // Stock JCS 1.3 and Open-Xchange's build of it cannot read each other's ElementAttributes (see

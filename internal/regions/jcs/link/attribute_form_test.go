@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 )
 

@@ -3,7 +3,7 @@
 package link
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/changelog"

@@ -3,7 +3,7 @@
 package link
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 )
 

@@ -21,11 +21,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/testutil/hostile"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 var costs = flag.String("costs", "", "write what each attack costs to this file")

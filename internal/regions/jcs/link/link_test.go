@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 func text(s string) *javaser.String { return &javaser.String{S: s} }

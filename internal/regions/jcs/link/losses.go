@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // A lossLedger counts the changes that could not be exchanged with Java nodes, by kind, direction,

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 // losses formats the result of Losses: one line for each recorded delivery problem, and one for

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 // A changeFeeder records scripted changes in a keyTable, on a simulated clock.

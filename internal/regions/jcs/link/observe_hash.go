@@ -9,9 +9,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // valueHash returns a hash that follows Java's equals: two maps or sets with the same elements

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // Without an announcement, nothing says that a Java node still listens at its old address, and JCS has no

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/javakey"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"

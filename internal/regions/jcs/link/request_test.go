@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // meet announces l as a Java node, and returns the connection on which it is sent changes.

@@ -12,13 +12,13 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/lab"
-	"lateral/javaser"
 )
 
 func TestMain(m *testing.M) {

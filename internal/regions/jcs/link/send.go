@@ -7,10 +7,10 @@ import (
 	"errors"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/changelog"
-	"lateral/javaser"
 )
 
 // writeBatchBytes is the size at which buffered messages are written to a JCS 1.3 or 2 node.

@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
+	"lateral/internal/base/javaser"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
-	"lateral/javaser"
 )
 
 // An inboundConn is a connection on which a Java node sends changes and requests to this node.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 )
 

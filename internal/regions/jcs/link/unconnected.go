@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
 )

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 

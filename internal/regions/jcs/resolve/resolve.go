@@ -17,7 +17,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/javakey"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/jcs/resolve/openxchange"
-	"lateral/javaser"
 )
 
 // peers is a fake of one Java node, together with the keys that this node holds.

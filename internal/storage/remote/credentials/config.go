@@ -9,11 +9,11 @@ import (
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
-	"lateral/cache"
-	"lateral/ccf"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/remote"
-	"lateral/secret"
 )
 
 // RemoteConfig builds a remote.Config from the settings in a ccf file. It reads the password and

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"lateral/ccf"
+	"lateral/internal/base/ccf"
 )
 
 func TestServersAndSentinelsShareAPasswordFile(t *testing.T) {

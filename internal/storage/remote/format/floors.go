@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // Floors maps each range tombstone (a removal of many keys) to its newest stamp.

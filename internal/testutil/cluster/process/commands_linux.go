@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // Try runs lateral with the given arguments on the host. It returns the combined stdout and stderr,

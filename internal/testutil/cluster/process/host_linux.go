@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
-	"lateral/web"
 )
 
 // transferTimeout bounds the start or stop of a service, during which the whole data set may have

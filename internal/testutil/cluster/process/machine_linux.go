@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"lateral/internal/app/web"
 	"lateral/internal/testutil/lab"
-	"lateral/web"
 )
 
 // A Machine is a Host that runs systemd as process 1. Its disk is an in-memory overlay on the real

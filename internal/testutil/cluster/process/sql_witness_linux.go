@@ -5,7 +5,7 @@ package process
 import (
 	"fmt"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/sqltest"
 )

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/respclient"

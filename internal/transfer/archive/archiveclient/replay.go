@@ -10,7 +10,7 @@ import (
 	"io"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/region"

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"

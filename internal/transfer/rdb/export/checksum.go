@@ -8,7 +8,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/transfer/rdb"
 )

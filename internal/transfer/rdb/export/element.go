@@ -3,7 +3,7 @@
 package export
 
 import (
-	"lateral/cache"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/collection"
 	"lateral/internal/transfer/rdb"

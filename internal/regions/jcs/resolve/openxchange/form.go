@@ -14,9 +14,9 @@ import (
 	"slices"
 	"strconv"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
-	"lateral/javaser"
 )
 
 // A Form is one version of Open-Xchange's Java class for cache keys.

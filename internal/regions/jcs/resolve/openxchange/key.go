@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/cache"
+	"lateral/internal/base/cache"
 )
 
 // maxText limits the length of a key that an operator types, in bytes.
