@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/collection"
 )
@@ -25,13 +26,25 @@ import (
 //	time.Duration           Duration
 //	[]any                   ArrayList
 //	map[string]any          HashMap
-//	javaser.Set             HashSet
-//	javaser.Map             HashMap
-//	javaser.Char            Character
+//	JavaSet                 HashSet
+//	JavaMap                 HashMap
+//	JavaChar                Character
 //
-// Get converts in the opposite direction. It returns every Java map as a javaser.Map, and every
+// Get converts in the opposite direction. It returns every Java map as a [JavaMap], and every
 // list as a []any. For an object that has no Go counterpart, the error wraps [ErrJava].
 var Java Codec[any] = &javaCodec{}
+
+// The Go types of the Java values that have no counterpart in the standard library.
+type (
+	// A JavaSet is a []any that holds the members of a java.util.Set.
+	JavaSet = javaser.Set
+	// A JavaMap is a []JavaEntry that holds the entries of a java.util.Map.
+	JavaMap = javaser.Map
+	// A JavaEntry has the fields Key and Value, both of type any.
+	JavaEntry = javaser.Entry
+	// A JavaChar is a java.lang.Character: one UTF-16 code unit.
+	JavaChar = javaser.Char
+)
 
 // ErrJava means that a value is a Java object which the [Java] codec cannot convert to a Go value.
 var ErrJava = errors.New("an object of a class that is not part of Java's standard library")

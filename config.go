@@ -3,13 +3,11 @@
 package lateral
 
 import (
-	"context"
 	"log/slog"
-	"net"
 	"time"
 
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/beacon"
+	"lateral/internal/cluster/local"
 )
 
 // Version is the version of this build, and Commit identifies its commit and that commit's date.
@@ -69,8 +67,8 @@ type Config struct {
 	// CCF is an already parsed configuration. If it is set, leave all fields from Regions to Files
 	// empty.
 	CCF *ccf.Config
-	// Network provides the node's sockets. The default is the machine's network.
-	Network Network
+	// Network is set by package lateraltest to simulate the network. Programs leave it nil.
+	Network local.Network
 	Logger  *slog.Logger // nil is slog.Default()
 	// Now returns the wall-clock time, which is used to timestamp writes and to expire elements.
 	// The default is time.Now. Tests set it to simulate clock skew.
@@ -107,16 +105,4 @@ type RegionConfig struct {
 	MaxLife time.Duration
 	// MaxIdle is how long after its last access a key expires, in whole seconds. Zero means never.
 	MaxIdle time.Duration
-}
-
-// A Network opens the sockets of a node. The default is the machine's network; tests use an
-// in-memory implementation.
-type Network interface {
-	// Listen opens a TCP listener on host:port; host "" is every address.
-	Listen(host string, port int) (net.Listener, error)
-	// Dial connects to "host:port", resolving names anew each time.
-	Dial(ctx context.Context, addr string) (net.Conn, error)
-	// Multicast joins a discovery group. If run is not nil, the caller must keep it running for as
-	// long as it uses conn.
-	Multicast(c beacon.Config) (conn beacon.Conn, run func(context.Context) error, err error)
 }

@@ -7,8 +7,6 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
-	"lateral/internal/base/ccf"
-	"lateral/internal/db/tieradmin"
 )
 
 // A Node is a member of a Lateral cluster that runs inside this process. Its methods are safe for
@@ -86,11 +84,6 @@ func (n *Node) MaxMemory() int64 { return n.n.MaxMemory() }
 // been evicted, as far as that is possible. Other calls are not blocked meanwhile.
 func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 
-// SetMemoryOverhead tells the node how much memory the program cannot use for data, for example
-// because of heap fragmentation. The elements' share of the memory limit shrinks by that amount,
-// but by no more than half.
-func (n *Node) SetMemoryOverhead(bytes int64) { n.n.SetMemoryOverhead(bytes) }
-
 // Mesh reports whether the mesh is complete, as far as this node can tell: all expected links
 // between the nodes are up, and there is no cache.Fault.
 func (n *Node) Mesh() cache.MeshStatus { return n.n.Mesh() }
@@ -114,11 +107,6 @@ func (n *Node) Ready() error { return n.n.Ready() }
 // WaitReady waits until [Node.Ready] returns nil. If ctx is done first, the error says what is
 // missing.
 func (n *Node) WaitReady(ctx context.Context) error { return n.n.WaitReady(ctx) }
-
-// Progress returns a counter that changes while regions are being loaded, handed over to peers, or
-// written to disk by Close. A supervisor may extend its timeouts as long as the counter keeps
-// changing.
-func (n *Node) Progress() uint64 { return n.n.Progress() }
 
 // Barrier waits until every linked peer has applied the writes made on this node before the call,
 // or until ctx is done.
@@ -160,18 +148,10 @@ func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanati
 	return n.n.Explain(ctx, region, key)
 }
 
-// Survey tests the network between the members of each of this node's discovery groups. Coordinated
-// over the existing links, all members send announcements, listen and dial at the same time. The
-// result shows what each member received and which members it reached.
-//
-// A survey takes a few seconds. Each member sends a few announcements, and opens one connection to
-// each other member, which it closes at once. Endpoints with ListenOnly do not take part.
-func (n *Node) Survey(ctx context.Context) []cache.Survey { return n.n.Survey(ctx) }
-
 // AskJava queries every Java node that shares a region for what it holds in memory and on disk. c
 // must be a Keys or GetMatching command with Region and Pattern set. The answers are not cached,
 // and each shows the moment at which that node replied. Together they are limited to 256 MiB. Apart
-// from AskJava and Resolve, Java nodes are queried only by reads that miss, and only if the ccf
+// from AskJava, Java nodes are queried only by reads that miss, and only if the ccf
 // allows it (AllowGet, PutOnlyMode).
 //
 // If a node cannot be queried, its entry has the reason in Err: the node is not connected, did not
@@ -192,26 +172,6 @@ func (n *Node) Survey(ctx context.Context) []cache.Survey { return n.n.Survey(ct
 // cache.ErrClosed.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	return n.n.AskJava(ctx, c)
-}
-
-// Resolve interprets c.Key as text that a person has typed, and returns the stored keys that the
-// text may mean:
-//
-//   - the text itself
-//   - the Java objects that cache.KeyText displays as that text
-//   - for text of the form CONTEXT:ID, the Java object that Open-Xchange uses as the key for that
-//     context and ID
-//
-// Resolve changes nothing. Resolving the name of a Java object scans the region, and the first
-// removal by CONTEXT:ID may query the Java nodes.
-func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
-	return n.n.Resolve(ctx, c)
-}
-
-// JavaRemovals returns the latest removals that Java nodes have sent for a region, the oldest first. The pattern is
-// a regular expression that the whole key must match; "" matches every key. An endpoint remembers 4 MiB of removals.
-func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error) {
-	return n.n.JavaRemovals(region, pattern)
 }
 
 // Silent returns the unreachable members: the nodes that still count as members although this node
@@ -235,17 +195,3 @@ func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge
 // Forget returns the members that were forgotten. The error is cache.ErrNoMember if no unreachable
 // member has that name.
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) { return n.n.Forget(member) }
-
-// Incomplete returns an error that describes what keeps the mesh in st from being complete with at
-// least the given number of nodes. It returns nil if nothing is missing.
-func Incomplete(st cache.MeshStatus, nodes int) error { return node.IncompleteError(st, nodes) }
-
-// ProbeRemote tests the connection to a remote tier, by connecting as a node would. It returns the
-// master servers from which invalidations arrive, or the reason for the failure. It waits at most
-// until ctx is done, and leaves no connection open.
-func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
-	return tieradmin.ProbeRemote(ctx, c)
-}
-
-// HasRegion reports whether a region exists on this node, without creating it.
-func (n *Node) HasRegion(name string) bool { return n.n.HasRegion(name) }

@@ -47,7 +47,7 @@ func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error)
 	if id == "" {
 		return ses, nil
 	}
-	rep, err := s.store.Do(lateral.WithToken(ctx, token), cache.Command{Op: cache.Get, Key: keyOf(id)})
+	rep, err := s.node.Do(lateral.WithToken(ctx, token), cache.Command{Op: cache.Get, Region: s.store.Name(), Key: keyOf(id)})
 	if err != nil {
 		return nil, err
 	}
@@ -192,11 +192,11 @@ func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 // current returns the version of a session on which a write is based. In an ordered region, local
 // memory may be behind, so it runs a full Get command.
 func (s *Sessions) current(ctx context.Context, key string) (cache.Element, bool, error) {
-	if s.store.Mode() != "ordered" {
+	if s.region.Mode().String() != "ordered" {
 		e, found := s.store.Get(s.store.Now(), key)
 		return e, found, nil
 	}
-	rep, err := s.store.Do(ctx, cache.Command{Op: cache.Get, Key: key})
+	rep, err := s.node.Do(ctx, cache.Command{Op: cache.Get, Region: s.store.Name(), Key: key})
 	return rep.Element, rep.Found, err
 }
 
@@ -243,9 +243,10 @@ func (ses *Session) put(ctx context.Context, now int64) (token string, err error
 // do runs a write, and waits for the acknowledgements that the region's settings require.
 func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	began := s.store.Now()
-	rep, err := s.store.Do(ctx, c)
-	if err == nil && !rep.Conflict && s.store.Acks() {
-		err = s.store.AwaitSince(ctx, began)
+	c.Region, c.Acks = s.store.Name(), cache.NoAcks // after a conflict there is nothing to wait for
+	rep, err := s.node.Do(ctx, c)
+	if err == nil && !rep.Conflict && s.region.Awaits() {
+		err = s.region.AwaitSince(ctx, began)
 	}
 	return rep, err
 }
@@ -253,7 +254,7 @@ func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error)
 // attributesFor returns the TTLs to store with a session, given its start time and the current time
 // in ms since 1970.
 func (s *Sessions) attributesFor(since, now int64) *cache.Attributes {
-	a := *s.store.Attributes()
+	a := *s.region.Attributes()
 	a.Eternal, a.MaxIdle = false, s.c.Idle
 	a.MaxLife = max(s.c.Life-time.Duration(now-since)*time.Millisecond, time.Millisecond)
 	return &a

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 )
 
@@ -62,9 +63,10 @@ type Config struct {
 
 // Sessions manages the sessions of one program. Its methods may be called concurrently.
 type Sessions struct {
-	node  *lateral.Node
-	store *lateral.Store
-	c     Config
+	node   *lateral.Node
+	store  *lateral.Store
+	region *node.Region
+	c      Config
 }
 
 // New returns a session manager that stores sessions in a region of n. It writes nothing to the
@@ -89,7 +91,7 @@ func New(n *lateral.Node, c Config) (*Sessions, error) {
 			c.Name = "session"
 		}
 	}
-	return &Sessions{node: n, store: st, c: c}, nil
+	return &Sessions{node: n, store: st, region: node.OfStore(st), c: c}, nil
 }
 
 func unavailable(w http.ResponseWriter, _ *http.Request, _ error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/ccf"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
@@ -151,7 +152,7 @@ func In[V any](c *Cluster, i int, region string, codec lateral.Codec[V]) *latera
 	if store, err := c.Node(i).Store(region); err == nil {
 		// Ignore the error. If a fault is already active, the test's first call fails in the same
 		// way.
-		store.AwaitLoaded(context.Background())
+		node.OfStore(store).AwaitLoaded(context.Background())
 	}
 	return r
 }

@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 )
 
@@ -91,7 +92,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	if life <= 0 {
 		return s.DeleteCtx(ctx, token)
 	}
-	attr := *s.store.Attributes()
+	attr := *node.OfStore(s.store).Attributes()
 	attr.Eternal, attr.MaxIdle, attr.MaxLife = false, -1, life
 	c := cache.Command{Op: cache.Put, Region: s.store.Name(), Key: keyOf(token), Value: cache.Value{Bytes: string(data)}, Attr: &attr}
 	was, known := s.reads.lookup(ctx, token)
@@ -139,7 +140,7 @@ func (s *Store) extendTTL(ctx context.Context, key string, attr *cache.Attribute
 	c := cache.Command{Op: cache.Expire, Region: s.store.Name(), Key: key, Attr: attr, Acks: cache.NoAcks}
 	// If the session was found in an auxiliary but did not fit in memory, Expire would not find it.
 	// Pass the element along with the command in that case.
-	if _, here := s.store.Get(s.store.Now(), key); !here && s.store.Asks() {
+	if _, here := s.store.Get(s.store.Now(), key); !here && node.OfStore(s.store).Asks() {
 		c.SeenAttr, c.Value, c.Stamp, c.Accessed = e.Attr, e.Value, e.Stamp, e.Accessed
 	}
 	_, err = s.node.Do(ctx, c)

@@ -4,6 +4,10 @@
 // commands for a node, and serves the node's status as JSON. A [Client] is the matching client for
 // a service on the same host.
 //
+// The types are aliases. To see the fields and methods of one, run go doc on its target:
+//
+//	go doc lateral/internal/app/web.Client
+//
 // # The interface
 //
 // The table lists each path, the type of its response, and after a semicolon its query parameters.

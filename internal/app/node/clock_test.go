@@ -10,7 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral"
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 )
 
@@ -43,7 +44,7 @@ func TestClockSetBack(t *testing.T) {
 			c.expect("1", "Rep", "after", "v")
 			time.Sleep(2 * time.Second)
 			c.expect("1", "Rep", "after", "")
-			st, err := n.Store("Rep")
+			st, err := regionstore.Open(node.OfNode(n), "Rep")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -77,7 +78,7 @@ func TestPeerConfirmsClockCorrection(t *testing.T) {
 		n := c.own(1)
 		time.Sleep(time.Second)
 		ahead.Store(0)
-		st, err := n.Store("Rep")
+		st, err := regionstore.Open(node.OfNode(n), "Rep")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,5 +91,3 @@ func TestPeerConfirmsClockCorrection(t *testing.T) {
 		c.close()
 	})
 }
-
-var _ interface{ Ahead() int64 } = (*lateral.Store)(nil)

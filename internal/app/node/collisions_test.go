@@ -17,6 +17,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/ops/health"
@@ -93,16 +94,16 @@ type unaware struct{ keyspace.Store }
 func (unaware) Mode() string { return ccf.ModeReplicate }
 
 func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
-	store, err := n.Store("App")
+	store, err := regionstore.Open(node.OfNode(n), "App")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := store.AwaitLoaded(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	backend := keyspace.Backend{Store: unaware{store.Unencoded()}}
-	if r := node.OfStore(store); inPlace {
-		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
+	backend := keyspace.Backend{Store: unaware{store}}
+	if inPlace {
+		backend.Memory = regionstore.DirectMemory(store)
 	}
 	return resptest.NewClient(resptest.Keyspace(t, "0=App", func(string) keyspace.Backend { return backend }))
 }

@@ -22,8 +22,16 @@ func (n *Node) javaSamples() (all []link.Sample) {
 	return all
 }
 
-// Resolve returns the stored keys that match the key of a command as a user has typed it. See
-// package lateral.
+// Resolve interprets c.Key as text that a person has typed, and returns the stored keys that the
+// text may mean:
+//
+//   - the text itself
+//   - the Java objects that cache.KeyText displays as that text
+//   - for text of the form CONTEXT:ID, the Java object that Open-Xchange uses as the key for that
+//     context and ID
+//
+// Resolve changes nothing. Resolving the name of a Java object scans the region, and the first
+// removal by CONTEXT:ID may query the Java nodes.
 func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	if n.local.Closed.Load() {
 		return cache.Resolution{}, cache.ErrClosed
@@ -40,7 +48,9 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 	return known.Resolve(ctx, c)
 }
 
-// JavaRemovals returns the latest removals that Java nodes have sent for a region. See package lateral.
+// JavaRemovals returns the latest removals that Java nodes have sent for a region, the oldest
+// first. The pattern is a regular expression that the whole key must match; "" matches every key.
+// An endpoint remembers 4 MiB of removals.
 func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error) {
 	if n.local.Closed.Load() {
 		return nil, cache.ErrClosed

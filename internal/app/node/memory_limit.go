@@ -107,7 +107,7 @@ func (n *Node) SetMaxMemory(limit int64) {
 }
 
 // SetMemoryOverhead counts bytes that hold no elements, such as heap fragmentation, as if they were
-// data. The amount is capped at half of the memory that is available for data. See package lateral.
+// data. The amount is capped at half of the memory that is available for data.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	n.updateOverhead(func(o *overhead) { o.reported = max(bytes, 0) })
 }

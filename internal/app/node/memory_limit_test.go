@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 )
 
@@ -335,7 +336,7 @@ func TestOverheadTakesThePlaceOfData(t *testing.T) {
 		c.limited(1, smallLimit)
 		c.ready()
 		c.storeMany("1", "Pages", "page", 400, forAnHour)
-		c.nodes["1"].SetMemoryOverhead(10 * smallLimit)
+		node.OfNode(c.nodes["1"]).SetMemoryOverhead(10 * smallLimit)
 		c.storeMany("1", "Pages", "more", 1, forAnHour)
 		if m := c.nodes["1"].Memory(); m.Overhead != m.DataLimit/2 || m.Data > m.DataLimit/2+(8<<10) || m.Data < m.DataLimit/3 {
 			c.T.Errorf("memory = %+v, want overhead and data at about half the data limit each", m)

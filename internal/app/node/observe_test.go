@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/mesh"
@@ -70,7 +71,7 @@ func TestObserver(t *testing.T) {
 		}
 		observerStatus(t, o)
 		c.strange(3)
-		if s := o.Survey(context.Background()); len(s) != 0 {
+		if s := node.OfNode(o).Survey(context.Background()); len(s) != 0 {
 			t.Errorf("it takes part in a survey: %+v", s)
 		}
 		observerRefuses(t, o)

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 )
 
@@ -20,11 +22,10 @@ func TestSlowNodeIsNoJavaNode(t *testing.T) {
 		}
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
-		store, err := c.nodes["1"].Store("Rep")
+		early, err := regionstore.Open(node.OfNode(c.nodes["1"]), "Rep") // accepts writes before the region is loaded
 		if err != nil {
 			t.Fatal(err)
 		}
-		early := store.Unencoded() // this store accepts writes before the region is loaded
 		for range 20 {
 			for _, op := range []cache.Op{cache.Put, cache.Remove} {
 				if _, err := early.Do(t.Context(), cache.Command{Op: op, Key: "k", Value: cache.Value{Bytes: map[cache.Op]string{cache.Put: "v"}[op]}}); err != nil {

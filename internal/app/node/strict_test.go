@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 )
@@ -341,7 +343,7 @@ func TestStrictAnswersNoPeer(t *testing.T) {
 func TestStrictStore(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
-		s, err := c.nodes["1"].Store("Inv")
+		s, err := regionstore.Open(node.OfNode(c.nodes["1"]), "Inv")
 		if err != nil || !s.Acks() {
 			t.Fatal(err)
 		}
@@ -351,8 +353,8 @@ func TestStrictStore(t *testing.T) {
 		if _, err := s.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "k"}); err != nil || time.Since(began) != 0 {
 			t.Errorf("Remove = %v after %v, want nil immediately", err, time.Since(began))
 		}
-		if err := s.Await(c.T.Context()); err != nil || time.Since(began) != trip {
-			t.Errorf("Await = %v after %v, want nil after one round trip", err, time.Since(began))
+		if err := s.AwaitSince(c.T.Context(), 0); err != nil || time.Since(began) != trip {
+			t.Errorf("AwaitSince = %v after %v, want nil after one round trip", err, time.Since(began))
 		}
 		c.expect("2", "Inv", "k", "")
 	})

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/secret"
 )
@@ -51,7 +52,7 @@ func TestSurvey(t *testing.T) {
 		c.wait(3)
 		survey := func() cache.Survey {
 			begin := time.Now()
-			all := c.nodes["1"].Survey(t.Context())
+			all := node.OfNode(c.nodes["1"]).Survey(t.Context())
 			if took := time.Since(begin); took > 10*time.Second || len(all) != 1 {
 				t.Fatalf("%d surveys in %v", len(all), took)
 			}
@@ -105,7 +106,7 @@ func TestSurveysAtOnce(t *testing.T) {
 			return st["packets_sent"] + 10*st["accepted"]
 		}
 		before := sent()
-		c.nodes["1"].Survey(t.Context())
+		node.OfNode(c.nodes["1"]).Survey(t.Context())
 		one := sent() - before
 		time.Sleep(time.Minute)
 		before = sent()
@@ -113,7 +114,7 @@ func TestSurveysAtOnce(t *testing.T) {
 		for i := range 20 {
 			all.Go(func() {
 				n := []string{"1", "2", "3"}[i%3]
-				for _, m := range c.nodes[n].Survey(t.Context())[0].Members {
+				for _, m := range node.OfNode(c.nodes[n]).Survey(t.Context())[0].Members {
 					if m.Asked == "" && m.Why != "it is busy with other requests" {
 						t.Errorf("%s was not asked: %s", m.Host, m.Why)
 					}

@@ -127,7 +127,7 @@ func (e *endpoint) awaitCommitted(ctx context.Context) error {
 
 // Survey tests the network. Over the existing links, it asks all members of this node's groups to
 // send, listen and dial at the same time, and returns what each member received and could reach.
-// See package lateral.
+// It takes a few seconds. Endpoints with ListenOnly do not take part.
 func (n *Node) Survey(ctx context.Context) []cache.Survey {
 	members := slices.DeleteFunc(slices.Clone(n.endpoints), func(e *endpoint) bool { return e.c.ListenOnly })
 	out := make([]cache.Survey, len(members))

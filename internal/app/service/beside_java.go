@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
@@ -81,11 +82,11 @@ func (v *service) takenPortProblem(err error) error {
 		Do: "if a Java process runs with these files, join its cluster on other ports: lateral run --beside " + strings.Join(paths, " --config ")}
 }
 
-// resolve wraps lateral.Node.Resolve, which finds the stored keys that match a key as a user has
+// resolve wraps node.Node.Resolve, which finds the stored keys that match a key as a user has
 // typed it. A service started with --beside exists to reach Java processes, so it also warns if no
 // Java node would receive the change.
 func (v *service) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
-	res, err := v.node.Resolve(ctx, c)
+	res, err := node.OfNode(v.node).Resolve(ctx, c)
 	if v.options.Beside && res.Java == 0 && c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag {
 		res.Unmatched = "no Java node that shares " + c.Region + " is connected; see lateral mesh"
 		res.Uncertain = false

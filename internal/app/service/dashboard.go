@@ -44,7 +44,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 		History: n.History(),
 		Diagnose: func(ctx context.Context) (string, error) {
 			var text strings.Builder
-			r := doctor.Cluster(n.Survey(ctx))
+			r := doctor.Cluster(node.OfNode(n).Survey(ctx))
 			err := errors.Join(doctor.WriteTable(&text, r.Surveys), r.Write(&text, false))
 			return text.String(), err
 		},

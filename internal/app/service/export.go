@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
@@ -158,13 +160,7 @@ func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, l
 	// The snapshot code belongs to the Redis server, so create a server that has no listeners.
 	c := plan.ServerConfig(n)
 	c.Logger = slog.New(slog.DiscardHandler)
-	c.Open = func(name string) (keyspace.Store, error) {
-		store, err := n.Store(name)
-		if err != nil {
-			return nil, err
-		}
-		return store.Unencoded(), nil
-	}
+	c.Open = regionstore.Opener(node.OfNode(n))
 	server, err := resp.New(c)
 	if err != nil {
 		return summary, err

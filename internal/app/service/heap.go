@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/store"
 )
@@ -105,7 +106,7 @@ func (k *heapKeeper) applyLocked() {
 	k.budget.SetHeadroom(headroom)
 	if n := k.node.Load(); n != nil {
 		k.overhead = max(overhead, k.mapping.unusable)
-		n.SetMemoryOverhead(k.overhead)
+		node.OfNode(n).SetMemoryOverhead(k.overhead)
 	}
 }
 

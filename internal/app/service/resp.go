@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral"
 	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/ops/metrics"
 
 	"golang.org/x/sync/errgroup"
@@ -176,7 +176,7 @@ func (v *service) openRESP(listeners map[string]string, hosts *topology.Director
 		return nil, err
 	}
 	o, c := v.options, v.databases.ServerConfig(v.node)
-	c.Open, c.Memory = v.openRegion, directMemory
+	c.Open, c.Memory = v.openRegion, regionstore.DirectMemory
 	c.ObserveWait, c.SampleRate = v.observeWait, metrics.SampleRate
 	c.Service, c.Logger, c.SaveDir = o.Service, v.log, o.saveDir()
 	c.BackupDir, err = v.backupDir()
@@ -292,21 +292,10 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 
 // openRegion opens a region for the RESP API.
 func (v *service) openRegion(name string) (keyspace.Store, error) {
-	s, err := v.node.Store(name)
+	s, err := regionstore.Open(node.OfNode(v.node), name)
 	if err != nil {
 		return nil, err
 	}
 	v.calls.Front("resp", name) // create the region's metrics before the first sample
-	return s.Unencoded(), nil
-}
-
-// directMemory returns direct access to the memory of a store from openRegion, or nil if the region
-// does not allow it.
-func directMemory(s keyspace.Store) *keyspace.Memory {
-	r := node.OfStore(s.(*lateral.Store))
-	memory := r.DirectMemory()
-	if memory == nil {
-		return nil
-	}
-	return &keyspace.Memory{Region: memory, Database: r.Database, Writable: r.Writable}
+	return s, nil
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
@@ -33,7 +33,7 @@ func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	// restarts with a changed setting would never become ready, and settings could not be changed
 	// one host at a time.
 	links := health.Of(*st).Links()
-	err := lateral.Incomplete(links, v.options.ReadyNodes)
+	err := node.IncompleteError(links, v.options.ReadyNodes)
 	if err == nil {
 		v.wasComplete.Store(true)
 		return why

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"lateral/internal/app/node"
 )
 
 const (
@@ -74,7 +76,7 @@ func (v *service) notifySystemd(inspect func() serviceCondition) (notify func(li
 
 func (v *service) condition() serviceCondition {
 	st := v.probe()
-	c := serviceCondition{unready: reasonsText(v.unreadyReasons(&st)), progress: v.node.Progress()}
+	c := serviceCondition{unready: reasonsText(v.unreadyReasons(&st)), progress: node.OfNode(v.node).Progress()}
 	if err := v.node.Ready(); err != nil {
 		c.unready = cmp.Or(c.unready, err.Error())
 	}

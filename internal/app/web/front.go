@@ -42,10 +42,11 @@ type Front struct {
 	// AskJava asks the Java nodes what they hold; see lateral.Node.AskJava. It may be nil if there
 	// are no Java nodes.
 	AskJava func(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
-	// Resolve is lateral.Node.Resolve, which maps a key's text to the Java keys that it may mean.
+	// Resolve maps a key's text to the Java keys that it may mean.
 	// If it is nil, the text is used as the key.
 	Resolve func(ctx context.Context, c cache.Command) (cache.Resolution, error)
-	// JavaRemovals is lateral.Node.JavaRemovals. If it is nil, no removals are reported.
+	// JavaRemovals returns the latest removals that Java nodes have sent for a region. If it is
+	// nil, no removals are reported.
 	JavaRemovals func(region, pattern string) ([]cache.JavaRemoval, error)
 	// Read converts a Java value to text. If it is nil, Java values have no text form.
 	Read func(v cache.Value) Reading

@@ -159,14 +159,14 @@ func TestServeTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	certFile, keyFile, pool := selfSigned(t)
-	cert, err := secret.OpenCertificate(certFile, keyFile)
+	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error)
 	go func() {
-		ended <- newNode().front().ServeTCP(ctx, raw, Entrance{Door: doorOf(t, "all", "reads"), TLS: cert.Config("http/1.1")}, nil)
+		ended <- newNode().front().ServeTCP(ctx, raw, Entrance{Door: doorOf(t, "all", "reads"), TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, nil)
 	}()
 	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}
 	c := &http.Client{Transport: tr}

@@ -103,14 +103,14 @@ type Command struct {
 	SeenAttr *Attributes
 	// SeenGeneration, if not 0, replaces the condition Seen for a key that is not in memory but may
 	// be on a disk or remote tier, where its stamp cannot be checked. It is the key's change
-	// counter (lateral.Store.Generation) from before the caller read the element. The write is
+	// counter (regionstore.Store.Generation) from before the caller read the element. The write is
 	// applied only if the counter is unchanged.
 	SeenGeneration uint64
 	// Caller is an ID of the client that sent the command. Watchers of the region receive it in
 	// Event.Caller. It is 0 if there is none.
 	Caller uint64
 	// More means that further writes follow, so this change need not be sent to peers yet. The
-	// caller must call lateral.Store.Tell after the last write.
+	// caller must call regionstore.Store.Tell after the last write.
 	More bool
 	// Checked means that the write is part of a batch, such as a transaction, that has already
 	// passed the admission checks. The write is then not rejected for lack of memory or because the

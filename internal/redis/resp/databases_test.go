@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/app/node"
 	"lateral/internal/redis/resp"
 )
 
@@ -132,7 +133,7 @@ func TestOnDemandDatabase(t *testing.T) {
 	a, b := s.client(0, "0"), s.client(1, "0")
 	a.Expect("[databases 10]", "CONFIG", "GET", "databases")
 	a.Do("INFO", "keyspace")
-	if s.nodes[0].HasRegion("RespDB9") {
+	if node.OfNode(s.nodes[0]).HasRegion("RespDB9") {
 		t.Error("an unused database has a region")
 	}
 	a.Expect("OK", "SELECT", "9")

@@ -156,18 +156,17 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 	inEachMode(t, func(c *cluster.Cluster, reader int) {
 		dialogue(c.Client(1), "HSETEX h PX 20 FIELDS 1 short 1 -> #1", "HSETEX h EX 100 FIELDS 2 kept 2 changed 3 -> #1")
 		time.Sleep(20 * time.Millisecond)
-		store, _ := c.Nodes[reader].Store("R")
-		all, err := store.Do(c.T.Context(), cache.Command{Op: cache.GetMatching, Pattern: ".*"})
+		all, err := c.Nodes[reader].Do(c.T.Context(), cache.Command{Op: cache.GetMatching, Region: "R", Pattern: ".*"})
 		if err != nil || len(all.Elements) != 1 || fields.Count(all.Elements[0].Value.Bytes) != 2 {
 			c.T.Fatalf("GetMatching = %+v, %v; want one hash with 2 fields", all.Elements, err)
 		}
-		got, _ := store.Do(c.T.Context(), cache.Command{Op: cache.Get, Key: "h"})
+		got, _ := c.Nodes[reader].Do(c.T.Context(), cache.Command{Op: cache.Get, Region: "R", Key: "h"})
 		hash, err := fields.Decode(got.Element.Value.Bytes, got.Element.Stamp)
 		if err != nil || hash.Len() != 2 {
 			c.T.Fatalf("Get = %d fields, %v; want 2", hash.Len(), err)
 		}
 		hash.Set("changed", "4")
-		if _, err := store.Do(c.T.Context(), cache.Command{Op: cache.Put, Key: "h", Value: hash.Value()}); err != nil {
+		if _, err := c.Nodes[reader].Do(c.T.Context(), cache.Command{Op: cache.Put, Region: "R", Key: "h", Value: hash.Value()}); err != nil {
 			c.T.Fatal(err)
 		}
 		time.Sleep(10 * time.Millisecond)

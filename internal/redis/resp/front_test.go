@@ -20,6 +20,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -383,7 +385,7 @@ func TestLargeValues(t *testing.T) {
 func TestRunEndsWithItsContext(t *testing.T) {
 	s := newSite(t, 1)
 	m, _ := keyspace.ParseMap("0=Loc")
-	f, err := resp.New(resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return s.nodes[0].Store(name) }})
+	f, err := resp.New(resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(s.nodes[0]))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -428,12 +430,12 @@ func (p pipes) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "pipe"}
 // after AUTH, and the clock has advanced after WAIT.
 func TestPipelinedRequestsSeeCurrentState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := lateraltest.New(t, 1).Node(0)
+		n := lateraltest.New(t, 1).Node(0)
 		m, err := keyspace.ParseMap("0=R")
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return node.Store(name) }}
+		c := resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(n))}
 		locked(t)(&c)
 		f, err := resp.New(c)
 		if err != nil {

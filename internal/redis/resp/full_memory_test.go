@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -416,7 +417,7 @@ func TestLongEditsEqualTheirItems(t *testing.T) {
 func TestLightHostShowsOnlyItsOwnMemory(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
 		writeLarge(c, 2, "page", 400, " EX 9000")
-		expectNoEviction(c, func() { c.Nodes[3].SetMemoryOverhead(0) })
+		expectNoEviction(c, func() { node.OfNode(c.Nodes[3].Node).SetMemoryOverhead(0) })
 		full, light := c.Nodes[1].Memory(), c.Nodes[3].Memory()
 		if !full.Full || light.Full || light.Used() > light.DataLimit/100 {
 			t.Errorf("memory of the primary = %+v, of the light host = %+v; want full and nearly empty", full, light)

@@ -219,8 +219,7 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		if o := guardPrefixOn(c, 2, "session:"); len(o.Effects) != 1 || !strings.Contains(o.Effects[0], "200 keys") {
 			t.Fatalf("outcome = %+v, want one effect on 200 keys", o)
 		}
-		opened, _ := c.Nodes[2].Store("RespDB0")
-		if _, err := opened.Do(c.T.Context(), cache.Command{Op: cache.Remove, Key: "session:"}); err != nil {
+		if _, err := c.Nodes[2].Do(c.T.Context(), cache.Command{Op: cache.Remove, Region: "RespDB0", Key: "session:"}); err != nil {
 			t.Fatal(err)
 		}
 		dialogue(client, "DBSIZE -> #0")

@@ -163,9 +163,9 @@ func observe(c *cluster.Cluster, hosts ...int) (stop func()) {
 			client := c.Client(host)
 			repeat(host, func() string { return seenIn(client, database) })
 		}
-		store, _ := c.Nodes[host].Store("B")
+		n := c.Nodes[host]
 		repeat(host, func() string {
-			reply, err := store.Do(ctx, cache.Command{Op: cache.Get, Key: "k1"})
+			reply, err := n.Do(ctx, cache.Command{Op: cache.Get, Region: "B", Key: "k1"})
 			if err == nil && !reply.Found {
 				return "a miss"
 			}

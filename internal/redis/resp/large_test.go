@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/store"
@@ -165,7 +166,7 @@ func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 		for _, n := range c.Nodes {
 			m := n.Memory()
 			n.SetMaxMemory(m.Data * 3 / 2 * m.Limit / m.DataLimit)
-			n.SetMemoryOverhead(m.Data * 6 / 10)
+			node.OfNode(n.Node).SetMemoryOverhead(m.Data * 6 / 10)
 		}
 		result, err := r.load(c, entries)
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {

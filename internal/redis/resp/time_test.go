@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -37,14 +39,14 @@ func inTime(t *testing.T, edit func(c *resp.Config), test func(t *testing.T, h *
 	})
 }
 
-// inHall starts a RESP server for node on in-memory connections, runs test, and stops the server.
+// inHall starts a RESP server for n on in-memory connections, runs test, and stops the server.
 // Call it inside synctest.Test.
-func inHall(t *testing.T, node *lateral.Node, edit func(c *resp.Config), test func(t *testing.T, h *hall)) {
+func inHall(t *testing.T, n *lateral.Node, edit func(c *resp.Config), test func(t *testing.T, h *hall)) {
 	m, err := keyspace.ParseMap("0=R")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := resp.Config{Map: m, Open: func(name string) (keyspace.Store, error) { return node.Store(name) }}
+	c := resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(n))}
 	edit(&c)
 	f, err := resp.New(c)
 	if err != nil {

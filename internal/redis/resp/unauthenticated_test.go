@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -82,7 +84,7 @@ func TestMaxClientsWithTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := newSite(t, 1).nodes[0]
-	f, err := resp.New(resp.Config{Map: m, Directives: map[string]cache.Setting{"maxclients": {Value: "1"}}, Open: func(name string) (keyspace.Store, error) { return n.Store(name) }})
+	f, err := resp.New(resp.Config{Map: m, Directives: map[string]cache.Setting{"maxclients": {Value: "1"}}, Open: regionstore.Opener(node.OfNode(n))})
 	if err != nil {
 		t.Fatal(err)
 	}

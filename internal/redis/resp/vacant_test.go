@@ -217,11 +217,7 @@ func TestFirstWriteThroughTheGoAPIIsNotified(t *testing.T) {
 			subscribers[host-1].Run("PSUBSCRIBE __keyevent@*__:set")
 		}
 		for _, writer := range c.Running() {
-			database, err := c.Nodes[writer].Store(fmt.Sprint("RespDB", writer))
-			if err != nil {
-				c.T.Fatal(err)
-			}
-			if _, err := database.Do(c.T.Context(), cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}}); err != nil {
+			if _, err := c.Nodes[writer].Do(c.T.Context(), cache.Command{Op: cache.Put, Region: fmt.Sprint("RespDB", writer), Key: "k", Value: cache.Value{Bytes: "v"}}); err != nil {
 				c.T.Fatal(err)
 			}
 			for i, subscriber := range subscribers {

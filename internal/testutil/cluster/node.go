@@ -17,11 +17,11 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/cluster/beacon"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/witnessadmin"
-	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"
@@ -127,29 +127,9 @@ func (n *Node) Log() string {
 func (n *Node) ServerConfig(plan databases.Plan) resp.Config {
 	config := plan.ServerConfig(n.Node)
 	config.Logger = n.logger
-	config.Open = func(name string) (keyspace.Store, error) {
-		store, err := n.Store(name)
-		if err != nil {
-			return nil, err
-		}
-		return store.Unencoded(), nil
-	}
-	config.Memory = directMemory
+	config.Open = regionstore.Opener(node.OfNode(n.Node))
+	config.Memory = regionstore.DirectMemory
 	return config
-}
-
-// directMemory returns the fast path into a store's memory, or nil if there is none. It returns nil
-// for a store that a test has wrapped, so that no access bypasses the wrapper.
-func directMemory(s keyspace.Store) *keyspace.Memory {
-	store, ok := s.(*lateral.Store)
-	if !ok {
-		return nil
-	}
-	r := node.OfStore(store)
-	if r.DirectMemory() == nil {
-		return nil
-	}
-	return &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
 }
 
 // Serve starts a Redis server in the background. The listeners may come from n.Edge or be real
@@ -176,7 +156,7 @@ func (n *Node) Serve(config resp.Config, listeners ...net.Listener) {
 	}
 }
 
-// environment is a lateral.Network with the optional methods that package node looks for.
+// environment is a local.Network with the optional methods that package node looks for.
 type environment struct {
 	*memnet.Edge
 	machine Machine

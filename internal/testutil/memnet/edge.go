@@ -11,7 +11,7 @@ import (
 	"lateral/internal/cluster/beacon"
 )
 
-// An Edge is one simulated process's access to the network. It implements lateral.Network, so a
+// An Edge is one simulated process's access to the network. It implements local.Network, so a
 // node can run on it.
 type Edge struct {
 	h    *Host

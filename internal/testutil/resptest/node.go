@@ -14,6 +14,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
@@ -72,17 +73,16 @@ func NewNode(t testing.TB) *Node {
 // Backend returns a region as a keyspace backend. If inPlace is set, commands may access the
 // region's memory directly. Fuzz targets call Backend, so it uses n.t only to report failures.
 func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
-	store, err := n.node.Store(region)
+	store, err := regionstore.Open(node.OfNode(n.node), region)
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	if err := store.AwaitLoaded(context.Background()); err != nil {
 		n.t.Fatal(err)
 	}
-	backend := keyspace.Backend{Store: store.Unencoded()}
+	backend := keyspace.Backend{Store: store}
 	if inPlace {
-		r := node.OfStore(store)
-		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
+		backend.Memory = regionstore.DirectMemory(store)
 	}
 	return backend
 }

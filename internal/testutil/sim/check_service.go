@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 )
 
@@ -173,7 +175,7 @@ func (c *cluster) unready(nodes []*incarnation) string {
 
 // loaded reports whether a command would be carried out without waiting.
 func (l *incarnation) loaded(region string) bool {
-	store, err := l.node.Store(region)
+	store, err := regionstore.Open(node.OfNode(l.node), region)
 	if err != nil {
 		return false
 	}

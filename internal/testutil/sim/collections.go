@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
@@ -87,7 +89,7 @@ func (m *maker) busyRepair() {
 
 // editMember does what SADD, ZADD, RPUSH and HSET do, or SREM, ZREM, LPOP and HDEL.
 func (c *cluster) editMember(o *Op) {
-	store, err := o.life.node.Store(o.region())
+	store, err := regionstore.Open(node.OfNode(o.life.node), o.region())
 	if o.err = err; err != nil {
 		return
 	}
@@ -96,7 +98,7 @@ func (c *cluster) editMember(o *Op) {
 		return
 	}
 	kind := kinds[o.Args[3]]
-	old, found := store.Unencoded().Get(store.Now(), o.key())
+	old, found := store.Get(store.Now(), o.key())
 	e := collection.Empty(kind).Edit()
 	if found && collection.KindOf(&old.Value) != kind {
 		return
@@ -124,7 +126,7 @@ func (c *cluster) editMember(o *Op) {
 	}
 	if e.Changed() {
 		var rep cache.Reply
-		if rep, o.err = store.Do(c.ctx(), cache.Command{Op: cache.Put, Key: o.key(), Value: e.Value(), Seen: &old.Stamp}); !rep.Conflict {
+		if rep, o.err = o.life.node.Do(c.ctx(), cache.Command{Op: cache.Put, Region: o.region(), Acks: cache.NoAcks, Key: o.key(), Value: e.Value(), Seen: &old.Stamp}); !rep.Conflict {
 			o.stamp = rep.Stamp
 		}
 	}

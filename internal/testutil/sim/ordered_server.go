@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"lateral"
 	"lateral/internal/app/node"
+	"lateral/internal/app/regionstore"
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/view"
@@ -61,23 +61,12 @@ func (c *cluster) serveRESP(l *incarnation) error {
 	if err != nil {
 		return err
 	}
-	open := func(name string) (keyspace.Store, error) {
-		store, err := l.node.Store(name)
-		if err != nil {
-			return nil, err
-		}
-		return store.Unencoded(), nil
-	}
-	memory := func(r keyspace.Store) *keyspace.Memory {
-		b := node.OfStore(r.(*lateral.Store))
-		return &keyspace.Memory{Region: b.DirectMemory(), Database: b.Database, Writable: b.Writable}
-	}
 	options := map[string]cache.Setting{}
 	if c.p.Set.Always {
 		options["appendfsync"] = cache.Setting{Value: "always"}
 	}
-	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: open, Memory: memory,
-		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
+	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: regionstore.Opener(node.OfNode(l.node)), Memory: regionstore.DirectMemory,
+		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: node.OfNode(l.node).HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err
 	}

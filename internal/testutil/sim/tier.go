@@ -529,7 +529,7 @@ func (c *cluster) evictAtRandom() {
 }
 
 func (l *incarnation) evict(region string, chosen func() bool) {
-	if !l.node.HasRegion(region) || !l.loaded(region) {
+	if !node.OfNode(l.node).HasRegion(region) || !l.loaded(region) {
 		return
 	}
 	opened, err := l.node.Store(region)

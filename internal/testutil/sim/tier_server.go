@@ -93,7 +93,9 @@ func (c *cluster) withTier(l *incarnation, config resp.Config) resp.Config {
 		return config
 	}
 	config.OnDemand[2] = flushedDatabase
-	config.Exists = func(name string) bool { return node.OfNode(l.node).Tier().Backed() || l.node.HasRegion(name) }
+	config.Exists = func(name string) bool {
+		return node.OfNode(l.node).Tier().Backed() || node.OfNode(l.node).HasRegion(name)
+	}
 	config.Backing = func(name string) keyspace.Backing {
 		store, _ := l.node.Store(name) // the server has opened it
 		view, _ := node.OfStore(store).BackingView()

@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"lateral"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/db/tieradmin"
 	"lateral/internal/ops/doctor"
 )
 
@@ -100,7 +100,7 @@ func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
 func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Finding {
 	c := a.Remote
 	what := fmt.Sprintf("server of %s in %s, %s", a.Name, service, strings.Join(c.Servers, ","))
-	masters, err := lateral.ProbeRemote(ctx, c)
+	masters, err := tieradmin.ProbeRemote(ctx, c)
 	why := "its regions continue without it, and serve from memory only for StaleMax"
 	if c.Backing {
 		why = "writes fail, and so do reads of keys outside memory"

@@ -133,7 +133,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		return node.OfStore(s)
 	}
 	// A backing tier may have keys of any database, so all of them count as existing.
-	exists := func(name string) bool { return inner.Tier().Backed() || n.HasRegion(name) }
+	exists := func(name string) bool { return inner.Tier().Backed() || inner.HasRegion(name) }
 	existsVersion := func() int {
 		if inner.Tier().Backed() {
 			return -1
