@@ -13,8 +13,7 @@ import (
 // concurrent use.
 type Node struct {
 	ownHandle
-	n        *node.Node
-	channels Channels
+	n *node.Node
 }
 
 type ownHandle = node.NodeHandle
@@ -38,7 +37,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{n.Handle(), n, Channels{n.Channels()}}, nil
+	return &Node{n.Handle(), n}, nil
 }
 
 // Close shuts the node down gracefully, in these steps:

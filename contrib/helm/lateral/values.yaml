@@ -82,8 +82,8 @@ metrics:
   enabled: false
   port: 8080
   # With true, the port also serves the read-only dashboard and API, and all of it needs the Secret's
-  # "token". The default is false, but with "enabled" an upgrade keeps what the running pods do.
-  dashboard: null
+  # "token".
+  dashboard: false
 
 # Closes the port for peers to all other pods, but those of this namespace with the label
 # "lateral-light: NAME", where NAME is that of the Service.

@@ -45,9 +45,6 @@ func (r *runningService) askConfig(ctx context.Context, into any, words ...strin
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	reply, err := conn.Do(append([]string{"LATERAL.CONFIG"}, words...)...)
-	if respclient.Is(err, "ERR unknown command") {
-		return &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
-	}
 	if err != nil {
 		return &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral config show lists the settings", Err: err}
 	}
@@ -79,7 +76,7 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 		return err
 	}
 	// A plain "set" saves the endangered keys too, so use "store" if protect has dealt with them.
-	if verb == "set" && (outcome.Point != "" || (c.Force && outcome.NotKept != "" && outcome.NotKept != earlierService)) {
+	if verb == "set" && (outcome.Point != "" || (c.Force && outcome.NotKept != "")) {
 		verb = "store"
 	}
 	err = c.send(ctx, s, verb, name, value...)

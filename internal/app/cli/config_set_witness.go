@@ -18,15 +18,11 @@ import (
 
 // setWitness changes the setting sql-witness. value is a URL, off, or - for standard input.
 func (c *settingChange) setWitness(ctx context.Context, s *console.Streams, value string) error {
-	// Ask first, because an earlier build would keep the URL with its password in the slow log.
 	before, err := c.sendConfig(ctx, "show")
 	if err != nil {
 		return err
 	}
-	old, isKnown := before[witnessadmin.Name]
-	if !isKnown {
-		return &console.Problem{Saw: "the service runs an earlier release, which has no SQL witness", Do: "upgrade and restart all hosts first"}
-	}
+	old := before[witnessadmin.Name]
 	if value == "-" {
 		c.inputIsData = !s.Interactive()
 		value, err = readWitnessURL(ctx, s)
@@ -63,7 +59,7 @@ func (c *settingChange) turnWitnessOff(ctx context.Context, s *console.Streams, 
 func (c *settingChange) setWitnessURL(ctx context.Context, s *console.Streams, url string) error {
 	var found witnessadmin.Findings
 	err := c.askConfig(ctx, &found, "try", witnessadmin.Name, url)
-	if err != nil && !respclient.Is(err, "ERR syntax error") { // release a7161a0a has only the test of "set"
+	if err != nil {
 		return err
 	}
 	verb := "set"

@@ -127,7 +127,7 @@ func (c *settingsSource) load(ctx context.Context, s *console.Streams, paths []s
 		return effectiveSettings{}, err
 	}
 	// Start from the service's files and command line. The service itself knows the values in force,
-	// but only a service with a Redis socket can be asked, and an earlier build omits some settings.
+	// but only a service with a Redis socket can be asked.
 	found := finder.Running(&st, st.Files)
 	effective := effectiveSettings{named: map[string]cache.Setting{}, config: found.Config}
 	maps.Copy(effective.named, found.Settings)

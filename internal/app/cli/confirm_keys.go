@@ -75,9 +75,6 @@ func printRestore(out *console.Screen, o *inspect.Selector, saved guard.Outcome,
 	out.Printf("%s, on %s: %s\n", lead, console.Escape(saved.RestoreOn), console.Escape(commandLine(&inspect.Selector{}, words...)))
 }
 
-// earlierService is the reason why a service without LATERAL.GUARD saves no keys.
-const earlierService = "the service runs an earlier build"
-
 // askGuard sends LATERAL.GUARD to the service. Each request has its own connection, because the
 // service may close an idle connection while the operator is reading the question.
 func askGuard(ctx context.Context, o *inspect.Selector, step guard.Request) (outcome guard.Outcome, err error) {
@@ -90,11 +87,7 @@ func askGuard(ctx context.Context, o *inspect.Selector, step guard.Request) (out
 	defer context.AfterFunc(ctx, conn.Close)()
 	request, _ := json.Marshal(step) // cannot fail for strings
 	reply, err := conn.Do("LATERAL.GUARD", string(request))
-	switch {
-	// The package has been upgraded, but the service has not been restarted yet.
-	case respclient.Is(err, "ERR unknown command"):
-		return guard.Outcome{Effects: []string{"The service cannot tell whether this drops keys."}, NotKept: earlierService}, nil
-	case err != nil:
+	if err != nil {
 		return outcome, &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Why: "nothing was changed", Err: err}
 	}
 	err = json.Unmarshal([]byte(reply.Text), &outcome)

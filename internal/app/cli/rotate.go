@@ -87,10 +87,7 @@ func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 	} else {
 		s.Err.Printf("The old secret and all earlier invitations are no longer valid.\n")
 	}
-	// The list is empty if the server is of release 173fc03f, which does not report it.
-	if len(r.Reached) > 0 {
-		s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
-	}
+	s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
 	s.Err.Printf("The rotation does not wait for a light host that is down. Such a host must join with the new invitation, and so must a host that loses its state directory.\n")
 	if len(r.Volatile) > 0 {
 		s.Err.Printf("These hosts keep nothing on disk, and need the new invitation for their next start: %s.\n",

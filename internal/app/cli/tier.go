@@ -198,9 +198,6 @@ func (c *tierCmd) readFiles(server *backing.Server) (err error) {
 func askTier(conn *respclient.Conn, r backing.Request) (report backing.Report, err error) {
 	request, _ := json.Marshal(r) // cannot fail: the request has only plain fields
 	reply, err := conn.Do("LATERAL.TIER", string(request))
-	if respclient.Is(err, "ERR unknown command") {
-		return report, &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
-	}
 	if err != nil {
 		return report, &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral status shows the hosts", Err: err}
 	}

@@ -70,7 +70,7 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	}
 	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.truncate(console.Printable(text)))) }
 	if h.err != nil {
-		line(console.Faint, "no history (the host may run an older release): "+h.err.Error())
+		line(console.Faint, "no history: "+h.err.Error())
 		return
 	}
 	cells := 30

@@ -209,7 +209,7 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	case m.localDB.HasTiers():
 		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
 	case m.hasMergingPeer():
-		return fmt.Errorf("%w; this limit applies while a host runs an earlier release or uses another mode", err)
+		return fmt.Errorf("%w; this limit applies while a host uses another mode", err)
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 func (e *endpoint) registerProtocols() {
 	e.Leases = lease.New(e.mesh, cached.LeaseOf(e.n.local.CCF, e.name))
 	e.Voters = lease.NewVoters(e.mesh)
-	e.n.channels.bus.Attach(e.mesh)
+	e.n.bus.Attach(e.mesh)
 	e.registerRotation()
 	e.Repairer = repair.New(e.mesh, e.repairConfig())
 	e.Fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.Repairer.Unmerged})
@@ -157,7 +157,7 @@ func (e *endpoint) newID() cache.NodeID {
 // node.
 func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
-	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
+	mc := mesh.Config{Message: n.questions.Deliver, ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Advertise: e.Net.Advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.Net.Listener, Dial: e.Net.Dial,
 		Log: e.log, Directory: e.Net.Outages, Regions: e.regions, Region: e.region, Offered: e.createOffered,
 		Started: n.local.Started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,

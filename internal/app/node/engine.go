@@ -89,9 +89,6 @@ type writer interface {
 	// cheap enough to call for every command. Region.Do calls it, but callers of Region.DoLoaded
 	// must call it themselves.
 	CheckMemory() error
-	// Outdated returns the name of a member whose release is too old to store hash field TTLs and
-	// stream consumer groups, or "" if there is none. It is cheap enough to call for every command.
-	Outdated() string
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(merge.Merger)
 

@@ -10,6 +10,8 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/mesh/question"
 	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
@@ -86,14 +88,15 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	}
 }
 
-// importQuestion is the prefix that marks a question on Channels as belonging to package bulk.
-const importQuestion = "import "
-
 func (n *Node) openHolds() {
-	ask := func(ctx context.Context, question string) ([]string, int) {
-		return n.channels.askAll(ctx, importQuestion+question)
+	meshes := func() (all []*mesh.Mesh) {
+		for _, e := range n.endpoints {
+			all = append(all, e.mesh)
+		}
+		return all
 	}
-	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportCapacity})
+	n.questions = question.New(question.Config{Node: n.local.Clock.Node, Meshes: meshes, Answer: func(q string) string { return n.holds.Answer(q) }})
+	n.holds = bulk.NewHolds(bulk.Config{Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
 // importedRegions returns those of the named regions that an import affects on this node. remote is

@@ -202,21 +202,6 @@ func (m *memoryEngine) Writable() bool {
 	return !m.n.local.Closed.Load() && m.cached.Observed == "" && !m.handingOver()
 }
 
-// Outdated returns the name of a peer whose release is too old to store hash field TTLs and stream
-// consumer groups, or "". It checks only replicated cache regions, because in other regions old
-// peers are sent no values.
-func (m *memoryEngine) Outdated() string {
-	if m.cached.Digest == nil || m.replicator != nil {
-		return ""
-	}
-	for _, e := range m.endpoints {
-		if name := e.mesh.OutdatedPeer(); name != "" {
-			return name
-		}
-	}
-	return ""
-}
-
 // maxPutText bounds the combined size of key and value in PutText. For larger values, a wasted copy
 // would cost more than the fast path saves.
 const maxPutText = 4 << 10

@@ -81,7 +81,6 @@ type regionView interface {
 	Generation(key string) uint64
 	Expire(now int64, key string)
 	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
-	DropIf(gone func(cache.Stamp) bool) int
 	DropChanges(gone func(cache.Stamp) bool) int
 }
 

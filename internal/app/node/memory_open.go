@@ -84,7 +84,6 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	s.Flushing = m.beginFlush
 	m.cached.SetPeerCallbacks(&s, cache.Acks(c.Acks))
-	s.Renews = m.renews
 	if m.replicator != nil {
 		s.Stable, s.Direct = m.orderedStable, nil
 	}

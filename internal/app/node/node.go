@@ -19,6 +19,8 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/cluster/mesh/question"
 	"lateral/internal/db"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/localdb"
@@ -67,7 +69,8 @@ type Node struct {
 	files        []string
 	regions      regions
 	overhead     overhead
-	channels     Channels
+	bus          *bus.Bus
+	questions    *question.Exchange
 	importer     ingest.Writer
 	holds        *bulk.Holds
 	shared       *shared.Store
@@ -95,6 +98,10 @@ type Node struct {
 	err  error // why the node has stopped; valid once local.Done is closed
 }
 
+// Bus returns the message bus that connects this node's Redis server with the Redis servers of its
+// peers.
+func (n *Node) Bus() *bus.Bus { return n.bus }
+
 // Open reads the configuration, opens the listeners and joins the cluster. See package
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
@@ -105,7 +112,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.local.Clock.Node = cache.NodeID(rand.Uint64() | 1)
 	n.regions.n, n.registry.Process, n.servers = n, &n.local, map[string]*cached.RemoteServer{}
 	n.local.Startup.Done = make(chan struct{})
-	n.channels.open(n)
+	n.bus = bus.New(bus.Config{Hub: n.hub, DownAfter: n.downAfter, CanReceive: func(bytes int64) bool { return n.local.Limiter.Budget.CanReceive(bytes) }})
 	n.local.Disks.Life, n.local.Disks.Stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.local.Remotes.Life, n.local.Remotes.Stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
@@ -295,7 +302,7 @@ func (n *Node) Close() error {
 		n.tier.Drain()
 		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveReplication())
 		left = n.drain()
-		n.channels.bus.Flush()
+		n.bus.Flush()
 		n.stop()
 	}
 	<-n.local.Done

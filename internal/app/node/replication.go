@@ -230,7 +230,7 @@ func (e *endpoint) orderedStable(merges bool) uint64 {
 // "". It implements replication.Host.Awaits. Data files without a view do not show which host wrote
 // last, so the host waits to compare its data with every member that the files list.
 func (e *endpoint) whyNotFounding() string {
-	if refusal := e.mesh.MemberList().Refusal(); refusal != "" {
+	if refusal := e.mesh.TooOldPeer(); refusal != "" {
 		return refusal
 	}
 	// No host can reach a standalone node, such as the node that reads a data directory for lateral

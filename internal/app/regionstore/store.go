@@ -118,10 +118,6 @@ func (s *Store) Expiring() int { return s.b.Expiring() }
 // fields that have expired since the node started.
 func (s *Store) FieldStats() (hashes int, expired uint64) { return s.b.FieldStats() }
 
-// Outdated returns the name of a node that holds the region and runs a release without support for
-// field TTLs and consumer groups. It returns "" if there is no such node.
-func (s *Store) Outdated() string { return s.b.Outdated() }
-
 // Gone returns how many values have been dropped from memory since the node started. expired counts
 // the values whose TTL ran out, and evicted the values dropped for lack of capacity or because they
 // were unused.

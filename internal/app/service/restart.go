@@ -23,8 +23,7 @@ import (
 // the clients' state, and then their sockets, in the same order as in that file.
 
 // A restartSignal distinguishes a restart from a stop. The systemd units set
-// RestartKillSignal=SIGINT. That signal was chosen because earlier releases treat it as a stop.
-// They would ignore any other signal except SIGTERM, and be killed after the timeout.
+// RestartKillSignal=SIGINT.
 type restartSignal chan os.Signal
 
 func watchRestartSignal() restartSignal {

@@ -18,7 +18,7 @@ type EndpointSettings struct {
 	Kind string `json:"kind,omitempty"`
 	// Light is true for a light host, which caches only the database keys that it reads.
 	Light bool `json:"light,omitempty"`
-	// Profile describes the whole node. It is nil in releases up to ac8f50ed.
+	// Profile describes the whole node.
 	Profile *cache.Profile `json:"profile,omitempty"`
 }
 
@@ -31,7 +31,7 @@ type RegionSettings struct {
 	Strict     cache.Setting `json:"strict,omitzero"`
 	TTL        cache.Setting `json:"lifetime,omitzero"`
 	Persist    cache.Setting `json:"persist,omitzero"`
-	Puts       cache.Setting `json:"puts,omitzero"` // whether a put invalidates; zero in other modes, and up to release ac8f50ed
+	Puts       cache.Setting `json:"puts,omitzero"` // whether a put invalidates; zero in other modes
 	Witness    bool          `json:"witness,omitempty"`
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
 }

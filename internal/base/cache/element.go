@@ -170,7 +170,7 @@ func (e *Element) Ends() (at int64, ok bool) {
 }
 
 // PlainAttr returns the element's attributes for systems that know neither LifeFrom nor Written:
-// JCS, remote tiers and earlier releases. Both fields are cleared, and MaxLife is adjusted to count
+// JCS and remote tiers. Both fields are cleared, and MaxLife is adjusted to count
 // from the element's stamp.
 func (e *Element) PlainAttr() *Attributes {
 	if e.Attr == nil || e.Attr.LifeFrom == 0 && e.Attr.Written.IsZero() {

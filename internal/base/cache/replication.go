@@ -43,7 +43,7 @@ type OrderStatus struct {
 	// when TakeoverAfter has passed.
 	TakeoverPending bool `json:"takeover_pending,omitempty"`
 	// DownAfter is how long a host may be silent before the other hosts continue without it. It is longer than the
-	// setting down-after while a host needs more time, for example because it runs an earlier release.
+	// setting down-after while a host needs more time.
 	DownAfter time.Duration `json:"down_after_ns,omitempty"`
 	// FalseSuspicions lists the hosts that this node has taken for dead within the last hour, although they were only
 	// silent for a few seconds. It is sorted by name.

@@ -49,8 +49,7 @@ type SQLWitnessHost struct {
 
 // The values of SQLWitnessHost.State.
 const (
-	SQLWitnessReachable   = "reachable"
-	SQLWitnessFailing     = "failing"
-	SQLWitnessUnsupported = "unsupported" // the host runs an earlier release
-	SQLWitnessUnknown     = "unknown"     // the host is not connected, or has not finished its first check
+	SQLWitnessReachable = "reachable"
+	SQLWitnessFailing   = "failing"
+	SQLWitnessUnknown   = "unknown" // the host is not connected, or has not finished its first check
 )

@@ -38,8 +38,8 @@ type Status struct {
 	Access               ClientAccess  `json:"access,omitzero"`
 	TLS                  []TLSStatus   `json:"tls,omitempty"` // one for each set of certificate files in use
 
-	// Profiles holds this node's profile, followed by those of its linked peers. Releases up to
-	// ac8f50ed send none. The profiles must not be modified.
+	// Profiles holds this node's profile, followed by those of its linked peers.
+	// The profiles must not be modified.
 	Profiles []*Profile `json:"profiles,omitempty"`
 }
 

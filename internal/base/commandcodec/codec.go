@@ -59,7 +59,7 @@ func ReadError(r *valuecodec.Reader) error {
 }
 
 // AppendCommand appends a command, without its region. SeenAttr, Stamp and Accessed are in an
-// optional trailer, which release c582e3b and earlier ignore.
+// optional trailer.
 func AppendCommand(b []byte, c *cache.Command) []byte {
 	b = slices.Grow(b, 96+len(c.Key)+len(c.Value.Bytes))
 	b = append(b, byte(c.Op), Flag(c.Seen != nil))

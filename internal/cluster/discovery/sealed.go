@@ -135,7 +135,7 @@ func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
 }
 
 // unsealError returns the error for a sealed packet that this node cannot accept, but that may come
-// from a real member. Earlier releases send neither kind nor tag, so their packets are assumed to
+// from a real member. A packet that has no kind has no tag either, and is assumed to
 // belong to this cluster.
 func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError {
 	kind := Kind(flags & flagsKind >> kindShift)

@@ -34,6 +34,10 @@ var (
 	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: set ClusterSecretFile")
 )
 
+// refusesTLS reports whether the reason of a goaway says that this node does not use TLS. The text of
+// errNoTLS is therefore part of the protocol.
+func refusesTLS(reason string) bool { return strings.HasSuffix(reason, errNoTLS.Error()) }
+
 // authenticate performs the TLS handshake on an accepted connection, and reads the Magic inside
 // TLS. head holds the bytes already read from conn. It returns nil, nil if the connection may
 // continue without TLS.
@@ -146,10 +150,6 @@ func (m *Mesh) readHello(in *connReader) (*hello, error) {
 	var h hello
 	if err := decodeJSON(m.frames[t].Name, p, &h); err != nil {
 		return nil, err
-	}
-	h.oldLayer, err = m.layer.CheckHello(h.Layer)
-	if err != nil {
-		return nil, ProtocolErrorf("a hello frame with invalid JSON: %.200v", err)
 	}
 	return &h, nil
 }

@@ -24,7 +24,7 @@ import (
 // never becomes a link.
 func TestInvalidOpeningsAreRefused(t *testing.T) {
 	named := func(edit func(*hello)) []byte {
-		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 5}}
+		h := &hello{Version: Version, Cluster: "default", identity: identity{ID: 5}}
 		edit(h)
 		return appendJSON([]byte(Magic), frameHello, h)
 	}
@@ -39,7 +39,7 @@ func TestInvalidOpeningsAreRefused(t *testing.T) {
 		"myself":      named(func(h *hello) { h.ID = 1 }),
 		"cluster":     named(func(h *hello) { h.Cluster = "other" }),
 		"group":       named(func(h *hello) { h.Group = "224.0.0.1:6789" }),
-		"version":     named(func(h *hello) { h.Version = OldestVersion - 1 }),
+		"version":     named(func(h *hello) { h.Version = Version - 1 }),
 		"long name":   named(func(h *hello) { h.Host = strings.Repeat("h", MaxName+1) }),
 		"escape":      named(func(h *hello) { h.Service = "\x1b[2Jx" }),
 		"advertise":   named(func(h *hello) { h.Advertise = "a\nb" }),

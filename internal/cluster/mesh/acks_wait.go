@@ -123,7 +123,7 @@ func (w *ackWaiter) count() (t ackTally) {
 // isEligibleLocked reports whether the peer's acknowledgement counts towards the write. The caller
 // holds p.mu.
 func (w *ackWaiter) isEligibleLocked(p *Member) bool {
-	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.ExistingRegion(w.Region)) {
+	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.Forbids(p.m.ExistingRegion(w.Region)) {
 		return false
 	}
 	switch w.Want {
@@ -180,7 +180,6 @@ func (w *ackWaiter) handleTimeout() {
 	for _, p := range t.late {
 		p.exclude(fmt.Sprintf("it has not acknowledged a write within %v", w.Timeout), w.Timeout)
 	}
-	// A peer that is still late after this runs a release that does not support exclusion.
 	w.expired = true
 }
 

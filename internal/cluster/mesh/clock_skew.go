@@ -5,6 +5,7 @@ package mesh
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -91,7 +92,7 @@ func (l *Link) VersionAhead(e *cache.Element, now int64) error {
 // because it cannot detect the problem itself.
 type clockAheadError struct{ error }
 
-// aheadOf is the phrase by which every release recognizes a clockAheadError in a goaway.
+// aheadOf is the phrase by which a peer recognizes a clockAheadError in a goaway. It is part of the protocol.
 const aheadOf = "ahead of this node's clock"
 
 // ClockRefusal returns the reason why peers refuse this node's clock, if more members refuse it than are
@@ -100,7 +101,7 @@ func (d *Dialer) ClockRefusal() (why string) {
 	n := 0
 	d.mu.Lock()
 	for _, reason := range d.failures {
-		if refusesClock(reason) {
+		if strings.Contains(reason, peerSaidPrefix) && strings.Contains(reason, aheadOf) {
 			n, why = n+1, reason
 		}
 	}

@@ -14,9 +14,9 @@ import (
 type Layer interface {
 	// Hello returns the layer's part of this node's hello. Peers read it with Link.LayerHello.
 	Hello() json.RawMessage
-	// CheckHello validates the layer's part of a peer's hello. An error refuses the link. A peer
-	// that is too old keeps its link, but takes no part in databases.
-	CheckHello(json.RawMessage) (tooOld bool, err error)
+	// CheckHello validates the layer's part of a peer's hello. An error refuses the link. It is
+	// ErrTooOld if the peer's release cannot replicate with this one.
+	CheckHello(json.RawMessage) error
 	// AppendFrames appends the frames to send before the next changes. The link's write loop and
 	// Outbox.Flush both call it, but never concurrently.
 	AppendFrames(l *Link, buf []byte) []byte
@@ -46,11 +46,11 @@ func (l *Link) LayerHello() json.RawMessage { return l.peerHello.Layer }
 // noLayer is the Layer of an endpoint without databases.
 type noLayer struct{}
 
-func (noLayer) Hello() json.RawMessage                   { return nil }
-func (noLayer) CheckHello(json.RawMessage) (bool, error) { return false, nil }
-func (noLayer) AppendFrames(_ *Link, buf []byte) []byte  { return buf }
-func (noLayer) BeforeRead(*Link, bool, func()) bool      { return false }
-func (noLayer) Reconciled(bool)                          {}
+func (noLayer) Hello() json.RawMessage                  { return nil }
+func (noLayer) CheckHello(json.RawMessage) error        { return nil }
+func (noLayer) AppendFrames(_ *Link, buf []byte) []byte { return buf }
+func (noLayer) BeforeRead(*Link, bool, func()) bool     { return false }
+func (noLayer) Reconciled(bool)                         {}
 
 func isLayer(l Layer) bool { return l != noLayer{} }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/role"
 	"lateral/internal/base/textfmt"
 )
 
@@ -82,7 +83,7 @@ func (p *Member) Merges(r Region) bool {
 }
 
 func (p *Member) mergesOrderedLocked(region string) bool {
-	if p.withholdsOrderedLocked() {
+	if p.Role() < role.Full {
 		return false
 	}
 	if mode := p.shares[region]; mode != "" {
@@ -106,7 +107,7 @@ func (p *Member) Replicates(region string) bool {
 
 func (p *Member) replicatesLocked(region string) bool {
 	mode := p.shares[region]
-	if mode == coherence.Ordered || p.withholdsOrderedLocked() {
+	if mode == coherence.Ordered || p.Role() < role.Full {
 		return mode.Replicated() && !p.m.supervisor.IsOrdered(region)
 	}
 	return mode.Replicated()

@@ -128,7 +128,7 @@ func (m *Mesh) dialWith(ctx context.Context, addr string, id cache.NodeID, t *di
 		m.rejoin(addr)
 	}
 	// An unrelated node at a remembered address is nobody's mistake, so it must leave no record.
-	if r != nil && m.dismissStranger(conn, l, err, r) {
+	if r != nil && m.dismissStranger(conn, l, err) {
 		conn.Close()
 		return nil, ErrStranger
 	}
@@ -205,7 +205,7 @@ func (d *Dialer) bindAddress(addr string, to cache.NodeID) {
 }
 
 // A duplicateLinkError is the errDuplicate that a peer sent in place of its hello. id is the peer's
-// ID, or 0 if its release does not send one.
+// ID.
 type duplicateLinkError struct{ id cache.NodeID }
 
 func (duplicateLinkError) Error() string { return errDuplicate.Error() }

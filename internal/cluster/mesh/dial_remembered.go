@@ -22,7 +22,7 @@ import (
 // An unrelated node may have taken over such an address. It must not be sent a hello, because a
 // listener adopts a link before it replies, and reports a failed authentication to its operator. So
 // the dialler first asks who listens. It sends Config.Question, reads Magic, and sends whoRequest. The
-// listener replies with its Fingerprint. Releases up to a7161a0a close the connection instead.
+// listener replies with its Fingerprint.
 
 // A FormerPeers connects the mesh to the record of former peers.
 type FormerPeers struct {
@@ -79,8 +79,8 @@ func (m *Mesh) answerWho(conn net.Conn) {
 // ErrStranger reports that something other than the expected peer listens at a remembered address.
 var ErrStranger = errors.New("an unrelated program listens there")
 
-// AskWho returns the Fingerprint of the endpoint at the other end of a new, unencrypted connection, or
-// nil if its release has none. It returns ErrStranger if the listener is not a Lateral node.
+// AskWho returns the Fingerprint of the endpoint at the other end of a new, unencrypted connection. It returns
+// ErrStranger if the listener is not a Lateral node.
 func (d *Dialer) AskWho(conn net.Conn) (Fingerprint, error) {
 	conn.SetDeadline(time.Now().Add(d.c.OpenTimeout))
 	if _, err := io.WriteString(conn, d.c.Question); err != nil {
@@ -98,21 +98,13 @@ func (d *Dialer) AskWho(conn net.Conn) (Fingerprint, error) {
 	if _, err = io.WriteString(conn, whoRequest); err == nil {
 		_, err = io.ReadFull(conn, f)
 	}
-	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-		return nil, err
-	}
-	if err != nil {
-		return nil, nil // an older release has closed the connection
-	}
-	return f, nil
+	return f, err
 }
 
 // A Recall describes a dial to a remembered address.
 type Recall struct {
 	// Dial replaces Config.Dial. It must not record a failed authentication.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Knows reports whether host/service.endpoint is the name of a former peer.
-	Knows func(name string) bool
 }
 
 // Recall dials a remembered address, and keeps the link if a former peer in the same discovery group
@@ -136,12 +128,12 @@ func (d *Dialer) Recall(ctx context.Context, addr string, r Recall) error {
 // dismissStranger reports whether the hellos of a Recall have shown that the listener is no former
 // peer. l and err are the results of exchangeHellos. If the listener has already adopted the link, it
 // gets a goodbye, so that it neither expects this node back nor suspects a crash.
-func (m *Mesh) dismissStranger(conn net.Conn, l *Link, err error, r *Recall) bool {
+func (m *Mesh) dismissStranger(conn net.Conn, l *Link, err error) bool {
 	if err != nil {
 		bye, _ := errors.AsType[errGoodbye](err)
 		return errors.Is(err, ErrProtocol) || wantsSecret(err) || strings.Contains(bye.Reason, belongsElsewhere)
 	}
-	if h := &l.peerHello; h.Group == m.c.Group && r.Knows(h.name()) {
+	if l.peerHello.Group == m.c.Group {
 		return false
 	}
 	m.writeRefusal(conn, goaway{Reason: "it has dialled a former peer's address", Leaving: true})
@@ -151,7 +143,7 @@ func (m *Mesh) dismissStranger(conn net.Conn, l *Link, err error, r *Recall) boo
 	return true
 }
 
-// belongsElsewhere is part of the refusal of another cluster or discovery group, in every release.
+// belongsElsewhere is part of the refusal of another cluster or discovery group, and of the protocol.
 const belongsElsewhere = "it belongs to "
 
 // A LastingIdentity holds what is needed to find a linked peer again.

@@ -72,23 +72,23 @@
 //	             persists (it stores regions in files), rotates (see package rotation), dial (sequence number of the dial, 0 from a listener),
 //	             now (its clock, ms), synced (that clock shows a primary's time), age (ms since the process started),
 //	             settings (database map, modes, limits and Acks with their source lines, for comparison; see hello_settings.go), in_force (see exact_mode_switch.go),
-//	             silent (from version 9: member ID → time in ms since which the sender has had no link with that member),
+//	             silent (member ID → time in ms since which the sender has had no link with that member),
 //	             order (the replication state, if the sender may have databases; a database is listed with the mode replicate and the flag ordered)
 //	 2 resume    byte (1: the sender has read the receiver's log before), uint64 number of the last change applied from that log
 //	 3 names     uvarint n; texts: the regions numbered n, n+1, … in the sender's log
 //	 4 changes   uint64 number of the first; records. Without a record: the receiver's position in the log
 //	 5 ack       uint64 number of the last change applied; cumulative
 //	 6 beat      uint64 the sender's clock (ns); uint64 the clock in the last beat received, 0 if none; uint64 ns since that beat arrived;
-//	             from version 9, between nodes with a replicator: int64 ns by which the sender's clock is ahead of its machine's clock
+//	             between nodes with a replicator: int64 ns by which the sender's clock is ahead of its machine's clock
 //	 7 row       JSON with the changes to the sender's row: up (linked members and where to dial them), ids (linked members as base64 of 8-byte IDs),
 //	             gone (IDs of links that ended), down (ID or address → why there is no link; "" clears the entry),
 //	             whole (replaces everything sent before), "who" (encoded like ids; requests the up entries of these members),
 //	             forget (a name that was passed to lateral forget)
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (it leaves with changes that the receiver has not acknowledged, which counts as a gap),
-//	             duplicate (another link is kept), ended (from version 8: IDs of members that have exited, 8 bytes each), exits (from version 9: a shutdown, not a rejoin)
+//	             duplicate (another link is kept), ended (IDs of members that have exited, 8 bytes each), exits (a shutdown, not a rejoin)
 //	21 shares    JSON: regions created since the hello, each with name and mode; the mode exact means that the region's Raft group is in force (exact_mode_switch.go)
-//	36 message   text channel; text message: for subscribed clients of the receiver; only to peers with messages in their hello
+//	36 message   text channel; text message: see package question; only to peers with messages in their hello
 //	37 reckon    (uint64 ID, byte converge.Standing, byte 1 if it receives changes) for each member in the sender's member set, including the sender
 //	38 front     uint64 time up to which all writes of the sender have been sent to the receiver, 0: unchanged; uint64 the sender's F;
 //	             uint64 time up to which everything is replicated to all members that the sender counts
@@ -100,8 +100,6 @@
 //	46 loaded    JSON: regions of which the sender has a full copy, each with name and empty; adds to the earlier ones
 //	47 health    JSON, see healthReport: excluded, overruled, others, paused, deaf, stopping, ask, confirmed, ping, pong, copied, memory (limit, pressure, overflowed)
 //	48 order     a message of package replication; only to peers with order in their hello
-//	49 stable    uint64 number of the last change that every member serving reads has; all bits set: keep nothing for a relay
-//	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
 //	52 log       a frame of package replication/replica
 //	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (exit_lifeline.go)
 //	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
@@ -158,8 +156,8 @@
 //
 // # Lanes
 //
-// Since version 8, a link has an ordered lane and an urgent lane. Changes, syncs, leases, the
-// frontier, published messages and all large frames use the ordered lane and keep their relative
+// A link has an ordered lane and an urgent lane. Changes, syncs, leases, the
+// frontier, message frames and all large frames use the ordered lane and keep their relative
 // order. When that lane has more than 128 KiB to send at once, the data is split into fragments,
 // and urgent frames are sent between the fragments (lane_fragments.go). Changes of session regions also
 // overtake, in priority frames; a record of length 0 later takes their place in the log stream
@@ -167,7 +165,8 @@
 //
 // # Loading, health, handover
 //
-// These frames exist since version 8. A replicated region serves clients once it has been compared
+//	A replicated region serves clients once it has been compared
+//
 // with its peers, has been announced as loaded, and the peers have confirmed that their writes wait
 // for it (supervisor_loading.go). Writes stop waiting for a peer that does not keep up. The peer is notified of
 // this exclusion and blocks its clients (health_exclusion.go), as does a node whose process was paused
@@ -201,8 +200,7 @@
 //
 // # Databases
 //
-// Package replication/transport is the [Layer] of the mesh, and registers the frames for databases,
-// which exist since version 8. A removal without a version is a log marker, not a change. Changes
+// Package replication/transport is the [Layer] of the mesh, and registers the frames for databases. Changes
 // of databases never travel in priority frames. Once a node has its first view, its databases use a
 // replication log of their own, and the mesh releases them (database_release.go).
 //
@@ -234,7 +232,7 @@
 // health). Members also learn of each other from rows. Loopback addresses are sent only to peers on
 // the same host.
 //
-// From version 5 on, rows list members by ID only. If discovery has not reported where to dial a
+// Rows list members by ID only. If discovery has not reported where to dial a
 // member, a node asks the peer whose row listed it, and asks again every 5 s until it has a link
 // with that member. While N nodes form a mesh, each node therefore receives N×N×11 bytes instead of
 // N×N×250.
@@ -280,14 +278,8 @@
 //
 // # Compatibility
 //
-// Frame types and JSON fields are only ever added, and unknown fields are ignored. A frame type
-// that OldestVersion does not know is sent only to peers whose hello has a version that includes
-// it. The version is raised with every such addition.
-//
-// Version 7 supports collections. Version 8 supports the features marked above, settings in the
-// hello, TTLs of hash fields, and consumer groups; the last two are withheld from older peers
-// (compat.go). Databases are replicated only between peers of version 9 or later
-// (compat_ordered.go).
+// Unknown JSON fields are ignored, but an unknown frame type closes the link. Nodes negotiate no
+// features: a peer that lacks any is refused (hello_release.go).
 //
 // # Example
 //

@@ -14,10 +14,6 @@ import (
 // for the region is in force, meaning that it serves the region as exact. It does so in its hello,
 // or later in a shares frame with the mode "exact".
 
-// modesVersion is the first protocol version in which a node announces when it starts serving a
-// region through Raft (Mode=exact). Older releases do so from their start.
-const modesVersion = 8
-
 // Holders summarizes the modes in which other members have a region. It includes members that lost
 // their link without a goodbye and may still be running.
 type Holders struct {
@@ -62,7 +58,7 @@ func (p *Member) holdersOf(region string) (h Holders, linked bool) {
 	switch {
 	case !exact && mode != "":
 		h.Inexact = []string{p.lastHello.Host + "/" + p.lastHello.Service}
-	case exact && (p.lastHello.Version < modesVersion || slices.Contains(p.lastHello.InForce, region)):
+	case exact && slices.Contains(p.lastHello.InForce, region):
 		h.InForce = []string{p.lastHello.Host + "/" + p.lastHello.Service}
 	}
 	if p.active == nil {
@@ -95,9 +91,6 @@ func (m *Mesh) inForce() []string {
 // the region's previous mode no longer applies.
 func (w *Writer) newlyInForce() (list []regionInfo) {
 	l := w.l
-	if l.peerHello.Version < modesVersion {
-		return nil
-	}
 	if w.announcedInForce == nil {
 		w.announcedInForce = slices.Clone(l.ownHello.InForce)
 	}

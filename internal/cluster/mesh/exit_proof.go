@@ -12,12 +12,8 @@ import (
 // proof that no network fault can fake. There are three proofs: a goodbye sent at shutdown, a
 // successor with the same listener ID, and the closing of a lifeline (exit_lifeline.go).
 
-// viewVersion is the first version with views, lifelines, goaway.Exits and a SharedClock.
-const viewVersion = 9
-
-// hasViews reports whether the sender of the hello runs a replicator, in a release that supports
-// views.
-func (h *hello) hasViews() bool { return !h.predatesViews() && h.Layer != nil }
+// hasViews reports whether the sender of the hello runs a replicator.
+func (h *hello) hasViews() bool { return h.Layer != nil }
 
 // processEnded emits Events.ProcessEnded, once for each member.
 func (p *Member) processEnded(proof string) {

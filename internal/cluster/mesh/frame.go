@@ -53,7 +53,7 @@ const (
 	frameGap     FrameType = 8  // the sender's log has dropped changes that the receiver has not read
 	frameGoaway  FrameType = 20 // the sender closes this link, with the reason
 	frameShares  FrameType = 21 // regions created since the hello (JSON)
-	frameMessage FrameType = 36 // for clients that subscribe to a channel
+	frameMessage FrameType = 36 // a question to all nodes, or an answer; see package question
 	// the members that must have a removal before the sender purges its tombstone
 	frameReckon FrameType = 37
 	frameFront  FrameType = 38 // up to which times the sender, and all members, have every write

@@ -5,6 +5,7 @@ package mesh
 import (
 	"encoding/binary"
 	"errors"
+	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -25,11 +26,14 @@ type Clock interface {
 const ClockGuard = 500 * time.Millisecond
 
 // errDead refuses a member whose process has been reported as exited.
-var errDead = errors.New(deadReason + ", and removals are no longer kept for it: it joins again as a new one, but a host of an earlier version has to be restarted")
+var errDead = errors.New(deadReason + ", and removals are no longer kept for it: it joins again as a new one")
 
-// deadReason is the prefix of errDead's text. Peers recognize the refusal by it, so it is the same
-// in every release.
+// deadReason is the prefix of errDead's text. Peers recognize the refusal by it, so it is part of the protocol.
 const deadReason = "that incarnation was said to have ended"
+
+// saysDead reports whether the peer refuses this node's ID because it believes that this process
+// has exited.
+func (g *goaway) saysDead() bool { return strings.Contains(g.Reason, deadReason) }
 
 // frontierSendState records the replication progress that a write loop has reported to its peer,
 // and the report that is waiting to be sent.
@@ -91,10 +95,6 @@ func (m *Mesh) HasReceived(s cache.Stamp) bool {
 
 // IsOnlyMember reports whether this node is the only member and no other is expected.
 func (m *Mesh) IsOnlyMember() bool { return m.frontier.Alone() && !m.repairs.ExpectsFiles() }
-
-// HasLegacyPeer reports whether any linked peer is too old to support collections and TTLs that change
-// separately from the value.
-func (m *Mesh) HasLegacyPeer() bool { return m.legacyLinks.Load() > 0 }
 
 // MinusClockGuard returns the version time t minus ClockGuard, or 0 if t is smaller than that.
 func MinusClockGuard(t uint64) uint64 {

@@ -166,7 +166,7 @@ func FuzzPayload(f *testing.F) {
 // FuzzHello checks that an unauthenticated peer's first bytes cause no panic, and that no invalid
 // hello is accepted.
 func FuzzHello(f *testing.F) {
-	good := appendJSON(nil, frameHello, &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 5, Host: "h"}, Regions: []regionInfo{{Name: "r", Mode: "m"}}})
+	good := appendJSON(nil, frameHello, &hello{Version: Version, Cluster: "default", identity: identity{ID: 5, Host: "h"}, Regions: []regionInfo{{Name: "r", Mode: "m"}}})
 	for _, s := range append(extremes(), good, good[:len(good)-1], fr(frameHello, []byte(`{"version":1e99}`)), fr(frameHello, []byte(`{"id":"-1"}`)),
 		fr(frameHello, []byte(`{"version":5,"id":"5","host":"\u0000\u001b"}`)), fr(frameHello, bytes.Repeat([]byte("["), maxHello))) {
 		f.Add(s)

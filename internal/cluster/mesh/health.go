@@ -9,11 +9,6 @@ import (
 	"lateral/internal/base/cache"
 )
 
-// HealthVersion is the first protocol version with loaded and health frames. An older peer is
-// assumed to have a full copy of its regions. Writes always wait for it, because it cannot be told
-// to stop serving stale data.
-const HealthVersion = 8
-
 // A healthReport is the payload of a health frame. Each report replaces the previous one.
 type healthReport struct {
 	// Excluded says why the sender's writes do not wait for the receiver; "" if they do.
@@ -61,8 +56,6 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	verdict   exclusionVerdict // this node's response to in.Excluded
-	// refused is set if the peer was logged as too old for databases; see reconcileRefusalLocked.
-	refused bool
 	// the end of our log at pendingAt; the next position that the peer must acknowledge
 	pending      uint64
 	pendingAt    time.Time
@@ -84,9 +77,6 @@ type peerHealth struct {
 // and they wait only for regions announced as loaded.
 func (w *Writer) appendHealth(buf []byte) []byte {
 	l := w.l
-	if l.peerHello.Version < HealthVersion {
-		return buf
-	}
 	l.peer.mu.Lock()
 	r := l.peer.health.out
 	l.peer.mu.Unlock()
@@ -169,10 +159,7 @@ func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
 func (p *Member) hasCopyLocked(region string) bool {
-	if !p.replicatesLocked(region) || !p.lastHello.Receive {
-		return false
-	}
-	return p.lastHello.Version < HealthVersion || p.health.loaded[region] != 0
+	return p.replicatesLocked(region) && p.lastHello.Receive && p.health.loaded[region] != 0
 }
 
 func (l *Link) handleHealth(s *Payload) error {

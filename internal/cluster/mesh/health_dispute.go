@@ -33,7 +33,7 @@ func (p *Member) disputed() bool {
 // reconcileExclusionLocked instead.
 func (p *Member) pingIfDisputedLocked(now time.Time, disputed bool) {
 	w, x := &p.health.evidence, &p.health.exclusion
-	if !disputed || p.active == nil || x.cause != "" || p.lastHello.Version < HealthVersion {
+	if !disputed || p.active == nil || x.cause != "" {
 		w.waiting = false
 		return
 	}

@@ -70,9 +70,8 @@ func (p *Member) Excluded() bool {
 	return p.isSkippedLocked()
 }
 
-// exclude stops writes from waiting for the peer, unless the peer's release is too old to be
-// notified. timeout is how quickly the peer must answer probes; 0 keeps the previous or default
-// value.
+// exclude stops writes from waiting for the peer. timeout is how quickly the peer must answer probes;
+// 0 keeps the previous or default value.
 func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
@@ -88,8 +87,7 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 
 func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
 	x := &p.health.exclusion
-	able := p.lastHello.Version >= HealthVersion
-	fresh = able && x.cause == ""
+	fresh = x.cause == ""
 	if fresh {
 		x.cause, x.probation = cause, 0
 		if time.Since(x.ended) < repeatWindow {
@@ -194,8 +192,7 @@ func (x *exclusion) startProbe(now time.Time, logged uint64) {
 // Such a peer is evidence that this node is healthy.
 func (p *Member) keepsUpLocked() bool {
 	h := &p.health
-	loaded := len(h.loaded) > 0 || p.lastHello.Version < HealthVersion
-	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
+	return p.active != nil && len(h.loaded) > 0 && h.exclusion.cause == "" && h.in.Excluded == ""
 }
 
 // An exclusionVerdict is a node's response to being excluded by a peer.
@@ -298,8 +295,6 @@ func (p *Member) trouble(l *Link) string {
 	defer p.mu.Unlock()
 	h := &p.health
 	switch {
-	case p.isRefusedLocked():
-		return p.refusalLocked()
 	case p.exclusionReasonLocked() != "":
 		return fmt.Sprintf("%s is too slow, and blocks its clients: %s", textfmt.Host(p.lastHello.name()), h.exclusion.cause)
 	case p.blockReasonLocked(time.Now()) != "":

@@ -2,10 +2,7 @@
 
 package mesh
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // Memory is a node's report of its memory limit and pressure. Limit and Pressure are zero while
 // usage is far below the limit.
@@ -44,7 +41,7 @@ func (r *MemberList) PeerMemories() (reports []PeerMemory) {
 	for _, p := range r.All() {
 		p.mu.Lock()
 		current := p.active != nil || (!p.left && time.Since(p.health.reported) < memoryReportLife)
-		if current && !p.isRefusedLocked() && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
+		if current && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
 			reports = append(reports, PeerMemory{p.health.in.Memory, p.lastHello.Host + "/" + p.lastHello.Service})
 		}
 		p.mu.Unlock()
@@ -59,18 +56,4 @@ func (p *Member) holdsCopiesLocked() bool {
 		}
 	}
 	return len(p.lastHello.Exact) > 0
-}
-
-// TakesNotices reports whether every known peer understands eviction notices, which report that an
-// element was evicted rather than removed.
-func (s *Supervisor) TakesNotices() bool { return s.takesNotices.Load() }
-
-// noteVersions caches the result of TakesNotices in each reconcile pass, so that TakesNotices needs
-// no lock.
-func (s *Supervisor) noteVersions(peers []*Member) {
-	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *Member) bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return p.lastHello.ID != 0 && p.lastHello.Version < HealthVersion
-	}))
 }

@@ -71,8 +71,7 @@ func (s *Supervisor) requestConfirmations(now, lostAfter time.Time) {
 	s.asked++
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
-		able := p.lastHello.Version >= HealthVersion && p.lastHello.Receive
-		if able && (p.active != nil || p.lostAt.After(lostAfter)) {
+		if p.lastHello.Receive && (p.active != nil || p.lostAt.After(lostAfter)) {
 			p.health.confirmation = confirmationWait{began: now, heard: now}
 		}
 		p.mu.Unlock()

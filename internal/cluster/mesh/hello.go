@@ -82,16 +82,9 @@ func (p *Member) sharedRegions() map[string]coherence.Mode {
 	return maps.Clone(p.shares)
 }
 
-// Version is the protocol version of this release. A node can talk to every version from
-// OldestVersion on, and ignores unknown fields in a hello.
+// Version is the protocol version. A node refuses a peer with a lower version (hello_release.go), and
+// ignores unknown fields in a hello.
 const Version = 9
-
-// OldestVersion is the protocol version of the first release.
-const OldestVersion = 5
-
-// collectionVersion is the first protocol version that supports collections, TTLs that change
-// separately from the value (cache.Attributes.LifeFrom), and Attributes.Written; see compat.go.
-const collectionVersion = 7
 
 // id is a NodeID that is encoded in JSON as a hexadecimal string, because a JSON number cannot hold
 // 64 bits.
@@ -150,22 +143,20 @@ type hello struct {
 	InForce []string `json:"in_force,omitempty"`
 	// Siblings lists the other endpoints of the sender's process that use discovery.
 	Siblings []cache.Sibling             `json:"siblings,omitempty"`
-	Settings *agreement.EndpointSettings `json:"settings,omitempty"` // nil before version 8
-	Layer    json.RawMessage             `json:"order,omitempty"`    // the Layer's part of the hello; nil if the sender has no databases
+	Settings *agreement.EndpointSettings `json:"settings,omitempty"`
+	Layer    json.RawMessage             `json:"order,omitempty"` // the Layer's part of the hello; nil if the sender has no databases
 	// Silent maps each unlinked member to the Unix time, in ms, since which the sender has had no
 	// link with it.
 	Silent map[id]int64 `json:"silent,omitempty"`
 
-	trip     time.Duration // how long the dialler waited for this hello
-	oldLayer bool          // Layer.CheckHello found the sender too old for databases
+	trip time.Duration // how long the dialler waited for this hello
 }
 
 // regionInfo describes a region in a hello or a shares frame.
 type regionInfo struct {
 	Name string         `json:"name"`
 	Mode coherence.Mode `json:"mode"`
-	// Ordered marks a database. Mode is then "replicate", because older releases do not know the
-	// ordered mode.
+	// Ordered marks a database. Mode is then "replicate".
 	Ordered bool `json:"ordered,omitempty"`
 	// Forgot is the version time of the newest removal or overwrite that the sender may no longer
 	// have any record of, or 0. A node that has restored older elements from an earlier process
@@ -304,14 +295,15 @@ func (m *Mesh) checkHello(h *hello) error {
 		return errSelf
 	case h.ID == 0:
 		return fmt.Errorf("%w: a hello without an id", ErrProtocol)
-	case h.Version < OldestVersion:
-		return fmt.Errorf("%w: version %d; this host speaks %d", ErrProtocol, h.Version, Version)
 	case h.identity.check() != nil:
 		return h.identity.check()
 	case h.Cluster != m.c.Cluster:
 		return fmt.Errorf("it belongs to cluster %.64q, this host to %q: check ClusterName on both", h.Cluster, m.c.Cluster)
 	case h.Group != "" && m.c.Group != "" && h.Group != m.c.Group:
 		return fmt.Errorf("it belongs to discovery group %.64q, this host to %s: check the listener ports and TcpServers on both", h.Group, m.c.Group)
+	}
+	if err := m.checkRelease(h); err != nil {
+		return err
 	}
 	return m.checkClock(h)
 }

@@ -18,7 +18,7 @@ const (
 )
 
 // BoundedSettings returns s if it fits into a hello. Otherwise it leaves out the region settings, and
-// peers then compare only the region modes, as they do for older releases. The profile is left out next.
+// peers then compare only the region modes. The profile is left out next.
 // It returns nil if the rest is still too large.
 func BoundedSettings(s *agreement.EndpointSettings) *agreement.EndpointSettings {
 	withoutRegions, least := *s, *s
@@ -35,8 +35,7 @@ func BoundedSettings(s *agreement.EndpointSettings) *agreement.EndpointSettings 
 
 // linkEnd describes the sender of a hello, which has regions with the given modes.
 func (h *hello) linkEnd(modes map[string]coherence.Mode) *health.LinkEnd {
-	end := &health.LinkEnd{Service: h.Service, Receives: h.Receive, Modes: map[string]coherence.Mode{},
-		TooOldForDatabases: h.isTooOldForDatabases(), LimitsDatabases: h.predatesViews()}
+	end := &health.LinkEnd{Service: h.Service, Receives: h.Receive, Modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		end.EndpointSettings = *h.Settings
 	}

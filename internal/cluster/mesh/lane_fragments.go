@@ -13,9 +13,6 @@ import (
 // into fragment frames. The frames of the urgent lane are sent between the fragments: heartbeats,
 // acknowledgements, requests, Raft messages and the changes of session regions (lane_priority.go).
 
-// laneVersion is the first protocol version with fragment and priority frames.
-const laneVersion = 8
-
 // fragmentSize is the largest payload of a fragment. Sending it takes 10 ms at 100 Mbit/s.
 const fragmentSize = 128 << 10
 

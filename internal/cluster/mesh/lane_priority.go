@@ -76,7 +76,7 @@ func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
 			r := q.l.m.ExistingRegion(name)
 			q.names = append(q.names, name)
-			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks && !q.l.withholds(r))
+			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks && !q.l.Forbids(r))
 		}
 	}
 	return q.names[number], q.sessions[number] && len(record) <= fragmentSize

@@ -137,7 +137,6 @@ type Link struct {
 	ackDue    atomic.Bool
 	rowDue    atomic.Bool
 	frontDue  atomic.Bool
-	withheld  atomic.Bool // warnWithheld has logged its warning
 	beatDue   atomic.Bool
 	sharesDue atomic.Bool // regions were created since the hello
 
@@ -282,19 +281,20 @@ type goaway struct {
 func (l *Link) Party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
 
 // Send queues a frame of a registered type. It returns false if the queue is full, or if the peer's
-// version or role does not allow the frame.
+// role does not allow the frame.
 func (l *Link) Send(t FrameType, payload []byte) bool {
-	if l.Version() < l.m.frames[t].Since {
-		return false
-	}
 	return l.Out.Queue(AppendFrame(nil, t, payload))
+}
+
+// AppendRecord appends the log record for c to b, with its value in encoded form.
+func AppendRecord(b []byte, c *cache.Change) []byte {
+	sent := *c
+	sent.Element.Value = sent.Element.Value.Encoded()
+	return changelog.Append(b, &sent, 0, 0)
 }
 
 // Member returns the record of the peer.
 func (l *Link) Member() *Member { return l.peer }
-
-// Version returns the peer's protocol version.
-func (l *Link) Version() int { return l.peerHello.Version }
 
 // Receives reports whether the peer wants changes.
 func (l *Link) Receives() bool { return l.peerHello.Receive }

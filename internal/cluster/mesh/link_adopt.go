@@ -48,9 +48,6 @@ func (m *Mesh) adopt(l *Link) error {
 	if m.c.Linking != nil {
 		m.c.Linking(forgot, meeting)
 	}
-	if meeting == FirstLink {
-		m.On.FirstMeeting.emit(l)
-	}
 	if meeting == Reconnected {
 		p.excludeIfBehind()
 	}
@@ -129,15 +126,11 @@ func isPreferredLink(l, old *Link) bool {
 // for the link to change.
 func (p *Member) setLink(l *Link) {
 	p.mu.Lock()
-	p.m.legacyLinks.Add(l.legacyCount() - p.active.legacyCount())
 	p.active = l
 	if l != nil {
 		p.lastHello, p.left, p.dialAddr = l.peerHello, false, l.dialable()
 		p.shares = map[string]coherence.Mode{}
 		p.learnSharesLocked(l.peerHello.Regions)
-		if l.peerHello.Version < extensionVersion {
-			p.m.outdated.begun.Add(1)
-		}
 	}
 	p.notifyLocked()
 	p.mu.Unlock()

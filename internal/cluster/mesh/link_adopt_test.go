@@ -173,7 +173,7 @@ func TestLinkCanBeEndedBeforeItRuns(t *testing.T) {
 		a.On.Adopted.Add(func(l *Link) { l.End(io.ErrClosedPipe) })
 		a.run()
 		c, began := dialRaw(t, n, 3, a), time.Now()
-		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 103, Node: 3 << 8, Host: "h3"}, Receive: true, Dial: 1}
+		h := &hello{Version: Version, Cluster: "default", identity: identity{ID: 103, Node: 3 << 8, Host: "h3"}, Receive: true, Dial: 1}
 		c.Write(appendJSON([]byte(Magic), frameHello, h))
 		io.Copy(io.Discard, c)
 		if lasted := time.Since(began); lasted > time.Second {

@@ -88,7 +88,6 @@ func (m *Mesh) releaseLink(l *Link) bool {
 	current, left := p.active == l, p.left || l.IsLightPeer()
 	if current {
 		p.left = left
-		p.m.legacyLinks.Add(-l.legacyCount())
 		p.active, p.lostAt = nil, time.Now()
 		p.noteEndLocked(l, broke)
 		p.notifyLocked()

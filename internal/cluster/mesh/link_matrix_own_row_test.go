@@ -89,7 +89,7 @@ func TestDetailsAreRequestedForUnknownIDs(t *testing.T) {
 // A node first reports all its links to a peer, and then only the changes. After more than maxGone departures
 // it sends a full report again.
 func TestOwnRow(t *testing.T) {
-	to := &Link{conn: void{}, peerHello: hello{Version: OldestVersion}}
+	to := &Link{conn: void{}, peerHello: hello{Version: Version}}
 	at := func(n int) (s memberInfo) { s.ID = id(n); return s }
 	up := map[cache.NodeID]memberInfo{1: at(1), 2: at(2)}
 	var r ownRow

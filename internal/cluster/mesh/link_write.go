@@ -99,7 +99,7 @@ func (w *Writer) next() (net.Buffers, error) {
 		if err := w.nextBatch(); err != nil {
 			return nil, err
 		}
-		fragmented = l.peerHello.Version >= laneVersion && sizeOf(w.batch) > fragmentSize
+		fragmented = sizeOf(w.batch) > fragmentSize
 	}
 	if w.readsAhead(fragmented) {
 		w.urgent = w.priority.appendFrames(w.urgent)
@@ -135,7 +135,7 @@ func (w *Writer) releaseWritten() {
 // batch is being sent in fragments. They are also needed if the log stream has skipped changes that
 // the priority lane has not scanned yet.
 func (w *Writer) readsAhead(fragmented bool) bool {
-	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
+	if w.cur == nil || !w.l.m.supervisor.hasSessions.Load() {
 		return false
 	}
 	return fragmented || w.priority.next < w.first

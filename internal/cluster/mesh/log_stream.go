@@ -162,13 +162,7 @@ func (w *Writer) nextRecords() ([]byte, error) {
 		}
 		w.head = AppendFrame(w.head, frameNames, p)
 	}
-	// Adapt the records to the peer's role and protocol version.
 	records = l.withholdOrdered(records)
-	if l.peerHello.Version < collectionVersion {
-		w.head, records = l.downgradeLog(w.head, records)
-	} else if l.peerHello.Version < extensionVersion {
-		records = changelog.Convert(records, l.m.c.Log.Owner(), func(c *cache.Change, _ uint64) { l.withholdExtensions(&c.Element.Value) })
-	}
 	records = w.priority.withPlaceholders(records, first)
 	w.head = AppendHeader(w.head, frameChanges, 8+len(records))
 	w.head = binary.BigEndian.AppendUint64(w.head, first)
@@ -280,7 +274,7 @@ func (l *Link) decode(rest string, seq uint64) (string, uint64, error) {
 	owner := cache.NodeID(l.peerHello.Node)
 	b := &l.batch
 	for b.n = 0; b.n < changeBatchSize && rest != ""; b.n, seq = b.n+1, seq+1 {
-		b.ahead[b.n] = rest[0] == placeholder && l.peerHello.Version >= laneVersion
+		b.ahead[b.n] = rest[0] == placeholder
 		if b.ahead[b.n] {
 			rest = rest[1:]
 			b.changes[b.n], b.regions[b.n], b.keys[b.n] = cache.Change{}, nil, ""
@@ -353,10 +347,6 @@ func (b *changeBatch) warm() {
 // applyLogged applies a change that arrived in log order, as opposed to in a priority frame or a
 // sync.
 func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
-	// Release c582e3b also writes markers for its databases to this log. They are not changes.
-	if changelog.IsMark(c) {
-		return nil
-	}
 	err := l.apply(now, r, c, cache.FromLateral)
 	if err == nil {
 		l.peer.noteWritten(changelog.TimeOf(&c.Element))

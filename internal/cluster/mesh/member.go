@@ -95,9 +95,7 @@ func (m *Mesh) closeAll() {
 	ended := m.endedIDs()
 	for _, l := range m.memberList.Links() {
 		g := m.goodbye(l.peer, &l.peerHello)
-		if l.peerHello.Version >= endedVersion {
-			g.Ended = ended
-		}
+		g.Ended = ended
 		m.On.Goodbye.emit(Goodbye{Link: l, Messages: &g.Messages})
 		l.goaway(g)
 		links = append(links, l)
@@ -175,15 +173,6 @@ func (p *Member) Link() *Link {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.active
-}
-
-// legacyCount returns 1 if the link's peer is older than collectionVersion, and 0 otherwise or if l
-// is nil.
-func (l *Link) legacyCount() int64 {
-	if l != nil && l.peerHello.Version < collectionVersion {
-		return 1
-	}
-	return 0
 }
 
 // A changeRange is the half-open range [from, to) of change numbers.

@@ -65,8 +65,8 @@ func (m *Mesh) dropUnlisted() {
 
 // withoutOtherLightPeers removes other light peers from the member list in a light peer's status.
 //
-// Light peers normally do not know each other, but two can be linked if an invitation, or a host of
-// release 7ef80dee, gave one the address of the other. Full hosts still do not report their links
+// Light peers normally do not know each other, but two can be linked if an invitation gave one the
+// address of the other. Full hosts still do not report their links
 // with the other light peer, so the status would wrongly show those links as missing.
 func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 	if !m.c.LightPeer {

@@ -60,18 +60,6 @@ func (l *Link) receiver(f *Frame) func(*Link, *Payload) error {
 // nil.
 func (l *Link) Forbids(r Region) bool { return l.Role() < role.Full && isOrderedRegion(r) }
 
-// withholds reports whether r is a database that the peer may not access, because of its role or
-// its old release.
-func (l *Link) withholds(r Region) bool { return l.withholdsOrdered() && isOrderedRegion(r) }
-
-func (l *Link) withholdsOrdered() bool {
-	return l.Role() < role.Full || l.peerHello.isTooOldForDatabases()
-}
-
-func (p *Member) withholdsOrderedLocked() bool {
-	return p.Role() < role.Full || p.lastHello.isTooOldForDatabases()
-}
-
 // withholdOrdered blanks the records of databases if the peer may not access them. Records are
 // numbered by position and cannot be omitted, so each is replaced by a removal that is too old to
 // have any effect.
@@ -80,7 +68,7 @@ func (p *Member) withholdsOrderedLocked() bool {
 // in another mode.
 func (l *Link) withholdOrdered(records []byte) []byte {
 	log, ordered := l.m.c.Log, l.m.supervisor.OrderedRegions()
-	if !l.withholdsOrdered() || len(ordered) == 0 {
+	if l.Role() >= role.Full || len(ordered) == 0 {
 		return records
 	}
 	void := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "-", Stamp: cache.Stamp{Time: 1}, State: cache.Tombstone}}

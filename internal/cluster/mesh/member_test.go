@@ -20,7 +20,7 @@ import (
 func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hello)) (net.Conn, *connReader) {
 	t.Helper()
 	c := dialRaw(t, n, host, to)
-	h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: id(100 + host), Node: id(host) << 8, Host: fmt.Sprint("h", host), Service: "raw", Endpoint: "LTCP"}, Receive: true, Dial: 1}
+	h := &hello{Version: Version, Cluster: "default", identity: identity{ID: id(100 + host), Node: id(host) << 8, Host: fmt.Sprint("h", host), Service: "raw", Endpoint: "LTCP"}, Receive: true, Dial: 1}
 	for _, e := range edit {
 		e(h)
 	}

@@ -284,7 +284,8 @@ type Mesh struct {
 	allAhead      atomic.Bool // the clocks of all members were ahead; see WithdrawStable
 	rejoining     atomic.Bool
 
-	silences silences
+	silences   silences
+	lastTooOld atomic.Pointer[tooOldRefusal]
 
 	layer Layer
 
@@ -294,8 +295,6 @@ type Mesh struct {
 	memberInfos    memberInfoCache
 	frontier       *converge.Frontier
 	unmetCheckedAt atomic.Int64 // Mesh.Age, in ns, when awaitUnmet last ran
-	outdated       outdatedLinks
-	legacyLinks    atomic.Int64 // number of links to peers older than collectionVersion
 	apart          atomic.Bool  // there is a member that this node was never linked with
 	ackNotifier    Notifier
 	supervisor     Supervisor

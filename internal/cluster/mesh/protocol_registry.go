@@ -17,7 +17,6 @@ type Frame struct {
 	Type  FrameType
 	Name  string
 	Limit int // largest payload in bytes; 0 means 64 KiB
-	Since int // the first protocol version that has this frame; see Link.Send
 
 	// Needs is the lowest role that a peer must have to send or receive the frame (member_roles.go).
 	Needs role.Role
@@ -119,9 +118,6 @@ func (a Appenders) appendTo(w *Writer, buf []byte) []byte {
 // Events lists the notifications about links and members that protocols can subscribe to. Handlers
 // run with no mutex held, except where stated. The events for one link fire in the order listed.
 type Events struct {
-	// FirstMeeting fires before a member's first link is adopted. The link has no Member and no
-	// PerLink state yet.
-	FirstMeeting Event[*Link]
 	// Adopted fires under Mesh.mu, just before the link becomes its member's active link.
 	Adopted Event[*Link]
 	// LinkUp fires before the link's loops read or write their first frame. The resume frame is

@@ -15,25 +15,24 @@ import (
 
 const frameProbe FrameType = 200
 
-// A registered frame reaches its receiver, is not sent to an older peer, and ends the link if it is too short or too long.
+// A registered frame reaches its receiver, and ends the link if it is too short or too long.
 func TestRegisteredFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		got := make(chan uint64, 3)
-		a.Handle(Frame{Type: frameProbe, Name: "probe", Needs: role.Any, Since: OldestVersion + 1, Limit: 8, Receive: func(_ *Link, p *Payload) error {
+		a.Handle(Frame{Type: frameProbe, Name: "probe", Needs: role.Any, Limit: 8, Receive: func(_ *Link, p *Payload) error {
 			got <- p.Uint64()
 			return nil
 		}})
 		a.run()
 		for i, bad := range [][]byte{fr(frameProbe, 1), fr(frameProbe, most, most)} {
-			version := OldestVersion + i
-			c, _ := greet(t, n, 2+i, a, func(h *hello) { h.Version = version })
+			c, _ := greet(t, n, 2+i, a)
 			c.Write(fr(frameProbe, uint64(7)))
 			synctest.Wait()
 			sent := a.memberList.Links()[0].Send(frameProbe, nil)
-			if number := <-got; number != 7 || sent != (version > OldestVersion) {
-				t.Errorf("version %d: received %d, sent %v; want 7, and sent only to the newer version", version, number, sent)
+			if number := <-got; number != 7 || !sent {
+				t.Errorf("received %d, sent %v; want 7, true", number, sent)
 			}
 			c.Write(bad)
 			synctest.Wait()
@@ -62,7 +61,7 @@ func TestEventsOfLinks(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		events := make(chan string, 32)
-		for name, event := range map[string]*Event[*Link]{"first": &a.On.FirstMeeting, "adopted": &a.On.Adopted, "up": &a.On.LinkUp,
+		for name, event := range map[string]*Event[*Link]{"adopted": &a.On.Adopted, "up": &a.On.LinkUp,
 			"ending": &a.On.LinkEnding, "down": &a.On.LinkDown, "released": &a.On.LinkReleased} {
 			event.Add(func(l *Link) { events <- fmt.Sprint(name, l.dialNumber()) })
 		}
@@ -77,11 +76,11 @@ func TestEventsOfLinks(t *testing.T) {
 		for len(events) > 0 {
 			got = append(got, <-events)
 		}
-		for _, chain := range []string{"first1 adopted1 up1 ending1 adopted2 up2 ending2 down2 unlinked released2", "ending1 down1 released1"} {
+		for _, chain := range []string{"adopted1 up1 ending1 adopted2 up2 ending2 down2 unlinked released2", "ending1 down1 released1"} {
 			want := strings.Fields(chain)
 			part := slices.DeleteFunc(slices.Clone(got), func(e string) bool { return !slices.Contains(want, e) })
-			if !slices.Equal(part, want) || len(got) != 12 {
-				t.Errorf("events = %v, want %v among 12", got, want)
+			if !slices.Equal(part, want) || len(got) != 11 {
+				t.Errorf("events = %v, want %v among 11", got, want)
 			}
 		}
 	})

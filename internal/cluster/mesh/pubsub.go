@@ -7,7 +7,7 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Publish sends a pub/sub message to every linked node that is not in the sentTo map yet, and adds
+// Publish sends a message frame to every linked node that is not in the sentTo map yet, and adds
 // those nodes to the map. By sharing the map between meshes, the caller ensures that a node with
 // several links gets the message once. The message is dropped for a link whose queue is full.
 func (m *Mesh) Publish(channel, message string, sentTo map[cache.NodeID]*Link) {

@@ -30,9 +30,6 @@ func (m *Mesh) shutDownLinks(ctx context.Context) {
 	m.closeAll()
 }
 
-// endedVersion is the first version in which a goodbye lists the members that have ended.
-const endedVersion = 8
-
 // endedIDs returns the encoded IDs of the members known to have exited, for the goodbye. Heartbeats
 // carry this information too, but this node may have learned of an exit after its last heartbeat. A
 // peer that never met the exited member cannot find out for itself, and would keep tombstones for

@@ -167,7 +167,7 @@ func (h *handover) isStaying(l *Link) bool {
 	l.peer.mu.Lock()
 	defer l.peer.mu.Unlock()
 	in := &l.peer.health.in
-	return l.peerHello.Version < HealthVersion || in.Confirmed >= h.ask && !in.Stopping
+	return in.Confirmed >= h.ask && !in.Stopping
 }
 
 // holdsShare reports whether the peer has all of this node's data for the share's region. The first
@@ -259,16 +259,12 @@ func (p *Member) HasCopy(region string) bool {
 
 // SyncProgress returns a number that changes while elements are being received, either by this node
 // or, during this node's shutdown, by a peer. Data that was merely sent does not count, because it
-// may never arrive. The exception is a peer too old to report its progress.
+// may never arrive.
 func (s *Supervisor) SyncProgress() uint64 {
 	progress := s.copied()
-	_, sent := s.repairs.Transferred()
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
 		progress += p.health.in.Copied
-		if p.active != nil && p.lastHello.Version < HealthVersion {
-			progress += sent
-		}
 		p.mu.Unlock()
 	}
 	return progress

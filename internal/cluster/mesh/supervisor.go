@@ -55,8 +55,7 @@ type Supervisor struct {
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // the regions of which this node has a full copy
 
-	takesNotices atomic.Bool // see Supervisor.TakesNotices
-	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
+	noting sync.Mutex // held by noteRegions, so that an older list does not replace a newer one
 
 	mu         sync.Mutex             // guards what follows
 	loads      map[string]*regionLoad // by region
@@ -179,7 +178,6 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 		s.requestConfirmations(now, s.reconciled)
 	}
 	s.reconciled = now
-	s.noteVersions(peers)
 	s.sharesChanged()
 	loading := s.advanceLoads(now)
 	if !s.resuming.IsZero() && s.unconfirmed(now) == "" {
@@ -278,7 +276,6 @@ func (p *Member) reportLocked(r healthReport, keepingUp int) {
 		r.Others = keepingUp // keepingUp does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
-	p.reconcileRefusalLocked(&r)
 	h.verdict = p.evaluateExclusionLocked(&r)
 	r.Overruled = h.verdict == overrule
 	r.Confirmed = h.out.Confirmed

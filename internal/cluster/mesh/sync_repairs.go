@@ -52,13 +52,12 @@ func (noRepairs) Transferred() (in, out uint64)             { return 0, 0 }
 type Process struct {
 	Node              cache.NodeID
 	Host, Service     string
-	Version           int
 	Receive, Persists bool
 	Began             int64 // when the process started, in Unix ms by its own clock
 }
 
 func (h *hello) process() Process {
-	return Process{Node: cache.NodeID(h.Node), Host: h.Host, Service: h.Service, Version: h.Version,
+	return Process{Node: cache.NodeID(h.Node), Host: h.Host, Service: h.Service,
 		Receive: h.Receive, Persists: h.Persists, Began: h.Now - h.Age}
 }
 

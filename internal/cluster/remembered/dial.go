@@ -83,14 +83,10 @@ func (k *Keeper) dialAddr(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	// An older release has no fingerprint, so only its hello can identify it.
-	if found != nil && !k.remembers(func(p *peer) bool { return found.Matches(k.scope.Cluster, k.scope.Group, p.Name) }) {
+	if !k.remembers(func(p *peer) bool { return found.Matches(k.scope.Cluster, k.scope.Group, p.Name) }) {
 		return errOtherNode
 	}
-	knows := func(name string) bool {
-		return found != nil || k.remembers(func(p *peer) bool { return p.Name == name })
-	}
-	return k.e.Mesh.Dialer().Recall(ctx, addr, mesh.Recall{Dial: k.e.DialQuietly, Knows: knows})
+	return k.e.Mesh.Dialer().Recall(ctx, addr, mesh.Recall{Dial: k.e.DialQuietly})
 }
 
 func (k *Keeper) remembers(match func(*peer) bool) bool {

@@ -251,7 +251,7 @@ func (r *Rotator) awaited(s *state, hosts []Host) (list []cache.AwaitedHost) {
 	return list
 }
 
-const cannotRotate = "it runs an earlier release, or allows unauthenticated peers"
+const cannotRotate = "it allows unauthenticated peers"
 
 func nameOf(l *mesh.Link) string { return l.Party().Host + "/" + l.Party().Service }
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/changelog"
@@ -255,39 +254,6 @@ func (d *Database) restoreOld(kind byte, c *cache.Change) {
 	rec, held := d.table.Lookup(e.Key)
 	if held && rec.Stamp == e.Stamp && d.table.TierPosition().Lacks(e.Key, changelog.TimeOf(&rec.Element)) {
 		o.keep(journal.ChangeOf(rec.Element))
-	}
-}
-
-// followOldPrimary lets a replica evict keys while the primary runs release 173fc03f. That release
-// does not log which changes Valkey has, so followOldPrimary polls the primary for this, until ctx
-// ends.
-func (t *Tier) followOldPrimary(ctx context.Context) {
-	for ctx.Err() == nil {
-		pause := t.Client().Heartbeat / 4
-		for _, d := range *t.databases.Load() {
-			// Read the time of the latest change before checking the primary's release. In the
-			// opposite order, a failover in between could yield the time of a change by a newer
-			// primary.
-			newest := d.old.newest.Load()
-			if !t.c.Replicator.MemberList.PrimaryLogsNoPosition() || t.c.Replicator.Loading() {
-				break
-			}
-			pause = 10 * poll
-			if d.table.TierPosition().Lacks("", newest) {
-				d.confirmAtOldPrimary(ctx, newest)
-			}
-		}
-		sleep.For(ctx, pause)
-	}
-}
-
-func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
-	err := d.ask(ctx, Request{Action: Confirm})
-	d.replicator.CommandLock().Lock()
-	defer d.replicator.CommandLock().Unlock()
-	if err == nil && d.old.newest.Load() >= newest && d.table.TierPosition().Lacks("", newest) {
-		d.setPosition(&store.Position{Time: newest})
-		appendNote(d.files, d.note())
 	}
 }
 

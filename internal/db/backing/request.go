@@ -39,7 +39,6 @@ type Request struct {
 
 	// These fields apply to Sync, Confirm and Recompare.
 	Region string `json:"region,omitempty"`
-	Whole  bool   `json:"whole,omitempty"` // asks a primary of release 173fc03f to log whole values for two seconds
 }
 
 // ParseRequest decodes and validates a Request.

@@ -108,7 +108,7 @@ func (i *Snapshot) CatchUpWithWriters() error {
 			return err
 		}
 	}
-	if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: true}); err != nil {
+	if err := i.d.ask(i.ctx, Request{Action: Sync}); err != nil {
 		return err
 	}
 	i.recorder.beginValues()
@@ -143,7 +143,7 @@ func (i *Snapshot) apply(c recordedChanges) (read []string, _ error) {
 		}
 	}
 	for keys := range slices.Chunk(read, page) {
-		if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: true}); err != nil {
+		if err := i.d.ask(i.ctx, Request{Action: Sync}); err != nil {
 			return nil, err
 		}
 		if err := i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, true) }); err != nil {

@@ -109,7 +109,6 @@ func (t *Tier) Client() *masters.Client { return t.link.Load().Client }
 func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	loops.Go(func() { t.followOldPrimary(ctx) })
 	loops.Go(func() { t.repairAsReplica(ctx) })
 	for ctx.Err() == nil {
 		reconciled := t.c.Replicator.Changed()

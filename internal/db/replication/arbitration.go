@@ -103,7 +103,7 @@ func (v *Views) arbiterHost(h view.Host) ArbiterHost {
 		}
 		state = &m.state
 	}
-	host := ArbiterHost{Name: h.Name, Self: h.ID == v.core.self, Linked: true, InSync: h.Current, Report: state.Arbiter, Unsupported: !state.KnowsArbiter}
+	host := ArbiterHost{Name: h.Name, Self: h.ID == v.core.self, Linked: true, InSync: h.Current, Report: state.Arbiter}
 	host.Local = state.ArbiterIsLocal
 	return host
 }
@@ -135,7 +135,6 @@ type ArbiterHost struct {
 	Name         string
 	Self, Linked bool
 	InSync       bool
-	Unsupported  bool // the host's release does not know the arbiter
 	arbiter.Report
 }
 

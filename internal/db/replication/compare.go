@@ -40,8 +40,7 @@ const (
 	maxUnhurriedSum = 30 * time.Second
 )
 
-// backgroundBit is set in the ID of a comparison that nobody is waiting for. Older releases treat it as
-// part of the ID.
+// backgroundBit is set in the ID of a comparison that nobody is waiting for.
 const backgroundBit = 1 << 40
 
 // pauseFor returns what a host calls between the steps of its checksum for the comparison id. All

@@ -33,8 +33,7 @@ type Config struct {
 
 	// ViewsBegin is called when this host gets its first view.
 	ViewsBegin func()
-	// Refusal returns a message about a linked member that is too old to take part, with the ways
-	// to upgrade it, or "". It may be nil.
+	// Refusal returns the message with which the mesh has just refused a peer that is too old, or "".
 	Refusal func() string
 
 	Logger *slog.Logger

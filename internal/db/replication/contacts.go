@@ -19,7 +19,6 @@ type Contact struct {
 	ClusterPort  uint16 `json:"cluster_port,omitempty"`
 	Cluster      bool   `json:"cluster,omitempty"` // the data ports answer CLUSTER
 	// PlainToo means that SentinelPort and ClusterPort serve plain clients although there is a TLSPort.
-	// Releases up to a7161a0a neither set nor read it.
 	PlainToo bool `json:"plain_too,omitempty"`
 
 	LocalOnly bool `json:"local_only,omitempty"` // clients on other machines cannot connect

@@ -205,7 +205,7 @@
 //	            included or 2 if it is also delayed, text reply
 //	3 note      text key, and the note up to the end (client_notes.go)
 //	4 compare   uint64 process of the primary, id, the primary's time, region up to the end (compare.go)
-//	5 position  a note of package backing; release 173fc03f ignores this mark
+//	5 position  a note of package backing
 //
 // # Locks
 //

@@ -59,7 +59,7 @@ func (v *Views) publishDownAfter() {
 	v.downAfter.Store(int64(cmp.Or(v.out.DownAfter, v.ownDownAfter())))
 }
 
-// downAfterOf returns the time that a member has announced. Releases up to a7161a0a always use Config.Silence.
+// downAfterOf returns the time that a member has announced, or Config.Silence before its first heartbeat.
 func (c *core) downAfterOf(m *member) time.Duration {
 	return cmp.Or(m.received.DownAfter, c.config.Silence)
 }

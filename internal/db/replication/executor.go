@@ -145,8 +145,7 @@ func statusOf(err error) replyStatus {
 func (r *Request) Local() bool { return r.from == nil }
 
 // OriginFreeMemory returns the memory that the origin has free for one command, as of its last heartbeat.
-// It is 0 for a request from this host, and for an origin that has no limit or is too old to
-// announce one.
+// It is 0 for a request from this host, and for an origin that has no limit.
 func (r *Request) OriginFreeMemory() int64 { return r.originRoom }
 
 // Relayed reports whether the origin is not in sync, and therefore sends its reads to the primary

@@ -109,7 +109,7 @@ func (f *Following) reconcile() {
 	if f.wantsFullSync {
 		position, f.wantsFullSync = view.Position{}, false
 	}
-	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared && f.rewind == nil, Rewind: f.rewind, compatSubscribe: ownCompatSubscribe})
+	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared && f.rewind == nil, Rewind: f.rewind})
 	f.cleared, f.rewind, f.subscribedAt = false, nil, position
 }
 
@@ -375,7 +375,7 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
 	diverged := splitBrain != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
 	common, forked := f.core.View().ForkPoint(position)
-	rewinds := forked && splitBrain == nil && m.state.Rewinds && !f.core.followed.fullSyncPending && f.subscribedAt == position
+	rewinds := forked && splitBrain == nil && !f.core.followed.fullSyncPending && f.subscribedAt == position
 	f.discardData(func() error {
 		if rewinds && f.beginRewind(common) {
 			return nil

@@ -26,7 +26,7 @@ type Heartbeats struct {
 // A State is what a host announces about itself, in its hello (the first frame of a link) and in
 // each heartbeat.
 type State struct {
-	compatState
+	features
 
 	// Host and Witness are set only in a hello, so that the peer's role is known before its first
 	// frame.
@@ -61,7 +61,6 @@ type State struct {
 	EpochNumber uint64 `json:"claim,omitempty"`  // the number of the epoch's first view
 	Acting      bool   `json:"acting,omitempty"` // it accepts writes
 
-	Rewinds   bool `json:"rewinds,omitempty"`   // as the primary, it can serve a rewind; false up to release a7161a0a
 	Announces bool `json:"announces,omitempty"` // as the primary, it can notify light hosts of changed keys
 
 	// The following fields identify long-running scripts by their cmdlock.Hold.ID; see scripts.go.
@@ -70,6 +69,20 @@ type State struct {
 	Kills  uint64 `json:"kills,omitempty"`  // a script that another host is asked to kill
 	Killed uint64 `json:"killed,omitempty"` // the last script killed at another host's request
 }
+
+// features are constants of the protocol: every hello and every heartbeat must have all of them set.
+type features struct {
+	Functions    bool `json:"functions,omitempty"`
+	KnowsArbiter bool `json:"knows_arbiter,omitempty"`
+	Redis88      bool `json:"redis88,omitempty"`
+	Rewinds      bool `json:"rewinds,omitempty"`
+}
+
+var allFeatures = features{Functions: true, KnowsArbiter: true, Redis88: true, Rewinds: true}
+
+// IsTooOld reports whether the sender of a hello lacks a feature that this host relies on. Such a
+// host has the same protocol number, but makes other promises about leases, and lacks commands.
+func (s *State) IsTooOld() bool { return s.features != allFeatures }
 
 // A heartbeat is the JSON body of a state message.
 type heartbeat struct {

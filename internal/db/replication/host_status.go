@@ -340,7 +340,10 @@ func (o *Replicator) Unready() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := o.View()
-	own, refusal := v.Host(o.self), o.MemberList.refusal()
+	own, refusal := v.Host(o.self), ""
+	if o.config.Refusal != nil && o.MemberList.primaryName() == "" {
+		refusal = o.config.Refusal()
+	}
 	switch {
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal

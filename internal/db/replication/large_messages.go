@@ -28,7 +28,7 @@ const (
 	// output buffer.
 	replyCopies = 2
 	// declinedForMemory is the body of a statusUnsuited reply when the primary has no memory for
-	// the request. An older build ignores the body, and still learns that the request has not run.
+	// the request.
 	declinedForMemory = "memory"
 	// A request that was declined for lack of memory is retried declineRetries times, each time
 	// after declinePause.

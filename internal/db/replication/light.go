@@ -142,8 +142,7 @@ func (l *Light) Track(changed partial.Changed) {
 	l.session.holder.Track(now, changed)
 }
 
-// TracksChanges reports whether this is a light host whose Track callback is told of every change. A
-// primary of release 173fc03f reports no changes.
+// TracksChanges reports whether this is a light host whose Track callback is told of every change.
 func (l *Light) TracksChanges() bool { return l.announced.Load() }
 
 // FindGrant returns a light host's permission to answer reads of a key, or nil. A subsequent read

@@ -19,9 +19,8 @@ type MemberList struct {
 	// primary is the primary that this host follows. It is nil if there is none, or if this host is
 	// the primary.
 	primary        *member
-	noPrimarySince time.Time    // since when no primary has been active; zero while one is
-	hasPeers       atomic.Bool  // some member has a link, or may still reconnect
-	withoutRedis88 atomic.Value // a string: the result of HostWithoutRedis88
+	noPrimarySince time.Time   // since when no primary has been active; zero while one is
+	hasPeers       atomic.Bool // some member has a link, or may still reconnect
 }
 
 // A member is this host's record of another node in the mesh, whether or not that node has
@@ -54,7 +53,6 @@ type member struct {
 	confirmed            uint64 // Calls.ended when the member was last told which calls have finished
 	probing              probeState
 	rollCall             rollCall
-	old                  oldHost // the last heartbeat, if the member runs release 7ef80dee
 
 	stall     time.Duration  // the delay that the member last reported for itself
 	leavesOut []cache.NodeID // the processes that the member, as the primary, excludes for being slow

@@ -38,9 +38,9 @@ func (o *Replicator) reconcilePeerMemory() {
 			equal = false
 		case !h.Current, m.state.Limit == 0:
 		case least.Bytes == 0:
-			least = Room{Bytes: m.state.Limit, Headroom: m.state.headroom()}
+			least = Room{Bytes: m.state.Limit, Headroom: m.state.Headroom}
 		default:
-			least = Room{Bytes: min(least.Bytes, m.state.Limit), Headroom: min(least.Headroom, m.state.headroom())}
+			least = Room{Bytes: min(least.Bytes, m.state.Limit), Headroom: min(least.Headroom, m.state.Headroom)}
 		}
 	}
 	o.peersAreEqual.Store(equal)

@@ -233,9 +233,8 @@ type subscribeRequest struct {
 	Epoch    view.EpochID  `json:"epoch"`
 	Position view.Position `json:"position"`
 	Cleared  bool          `json:"cleared,omitempty"` // the replica has discarded its data, and is ready for a full sync
-	// Rewind is set if the replica has discarded only some keys. Releases up to a7161a0a ignore it.
+	// Rewind is set if the replica has discarded only some keys.
 	Rewind *rewindRequest `json:"rewind,omitempty"`
-	compatSubscribe
 }
 
 // receiveSubscribe starts a subscription. It resumes the log at the replica's position if possible.

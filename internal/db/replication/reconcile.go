@@ -24,12 +24,10 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	unsettled := o.MemberList.reconcile(now, &then)
 	o.Notes.reconcile()
 	o.Scripts.reconcile(&then)
-	o.Views.reconcileOldHosts(now)
 	// Decide this host's role first. The heartbeats and votes below announce the result.
 	o.reconcileRole(&then)
 	o.Views.publishDownAfter()
 	o.reconcilePeerMemory()
-	o.MemberList.reconcileReleases()
 	// Read the clock again, because storing the record may have taken a while.
 	now = time.Now()
 	o.Ticks.reconcile()

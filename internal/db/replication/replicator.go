@@ -82,7 +82,7 @@ func New(c Config) *Replicator {
 	o.Executor.Handle(comparison, o.Comparisons.answer)
 	o.watchdog = watchdog.Watchdog{Period: c.Silence / beatsPerSilence / 2, Delegate: o.delegate}
 	o.Calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Rewinds: true}
+	o.state = State{features: allFeatures}
 	o.runCtx, o.cancelRun = context.WithCancel(context.Background())
 	return o
 }
@@ -301,7 +301,7 @@ func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 	m.outboundLoss, m.reportsLoss = lossMeter{}, false
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
-	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
+	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
 	o.MemberList.hasPeers.Store(true)
 	if hello != nil {
 		o.updateMemberState(m, *hello)

@@ -26,8 +26,6 @@ const (
 	frameStored   mesh.FrameType = 72
 )
 
-const sinceVersion = 9
-
 // The first byte of frameSettings. These are wire numbers.
 const (
 	entriesAreNew       = 0
@@ -72,17 +70,17 @@ func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
 		// The limit exceeds MaxBytes because partitioned hosts may each have filled their store.
-		mesh.Frame{Type: frameSettings, Name: "settings", Needs: role.Witness, Since: sinceVersion, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
-		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: role.Witness, Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
-		mesh.Frame{Type: frameStored, Name: "stored", Needs: role.Any, Since: sinceVersion, Receive: g.receiveStored},
-		mesh.Frame{Type: frameInForce, Name: "in-force", Needs: role.Witness, Since: sinceVersion, Limit: MaxBytes, Receive: g.receiveReport},
+		mesh.Frame{Type: frameSettings, Name: "settings", Needs: role.Witness, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
+		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: role.Witness, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
+		mesh.Frame{Type: frameStored, Name: "stored", Needs: role.Any, Receive: g.receiveStored},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Needs: role.Witness, Limit: MaxBytes, Receive: g.receiveReport},
 	)
 	m.On.LinkUp.Add(g.linkUp)
 	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
 	return g
 }
 
-func sharesSettings(l *mesh.Link) bool { return l.Version() >= sinceVersion && l.LayerHello() != nil }
+func sharesSettings(l *mesh.Link) bool { return l.LayerHello() != nil }
 
 func send(l *mesh.Link, t mesh.FrameType, payload []byte) {
 	l.Out.SendUrgent([][]byte{mesh.AppendFrame(nil, t, payload)})
@@ -131,8 +129,7 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	// Ignore proposals, which are meant to apply only on their own host. A host rolled back to
-	// release 173fc03f sends its whole file, and its own password must not become the cluster's.
+	// Ignore proposals, which apply only on their own host: its password must not become the cluster's.
 	entries = slices.DeleteFunc(entries, Entry.isProposed)
 	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil

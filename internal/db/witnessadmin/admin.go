@@ -245,9 +245,6 @@ func (a *Admin) Renew(ctx context.Context) cache.SQLWitnessHost {
 
 // testedHosts returns the hosts that may have to ask the witness. It fails unless all of them can be tested now.
 func (a *Admin) testedHosts() (hosts []replication.HostState, _ error) {
-	if name := a.config.Replicator.MemberList.HostWithoutArbiter(); name != "" {
-		return nil, fmt.Errorf("%s runs an earlier release, which has no SQL witness; upgrade it first", textfmt.Host(name))
-	}
 	for _, h := range a.config.Replicator.Views.Hosts() {
 		switch {
 		case !h.Listed || h.Ephemeral:

@@ -42,7 +42,7 @@ func (a *Admin) ForgetURL() error {
 }
 
 // dropNeedlessURL rewrites the settings file once this host does not need the URL. The file has the URL if the host has
-// just been removed, has changed its kind, or has been upgraded from release a7161a0a.
+// just been removed or has changed its kind. A file that release a7161a0a has written always has it.
 func (a *Admin) dropNeedlessURL() error {
 	if s, _ := Stored(a.config.Shared); s.URL == "" || a.needsURL() || a.hasDroppedURL.Load() {
 		return nil

@@ -45,8 +45,6 @@ func (a *Admin) Status() *cache.SQLWitnessStatus {
 
 func accessOf(h replication.ArbiterHost) string {
 	switch {
-	case h.Unsupported:
-		return cache.SQLWitnessUnsupported
 	case h.Problem != "":
 		return cache.SQLWitnessFailing
 	case !h.HasChecked():
@@ -58,7 +56,7 @@ func accessOf(h replication.ArbiterHost) string {
 // noteFailure updates the time since which the witness has been failing, and returns how long ago that was. A host that
 // is missing or catching up also makes the witness unready, but that is no failure of the witness.
 func (a *Admin) noteFailure(st replication.ArbiterStatus) time.Duration {
-	hasProblem := slices.ContainsFunc(st.Hosts, func(h replication.ArbiterHost) bool { return h.Problem != "" || h.Unsupported })
+	hasProblem := slices.ContainsFunc(st.Hosts, func(h replication.ArbiterHost) bool { return h.Problem != "" })
 	lacksHost := slices.ContainsFunc(st.Hosts, func(h replication.ArbiterHost) bool { return !h.Linked || !h.InSync })
 	isFailing := hasProblem || st.Disagrees || (st.Used && !st.Ready && !lacksHost)
 	a.mu.Lock()

@@ -63,7 +63,6 @@ type stepResult struct {
 	Found   bool   `json:"found,omitempty"` // readRow has found the test row
 	Problem string `json:"problem,omitempty"`
 
-	// Release a7161a0a sends none of the fields below.
 	Instance string        `json:"instance,omitempty"` // see Store.Instance
 	Route    arbiter.Route `json:"route,omitzero"`
 	Local    bool          `json:"local,omitempty"` // Route.Local, which the JSON of a Route lacks
@@ -92,10 +91,8 @@ const adviseOneServer = "use an address that means the same server on all hosts"
 func (a *Admin) testHosts(ctx context.Context, s Setting, hosts []replication.HostState) (Findings, error) {
 	t, found := &trial{admin: a, setting: s}, Findings{Server: s.Server}
 	for _, h := range hosts {
-		if result, err := t.run(ctx, h, identify, 0); err != nil {
-			if err := a.excuseOldHost(s, h, result, err); err != nil {
-				return found, err
-			}
+		if _, err := t.run(ctx, h, identify, 0); err != nil {
+			return found, err
 		}
 	}
 	// The hosts take turns, so that only the first host has to create the table.
@@ -191,7 +188,7 @@ func (s step) run(ctx context.Context, store Store, result *stepResult) (err err
 		result.Found, result.Local = value == s.TestRow, result.Route.Local
 		return err
 	}
-	return errors.New(unknownStep)
+	return errors.New("this release does not know the test")
 }
 
 var errNotConnected = errors.New("is not connected")
@@ -228,10 +225,9 @@ func (a *Admin) linkTo(h replication.HostState) *mesh.Link {
 }
 
 func (a *Admin) handleFrames() {
-	const since = 9
 	a.config.Mesh.Handle(
-		mesh.Frame{Type: frameTest, Name: "sql-test", Needs: role.Witness, Since: since, Receive: a.receiveStep},
-		mesh.Frame{Type: frameTested, Name: "sql-tested", Needs: role.Witness, Since: since, Receive: a.receiveResult},
+		mesh.Frame{Type: frameTest, Name: "sql-test", Needs: role.Witness, Receive: a.receiveStep},
+		mesh.Frame{Type: frameTested, Name: "sql-tested", Needs: role.Witness, Receive: a.receiveResult},
 	)
 }
 

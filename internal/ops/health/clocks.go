@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -92,7 +93,7 @@ func ownClockText(skews map[string]time.Duration, off []string) string {
 
 func findRefusedClocks(c *Cluster, report func(Problem)) {
 	for _, m := range c.Links().Missing {
-		if finding, ok := refusedForClock(m.Reason); ok {
+		if finding, _, ok := strings.Cut(m.Reason, " (MaxClockSkew)"); ok { // the reason for a missing link is only a text
 			report(Problem{Subject: PartyText(m.From) + " with " + PartyText(m.To), Value: finding, About: []string{m.From.Addr, m.To.Addr}})
 		}
 	}

@@ -21,9 +21,6 @@ type LinkEnd struct {
 	Receives bool
 	Modes    map[string]coherence.Mode // of the regions that exist on the endpoint
 
-	// These fields are set only for old releases.
-	TooOldForDatabases bool
-	LimitsDatabases    bool // MaxObjects limits a database by default
 }
 
 var regionRules = ccf.RegionRules()
@@ -112,10 +109,6 @@ func compareRegion(name string, here, there *LinkEnd) (list []cache.SettingDiffe
 	switch {
 	case mode == "" || modeOf(b) == "":
 		return nil
-	case mode == coherence.Ordered && modeOf(b).Replicated() && there.TooOldForDatabases:
-		// The peer's release is too old for databases, which no setting can fix. LinkStatus.Trouble
-		// tells the operator to upgrade.
-		return nil
 	case mode != modeOf(b):
 		return []cache.SettingDifference{{Region: name, Key: ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, modeOf(b), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
@@ -128,7 +121,7 @@ func compareRegion(name string, here, there *LinkEnd) (list []cache.SettingDiffe
 		x, _ := a.Get(key.Name)
 		y, _ := b.Get(key.Name)
 		x, y = cmp.Or(x, unset), cmp.Or(y, unset)
-		if !agreement.Rule(key.Rule).IsBrokenBy(x.Value, y.Value) || isOldDefaultLimit(x, y, here, there) {
+		if !agreement.Rule(key.Rule).IsBrokenBy(x.Value, y.Value) {
 			continue
 		}
 		d := cache.SettingDifference{Region: name, Key: key.Name, Here: x, There: y}

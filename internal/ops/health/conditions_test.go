@@ -116,7 +116,6 @@ var examples = map[string]struct {
 		"the SQL witness runs on the machine of host b/s"},
 	"sql-witness-shares-pool": {ofSQLWitnessHost(cache.SQLWitnessHost{SharesPool: true}), "the SQL witness is reached through a pooler, and may share its pool with an application"},
 	"sql-witness-unencrypted": {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Unencrypted: true}}), "the password of the SQL witness travels between the hosts over unencrypted links"},
-	"sql-witness-unsupported": {ofSQLWitnessHost(cache.SQLWitnessHost{Name: "b/s", State: cache.SQLWitnessUnsupported}), "host b/s runs an earlier release, which has no SQL witness"},
 	"removed-host-runs":       {ofOrder(cache.OrderStatus{RemovedHosts: []string{"b/s"}}), "host b/s was removed from the cluster, but is still running"},
 	"unknown-variable":        {cache.Status{UnknownVariables: []string{"X: unknown"}}, "a/s: X: unknown"},
 	"config-remark":           {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
@@ -277,23 +276,6 @@ func TestAdviceOutranksWords(t *testing.T) {
 		if len(faults) != 1 || strings.HasSuffix(faults[0].Text, "(lateral recover R)") != c.named {
 			t.Errorf("%+v: faults = %+v, want one with a recover command = %v", c, faults, c.named)
 		}
-	}
-}
-
-func TestWarningsOfReleasedService(t *testing.T) {
-	got := Of(cache.Status{Persistence: &cache.PersistenceStatus{Dir: "/my data", Missing: []string{"b/s"},
-		Warnings: []string{"damaged files are kept in /my data/aside", "/my data is in memory, and …", "… lateral forget b/s"}}}).Problems()
-	want := []string{"backup directory", "move '/my data' into", "host: lateral forget b/s"}
-	if !slices.EqualFunc(got, want, func(p Problem, remedy string) bool { return strings.Contains(p.RemedyLine(), remedy) }) {
-		t.Errorf("problems = %+v, want the remedies %q", got, want)
-	}
-}
-
-func TestPeerWithoutOrderedMode(t *testing.T) {
-	st := differing(ModeKey, "x")
-	st.Endpoints[0].Links[0].Differences[0].There.Where = NoOrderedMode
-	if got := Of(st).Problems(); len(got) != 1 || !strings.HasPrefix(got[0].Remedy, "upgrade") {
-		t.Errorf("problems = %+v, want one that advises an upgrade", got)
 	}
 }
 

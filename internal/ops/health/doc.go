@@ -11,8 +11,7 @@
 // A condition is detected in one or more of these ways:
 //
 //   - From the status of nodes. The row's Find is a function of cache.Status that uses no clock or
-//     I/O. A node and a command that queries several nodes therefore agree, and the status of an
-//     older release can be evaluated too.
+//     I/O. A node and a command that queries several nodes therefore agree.
 //   - From samples. Package history measures what shows only over time, and raises the condition by
 //     its code.
 //   - From Prometheus series. contrib/prometheus/alerts.yml is generated from the table.
@@ -21,8 +20,8 @@
 // into one [Status]. That status is the verdict shown by lateral status, mesh and top, by the
 // dashboard, and by the metric lateral_healthy.
 //
-// Code must base its decisions on codes and fields, never on the text of a message. Where older
-// releases send only text, compat.go classifies it.
+// Code must base its decisions on codes and fields, never on the text of a message. The one
+// exception is the reason why a link is missing, which peers send each other as text.
 //
 // To learn the package, read these files in order:
 //

@@ -56,15 +56,3 @@ func TestEachLossOfWritesIsListed(t *testing.T) {
 		t.Errorf("problems = %+v, want two, with a restore command only in the first", listed)
 	}
 }
-
-func TestWaitOfAnEarlierReleaseIsNotPromised(t *testing.T) {
-	n := ofOrder(cache.OrderStatus{Primary: "a/s", TakeoverAfter: 8 * time.Second, Hosts: []cache.HostStatus{
-		{Name: "a/s", State: cache.HostCurrent, Votes: true, Primary: true}, {Name: "b/s", State: cache.HostCurrent, Votes: true}}})
-	for _, earlier := range []bool{false, true} {
-		r := ReportOf(&cache.Status{Host: "b", Service: "s"}, nil)
-		r.AnnouncesWait = r.AnnouncesWait && !earlier
-		if text := strings.Join(survivalOf(&n, nil, r).Text, " "); strings.Contains(text, "b/s runs an earlier release") != earlier {
-			t.Errorf("earlier release: %t: %s; want the release mentioned only if it is earlier", earlier, text)
-		}
-	}
-}

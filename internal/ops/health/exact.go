@@ -119,7 +119,7 @@ func RecoveryHint(r *cache.RegionStatus) string {
 	if x == nil {
 		return ""
 	}
-	if x.Advice == cache.AdviceRecover || (x.Advice == "" && releasedAdvisesRecovery(x.Problem)) {
+	if x.Advice == cache.AdviceRecover {
 		return " (lateral recover " + r.Region + ")"
 	}
 	return ""

@@ -55,8 +55,8 @@ var hostConditions = []*Condition{
 	{
 		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
 		Sentence: "{node} sends all its reads to the primary",
-		Why:      "a light host caches no keys while it is slow, while the cluster has a host of an earlier release or a node that merges writes, or while the primary cannot write the list of hosts",
-		Remedy:   "unless the host is slow, upgrade all hosts, including witnesses, or remove the hosts that are gone",
+		Why:      "a light host caches no keys while it is slow, while the cluster has a node that merges writes, or while the primary cannot write the list of hosts",
+		Remedy:   "unless the host is slow, give the databases Mode=ordered on all nodes, and check the primary's disk",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if o := n.Order; o != nil && o.Light != nil && !o.Light.Leased && o.Primary != "" {
 				report(Problem{})

@@ -84,10 +84,7 @@ func warningsWithCode(code string) Finder {
 // warningCause returns the cause of a persistence warning. An unknown code from a newer service is
 // treated as Unrestored, so that the warning is still reported.
 func warningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
-	cause, coded := p.Causes[warning]
-	if !coded {
-		return releasedWarningCause(p, warning)
-	}
+	cause := p.Causes[warning]
 	if cause.Code != Volatile && cause.Code != DataMissing {
 		cause.Code = Unrestored
 	}

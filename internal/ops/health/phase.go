@@ -67,7 +67,7 @@ var phaseOfState = map[string]string{
 }
 
 // StateText returns the word for the host's state that is shown to people. It derives the word from
-// State if Phase is empty, as in the status of a release up to 86bf055d.
+// State if Phase is empty.
 func (h *Host) StateText() string { return cmp.Or(h.Phase, phaseOfState[h.State], h.State) }
 
 // RoleText returns the word for the host's role that is shown to people.

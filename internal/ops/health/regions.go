@@ -163,7 +163,7 @@ func findUnwritable(n *cache.Status, report func(Problem)) {
 		r := &n.Regions[i]
 		p := Problem{Region: r.Region, Subject: r.Region, Value: r.Unwritable}
 		if x := r.Exact; x != nil {
-			p.Value = cmp.Or(p.Value, x.Problem) // older releases report only x.Problem
+			p.Value = cmp.Or(p.Value, x.Problem)
 			// Skip a member that is still joining its Raft group. It is merely unready, and the
 			// group itself works.
 			if x.Joining {

@@ -20,8 +20,7 @@ type Report struct {
 	Problems     []Problem                `json:"problems,omitempty"`
 	Warnings     []Problem                `json:"warnings,omitempty"`
 	BlockedPeers []cache.BlockedPeer      `json:"blocked_peers,omitempty"`
-	// AnnouncesWait is false for a release up to 86bf055d, which does not tell its peers for how long
-	// it waits before a takeover.
+	// AnnouncesWait is always set. It says that the node tells its peers how long it waits before a takeover.
 	AnnouncesWait bool `json:"announces_wait,omitempty"`
 }
 

@@ -68,8 +68,7 @@ type settingConflict struct {
 	// effect describes the consequence for clients. It is "" if the difference is harmless.
 	region, key, effect string
 	// value → the nodes that have it, with the location in their configuration
-	places       map[string][]string
-	needsUpgrade bool // a node is too old to support the other nodes' value
+	places map[string][]string
 }
 
 // settingConflicts groups the differences that all links report by setting, so that each setting is
@@ -95,7 +94,6 @@ func settingConflicts(nodes []cache.Status) (list []*settingConflict) {
 }
 
 func (d *settingConflict) add(at cache.Party, s cache.Setting) {
-	d.needsUpgrade = d.needsUpgrade || lacksOrderedMode(s)
 	place := textfmt.Host(at.Host + "/" + at.Service)
 	if s.Where != "" {
 		place += " (" + s.Where + ")"
@@ -151,11 +149,7 @@ func findSettings(c *Cluster, report func(Problem)) {
 		if d.effect == "" {
 			continue
 		}
-		p := Problem{Region: d.region, Key: d.key, Value: d.String() + ": " + d.effect}
-		if d.needsUpgrade {
-			p.Remedy, p.Elsewhere = "upgrade those hosts, one at a time", true
-		}
-		report(p)
+		report(Problem{Region: d.region, Key: d.key, Value: d.String() + ": " + d.effect})
 	}
 }
 

@@ -16,7 +16,7 @@ func SizeOf(n *cache.Status, r *cache.RegionStatus) (size, limit int64) {
 			return ShownSize(r, used), used.Limit
 		}
 	}
-	return r.Bytes, 0 // the node's release does not report its memory by region
+	return r.Bytes, 0
 }
 
 // ShownSize returns the size of a region, given the region's entry in the node's memory status.

@@ -53,27 +53,12 @@ var sqlWitnessConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "sql-witness-unsupported", Level: Failure, Grace: SQLWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL witness unused", Check: CheckSQLWitness, Delay: 15 * time.Minute,
-		Sentence: "host {subject} runs an earlier release, which has no SQL witness",
-		Why:      "if the primary stops responding, clients wait for lateral takeover",
-		Remedy:   "upgrade that host. To stay on the earlier release, turn the witness off first:\n    lateral config set sql-witness off",
-		Find: eachSQLWitness(func(w *cache.SQLWitnessStatus, report func(Problem)) {
-			for _, h := range w.Hosts {
-				if h.State == cache.SQLWitnessUnsupported {
-					report(Problem{Subject: h.Name, Lasted: w.FailingFor})
-				}
-			}
-		}),
-	},
-	{
 		Code: "sql-witness-unready", Level: Failure, Grace: SQLWitnessGrace, Relative: true, Topic: TopicMesh, Headline: "SQL witness unready", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "the hosts reach the SQL witness, but it has not become ready for a failover",
 		Why:      noFailoverWhy,
 		Remedy:   "if this lasts, check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again:" + setWitnessCommand,
 		Find: eachSQLWitness(func(w *cache.SQLWitnessStatus, report func(Problem)) {
-			hasCause := func(h cache.SQLWitnessHost) bool {
-				return h.State == cache.SQLWitnessFailing || h.State == cache.SQLWitnessUnsupported
-			}
+			hasCause := func(h cache.SQLWitnessHost) bool { return h.State == cache.SQLWitnessFailing }
 			if w.FailingFor > 0 && !w.Disagrees && !slices.ContainsFunc(w.Hosts, hasCause) {
 				report(Problem{Lasted: w.FailingFor})
 			}

@@ -24,13 +24,9 @@ func lacksSavedHosts(r Report) bool {
 // determines the result.
 func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	s := Survival{Hosts: math.MaxInt, Split: true}
-	// listed is true if the databases follow the failover rules of a member list. That is not so in
-	// release c582e3b, the only release that has a primary but no member list. Its databases merge
-	// concurrent writes, so they count as replicated regions below.
-	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
+	listed := n.Order != nil // the databases follow the failover rules of a member list
 	if listed {
 		s.limitTo(databaseSurvival(n.Order))
-		s.Text = append(s.Text, unannouncedWaits(n.Order, reports)...)
 	}
 	for _, x := range ExactRegions([]cache.Status{*n}) {
 		s.limitTo(Survival{Hosts: x.SurvivesHosts, Split: true, Text: []string{"The " + x.Summary() + "."}})

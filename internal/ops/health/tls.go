@@ -80,7 +80,7 @@ func eachTLS(find func(*cache.Status, cache.TLSStatus, func(Problem))) Finder {
 
 // findCertificates returns a Finder for the certificates that are not valid, or for those that expire soon.
 func findCertificates(invalid bool) Finder {
-	return allOf(findReleasedCertificates(invalid), eachTLS(func(n *cache.Status, t cache.TLSStatus, report func(Problem)) {
+	return eachTLS(func(n *cache.Status, t cache.TLSStatus, report func(Problem)) {
 		var seen []string // one certificate may have several roles
 		for _, c := range t.Certificates {
 			warning, identity := c.Warning(n.Now), c.Subject+" "+c.Serial
@@ -91,7 +91,7 @@ func findCertificates(invalid bool) Finder {
 			report(Problem{Key: t.Use + " " + c.Role + " " + c.Source, Value: "TLS for " + cmp.Or(tlsUses[t.Use], t.Use) + ": " + withoutControls(warning),
 				Remedy: certificateRemedy(t, c), Elsewhere: c.Role == cache.CertificateServer})
 		}
-	}))
+	})
 }
 
 // certificateRemedy returns "" if renewalRemedy applies.

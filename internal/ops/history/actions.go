@@ -42,7 +42,6 @@ func (m *Monitor) announceActions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case f := <-m.unannounced:
-			// Ask for the live status too, so that a release without actions sees a valid request.
 			askAll(ctx, m.peers(), request{Action: &f, LiveStatus: true})
 		}
 	}

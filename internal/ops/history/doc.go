@@ -12,8 +12,7 @@
 // An inquiry is a request whose answer reveals keys or clients: the busiest keys (activity.go), the
 // keys that use the most memory (usage.go, usage_prefixes.go), or the clients and their slow commands
 // (clients.go). Nothing is recorded or counted for inquiries until a dashboard asks. Inquiries from
-// a witness or a removed host are refused. Release 7ef80dee and earlier do not support inquiries,
-// and are listed as missing from the result.
+// a witness or a removed host are refused.
 //
 // To learn the package, read these files in order:
 //

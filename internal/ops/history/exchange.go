@@ -229,15 +229,10 @@ func (m *Monitor) peers() (out []peer) {
 }
 
 var (
-	errNoHistorySupport = errors.New("its release is too old to record a history")
-	errDisabled         = errors.New("history is not enabled in that program")
-	errNoAnswer         = errors.New("it does not respond")
-	errNoLink           = errors.New("it is not connected")
+	errDisabled = errors.New("history is not enabled in that program")
+	errNoAnswer = errors.New("it does not respond")
+	errNoLink   = errors.New("it is not connected")
 )
-
-func keepsNoHistory(err error) bool {
-	return errors.Is(err, errNoHistorySupport) || errors.Is(err, errDisabled)
-}
 
 // A peerAnswer is the outcome of a request to one peer.
 type peerAnswer struct {
@@ -264,8 +259,6 @@ func (p peer) ask(ctx context.Context, r request) (a peerAnswer) {
 	defer cancel()
 	data, _ := json.Marshal(r) // it has only plain fields
 	switch data, err := p.Ask(ctx, data); {
-	case errors.Is(err, errors.ErrUnsupported):
-		a.err = errNoHistorySupport
 	case errors.Is(err, context.DeadlineExceeded):
 		a.err, a.overdue = errNoAnswer, true
 	case err != nil:

@@ -156,7 +156,6 @@ func observedBy(member string, findings []Finding) []Finding {
 		f := &findings[i]
 		out[i] = Finding{Kind: clipText(f.Kind), Subject: clipText(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clipText(f.Saw), Cause: clipText(f.Cause),
 			Since: f.Since, Until: f.Until, Members: []string{member}}
-		rewordLeft(&out[i])
 	}
 	return out
 }

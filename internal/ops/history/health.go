@@ -30,9 +30,6 @@ type Health struct {
 type liveStatus struct {
 	Findings []Finding     `json:"findings,omitempty"`
 	Delay    time.Duration `json:"delay,omitempty"` // the delay of its slowest link
-	// Behind is the age of the point up to which all members have confirmed changes. It is sent for
-	// older releases, which display it.
-	Behind time.Duration `json:"behind,omitempty"`
 	// Unconfirmed is set if a link is down, or some member has not confirmed changes in time.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
@@ -63,7 +60,6 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 			p.Delay = max(p.Delay, l.Delay)
 		}
 		age := time.Duration(e.Stable.Millis) * time.Millisecond
-		p.Behind = max(p.Behind, age)
 		p.Unconfirmed = p.Unconfirmed || l.Down != "" || !e.Stable.Known || age > behindHeartbeats*e.Heartbeat
 	}
 	now := m.source.Now()
@@ -161,7 +157,7 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 		// A peer that records no history cannot answer, so ask it again only rarely. For any other
 		// peer, discard an answer that is too old to be shown as current.
 		pause := interval
-		if keepsNoHistory(s.err) {
+		if s.err == errDisabled {
 			pause = backupEvery
 		} else if time.Since(s.at) > 2*askTimeout {
 			s.peerAnswer = peerAnswer{err: errNoAnswer}

@@ -29,7 +29,7 @@ func (m *Monitor) backUp(ctx context.Context) {
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return p.Peer == m.name })
 	next := max(slices.IndexFunc(peers, func(p peer) bool { return p.Peer > m.name }), 0)
 	for _, p := range slices.Concat(peers[next:], peers[:next]) {
-		if err := m.copyFrom(ctx, p, p.Peer); !keepsNoHistory(err) {
+		if err := m.copyFrom(ctx, p, p.Peer); err != errDisabled {
 			return // after any other error, the next round resumes the copy
 		}
 	}

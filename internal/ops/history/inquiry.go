@@ -58,8 +58,8 @@ const (
 )
 
 var (
-	errNoInquirySupport = errors.New("its release is too old to report this")
-	errWitness          = errors.New("a witness or a removed host may not list keys or clients")
+	errNoResult = errors.New("it cannot report this")
+	errWitness  = errors.New("a witness or a removed host may not list keys or clients")
 )
 
 func serviceOf(member string) string {
@@ -102,22 +102,18 @@ func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in inquiryResu
 	case topicClients:
 		in.Clients = m.clientsFor(q)
 	default:
-		err = errNoInquirySupport
+		err = errNoResult
 	}
 	return in, err
 }
 
-// request wraps q in a request. It also sets LiveStatus, so that a release without inquiries sends
-// a valid response instead of an error.
-func (q *inquiry) request() request { return request{LiveStatus: true, Inquiry: q} }
-
-// flagOldReleases sets errNoInquirySupport on the answers of peers that are too old to support
-// inquiries, and returns answers.
-func flagOldReleases(answers []peerAnswer) []peerAnswer {
+// requireResults sets errNoResult on the answers that have neither an error nor the result of the
+// inquiry, and returns answers.
+func requireResults(answers []peerAnswer) []peerAnswer {
 	for i := range answers {
 		a := &answers[i]
-		if errors.Is(a.err, errNoHistorySupport) || (a.err == nil && a.Insight == nil) {
-			a.err = errNoInquirySupport
+		if a.err == nil && a.Insight == nil {
+			a.err = errNoResult
 		}
 	}
 	return answers
@@ -140,12 +136,12 @@ func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (par
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return memberListEntry(st, p.Peer).Witness })
 	var answers []peerAnswer
 	var asking sync.WaitGroup
-	asking.Go(func() { peers, answers = m.askCluster(ctx, peers, q.request()) })
+	asking.Go(func() { peers, answers = m.askCluster(ctx, peers, request{Inquiry: q}) })
 	own, err := m.answerInquiry(ctx, q)
 	asking.Wait()
 	nouns, absent := health.NounsOf(*st), m.unlinked(st, peers)
 	parts = []hostResult{{&own, nouns.Name(m.name)}}
-	for i, a := range flagOldReleases(answers) {
+	for i, a := range requireResults(answers) {
 		absent.add(peers[i].Peer, a.err)
 		if a.err == nil {
 			parts = append(parts, hostResult{a.Insight, nouns.Name(peers[i].Peer)})

@@ -61,7 +61,7 @@ func TestMissingSharesAreNamed(t *testing.T) {
 		h.linkWith("strict/s", &holder{region: "R", keys: 4}, role.Witness)
 		h.link("old/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // the reply of an old release that does not support this request
 		a, err := New("a/s", "1", h).Activity(t.Context(), "")
-		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from off/s: it is not connected", "No data from old/s: " + errNoInquirySupport.Error()}
+		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from off/s: it is not connected", "No data from old/s: " + errNoResult.Error()}
 		if err != nil || a.Hosts != 2 || a.Reads.Keys[0].Rate != 3 || !slices.Equal(a.Notes, want) {
 			t.Errorf("Activity = %+v, %v; want 3 reads from 2 hosts and the notes %q", a, err, want)
 		}

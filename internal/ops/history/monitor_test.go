@@ -5,7 +5,6 @@ package history
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -128,13 +127,6 @@ func TestReplicasDiffer(t *testing.T) {
 		if got := m.liveStatus(nil).Findings; a.verified != step.verified || len(got) != step.differ {
 			t.Errorf("round %d: verified %d times, %+v; want %d times and %d findings", i, a.verified, got, step.verified, step.differ)
 		}
-	}
-}
-
-func TestOlderMember(t *testing.T) {
-	m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }))
-	if tl, err := m.Timeline(t.Context(), Selection{}); err != nil || !slices.Equal(tl.Notes, []string{"No data from b: its release is too old to record a history"}) {
-		t.Errorf("notes = %q, %v; want a note that b is too old", tl.Notes, err)
 	}
 }
 
@@ -265,10 +257,6 @@ func TestDepartures(t *testing.T) {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
-	}
-	ofOldRelease := Finding{Kind: kindLeft, Subject: "b/lateral", Saw: "b/lateral left"}
-	if got := observedBy("c", []Finding{ofOldRelease})[0].Saw; got != "b stopped or disconnected" {
-		t.Errorf("an older release's event reads %q", got)
 	}
 }
 

@@ -116,8 +116,6 @@ func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	case a.Report != nil:
 		r = *a.Report
 		r.Problems, r.Warnings = r.Problems[:min(len(r.Problems), maxProblems)], r.Warnings[:min(len(r.Warnings), maxProblems)]
-	default:
-		r = reportOfLiveStatus(peer, a.LiveStatus)
 	}
 	r.Host.Name = peer // do not let a peer report under another name
 	return r

@@ -134,7 +134,7 @@ func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry)
 	}
 	absent = absences{}
 	for _, p := range slices.Concat(firstN(copies, maxSources-1), primary) {
-		a := flagOldReleases(askAll(ctx, []peer{p}, q.request()))[0]
+		a := requireResults(askAll(ctx, []peer{p}, request{Inquiry: q}))[0]
 		if a.err == nil && a.Insight.Usage != nil {
 			return a.Insight.Usage.bounded(), p.Peer, nil
 		}

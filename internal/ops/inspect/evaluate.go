@@ -4,11 +4,9 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
-	"lateral/internal/app/web"
 	"lateral/internal/ops/health"
 )
 
@@ -45,13 +43,7 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 		return health.Status{}, a.Err
 	}
 	defer a.Client.Close()
-	verdict, err := a.Client.Cluster(ctx)
-	// An older release does not have this HTTP route, so evaluate the service's status locally
-	// instead.
-	if errors.Is(err, web.ErrRequest) {
-		return health.Evaluate(&a.Status, health.ReportOf(&a.Status, health.Reasons(&a.Status))), nil
-	}
-	return verdict, err
+	return a.Client.Cluster(ctx)
 }
 
 // Settled reports whether a script that waits for the cluster may continue. Evaluate must have been

@@ -143,14 +143,6 @@ func SizeText(size, limit int64) string {
 	return console.Bytes(size) + " of " + console.Bytes(limit)
 }
 
-// sizeOf returns the size to show for a database. Releases up to 86bf055d report only its Memory.
-func sizeOf(d health.Database) int64 {
-	if d.Keys == 0 {
-		return d.Size
-	}
-	return cmp.Or(d.Size, d.Memory)
-}
-
 func isNumbered(d health.Database) bool { return d.Name != d.Region }
 
 // databaseTable returns the table of databases, without the columns that add no information.
@@ -158,7 +150,7 @@ func databaseTable(list []health.Database) *console.Table {
 	// If the table will be truncated, show the largest databases.
 	if len(list) > maxRows {
 		list = slices.Clone(list)
-		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(sizeOf(b), sizeOf(a)) })
+		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(b.Size, a.Size) })
 	}
 	t := &console.Table{Head: []string{"service", "database", "region", "mode", "keys", "memory", "eviction", "evicted", "on disk"}, Right: map[int]bool{4: true, 5: true, 7: true}}
 	plain, oneService := true, true
@@ -170,7 +162,7 @@ func databaseTable(list []health.Database) *console.Table {
 		if d.OnDisk {
 			onDisk = "yes"
 		}
-		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, SizeText(sizeOf(d), d.Limit), d.Policy, fmt.Sprint(d.Evictions), onDisk)
+		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, SizeText(d.Size, d.Limit), d.Policy, fmt.Sprint(d.Evictions), onDisk)
 		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
 		oneService = oneService && d.Service == list[0].Service
 	}

@@ -74,8 +74,6 @@ type Command struct {
 	// reports whether a write request may leave its keys unchanged; nil if the command nearly always
 	// writes
 	isConditional func(args [][]byte) bool
-	// returns the feature of a request that older releases lack; nil for most commands
-	newerFeature func(args [][]byte) string
 	// the command that this subcommand belongs to; nil for a top-level command
 	parent *Command
 }

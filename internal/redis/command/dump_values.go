@@ -52,7 +52,7 @@ func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err 
 		return cache.Value{Bytes: wholeText(v)}, true, nil
 	}
 	if v.Kind == rdb.Stream && len(v.Stream.Groups) > 0 {
-		if err := r.CheckGroups(); err != nil {
+		if err := r.CheckOrder(); err != nil {
 			return cache.Value{}, false, err
 		}
 	}
@@ -61,10 +61,7 @@ func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err 
 	if !distinct {
 		return cache.Value{}, false, errBadData
 	}
-	if e.HasTTLs() {
-		err = r.CheckExtension(keyspace.FieldTTLs)
-	}
-	return e.Value(), e.Len() > 0, err
+	return e.Value(), e.Len() > 0, nil
 }
 
 func wholeText(v *rdb.Value) string {

@@ -98,16 +98,6 @@ func (e expire) parseFieldExpiry(r keyspace.RegionAt, arg []byte) (end fieldExpi
 	return end, nil
 }
 
-// check returns an error if the expiry time would have to be stored, but some node of the region
-// does not support TTLs on hash fields. A time in the past is not stored, since it removes the
-// fields.
-func (end fieldExpiry) check(r keyspace.RegionAt) error {
-	if end.past {
-		return nil
-	}
-	return r.CheckExtension(keyspace.FieldTTLs)
-}
-
 func (end fieldExpiry) event() string {
 	if end.past {
 		return "hdel"
@@ -136,9 +126,6 @@ func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte)
 	names, condition, err := parseFieldsAndCondition(args[3:])
 	if err != nil {
 		return wrongTypeOr(ks, args[1], err)
-	}
-	if err := end.check(r); err != nil {
-		return err
 	}
 	return editEachField(ks, w, args[1], end.event(), names, func(e *collection.Edit, name string) int8 {
 		if !condition.allows(e.Deadline(name), end.deadline) {

@@ -165,9 +165,6 @@ func runHSetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		event = "hset+hdel"
 	} else if q.hasExpiry {
 		event = "hset+hexpire"
-		if err := q.expiry.check(r); err != nil {
-			return err
-		}
 	}
 	return editAndCount(ks, w, args[1], collection.Hash, event, func(e *collection.Edit) int {
 		if !q.allows(e) {
@@ -191,9 +188,6 @@ func runHGetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 				persistField(e, name)
 			}
 		})
-	}
-	if err := q.expiry.check(r); err != nil {
-		return err
 	}
 	return getAndEdit(ks, w, args[1], q.expiry.event(), q.fields, func(e *collection.Edit, name string) { q.expiry.apply(e, name) })
 }

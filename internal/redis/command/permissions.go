@@ -22,6 +22,10 @@ func (cmd *Command) Permissions() (own Permission, subcommands []Permission) {
 	return Permission{cmd.lowerName, cmd.categories(), first, others}, subcommands
 }
 
+// unknownToRules lists the unsupported commands that ACL rules must not mention. All hosts parse the
+// same rules, and a host disables a user whose rules have a name that it does not accept.
+const unknownToRules nameList = "lmovem blmovem sunioncard sdiffcard himport backup"
+
 // IsRefused reports whether name is one of the unsupported commands listed in Refusals that ACL
 // rules may mention.
 func IsRefused(name string) bool { return refusalHint([]byte(name)) != "" && !unknownToRules.has(name) }

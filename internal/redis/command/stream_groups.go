@@ -114,7 +114,7 @@ func createGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err := ks.CheckMemory(); err != nil {
 		return err
 	}
-	if err := ks.Key(args[2]).Region.CheckGroups(); err != nil {
+	if err := checkGroupsSupported(ks, args[2]); err != nil {
 		return err
 	}
 	options, err := parseGroupOptions(args, true)
@@ -282,9 +282,8 @@ func parseXSetID(args [][]byte) (s collection.StreamState, err error) {
 }
 
 func runXSetID(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	// Refuse XSETID while a node runs an earlier release, which would drop the stream's counters
-	// that the command sets.
-	if err := ks.Key(args[1]).Region.CheckGroups(); err != nil {
+	// XSETID sets counters that are stored with the stream's consumer groups.
+	if err := checkGroupsSupported(ks, args[1]); err != nil {
 		return err
 	}
 	wanted, err := parseXSetID(args)

@@ -71,7 +71,6 @@ func NewTable(ofServer map[string][]Command) *Table {
 			cmd.lowerName = strings.ToLower(cmd.Name)
 			cmd.admin = adminCommands.has(cmd.lowerName)
 			cmd.isConditional = conditionOf(cmd.lowerName)
-			cmd.guardNewerFeature()
 			cmd.explainRefusedOptions()
 			if fast[cmd.lowerName] {
 				cmd.Flags |= Fast

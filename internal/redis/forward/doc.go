@@ -40,7 +40,7 @@
 // a flag is one byte. Released versions use the same format, without measurements.
 //
 //	request   settings (a text), then units until the end
-//	settings  flag RESP3, flag read-only user, then the Target's part
+//	settings  flag RESP3, a flag that is always 0, then the Target's part
 //	Target's part for an exact region:
 //	          flag: the region is the selected database; then, until the end, pairs of a text and a byte.
 //	          The byte says what the text is: 0 a prefix of another region, 1 a prefix of this region,
@@ -55,8 +55,7 @@
 //	sample    position in the transaction (from 1), or 0 and the command's name; runs; their ns;
 //	          failed runs; refused calls; list of texts for the slow log
 //
-// A report is sent as a command to publish, with the words "#" and the report. Releases up to a7161a0a
-// skip it, and ignore the time of a unit that has run.
+// A report is sent as a command to publish, with the words "#" and the report.
 //
 // An outcome with neither a reply nor a command to repeat returns its unit to the origin without
 // running it. Only a database's primary sends such outcomes. It is also the only host that is sent

@@ -220,9 +220,7 @@ func (x *Executor) record() (more bool) {
 func (x *Executor) configure(settings string) error {
 	c, r := x.caller, valuecodec.Reader{Rest: settings}
 	c.Out.RESP3 = readFlag(&r)
-	// Ignore the read-only flag. Release c582e3b sets it for its user "reader", whose scripts are
-	// read-only anyway.
-	readFlag(&r)
+	readFlag(&r) // always false
 	c.Out.Limit = min(x.answerLimit(), cache.MaxValue)
 	return x.scope.Configure(r.Rest)
 }

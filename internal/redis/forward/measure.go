@@ -125,7 +125,8 @@ func (s *Sender) Record(u *Unit, m Measurement, reply string, local []command.Sa
 	switch m.time {
 	case timedWithNext:
 	case untimed:
-		s.recordUntimed(u, reply)
+		s.lap.Untimed = true
+		s.lap.Close(s.client, 0, nil, 0)
 	default:
 		s.lap.Close(s.client, time.Duration((m.time-timeOffset)&^(1<<63)), q.Args, len(reply))
 	}

@@ -12,14 +12,6 @@ import (
 // concurrent writes need merging. This is true for Mode=ordered, Mode=exact and Mode=local.
 func (r *Region) OrdersWrites() bool { return r.Ordered || (!r.replicated && !r.invalidated) }
 
-// CheckGroups returns an error unless a consumer group may be created in the region.
-func (r *Region) CheckGroups() error {
-	if err := r.CheckOrder(); err != nil {
-		return err
-	}
-	return r.CheckExtension("consumer groups")
-}
-
 // CheckOrder returns an error if the region cannot support consumer groups. A group delivers each
 // entry to exactly one consumer, which requires a single order of all writes.
 func (r *Region) CheckOrder() error {

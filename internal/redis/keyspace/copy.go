@@ -31,8 +31,7 @@ func (s *Session) copyAs(v *Value, dst Key, event Event, keepSource bool) error 
 	return v.putCopy(s, dst, cmd)
 }
 
-// checkCopy returns an error if the destination region does not support a feature that v uses:
-// consumer groups or field TTLs.
+// checkCopy returns an error if v has consumer groups, and the destination region cannot have any.
 func (v *Value) checkCopy(to *Region) error {
 	if v.isString() || to == v.region {
 		return nil
@@ -42,9 +41,7 @@ func (v *Value) checkCopy(to *Region) error {
 	case err != nil:
 		return err
 	case members.HasGroups():
-		return to.CheckGroups()
-	case members.NextDeadline() != 0:
-		return to.CheckExtension(FieldTTLs)
+		return to.CheckOrder()
 	}
 	return nil
 }

@@ -213,11 +213,6 @@ func (s *Session) Fold(result *collection.Edit) {
 // Store replaces the value at key with result, which must come from Build or
 // collection.Replace(kind). If result is empty, the key is removed.
 func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
-	if result.HasTTLs() {
-		if err := s.Key(key).Region.CheckExtension(FieldTTLs); err != nil {
-			return err
-		}
-	}
 	cmd := cache.Command{Op: cache.Remove}
 	if result.Len() > 0 {
 		cmd = cache.Command{Op: cache.Put, Value: result.Value(), Caller: s.space.events.bits(Event{classOf(kind), event})}

@@ -21,7 +21,7 @@ import (
 //	export    list of mappings, list of on-demand mappings, list of settings, then contents until the end
 //	mapping   database, text prefix, text region
 //	settings  text region, text mode. Unless the region is ordered, also: flag forwarded, an element with
-//	          the default attributes, text Outdated, text error of a put, text error of a removal
+//	          the default attributes, an empty text, text error of a put, text error of a removal
 //	key       text region, text name
 //	content   key, flag found, element. Or: a key with an empty name, then the region's key names,
 //	          terminated by an empty name
@@ -81,7 +81,7 @@ func appendSettings(b []byte, r *Region) []byte {
 		return b
 	}
 	b = commandcodec.AppendElement(append(b, commandcodec.Flag(r.Forwarded)), cache.Element{Attr: r.defaults})
-	b = valuecodec.AppendText(b, r.Outdated())
+	b = valuecodec.AppendText(b, "")
 	for _, op := range []cache.Op{cache.Put, cache.Remove} {
 		refusal := r.Check(cache.Command{Op: op, Key: escape})
 		b = valuecodec.AppendText(b, string(refusalKinds.Join(nil, refusal)))
@@ -99,7 +99,7 @@ func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Re
 	x := g.newExportedRegion(name, mode)
 	forwarded := in.Byte() != 0
 	x.defaults = cmp.Or(commandcodec.ReadElement(in).Attr, x.defaults)
-	x.outdated = strings.Clone(in.Text())
+	in.Text() // always empty
 	_, x.putRefusal = refusalKinds.Split([]byte(in.Text()))
 	_, x.refusal = refusalKinds.Split([]byte(in.Text()))
 	return name, newRegion(Backend{Store: x, Forwarded: forwarded}, 0)

@@ -160,7 +160,6 @@ type exportedRegion struct {
 	originKeyspace *OriginKeyspace
 	name, mode     string
 	defaults       *cache.Attributes
-	outdated       string
 
 	putRefusal, refusal error // errors that the origin's region gives for puts and for other writes
 	undescribed         bool  // the origin has not opened the region yet
@@ -185,7 +184,6 @@ func (r *Region) Conflict() error {
 func (x *exportedRegion) Name() string                  { return x.name }
 func (x *exportedRegion) Mode() string                  { return x.mode }
 func (x *exportedRegion) Attributes() *cache.Attributes { return x.defaults }
-func (x *exportedRegion) Outdated() string              { return x.outdated }
 func (x *exportedRegion) Ahead() int64                  { return x.originKeyspace.home.Database(0).Base.Ahead() }
 func (x *exportedRegion) Acks() bool                    { return false }
 func (x *exportedRegion) Asks() bool                    { return false }

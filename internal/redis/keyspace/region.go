@@ -4,7 +4,6 @@ package keyspace
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -137,20 +136,6 @@ func (r *Region) OftenWaits() bool {
 // HasCommonVersions reports whether a key has the same stamp on every host, so that WATCH can
 // compare stamps across hosts. This is true for ordered regions without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load() }
-
-// CheckExtension returns an error if some host runs a release too old to store a newer kind of
-// collection data, such as consumer groups or field TTLs. Call it before creating such data.
-// feature is its name in the plural, for the error message.
-func (r *Region) CheckExtension(feature string) error {
-	name := r.Outdated()
-	if name == "" {
-		return nil
-	}
-	return errors.New(feature + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
-}
-
-// FieldTTLs is the feature name to pass to CheckExtension before setting a TTL on a hash field.
-const FieldTTLs = "TTLs of hash fields"
 
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }

@@ -24,9 +24,6 @@ type Store interface {
 	Expiring() int // number of elements that have a TTL
 	// FieldStats counts the hashes with a field that expires, and the fields that have expired.
 	FieldStats() (hashes int, expired uint64)
-	// Outdated returns the name of a host whose release is too old to store consumer groups or
-	// field TTLs, or "".
-	Outdated() string
 	// Gone returns how many elements have expired and how many have been evicted.
 	Gone() (expired, evicted uint64)
 

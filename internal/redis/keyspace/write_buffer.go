@@ -271,7 +271,7 @@ func (d *writeBuffer) edited(key *writeBufferKey) cache.Value {
 		key.fork.Restamp(key.element.Stamp)
 		return key.fork.Value()
 	}
-	if flat, ok := edit.Flat(cache.Stamp{}, false, false); ok {
+	if flat, ok := edit.Flat(cache.Stamp{}, false); ok {
 		d.bytes += len(flat.Bytes)
 		return flat
 	}

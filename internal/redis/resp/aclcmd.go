@@ -130,9 +130,6 @@ func runSetUser(c *client, name string, rules []string) error {
 		if err != nil {
 			return nil, wire.Error("ERR " + err.Error())
 		}
-		if err := c.server.checkDatabaseRules(u); err != nil {
-			return nil, err
-		}
 		c.server.log.Info("a client changed a user", "user", name, "client", c.String())
 		return t.entriesChangedBy(rules, u), nil
 	})
@@ -303,9 +300,6 @@ func runLoadUsers(c *client) error {
 	loaded, err := ReadUsers(c.server.users.parser(), path)
 	if err != nil {
 		return fmt.Errorf("%w; no user was changed", err)
-	}
-	if err := c.server.checkDatabaseRules(loaded.Sorted()...); err != nil {
-		return err
 	}
 	c.server.log.Info("a client reloaded the users", "file", path, "client", c.String())
 	c.out.OK()

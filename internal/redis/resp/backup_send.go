@@ -178,9 +178,8 @@ func runLayout(c *client, _ [][]byte) error {
 		c.session.OpenSelected()
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
-	layout.LoadsFiles = c.server.config.Bulk != nil
-	layout.Functions = layout.LoadsFiles && c.server.sharesLibraries()
-	layout.Renumbers, layout.KeysOnly = layout.LoadsFiles, layout.LoadsFiles
+	layout.LoadsFiles, layout.Renumbers, layout.KeysOnly = true, true, true
+	layout.Functions = c.server.sharesLibraries()
 	if c.server.archive != nil {
 		layout.NotKept = c.server.archive.WhyNotKept()
 	}

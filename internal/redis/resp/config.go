@@ -23,15 +23,6 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Mesh carries PUBSUB queries while the cluster has nodes of older releases, which do not support
-// Config.Bus.
-type Mesh interface {
-	// Ask sends a question to the other nodes, and returns the answers that arrive before ctx is
-	// done. Answer registers f to answer the questions of other nodes; f must not block.
-	Ask(ctx context.Context, question string) (answers []string)
-	Answer(f func(question string) string)
-}
-
 // A MemoryLimit gives access to the memory limit of the process.
 type MemoryLimit interface {
 	Status() cache.MemoryStatus
@@ -44,7 +35,6 @@ type MemoryLimit interface {
 type Config struct {
 	Open func(region string) (keyspace.Store, error)
 	Bus  *bus.Bus // carries pub/sub messages between nodes; if nil, they stay on this node
-	Mesh Mesh     // required with a Bus
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region

@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -126,13 +125,8 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 		return keyspace.ErrScriptBusy
 	case cmd.NeedsLibraries(args):
 		return checkLibraryRequest(c, cmd, args)
-	case cmd.Has(command.Swaps):
-		return cmp.Or(c.server.checkPrimaryKnows(cmd), cmd.CheckMemory(c.session))
 	case cmd.Has(command.Executes) && c.tx.runnable():
 		return command.CheckMemoryOfAll(c.session, c.tx.queued)
-	}
-	if err := cmd.CheckRelease(c.session, args); err != nil {
-		return err
 	}
 	return cmd.CheckMemory(c.session)
 }

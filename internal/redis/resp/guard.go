@@ -130,7 +130,7 @@ func (s *Server) guardStep(ctx context.Context, r guard.Request) guard.Outcome {
 		return guard.Outcome{Failure: "this host is a witness, and has no access to keys"}
 	case errors.Is(err, replication.ErrUnsuited):
 		return guard.Outcome{Effects: []string{"The primary cannot tell whether this drops keys."},
-			NotKept: "the primary runs an earlier release, or serves no Redis clients"}
+			NotKept: "the primary serves no Redis clients"}
 	case err != nil:
 		return guard.Outcome{Failure: "the primary has not answered: " + err.Error()}
 	}

@@ -38,7 +38,7 @@ func (s *Server) checkLibraryHosts() error {
 	if !s.sharesLibraries() {
 		return wire.Error("ERR functions need a region with Mode=ordered, through which they reach the other hosts (see docs/jcs/modes.md)")
 	}
-	return s.checkUpgraded("functions")
+	return nil
 }
 
 // checkLibraryRequest applies the checks of a read or write to a request that needs the libraries.

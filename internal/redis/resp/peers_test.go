@@ -5,7 +5,6 @@
 package resp_test
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -276,32 +275,6 @@ func TestMessagesOutlastAResetOfTheLink(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		one.Expect("#1", "PUBLISH", "c", "last")
 		expectMessage(subscriber, "last")
-	})
-}
-
-func TestGoProgramsShareTheChannels(t *testing.T) {
-	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
-		program, subscriber := c.Nodes[2].Channels(), subscriberAt(c, 1)
-		defer program.Hear(func(channel, text string) { program.Publish("c", channel+text) })()
-		time.Sleep(time.Second)
-		one.Expect("#0", "PUBLISH", "a", "b")
-		expectMessage(subscriber, "ab")
-	})
-}
-
-func TestQuestionOutlastsItsLink(t *testing.T) {
-	onTwoHosts(t, func(c *cluster.Cluster, _, _ *respconn.Conn) {
-		reset := sync.OnceFunc(func() { c.Net.Cut(cluster.Addr(1), cluster.Addr(2)) })
-		c.Nodes[2].Channels().Answer(func(question string) string {
-			reset()
-			return question + "!"
-		})
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		answers := c.Nodes[1].Channels().Ask(ctx, "a")
-		if !slices.Equal(answers, []string{"a!"}) || ctx.Err() != nil {
-			c.T.Errorf("Ask = %q, %v; want [a!]", answers, ctx.Err())
-		}
 	})
 }
 

@@ -100,16 +100,9 @@ func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
 	return d.ScriptReply()
 }
 
-// Restrictions returns the rules that another host must apply to the client's scripts. The built-in
-// reader is reported as unrestricted, which is safe because it can only run read-only scripts. That
-// lets its scripts run on a host with release c582e3b, which refuses scripts that carry
-// restrictions.
+// Restrictions returns the rules that another host must apply to the client's scripts.
 func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
-	u := f.c.access.currentUser()
-	if u.Restricted && u.Permissions() == builtIn().reader.Permissions() {
-		u = builtIn().unrestricted
-	}
-	return u, f.c.renames
+	return f.c.access.currentUser(), f.c.renames
 }
 
 func (f forwardClient) Denied(d *acl.Denial) { f.c.access.logDenial(d, "lua") }

@@ -5,7 +5,6 @@ package resp
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -63,12 +62,6 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard, forwarded b
 	topic := bus.Topic{Kind: bus.Channel, Name: string(args[1])}
 	if shard {
 		topic.Kind = bus.ShardChannel
-	}
-	if strings.HasPrefix(topic.Name, bus.Reserved) {
-		return 0, wire.Error("ERR channels that begin with " + bus.Reserved[1:] + " are reserved for the hosts")
-	}
-	if err := s.config.Bus.CheckSize(topic, len(args[2])); err != nil {
-		return 0, err
 	}
 	s.space.Budget().Prepare(len(args[2]))
 	m := message{topic: topic, text: string(args[2])}

@@ -15,8 +15,7 @@ import (
 // stay in order for as long as the primary stays. It therefore postpones the full drain, which gives a host that was only
 // paused the time to return.
 
-// These texts of verbDrain and of its reply are part of the wire format. Releases up to a7161a0a ignore the text, and
-// always drain fully.
+// These texts of verbDrain and of its reply are part of the wire format.
 const (
 	drainRespondingHosts = "responding" // leave the messages for unresponsive hosts in their queues
 	drainIncomplete      = "incomplete" // the reply if there may be such messages

@@ -22,7 +22,6 @@ type listing struct {
 	Names    [][]byte // channel names
 	Patterns [][]byte
 	Counts   []int64 // the number of subscribers of each channel in listingQuery.Of
-	Long     bool    // the listing was too long for one message
 }
 
 // A listingQuery describes a PUBSUB subcommand, in a form that can be sent to another node.
@@ -72,9 +71,6 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 	}
 	s := serverOf(r)
 	peers := s.config.Bus
-	if peers.LegacyPeer() != "" && !r.Session.Transaction().Active() {
-		return compatList(s, r.Session, q)
-	}
 	if hub := peers.Hub(); hub != 0 && !r.Session.Transaction().Active() {
 		return s.listAtHub(r.Session, hub, q)
 	}

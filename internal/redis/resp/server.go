@@ -226,11 +226,6 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 // next process. It may be called only once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.settings.unwatch()
-	if mesh := s.config.Mesh; mesh != nil {
-
-		mesh.Answer(s.subscribers.answer)
-		defer mesh.Answer(nil)
-	}
 	stopFollowingUsers := s.config.Shared.Watch(s.users.follow)
 	defer stopFollowingUsers()
 	// Commands and background work must outlive ctx, so that the shutdown can finish them.

@@ -368,6 +368,16 @@ func (s *Server) requirePass() string {
 // It is "" if access is unrestricted.
 func (s *Server) accessDigest() string { return *s.users.digest.Load() }
 
+// comparedPermissions returns the form of a user's permissions that the checksum covers. That form is
+// part of the protocol, and omits the built-in reader's rules for functions.
+func comparedPermissions(u *acl.User) string {
+	if u.Permissions() != builtIn().reader.Permissions() {
+		return u.Permissions()
+	}
+	rules := acl.Decode(u.Permissions())
+	return acl.Encode(rules[:len(rules)-len(strings.Fields(acl.ReaderFunctionRules))])
+}
+
 // digestOf computes the checksum for accessDigest. It has only two bytes, so that the status output
 // cannot be used to identify a password.
 func digestOf(users acl.Users, renames acl.Renames) string {

@@ -204,11 +204,5 @@ func (m *Region) SetPeerCallbacks(s *region.Settings, acks cache.Acks) {
 			return d
 		}
 	}
-	s.HasLegacyPeer = func() bool {
-		return slices.ContainsFunc(meshes, (*mesh.Mesh).HasLegacyPeer)
-	}
-	s.TakesNotices = func() bool {
-		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Supervisor().TakesNotices() })
-	}
 	s.MaxAbsence = mesh.MaxAbsence
 }

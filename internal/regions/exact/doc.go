@@ -4,7 +4,7 @@
 // (package consensus). The leader executes commands in a Tx, which records their results as
 // effects: puts and removals in the format of package changelog. Every member, including the
 // leader, changes its state only by applying committed effects. Nothing is evicted. The expiry of
-// keys and of hash fields (extensions.go) is replicated as effects too.
+// keys and of hash fields (field_expiry.go) is replicated as effects too.
 //
 // A command takes this path, which is also a good reading order:
 //

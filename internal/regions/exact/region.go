@@ -60,7 +60,6 @@ type Region struct {
 	c            Config
 	name         string // host/service
 	handler      atomic.Pointer[Handler]
-	outdated     atomic.Pointer[string] // name of a process with an older release; see Outdated
 	hits, misses atomic.Uint64
 	// growth in bytes of the last write that was rejected because of MaxBytes
 	refusedBytes atomic.Int64

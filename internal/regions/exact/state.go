@@ -31,11 +31,7 @@ type state struct {
 	// while a snapshot is being loaded, the state that it will replace; otherwise nil
 	previous *state
 
-	extended int // number of elements that have field TTLs or consumer groups
-	// extendedTouched reports whether the last call of apply wrote or removed an element with field
-	// TTLs or consumer groups.
-	extendedTouched bool
-	expiredFields   uint64
+	expiredFields uint64
 }
 
 func newState() *state {
@@ -45,7 +41,7 @@ func newState() *state {
 // clone returns a copy-on-write copy of s. Copying a B-tree modifies the original, so the caller
 // needs exclusive access to s.
 func (s *state) clone() *state {
-	return &state{byHash: s.byHash.Copy(), byExpiry: s.byExpiry.Copy(), byFieldExpiry: s.byFieldExpiry.Copy(), extended: s.extended, bytes: s.bytes, lastStamp: s.lastStamp}
+	return &state{byHash: s.byHash.Copy(), byExpiry: s.byExpiry.Copy(), byFieldExpiry: s.byFieldExpiry.Copy(), bytes: s.bytes, lastStamp: s.lastStamp}
 }
 
 // hashOf returns the position of key in state.byHash, which also serves as the cursor of a scan.
@@ -94,7 +90,7 @@ func (s *state) set(key string, e *cache.Element) (found bool) {
 	if at, ok := expiryEntry(e); ok {
 		s.byExpiry.Set(at)
 	}
-	s.indexExtensions(old.Element, e)
+	s.indexFieldExpiry(old.Element, e)
 	return found
 }
 
@@ -116,7 +112,6 @@ func (s *state) remove(op cache.Op, name string) (n int) {
 		s.byHash.Clear()
 		s.byExpiry.Clear()
 		s.byFieldExpiry.Clear()
-		s.extended = 0
 	case op != cache.Remove || cache.IsPrefix(name):
 		for e := range s.byHash.Copy().Scan {
 			if removalCovers(op, name, e.Element) {
@@ -145,9 +140,7 @@ func removalCovers(op cache.Op, name string, e *cache.Element) bool {
 // record in which a tag takes the place of the region number. The low kindBits of the tag hold one
 // of the kinds below, and the remaining bits hold effectVersion.
 //
-// A member stops applying the log at a tag that it does not know. A release that writes a new tag
-// must therefore raise needsVersion in package consensus, which keeps older members out of the
-// group.
+// A member stops applying the log at a tag that it does not know.
 const (
 	effectPlain = iota // a put of a whole value, or a removal
 	effectDelta        // a put whose value is merged into the existing collection
@@ -156,7 +149,7 @@ const (
 	effectTouch
 	effectExpired // the removal of an expired key
 	// the removal of the hash fields that are due at the time in the effect's value; see
-	// extensions.go
+	// field_expiry.go
 	effectFieldsExpired
 )
 
@@ -195,7 +188,6 @@ var errEncoding = errors.New("malformed data of an exact region")
 // apply applies encoded effects to s, and passes the resulting events to notify unless it is nil.
 // Elements whose attributes equal attr share that pointer.
 func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.Event)) error {
-	s.extendedTouched = false
 	for effects != "" {
 		c, tag, rest, err := changelog.Decode(effects, writerID, attr)
 		if err != nil {

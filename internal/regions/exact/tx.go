@@ -257,9 +257,6 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 		if e.Value, delta, err = applyEdit(&e, old); err != nil {
 			return err
 		}
-		if err := tx.checkExtension(&e, old); err != nil {
-			return err
-		}
 	}
 	// Enforce the region's limits. A write that does not grow the region is allowed even when it is
 	// full.
@@ -293,7 +290,7 @@ func applyEdit(e, old *cache.Element) (cache.Value, *collection.Delta, error) {
 		}
 		edit = whole.Copy()
 	}
-	if flat, ok := edit.Flat(cache.Stamp{}, false, false); ok {
+	if flat, ok := edit.Flat(cache.Stamp{}, false); ok {
 		return flat, nil, nil
 	}
 	onto := edit.Base()

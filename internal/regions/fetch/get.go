@@ -59,7 +59,7 @@ func New(m *mesh.Mesh, c Config) *Fetcher {
 		mesh.Frame{Type: frameGet, Name: "get", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
 		mesh.Frame{Type: frameReply, Name: "reply", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
 		mesh.Frame{Type: frameTouches, Name: "touches", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
-		mesh.Frame{Type: frameUses, Name: "uses", Needs: role.Full, Since: usesVersion, Limit: maxUsesFrame, Receive: f.receiveUses},
+		mesh.Frame{Type: frameUses, Name: "uses", Needs: role.Full, Limit: maxUsesFrame, Receive: f.receiveUses},
 	)
 	m.AddTask(f.publishTouches)
 	m.On.Status.Add(f.touches.export)
@@ -219,8 +219,8 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 	defer l.Out.ReleaseFrontier()
 	reply := binary.BigEndian.AppendUint64(nil, number)
 	if r := f.mesh.ExistingRegion(name); r != nil && f.mayAnswer(r) { // a get creates no region
-		if c, ok := replyOf(r, f.c.Now().UnixMilli(), key); ok && !l.HidesFromGet(r, &c.Element.Value) {
-			reply = l.AppendRecord(reply, &c)
+		if c, ok := replyOf(r, f.c.Now().UnixMilli(), key); ok && !l.Forbids(r) {
+			reply = mesh.AppendRecord(reply, &c)
 		}
 	}
 	l.Out.Queue(mesh.AppendFrame(nil, frameReply, reply))

@@ -195,32 +195,3 @@ func TestFetchDuringSwap(t *testing.T) {
 		b.Stop()
 	})
 }
-
-// A peer older than version 7 cannot decode LifeFrom or Written. Replies to it omit both, and
-// adjust MaxLife to keep the expiry time.
-func TestAnswerToOldPeer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
-		a, b := two(t, n)
-		now := time.Now().UnixMilli()
-		attr := cache.Attributes{Lateral: true, MaxLife: time.Minute, MaxIdle: -1, LifeFrom: cache.StampAt(now+1000, 1).Time, Written: cache.StampAt(now-1, 2)}
-		a.State.Lock()
-		a.State.KeepLocked(cache.Element{Key: "k", Attr: &attr, Stamp: cache.StampAt(now, 1), Accessed: now})
-		a.State.Unlock()
-		for host, version := range map[int]int{3: 5, 4: 7} {
-			want := attr
-			if version < 7 {
-				want.MaxLife, want.LifeFrom, want.Written = 61*time.Second, 0, cache.Stamp{}
-			}
-			c := meshtest.Greet(t, n, host, a, func(h *meshtest.Hello) { h.Version = version })
-			c.Write(meshtest.Frame(frameGet, uint64(1), "State", "k"))
-			got, _, _, err := changelog.Decode(string(c.Await(t, frameReply)[8:]), 0, nil)
-			if err != nil || *got.Element.Attr != want {
-				t.Errorf("version %d is answered %+v, %v; want %+v", version, got.Element.Attr, err, want)
-			}
-			c.Close()
-		}
-		a.Stop()
-		b.Stop()
-	})
-}

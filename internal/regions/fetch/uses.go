@@ -14,7 +14,6 @@ import (
 const frameUses mesh.FrameType = 69
 
 const (
-	usesVersion = 9
 	// maxUsesFrame is large enough for the read counts of all shards, even if each shard's report
 	// ends with a key of maximum length.
 	maxUsesFrame = 4 << 20
@@ -33,7 +32,7 @@ func (f *Fetcher) SendUses(region string, uses []byte) {
 	name := valuecodec.AppendText(nil, region)
 	frame := slices.Concat(mesh.AppendHeader(nil, frameUses, len(name)+len(uses)), name, uses)
 	for _, l := range f.memberList.Links() {
-		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() && l.MayHoldReplica(f.mesh.ExistingRegion(region)) {
+		if l.Receives() && l.Member().Mode(region).Replicated() && l.MayHoldReplica(f.mesh.ExistingRegion(region)) {
 			l.Out.Offer(frame, maxTouchWait)
 		}
 	}

@@ -56,7 +56,7 @@ func TestLeaseFollowsMembershipFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := started(t, n, 1)[0]
-		p := meshtest.Greet(t, n, 2, s, meshtest.Current)
+		p := meshtest.Greet(t, n, 2, s)
 		for _, added := range []uint64{7, 8} {
 			synctest.Wait()
 			s.Frontier().Linked(cache.NodeID(added), true)
@@ -83,7 +83,7 @@ func TestReportedMembersMustGrantLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := started(t, n, 1)[0]
-		p := meshtest.Greet(t, n, 2, s, meshtest.Current)
+		p := meshtest.Greet(t, n, 2, s)
 		sendMembership := func(third ...any) {
 			counting := []byte{byte(converge.Counting), 1}
 			p.Write(meshtest.Frame(meshtest.Reckon, append([]any{uint64(1), counting, uint64(102), counting}, third...)...))

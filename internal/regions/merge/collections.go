@@ -31,15 +31,9 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 		return true
 	}
 	// A value that is not a collection needs no merge by member if it simply replaces the
-	// collection, or if the stored hash has to be converted for an older peer.
-	if !store.IsCollection(&c.Value) {
-		if replacesCollection(&incoming, &w.Prev) || l.followsEmptied(&incoming, &w.Prev) {
-			return false
-		}
-		d.Flattened = l.flattenForLegacyPeer(&incoming, w)
-		if d.Flattened {
-			return false
-		}
+	// collection.
+	if !store.IsCollection(&c.Value) && (replacesCollection(&incoming, &w.Prev) || l.followsEmptied(&incoming, &w.Prev)) {
+		return false
 	}
 	var current cache.Element // the version shared with peers; Attr is nil if there is none
 	if !w.Prev.SharedStamp().IsZero() && !outlivesExpiry(&incoming, &w.Prev.Element) {
@@ -108,7 +102,7 @@ func (l *Layer) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
 		// A partial change to a collection that is missing here needs a sync to fetch the rest.
 		return !c.Replaced.IsZero()
 	}
-	if store.IsCollection(&current.Value) == store.IsCollection(&c.Value) || l.peers.HasLegacy() {
+	if store.IsCollection(&current.Value) == store.IsCollection(&c.Value) {
 		return false
 	}
 	if c.Origin == cache.FromSync {
@@ -130,7 +124,7 @@ func (l *Layer) removalNeedsSync(deleted, surviving *cache.Element, removal cach
 		return true
 	}
 	h, ok := deleted.Value.Held.(History)
-	return ok && surviving.Value.Form == cache.FormHash && !removal.Before(h.Born()) && !l.peers.HasLegacy()
+	return ok && surviving.Value.Form == cache.FormHash && !removal.Before(h.Born())
 }
 
 // replacesCollection reports whether incoming, which is not a collection, completely replaces the

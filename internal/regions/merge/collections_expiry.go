@@ -33,7 +33,7 @@ func (l *Layer) ExpiryTombstone(rec *store.Record) (stamp, written cache.Stamp) 
 // would bring the member back.
 func (l *Layer) mayBeProlonged(rec *store.Record) bool {
 	members := rec.Collection()
-	if members == nil || rec.Attr.LifeFrom <= cache.OwnLife || l.peers.HasLegacy() {
+	if members == nil || rec.Attr.LifeFrom <= cache.OwnLife {
 		return false
 	}
 	return members.LastRemoval() <= l.Stable()

@@ -19,7 +19,7 @@ import (
 // is applied in place directly follows the stored version, so it cannot collide.
 //
 // Only the node that wrote later detects the collision. It needs only the stamp of the peer's
-// write, so the peer may run any release. A later write that is not dependent is no collision,
+// write. A later write that is not dependent is no collision,
 // because it would have replaced the value on a single server too.
 
 // A dependentWrite summarizes a series of this node's read-modify-write operations (such as INCR)

@@ -33,11 +33,10 @@ const (
 // A Decision is the result of a merge. It is passed as an out parameter because it is too large to
 // return cheaply.
 type Decision struct {
-	Action    Action
-	Record    store.Record
-	Reply     cache.Reply
-	Counts    bool // the change counts as a received put
-	Flattened bool // the stored hash was re-encoded as a single string for an older peer
+	Action Action
+	Record store.Record
+	Reply  cache.Reply
+	Counts bool // the change counts as a received put
 }
 
 func (d *Decision) set(action Action, stamp cache.Stamp) {

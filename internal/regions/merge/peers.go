@@ -16,11 +16,6 @@ type Peers struct {
 	// the region's default.
 	MaxAbsence time.Duration
 
-	// Renews reports whether this node is responsible for giving newer stamps to the old elements
-	// of a writer, so that older releases do not drop them (compat.go). A nil function counts as
-	// false.
-	Renews func(writer cache.NodeID) bool
-
 	// Stable returns the time (cache.Stamp.Time) up to which every node that holds the region has
 	// received every change, or 0 if that is unknown. Tombstones up to that time can be purged. A
 	// nil function counts as 0.
@@ -44,15 +39,7 @@ type Peers struct {
 	// Alone reports whether no other node holds the region or is expected to, in which case no
 	// change can have been missed. A nil function counts as false.
 	Alone func() bool
-
-	// HasLegacyPeer reports whether the region is shared with a node of an older release that
-	// cannot version a TTL separately from the value. Expire then rewrites the element like a put.
-	// A nil function counts as false.
-	HasLegacyPeer func() bool
 }
-
-// HasLegacy reports whether some peer is too old to version a TTL separately from the value.
-func (p *Peers) HasLegacy() bool { return p.HasLegacyPeer != nil && p.HasLegacyPeer() }
 
 func (p *Peers) alone() bool { return p.Alone != nil && p.Alone() }
 

@@ -100,7 +100,6 @@ type Pass struct {
 	now     int64
 	oldest  int64 // start of the retention period (Unix ms)
 	horizon int64 // tombstones before this time may be purged (Unix ms)
-	renews  func(writer cache.NodeID) bool
 }
 
 // BeginPass starts a pass over the table.
@@ -111,7 +110,7 @@ func (l *Layer) BeginPass(now int64) Pass {
 	retention := l.peers.RetentionOf(l.retention).Milliseconds()
 	oldest := now - retention - retention/50 // Add 2% as a margin for clocks that differ.
 	horizon := max(oldest, cache.Stamp{Time: l.Stable()}.UnixMilli())
-	return Pass{layer: l, now: now, oldest: oldest, horizon: horizon, renews: l.renewsInPass()}
+	return Pass{layer: l, now: now, oldest: oldest, horizon: horizon}
 }
 
 // DropHidden removes the replicated version that the local value rec hides, if that version can be

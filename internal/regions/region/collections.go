@@ -23,7 +23,7 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 	edit := c.Value.Held.(*collection.Edit)
 	continues := continuesCollection(w, edit.Kind())
 	if !continues || edit.Replaces() {
-		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.settings.HasLegacy(), r.members().KeepsRemoved())
+		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.members().KeepsRemoved())
 		if ok {
 			c.Value = flat
 			return stamp, false

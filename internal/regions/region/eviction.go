@@ -25,11 +25,6 @@ func isEvictionNotice(c *cache.Command) bool {
 // sendEvictionNotice implements store.Hooks.Chosen. It asks the peers to evict the given version of
 // a key.
 func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int64) {
-	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
-		// An older peer would treat the notice as a removal, and delete the element from its disk
-		// too.
-		return
-	}
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == SendRemoval {
 			notice := x.removal(cache.Remove, key, store.Successor(stamp))

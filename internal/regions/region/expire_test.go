@@ -189,9 +189,8 @@ func TestRetention(t *testing.T) {
 	g.mustAudit()
 }
 
-// Elements older than the tombstone retention period are kept, and accepted from peers. Older
-// releases would drop them, so one responsible node renews their timestamps.
-func TestRenewal(t *testing.T) {
+// Elements older than the tombstone retention period are kept, and accepted from peers.
+func TestElementsOutliveTheRetention(t *testing.T) {
 	day := int64(24 * 3600 * 1000)
 	for _, c := range []struct {
 		attr cache.Attributes
@@ -202,60 +201,15 @@ func TestRenewal(t *testing.T) {
 			t.Errorf("%+v keeps tombstones for %d days, want %d", c.attr, got/day, c.want)
 		}
 	}
-	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Renews: func(writer cache.NodeID) bool { return writer == 2 }, Stable: func() uint64 { return stable }}})
-	for _, key := range []string{"own", "of 2", "of 3"} {
-		writer := cache.NodeID(3)
-		if key == "of 2" {
-			writer = 2
-		}
-		if key == "own" {
-			g.put(key, "v")
-		} else {
-			g.arrives(key, "v", at(1, writer))
-		}
-	}
-	g.pass(time.Duration(45*day+day) * time.Millisecond)
+	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Stable: func() uint64 { return at(45*day, 0).Time }}})
+	g.put("own", "v")
+	g.arrives("of 3", "v", at(1, 3))
+	g.pass(time.Duration(91*day) * time.Millisecond)
 	g.Shrink(g.now)
-	if e := g.shares()["of 2"]; e.Stamp != at(1, 2) {
-		t.Errorf("renewed while a member may be disconnected: %+v", e)
-	}
-	// The renewed timestamp is the stable time, up to which all nodes have all changes. Any write
-	// that this node has not yet received therefore still wins.
-	stable = at(45*day, 0).Time
-	g.peers.take()
-	g.Shrink(g.now)
-	if e := g.shares()["of 2"]; e.Stamp != (cache.Stamp{Time: stable, Node: g.clock.Node}) || g.peers.take() != "put of 2=v" {
-		t.Errorf("element = %+v, want it renewed at the stable time and sent", e)
-	}
-	g.see("of 3", "v") // kept, although no node has renewed it
-	g.pass(time.Duration(45*day) * time.Millisecond)
-	g.Shrink(g.now)
-	g.see("of 2", "v")
+	g.see("own", "v")
 	g.see("of 3", "v")
 	g.arrives("late", "v", at(1, 3))
 	g.see("late", "v")
-	if e := g.shares()["of 3"]; e.Stamp != at(1, 3) {
-		t.Errorf("renewed an element that this node is not responsible for: %+v", e)
-	}
-	g.mustAudit()
-}
-
-func TestRenewalKeepsTheTTL(t *testing.T) {
-	stable := uint64(0)
-	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * time.Hour, Peers: merge.Peers{Renews: func(cache.NodeID) bool { return true }, Stable: func() uint64 { return stable }}})
-	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: lasting(50 * time.Hour)})
-	for range 50 {
-		g.pass(time.Hour)
-		stable = cache.StampAt(g.now-1, 0).Time
-		g.Shrink(g.now)
-		if e := g.shares()["k"]; g.now-e.Stamp.UnixMilli() > (10 * time.Hour).Milliseconds() {
-			t.Fatalf("an older build would drop %+v", e)
-		}
-	}
-	g.see("k", "v")
-	g.pass(second)
-	g.see("k", "")
 	g.mustAudit()
 }
 

@@ -97,9 +97,6 @@ func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
 // applyDecision applies a decision of the merge layer to memory, the journal, the tiers and the
 // watchers.
 func (r *Region) applyDecision(c *cache.Command, w *store.Write, d *merge.Decision) {
-	if d.Flattened {
-		r.journal.stored(&w.Prev)
-	}
 	rec := &d.Record
 	switch d.Action {
 	case merge.StoreValue:

@@ -20,7 +20,7 @@ func (r *Region) InPlace() bool { return r.log != nil && !r.watchers.Want(store.
 // holdsOrdinary reports whether the entry is a live, replicated string for which a write only has
 // to change the bytes and the stamp.
 func (u *inPlaceWrite) holdsOrdinary() bool {
-	r, e := u.region, u.Entry
+	e := u.Entry
 	if e == nil || !e.HasValue() {
 		// Overwriting a tombstone moves the entry to another eviction heap and changes the table's
 		// counters. It may also require a merge with a removed hash.
@@ -44,10 +44,6 @@ func (u *inPlaceWrite) holdsOrdinary() bool {
 	if !a.Written.IsZero() {
 		// The element got its stamp from a merge of hashes, and Written holds its original stamp. A
 		// new write must not inherit that.
-		return false
-	}
-	if a.LifeFrom != 0 && r.settings.HasLegacy() {
-		// A peer of an older release ignores LifeFrom, so the TTL must count from the new stamp.
 		return false
 	}
 	// Leave an expired element to the general path. Its expiry must be reported, and the write must
@@ -128,12 +124,8 @@ func (u *inPlaceWrite) canAdd(key string, attr *cache.Attributes) bool {
 // canRewrite reports whether a patch can leave the entry with the attributes of a TTL-preserving
 // write.
 func (u *inPlaceWrite) canRewrite() bool {
-	if u.hasKeptTTLAttr() {
-		return true
-	}
-	// The patch replaces the default attributes with Attributes.Kept, which sets LifeFrom. A peer
-	// of an older release does not understand that field.
-	return u.Entry.Attr() == u.region.attrs.Default && !u.region.settings.HasLegacy()
+	// The patch replaces the default attributes with Attributes.Kept.
+	return u.hasKeptTTLAttr() || u.Entry.Attr() == u.region.attrs.Default
 }
 
 // canReceive reports whether a peer's put directly replaces the entry's version and has not

@@ -57,7 +57,7 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
-	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, takesNotices: s.TakesNotices}
+	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr}
 	r.tiers = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr}
 	r.bind()
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention

@@ -109,12 +109,6 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 // needsPlainTTL reports whether the TTL of a write by this node must count from the write's own
 // stamp. Otherwise the TTL keeps a separate start time and version in Attributes.LifeFrom.
 func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
-	if a.LifeFrom == 0 {
-		return false // The TTL already counts from the stamp.
-	}
-	if r.settings.HasLegacy() {
-		return true
-	}
 	// LifeFrom is OwnLife if the write would keep an existing TTL, as INCR does. In a merge, such a
 	// TTL loses against any TTL that was set explicitly. If the key's previous element has expired
 	// or been removed here, a peer may still hold it, and its old TTL would then be applied to the

@@ -46,10 +46,6 @@ type Settings struct {
 	// the region holds sessions, so the Budget evicts from other regions first
 	Session bool
 
-	// TakesNotices reports whether every member can distinguish an eviction notice from a removal
-	// (eviction.go). A nil function counts as false.
-	TakesNotices func() bool
-
 	// RegionAdapter, if set, makes the region an adapter for a database; see the type
 	// RegionAdapter. It is called to adjust the table's configuration. A replicated adapter detects
 	// no collisions, defers no writes, and maintains its digest only on demand.

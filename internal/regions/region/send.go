@@ -17,11 +17,10 @@ import (
 
 // auxiliaries sends a region's changes to its peers, disks and remote tiers.
 type auxiliaries struct {
-	region       string
-	mode         coherence.Mode
-	defaults     *cache.Attributes
-	bound        atomic.Pointer[[]*Binding] // the list is replaced, never modified
-	takesNotices func() bool                // reports whether all members understand eviction notices; may be nil
+	region   string
+	mode     coherence.Mode
+	defaults *cache.Attributes
+	bound    atomic.Pointer[[]*Binding] // the list is replaced, never modified
 	// doubtedUpTo is the stamp time up to which evicted elements may be outdated, and so are not
 	// written to disk. It is 0 unless the disks have been cleared; see
 	// Region.MarkDisksStaleIfMissed.

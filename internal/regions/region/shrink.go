@@ -18,13 +18,13 @@ func (r *Region) Shrink(now int64) int {
 	left := r.settings.MaxPerShrink
 	expiry := r.mem.Horizon(now)
 	r.noteExpiry(expiry)
-	var again, over, purgeable []string
+	var over, purgeable []string
 	// This cheap filter avoids building a record for entries that need no work.
 	needsVerdict := func(e *store.Entry) bool {
 		if r.mem.Unwritten(e) {
 			return false
 		}
-		return idle || !e.HasValue() || e.Hidden() != nil || e.Expired(expiry) || e.HasRemovedMembers() || pass.MayRenew(e.Stamp())
+		return idle || !e.HasValue() || e.Hidden() != nil || e.Expired(expiry) || e.HasRemovedMembers()
 	}
 	n := r.mem.SweepSome(needsVerdict, func(rec *store.Record) store.Verdict {
 		pass.DropHidden(rec)
@@ -62,9 +62,6 @@ func (r *Region) Shrink(now int64) int {
 			if c := rec.Collection(); c != nil && c.RemovedBytes() > 0 {
 				purgeable = append(purgeable, rec.Key)
 			}
-			if len(again) < maxRenewed && pass.Renews(rec) {
-				again = append(again, rec.Key)
-			}
 			return store.Keep
 		}
 		r.Merge().RemoveFromDigest(rec)
@@ -78,7 +75,6 @@ func (r *Region) Shrink(now int64) int {
 	}
 	pass.End()
 	r.mem.Evict() // The sweep may have exceeded the limit on tombstones.
-	r.renew(now, again)
 	r.versions.expire(now)
 	r.mem.DropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))

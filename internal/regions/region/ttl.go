@@ -46,18 +46,6 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	rec.Accessed = max(rec.Accessed, now)
 
 	own := cache.Command{Origin: c.Origin, Key: c.Key, Caller: c.Caller, More: c.More}
-	replicated := r.mode.Replicated() && rec.Shared
-	if replicated && r.settings.HasLegacy() && rec.Collection() == nil {
-		// A peer of an older release accepts a new TTL only together with a newer value, so rewrite
-		// the element.
-		attr := *rec.Attr
-		attr.LifeFrom = 0
-		own.Op = cache.Put
-		own.Value, own.Attr = rec.Value, &attr
-		rep, _ := r.putLocked(now, &own, hash)
-		rep.Found = true
-		return rep
-	}
 	// Watchers should see an existing key, even if the element was not in memory.
 	w.Live = true
 	// Use the form with a version per member, because other replicas merge the change.

@@ -217,28 +217,6 @@ func TestShortenedTTLStaysExpired(t *testing.T) {
 	}
 }
 
-// While a legacy peer is present, a TTL change is stored as a new write, because that peer cannot
-// version a TTL separately from its value.
-func TestTTLForOldMembers(t *testing.T) {
-	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{HasLegacyPeer: func() bool { return true }}})
-	before := g.put("k", "v").Stamp
-	g.pass(time.Second)
-	if !g.expireIn("k", time.Minute) {
-		t.Error("Expire did not find the key")
-	}
-	e, _ := g.Get(g.now, "k")
-	if !before.Before(e.Stamp) || e.Attr.LifeFrom != 0 {
-		t.Errorf("element = %+v %+v, want a newer stamp and no LifeFrom", e, e.Attr)
-	}
-	g.lives("k", time.Minute)
-	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("2"), Attr: e.Attr.WithLife(&e)})
-	if e, _ := g.Get(g.now, "k"); e.Attr.LifeFrom != 0 {
-		t.Errorf("attributes = %+v, want no LifeFrom", e.Attr)
-	}
-	g.lives("k", time.Minute)
-	g.mustAudit()
-}
-
 // An element whose TTL is extended repeatedly can outlive the tombstone retention period.
 func TestProlongedOutlivesRetention(t *testing.T) {
 	alone := false

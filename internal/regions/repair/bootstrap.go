@@ -253,9 +253,6 @@ func (s *syncer) finishChunk(whole bool) {
 func (s *syncer) receiveShare(o *outgoingSync, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
 	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
-	if s.l.process.Version < mesh.HealthVersion { // newer peers announce their copy of the region in a separate frame
-		s.rp.NoteDonor(o.r.Name(), s.l.Link.Member())
-	}
 	return sc.Err()
 }
 

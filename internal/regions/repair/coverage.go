@@ -24,9 +24,6 @@ import (
 // been compared. At the end of a round, it also gains what the peer's coverage was when the round
 // began.
 
-// coverageVersion is the first protocol version with coverage frames.
-const coverageVersion = 8
-
 // A PersistentRegion is a replicated Region that can be merged with one that was restored from files.
 type PersistentRegion interface {
 	mesh.Region
@@ -40,9 +37,6 @@ type PersistentRegion interface {
 	// Deny strips from a peer's element whatever has been removed on this node, and returns the
 	// change that removes it at the peer. See region.Region.Deny.
 	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
-	// DropIf drops the live elements whose stamps satisfy gone, without telling peers, and returns
-	// their number.
-	DropIf(gone func(cache.Stamp) bool) int
 	// DropChanges drops the elements and the tombstones whose stamps satisfy gone, and returns
 	// their number.
 	DropChanges(gone func(cache.Stamp) bool) int
@@ -65,7 +59,6 @@ type coverages struct {
 	// regions that have dropped elements without removing them, and have not been compared since
 	withdrawn map[string]bool
 	drops     map[string]uint64 // number of WithdrawCoverage calls for each region
-	inUse     bool              // true once a peer has sent a coverage, or ExpectOldData has been called
 }
 
 // A peerCoverage is the content of a coverage frame: the writes that a peer has received for one
@@ -208,17 +201,10 @@ func (rp *Repairer) WithdrawCoverage(region string) {
 }
 
 // coverageFrames returns the payload of a coverage frame for each region that is merged with the
-// peer. A peer older than mesh.AgelessVersion gets none, unless one side keeps files or coverages
-// are already in use.
+// peer.
 func (l *link) coverageFrames(extraFlags byte) (frames [][]byte) {
 	rp := l.rp
-	rp.coverages.mu.Lock()
-	inUse := rp.coverages.inUse || rp.c.Persists
-	rp.coverages.mu.Unlock()
-	if l.process.Version < coverageVersion || !rp.c.Receive || !l.process.Receive {
-		return nil
-	}
-	if !inUse && !l.process.Persists && l.process.Version < mesh.AgelessVersion {
+	if !rp.c.Receive || !l.process.Receive {
 		return nil
 	}
 	all, lacking := rp.Coverages(), rp.restartWait.encodeLacking()
@@ -293,7 +279,6 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	}
 	maps.DeleteFunc(theirs.Writers, ahead)
 	rp.coverages.mu.Lock()
-	rp.coverages.inUse = true
 	theirs.basis.drops = rp.coverages.drops[name]
 	rp.coverages.mu.Unlock()
 	theirs.loading = rp.mesh.ExistingRegion(name) == nil || !rp.supervisor.IsFilled(name)
@@ -421,7 +406,6 @@ func (rp *Repairer) ExpectOldData() {
 	regions := rp.c.Regions()
 	rp.coverages.mu.Lock()
 	defer rp.coverages.mu.Unlock()
-	rp.coverages.inUse = true
 	for _, r := range regions {
 		rp.coverages.ofLocked(r.Name()).Restored = true
 	}

@@ -162,7 +162,7 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	if d.payload == nil {
 		d.payload = valuecodec.AppendText(nil, d.region.Name())
 	}
-	d.payload = d.l.Link.AppendRecord(d.payload, &denial)
+	d.payload = mesh.AppendRecord(d.payload, &denial)
 	return !c.Element.Stamp.IsZero()
 }
 

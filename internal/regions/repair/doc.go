@@ -78,7 +78,7 @@
 // # Restored regions
 //
 // A node that has restored a region from its files may hold elements that its peers have since
-// removed, and whose tombstones have expired. From protocol version 8 on, each side therefore sends
+// removed, and whose tombstones have expired. Each side therefore sends
 // its coverage, a version vector of the writes that it has received, when a link comes up and when
 // a round begins. If the receiver's coverage includes an element or collection member of which the
 // receiver has no trace, the receiver must have removed it. Until both sides have completed a

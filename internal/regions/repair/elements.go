@@ -64,7 +64,7 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 				}
 				p = valuecodec.AppendText(nil, r.Name())
 			}
-			p = s.l.Link.AppendRecord(p, &c)
+			p = mesh.AppendRecord(p, &c)
 			n++
 		}
 	}
@@ -76,7 +76,7 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 
 func (l *link) warnOversized(region, key string) {
 	l.oversized.Do(func() {
-		l.rp.c.Logger.Warn("a peer has an earlier release or another mode, and is not sent keys of more than 64 MiB",
+		l.rp.c.Logger.Warn("a peer has another mode, and is not sent keys of more than 64 MiB",
 			"peer", l.Link.Name(), "region", region, "key", key)
 	})
 }

@@ -26,7 +26,7 @@ import (
 //	34 share     uvarint sync; uvarint number of elements that follow
 //	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
 //	51 coverage  text region; byte flags (1: the region serves clients, and is complete; 2: it has evicted, and keeps no files;
-//	             4: a merge may have hidden elements from the receiver's current sync; earlier releases ignore this flag);
+//	             4: a merge may have hidden elements from the receiver's current sync);
 //	             uint64 time of the newest write in the sender's files while it lacks other members' files, else 0;
 //	             text: JSON list of the members whose files the sender lacks (name, until, missing), or empty;
 //	             byte (1: some data was restored from files); uint64 time of the newest evicted version;
@@ -68,6 +68,6 @@ func (rp *Repairer) frames() []mesh.Frame {
 		{Type: frameShare, Name: "share", Needs: role.Any, Receive: queue},
 		{Type: frameLater, Name: "later", Needs: role.Any, Receive: queue},
 		{Type: frameElements, Name: "elements", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
-		{Type: frameCoverage, Name: "coverage", Needs: role.Any, Since: coverageVersion, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
+		{Type: frameCoverage, Name: "coverage", Needs: role.Any, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
 	}
 }

@@ -59,7 +59,7 @@ func (rp *Repairer) fullSyncIfOutdated(l *link, region string, theirs *peerCover
 func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
 	s := rp.restartWait.files()
 	own := s.Coverages[region]
-	if !theirs.serving || l.process.Version < mesh.AgelessVersion || theirs.lacks(rp.storedName()) {
+	if !theirs.serving || theirs.lacks(rp.storedName()) {
 		return false
 	}
 	if own.Common(&theirs.Coverage) == 0 || !theirs.Exceeds(&own) {

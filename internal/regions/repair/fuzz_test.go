@@ -56,7 +56,7 @@ func FuzzPayload(f *testing.F) {
 				a.Keep(a.State, key)
 			}
 			a.Start()
-			go io.Copy(io.Discard, meshtest.Greet(t, n, 2, a, meshtest.Current))
+			go io.Copy(io.Discard, meshtest.Greet(t, n, 2, a))
 			synctest.Wait()
 			l := a.linkOf(a.Member(102).Link())
 			s := &syncer{rp: a.Repairer, l: l, ctx: t.Context()}

@@ -76,9 +76,7 @@ func (r *relay) relayOnce() (apart bool) {
 func (r *relay) relaysFor(a, b cache.NodeID, peers []*mesh.Member) bool {
 	before := 0
 	for _, p := range peers {
-		state := p.State()
-		able := state.Receive && state.Version >= mesh.HealthVersion
-		if able && p.Reaches(a) && p.Reaches(b) && p.ID() < r.self() {
+		if p.State().Receive && p.Reaches(a) && p.Reaches(b) && p.ID() < r.self() {
 			before++
 		}
 	}

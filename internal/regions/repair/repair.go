@@ -80,7 +80,6 @@ func New(m *mesh.Mesh, c Config) *Repairer {
 	rp.peerOf = mesh.PerMember(m, func(p *mesh.Member) *peer { return &peer{Member: p, rp: rp} })
 	rp.linkOf = mesh.PerLink(m, rp.newLink)
 	m.Handle(rp.frames()...)
-	m.On.FirstMeeting.Add(rp.dropRestoredForOldPeer)
 	m.On.LinkUp.Add(func(l *mesh.Link) { rp.linkOf(l).start() })
 	m.On.LinkEnding.Add(func(l *mesh.Link) { rp.restartWait.unlinked(rp.linkOf(l)) })
 	m.On.Rejoining.Add(rp.restart)

@@ -307,9 +307,6 @@ func (p *peer) isRunning(region string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if state := p.Member.State(); state.Version < coverageVersion {
-		return state.Began < p.rp.restartWait.files().End.UnixMilli()
-	}
 	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy {
 		return false
 	}
@@ -419,6 +416,5 @@ func (member *StoredMember) Effect() string {
 func (p *peer) isCompared(region string) bool {
 	_, restored := p.rp.restartWait.files().Coverages[region]
 	state := p.Member.State()
-	needsTheirs := restored && state.Version >= coverageVersion
-	return state.Compared[region] > 0 && (state.Through > 0 || !needsTheirs)
+	return state.Compared[region] > 0 && (state.Through > 0 || !restored)
 }

@@ -41,8 +41,7 @@ func (s *syncer) repeatIfMerging(o *outgoingSync) {
 	}
 	hiddenByMerge := (o.hiddenByMerge || s.l.peerWasMerging.Load()) && s.l.mayDeny(name)
 	// If each replica may have writes that the other lacks, repeat the sync even if no merge was
-	// noticed, because a missed collection member may exist on only one side. This also covers
-	// peers of earlier releases, which do not report their merges.
+	// noticed, because a missed collection member may exist on only one side.
 	diverged := s.l.peer.isUnmerged() && s.rp.hasDiverged(o.r, theirs)
 	if hiddenByMerge || diverged {
 		s.round.repeats[o.syncRange]++

@@ -243,37 +243,6 @@ func decodeBody(body string, owner cache.NodeID, attr *cache.Attributes) (c cach
 	return cache.Change{}, 0, fmt.Errorf("%w: operation %d is none of put, remove, remove-all, remove-group, remove-tag", ErrRecord, c.Op)
 }
 
-// Convert passes each record through convert and re-encodes it, for readers that run an earlier
-// release. If no record has a separately set TTL, Attributes.Written or a value form, records is
-// returned unchanged.
-func Convert(records []byte, owner cache.NodeID, convert func(c *cache.Change, region uint64)) []byte {
-	if allPlain(records) {
-		return records
-	}
-	out := make([]byte, 0, len(records))
-	for rest := string(records); rest != ""; {
-		c, region, more, err := Decode(rest, owner, nil)
-		if err != nil { // cannot be a record that this log wrote
-			return records
-		}
-		rest = more
-		convert(&c, region)
-		out = Append(out, &c, region, owner)
-	}
-	return out
-}
-
-func allPlain(records []byte) bool {
-	for len(records) > 0 {
-		n, w := binary.Uvarint(records)
-		if records[w]&opLife != 0 || records[w+1]&flagForm != 0 {
-			return false
-		}
-		records = records[w+int(n):]
-	}
-	return true
-}
-
 // A decoder reads the fields of a record.
 type decoder struct{ valuecodec.Reader }
 

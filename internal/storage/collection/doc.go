@@ -71,7 +71,4 @@
 //	         and the deadline in Unix ms, or 0 if the TTL was removed
 //	  text   name
 //	  text   value, omitted if flag 1 is set
-//
-// Members with flag 4 or 8 are called extensions. Releases before mesh protocol 8 cannot read them
-// (extension.go).
 package collection

@@ -116,7 +116,7 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	return d.Collect()
 }
 
-// KeepingTTLs returns the value to store when v overwrites c. Go programs and old nodes see a hash
+// KeepingTTLs returns the value to store when v overwrites c. Go programs see a hash
 // as cache.FormHash, which cannot express field TTLs, so reading a hash and putting it back would
 // lose them. If v has that form, the fields that are unchanged from c therefore keep their
 // deadlines. The result may be an Edit.

@@ -159,26 +159,6 @@ func TestManyFieldsExpireAtOnce(t *testing.T) {
 	}
 }
 
-func TestOlderReleasesGetNoFieldsWithTTLs(t *testing.T) {
-	earlier, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.Set("plain", "1"); e.Set("timed", "stale") })
-	c, _ := apply(earlier, at(2), func(e *Edit) { e.SetUntil("timed", "2", 100); e.SetUntil("persisted", "3", 100) })
-	c, _ = apply(c, at(3), func(e *Edit) { e.SetDeadline("persisted", 0) })
-	basic, err := WithoutExtensions(c.Encode())
-	if err != nil || HasExtensions(basic) || !HasExtensions(c.Encode()) {
-		t.Fatalf("WithoutExtensions = %q, %v; want extensions only in the original", basic, err)
-	}
-	earlier = earlier.Merge(decoded(t, basic), 1)
-	if got, want := fieldTTLs(earlier), map[string]string{"plain": "1@0", "persisted": "3@0"}; !maps.Equal(got, want) {
-		t.Errorf("the older release has %v, want %v", got, want)
-	}
-	if back := c.Merge(earlier.Whole(), 1); back.Checksum() != c.Checksum() {
-		t.Errorf("merging the older release's state changed %v to %v", fieldTTLs(c), fieldTTLs(back))
-	}
-	if _, ok := Flatten(cache.Element{Value: c.Value()}); ok {
-		t.Error("Flatten accepted a hash with field TTLs")
-	}
-}
-
 func TestFlatHashThatIsPutBackKeepsTTLs(t *testing.T) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("kept", "1", 100); e.SetUntil("changed", "2", 100) })
 	h, err := fields.Decode(Export(c.Value()).Bytes, at(1))
@@ -192,8 +172,8 @@ func TestFlatHashThatIsPutBackKeepsTTLs(t *testing.T) {
 	}
 }
 
-// FuzzTTLs feeds arbitrary encoded hashes to the field TTL functions. WithoutExtensions must leave
-// no extensions, TTLs must survive re-encoding, and DropExpired must leave no expired field. Over
+// FuzzTTLs feeds arbitrary encoded hashes to the field TTL functions.
+// TTLs must survive re-encoding, and DropExpired must leave no expired field. Over
 // may return true only if no field remains.
 func FuzzTTLs(f *testing.F) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("a", "1", 10); e.SetUntil("b", "2", 20) })
@@ -206,12 +186,8 @@ func FuzzTTLs(f *testing.F) {
 		e := cache.Element{Value: cache.Value{Bytes: encoded, Form: cache.FormCollection}}
 		over := Over(&e.Value, now)
 		exists := DropExpired(&e, now)
-		basic, err := WithoutExtensions(encoded)
-		if err != nil {
+		if _, err := Decode(encoded); err != nil {
 			return
-		}
-		if HasExtensions(basic) {
-			t.Fatalf("%q has extensions", basic)
 		}
 		c := decoded(t, encoded).Collect()
 		if c.Kind() != Hash {

@@ -12,7 +12,7 @@ import (
 
 // In regions whose replicas merge, a hash within these limits is kept in the flat form of package
 // fields. That form is a single string that is replicated whole, so a node never holds only part of
-// a session. Go programs, and nodes before mesh protocol 7, see every hash in flat form. The flat
+// a session. Go programs see every hash in flat form. The flat
 // form cannot express field TTLs.
 const (
 	maxFlatFields = 64
@@ -111,11 +111,9 @@ func (e *Edit) baseCollection() *Collection {
 // result must be a small, non-empty hash without field TTLs, and the edit must have started from a
 // flat hash or from nothing. Otherwise ok is false.
 //
-// replaced is the key's current stamp. anySize lifts the size limit to whatever the flat form can
-// hold. keepTombstones says whether removed fields leave tombstones.
-func (e *Edit) Flat(replaced cache.Stamp, anySize, keepTombstones bool) (v cache.Value, ok bool) {
-	small := e.small() || (anySize && e.len <= fields.MaxFields)
-	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
+// replaced is the key's current stamp. keepTombstones says whether removed fields leave tombstones.
+func (e *Edit) Flat(replaced cache.Stamp, keepTombstones bool) (v cache.Value, ok bool) {
+	if e.Kind() != Hash || e.base.Len() > 0 || !e.small() || e.len == 0 {
 		return v, false
 	}
 	if e.timed { // the flat form cannot express field TTLs
@@ -176,20 +174,6 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 	h := fields.FromVersions(c.cleared, versions)
 	v = h.Value()
 	return v, len(v.Bytes) <= cache.MaxValue
-}
-
-// Flatten converts the element of a hash to the form cache.FormHash, which nodes before mesh
-// protocol 7 can merge. Those nodes assume that equal stamps mean equal contents, so the result
-// gets a stamp derived from its contents, as with fields.Merge. ok is false if the hash cannot be
-// converted, for example because a field has a TTL.
-func Flatten(e cache.Element) (flat cache.Element, ok bool) {
-	c, ok := e.Value.Held.(*Collection)
-	if !ok || c.Len() == 0 || c.NextDeadline() != 0 {
-		return e, false
-	}
-	e.Value, ok = c.Flat()
-	e.Stamp = cache.Stamp{Time: e.Stamp.Time + 1, Node: cache.NodeID(c.checksum | 1)}
-	return e, ok
 }
 
 // Export encodes v as bytes for callers outside the node. A hash gets the form cache.FormHash if it

@@ -74,8 +74,6 @@
 //     returning host can undo its deletions.
 //   - Deleting a hash also deletes the fields that a partitioned host has added. Old files can undo
 //     the deletion of a key that a Java or send-only node wrote.
-//   - Nodes with protocol version 7 or lower cannot reject keys that they have deleted. If such a
-//     node has deleted anything, a starting peer fetches the region from it.
 //   - A local region stores the times of reads, for IdleTime, only at a clean shutdown.
 //
 // # Format

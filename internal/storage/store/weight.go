@@ -303,7 +303,7 @@ func Stored(v cache.Value, now int64) cache.Value {
 	if edit.IsPlain() {
 		return edit.Result(edit.Base()).Value()
 	}
-	if flat, ok := edit.Flat(stamp, false, true); ok {
+	if flat, ok := edit.Flat(stamp, true); ok {
 		return flat
 	}
 	return edit.Commit(edit.Base(), stamp, 0).Collect().Value()

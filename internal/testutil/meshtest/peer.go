@@ -59,13 +59,9 @@ func Record(op cache.Op, key string) []byte {
 
 // Hello holds the fields of a Peer's hello frame that a test may change.
 type Hello struct {
-	Version int // mesh.OldestVersion unless changed
-	Dial    int
-	State   coherence.Mode // the mode of the peer's region "State"; "" means no such region
+	Dial  int
+	State coherence.Mode // the mode of the peer's region "State"; "" means no such region
 }
-
-// Current is an option for Greet that announces this build's protocol version.
-func Current(h *Hello) { h.Version = mesh.Version }
 
 // A Peer is a raw connection to a Station, on which the test reads and writes frames itself. The
 // peer's ID is its host number plus 100.
@@ -82,7 +78,7 @@ func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hel
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := Hello{Version: mesh.OldestVersion, Dial: 1}
+	h := Hello{Dial: 1}
 	for _, e := range edit {
 		e(&h)
 	}
@@ -91,7 +87,7 @@ func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hel
 		regions = fmt.Sprintf(`{"name":"State","mode":%q}`, h.State)
 	}
 	hello := fmt.Appendf(nil, `{"version":%d,"cluster":"default","id":"%x","node":"%x","host":"h%d","service":"raw","endpoint":"LTCP",`+
-		`"receive":true,"dial":%d,"regions":[%s]}`, h.Version, 100+host, host<<8, host, h.Dial, regions)
+		`"receive":true,"dial":%d,"regions":[%s]}`, mesh.Version, 100+host, host<<8, host, h.Dial, regions)
 	p := &Peer{conn, to.station()}
 	p.Write(append([]byte(mesh.Magic), Frame(frameHello, hello)...))
 	p.Await(t, frameHello)
@@ -173,7 +169,7 @@ func Fuzz(f *testing.F, register func(*Station), seeds ...[]byte) {
 			}
 			register(s)
 			s.Start()
-			p := Greet(t, n, 2, s, Current)
+			p := Greet(t, n, 2, s)
 			go io.Copy(io.Discard, p)
 			p.Write(stream)
 			synctest.Wait()

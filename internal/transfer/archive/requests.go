@@ -36,8 +36,7 @@ type Request struct {
 	File   string       `json:"file,omitempty"`
 	Offset int64        `json:"offset,omitempty"`
 	Record Record       `json:"record,omitzero"`
-	// WithRemovals includes the points of kind BeforeRemoval in a Listing. Release 86bf055d does not
-	// set it, and must not see these points, because it would replace a whole database with one.
+	// WithRemovals includes the points of kind BeforeRemoval in a Listing. Such a point holds only some keys.
 	WithRemovals bool `json:"with_removals,omitempty"`
 }
 

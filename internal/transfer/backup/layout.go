@@ -15,10 +15,12 @@ type Layout struct {
 	Prefixes  []Prefix          `json:"prefixes"` // longest first
 	Regions   map[string]Region `json:"regions"`
 
-	LoadsFiles bool `json:"loads_files"` // the node supports LATERAL.IMPORT and LATERAL.CHANGED
-	Renumbers  bool `json:"renumbers"`   // LATERAL.IMPORT can load a database under another number
+	// These three are constants of the protocol, which the service always sets.
+	LoadsFiles bool `json:"loads_files"`
+	Renumbers  bool `json:"renumbers"`
+	KeysOnly   bool `json:"keys_only"`
+
 	Functions  bool `json:"functions"`   // the node can store function libraries
-	KeysOnly   bool `json:"keys_only"`   // a restore can leave the function libraries out
 	MaxRequest int  `json:"max_request"` // the current size limit of a request in bytes; 0 if unknown
 	// NotKept says why an import cannot be undone on this node, or is "" if it can.
 	NotKept string `json:"not_kept,omitempty"`

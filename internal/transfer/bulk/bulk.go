@@ -13,8 +13,7 @@
 //     before the first change and removed after the last. So any replica or file that contains only
 //     part of the import also contains the marker, even after a crash or partition.
 //
-// Requests and reports are JSON, and are sent to all linked nodes over the mesh. A node of an
-// earlier release gives an empty reply, and is neither held nor measured.
+// Requests and reports are JSON, and are sent to all linked nodes over the mesh.
 package bulk
 
 import (

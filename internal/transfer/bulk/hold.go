@@ -130,9 +130,8 @@ func (h *Holds) Expire() {
 
 // A Survey collects the replies of all linked nodes to one request.
 type Survey struct {
-	Reports  []Report // this node's report comes first
-	Outdated int      // number of nodes whose release does not support the request
-	silent   int
+	Reports []Report // this node's report comes first
+	silent  int
 }
 
 // Busy reports whether another import holds a node.
@@ -166,7 +165,7 @@ func (h *Holds) askAll(ctx context.Context, q holdMessage) Survey {
 	for _, answer := range answers {
 		var r Report
 		if err := json.Unmarshal([]byte(answer), &r); err != nil {
-			s.Outdated++
+			s.silent++
 			continue
 		}
 		s.Reports = append(s.Reports, r)

@@ -76,7 +76,7 @@ func TestHoldIsOnAllNodesOrNone(t *testing.T) {
 		t.Errorf("Acquire with an unresponsive node = %v, held = %v; want an error, false", err, *held)
 	}
 	h, _ = holdsWith(0, "")
-	if s, err := h.Survey(t.Context(), nil); err != nil || s.Outdated != 1 {
-		t.Errorf("Survey = %+v, %v; want one outdated node", s, err)
+	if _, err := h.Acquire(t.Context(), []string{"A"}); err == nil {
+		t.Error("Acquire with a node whose answer is unreadable succeeded, want an error")
 	}
 }

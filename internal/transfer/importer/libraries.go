@@ -24,7 +24,7 @@ func (j *importJob) noteLibraries(sources ...string) {
 		name, _ := library.NameOf(source) // The service reports an invalid header.
 		j.libraries[name] = true
 		if !j.target.layout.Functions {
-			j.note("skipped the function library %.64q: the service runs an earlier build, or has no databases", name)
+			j.note("skipped the function library %.64q: the service has no databases", name)
 		}
 	}
 }
@@ -98,8 +98,6 @@ func (c *fileCensus) libraryEffects(existing Policy) (effects []string, err erro
 	switch {
 	case len(c.libraries) == 0, !t.layout.Functions:
 		return nil, nil
-	case scope != nil && scope.KeysOnly && !t.layout.KeysOnly:
-		return nil, errorWithRemedy("restart the service, so that it runs this build", "the service runs an earlier build, which cannot restore only the keys")
 	case scope != nil && (scope.KeysOnly || len(scope.Databases) > 0):
 		return nil, nil
 	}

@@ -54,12 +54,7 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 			j.target.written[region] = true
 		}
 	}
-	if !j.target.layout.LoadsFiles {
-		err = j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
-	} else {
-		err = j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total)
-	}
-	if err != nil {
+	if err := j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total); err != nil {
 		return err
 	}
 	return j.takeSettings()
@@ -67,11 +62,10 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
 
-// eachEntry calls f for each key in an RDB file. A large key is passed in several parts, unless the
-// target is too old to load files. It returns the sources of the file's function libraries.
+// eachEntry calls f for each key in an RDB file. A large key is passed in several parts. It
+// returns the sources of the file's function libraries.
 func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) (libraries []string, err error) {
 	r := rdb.NewReader(file)
-	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
 	part := func(e *rdb.Entry) error {
 		if ctx.Err() != nil {
 			return errInterrupted
@@ -79,7 +73,7 @@ func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb
 		return f(e, r.Offset())
 	}
 	for ctx.Err() == nil {
-		e, err := r.NextInParts(whole, part)
+		e, err := r.NextInParts(nil, part)
 		if err == io.EOF {
 			for _, text := range r.Notes() {
 				j.note("%s", text)

@@ -100,10 +100,6 @@ func (f *streamApplier) guardFields(p dbKey, names []string) []string {
 // mayHaveEvicted reports whether a removal at the given stream offset may be an eviction, because
 // the source's eviction counter changed around that offset.
 func (f *streamApplier) mayHaveEvicted(ctx context.Context, offset int64) bool {
-	// an old service has no key versions, so the checking script would never remove the key
-	if !f.target.layout.LoadsFiles {
-		return false
-	}
 	if offset > f.source.sampled {
 		f.sampleEvictions(ctx)
 	}

@@ -97,11 +97,8 @@ func (m DatabaseMap) renumber(w *streamWrite) (err error) {
 	return err
 }
 
-// prepareMap checks that the service supports Config.Databases, and has the target databases.
+// prepareMap checks that the service has the target databases of Config.Databases.
 func (j *importJob) prepareMap() error {
-	if len(j.config.Databases) > 0 && !j.target.layout.Renumbers {
-		return errorWithRemedy("restart it", "the service runs an earlier build, which cannot load a database under another number")
-	}
 	for _, number := range slices.Sorted(maps.Values(j.config.Databases)) {
 		if err := j.target.ensureDB(number); err != nil {
 			return err

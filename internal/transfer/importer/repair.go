@@ -166,7 +166,7 @@ func (f *streamApplier) storeRepairs() error {
 func (f *streamApplier) storeAgain(e *rdb.Entry) error {
 	const memberCost = 32
 	t := f.target
-	if !t.layout.LoadsFiles || e.Size(memberCost) < t.layout.MaxRequest/2 {
+	if e.Size(memberCost) < t.layout.MaxRequest/2 {
 		return t.store(e)
 	}
 	file, err := f.newTempFile()

@@ -56,7 +56,7 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
 	source.Partial = source.Partial || j.keepsOtherKeys()
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
-	// an older service cannot compare, but can still load the keys
+	// A service that refuses the comparison can still load the keys.
 	if _, refused := errors.AsType[respclient.Error](err); refused && !take {
 		j.note("settings and users are not compared, because the service answers: %v", err)
 		return nil

@@ -80,6 +80,10 @@ func (t *target) readLayout() error {
 	if err := json.Unmarshal([]byte(reply.Text), &t.layout); err != nil {
 		return serviceError(err)
 	}
+	// An upgraded package may not have been restarted yet. Its service would ignore options of a load.
+	if !t.layout.KeysOnly {
+		return errorWithRemedy("restart it", "the service runs a release that is too old for this command")
+	}
 	for name, r := range t.layout.Regions {
 		if _, seen := t.lost[name]; !seen {
 			t.lost[name] = r.Lost

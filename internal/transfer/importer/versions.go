@@ -43,12 +43,8 @@ func (s *sentWrite) replaces() bool {
 	return s.guardScript == nil && s.name != "HDEL" && s.ignoresOldValue()
 }
 
-// probesOf returns one versionProbe for each distinct key of the writes, or nil if the service is
-// too old to report versions.
+// probesOf returns one versionProbe for each distinct key of the writes.
 func (t *target) probesOf(writes []sentWrite) (probes []versionProbe) {
-	if !t.layout.LoadsFiles {
-		return nil
-	}
 	seen := map[dbKey]bool{}
 	for i := range writes {
 		for _, p := range writes[i].keys {
@@ -74,9 +70,6 @@ func (f *streamApplier) noteVersion(p *versionProbe) {
 
 // noteStored records the versions of keys that have just been replaced.
 func (f *streamApplier) noteStored(keys []dbKey) error {
-	if !f.target.layout.LoadsFiles {
-		return nil
-	}
 	probes := make([]versionProbe, len(keys))
 	line := pipeline{target: f.target}
 	for i, p := range keys {

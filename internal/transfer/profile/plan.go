@@ -101,7 +101,7 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 	p.settings = append(p.settings, name, there)
 	_, err := p.cluster.Conn.Do("LATERAL.CONFIG", "check", name, there)
 	if _, refused := errors.AsType[respclient.Error](err); refused {
-		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not support the source's %.64s: %s", name, refusalText(err)))
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not support the source's %.64s: %s", name, strings.TrimPrefix(err.Error(), "ERR ")))
 		return nil
 	}
 	return err

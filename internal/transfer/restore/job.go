@@ -175,9 +175,6 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	if err := j.check(j.hold.First.Reports); err != nil {
 		return err
 	}
-	if n := j.hold.First.Outdated; n > 0 {
-		j.note("hosts of an earlier build, whose free memory is not checked and whose clients see the keys arrive: %d", n)
-	}
 	if err := j.save(ctx); err != nil {
 		return fmt.Errorf("the existing keys cannot be saved: %w", err)
 	}

@@ -25,21 +25,9 @@ labels:
   helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{/* Not empty if the pods claim volumes. "helm upgrade --reuse-values" from a chart without this value leaves it unset. */}}
+{{/* Not empty if the pods claim volumes. Only an explicit false turns that off, because the data would be lost. */}}
 {{- define "lateral.claimsVolumes" -}}
 {{- if ne (toString .Values.persistence.enabled) "false" }}true{{ end -}}
-{{- end }}
-
-{{/* Not empty if the port "http" serves the dashboard for the token. Without a value, running pods keep what they have. */}}
-{{- define "lateral.dashboard" -}}
-{{- if kindIs "bool" .Values.metrics.dashboard -}}
-{{- ternary "true" "" .Values.metrics.dashboard -}}
-{{- else if .Values.metrics.enabled -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "lateral.name" .) -}}
-{{- range dig "spec" "template" "spec" "volumes" list $running -}}
-{{- if eq .name "token" }}true{{ end -}}
-{{- end -}}
-{{- end -}}
 {{- end }}
 
 {{/* Not empty if extraEnv gives the port "http" to the HTTP API, or may do so while metrics are not asked for. */}}

@@ -10,7 +10,7 @@
 {{- $repository := required "set image.repository to where you have pushed the image of contrib/container/Containerfile" $values.image.repository }}
 {{- $name := include "lateral.name" . }}
 {{- $secret := include "lateral.secret" . | quote }}
-{{- $dashboard := include "lateral.dashboard" . }}
+{{- $dashboard := .Values.metrics.dashboard }}
 {{- $claimsVolumes := include "lateral.claimsVolumes" . }}
 {{- $config := $values.config | default list }}
 {{- if not $claimsVolumes }}

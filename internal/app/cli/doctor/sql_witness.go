@@ -35,7 +35,7 @@ func (c *Cmd) sqlWitness(running []cache.Status) doctor.Check {
 // loginPatience is shorter than the default of --timeout, so that the check can still report what the status shows.
 const loginPatience = 2 * time.Second
 
-// logInAgain returns the result of a fresh login. Its State is "" if the service cannot be asked, as in an earlier release.
+// logInAgain returns the result of a fresh login. Its State is "" if the service cannot be asked.
 func (c *Cmd) logInAgain(ctx context.Context, service string) (login cache.SQLWitnessHost) {
 	raw, err := (&inspect.Selector{Locator: c.Locator, Service: service}).DialRESP(ctx)
 	if err != nil {

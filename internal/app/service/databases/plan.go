@@ -149,7 +149,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: exists, ExistsVersion: existsVersion, BeforeFirstChange: inner.BeforeFirstChange,
 		Vacant:  func(name string) bool { return d.inLogOnly && !exists(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
-		Mesh: n.Channels(), Bus: inner.Bus(), Replicator: inner.Replicator(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
+		Bus: inner.Bus(), Replicator: inner.Replicator(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
 		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().Ask,
 		DataLimit: inner.DataLimit, CompactFiles: inner.CompactFiles, SQLWitness: inner.SQLWitness(), RecordAction: inner.RecordAction,

@@ -63,7 +63,7 @@ function show(u) {
 
 /** The size of a database includes overhead, so it is larger than the sum of its keys. @param {Category} r */
 function regionRank(r) {
-  const size = r.size ?? r.bytes // a host of an older release reports only bytes, with the overhead
+  const size = r.size ?? r.bytes 
   const overhead = size > r.bytes ? `; includes ${bytes(size - r.bytes)} of overhead` : ''
   return { label: link(named(r.name), () => { region().value = r.name; start() }), about: describe(r) + overhead, value: size, text: sizeText(size, r.limit) }
 }

@@ -33,8 +33,6 @@ type Server interface {
 
 // Config configures a Bus. A Bus that is not attached to any mesh needs none of the fields.
 type Config struct {
-	// Deliver is called for each incoming message, in addition to Server.Deliver.
-	Deliver func(t Topic, text string)
 	// Hub returns the node ID of the primary, or 0. It is called only on a light host that has no
 	// links with other light hosts, and reaches them through the primary (light_peers.go).
 	Hub func() cache.NodeID
@@ -62,10 +60,9 @@ type Bus struct {
 	holding bool
 	// recorded is set once this node is about to restart and all peers record the topics that it
 	// misses (RecordMissed). A closed link then does not mean that messages are lost.
-	recorded    bool
-	startup     startupLog
-	peers       []*peer
-	legacyLinks []*mesh.Link // links to peers whose release has no bus; see compat.go
+	recorded bool
+	startup  startupLog
+	peers    []*peer
 	// last number assigned to a record, request or stream; all three share one counter
 	lastSerial   uint64
 	peersCreated int // used to assign each new peer its bit
@@ -150,7 +147,6 @@ func (b *Bus) send(p *peer, r record) Receipt {
 
 // Publish sends a message to the peers that may have a subscriber for it.
 func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
-	b.compatPublish(t, text)
 	type candidate struct {
 		*peer
 		audience
@@ -163,7 +159,7 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 		p.recordTopic(t)
 		a := p.subscribers.audience(t)
 		// A peer whose subscribers are not fully known gets every message.
-		if !p.complete || a.direct > 0 || len(p.subscribers.names[Everything]) > 0 {
+		if !p.complete || a.direct > 0 {
 			a = audience{direct: 1}
 		}
 		wanted = append(wanted, candidate{p, a})
@@ -191,7 +187,7 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 
 // lossTopic is the topic of a loss notice, a special message that makes the receiver call
 // Server.Missed. Being a numbered message, the notice survives a reconnect.
-var lossTopic = Topic{Kind: Everything}
+var lossTopic = Topic{Kind: lossNotice}
 
 // ReportLoss makes all peers call Server.Missed. The caller must then notify this node's own
 // subscribers.

@@ -18,7 +18,7 @@ func FuzzFrames(f *testing.F) {
 		all = append(all, record{kind: kind + 1, number: 1, name: topic, body: "text"})
 	}
 	attach := func(s *meshtest.Station) {
-		New(Config{Deliver: func(Topic, string) {}, CanReceive: func(bytes int64) bool { return bytes < maxText }}).Attach(s.Mesh)
+		New(Config{CanReceive: func(bytes int64) bool { return bytes < maxText }}).Attach(s.Mesh)
 	}
 	meshtest.Fuzz(f, attach, meshtest.Frame(frameBus, new(encoder).append(nil, all)), meshtest.Frame(frameAck, 99),
 		meshtest.Frame(frameBus, []byte{messageRecord}, 0, maxText, maxText, "x"))

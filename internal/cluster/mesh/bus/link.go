@@ -11,20 +11,17 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// These are the bus's frame types, which are part of the wire format, and the first protocol
-// version that has them.
+// These are the bus's frame types, which are part of the wire format.
 const (
 	frameBus mesh.FrameType = 74
 	frameAck mesh.FrameType = 75
-
-	busVersion = 9
 )
 
 // A link is the state of the bus for one link of a mesh.
 type link struct {
 	Link *mesh.Link
 	bus  *Bus
-	peer *peer // nil if the peer's release has no bus; set before the link's loops run
+	peer *peer // nil on a link to another endpoint of this node; set before the link's loops run
 
 	// Only the read loop uses these fields.
 	decoder decoder
@@ -38,8 +35,8 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 		return &link{Link: l, bus: b, decoder: decoder{canReceive: b.config.CanReceive}}
 	})
 	m.Handle(
-		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Since: busVersion, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
-		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Since: busVersion, Receive: mesh.With(of, (*link).receiveAck)},
+		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
+		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Receive: mesh.With(of, (*link).receiveAck)},
 	)
 	m.On.LinkUp.Add(func(l *mesh.Link) {
 		if l.Process().Node != m.Config().Node {
@@ -94,7 +91,7 @@ func (l *link) receive(in *mesh.Payload) error { return l.read(in, l.handle) }
 // them.
 func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 	if l.peer == nil {
-		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Link.Version())
+		return mesh.ProtocolErrorf("a bus frame from this node itself")
 	}
 	var handled uint64
 	for in.Rest != "" {
@@ -126,13 +123,12 @@ func (l *link) handle(r *record) error {
 	}
 	// Update the peer's state under the lock. The Server is called below, without the lock.
 	server, news, fenced := l.updatePeer(r, topic)
-	if r.kind == messageRecord && topic.Kind == Everything {
+	if r.kind == messageRecord && topic.Kind == lossNotice {
 		// This is a loss notice. Relabel it, so that the switch below calls Server.Missed.
 		r.kind = openRecord
 	}
 	if news && r.kind == messageRecord && !r.skipped {
 		l.Link.CountMessages(1, 0, 0)
-		l.bus.config.Deliver(topic, r.body)
 	}
 	if !news || server == nil {
 		return nil
@@ -212,7 +208,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 			p.received = 0
 		}
 		p.theirStream = strings.Clone(r.name)
-		p.announced, _ = binary.Uvarint([]byte(r.body)) // 0 from a release that sends no body
+		p.announced, _ = binary.Uvarint([]byte(r.body))
 		// Messages were lost if the numbering restarted, or if the stream resumes beyond the last
 		// message received.
 		news = restarted || r.number > p.received
@@ -239,7 +235,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 		l.message++
 		news = l.message > p.received
 		p.received = max(p.received, l.message)
-		if news && topic.Kind == Everything {
+		if news && topic.Kind == lossNotice {
 			b.fenceAll()
 			b.passLossOn(p)
 		}

@@ -21,8 +21,7 @@ import (
 // a node until that node has flushed its earlier messages. Subscribers that connect in the meantime
 // thus see no message out of order.
 
-// These request verbs protect the order of messages. They are part of the wire format, and release
-// 7ef80dee replies to both with an empty text.
+// These request verbs protect the order of messages. They are part of the wire format.
 const (
 	verbOvertakes = "overtakes" // the text is the ID of the node that must be sent a loss notice
 	// VerbFlush is handled by the Server, which replies once it has published the messages that it

@@ -138,10 +138,6 @@ func (b *Bus) peerOf(node cache.NodeID) *peer {
 func (b *Bus) linkUp(l *link) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if l.Link.Version() < busVersion {
-		b.legacyLinks = append(b.legacyLinks, l.Link)
-		return
-	}
 	process := l.Link.Process()
 	p := b.peerOf(process.Node)
 	if p == nil {
@@ -199,7 +195,6 @@ func (b *Bus) linkEnding(l *link) {
 	defer b.wake()
 	p := l.peer
 	if p == nil {
-		b.legacyLinks = slices.DeleteFunc(b.legacyLinks, func(other *mesh.Link) bool { return other == l.Link })
 		return
 	}
 	// Replies are not resent after a reconnect, so fail the requests that wait for this peer.

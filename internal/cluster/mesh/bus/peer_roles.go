@@ -9,8 +9,7 @@ import (
 )
 
 // Messages, channel names, scripts and backups may all contain keys, so witnesses and removed hosts
-// take no part in the bus. Their streams stay open but carry no data, because a peer of release
-// 7ef80dee waits for acknowledgements in any role.
+// take no part in the bus. Their streams stay open but carry no data.
 
 // isExcluded reports whether the peer's role bars it from the bus. The result stays true after the
 // peer's links have closed.

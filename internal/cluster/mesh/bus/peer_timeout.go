@@ -25,7 +25,7 @@ const (
 	maxUnawaited = 16 << 20
 )
 
-// These request verbs are part of the wire format. Releases up to a7161a0a reply to both with an empty text.
+// These request verbs are part of the wire format.
 const (
 	verbPing = "ping" // only causes an acknowledgement
 	// verbUnsent asks how many nanoseconds ago the receiver last published a message without sending it to the asker.

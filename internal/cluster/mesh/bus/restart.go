@@ -21,8 +21,7 @@ import (
 // after the earlier records in their streams, so each message is delivered or recorded, and some
 // are both. A peer that has no recording may have published anything.
 
-// These request verbs are used during a restart. They are part of the wire format, and release
-// 7ef80dee replies to both with an empty text.
+// These request verbs are used during a restart. They are part of the wire format.
 const (
 	verbRecord = "record" // starts recording; the reply is recordMark
 	// verbCollect fetches the recorded topics. Its text is the ID of the node that asked to record.
@@ -177,5 +176,5 @@ func (b *Bus) servedOnlyBy(nodes []cache.NodeID) bool {
 	isOther := func(p *peer) bool {
 		return p.mayPublish() && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)
 	}
-	return len(b.legacyLinks) == 0 && !slices.ContainsFunc(b.peers, isOther)
+	return !slices.ContainsFunc(b.peers, isOther)
 }

@@ -25,7 +25,7 @@ func (*countingServer) Greet(func(verb, text string))          {}
 func (*countingServer) Handle(_, _ string, reply func(string)) { reply("") }
 
 func attachCounting(s *meshtest.Station) (*Bus, *countingServer) {
-	b, server := New(Config{Deliver: func(Topic, string) {}}), new(countingServer)
+	b, server := New(Config{}), new(countingServer)
 	b.Attach(s.Mesh)
 	b.Serve(server)
 	return b, server

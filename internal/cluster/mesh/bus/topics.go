@@ -15,9 +15,7 @@ const (
 	Channel Kind = iota
 	Pattern
 	ShardChannel // patterns do not match it
-	// Everything subscribes a Go program to all messages, and is not counted as a subscriber. A
-	// message whose topic has this kind is a loss notice; see lossTopic.
-	Everything
+	lossNotice   // nobody subscribes to it; see lossTopic
 	kinds
 )
 

@@ -200,15 +200,8 @@ func (in *Inspector) receiveResponse(l *mesh.Link, s *mesh.Payload) error {
 	return nil
 }
 
-// History calls Config.History at a peer. The error is errors.ErrUnsupported if the peer's
-// version does not know the request.
+// History calls Config.History at a peer.
 func (in *Inspector) History(ctx context.Context, l *mesh.Link, query []byte) ([]byte, error) {
 	a, err := in.inspect(ctx, l, request{Kind: kindHistory, History: query})
-	switch {
-	case err == nil:
-		return a.History, nil
-	case lacksHistory(err):
-		return nil, errors.ErrUnsupported
-	}
-	return nil, err
+	return a.History, err
 }

@@ -4,7 +4,6 @@ package survey
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -82,15 +81,6 @@ func TestHistory(t *testing.T) {
 		a, _ := two(t, n)
 		if got, err := a.History(t.Context(), a.Member(2).Link(), []byte("5")); string(got) != "[5,2]" {
 			t.Errorf("History = %s, %v, want [5,2]", got, err)
-		}
-		old := meshtest.Greet(t, n, 3, a)
-		synctest.Wait()
-		go func() { // reply as an old release does, which mistakes the request for a region query
-			number := old.Await(t, frameLook)[:8]
-			old.Write(meshtest.Frame(frameSaw, number, []byte(`{"error":"it has no region \"\""}`)))
-		}()
-		if _, err := a.History(t.Context(), a.Member(103).Link(), nil); !errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("History of an old peer: %v, want ErrUnsupported", err)
 		}
 	})
 }

@@ -83,7 +83,6 @@ type Report struct {
 	Mark    uint64 `json:"mark,omitempty"`
 	Problem string `json:"problem,omitempty"` // why the last check or login failed, or ""
 
-	// Release a7161a0a sends none of the fields below.
 	Refused bool   `json:"refused,omitempty"` // Problem is an ErrRefused
 	Server  uint64 `json:"server,omitempty"`  // a hash of Row.Server
 	Route

@@ -33,9 +33,6 @@ const (
 
 const (
 	partSize = 256 << 10
-	// partsSince is the first mesh protocol version that supports parts. A peer with an earlier
-	// version is sent no message that exceeds one frame.
-	partsSince = 9
 	// The full buffer for a message is allocated only after 1/preallocDivisor of it has arrived, so
 	// that an announced size alone cannot cause a large allocation.
 	preallocDivisor = 64

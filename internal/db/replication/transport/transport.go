@@ -51,7 +51,7 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
 		ViewsBegin:  m.ReleaseOrdered,
-		Refusal:     m.MemberList().Refusal,
+		Refusal:     m.TooOldPeer,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
@@ -61,9 +61,7 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
 		mesh.Frame{Type: frameReplication, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
-		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
-		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
-		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
+		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.replicator.Unlinked(l.Member().ID(), t.linkOf(l)) })
@@ -77,9 +75,15 @@ func (t *layer) Hello() json.RawMessage {
 	return text
 }
 
-func (t *layer) CheckHello(text json.RawMessage) (tooOld bool, err error) {
+func (t *layer) CheckHello(text json.RawMessage) error {
 	state, err := decodeHello(text)
-	return state != nil && state.IsTooOld(), err
+	switch {
+	case err != nil:
+		return mesh.ProtocolErrorf("a hello frame with invalid JSON: %.200v", err)
+	case state != nil && state.IsTooOld():
+		return mesh.ErrTooOld
+	}
+	return nil
 }
 
 // decodeHello decodes the replication part of a link's handshake. It returns nil for a peer that
@@ -93,9 +97,6 @@ func decodeHello(text json.RawMessage) (state *replication.State, err error) {
 
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // CheckHello has already validated it
-	if l.IsTooOldForDatabases() {
-		state = nil
-	}
 	own := t.linkOf(l)
 	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
 	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
@@ -123,10 +124,6 @@ func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
 }
 
 func (t *layer) deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
-	if l.IsTooOldForDatabases() {
-		t.replicator.ReceiveFromOld(l.Member().ID(), p.Rest)
-		return nil
-	}
 	t.linkOf(l).received = true
 	if err := receive(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
+	"lateral/internal/ops/health"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/replicationtest"
@@ -88,23 +89,45 @@ func (r remote) received() string {
 	return string(all)
 }
 
+// currentState is the replication part of a hello, with every field that identifies a current release.
+const currentState = `{"functions":true,"knows_arbiter":true,"redis88":true,"rewinds":true,"host":2}`
+
+// A peer that lacks a feature gets no link, and both sides learn why.
+func TestPeerThatIsTooOldIsRefused(t *testing.T) {
+	for name, hello := range map[string]struct {
+		version int
+		state   string
+	}{
+		"lower version":                {mesh.Version - 1, "null"},
+		"same version, fewer features": {mesh.Version, `{"functions":true,"knows_arbiter":true,"host":2}`},
+	} {
+		withEndpoint(t, func(e *endpoint) {
+			const want = "h2/s " + health.TooOld
+			got := e.dial(2, hello.version, hello.state).received()
+			if e.mesh.MemberList().HasLink(2) || !strings.Contains(got, want) {
+				e.t.Errorf("%s: the peer has a link, or received %q; want the refusal %q", name, got, want)
+			}
+			if got := e.mesh.TooOldPeer(); got != want {
+				e.t.Errorf("%s: TooOldPeer = %q, want %q", name, got, want)
+			}
+			time.Sleep(time.Minute)
+			if got := e.mesh.TooOldPeer(); got != "" {
+				e.t.Errorf("%s: TooOldPeer after the peer has stopped = %q, want none", name, got)
+			}
+		})
+	}
+}
+
 func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
-		const message = "\x01" + `{"views":true`
-		current := e.dial(2, mesh.Version, `{"views":true,"host":2}`)
+		const message = "\x01" + `{"functions":true,"knows_arbiter":true,"redis88":true,"rewinds":true`
+		current := e.dial(2, mesh.Version, currentState)
 		if got := current.received(); !strings.Contains(got, message) {
 			e.t.Errorf("a replicating peer received %q, want a state message", got)
 		}
 		without := e.dial(3, mesh.Version, "null")
 		if got := without.received(); !e.mesh.MemberList().HasLink(3) || strings.Contains(got, message) {
 			e.t.Errorf("a peer without replication received %q, want a link without state messages", got)
-		}
-		old := e.dial(4, 8, `{"fitness":3,"epoch":1,"claim":1,"served":true,"acting":true}`)
-		for _, frame := range []mesh.FrameType{frameReplication, frameStable, frameRelay} {
-			old.send(frame, []byte{0xff})
-		}
-		if got := old.received(); !e.mesh.MemberList().HasLink(4) || strings.Contains(got, message) || e.order.Status().Primary != "" {
-			e.t.Errorf("a primary of c582e3b loses its link, is followed, or gets %q", got)
 		}
 	})
 }
@@ -115,7 +138,7 @@ func TestMalformedInputEndsTheLink(t *testing.T) {
 		if e.mesh.MemberList().HasLink(2) {
 			e.t.Error("a hello with a malformed state is accepted")
 		}
-		r := e.dial(3, mesh.Version, `{"views":true,"host":2}`)
+		r := e.dial(3, mesh.Version, currentState)
 		linked := e.mesh.MemberList().HasLink(3)
 		r.send(frameReplication, []byte{0xff})
 		if !linked || e.mesh.MemberList().HasLink(3) {

@@ -43,7 +43,7 @@ func (v *View) SuitsArbiter() bool {
 // IsArbitrated reports whether the arbiter decides which host continues if the two voters lose contact.
 func (v *View) IsArbitrated() bool { return v != nil && v.Arbiter != "" }
 
-// WithoutToken returns the view in the form in which it is stored. Releases up to ac8f50ed can read that form.
+// WithoutToken returns the view in the form in which it is stored.
 func (v *View) WithoutToken() *View {
 	if !v.IsArbitrated() {
 		return v

@@ -51,8 +51,7 @@ func (m *Machine) skipsForBadLinks(id HostID) bool {
 }
 
 // defersToSteadyPeer reports whether this host has restarted with bad links, and lets an in-sync
-// host with good links run for primary instead. It waits only for a limited time, because a peer
-// that runs an earlier release does not know this rule, and both would wait for each other.
+// host with good links run for primary instead. It waits only for a limited time, so that two hosts cannot wait for each other.
 func (m *Machine) defersToSteadyPeer() bool {
 	canLead := func(p peer) bool {
 		h := m.View.Host(p.ID)

@@ -8,14 +8,12 @@ import (
 )
 
 // A host suspects a peer that has been silent for Config.DownAfter, and leases are normally just as long. Hosts may
-// disagree about that time: while the setting changes, or because they run different releases. So no host relies on
+// disagree about that time: for example while the setting changes. So no host relies on
 // another host's setting:
 //
 //   - A voter states the length of its promise in each heartbeat, and the primary states the length of each lease.
 //   - No lease is longer than Config.Lease. A host that cannot know what it has promised, as after a restart, waits for
 //     that long. A longer DownAfter delays a suspicion, but does not lengthen a lease.
-//   - Releases up to a7161a0a announce no DownAfter, and assume that every promise lasts for Config.Lease. They get
-//     such promises, and their own promises are that long.
 
 // SetDownAfter changes Config.DownAfter. Leases and promises that are already running keep their length.
 func (m *Machine) SetDownAfter(d time.Duration) { m.config.DownAfter = d }
@@ -54,9 +52,6 @@ func (m *Machine) promisedBy(p *peer) Time {
 	if m.isSuperseded(p) {
 		return 0
 	}
-	if p.DownAfter == 0 {
-		return p.Echo + m.config.Lease
-	}
 	return p.Echo + min(p.Promise, m.config.Lease)
 }
 
@@ -83,7 +78,7 @@ func (m *Machine) shortenHoldOff(primary *peer) {
 	if m.View.Host(m.Host).Process != m.self.Process {
 		return
 	}
-	if primary.DownAfter != 0 && primary.View.ID() == m.View.ID() && !primary.Over && !m.epochEnded {
+	if primary.View.ID() == m.View.ID() && !primary.Over && !m.epochEnded {
 		m.holdOffUntil = min(m.holdOffUntil, m.now+withClockMargin(primary.Outstanding))
 	}
 }

@@ -17,17 +17,10 @@ const (
 // productLeases makes all hosts use the product's defaults.
 const productLeases = "interval 100ms; down-after 500ms; 3s"
 
-func (h *host) ownDownAfter() time.Duration {
-	if h.fixedLeases {
-		return 0
-	}
-	return h.downAfter
-}
-
 func (h *host) setDownAfter(d time.Duration) {
 	h.downAfter = d
 	if h.machine != nil {
-		h.machine.SetDownAfter(h.ownDownAfter())
+		h.machine.SetDownAfter(d)
 	}
 }
 
@@ -38,9 +31,9 @@ func (h *host) downAfterEvents() []string {
 	case h.downAfter == 0 || h.machine == nil:
 		return nil
 	case h.downAfter == longDownAfter:
-		return []string{"shorten", "swap-release"}
+		return []string{"shorten"}
 	}
-	return []string{"lengthen", "swap-release"}
+	return []string{"lengthen"}
 }
 
 // Whichever host dies, the others acknowledge writes again soon after DownAfter. That also holds just after a replica
@@ -98,14 +91,6 @@ func TestPrimaryLeaseEndsWithTheStatedPromise(t *testing.T) {
 		if want := promiseEnd(w.hosts[1].machine); got > want {
 			t.Errorf("%s: the primary's lease ends at %v, after the replica's promise at %v", c.hosts, got, want)
 		}
-	}
-}
-
-// A primary of release a7161a0a takes every promise to last for Config.Lease.
-func TestPrimaryWithFixedLeasesGetsLongPromises(t *testing.T) {
-	w := after(t, "ddw", productLeases+"; swap-release 0; 3s; failover 1 0; 3s; is Pf-")
-	if got, want := promiseEnd(w.hosts[2].machine), w.hosts[0].out.Lease; got < want {
-		t.Errorf("the witness's promise ends at %v, before the primary's lease at %v", got, want)
 	}
 }
 

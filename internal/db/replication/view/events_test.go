@@ -143,10 +143,6 @@ func (w *world) apply(e event) {
 		h.setDownAfter(shortDownAfter)
 	case "lengthen":
 		h.setDownAfter(longDownAfter)
-	case "swap-release": // a host is upgraded or rolled back; the other hosts see its process exit
-		w.end(e.host, true)
-		h.fixedLeases = !h.fixedLeases
-		w.start(e.host)
 	case "lossy":
 		h.lossy = true
 	case "linger":

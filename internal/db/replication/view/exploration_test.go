@@ -20,7 +20,7 @@ const (
 	commands      = " stop failover"
 	arbiterFaults = " forget"
 	diskFaults    = " hang linger"
-	leaseChanges  = " shorten lengthen swap-release"
+	leaseChanges  = " shorten lengthen"
 	allEvents     = messageFaults + linkFaults + exits + commands + arbiterFaults
 )
 
@@ -95,10 +95,6 @@ var explorations = []struct {
 	{"shortened-witness", scope{"ddw", "interval 160ms; 1s; down-after 800ms", " cut isolate kill crash start", lease}, 1, 2},
 	// The witness has shortened its leases, and restarts while the primary relies on its earlier promise.
 	{"shortened-restart", scope{"ddw", "interval 160ms; 1s; shorten 1; shorten 2; cut 0 1; 0.6s; cut 0 2; crash 2", " start", lease}, 1, 1},
-	// Only the primary, or only the other hosts, run a release with fixed leases.
-	{"fixed-primary", scope{"ddw", shortLeases + "; swap-release 0; 3s; failover 1 0; 3s; is Pf-", " cut isolate pause crash", lease}, 1, 2},
-	{"fixed-voters", scope{"ddw", shortLeases + "; swap-release 1; 3s; swap-release 2; 3s; is Pf-", " cut isolate pause crash", lease}, 1, 2},
-	{"fixed-arbiter", scope{"dd", arbitrated + "; " + shortLeases + "; swap-release 0; 3s; failover 1 0; 3s; is Pf", " cut isolate pause crash", lease}, 1, 2},
 }
 
 func TestMain(m *testing.M) {

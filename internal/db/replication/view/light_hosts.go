@@ -16,10 +16,7 @@ func (m *Machine) nextLights() []Process {
 	if !m.in.KnowsLeases {
 		return m.View.Lights
 	}
-	lights := slices.Clone(m.in.LeasedLights)
-	if m.admitsLights() {
-		lights = append(lights, m.in.LinkedLights...)
-	}
+	lights := slices.Concat(m.in.LeasedLights, m.in.LinkedLights)
 	slices.Sort(lights)
 	return slices.Compact(lights)
 }
@@ -27,7 +24,7 @@ func (m *Machine) nextLights() []Process {
 // listedLights returns the light hosts that may be given a lease, for Output.Lights. They must be
 // listed in the stored view and also in this host's proposal, which may be decided at any time.
 func (m *Machine) listedLights() []Process {
-	if len(m.View.Lights) == 0 || m.in.Unsaved || !m.admitsLights() {
+	if len(m.View.Lights) == 0 || m.in.Unsaved {
 		return nil
 	}
 	dropped := func(p Process) bool { return m.proposal != nil && !slices.Contains(m.proposal.Lights, p) }

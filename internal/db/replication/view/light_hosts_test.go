@@ -90,16 +90,3 @@ func TestSearchWithLightHosts(t *testing.T) {
 		}
 	}
 }
-
-func TestHostOfAnOldReleaseEndsTheLeasesOfLightHosts(t *testing.T) {
-	w := newWorld("dd")
-	for _, step := range []string{"light 0", "1s", "add 0"} {
-		w.play(step)
-	}
-	w.hosts[2].oldRelease = true
-	w.start(2)
-	w.run(4 * lease)
-	if v := w.hosts[0].record.View; w.failure != "" || len(v.Hosts) != 3 || len(v.Lights) > 0 {
-		t.Errorf("the view lists %d hosts and %d light hosts, want 3 and 0\n%s%s", len(v.Hosts), len(v.Lights), w.failure, w)
-	}
-}

@@ -53,7 +53,7 @@ type Status struct {
 	Addr string `json:"addr,omitempty"` // the receiver's address, as the sender would dial it
 
 	Grants bool `json:"grants,omitempty"` // the sender promises, counted from Echo, to elect no other primary
-	// DownAfter is how long the sender wants hosts to wait for each other. Releases up to a7161a0a do not send it.
+	// DownAfter is how long the sender wants hosts to wait for each other.
 	DownAfter time.Duration `json:"down_after,omitempty"`
 	// Leased means that the sender holds a lease.
 	Leased bool `json:"leased,omitempty"`
@@ -79,7 +79,7 @@ type Status struct {
 	// BadLinks means that the sender has restarted, and its links to most voters are late or lossy.
 	BadLinks bool `json:"bad_links,omitempty"`
 	// LongerWait is the sender's Config.TakeoverAfter if it exceeds the view's. Only status reports
-	// use it. Releases up to 86bf055d do not send it.
+	// use it.
 	LongerWait time.Duration `json:"longer_wait,omitempty"`
 
 	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
@@ -88,7 +88,7 @@ type Status struct {
 	// sender counts on.
 	Predecessor Process `json:"predecessor,omitempty"`
 
-	// The next fields belong to the arbiter (arbitration.go). Releases up to ac8f50ed do not send them.
+	// The next fields belong to the arbiter (arbitration.go).
 	ArbiterToken string `json:"arbiter_token,omitempty"` // the last token that the sender has found
 	AsksWaiver   bool   `json:"asks_waiver,omitempty"`   // the primary wants to decide the next view alone
 	Waived       bool   `json:"waived,omitempty"`        // the replica allows that, and will not take over in this view

@@ -23,8 +23,8 @@ type Identity struct {
 	Name      string  `json:"name"`
 	Witness   bool    `json:"witness,omitempty"`   // the host votes, but holds no data
 	Ephemeral bool    `json:"ephemeral,omitempty"` // the host leaves the list when it stops
-	// KnowsLights is false in a view that release 7ef80dee has stored. Release 173fc03f reads this
-	// field too (compat.go).
+	// KnowsLights is a constant of the protocol, and every process sets it. It is false only in views
+	// that release 7ef80dee has stored, and the checksum of a stored view covers it.
 	KnowsLights bool `json:"knows_lights,omitempty"`
 }
 

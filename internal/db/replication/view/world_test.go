@@ -74,13 +74,9 @@ type host struct {
 	founder, refused, late                                bool
 	vacated                                               []HostID
 
-	oldRelease bool            // the host runs a release that does not know light hosts
 	waitsUntil [maxLights]Time // on a primary, when each light host's lease expires
 
-	// These settings survive a restart. fixedLeases means that the host runs a release up to a7161a0a, which ignores
-	// downAfter.
-	downAfter   time.Duration
-	fixedLeases bool
+	downAfter time.Duration // the host's setting, which survives a restart
 
 	usesArbiter bool // the host's setting, which survives a restart
 	client      arbiterClient
@@ -212,10 +208,10 @@ func (w *world) start(i int) {
 		w.fail("cannot start host %d: it is already running", i)
 	}
 	w.started++
-	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.oldRelease}
+	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: true}
 	h.startedAt = w.time()
 	config := w.config
-	config.DownAfter = h.ownDownAfter()
+	config.DownAfter = h.downAfter
 	h.machine = New(h.startedAt, config, self, h.record)
 	w.step(i, true)
 }
@@ -473,9 +469,6 @@ func (w *world) beginEpoch(i int) {
 func (w *world) announce(from, to int, due bool) (news bool) {
 	h, receiver := &w.hosts[from], w.hosts[to].machine.self.Process
 	b, last := h.machine.Heartbeat(receiver), &h.sent[to]
-	if h.fixedLeases || w.hosts[to].fixedLeases {
-		b.DownAfter, b.Promise, b.Outstanding = 0, 0, 0
-	}
 	news = b.IsNewsAfter(last)
 	if news || due || last.Sent == 0 || (b.Position != last.Position && receiver == b.View.Epoch().Process) {
 		*last = b

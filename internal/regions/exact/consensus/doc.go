@@ -60,11 +60,6 @@
 // At most one witness votes. It keeps the last 4 to 8 MiB of the log, and more for a lagging voter.
 // If all other members have restarted without a Disk, the state starts empty.
 //
-// A member that is too old to read the leader's log stays outside the group, and asks for an
-// upgrade. A member from a release without protocol versions sends and receives snapshots as a
-// single message. When a member from a release without Disk support joins members that have resumed
-// from their files, the leader forms the group again and sends each member a new snapshot.
-//
 // # Founding
 //
 // Founding is the creation of a group's first configuration. If Founders is unset, processes found
@@ -94,7 +89,6 @@
 //   - snapshot_send.go and snapshot_receive.go: snapshot transfers.
 //   - relay.go: routing around a broken link.
 //   - witness.go: voters without data.
-//   - version.go: groups with members of different releases.
 //   - raft_traffic.go, outbox.go and event_loop.go: optimizations that save messages and thread wake-ups.
 //
 // # Operational limits

@@ -29,7 +29,7 @@ func TestNoFoundingWithAnUnlinkedMember(t *testing.T) {
 
 func TestFoundersAgreeOnTheirSet(t *testing.T) {
 	w := newWorld(1, 4, 3)
-	w.versions = [9]int{1, 1, 1, 1} // the previous version does not relay messages
+	w.noRelays = true
 	counted(t, w).unlinked = true
 	w.isolate(0)
 	w.cut[0][1], w.cut[1][0] = false, false // only one of the three new processes sees the survivor
@@ -134,7 +134,7 @@ func TestAllRestart(t *testing.T) {
 func TestRecordOutlastsAnIncompleteView(t *testing.T) {
 	for _, snapshots := range []bool{false, true} {
 		w := newWorld(1, 3, 0)
-		w.versions = [9]int{1, 1, 1} // the previous version does not relay messages
+		w.noRelays = true
 		l := counted(t, w).leader()
 		slot, third := (l.slot+1)%3, (l.slot+2)%3
 		before := w.records[slot]

@@ -65,7 +65,7 @@ func New(c Config, t Transport, log *slog.Logger) *Group {
 	g.alarm = time.NewTimer(maxBatchDelay)
 	g.m = newMember(c, environment{send: g.out.add, sendUrgent: g.out.sendUrgent, keepLog: keepLog, loggedReads: loggedReads,
 		offload: g.offload, wakeAfter: func(d time.Duration) { g.alarm.Reset(d) },
-		version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		rand:      rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
 	g.status.Store(new(g.m.status()))
 	g.unready.Store(new(g.m.unready()))

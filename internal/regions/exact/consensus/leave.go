@@ -129,15 +129,7 @@ func (m *member) isReleased() bool {
 // dismissedBy reports whether p is the leader and has removed this member. A removed member does
 // not always receive the log entry with its removal.
 func (m *member) dismissedBy(p *peer) bool {
-	if p.Leader != p.id || p.group != m.group || p.LastTerm < m.term {
-		return false
-	}
-	if m.bothSupport(p, versionStanding) {
-		return slices.Contains(p.Released, m.id)
-	}
-	// An older leader does not list removed members. Infer the removal from announcements that
-	// arrive without heartbeats.
-	return p.heard-m.leaderHeard > quorumTicks
+	return p.Leader == p.id && p.group == m.group && p.LastTerm >= m.term && slices.Contains(p.Released, m.id)
 }
 
 // releasedPeers returns the leaving processes that are not in the group and may therefore exit. The
@@ -215,8 +207,7 @@ func (m *member) otherDataHolder() *peer {
 }
 
 // handoverAdvances reports whether the handover has made progress since the last call: the voters
-// have changed, a successor has caught up further, or a single-message snapshot is still being
-// sent.
+// have changed, or a successor has caught up further.
 func (m *member) handoverAdvances() (advances bool) {
 	d := m.departure
 	if voters := m.conf.GetVoters(); !slices.Equal(voters, d.voters) {
@@ -234,9 +225,7 @@ func (m *member) handoverAdvances() (advances bool) {
 		}
 		s.received, s.gap = max(s.received, p.Received), min(s.gap, gap)
 	}
-	return advances || slices.ContainsFunc(m.transfers, func(t *snapshotTransfer) bool {
-		return t.whole != nil && t.whole.delivery.Load() == deliveryPending
-	})
+	return advances
 }
 
 // handoverError describes what is put at risk if this member exits after a stalled handover. It

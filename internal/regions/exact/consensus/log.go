@@ -134,7 +134,6 @@ func (m *member) apply(e *pb.Entry) error {
 	if err != nil {
 		return err
 	}
-	m.noteExtended()
 	m.completeRequests(replies)
 	// If this member proposed the entry, send the replies that were waiting for its commit.
 	// Otherwise set the local estimate of the group's clock to the entry's time, unless a stale

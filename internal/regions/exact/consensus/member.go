@@ -114,9 +114,6 @@ type environment struct {
 	// loggedReads is the size in bytes below which the reply to another member's read is included
 	// in the log entry. That saves the leader a separate message.
 	loggedReads int
-	// version is this member's protocol version, and needs is the oldest version that can apply its
-	// entries.
-	version, needs int
 }
 
 const tickInterval = 50 * time.Millisecond
@@ -131,7 +128,6 @@ const (
 	settleTicks       = 20  // how long founders must have seen the same set of peers
 	timeoutTicks      = 30  // time without a leader after which requests are rejected immediately
 	replaceTicks      = 40  // silence after which a voter is replaced by a learner or removed
-	snapshotTicks     = 200 // time after which an unconfirmed single-message snapshot is sent again
 	abandonTicks      = 60  // time without a leader after which a group without data is abandoned
 	requestTicks      = 100 // time after which a request fails
 	dropTicks         = 300 // silence after which a learner is removed
@@ -200,11 +196,8 @@ type raftState struct {
 
 	leader, term         uint64
 	applied, appliedTerm uint64
-	// extendedAt is the index of the last applied entry that older releases cannot apply, or 0; see
-	// Extensible.
-	extendedAt uint64
-	clock      groupClock
-	clockTerm  uint64 // term of the last applied batch
+	clock                groupClock
+	clockTerm            uint64 // term of the last applied batch
 	// index of the last entry that was loaded from an earlier process's files
 	loaded uint64
 	// set after a restart: a batch must be proposed, so that the log records how far the clock

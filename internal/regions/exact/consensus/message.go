@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"sync/atomic"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -18,7 +17,7 @@ import (
 // Message kinds. The values are part of the wire format, so only append to the list.
 const (
 	kindAnnouncement = iota + 1 // an announcement, as JSON
-	// a length-prefixed Raft protobuf, followed by the data of a single-message snapshot, if any
+	// a length-prefixed Raft protobuf
 	kindRaft
 	kindRequests // a list of requests for the leader
 	kindReplies  // a list of replies from the leader
@@ -37,16 +36,14 @@ type message struct {
 
 	announcement *announcement
 	raft         *pb.Message
-	state        func([]byte) []byte // appends the data of a single-message snapshot; otherwise nil
 	items        []item
 	part         *snapshotPart
 	inner        *message
 
 	// The remaining fields are not encoded.
-	addr     Addr          // address of the receiver; used only by keepAlive
-	lazy     bool          // a Raft append that no request is waiting for, and that may be delayed
-	extended bool          // extend has merged another append into this message
-	delivery *atomic.Int32 // receives the outcome of streaming a single-message snapshot
+	addr     Addr // address of the receiver; used only by keepAlive
+	lazy     bool // a Raft append that no request is waiting for, and that may be delayed
+	extended bool // extend has merged another append into this message
 }
 
 // A snapshotPart is one numbered chunk of a snapshot, or the receipt that acknowledges a chunk. In
@@ -115,10 +112,7 @@ func (m *message) append(b []byte) []byte {
 		must(err)
 		return append(b, text...)
 	case kindRaft:
-		if b = appendRaft(b, m.raft); m.state != nil {
-			b = m.state(b)
-		}
-		return b
+		return appendRaft(b, m.raft)
 	case kindPart, kindReceipt:
 		p := m.part
 		return append(appendNumbers(b, p.term, p.transfer, p.round, p.number, p.kind), p.data...)
@@ -158,10 +152,7 @@ func decodeNested(b []byte, relayed bool) (*message, error) {
 		err = json.Unmarshal(r.Rest, m.announcement)
 	case kindRaft:
 		m.raft, err = decodeRaft(r.bytes())
-		if m.raft.Snapshot != nil {
-			m.raft.Snapshot.Data = r.Rest
-		}
-		if m.raft.GetType() == pb.MsgSnap && len(m.raft.GetSnapshot().GetData()) == 0 {
+		if m.raft.GetType() == pb.MsgSnap { // it is valid only in the final part of a snapshot
 			err = errMalformed
 		}
 	case kindRequests, kindReplies, kindBusy, kindCommitted:

@@ -54,7 +54,7 @@ type outbox struct {
 	timer     *time.Timer     // wakes Run to flush delayed packets
 	due       time.Time       // when timer fires
 	streams   sync.WaitGroup
-	// streaming is the set of peer addresses to which a large packet or a snapshot is being
+	// streaming is the set of peer addresses to which a large packet is being
 	// streamed. Packets with requests or replies are not tracked.
 	streaming sync.Map
 }
@@ -79,10 +79,6 @@ const (
 
 // add buffers msg in the packet for the peer to.
 func (o *outbox) add(to Addr, msg *message) {
-	if msg.delivery != nil {
-		o.streamSnapshot(to, msg)
-		return
-	}
 	i := slices.IndexFunc(o.packets, func(p packet) bool { return p.to == to })
 	if i < 0 {
 		i = len(o.packets)
@@ -178,23 +174,6 @@ func (o *outbox) stream(to Addr, items bool, data []byte) {
 		o.transport.Stream(o.ctx, to, data)
 		if !items {
 			o.streaming.Delete(to)
-		}
-	})
-}
-
-// streamSnapshot sends a single-message snapshot in the background, and stores the outcome in
-// msg.delivery.
-func (o *outbox) streamSnapshot(to Addr, msg *message) {
-	if _, busy := o.streaming.LoadOrStore(to, true); busy {
-		msg.delivery.Store(deliveryLost)
-		return
-	}
-	o.streams.Go(func() {
-		defer o.streaming.Delete(to)
-		if o.transport.Stream(o.ctx, to, appendToPacket(nil, msg)) {
-			msg.delivery.Store(deliveryWritten)
-		} else {
-			msg.delivery.Store(deliveryLost)
 		}
 	})
 }

@@ -11,15 +11,15 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
+// protocolVersion is a constant of the wire format, which every announcement must carry.
+const protocolVersion = 1
+
 // An announcement describes a member's state. A member sends one to all linked peers at regular
 // intervals, and whenever its memberFlags or memberLists change.
 type announcement struct {
 	memberFlags
-	Version int `json:"version,omitempty"` // the sender's protocol version
-	// Needs is the oldest protocol version that can apply the entries that the sender writes as
-	// leader.
-	Needs       int               `json:"needs,omitempty"`
-	Tick        int               `json:"tick"` // orders the announcements of a process
+	Version     int               `json:"version,omitempty"` // always protocolVersion
+	Tick        int               `json:"tick"`              // orders the announcements of a process
 	Host        string            `json:"host"`
 	Service     string            `json:"service"`
 	Founders    int               `json:"founders"`
@@ -132,7 +132,7 @@ func (m *member) announce() {
 	if unchanged && m.ticks-m.announced.Tick < announcementTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &announcement{memberFlags: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
+	b := &announcement{memberFlags: now, memberLists: lists, Version: protocolVersion, Tick: m.ticks, Host: m.Host, Service: m.Service,
 		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
 		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.firstIndex(), Received: m.received, Ended: m.Ended}
 	if m.store != nil {

@@ -147,14 +147,11 @@ func (m *member) guardRaftID() {
 		return
 	}
 	refuses := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Refuses, m.Addr) }
-	leadsWithoutRaftIDs := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.bothSupport(p, versionRaftIDs) }
 	if twin := m.findPeer(m.yieldsTo); twin != nil {
 		m.store.setAside = m.idClaim == nil
 		m.giveUpRaftID(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which is also running")
 	} else if p := m.findPeer(refuses); p != nil && m.leader == 0 {
 		m.giveUpRaftID(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: they are a copy, a backup, or truncated")
-	} else if m.resumed && m.findPeer(leadsWithoutRaftIDs) != nil {
-		m.giveUpRaftID(slog.LevelInfo, "the leader runs an earlier release")
 	}
 }
 
@@ -223,8 +220,6 @@ func (m *member) tickClaim() {
 	case c.released && successor != nil:
 		s.setAside = true
 		m.giveUpRaftID(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another group")
-	case c.led > 0 && m.oldPeer() != nil:
-		m.giveUpRaftID(slog.LevelInfo, "a member runs an earlier release")
 	case m.claimObstacle() == "":
 		// The claim is accepted. Write the next generation, which makes other copies of the files
 		// outdated.
@@ -255,7 +250,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 		}
 	}
 	alone := slices.Equal(voters, []uint64{m.id})
-	undecided := m.findPeer(func(p *peer) bool { return p.group == m.group && m.bothSupport(p, versionRaftIDs) && !accepts(p) })
+	undecided := m.findPeer(func(p *peer) bool { return p.group == m.group && !accepts(p) })
 	switch {
 	case undecided != nil:
 		return "this member has restarted, and waits for " + undecided.name() + " to accept it", cache.AdviceOther
@@ -275,41 +270,4 @@ func (m *member) diagnoseClaim() (why, advice string) {
 			"with which the files' original owner may still be working; if they stay down, recover the region", m.missingVoters()), cache.AdviceRecover
 	}
 	return "", ""
-}
-
-// oldPeer returns a reachable process of an earlier release that derives a member's address from
-// its Raft ID, and so cannot reach a resumed member. It returns nil if there is none.
-func (m *member) oldPeer() *peer {
-	return m.findPeer(func(p *peer) bool { return !m.bothSupport(p, versionRaftIDs) && !p.Leaving })
-}
-
-// shedRaftIDs takes the leader's next step towards a group in which no member has inherited its
-// Raft ID from an earlier process. A process of an older release cannot reach such members (see
-// oldPeer), and so cannot join.
-//
-// The leader removes the other voters one at a time. It then runs a recovery, which loses nothing
-// and gives all members new IDs. due reports whether this procedure applies, and stepped whether a
-// step was taken.
-func (m *member) shedRaftIDs() (due, stepped bool) {
-	resumed := func(p *peer) bool { return p.RaftID != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
-	if m.oldPeer() == nil || !slices.ContainsFunc(m.peers, resumed) {
-		return false, false
-	}
-	// If the state has data that the older release cannot apply, the old peer could not join
-	// anyway.
-	if m.Witness || m.leaving || m.extended() {
-		return false, false
-	}
-	follows := func(p *peer) bool { return m.reachable(p) && m.bothSupport(p, versionRaftIDs) }
-	for _, id := range m.conf.GetVoters() {
-		if id != m.id && m.keepsMajorityWithout(id, follows) {
-			return true, m.proposeConfChange(pb.ConfChangeRemoveNode, id)
-		}
-	}
-	if len(m.conf.GetVoters()) > 1 {
-		return false, false
-	}
-	m.notify(slog.LevelInfo, "exact region forms its group again, with all data, for a member of an earlier release")
-	m.recover()
-	return true, true
 }

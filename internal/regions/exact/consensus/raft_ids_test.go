@@ -131,26 +131,6 @@ func TestLeaderNoticesAShortenedLog(t *testing.T) {
 	}
 }
 
-func TestEarlierReleaseJoinsResumedMembers(t *testing.T) {
-	for members := 1; members <= 3; members++ {
-		w := onDisks(t, 1, members, members+1)
-		w.failAll()
-		for slot := range members {
-			w.start(slot)
-		}
-		w.expectServing(t, 0, 1)
-		w.disks[members], w.versions[members] = nil, 1
-		w.start(members)
-		w.run(5 * time.Second)
-		w.distinct(t, 1)
-		for _, p := range w.procs {
-			if addrOf(p.id) != p.Addr {
-				t.Errorf("of %d members, slot %d cannot be reached by its id", members, p.slot)
-			}
-		}
-	}
-}
-
 func TestChangeToWitnessDropsTheRaftID(t *testing.T) {
 	w := newWorld(1, 3, 0).withDisks()
 	w.witnesses = 1

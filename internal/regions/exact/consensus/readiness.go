@@ -76,8 +76,7 @@ func (m *member) promisesLeader(p *peer) bool {
 
 // isSpare reports whether id is a learner that the leader does not need as a voter.
 func (m *member) isSpare(id uint64) bool {
-	leader := m.peer(m.leader)
-	if m.bothSupport(leader, versionStanding) {
+	if leader := m.peer(m.leader); leader != nil {
 		return slices.Contains(leader.Spare, id)
 	}
 	return m.inGroup(id) && !slices.Contains(m.chooseVoters(func(*peer) bool { return true }), id)
@@ -86,7 +85,7 @@ func (m *member) isSpare(id uint64) bool {
 // catchingUp reports whether the group is working but this member cannot serve requests yet.
 func (m *member) catchingUp() bool {
 	switch {
-	case m.serves(), m.rivalPeer() != nil, m.failure != nil, m.newerLeader() != nil, m.blocked != "":
+	case m.serves(), m.rivalPeer() != nil, m.failure != nil, m.blocked != "":
 		return false
 	case !m.admitted:
 		return m.executor() != 0 || m.ticks < m.leaderNear
@@ -97,7 +96,7 @@ func (m *member) catchingUp() bool {
 // joining reports whether this member is about to found a group, or to catch up with one.
 func (m *member) joining() bool {
 	switch {
-	case m.failure != nil, m.newerLeader() != nil:
+	case m.failure != nil:
 		return false
 	case m.catchingUp():
 		return true
@@ -118,7 +117,7 @@ func (m *member) unready() string {
 	switch {
 	case m.diskProblem() != "":
 		return "this member falls behind, as " + m.diskProblem()
-	case m.failure != nil, m.newerLeader() != nil, m.joining(), m.expectsMembers():
+	case m.failure != nil, m.joining(), m.expectsMembers():
 		return m.problem()
 	case m.serves() && !m.admitted:
 		return "this member has caught up and does not vote yet"
@@ -171,8 +170,5 @@ func (m *member) pendingMembers() string {
 }
 
 func (m *member) settled(p *peer) bool {
-	if m.bothSupport(p, versionStanding) {
-		return p.Ready && m.inGroup(p.id)
-	}
-	return m.votes(p.id) || m.isSpare(p.id)
+	return p.Ready && m.inGroup(p.id)
 }

@@ -43,7 +43,7 @@ func (m *member) yieldsToOtherGroup() bool {
 
 // holdsWrites reports whether the state of p may contain writes.
 func (m *member) holdsWrites(p *peer) bool {
-	return p.HasData && (p.Written || !m.bothSupport(p, versionStanding))
+	return p.HasData && p.Written
 }
 
 // A failure records that a member could not apply an entry or snapshot. The member leaves its group
@@ -64,7 +64,7 @@ func (m *member) fail(err error) {
 // mayJoin reports whether this member, which is outside any group, may join the group of a leader
 // that contacts it.
 func (m *member) mayJoin() bool {
-	return m.newerLeader() == nil && (m.failure == nil || m.ticks-m.failure.tick > dropTicks)
+	return m.failure == nil || m.ticks-m.failure.tick > dropTicks
 }
 
 // reset discards this member's Raft ID and data, so that it starts over as a new member.

@@ -20,7 +20,7 @@ func (m *member) hearsDirectly(p *peer) bool {
 // relayable returns the processes to which this member can relay messages.
 func (m *member) relayable() (all []Addr) {
 	for _, p := range m.peers {
-		if m.bothSupport(p, versionRelay) && m.hearsDirectly(p) {
+		if m.hearsDirectly(p) {
 			all = append(all, p.addr())
 		}
 	}
@@ -41,7 +41,7 @@ func (m *member) route() {
 
 func (m *member) routeThrough(suits func(*peer) bool) {
 	for _, via := range m.peers {
-		if !m.bothSupport(via, versionRelay) || !m.talksDirectly(via) || !suits(via) {
+		if !m.talksDirectly(via) || !suits(via) {
 			continue
 		}
 		for _, to := range via.Hears {
@@ -83,7 +83,7 @@ func (m *member) hasRoute(to Addr) bool {
 }
 
 func (m *member) sendThrough(via, to Addr, msg *message) {
-	m.send(via, &message{kind: kindRelay, from: m.process(), to: uint64(to) << incarnationBits, inner: msg, delivery: msg.delivery})
+	m.send(via, &message{kind: kindRelay, from: m.process(), to: uint64(to) << incarnationBits, inner: msg})
 }
 
 // receiveRelayed handles a relay message. It forwards the inner message if that is for another

@@ -227,7 +227,7 @@ func (m *member) sentCall(reply *item) *pendingRequest {
 func (m *member) reportCommitted(replies []item) {
 	var late []item
 	for _, r := range replies {
-		if r.origin != m.id && !slices.Contains(m.requests.reached, r.origin) && m.bothSupport(m.peer(r.origin), versionCommitted) {
+		if r.origin != m.id && !slices.Contains(m.requests.reached, r.origin) && m.peer(r.origin) != nil {
 			late = append(late, r)
 		}
 	}
@@ -333,7 +333,6 @@ func (m *member) execute() {
 	}
 	m.clockDue = false
 	r, now := &m.requests, m.now()
-	m.reportOutdated()
 	batch := m.Machine.Begin(now)
 	var reads []item
 	logged, size := r.logged, 0

@@ -33,7 +33,7 @@ func schedule(seed uint64) *world {
 		w.witnesses = 1
 	}
 	if seed%7 == 0 {
-		w.versions[0], w.versions[2] = 1, 1
+		w.noRelays = true
 	}
 	w.startAll()
 	if seed%5 < 2 { // Founders is unset, so the group must form before any partition

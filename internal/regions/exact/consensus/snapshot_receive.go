@@ -105,18 +105,10 @@ func (m *member) dropStaleArrival() {
 	}
 }
 
-// restore replaces the member's state with a snapshot that Raft has accepted. If s has no data, the
-// data has already arrived in parts.
+// restore replaces the member's state with a snapshot that Raft has accepted. Its data has
+// already arrived in parts.
 func (m *member) restore(s *pb.Snapshot) error {
 	loader, now, written := m.arrival.loader, m.arrival.now, m.arrival.written
-	if len(s.GetData()) > 0 {
-		r := newReader(s.GetData())
-		loader, now = m.Machine.Load(), int64(r.Uvarint64())
-		written = now != 0
-		if err := cmp.Or(r.err(), loader.Add(r.Rest)); err != nil {
-			return fmt.Errorf("a snapshot cannot be read: %w", err)
-		}
-	}
 	loader.Commit()
 	if now != 0 {
 		m.setClock(now)

@@ -3,9 +3,7 @@
 package consensus
 
 import (
-	"encoding/binary"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -52,7 +50,6 @@ type snapshotTransfer struct {
 	quickest time.Duration
 	askAt    int // tick at which to send the next probe
 
-	whole *wholeSnapshot // set if the receiver has protocol version 0, and cannot receive parts
 }
 
 type sentPart struct {
@@ -60,19 +57,6 @@ type sentPart struct {
 	data []byte
 	at   time.Duration
 }
-
-// A wholeSnapshot tracks a snapshot that is sent as a single message.
-type wholeSnapshot struct {
-	delivery atomic.Int32 // deliveryPending, deliveryWritten or deliveryLost; set by the outbox
-	// tick at which the leader saw that the message had been written to the link
-	writtenAt int
-}
-
-const (
-	deliveryPending = iota
-	deliveryWritten
-	deliveryLost
-)
 
 // sendSnapshot starts the transfer that package raft has asked for.
 func (m *member) sendSnapshot(out *pb.Message) {
@@ -90,26 +74,7 @@ func (m *member) sendSnapshot(out *pb.Message) {
 	if !p.Witness {
 		t.source = m.Machine.Snapshot()
 	}
-	if m.bothSupport(p, versionParts) {
-		m.sendParts(t)
-	} else {
-		m.sendWhole(t)
-	}
-}
-
-// sendWhole sends the snapshot as a single message. The outbox encodes it in the background, so
-// that heartbeats are not delayed.
-func (m *member) sendWhole(t *snapshotTransfer) {
-	now, source := m.now(), t.source
-	t.source, t.whole = nil, &wholeSnapshot{}
-	encode := func(b []byte) []byte {
-		b = binary.AppendUvarint(b, uint64(now))
-		for more := source != nil; more; {
-			b, more = source(b)
-		}
-		return b
-	}
-	m.post(t.to, &message{kind: kindRaft, raft: t.header, state: encode, delivery: &t.whole.delivery})
+	m.sendParts(t)
 }
 
 // sendParts sends new parts until the window is full or the snapshot is complete.
@@ -225,10 +190,10 @@ func (m *member) tickTransfers() {
 	m.transfers = slices.DeleteFunc(m.transfers, func(t *snapshotTransfer) bool { return !slices.Contains(pending, t.to) })
 	for _, t := range m.transfers {
 		switch {
-		case t.failed, m.linkEnded(t.to), m.wholeIsLost(t):
+		case t.failed, m.linkEnded(t.to):
 			m.raft.ReportSnapshot(t.to, raft.SnapshotFailure)
 			t.failed = true
-		case t.whole == nil && m.ticks >= t.askAt:
+		case m.ticks >= t.askAt:
 			t.askAt = m.ticks + probeTicks
 			m.post(t.to, &message{kind: kindPart, part: t.part(partProbe, len(t.flight), nil)})
 		}
@@ -240,26 +205,4 @@ func (m *member) tickTransfers() {
 // than a quick reconnect would take.
 func (m *member) linkEnded(id uint64) bool {
 	return !m.hasRoute(m.addrFor(id)) && !m.heardWithin(m.peer(id), replaceTicks)
-}
-
-// wholeIsLost reports whether a single-message snapshot has to be considered lost. Its receiver has
-// protocol version 0, and sends no receipts.
-func (m *member) wholeIsLost(t *snapshotTransfer) bool {
-	if t.whole == nil {
-		return false
-	}
-	switch t.whole.delivery.Load() {
-	case deliveryLost:
-		return true
-	case deliveryPending:
-		return false
-	}
-	if t.whole.writtenAt == 0 {
-		t.whole.writtenAt = m.ticks
-	}
-	// The receiver sends no announcements while it decodes the snapshot, which can take long. So
-	// count the snapshot as lost only if the receiver is still announcing itself snapshotTicks
-	// after the message was written.
-	p := m.peer(t.to)
-	return p == nil || p.heard-t.whole.writtenAt > snapshotTicks
 }

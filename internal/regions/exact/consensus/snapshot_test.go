@@ -124,34 +124,3 @@ func TestSlowLinkHoldsCommandsAndLeavesNoneInDoubt(t *testing.T) {
 	}
 	w.reportFaults(t, 1)
 }
-
-func TestVersionsMix(t *testing.T) {
-	for _, versions := range [][9]int{{1, 0}, {0, 1}} {
-		w := newWorld(1, 2, 2)
-		w.versions, w.ballast = versions, 200<<10
-		counted(t, w)
-		for slot := range 2 {
-			if d := w.leave(w.procs[slot]); !d.done || d.last || d.err != nil {
-				t.Fatalf("versions %v: departure = %+v, want a successful handover", versions, d)
-			}
-			w.start(slot)
-			w.expect(t, slot, opIncr, uint64(slot+2))
-		}
-		w.reportFaults(t, 1)
-	}
-}
-
-func TestMemberThatIsTooOldStaysOutside(t *testing.T) {
-	w := slowSnapshotWorld(t, 2)
-	for _, p := range w.procs[:2] {
-		p.version, p.needs = version+1, version+1
-	}
-	w.run(time.Second)
-	w.start(2)
-	w.run(5 * time.Second)
-	old := w.procs[2]
-	w.refuses(t, 2, "upgrade it")
-	if old.unready() == "" || w.leader().inGroup(old.id) {
-		t.Errorf("the outdated member is ready or in the group; leader's status: %+v", w.leader().status())
-	}
-}

@@ -28,9 +28,6 @@ func (m *member) diagnose() (why, advice string) {
 	if m.failure != nil {
 		return fmt.Sprintf("%v; this member waits for a copy from another member; if no member works, recover the region", m.failure.err), cache.AdviceRecover
 	}
-	if p := m.newerLeader(); p != nil {
-		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version), cache.AdviceOther
-	}
 	if m.blocked != "" {
 		return m.blocked, cache.AdviceOther
 	}

@@ -12,11 +12,8 @@ const (
 	// minVoters is the size at which the group keeps an unreachable voter, because that voter may
 	// come back. The voter is still removed if a learner can replace it, if it is forgotten, or if
 	// it or another voter is leaving.
-	minVoters = 3
-	maxVoters = 7
-	// maxLag is the number of entries from which a member of protocol version 0 is too far behind
-	// to be promoted. Such a member does not announce whether it is in sync.
-	maxLag      = 64
+	minVoters   = 3
+	maxVoters   = 7
 	answerTicks = 3 // a responsive voter has answered a heartbeat within this time
 )
 
@@ -25,9 +22,6 @@ const (
 // removed first and live voters last, so that no step reduces the group's fault tolerance more than
 // necessary.
 func (m *member) reconcile() bool {
-	if due, stepped := m.shedRaftIDs(); due {
-		return stepped
-	}
 	if m.reconcileLearners() {
 		return true
 	}
@@ -59,7 +53,6 @@ func (m *member) reconcile() bool {
 // reconcileLearners adds one new process as a learner, or removes one learner that is gone or no
 // longer eligible. It reports whether it proposed a change.
 func (m *member) reconcileLearners() bool {
-	m.dropExtendedLog()
 	for _, p := range m.peers {
 		if !p.holdsRaftID() || p.Claiming {
 			continue
@@ -78,7 +71,7 @@ func (m *member) reconcileLearners() bool {
 
 // eligible reports whether a process may be a member.
 func (m *member) eligible(p *peer) bool {
-	if p.Leaving || p.Version < m.minPeerVersion() || slices.Contains(m.forgotten, p.id) {
+	if p.Leaving || slices.Contains(m.forgotten, p.id) {
 		return false
 	}
 	return p.group == 0 || p.group == m.group
@@ -158,17 +151,13 @@ func (m *member) keepsMajorityWithout(voter uint64, counts func(*peer) bool) boo
 
 // keepsUp reports whether p is closely following this leader's log.
 func (m *member) keepsUp(p *peer) bool {
-	lag := m.lags()[p.id]
-	if m.bothSupport(p, versionStanding) {
-		return p.Current && lag < m.applied
-	}
-	return lag < min(maxLag, m.applied)
+	return p.Current && m.lags()[p.id] < m.applied
 }
 
 // staysBehind reports whether the voter p has lagged for so long under this leader that it should
 // be replaced.
 func (m *member) staysBehind(p *peer) bool {
-	if !m.leads() || !m.bothSupport(p, versionStanding) || p.Current {
+	if !m.leads() || p.Current {
 		return false
 	}
 	return m.ticks-max(p.behindSince, m.leadsSince) > replaceTicks

@@ -32,7 +32,7 @@ type world struct {
 	cut       [9][9]bool       // cut[i][j] drops packets from process i to process j
 	unlinked  bool             // processes see a partition as a closed link
 	lossy     float64          // scales the probability that a message is lost or delayed
-	versions  [9]int           // per process: how many protocol versions it is behind
+	noRelays  bool             // no process learns of a route around a broken link
 	silent    [9]time.Duration // by slot: until when peers still see a crashed process as linked
 	addrs     [9]Addr          // by slot: the address of the latest process
 
@@ -165,7 +165,7 @@ func (w *world) start(slot int) {
 				}
 			}
 			return linked, ""
-		}}, environment{version: version - w.versions[slot], rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
+		}}, environment{rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
 		send: func(to Addr, m *message) { w.send(p, to, m) }, sendUrgent: func() {}})
 	w.procs[slot], w.addrs[slot], w.silent[slot] = p, p.Addr, 0
 	w.equip(p)
@@ -178,13 +178,12 @@ func (w *world) send(from *process, addr Addr, m *message) {
 	to := w.procs[addr&15]
 	lost := to == nil || to.Addr != addr || w.cut[from.slot][to.slot] || w.rand.Float64() < w.lossy/4
 	if lost {
-		if m.delivery != nil {
-			m.delivery.Store(deliveryLost)
-		}
 		return
 	}
-	if m.delivery != nil {
-		m.delivery.Store(deliveryWritten)
+	if w.noRelays && m.announcement != nil {
+		copied, announced := *m, *m.announcement
+		announced.Hears, copied.announcement = nil, &announced
+		m = &copied
 	}
 	w.checkMessage(from, to, m)
 	if w.bandwidth > 0 {
@@ -197,7 +196,7 @@ func (w *world) send(from *process, addr Addr, m *message) {
 	from.held[to.slot] = nil
 	if m.lazy { // hold it, as the real outbox does, so that later appends can extend it
 		from.held[to.slot] = m
-	} else if m.state != nil || m.part != nil || m.inner != nil || w.rand.IntN(64) == 0 { // encoding every message would double the run time
+	} else if m.part != nil || m.inner != nil || w.rand.IntN(64) == 0 { // encoding every message would double the run time
 		m = mustDecode(m.append(nil))
 	}
 	delay := w.upTo(4 * time.Millisecond)
@@ -217,9 +216,6 @@ func mustDecode(b []byte) *message {
 }
 
 func (w *world) checkMessage(from, to *process, m *message) {
-	if m.kind > kindBusy && to.version == 0 {
-		w.fault("a member of version 0 is sent a message of kind %d", m.kind)
-	}
 	if m.kind == kindPart && to.Witness && m.part.kind != partLast && m.part.kind != partProbe {
 		w.fault("a witness is sent the state")
 	}

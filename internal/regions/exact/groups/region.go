@@ -351,8 +351,6 @@ func (x *Region) Memory() (data, tombstones int64) { return x.state.Memory(), 0 
 func (x *Region) Expiring() int                    { return x.state.Expiring() }
 func (x *Region) CheckMemory() error               { return x.process.Limiter.Check(true) }
 
-func (x *Region) Outdated() string { return x.state.Outdated() }
-
 func (x *Region) FieldStats() (hashes int, expired uint64) { return x.state.FieldStats() }
 
 func (x *Region) Gone() (expired, evicted uint64) { return x.watchers.Gone() }

@@ -55,10 +55,7 @@ func Ask(conn *respclient.Conn, r archive.Request) (string, error) {
 		return "", err
 	}
 	reply, err := conn.Do("LATERAL.ARCHIVE", string(text))
-	switch {
-	case respclient.Is(err, "ERR unknown command"):
-		return "", errors.New("the service runs an earlier build; restart it")
-	case err != nil:
+	if err != nil {
 		return "", errors.New(strings.TrimPrefix(err.Error(), "ERR "))
 	}
 	return reply.Text, nil

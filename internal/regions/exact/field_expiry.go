@@ -4,8 +4,6 @@ package exact
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/cache"
@@ -13,10 +11,6 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Extensions are the features of package collection that earlier releases cannot apply: TTLs on
-// hash fields, and consumer groups. Members that run such a release cannot join a region that
-// contains extensions; see consensus.Extensible.
-//
 // Hash fields expire through an effect that contains only the time of the leader's batch. Every
 // member removes the fields that are due at that time, so the size of the effect does not depend on
 // the number of fields.
@@ -29,26 +23,22 @@ func collectionOf(e *cache.Element) *collection.Collection {
 	return c
 }
 
-func isExtended(e *cache.Element) bool {
-	c := collectionOf(e)
-	return c != nil && c.Extended()
+// nextFieldDeadline returns when the first field of e expires, or 0. e may be nil.
+func nextFieldDeadline(e *cache.Element) uint64 {
+	if c := collectionOf(e); c != nil {
+		return uint64(c.NextDeadline())
+	}
+	return 0
 }
 
-// indexExtensions updates the index of field expiry times after e has replaced old, and the count
-// of elements that have field TTLs or consumer groups. Either element may be nil.
-func (s *state) indexExtensions(old, e *cache.Element) {
-	if isExtended(old) {
-		s.extended--
-		s.extendedTouched = true
-		s.byFieldExpiry.Delete(indexEntry{order: uint64(collectionOf(old).NextDeadline()), key: old.Key})
+// indexFieldExpiry updates the index of field expiry times after e has replaced old. Either element
+// may be nil.
+func (s *state) indexFieldExpiry(old, e *cache.Element) {
+	if at := nextFieldDeadline(old); at != 0 {
+		s.byFieldExpiry.Delete(indexEntry{order: at, key: old.Key})
 	}
-	if !isExtended(e) {
-		return
-	}
-	s.extended++
-	s.extendedTouched = true
-	if at := collectionOf(e).NextDeadline(); at != 0 {
-		s.byFieldExpiry.Set(indexEntry{uint64(at), e.Key, e})
+	if at := nextFieldDeadline(e); at != 0 {
+		s.byFieldExpiry.Set(indexEntry{at, e.Key, e})
 	}
 }
 
@@ -90,38 +80,6 @@ func (s *state) applyFieldsExpired(effect *cache.Element) (cache.Event, error) {
 	}
 	s.expiredFields -= uint64(collectionOf(next).Len())
 	return cache.Event{Kind: cache.Written, Op: cache.Expire, Element: *next, Found: true, Origin: cache.FromLateral}, nil
-}
-
-// checkExtension rejects a write that gives a key its first field TTL or consumer group, while some
-// process runs a release that could not apply it.
-func (tx *Tx) checkExtension(e, old *cache.Element) error {
-	if !isExtended(e) || isExtended(old) || tx.r.Outdated() == "" {
-		return nil
-	}
-	return fmt.Errorf("%w: TTLs of hash fields and consumer groups need mesh protocol 8 on every node, and %s runs an earlier release",
-		errors.ErrUnsupported, tx.r.Outdated())
-}
-
-func (m stateMachine) Extended() (state, effects bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.state.extended > 0, m.state.extendedTouched
-}
-
-func (m stateMachine) SetOutdated(name string) {
-	if name != m.Outdated() {
-		m.outdated.Store(new(name))
-	}
-}
-
-// Outdated returns the name of a process whose release supports neither TTLs on hash fields nor
-// consumer groups, or "" if there is none. The result is up to date on the leader while it executes
-// a batch.
-func (r *Region) Outdated() string {
-	if name := r.outdated.Load(); name != nil {
-		return *name
-	}
-	return ""
 }
 
 // FieldStats returns the number of hashes that have a field with a TTL, and the number of fields
