@@ -203,5 +203,8 @@ func (in *Inspector) receiveResponse(l *mesh.Link, s *mesh.Payload) error {
 // History calls Config.History at a peer.
 func (in *Inspector) History(ctx context.Context, l *mesh.Link, query []byte) ([]byte, error) {
 	a, err := in.inspect(ctx, l, request{Kind: kindHistory, History: query})
-	return a.History, err
+	if err != nil {
+		return nil, err
+	}
+	return a.History, nil
 }
