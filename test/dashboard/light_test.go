@@ -26,9 +26,9 @@ type fleet struct {
 
 func (f *fleet) Status() cache.Status { return f.status }
 
-// add adds a simulated host. The host reports its status and, unless it imitates an earlier release,
+// add adds a simulated host. The host reports its status and, unless lacksInsight is set,
 // one hot key and its memory usage.
-func (f *fleet) add(listed cache.HostStatus, report health.Host, earlier bool) {
+func (f *fleet) add(listed cache.HostStatus, report health.Host, lacksInsight bool) {
 	host := listed.Name
 	listed.Name, listed.State = host+"/lateral", cache.HostCurrent
 	if listed.Light {
@@ -39,7 +39,7 @@ func (f *fleet) add(listed cache.HostStatus, report health.Host, earlier bool) {
 	f.status.Endpoints[0].Members = append(f.status.Endpoints[0].Members, cache.Member{Host: host, Service: "lateral"})
 	report.State, report.Reported, report.Version = health.StateReady, true, "1.0"
 	answer := object{"report": health.Report{Host: report}, "load": history.Load{Data: report.Memory, DataLimit: report.MemoryLimit}}
-	if !earlier {
+	if !lacksInsight {
 		busy := object{"region": "RespDB0", "key": []byte("page:home"), "rate": 10}
 		answer["insight"] = object{"activity": object{"reads": object{"rate": 20, "keys": []object{busy}}},
 			"usage": history.Usage{Total: history.Amount{Keys: int64(report.Keys), Bytes: report.Memory}, Scanned: int64(report.Keys)}}
@@ -100,7 +100,7 @@ func TestDashboardOfLightHosts(t *testing.T) {
 
 	p.run(`location.hash = "#activity"`)
 	p.wait(shows("#top-read", `^page:home database 0, app10 10/s, app11 10/s, app12 10/s, and 94 more 970/s$`))
-	p.wait(shows("#activity-notes", `^No data from app7: its release is too old to report this$`))
+	p.wait(shows("#activity-notes", `^No data from app7: it cannot report this$`))
 	p.run(`location.hash = "#memory"`)
 	p.wait(shows("#memory-said", `^On db2 at \S+: 50,000 keys`))
 	p.do("Page.navigate", object{"url": "about:blank"})

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
@@ -29,17 +30,20 @@ func TestInvalidOpeningsAreRefused(t *testing.T) {
 		return appendJSON([]byte(Magic), frameHello, h)
 	}
 	for what, b := range map[string][]byte{
-		"java":        {0xac, 0xed, 0, 5, 0x73},
-		"http":        []byte("GET / HTTP/1.0\r\n\r\n"),
-		"oversized":   append([]byte(Magic), 1, 0xff, 0xff, 0xff, 0xff),
-		"no hello":    append([]byte(Magic), fr(frameBeat, uint64(1), uint64(1), uint64(1))...),
-		"no json":     append([]byte(Magic), fr(frameHello, []byte("hello"))...),
-		"truncated":   append([]byte(Magic), 1, 0, 0),
-		"no id":       named(func(h *hello) { h.ID = 0 }),
-		"myself":      named(func(h *hello) { h.ID = 1 }),
-		"cluster":     named(func(h *hello) { h.Cluster = "other" }),
-		"group":       named(func(h *hello) { h.Group = "224.0.0.1:6789" }),
-		"version":     named(func(h *hello) { h.Version = Version - 1 }),
+		"java":      {0xac, 0xed, 0, 5, 0x73},
+		"http":      []byte("GET / HTTP/1.0\r\n\r\n"),
+		"oversized": append([]byte(Magic), 1, 0xff, 0xff, 0xff, 0xff),
+		"no hello":  append([]byte(Magic), fr(frameBeat, uint64(1), uint64(1), uint64(1))...),
+		"no json":   append([]byte(Magic), fr(frameHello, []byte("hello"))...),
+		"truncated": append([]byte(Magic), 1, 0, 0),
+		"no id":     named(func(h *hello) { h.ID = 0 }),
+		"myself":    named(func(h *hello) { h.ID = 1 }),
+		"cluster":   named(func(h *hello) { h.Cluster = "other" }),
+		"group":     named(func(h *hello) { h.Group = "224.0.0.1:6789" }),
+		"version":   named(func(h *hello) { h.Version = Version - 1 }),
+		"no profile": named(func(h *hello) {
+			h.Settings = &agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{"": {}}}
+		}),
 		"long name":   named(func(h *hello) { h.Host = strings.Repeat("h", MaxName+1) }),
 		"escape":      named(func(h *hello) { h.Service = "\x1b[2Jx" }),
 		"advertise":   named(func(h *hello) { h.Advertise = "a\nb" }),

@@ -165,8 +165,7 @@
 //
 // # Loading, health, handover
 //
-//	A replicated region serves clients once it has been compared
-//
+// A replicated region serves clients once it has been compared
 // with its peers, has been announced as loaded, and the peers have confirmed that their writes wait
 // for it (supervisor_loading.go). Writes stop waiting for a peer that does not keep up. The peer is notified of
 // this exclusion and blocks its clients (health_exclusion.go), as does a node whose process was paused

@@ -16,8 +16,7 @@ import (
 // Keys have no TTL in Valkey, so the primary's sweep deletes expired values, flushed keys and old
 // tombstones.
 const (
-	// expiryGrace is how long an expired value stays in Valkey. It allows for clock skew, and for a
-	// replica of release 173fc03f, which needs the value to replay the renewal of a TTL.
+	// expiryGrace is how long an expired value stays in Valkey. It allows for clock skew.
 	expiryGrace = time.Minute
 	// maxLateness is how long after its write an expired version is kept, without its value.
 	// Without that version, an older write that arrives late would bring the key back. TCP stops

@@ -129,7 +129,7 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	// Ignore proposals, which apply only on their own host: its password must not become the cluster's.
+	// Ignore proposals, which apply only on their own host. That host's password must not become the cluster's.
 	entries = slices.DeleteFunc(entries, Entry.isProposed)
 	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil

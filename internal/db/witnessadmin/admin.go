@@ -147,8 +147,7 @@ func (a *Admin) closeStores(includingCurrent bool) {
 	}
 }
 
-// keepTakeoverOff sets takeover-after to never again, if an operator has changed it during a rollback and all hosts have
-// been upgraded since.
+// keepTakeoverOff sets takeover-after to never again, if the stored settings have the witness and another value.
 func (a *Admin) keepTakeoverOff(ctx context.Context) {
 	settings := a.config.Shared
 	changes := func() []shared.Entry {

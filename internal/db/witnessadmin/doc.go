@@ -10,12 +10,10 @@
 // only through the links between the hosts. Light hosts, witnesses and hosts that have left get and store the entry
 // without the URL (password.go).
 //
-// # Rollback
+// # The takeover delay
 //
-// Release ac8f50ed keeps the entry, but ignores it. With its own takeover-after, that release would put a finite wait
-// into its next view, and a long partition would then cause a split brain. So the same change that stores the URL also
-// sets the cluster's takeover-after to never, which that release obeys. The earlier value returns when the witness is
-// turned off.
+// A finite wait in a view would let a long partition cause a split brain. So the same change that stores the URL also
+// sets the cluster's takeover-after to never. The earlier value returns when the witness is turned off.
 //
 // # Another URL
 //

@@ -53,7 +53,7 @@ func (s Setting) entriesToTurnOff() []shared.Entry {
 }
 
 // ownTakeoverAfter returns the value of takeover-after that the operator has given the cluster, or "". While the witness
-// is on, only a release that does not know the witness can store another value than never.
+// is on, another value than never comes from stored settings that keepTakeoverOff has not corrected yet.
 func ownTakeoverAfter(settings *shared.Store) string {
 	value, _ := settings.Get(takeoverEntry)
 	if s, isOn := Stored(settings); isOn && value == never {

@@ -129,7 +129,7 @@ func TestChangingTheURL(t *testing.T) {
 	})
 }
 
-// Release ac8f50ed knows only takeover-after, which must therefore be never for as long as the witness is on.
+// takeover-after must be never for as long as the witness is on.
 func TestTakeoverAfterIsNeverWhileTheWitnessIsOn(t *testing.T) {
 	run(t, cluster.Options{}, func(t testing.TB, r rig) {
 		settings := node.OfNode(r.Nodes[2].Node).Shared()
@@ -150,7 +150,7 @@ func TestTakeoverAfterIsNeverWhileTheWitnessIsOn(t *testing.T) {
 		r.expectSetting("takeover-after", "10s")
 		r.await("the takeover by timeout to return", 5*time.Second, func() bool { return r.Nodes[2].Status().Order.TakeoverAfter == 10*time.Second })
 
-		// During a rollback, the earlier release accepts another value.
+		// Another value that gets into the shared settings is corrected.
 		r.turnOn(1)
 		if err := settings.Change(t.Context(), func() ([]shared.Entry, error) {
 			return []shared.Entry{{Name: "config/takeover-after", Value: "20s"}}, nil

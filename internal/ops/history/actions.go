@@ -42,6 +42,7 @@ func (m *Monitor) announceActions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case f := <-m.unannounced:
+			// An action alone is no valid request, so ask for the live status too.
 			askAll(ctx, m.peers(), request{Action: &f, LiveStatus: true})
 		}
 	}

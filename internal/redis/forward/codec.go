@@ -215,7 +215,7 @@ func (o *unitOutcome) appendRest(b []byte) []byte {
 }
 
 // reportHead starts the report, which is encoded as a command to publish with two words: "#" and the
-// report. A host that does not know reports skips it as an unknown command.
+// report.
 const reportHead = "\x02\x01#"
 
 // bareOutcome is the encoding of the fields between the reply and the time when all are empty, as

@@ -19,7 +19,7 @@ import (
 
 // The values of unitOutcome.time, if the unit does not block.
 const (
-	// untimed comes from a host that does not measure.
+	// untimed is the time of an outcome that was not measured.
 	untimed = iota
 	// timedWithNext means that the unit shares a command.Lap with the next unit.
 	timedWithNext

@@ -86,9 +86,9 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 	})
 }
 
-// A restore point that holds only the keys of one prefix must not appear in the listing that older releases request.
-// They would replace the whole database with those keys.
-func TestSavedPrefixIsHiddenFromTheLastRelease(t *testing.T) {
+// A restore point that holds only the keys of one prefix is listed only on request.
+// A tool that does not know such points would replace the whole database with those keys.
+func TestSavedPrefixIsListedOnlyOnRequest(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
 		conn := recallOn(c, 2).Conn

@@ -79,8 +79,7 @@ func TestImportKeepsTheOrderOfSmallHashes(t *testing.T) {
 	})
 }
 
-// Verification ignores the order of hash fields, because hosts of earlier releases store and replicate them
-// sorted.
+// Verification ignores the order of hash fields, because the files of earlier releases have them sorted.
 func TestReplicasMayDifferInFieldOrder(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(1).Run("HSET h a 1 b 1")

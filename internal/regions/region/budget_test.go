@@ -107,7 +107,7 @@ func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
 		t.Errorf("%d in memory, %d spooled; want writes admitted, at most 100 in memory and at least 200 spooled", g.Len(), spooled)
 	}
 	if sent := g.peers.take(); strings.Contains(sent, "remove") {
-		t.Error("spooling sent a removal, which would delete the element from an older peer's disk")
+		t.Error("spooling sent a removal")
 	}
 }
 

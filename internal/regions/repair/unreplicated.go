@@ -37,7 +37,7 @@ type crash struct {
 type crashNote struct {
 	Crash crash `json:"crash"`
 	// Writer is the process that wrote the note. The note is obsolete if another process has written notes
-	// since, such as one of an earlier release.
+	// since.
 	Writer cache.NodeID `json:"writer"`
 }
 

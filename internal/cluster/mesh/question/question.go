@@ -63,7 +63,7 @@ func (c *Exchange) publishToRemaining(channel, message string, sentTo map[cache.
 	}
 }
 
-// Ask sends a question to all connected nodes and returns their answers, including empty ones.
+// Ask sends a question to all connected nodes and returns their answers.
 // silent is the number of nodes that had not answered when ctx was done.
 func (c *Exchange) Ask(ctx context.Context, question string) (answers []string, silent int) {
 	in := make(chan peerAnswer, 256)

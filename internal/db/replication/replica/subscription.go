@@ -21,8 +21,9 @@ type Change struct {
 	cache.Change
 	Caller uint64
 	// Head is the record's header as the primary encoded it, kept so that the header need not be
-	// encoded again. It is "" if the header omits the writer's ID. Such a header implies that the owner of the log is the writer, so it
-	// would be misread in another log or file (see changelog.IsPortable).
+	// encoded again. It is "" if the header omits the writer's ID. Such a header implies that the
+	// owner of the log is the writer, so it would be misread in another log or file
+	// (see changelog.IsPortable).
 	Head string
 
 	outlivesFrame bool // the value does not point into a frame

@@ -183,8 +183,7 @@ func (rs *Records) Spread(ctx context.Context, peers func() map[string]Peer) {
 			if sent[process] != nil {
 				continue
 			}
-			err := send(ctx, linked[process], *all)
-			if err == nil || errors.Is(err, errors.ErrUnsupported) {
+			if err := send(ctx, linked[process], *all); err == nil {
 				sent[process] = all
 			}
 		}

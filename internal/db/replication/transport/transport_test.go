@@ -102,7 +102,7 @@ func TestPeerThatIsTooOldIsRefused(t *testing.T) {
 		"same version, fewer features": {mesh.Version, `{"functions":true,"knows_arbiter":true,"host":2}`},
 	} {
 		withEndpoint(t, func(e *endpoint) {
-			const want = "h2/s " + health.TooOld
+			const want = "h2/s.e " + health.TooOld
 			got := e.dial(2, hello.version, hello.state).received()
 			if e.mesh.MemberList().HasLink(2) || !strings.Contains(got, want) {
 				e.t.Errorf("%s: the peer has a link, or received %q; want the refusal %q", name, got, want)

@@ -8,7 +8,7 @@ import (
 )
 
 // A host suspects a peer that has been silent for Config.DownAfter, and leases are normally just as long. Hosts may
-// disagree about that time: for example while the setting changes. So no host relies on
+// disagree about that time, for example while the setting changes. So no host relies on
 // another host's setting:
 //
 //   - A voter states the length of its promise in each heartbeat, and the primary states the length of each lease.
