@@ -41,8 +41,7 @@ var lineEnd = regexp.MustCompile(`\r\n?|\n`)
 // text returns the content of the cache.ccf as UTF-8, with all line endings converted to "\n", so
 // that line numbers match the parser's.
 func (m *localMember) text() string {
-	text, _ := textfmt.Decode(m.sources[0].Data)
-	return lineEnd.ReplaceAllString(string(text), "\n")
+	return lineEnd.ReplaceAllString(string(textfmt.Decode(m.sources[0].Data)), "\n")
 }
 
 // textWithout returns the text without the lines that set the given endpoint keys, including their
@@ -67,8 +66,7 @@ func (m *localMember) setText(text, lines string) error {
 	if m.impliesMode {
 		lines = "\nMode=ordered\n" + lines
 	}
-	before, _ := textfmt.Decode(m.sources[0].Data)
-	end := cmp.Or(string(lineEnd.Find(before)), "\n")
+	end := cmp.Or(string(lineEnd.Find(textfmt.Decode(m.sources[0].Data))), "\n")
 	text = strings.TrimRight(text, "\n") + "\n" + lines
 	m.sources[0].Data = []byte(strings.ReplaceAll(text, "\n", end))
 	return m.parse()

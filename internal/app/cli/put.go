@@ -131,8 +131,7 @@ func javaValue(kind, text string) (cache.Value, error) {
 			text = line
 		}
 	default:
-		decoded, _ := textfmt.Decode([]byte(text))
-		text = textfmt.Trim(string(decoded))
+		text = textfmt.Trim(string(textfmt.Decode([]byte(text))))
 	}
 	v, err := jcs.Parse(kind, text)
 	if errors.Is(err, jcs.ErrText) {

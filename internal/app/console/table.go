@@ -11,6 +11,8 @@ import (
 
 // A Table holds rows to be printed with aligned columns. Colour codes do not count towards the
 // width of a cell.
+//
+// Package text/tabwriter would count the colour codes, and cannot right-align only the columns of numbers.
 type Table struct {
 	Head  []string // column headings; optional
 	Rows  [][]Cell
@@ -42,31 +44,22 @@ func (t *Table) Add(cells ...any) {
 	t.Rows = append(t.Rows, row)
 }
 
-func (t *Table) columns() int {
-	if len(t.Head) == 0 && len(t.Rows) > 0 {
-		return len(t.Rows[0])
-	}
-	return len(t.Head)
-}
-
 // Table prints a table with an indent before each row.
 func (s *Screen) Table(indent string, t *Table) {
-	// Each column is as wide as its widest cell or heading.
-	widths := make([]int, t.columns())
-	measure := func(i int, text string) { widths[i] = max(widths[i], utf8.RuneCountInString(text)) }
-	head := make([]Cell, len(t.Head))
-	for i, h := range t.Head {
-		measure(i, h)
-		head[i] = Cell{h, Faint}
-	}
-	for _, row := range t.Rows {
-		for i, c := range row {
-			measure(i, c.Text)
-		}
-	}
 	rows := t.Rows
-	if len(head) > 0 {
+	if len(t.Head) > 0 {
+		var head []Cell
+		for _, h := range t.Head {
+			head = append(head, Cell{h, Faint})
+		}
 		rows = append([][]Cell{head}, rows...)
+	}
+	// Each column is as wide as its widest cell or heading.
+	widths := map[int]int{}
+	for _, row := range rows {
+		for i, c := range row {
+			widths[i] = max(widths[i], utf8.RuneCountInString(c.Text))
+		}
 	}
 	// Pad outside the colour codes, and leave no trailing spaces.
 	for _, row := range rows {
@@ -74,16 +67,10 @@ func (s *Screen) Table(indent string, t *Table) {
 		b.WriteString(indent)
 		for i, c := range row {
 			pad := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.Text))
-			switch {
-			case t.Right[i]:
-				b.WriteString(pad + s.Paint(c.Color, c.Text))
-			case i == len(row)-1:
-				b.WriteString(s.Paint(c.Color, c.Text))
-			default:
-				b.WriteString(s.Paint(c.Color, c.Text) + pad)
-			}
-			if i < len(row)-1 {
-				b.WriteString("  ")
+			if t.Right[i] {
+				b.WriteString(pad + s.Paint(c.Color, c.Text) + "  ")
+			} else {
+				b.WriteString(s.Paint(c.Color, c.Text) + pad + "  ")
 			}
 		}
 		s.Printf("%s\n", strings.TrimRight(b.String(), " "))

@@ -146,8 +146,7 @@ func (r *reader) readLines(path string, use func(Line)) error {
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u2028", "\n", "\u2029", "\n", "\u0085", "\n")
 
 func textLines(data []byte) []string {
-	data, _ = textfmt.Decode(data)
-	lines := strings.Split(lineEnds.Replace(string(data)), "\n")
+	lines := strings.Split(lineEnds.Replace(string(textfmt.Decode(data))), "\n")
 	for i, line := range lines {
 		lines[i] = strings.TrimLeftFunc(line, textfmt.Blank)
 	}

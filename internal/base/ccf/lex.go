@@ -3,11 +3,14 @@
 package ccf
 
 import (
+	"bytes"
 	"errors"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
 )
 
 // An entry is one key of a file with its value, both unescaped.
@@ -19,11 +22,12 @@ type entry struct {
 // A lexer splits a .properties text into entries exactly as java.util.Properties does (JDK:
 // Properties.LineReader, load0, loadConvert). It also tracks line numbers.
 type lexer struct {
-	data []byte
-	pos  int
-	line int    // line number of data[pos], starting at 1
-	text []byte // the logical line of the last entry
-	bad  func(line int, saw, why, do string)
+	data   []byte
+	isUTF8 bool // the encoding of data is UTF-8 instead of Java's ISO-8859-1
+	pos    int
+	line   int    // line number of data[pos], starting at 1
+	text   []byte // the logical line of the last entry
+	bad    func(line int, saw, why, do string)
 }
 
 func isBlank(c byte) bool { return c == ' ' || c == '\t' || c == '\f' }
@@ -42,10 +46,14 @@ func (l *lexer) next() (entry, bool) {
 				"the line is ignored, because no setting is that long", "look for a stray \\ at a line's end, or for binary data")
 			continue
 		}
+		if l.isUTF8 && !utf8.Valid(text) {
+			l.bad(line, "this line is not UTF-8", "a file with a Mode or with short keys is read as UTF-8", "save the file as UTF-8")
+			continue
+		}
 		l.text = text
 		key, value := splitKeyValue(text)
-		k, kok := unescape(key)
-		v, vok := unescape(value)
+		k, kok := l.unescape(key)
+		v, vok := l.unescape(value)
 		if kok && vok {
 			return entry{key: k, value: v, pos: Pos{Line: line}}, true
 		}
@@ -146,8 +154,12 @@ func splitKeyValue(text []byte) (key, value []byte) {
 	return text[:end], text[from:]
 }
 
-// unescape decodes ISO-8859-1 text with Java's escapes. It returns false for a malformed \u.
-func unescape(b []byte) (string, bool) {
+// unescape decodes text with Java's escapes. It returns false for a malformed \u.
+func (l *lexer) unescape(raw []byte) (string, bool) {
+	if !l.isUTF8 {
+		raw, _ = charmap.ISO8859_1.NewDecoder().Bytes(raw) // cannot fail: every byte is a character
+	}
+	b := bytes.Runes(raw)
 	var s strings.Builder
 	var high rune // first half of a surrogate pair, not yet written
 	// Java's \u escapes are UTF-16 code units, so put combines surrogate pairs.
@@ -169,7 +181,7 @@ func unescape(b []byte) (string, bool) {
 	}
 	for i := 0; i < len(b); i++ {
 		if b[i] != '\\' || i+1 == len(b) {
-			put(rune(b[i]))
+			put(b[i])
 			continue
 		}
 		i++
@@ -193,7 +205,7 @@ func unescape(b []byte) (string, bool) {
 		case 'f':
 			put('\f')
 		default:
-			put(rune(b[i]))
+			put(b[i])
 		}
 	}
 	if high != 0 {

@@ -52,7 +52,7 @@ func (o Options) Load(paths ...string) (*Config, error) {
 			fs.add(Error, Pos{File: p}, "", err.Error(), "the configuration is incomplete without it",
 				"specify an existing, readable cache.ccf")
 		}
-		if text, _ := textfmt.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
+		if text := textfmt.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
 			fs.add(Note, Pos{p, lineAt(text)}, "", "the last line has no newline",
 				"the file may be truncated", "compare it with the original; if it is complete, add a newline")
 		}

@@ -120,7 +120,7 @@ func (s *mergedFiles) get(key string) (entry, bool) {
 }
 
 // modeKey matches a line that sets a Mode. A file with such a line is written for Lateral, so it
-// need not be ISO-8859-1.
+// is UTF-8 instead of ISO-8859-1.
 var modeKey = regexp.MustCompile(`(?i)(^|[\r\n])[^#!\r\n]*\.cacheattributes\.mode\b`)
 
 // shortModeKey matches a line that sets a Mode with the short key, such as Mode=ordered.
@@ -132,17 +132,11 @@ func (s *mergedFiles) decode(f Source, first bool) ([]entry, bool) {
 	if !ok {
 		return nil, false
 	}
-	lines := s.lex(f.Name, data)
 	var list []entry
-	for _, e := range lines {
-		// The lexer reads ISO-8859-1, so decode keys and values again if the file is UTF-8. In any
-		// encoding, trim invisible characters that were pasted along with one of Lateral's own
-		// keys.
-		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pastedCharacter(e.key) != "" && isOwnKey(clean)) {
+	for _, e := range s.lex(f.Name, data, isUTF8) {
+		// Trim invisible characters that were pasted along with a key, unless JCS reads that key too.
+		if clean := textfmt.Trim(asUTF8(e.key)); isUTF8 || pastedCharacter(e.key) != "" && isOwnKey(clean) {
 			e.key = clean
-		}
-		if isUTF8 {
-			e.value = asUTF8(e.value)
 		}
 		if textfmt.Trim(asUTF8(e.key+e.value)) == "" {
 			continue
@@ -172,8 +166,8 @@ func (s *mergedFiles) lastOfEach(lines []entry) []entry {
 
 // lex returns the entries of a file. A value that stands alone on the line
 // after its key is reported and, as in JCS, not used.
-func (s *mergedFiles) lex(name string, data []byte) []entry {
-	l := lexer{data: data, line: 1, bad: func(line int, saw, why, do string) {
+func (s *mergedFiles) lex(name string, data []byte, isUTF8 bool) []entry {
+	l := lexer{data: data, isUTF8: isUTF8, line: 1, bad: func(line int, saw, why, do string) {
 		s.fs.add(Error, Pos{name, line}, "", saw, why, do)
 	}}
 	var list []entry
@@ -226,16 +220,17 @@ func (s *mergedFiles) readText(f Source, first bool) (data []byte, isUTF8, ok bo
 		s.fs.add(Error, Pos{File: f.Name}, "", fmt.Sprintf("more than %d bytes", maxFile), "that is the limit for a cache.ccf", "check that this is the right file")
 		return nil, false, false
 	}
-	data, found := textfmt.Decode(f.Data)
+	data = textfmt.Decode(f.Data)
 	if i := bytes.IndexByte(data, 0); i >= 0 {
 		s.fs.add(Error, Pos{f.Name, lineAt(data[:i])}, "", "a NUL byte", "the file is binary, damaged or in an unknown encoding", "check that this is the right file, or save it as UTF-8")
 		return nil, false, false
 	}
 	native := isNative(data, first)
-	if found != "" && !native {
-		s.fs.add(Warning, Pos{f.Name, 1}, "", found, "Lateral reads it, but JCS misreads it", "save the file with the encoding ANSI, or UTF-8 without a byte order mark")
+	if !bytes.Equal(data, f.Data) && !native {
+		s.fs.add(Warning, Pos{f.Name, 1}, "", "a byte order mark", "Lateral reads the file, but JCS misreads it", "save the file with the encoding ANSI, or UTF-8 without a byte order mark")
 	}
-	return data, native || found == textfmt.UTF16, true
+	// Decode has only cut off a UTF-8 mark if data is a suffix of the file. Otherwise it has converted UTF-16.
+	return data, native || !bytes.HasSuffix(f.Data, data), true
 }
 
 // isNative reports whether a file is written for Lateral rather than JCS: it sets a Mode, or it is

@@ -2,7 +2,11 @@
 
 package ccf
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/hbollon/go-edlib"
+)
 
 // Nearest returns the candidate that word is probably a misspelling of, or "" if there is none. A
 // candidate qualifies if it differs only in case or by a few letters, or if it is the only one that
@@ -45,26 +49,6 @@ func didYouMean(word string, candidates []string, fallback string) string {
 	return fallback
 }
 
-// distance returns the edit distance between a and b: the number of insertions, deletions,
-// replacements and swaps of adjacent bytes.
-func distance(a, b string) int {
-	before, prev, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range row {
-		prev[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(prev[j]+1, row[j-1]+1, prev[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, prev, row = prev, row, before
-	}
-	return prev[len(b)]
-}
+// distance returns the number of insertions, deletions, replacements and swaps of adjacent
+// characters that turn a into b.
+func distance(a, b string) int { return edlib.OSADamerauLevenshteinDistance(a, b) }

@@ -9,6 +9,7 @@ func TestNearest(t *testing.T) {
 	for word, want := range map[string]string{
 		"MaxObject": "MaxObjects", "failoverservers": "FailoverServers", "Paswordfile": "PasswordFile",
 		"Servers": "FailoverServers", "Password": "PasswordFile", "Prefix": "KeyPrefix", // part of the name is omitted
+		"CAFlie": "CAFile", "MxaBytse": "MaxBytes", // a swap of two letters is one mistake
 		"File": "", // ambiguous
 		"Key":  "", "Maxi": "", "Objekte": "", "": "", "Nothing": "",
 	} {

@@ -25,6 +25,9 @@ var (
 
 // asUTF8 reinterprets a text that was decoded as ISO-8859-1. If the original bytes are valid UTF-8,
 // it returns them as such, and otherwise s unchanged.
+//
+// A JCS file must be read as Java reads it, but editors save UTF-8. Without this second reading, a
+// finding about a pasted non-breaking space could only quote "Â".
 func asUTF8(s string) string {
 	raw := make([]byte, 0, len(s))
 	for _, r := range s {

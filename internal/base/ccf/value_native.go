@@ -130,43 +130,13 @@ func readDuration(k *key, sp *spelling, text string) (any, *problem) {
 	return max(d, -1), remark
 }
 
-var (
-	durationPart  = regexp.MustCompile(`^(\d+(?:\.\d+)?)[\s\pZ]*([a-z]+)[\s\pZ]*`)
-	durationUnits = map[string]time.Duration{
-		"ms": time.Millisecond, "msec": time.Millisecond, "milli": time.Millisecond, "millisecond": time.Millisecond,
-		"s": time.Second, "sec": time.Second, "second": time.Second,
-		"m": time.Minute, "min": time.Minute, "minute": time.Minute,
-		"h": time.Hour, "hr": time.Hour, "hour": time.Hour,
-		"d": 24 * time.Hour, "day": 24 * time.Hour,
-	}
-)
-
-// parseDuration reads Go's form, ISO-8601, and units in words ("2 hours").
+// parseDuration reads durations such as 90s and 7d. It also reads ISO-8601, because JCS 4 may share
+// the file.
 func parseDuration(text string) (time.Duration, bool) {
-	text = strings.ToLower(text)
-	if d, err := time.ParseDuration(text); err == nil {
+	if d, err := textfmt.ParseDuration(strings.ToLower(text)); err == nil {
 		return d, true
 	}
-	if d, ok := parseISO(text); ok {
-		return d, true
-	}
-	total := 0.0
-	for rest := text; rest != ""; {
-		m := durationPart.FindStringSubmatch(rest)
-		if m == nil {
-			return 0, false
-		}
-		unit, ok := durationUnits[m[2]]
-		if !ok {
-			unit, ok = durationUnits[strings.TrimSuffix(m[2], "s")]
-		}
-		n, err := strconv.ParseFloat(m[1], 64)
-		if total += n * float64(unit); !ok || err != nil || total >= math.MaxInt64 {
-			return 0, false
-		}
-		rest = rest[len(m[0]):]
-	}
-	return time.Duration(math.Round(total)), text != ""
+	return parseISO(text)
 }
 
 // sizePattern matches a size such as 1.5G. It allows at most two decimals, because the dot in

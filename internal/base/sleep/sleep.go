@@ -2,6 +2,9 @@
 
 // Package sleep provides sleeps that a context can cancel, and a way to wake goroutines that wait
 // for work.
+//
+// A retry loop doubles its own pause, with min(2*pause, limit). A backoff library would replace only that
+// expression, and would add a module to every program that embeds Lateral.
 package sleep
 
 import (

@@ -3,42 +3,19 @@
 package textfmt
 
 import (
-	"bytes"
-	"encoding/binary"
 	"strings"
 	"unicode"
-	"unicode/utf16"
+
+	xunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Decode removes a byte order mark and converts UTF-16 to UTF-8. Other data is returned unchanged.
-// found is BOM or UTF16 if the data was converted, and otherwise "".
-func Decode(data []byte) (text []byte, found string) {
-	if rest, ok := bytes.CutPrefix(data, []byte("\ufeff")); ok {
-		return rest, BOM
-	}
-	if len(data) < 2 || len(data)%2 != 0 {
-		return data, ""
-	}
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		// Without a mark, UTF-16 is recognised by two leading ASCII characters.
-		ascii := func(i int) bool { return i < len(data) && order.Uint16(data[i:])-1 < unicode.MaxASCII }
-		if order.Uint16(data) != 0xfeff && !(ascii(0) && ascii(2)) {
-			continue
-		}
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		return []byte(strings.TrimPrefix(string(utf16.Decode(units)), "\ufeff")), UTF16
-	}
-	return data, ""
+// Decode removes a byte order mark, and converts the data to UTF-8 if the mark is that of UTF-16.
+// Data without a mark is returned unchanged.
+func Decode(data []byte) []byte {
+	text, _, _ := transform.Bytes(xunicode.BOMOverride(transform.Nop), data) // cannot fail: invalid UTF-16 becomes U+FFFD
+	return text
 }
-
-// The encodings that Decode can report, worded for use in messages.
-const (
-	BOM   = "a UTF-8 byte order mark"
-	UTF16 = "UTF-16 text"
-)
 
 // Blank reports whether r is white space or has no width. That includes
 // Ctrl-Z, with which DOS tools end a file.
@@ -47,10 +24,9 @@ func Blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r)
 // Trim removes Blank characters from both ends.
 func Trim(s string) string { return strings.TrimFunc(s, Blank) }
 
-// Lines returns the trimmed lines of a file, whatever its encoding and line ends.
+// Lines returns the trimmed lines of a file, whatever its byte order mark and line ends.
 func Lines(data []byte) []string {
-	data, _ = Decode(data)
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), "\n")
+	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(data))), "\n")
 	for i, line := range lines {
 		lines[i] = Trim(line)
 	}

@@ -111,22 +111,8 @@ func (m *Material) trust(authorities []certificate) {
 	m.AuthorityChecksum = sha256.Sum256(slices.Concat(slices.CompactFunc(encoded, bytes.Equal)...))
 }
 
-// matchKey returns the key of a file, and the certificate that belongs to it, wherever it is in the list.
-func matchKey(listed []certificate, keyFile file) (certificate, crypto.Signer, error) {
-	key, err := keyFile.privateKey()
-	if err != nil {
-		return certificate{}, nil, err
-	}
-	public := key.Public().(interface{ Equal(crypto.PublicKey) bool })
-	i := slices.IndexFunc(listed, func(c certificate) bool { return public.Equal(c.PublicKey) })
-	if i < 0 {
-		return certificate{}, nil, fmt.Errorf("the key %s does not match the certificate %s; they must come from the same renewal", keyFile.path, listed[0].source)
-	}
-	return listed[i], key, nil
-}
-
 // present builds the chain to send from a leaf's issuerPath and the certificates listed in the leaf's file.
-func (m *Material) present(path []certificate, key crypto.Signer, listed []certificate) {
+func (m *Material) present(path []certificate, key crypto.PrivateKey, listed []certificate) {
 	leaf := path[0]
 	m.Certificate = &tls.Certificate{PrivateKey: key, Leaf: leaf.Certificate}
 	// Send the path in order, and then the rest of the file, which may hold a path to another root. A

@@ -10,6 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
+
+	"lateral/internal/base/textfmt"
 )
 
 // maxFileSize is several times the size of a bundle of all public authorities.
@@ -33,7 +36,7 @@ func (c *Config) read() (all contents) {
 		all.cert, all.key = readFile(c.Cert, nil), readFile(c.Key, c.CheckKey)
 	}
 	if c.CAText != "" {
-		all.authorities = []file{{path: "the cluster's settings", data: []byte(c.CAText)}}
+		all.authorities = []file{{path: "the cluster's settings", data: storedPEM(c.CAText)}}
 	} else if c.CAFile != "" {
 		all.authorities = []file{readFile(c.CAFile, c.CheckCA)}
 	}
@@ -41,6 +44,14 @@ func (c *Config) read() (all contents) {
 		all.authorities = append(all.authorities, readDirectory(c.CADir)...)
 	}
 	return all
+}
+
+var pemBoundary = regexp.MustCompile(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
+
+// storedPEM converts the CA text in a cluster's settings to standard PEM. That text may be indented, have
+// any line ends, or have two blocks on one line. Unlike a file, it cannot be corrected in an editor.
+func storedPEM(text string) []byte {
+	return []byte(strings.Join(textfmt.Lines(pemBoundary.ReplaceAll([]byte(text), []byte("\n$0\n"))), "\n"))
 }
 
 func readFile(path string, check func(string, fs.FileInfo) error) file {

@@ -64,13 +64,10 @@ func TestEncodings(t *testing.T) {
 	for name, encode := range map[string]func(string) string{
 		"clean":                  replace("\n", "\n"),
 		"CRLF":                   replace("\n", "\r\n"),
-		"CR":                     replace("\n", "\r"),
-		"indented":               replace("\n", " \n\t"),
 		"blank lines":            replace("\n", "\n\n"),
-		"a mark before each":     replace("-----BEGIN", "\ufeff-----BEGIN"),
-		"no final line breaks":   replace("-----\n-----", "----------"),
 		"text between blocks":    replace("-----BEGIN", "Bag Attributes\n    friendlyName: M\xfcller\n-----BEGIN"),
 		"OpenSSL's trusted form": replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
+		"byte order mark":        func(text string) string { return "\ufeff" + text },
 		"UTF-16":                 inUTF16,
 	} {
 		s, err := Open(configFor(t, encode(h.mid.PEM()+h.leaf.PEM()), encode(h.leaf.KeyPEM()), encode(h.root.PEM())))
@@ -84,19 +81,40 @@ func TestEncodings(t *testing.T) {
 	}
 }
 
+// A block that is not standard PEM is never skipped silently. A file with such a block is refused, and the
+// same text in a cluster's stored settings is read whole.
+func TestNonstandardPEM(t *testing.T) {
+	h := newHierarchy()
+	text := h.mid.PEM() + h.leaf.PEM()
+	for name, saved := range map[string]string{
+		"CR":                  strings.ReplaceAll(text, "\n", "\r"),
+		"indented":            strings.ReplaceAll(text, "\n", " \n\t"),
+		"a mark before each":  strings.ReplaceAll(text, "-----BEGIN", "\ufeff-----BEGIN"),
+		"no final line break": strings.ReplaceAll(text, "-----\n-----", "----------"),
+	} {
+		if _, err := Open(configFor(t, saved, h.leaf.KeyPEM(), h.root.PEM())); err == nil || !strings.Contains(err.Error(), "must stand alone") {
+			t.Errorf("%s: Open = %v, want an error about the PEM block", name, err)
+		}
+		stored := Config{CAText: saved}
+		if list, err := stored.parseAuthorities(stored.read().authorities); len(list) != 2 || err != nil {
+			t.Errorf("%s: the stored text has %d authorities and the error %v, want 2 and none", name, len(list), err)
+		}
+	}
+}
+
 func TestErrorsNameTheCause(t *testing.T) {
 	h := newHierarchy()
 	cert, key, ca := h.leaf.PEM(), h.leaf.KeyPEM(), h.root.PEM()
 	for _, c := range []struct{ cert, key, ca, want string }{
 		{cert, h.mid.KeyPEM(), ca, "does not match"},
-		{key, cert, ca, "cert: there is no certificate in it (PEM); it begins with a block of the type PRIVATE KEY"},
-		{cert, cert, ca, "key: there is no private key"},
+		{key, cert, ca, "cert: there is no certificate in it"},
+		{cert, cert, ca, "found a certificate rather than a key"},
 		{cert + h.mid.PEM()[:200], key, ca, "cert: a PEM block is damaged or cut off"},
 		{cert + certtest.Block("CERTIFICATE", []byte{0, 0, 0}), key, ca, "cert: a certificate cannot be used: x509: malformed"},
 		{"", key, ca, "cert: the file is empty"},
-		{string(h.leaf.Raw), key, ca, "cert: it is in a binary format"},
-		{cert, certtest.Block("ENCRYPTED PRIVATE KEY", []byte("x")), ca, "key: the key is encrypted"},
-		{cert, certtest.Block("OPENSSH PRIVATE KEY", []byte("x")), ca, "unsupported type"},
+		{string(h.leaf.Raw), key, ca, "if it is DER or PKCS#12, convert it"},
+		{cert, certtest.Block("ENCRYPTED PRIVATE KEY", []byte("x")), ca, "be unencrypted PEM"},
+		{cert, certtest.Block("OPENSSH PRIVATE KEY", []byte("x")), ca, "failed to parse private key"},
 		{cert, key, "text", "ca: there is no certificate"},
 	} {
 		if _, err := Open(configFor(t, c.cert, c.key, c.ca)); err == nil || !strings.Contains(err.Error(), c.want) {

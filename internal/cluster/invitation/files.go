@@ -21,8 +21,7 @@ const (
 
 // HasComment reports whether the contents of a cache.ccf, in any text encoding, contain comment.
 func HasComment(file []byte, comment string) bool {
-	text, _ := textfmt.Decode(file)
-	return bytes.Contains(text, []byte(comment))
+	return bytes.Contains(textfmt.Decode(file), []byte(comment))
 }
 
 // GrantFile returns the path of a marker file next to the given cache.ccf. The commands "lateral

@@ -78,8 +78,7 @@ func Parse(text string) (Invitation, error) {
 	if len(text) > maxText {
 		return Invitation{}, fmt.Errorf("%w: the text has more than %d bytes", ErrNone, maxText)
 	}
-	decoded, _ := textfmt.Decode([]byte(text))
-	found := invitationPattern.FindStringSubmatch(string(decoded))
+	found := invitationPattern.FindStringSubmatch(string(textfmt.Decode([]byte(text))))
 	if found == nil {
 		return Invitation{}, ErrNone
 	}

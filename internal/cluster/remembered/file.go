@@ -3,7 +3,6 @@
 package remembered
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
@@ -50,8 +50,7 @@ func Path(stateDir, service, endpoint string) string {
 
 // decodeFile parses and checks the content of a file.
 func decodeFile(text []byte) (f file, err error) {
-	// An editor may have added a byte order mark.
-	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")), &f); err != nil {
+	if err := json.Unmarshal(textfmt.Decode(text), &f); err != nil {
 		return file{}, fmt.Errorf("it is not JSON in UTF-8: %w", err)
 	}
 	if len(f.Peers) > maxPeers || len(f.IPs) > maxAddrs {

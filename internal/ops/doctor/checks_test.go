@@ -317,7 +317,7 @@ func TestHostname(t *testing.T) {
 	} {
 		m := gateway()
 		m.identity = func(ctx context.Context) (sysinfo.Identity, error) {
-			return sysinfo.IdentityOf(ctx, "oxgw01", strings.NewReader(hosts), func(context.Context, string) (all []netip.Addr, err error) {
+			return sysinfo.IdentityOf(ctx, "oxgw01", hosts, func(context.Context, string) (all []netip.Addr, err error) {
 				for _, a := range strings.Fields(c.addrs) {
 					all = append(all, netip.MustParseAddr(a))
 				}
@@ -325,7 +325,7 @@ func TestHostname(t *testing.T) {
 					err = errors.New("no such host")
 				}
 				return all, err
-			})
+			}), nil
 		}
 		expect(t, examine(t, page, m), "hostname", c.severity, c.texts...)
 	}

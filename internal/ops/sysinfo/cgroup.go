@@ -60,6 +60,9 @@ var usualMounts = []cgroupMount{
 
 var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
+// cgroupMounts returns the cgroup mounts in the text of /proc/self/mountinfo. procfs.GetMounts would reject
+// the whole file because of one unrelated mount with a blank in its options, and the process would then
+// miss its container's memory limit.
 func cgroupMounts(mountinfo string) (mounts []cgroupMount) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -63,29 +61,26 @@ func Identify(ctx context.Context) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("host: name: %w", err)
 	}
-	f, err := os.Open(HostsFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return IdentityOf(ctx, name, strings.NewReader(""), SystemLookup)
-	}
-	if err != nil {
+	hosts, err := os.ReadFile(HostsFile)
+	if unlessMissing(err) != nil {
 		return Identity{}, fmt.Errorf("host: %w", err)
 	}
-	defer f.Close()
-	return IdentityOf(ctx, name, f, SystemLookup)
+	return IdentityOf(ctx, name, string(hosts), SystemLookup), nil
 }
 
 // IdentityOf builds the Identity of name from the given contents of /etc/hosts and the given
 // resolver.
-func IdentityOf(ctx context.Context, name string, hosts io.Reader, lookup Lookup) (Identity, error) {
+func IdentityOf(ctx context.Context, name, hosts string, lookup Lookup) Identity {
 	id := Identity{Hostname: name}
-	lines, err := ParseHosts(hosts)
-	if err != nil {
-		return id, err
-	}
-	for _, l := range lines {
-		l.File = HostsFile
-		if slices.ContainsFunc(l.Names, func(n string) bool { return strings.EqualFold(n, name) }) {
-			id.Hosts = append(id.Hosts, l)
+	for i, line := range strings.Split(hosts, "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		words := strings.Fields(line)
+		if len(words) < 2 || !slices.ContainsFunc(words[1:], func(n string) bool { return strings.EqualFold(n, name) }) {
+			continue
+		}
+		// Like the resolver, skip a line whose first word is not an address.
+		if a, err := netip.ParseAddr(words[0]); err == nil {
+			id.Hosts = append(id.Hosts, HostsLine{File: HostsFile, Line: i + 1, Addr: a, Names: words[1:]})
 		}
 	}
 	addrs, err := lookup(ctx, name)
@@ -97,7 +92,7 @@ func IdentityOf(ctx context.Context, name string, hosts io.Reader, lookup Lookup
 			id.Addrs = append(id.Addrs, a)
 		}
 	}
-	return id, nil
+	return id
 }
 
 // LookupError returns a short explanation of why a name did not resolve, without the queried name
@@ -113,25 +108,4 @@ func LookupError(err error) string {
 		return "the name server " + d.Server + " gives no answer"
 	}
 	return d.Err
-}
-
-// ParseHosts parses the contents of /etc/hosts. Like the resolver, it skips lines whose first word
-// is not an address.
-func ParseHosts(r io.Reader) ([]HostsLine, error) {
-	var all []HostsLine
-	err := eachLine(r, func(n int, line string) error {
-		line, _, _ = strings.Cut(line, "#")
-		f := strings.Fields(line)
-		if len(f) < 2 {
-			return nil
-		}
-		if a, err := netip.ParseAddr(f[0]); err == nil {
-			all = append(all, HostsLine{Line: n, Addr: a, Names: f[1:]})
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("host: %s: %w", HostsFile, err)
-	}
-	return all, nil
 }

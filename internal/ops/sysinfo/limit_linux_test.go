@@ -32,15 +32,3 @@ func TestFileLimitOfOther(t *testing.T) {
 		t.Errorf("child process: %v\n%s", err, out)
 	}
 }
-
-func TestFileLimitText(t *testing.T) {
-	const head = "Limit                     Soft Limit           Hard Limit           Units\n"
-	for text, want := range map[string]uint64{
-		head + "Max open files            1024                 65536                files\n": 65536,
-		head: 0, "Max open files 1": 0, "Max open files 1024 many files": 0,
-	} {
-		if got, err := parseFileLimit(strings.NewReader(text)); got != want || (err == nil) != (want > 0) {
-			t.Errorf("parseFileLimit(%q) = %d, %v; want %d", text, got, err, want)
-		}
-	}
-}

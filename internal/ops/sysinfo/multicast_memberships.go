@@ -3,11 +3,11 @@
 package sysinfo
 
 import (
-	"errors"
+	"cmp"
+	"encoding/binary"
 	"fmt"
-	"io"
 	"net/netip"
-	"strconv"
+	"os"
 	"strings"
 )
 
@@ -20,61 +20,37 @@ type Membership struct {
 	Users     int        `json:"users"` // the number of sockets that joined the group
 }
 
-// Memberships returns the groups of all interfaces, IPv4 first.
+// Memberships returns the groups of all interfaces, IPv4 first. Neither package procfs nor package
+// netlink lists them with their number of sockets.
 func Memberships() ([]Membership, error) {
-	p, err := systemProcfs()
-	if err != nil {
+	igmp, err4 := os.ReadFile("/proc/net/igmp")
+	igmp6, err6 := os.ReadFile("/proc/net/igmp6")
+	if err := cmp.Or(err4, unlessMissing(err6)); err != nil {
 		return nil, fmt.Errorf("host: memberships: %w", err)
 	}
-	all, err := parseFile(p.path("net/igmp"), ParseIGMP)
-	if err != nil {
-		return nil, err
-	}
-	six, err := parseFile(p.path("net/igmp6"), ParseIGMP6)
-	return append(all, six...), err
+	return membershipsIn(string(igmp), string(igmp6)), nil
 }
 
-// ParseIGMP parses /proc/net/igmp. The file has a line for each interface, followed by an indented
-// line for each of its groups.
-func ParseIGMP(r io.Reader) ([]Membership, error) {
-	var all []Membership
-	var at Membership
-	err := eachLine(r, func(n int, line string) error {
-		f := strings.Fields(line)
-		if n == 1 && len(f) > 0 && f[0] == "Idx" || len(f) == 0 {
-			return nil
+// membershipsIn reads the texts of /proc/net/igmp and /proc/net/igmp6.
+func membershipsIn(igmp, igmp6 string) (all []Membership) {
+	// igmp has a line for each interface, followed by an indented line for each of its groups. A group
+	// is a hexadecimal number in this machine's byte order.
+	var m Membership
+	for line := range strings.Lines(igmp) {
+		var group uint32
+		if line[0] != '\t' {
+			fmt.Sscan(strings.Replace(line, ":", " ", 1), &m.Index, &m.Interface) // fails only for the heading
+		} else if _, err := fmt.Sscanf(line, "%x %d", &group, &m.Users); err == nil {
+			m.Group = netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, group)))
+			all = append(all, m)
 		}
-		if len(f) < 2 {
-			return errors.New("a single column, a row has at least 2")
-		}
-		// A line without indentation starts a new interface.
-		if line[0] != '\t' && line[0] != ' ' {
-			index, err := strconv.Atoi(f[0])
-			at = Membership{Interface: strings.TrimSuffix(f[1], ":"), Index: index}
-			return err
-		}
-		if at.Interface == "" {
-			return errors.New("a group before any interface")
-		}
-		m := at
-		var err1, err2 error
-		m.Group, err1 = parseNativeHexAddr(f[0])
-		m.Users, err2 = strconv.Atoi(f[1])
-		all = append(all, m)
-		return errors.Join(err1, err2)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("host: IPv4 memberships: %w", err)
 	}
-	return all, nil
-}
-
-// ParseIGMP6 reads /proc/net/igmp6: index, interface, group, users, flags, timer.
-func ParseIGMP6(r io.Reader) ([]Membership, error) {
-	return parseTable(r, "IPv6 memberships", "", 4, func(f []string) (Membership, error) {
-		index, err1 := strconv.Atoi(f[0])
-		group, err2 := parseHexAddr6(f[2])
-		users, err3 := strconv.Atoi(f[3])
-		return Membership{Interface: f[1], Index: index, Group: group, Users: users}, errors.Join(err1, err2, err3)
-	})
+	for line := range strings.Lines(igmp6) {
+		var group []byte
+		if _, err := fmt.Sscanf(line, "%d %s %x %d", &m.Index, &m.Interface, &group, &m.Users); err == nil {
+			m.Group, _ = netip.AddrFromSlice(group)
+			all = append(all, m)
+		}
+	}
+	return all
 }

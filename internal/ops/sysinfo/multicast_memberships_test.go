@@ -4,10 +4,10 @@ package sysinfo
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net/netip"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -20,23 +20,15 @@ const (
 	hostsText = "127.0.0.1 localhost\n127.0.1.1\tOXGW01.example.org oxgw01 # Debian's\n\n# 10.0.2.11 oxgw01\nnonsense oxgw01\n::1 ip6-localhost\n"
 )
 
-func TestParseMemberships(t *testing.T) {
-	littleEndian(t)
+func TestMemberships(t *testing.T) {
+	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
+		t.Skip("igmpText is that of a little-endian machine")
+	}
 	addr := netip.MustParseAddr
-	got, err := ParseIGMP(strings.NewReader(igmpText))
-	want := []Membership{{"lo", 1, addr("224.0.0.1"), 1}, {"eth0.100", 4, addr("228.5.6.7"), 2}, {"eth0.100", 4, addr("224.0.0.1"), 1}}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("igmp: got %v, %v; want %v", got, err, want)
-	}
-	got, err = ParseIGMP6(strings.NewReader(igmp6Text))
-	want = []Membership{{"lo", 1, addr("ff02::1"), 1}, {"eth0", 4, addr("ff02::1:ff00:2"), 3}}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("igmp6: got %v, %v; want %v", got, err, want)
-	}
-	for _, bad := range []string{"\t010000E0 1", "x\tlo", "1\tlo\n\t010000 1"} {
-		if _, err := ParseIGMP(strings.NewReader(bad)); err == nil {
-			t.Errorf("ParseIGMP(%q) succeeded, want an error", bad)
-		}
+	want := []Membership{{"lo", 1, addr("224.0.0.1"), 1}, {"eth0.100", 4, addr("228.5.6.7"), 2}, {"eth0.100", 4, addr("224.0.0.1"), 1},
+		{"lo", 1, addr("ff02::1"), 1}, {"eth0", 4, addr("ff02::1:ff00:2"), 3}}
+	if got := membershipsIn(igmpText, igmp6Text); !slices.Equal(got, want) {
+		t.Errorf("memberships = %v, want %v", got, want)
 	}
 }
 
@@ -64,10 +56,7 @@ func TestIdentity(t *testing.T) {
 		{"oxgw02", answer("10.0.2.12"), false, nil},
 		{"oxgw03", answer(), false, nil},
 	} {
-		id, err := IdentityOf(t.Context(), c.name, strings.NewReader(hostsText), c.lookup)
-		if err != nil {
-			t.Fatal(err)
-		}
+		id := IdentityOf(t.Context(), c.name, hostsText, c.lookup)
 		var at []int
 		for _, l := range id.Hosts {
 			at = append(at, l.Line)

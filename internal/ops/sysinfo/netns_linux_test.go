@@ -4,8 +4,10 @@ package sysinfo
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -88,6 +90,11 @@ func TestRouteDefault(t *testing.T) {
 	refused(t, "239.1.1.1")
 	refused(t, "238.1.1.1")
 	refused(t, "237.1.1.1")
+	all, err := Routes()
+	want := "[default via 10.0.2.1 dev v0 unreachable 237.0.0.0/8 unreachable 238.0.0.0/8 unreachable 239.0.0.0/8 ff00::/8 dev "
+	if got := fmt.Sprint(all); err != nil || !strings.HasPrefix(got, want) {
+		t.Errorf("Routes = %s, %v; want it to begin with %s", got, err, want)
+	}
 }
 
 func TestRouteDown(t *testing.T) {

@@ -3,14 +3,17 @@
 package sysinfo
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
+	"maps"
 	"net/netip"
-	"os"
 	"slices"
+	"sort"
 	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // Errors that OwnersOf wraps, for callers to test with errors.Is.
@@ -48,122 +51,82 @@ func OwnerOf(proto string, addr netip.Addr, port uint16) (Process, error) {
 // The error wraps ErrFree if there is no such socket. It wraps ErrHidden if an owner cannot be
 // seen, in which case the visible owners are returned too.
 func OwnersOf(proto string, addr netip.Addr, port uint16) ([]Process, error) {
-	p, err := systemProcfs()
+	owners, err := ownersIn(procfs.DefaultMountPoint, proto, addr, port)
 	if err != nil {
-		return nil, fmt.Errorf("host: owner of %s port %d: %w", proto, port, err)
+		err = fmt.Errorf("host: owner of %s port %d: %w", proto, port, err)
 	}
-	return p.ownersOf(proto, addr, port)
+	return owners, err
 }
 
-func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process, error) {
-	what := fmt.Sprintf("host: owner of %s port %d", proto, port)
-	if proto != "tcp" && proto != "udp" {
-		return nil, fmt.Errorf("%s: the protocol must be tcp or udp", what)
-	}
-	all, err := p.sockets("net")
+// ownersIn implements OwnersOf for the proc file system that is mounted at dir.
+func ownersIn(dir, proto string, addr netip.Addr, port uint16) (owners []Process, err error) {
+	proc, err := procfs.NewFS(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", what, err)
+		return nil, err
 	}
-	// /proc/net identifies each socket by its inode. Collect the inodes of the conflicting sockets,
-	// and then look for them among the open files of all processes.
-	want := map[uint64]bool{}
-	uid := -1
-	for _, s := range all {
-		if s.conflictsWith(proto, addr, port) {
-			want[s.Inode] = false
-			uid = s.UID
+	sockets, err := boundSockets(proc, proto)
+	if err != nil {
+		return nil, err
+	}
+	// Collect the conflicting sockets under the names that they have in /proc/PID/fd.
+	uids := map[string]uint64{}
+	addr = addr.Unmap().WithZone("")
+	for _, s := range sockets {
+		overlaps := !addr.IsValid() || addr.IsUnspecified() || s.LocalAddr.IsUnspecified() || s.LocalAddr.Equal(addr.AsSlice())
+		// A TCP connection does not block a new listener, because Go sets SO_REUSEADDR.
+		if overlaps && s.LocalPort == uint64(port) && (proto == "udp" || s.St == tcpListen) {
+			uids[fmt.Sprintf("socket:[%d]", s.Inode)] = s.UID
 		}
 	}
-	if len(want) == 0 {
-		return nil, fmt.Errorf("%s: %w", what, ErrFree)
+	if len(uids) == 0 {
+		return nil, ErrFree
 	}
-	pids, err := p.socketHolders(want)
+	processes, err := proc.AllProcs()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", what, err)
+		return nil, err
 	}
-	var owners []Process
-	for _, pid := range pids {
-		owners = append(owners, p.process(pid))
+	sort.Sort(processes)
+	hidden := maps.Clone(uids)
+	for _, p := range processes {
+		open, _ := p.FileDescriptorTargets() // an error means no permission, or the process has exited
+		held := slices.DeleteFunc(open, func(file string) bool { _, conflicts := uids[file]; return !conflicts })
+		if len(held) > 0 {
+			name, _ := p.Comm()
+			owners = append(owners, Process{PID: p.PID, Name: name})
+		}
+		for _, socket := range held {
+			delete(hidden, socket)
+		}
 	}
 	// A socket that was not found belongs to a process that this user may not inspect.
-	for inode, seen := range want {
-		if !seen {
-			return owners, fmt.Errorf("%s: socket %d of uid %d: %w", what, inode, uid, ErrHidden)
-		}
+	for socket, uid := range hidden {
+		return owners, fmt.Errorf("%s of uid %d: %w", socket, uid, ErrHidden)
 	}
 	return owners, nil
 }
 
-// socketHolders returns the sorted PIDs of the processes that have one of the given sockets open.
-// The keys of the map are socket inodes, and socketHolders sets the value to true for each socket
-// that it finds. It skips processes that have exited or may not be inspected.
-func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
-	dir, err := os.ReadDir(string(p))
-	if err != nil {
-		return nil, err
+// tcpListen is the kernel's number for the state of a listening socket (net/tcp_states.h).
+const tcpListen = 10
+
+// boundSockets returns the IPv4 and IPv6 sockets of a protocol.
+func boundSockets(proc procfs.FS, proto string) (procfs.NetIPSocket, error) {
+	switch proto {
+	case "tcp":
+		four, err4 := proc.NetTCP()
+		six, err6 := proc.NetTCP6()
+		return procfs.NetIPSocket(append(four, six...)), cmp.Or(err4, unlessMissing(err6))
+	case "udp":
+		four, err4 := proc.NetUDP()
+		six, err6 := proc.NetUDP6()
+		return procfs.NetIPSocket(append(four, six...)), cmp.Or(err4, unlessMissing(err6))
 	}
-	var pids []int
-	for _, e := range dir {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		inodes, _ := p.socketInodes(pid) // an error means no permission, or the process has exited
-		held := false
-		for _, inode := range inodes {
-			if _, ok := want[inode]; ok {
-				want[inode], held = true, true
-			}
-		}
-		if held {
-			pids = append(pids, pid)
-		}
-	}
-	slices.Sort(pids)
-	return pids, nil
+	return nil, errors.New("the protocol must be tcp or udp")
 }
 
-// socketInodes returns the inodes of the sockets that a process has open.
-func (p procfs) socketInodes(pid int) ([]uint64, error) {
-	fds := p.path(strconv.Itoa(pid), "fd")
-	d, err := os.Open(fds)
-	if err != nil {
-		return nil, err
+// unlessMissing ignores the error for a missing file. A kernel without IPv6 has no tables for it.
+func unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	defer d.Close()
-	names, err := d.Readdirnames(maxRows)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	var all []uint64
-	for _, n := range names {
-		to, err := os.Readlink(fds + "/" + n)
-		if err != nil {
-			continue // the descriptor has been closed since it was listed
-		}
-		if inode, ok := socketInode(to); ok {
-			all = append(all, inode)
-		}
-	}
-	return all, nil
-}
-
-// socketInode parses the target of a /proc/PID/fd link that refers to a socket: "socket:[12345]".
-func socketInode(link string) (uint64, bool) {
-	s, ok := strings.CutPrefix(link, "socket:[")
-	if !ok {
-		return 0, false
-	}
-	s, ok = strings.CutSuffix(s, "]")
-	if !ok {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(s, 10, 64)
-	return n, err == nil
-}
-
-// process returns the Process for pid. Its Name is empty if it cannot be read.
-func (p procfs) process(pid int) Process {
-	name, _ := os.ReadFile(p.path(strconv.Itoa(pid), "comm"))
-	return Process{PID: pid, Name: strings.TrimRight(string(name), "\n")}
+	return err
 }

@@ -12,6 +12,46 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Routes returns the routes that can match a multicast group, IPv4 first. As with route -n, these are the
+// IPv4 routes of the main table, and the IPv6 routes of all tables. The latter include the ff00::/8 route
+// that the kernel adds for each interface.
+func Routes() (all []Route, err error) {
+	four, err4 := netlink.RouteList(nil, netlink.FAMILY_V4)
+	six, err6 := netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	if err := errors.Join(err4, err6); err != nil {
+		return nil, fmt.Errorf("host: routes: %w", err)
+	}
+	for _, listed := range append(four, six...) {
+		// Of a route with several next hops, show the first.
+		if len(listed.MultiPath) > 0 {
+			listed.LinkIndex, listed.Gw = listed.MultiPath[0].LinkIndex, listed.MultiPath[0].Gw
+		}
+		rt := routeOf(listed)
+		if listed.Dst != nil {
+			rt.Prefix, _ = prefixOf(listed.Dst)
+		}
+		if rt.ForMulticast() {
+			all = append(all, rt)
+		}
+	}
+	return all, nil
+}
+
+// routeOf converts a route from package netlink, except for its prefix.
+func routeOf(r netlink.Route) Route {
+	if r.Type == unix.RTN_UNREACHABLE || r.Type == unix.RTN_PROHIBIT || r.Type == unix.RTN_BLACKHOLE {
+		return Route{Metric: r.Priority, Reject: true}
+	}
+	rt := Route{Index: r.LinkIndex, Metric: r.Priority, Local: r.Type == unix.RTN_LOCAL, LinkDown: r.Flags&unix.RTNH_F_LINKDOWN != 0}
+	rt.Gateway, _ = netip.AddrFromSlice(r.Gw)
+	rt.Source, _ = netip.AddrFromSlice(r.Src)
+	rt.Gateway, rt.Source = rt.Gateway.Unmap(), rt.Source.Unmap()
+	if ifi, err := net.InterfaceByIndex(rt.Index); err == nil {
+		rt.Interface = ifi.Name
+	}
+	return rt
+}
+
 // RouteTo asks the kernel which route it would use for packets to group, if the sender does not
 // choose an interface. group may also be a unicast address. The result includes the interface, the
 // source address and the matching prefix. The error wraps ErrNoRoute if the kernel would refuse to
@@ -39,18 +79,7 @@ func RouteVia(group netip.Addr, dev string) (Route, error) {
 	if len(got) == 0 {
 		return Route{}, fmt.Errorf("host: route to %s: %w: the kernel's answer is empty", group, ErrNoRoute)
 	}
-	rt := Route{
-		Index:  got[0].LinkIndex,
-		Metric: got[0].Priority,
-		Local:  got[0].Type == unix.RTN_LOCAL,
-	}
-	rt.Gateway, _ = netip.AddrFromSlice(got[0].Gw)
-	rt.Source, _ = netip.AddrFromSlice(got[0].Src)
-	rt.Gateway, rt.Source = rt.Gateway.Unmap(), rt.Source.Unmap()
-	rt.LinkDown = got[0].Flags&unix.RTNH_F_LINKDOWN != 0
-	if ifi, err := net.InterfaceByIndex(rt.Index); err == nil {
-		rt.Interface = ifi.Name
-	}
+	rt := routeOf(got[0])
 	rt.Prefix = matchingPrefix(ip, dev, group)
 	return rt, nil
 }

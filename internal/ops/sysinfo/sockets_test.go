@@ -8,14 +8,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 )
 
 // These samples of /proc/net/tcp, tcp6 and udp contain listeners, established connections, a socket in TIME_WAIT, and
-// two sockets that share UDP port 6780. The last row of tcp6Text is truncated on purpose.
+// two sockets that share UDP port 6780.
 const (
 	tcpText = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 00000000:E076 00000000:0000 0A 00000000:00000000 00:00000000 00000000   110        0 7001 1 ffff880002f85000 100 0 0 10 0
@@ -26,7 +26,6 @@ const (
 	tcp6Text = `  sl  local_address                         remote_address                        st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 00000000000000000000000000000000:E075 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000   111        0 7004 1 0 100 0 0 10 0
    1: 0000000000000000FFFF00000B02000A:E075 0000000000000000FFFF00000C02000A:B7DA 01 00000000:00000000 02:000A7214 00000000   111        0 7005 1 0 20 4 1 10 -1
-   2: 000080FE00000000FF00FC0201000FE:E076 x
 `
 	udpText = `   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref pointer drops
   201: 010000E0:1A7C 00000000:0000 07 00000000:00000000 00:00000000 00000000   110        0 7006 2 0000000000000000 0
@@ -34,46 +33,12 @@ const (
 `
 )
 
-// lines returns the first n lines of a text.
-func lines(text string, n int) string {
-	return strings.Join(strings.SplitAfter(text, "\n")[:n], "")
-}
-
-const established, timeWait State = 1, 6
-
-func TestParseSockets(t *testing.T) {
-	littleEndian(t)
-	addr := netip.MustParseAddrPort
-	got, err := ParseSockets(strings.NewReader(tcpText), "tcp")
-	want := []Socket{
-		{"tcp", addr("0.0.0.0:57462"), addr("0.0.0.0:0"), Listen, 110, 7001},
-		{"tcp", addr("127.0.0.1:8080"), addr("0.0.0.0:0"), Listen, 0, 7002},
-		{"tcp", addr("10.0.2.11:49103"), addr("10.0.2.12:57461"), established, 110, 7003},
-		{"tcp", addr("10.0.2.11:40000"), addr("10.0.2.12:57461"), timeWait, 0, 0},
-	}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("tcp: got %v, %v; want %v", got, err, want)
-	}
-	got, err = ParseSockets(strings.NewReader(lines(tcp6Text, 3)), "tcp6")
-	want = []Socket{
-		{"tcp6", addr("[::]:57461"), addr("[::]:0"), Listen, 111, 7004},
-		{"tcp6", addr("10.0.2.11:57461"), addr("10.0.2.12:47066"), established, 111, 7005},
-	}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("tcp6: got %v, %v; want %v", got, err, want)
-	}
-	if _, err = ParseSockets(strings.NewReader(tcp6Text), "tcp6"); err == nil || !strings.Contains(err.Error(), "line 4") {
-		t.Errorf("error for a truncated row = %v, want one about line 4", err)
-	}
-}
-
 // fakeProc builds a fake /proc with one Java process for each PID in open, which maps PIDs to socket inodes.
-func fakeProc(t *testing.T, open map[int][]uint64) procfs {
+func fakeProc(t *testing.T, open map[int][]uint64) string {
 	t.Helper()
-	littleEndian(t)
-	p := procfs(t.TempDir())
+	p := t.TempDir()
 	write := func(text string, at ...string) {
-		path := p.path(at...)
+		path := filepath.Join(p, filepath.Join(at...))
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +50,7 @@ func fakeProc(t *testing.T, open map[int][]uint64) procfs {
 		dirs = append(dirs, dir+"/net")
 		write("java\n", dir, "comm")
 		write("java\x00-Xmx1g\x00com.example.Main\x00", dir, "cmdline")
-		if err := os.Mkdir(p.path(dir, "fd"), 0o755); err != nil {
+		if err := os.Mkdir(filepath.Join(p, dir, "fd"), 0o755); err != nil {
 			t.Fatal(err)
 		}
 		for n, inode := range append([]uint64{0}, inodes...) {
@@ -93,14 +58,14 @@ func fakeProc(t *testing.T, open map[int][]uint64) procfs {
 			if inode == 0 {
 				to = "/dev/null"
 			}
-			if err := os.Symlink(to, p.path(dir, "fd", strconv.Itoa(n))); err != nil {
+			if err := os.Symlink(to, filepath.Join(p, dir, "fd", strconv.Itoa(n))); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	for _, d := range dirs {
 		write(tcpText, d, "tcp")
-		write(lines(tcp6Text, 3), d, "tcp6")
+		write(tcp6Text, d, "tcp6")
 		write(udpText, d, "udp")
 	}
 	return p
@@ -125,7 +90,7 @@ func TestOwnersOf(t *testing.T) {
 		{"udp", zero, 6780, []int{3582, 3706}, nil},
 		{"udp", zero, 57462, nil, ErrFree},
 	} {
-		got, err := p.ownersOf(c.proto, c.addr, c.port)
+		got, err := ownersIn(p, c.proto, c.addr, c.port)
 		var pids []int
 		for _, o := range got {
 			pids = append(pids, o.PID)
@@ -137,23 +102,23 @@ func TestOwnersOf(t *testing.T) {
 			t.Errorf("%s %v port %d: got %v, %v; want %v, %v", c.proto, c.addr, c.port, pids, err, c.pids, c.err)
 		}
 	}
-	if _, err := p.ownersOf("sctp", zero, 1); err == nil {
-		t.Error("ownersOf accepted sctp, want an error")
+	if _, err := ownersIn(p, "sctp", zero, 1); err == nil {
+		t.Error("ownersIn accepted sctp, want an error")
 	}
 }
 
 func TestOwnersPartlyHidden(t *testing.T) {
 	p := fakeProc(t, map[int][]uint64{3706: {7006}, 3582: nil})
-	got, err := p.ownersOf("udp", netip.Addr{}, 6780)
+	got, err := ownersIn(p, "udp", netip.Addr{}, 6780)
 	if len(got) != 1 || got[0].PID != 3706 || !errors.Is(err, ErrHidden) {
-		t.Errorf("ownersOf = %v, %v; want PID 3706 and ErrHidden", got, err)
+		t.Errorf("ownersIn = %v, %v; want PID 3706 and ErrHidden", got, err)
 	}
 }
 
 // OwnerOf finds the test's own listener in the real /proc.
 func TestOwnSockets(t *testing.T) {
-	if _, err := systemProcfs(); err != nil {
-		t.Skip(err)
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

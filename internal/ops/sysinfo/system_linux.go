@@ -5,19 +5,14 @@ package sysinfo
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
-
-// systemProcfs returns the system's proc file system.
-func systemProcfs() (procfs, error) { return "/proc", nil }
 
 // FileLimit returns this process's limits on open files and sockets. soft is the limit in force,
 // and hard is the maximum to which the process may raise it.
@@ -38,32 +33,17 @@ func FileLimitOf(pid int) (hard uint64, err error) {
 		return l.Max, nil
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		var f *os.File
-		if f, err = os.Open(fmt.Sprintf("/proc/%d/limits", pid)); err == nil {
-			defer f.Close()
-			hard, err = parseFileLimit(f)
+		// Package procfs reports only the soft limits.
+		var limits []byte
+		if limits, err = os.ReadFile(fmt.Sprintf("/proc/%d/limits", pid)); err == nil {
+			_, row, _ := strings.Cut(string(limits), "Max open files")
+			_, err = fmt.Sscan(row, &l.Cur, &hard)
 		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, err)
 	}
 	return hard, nil
-}
-
-// parseFileLimit extracts the hard limit on open files from the contents of /proc/PID/limits.
-func parseFileLimit(r io.Reader) (hard uint64, err error) {
-	err = eachLine(r, func(_ int, line string) error {
-		rest, ok := strings.CutPrefix(line, "Max open files")
-		if f := strings.Fields(rest); ok && len(f) >= 2 {
-			hard, err = strconv.ParseUint(f[1], 10, 64)
-			return err
-		}
-		return nil
-	})
-	if err == nil && hard == 0 {
-		err = errors.New("no line of open files")
-	}
-	return hard, err
 }
 
 // InMemory reports whether path exists and is on a tmpfs or ramfs, whose contents a reboot

@@ -18,7 +18,8 @@ import (
 // errLinuxOnly is the error of the functions that are implemented only on Linux.
 var errLinuxOnly = fmt.Errorf("not on this system (%s), only on Linux: %w", runtime.GOOS, errors.ErrUnsupported)
 
-func systemProcfs() (procfs, error) { return "", errLinuxOnly }
+// Routes is supported only on Linux.
+func Routes() ([]Route, error) { return nil, fmt.Errorf("host: routes: %w", errLinuxOnly) }
 
 // FileLimit is supported only on Linux.
 func FileLimit() (soft, hard uint64, err error) {

@@ -108,7 +108,7 @@ func TestFileFormats(t *testing.T) {
 		"\ufeff# users\r\nuser shop db=1,2\r\n": "db=1,2",
 		"user shop db=1,2\r\n":                  "db=1,2",
 		"# users\ruser shop db=1,2\r":           "end in CR",
-		"\xff\xfeu\x00":                         "UTF-16",
+		"\xff\xfe" + strings.Join(strings.Split("user shop db=1,2\n", ""), "\x00") + "\x00": "db=1,2",
 	} {
 		users, err := parser.ReadFile(strings.NewReader(text))
 		got := fmt.Sprint(err)

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"lateral/internal/base/textfmt"
 )
 
 // Users is a set of users, keyed by name.
@@ -67,18 +69,6 @@ func (p Parser) Declare(to Users, name string, rules []string) error {
 // MaxFile is the maximum size of an ACL file, in bytes.
 const MaxFile = 4 << 20
 
-// checkFileFormat refuses files whose fault an editor would not show. For example, a file whose
-// lines end in CR would be read as one line, and a comment at its start would hide all users.
-func checkFileFormat(text string) error {
-	switch trimmed := strings.TrimSpace(text); {
-	case strings.HasPrefix(text, "\xff\xfe"), strings.HasPrefix(text, "\xfe\xff"):
-		return errors.New("it is in UTF-16; save it as UTF-8")
-	case strings.Contains(trimmed, "\r") && !strings.Contains(trimmed, "\n"):
-		return errors.New("its lines end in CR; save it with LF or CRLF")
-	}
-	return nil
-}
-
 // ReadFile parses an ACL file. As in Redis, quotes have no special meaning.
 func (p Parser) ReadFile(r io.Reader) (Users, error) {
 	text, err := io.ReadAll(io.LimitReader(r, MaxFile+1))
@@ -88,11 +78,13 @@ func (p Parser) ReadFile(r io.Reader) (Users, error) {
 	if len(text) > MaxFile {
 		return nil, fmt.Errorf("it has more than %d MiB", MaxFile>>20)
 	}
-	if err := checkFileFormat(string(text)); err != nil {
-		return nil, err
+	text = textfmt.Decode(text)
+	// A file whose lines end in CR would be read as one line, and a comment at its start would hide all users.
+	if trimmed := strings.TrimSpace(string(text)); strings.Contains(trimmed, "\r") && !strings.Contains(trimmed, "\n") {
+		return nil, errors.New("its lines end in CR; save it with LF or CRLF")
 	}
 	users, number := Users{}, 0
-	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+	for line := range strings.Lines(string(text)) {
 		number++
 		switch w := words(line); {
 		case len(w) == 0, w[0][0] == '#':

@@ -23,7 +23,7 @@ func splitMap(text string) []string {
 			if at := nextMapEntry.FindStringIndex(rest[name:]); at != nil {
 				end = name + at[0]
 			}
-			if e := strings.TrimFunc(rest[:end], func(r rune) bool { return r == ';' || r == '\ufeff' || unicode.IsSpace(r) }); e != "" {
+			if e := strings.TrimFunc(rest[:end], func(r rune) bool { return r == ';' || unicode.IsSpace(r) }); e != "" {
 				entries = append(entries, e)
 			}
 			rest = rest[end:]

@@ -12,7 +12,7 @@ import (
 
 func TestMapSyntax(t *testing.T) {
 	want := keyspace.Map{{Region: "A"}, {Database: 1, Region: "My Users"}, {Prefix: "s:", Region: "A"}}
-	for _, text := range []string{"0=A;1=My Users;s:*=A;", "0=A 1=My Users\ts:*=A", " 0 = A , 1 = My Users ; s:* = A,", "\ufeff0=A\r\n1=My Users\u00a0s:*=A\r\n"} {
+	for _, text := range []string{"0=A;1=My Users;s:*=A;", "0=A 1=My Users\ts:*=A", " 0 = A , 1 = My Users ; s:* = A,", "0=A\r\n1=My Users\u00a0s:*=A\r\n"} {
 		if got, err := keyspace.ParseMap(text); err != nil || !slices.Equal(got, want) {
 			t.Errorf("ParseMap(%q) = %v, %v; want %v", text, got, err, want)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/script"
 	"lateral/internal/redis/wire"
@@ -76,10 +77,8 @@ func NameOf(source string) (name string, err error) {
 // would not show it.
 func missingHeader(source string) error {
 	const missing = wire.Error("ERR Missing library metadata")
-	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff", "#\x00", "\x00#"} {
-		if strings.HasPrefix(source, mark) {
-			return missing + " (lateral: save the file as UTF-8 without a byte order mark)"
-		}
+	if string(textfmt.Decode([]byte(source))) != source {
+		return missing + " (lateral: save the file as UTF-8 without a byte order mark)"
 	}
 	return missing
 }

@@ -6,10 +6,11 @@ package outputlimit
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"lateral/internal/storage/eviction"
 )
 
 // A Limit is the output limit of one class of clients. A client is closed if it has Hard bytes
@@ -37,24 +38,13 @@ func (c Classes) With(text string) (*Classes, error) {
 		if class == nil {
 			return nil, errors.New("the classes are normal, replica and pubsub")
 		}
+		hard, errHard := eviction.ParseSize(words[1])
+		soft, errSoft := eviction.ParseSize(words[2])
 		seconds, err := strconv.ParseUint(words[3], 10, 31)
-		*class = Limit{parseSize(words[1]), parseSize(words[2]), int64(seconds)}
-		if err != nil || class.Hard < 0 || class.Soft < 0 {
+		*class = Limit{hard, soft, int64(seconds)}
+		if errors.Join(errHard, errSoft, err) != nil {
 			return nil, errors.New("write two sizes and a number of seconds, such as 32mb 8mb 60")
 		}
 	}
 	return &c, nil
-}
-
-var units = map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}
-
-// parseSize parses a size such as "32mb" into bytes. It returns -1 if the size is invalid.
-func parseSize(word string) int64 {
-	digits := strings.TrimRight(word, "kmgb")
-	unit := units[word[len(digits):]]
-	n, err := strconv.ParseUint(digits, 10, 63)
-	if err != nil || unit == 0 || int64(n) > math.MaxInt64/unit {
-		return -1
-	}
-	return int64(n) * unit
 }

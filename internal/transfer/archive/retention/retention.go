@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/eviction"
 )
 
@@ -98,12 +99,8 @@ func isOff(text string) bool { return slices.Contains([]string{Off, "no", "0"}, 
 // parseDuration parses a Go duration, or a number of days such as "7d". It returns 0 if the text is
 // invalid, or not between one second and maxPeriod.
 func parseDuration(text string) time.Duration {
-	d, _ := time.ParseDuration(text)
-	if number, inDays := strings.CutSuffix(text, "d"); inDays {
-		days, _ := strconv.ParseUint(number, 10, 16)
-		d = time.Duration(days) * day
-	}
-	if d < time.Second || d > maxPeriod {
+	d, err := textfmt.ParseDuration(text)
+	if err != nil || d < time.Second || d > maxPeriod {
 		return 0
 	}
 	return d
