@@ -51,7 +51,7 @@ func (j *exactJob) startLateral(c *contender) error {
 		program, more = cmp.Or(j.baseline, program), append(more, strings.Fields(j.baselineArgs)...)
 	}
 	if j.persist {
-		more = append(more, "--state-dir", filepath.Join(c.dir, "state"))
+		more = append(more, "--dir", filepath.Join(c.dir, "state"))
 	}
 	for i := range c.members {
 		config := fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact

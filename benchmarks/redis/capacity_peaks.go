@@ -44,7 +44,7 @@ func (j *capacityJob) peaksOfLargeKey(t *tank) error {
 	n := t.fill(0, func(i int) []string { return setField(i, "x") })
 	dump := filepath.Join(replica.dir, "dump.rdb")
 	defer os.Remove(dump)
-	if err := errors.Join(t.c.err, t.operate(replica, "backup", dump), t.operate(replica, "import", "--flush", dump)); err != nil {
+	if err := errors.Join(t.c.err, t.operate(replica, "backup", dump), t.operate(replica, "import", "--flush", "--yes", dump)); err != nil {
 		return err
 	}
 	j.checkPeak("one hash: an import", t.processes())

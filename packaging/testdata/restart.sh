@@ -39,7 +39,7 @@ NetworkNamespacePath=/run/netns/far
 Environment=CONFIGURATION_DIRECTORY=/etc/far
 EnvironmentFile=
 ExecStart=
-ExecStart=/usr/bin/lateral run --host far --runtime-dir /run/far --state-dir /var/lib/far --join @/etc/far/invitation
+ExecStart=/usr/bin/lateral run --host far --runtime-dir /run/far --dir /var/lib/far --join @/etc/far/invitation
 RuntimeDirectory=far
 StateDirectory=far
 END

@@ -60,7 +60,8 @@ func (s *site) startFrontends(h *lab.Host) *frontends {
 	d := &frontends{s: s, http: h.Addr.String() + ":8443", resp: h.Addr.String() + ":6379"}
 	d.proc = s.run(h, "groupware", "--http", d.http, "--http-token-file", file("http", httpWord), "--http-cert", cert, "--http-key", key,
 		"--http-read-token-file", file("http-read", readsWord), "--resp-read-password-file", file("resp-read", readsWord),
-		"--resp", d.resp, "--resp-map", "0=SessionCache", "--resp-password-file", file("resp", respWord), "--resp-cert", cert, "--resp-key", key,
+		"--bind", h.Addr.String(), "--port", "0", "--tls-port", "6379", "--resp-map", "0=SessionCache", "--resp-password-file", file("resp", respWord),
+		"--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no",
 		"--maxclients", fmt.Sprint(frontClients))
 	d.proc.WaitLine("msg=started", lab.MaxWait)
 	return d

@@ -43,7 +43,7 @@ type keeper struct {
 func newKeepers(t *testing.T, hosts int, more string) (all []*keeper) {
 	for _, h := range process.New(t, process.Options{Program: binary, Hosts: hosts}).Hosts {
 		h.Write("cache.ccf", h.Run(binary, "init", "-")+keepersCCF+more)
-		h.UseFile("web", "cache.ccf", "--state-dir", h.Path("state"))
+		h.UseFile("web", "cache.ccf", "--dir", h.Path("state"))
 		all = append(all, &keeper{Host: h})
 	}
 	return all

@@ -108,7 +108,7 @@ func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
 	disk := replica.Path("state")
 	must(t, os.MkdirAll(disk, 0o700))
 	replica.Run("mount", "-t", "tmpfs", "-o", "size=64m,mode=700", "none", disk)
-	replica.Flags = []string{"--state-dir", disk}
+	replica.Flags = []string{"--dir", disk}
 	replica.Boot()
 	client, large := primary.Client(), strings.Repeat("v", 150_000_000)
 

@@ -22,7 +22,7 @@ func TestFullStateDirectory(t *testing.T) {
 	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.Path("state"))
 	n.Launch()
 	n.Proc.WaitLine("read-only file system", lab.MaxWait)
-	n.Proc.WaitLine("--state-dir", lab.MaxWait)
+	n.Proc.WaitLine("--dir", lab.MaxWait)
 	if status := n.AwaitExit(); status != 2 {
 		t.Errorf("with a read-only directory the exit status is %d", status)
 	}
@@ -84,7 +84,7 @@ func TestMissingHost(t *testing.T) {
 	a.AwaitOutput("ready", 1, name)
 	a.AwaitReport("status", 1, "host-outdated", name)
 	a.AwaitOutput("takeover", 1, "--force")
-	a.Lateral("takeover", "--force")
+	a.Lateral("takeover", "--force", "--yes")
 	a.AwaitReady()
 	a.expectSessions(orderedDB, 0, 10)
 	a.AwaitOutput("mesh", 1, "lateral forget "+name)

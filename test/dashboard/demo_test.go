@@ -146,7 +146,7 @@ func TestStandaloneDashboard(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	startCommand(t, "run", "--service", "one", "--config", file, "--runtime-dir", dir, "--state-dir", dir, "--log-level", "error")
+	startCommand(t, "run", "--service", "one", "--config", file, "--runtime-dir", dir, "--dir", dir, "--log-level", "error")
 	if out, err := exec.Command("lateral", "mesh", "--wait", "60s", "--runtime-dir", dir).CombinedOutput(); err != nil {
 		t.Fatalf("lateral mesh: %v: %s", err, out)
 	}

@@ -106,7 +106,7 @@ func TestDashboardJCS(t *testing.T) {
 	p.run(`document.querySelector("#keys-list button").click()`)
 	p.wait(`document.querySelector("#element pre")?.textContent.includes("42")`)
 	// JCS cannot receive the removal of a tag, so the page must list it as not sent.
-	if out, err := net.Hosts[0].Command("lateral", "clear", "alpha", "--tag", "news", "--runtime-dir", filepath.Dir(socket)).CombinedOutput(); err != nil {
+	if out, err := net.Hosts[0].Command("lateral", "clear", "alpha", "--tag", "news", "--yes", "--runtime-dir", filepath.Dir(socket)).CombinedOutput(); err != nil {
 		t.Fatalf("lateral clear: %v\n%s", err, out)
 	}
 	p.run(`location.hash = "#mesh"`)

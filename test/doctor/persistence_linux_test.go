@@ -26,7 +26,7 @@ func TestStateDirectory(t *testing.T) {
 	h := hosts[0]
 	start := func(h *lab.Host, flags ...string) {
 		must(t, os.WriteFile(filepath.Join(h.Dir, "cache.ccf"), []byte("jcs.region.R.cacheattributes.Mode=replicate\n"), 0o600))
-		args := []string{"run", "--service", "s", "--config", "cache.ccf", "--runtime-dir", "run", "--state-dir", "state"}
+		args := []string{"run", "--service", "s", "--config", "cache.ccf", "--runtime-dir", "run", "--dir", "state"}
 		h.Start("lateral", append(args, flags...)...).WaitLine("msg=started", lab.MaxWait)
 	}
 	// expect waits until the presence of a finding of the check "persistence" is as wanted. The finding must have the
@@ -46,7 +46,7 @@ func TestStateDirectory(t *testing.T) {
 		})
 	}
 	h.Run("sh", "-c", "mkdir state && mount -t tmpfs -o size=1m none state")
-	start(h, "--persist")
+	start(h, "--appendonly", "yes")
 	expect(true, "volatile", "s.data")
 
 	data := filepath.Join(h.Dir, "state", "s.data")

@@ -140,7 +140,7 @@ func startServices(t *testing.T, binary, mode string) (ports []string) {
 	for i, name := range []string{"a", "b"} {
 		file, port := filepath.Join(dir, name+".ccf"), strconv.Itoa(lab.Port(t))
 		write(t, file, block+fmt.Sprintf(loopback, mesh[i], mesh[1-i]))
-		cmd, log := command(t.Context(), binary, "run", "--service", name, "--host", name, "--config", file, "--runtime-dir", sockets, "--state-dir", dir, "--resp", "127.0.0.1:"+port)
+		cmd, log := command(t.Context(), binary, "run", "--service", name, "--host", name, "--config", file, "--runtime-dir", sockets, "--dir", dir, "--resp", "127.0.0.1:"+port)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}

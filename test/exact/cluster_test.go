@@ -101,7 +101,7 @@ func TestTwoHosts(t *testing.T) {
 	c.Hosts[1].AwaitOutput("keys X", 0, "key")
 	c.Hosts[1].AwaitOutput("stats", 0, "exact")
 	c.Hosts[1].AwaitOutput("rm X key --local", 2, "")
-	c.Hosts[1].AwaitOutput("recover X --force", 2, "")
+	c.Hosts[1].AwaitOutput("recover X --force --yes", 2, "")
 	c.Hosts[0].Kill()
 	awaitNoQuorum(c)
 	c.Hosts[1].AwaitOutput("mesh", 1, "oxgw01/s")
@@ -110,7 +110,7 @@ func TestTwoHosts(t *testing.T) {
 	c.Hosts[1].AwaitProblem(c.Hosts[0])
 	c.Hosts[1].AwaitOutput("recover X", 1, "--force")
 	awaitNoQuorum(c)
-	c.Hosts[1].AwaitOutput("recover X --force", 0, "oxgw01/s")
+	c.Hosts[1].AwaitOutput("recover X --force --yes", 0, "oxgw01/s")
 	c.Hosts[0].Launch()
 	c.Hosts[0].AwaitOutput("take X key", 0, "kept")
 	c.Hosts[1].AwaitOutput("get X key", 1, "")
@@ -134,7 +134,7 @@ func TestRestartsBehindAPartition(t *testing.T) {
 	c.Hosts[2].Launch()
 	c.Hosts[1].AwaitOutput("get X key", 2, "oxgw01/s")
 	c.Heal()
-	c.Hosts[0].AwaitOutput("recover X --force", 0, "")
+	c.Hosts[0].AwaitOutput("recover X --force --yes", 0, "")
 	c.Hosts[2].AwaitOutput("get X key", 0, "kept")
 }
 

@@ -93,7 +93,7 @@ func TestLargeBacklogOfSidekiq(t *testing.T) {
 	stage(c, "back up the new host", func() { added.Lateral("backup", added.Path("jobs.rdb")) })
 	replica := c.After(c.AwaitPrimary())
 	replica.Client().Expect("OK", "FLUSHALL")
-	stage(c, "restore", func() { replica.Lateral("import", added.Path("jobs.rdb"), "--flush") })
+	stage(c, "restore", func() { replica.Lateral("import", added.Path("jobs.rdb"), "--flush", "--yes") })
 	stage(c, "run", func() { awaitNumbered(t, jobs+late, sidekiq(c.Hosts[0], "work"), sidekiq(added, "work")) })
 	replica.Client().Expect("#0", "LLEN", "queue:default")
 }
@@ -168,6 +168,6 @@ func TestLargeString(t *testing.T) {
 	c.AwaitPrimary()
 	expect(primary, "GET")
 	stage(c, "backup", func() { replica.Lateral("backup", replica.Path("k.rdb")) })
-	stage(c, "restore", func() { replica.Lateral("import", replica.Path("k.rdb"), "--flush") })
+	stage(c, "restore", func() { replica.Lateral("import", replica.Path("k.rdb"), "--flush", "--yes") })
 	expect(replica, "GET")
 }

@@ -176,7 +176,7 @@ func (s *soak) deleteSetAside(h *host) {
 	h = s.otherCopy(h) // a light host lists no restore points, and --delete applies to all hosts
 	for _, p := range s.restorePoints(h) {
 		if slices.Contains([]string{"before-join", "outdated", "damaged", "unused"}, p.Kind) {
-			h.Lateral("restore", p.Name, "--delete")
+			h.Lateral("restore", p.Name, "--delete", "--yes")
 		}
 	}
 }
@@ -221,7 +221,7 @@ func (s *soak) restoreAll(h *host) {
 		h.Lateral("backup", "/root/dump.rdb")
 		s.do(h, mainDB, "MSET", "counter", "a mistake", "queue", "another one")
 		s.do(h, catalogueDB, "DEL", "hash")
-		h.Type("lateral restore /root/dump.rdb --settings && rm /root/dump.rdb")
+		h.Type("lateral restore /root/dump.rdb --settings --yes && rm /root/dump.rdb")
 	})
 }
 
@@ -232,7 +232,7 @@ func (s *soak) importRedis(h *host) {
 	server.WaitLine("Ready to accept", lab.MaxWait)
 	value := fmt.Sprint("of-step-", s.tally.steps)
 	h.Run("redis-cli", "-p", "6380", "-n", fmt.Sprint(importDB), "SET", "moved", value)
-	h.Lateral("import", "redis://127.0.0.1:6380", "--once", "--merge")
+	h.Lateral("import", "redis://127.0.0.1:6380", "--once", "--merge", "--yes")
 	if got := s.do(h, importDB, "GET", "moved"); got != value {
 		s.T.Fatalf("the import has brought %v, want %s", got, value)
 	}
@@ -307,7 +307,7 @@ func (s *soak) takeOver(survivor *host) {
 		h.stopClients()
 	}
 	s.repair()
-	survivor.Lateral("takeover", "--force")
+	survivor.Lateral("takeover", "--force", "--yes")
 	for _, h := range lost {
 		survivor.Lateral("remove", h.Name)
 	}

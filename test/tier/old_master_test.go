@@ -162,7 +162,7 @@ func TestRebuiltDeployment(t *testing.T) {
 	replica := c.After(c.AwaitPrimary())
 	replica.Lateral("tier", "on", "--sentinel", "tier", rebuilt.Addr.String()+":"+valkeySentinelPort)
 	(&versionedKeys{t: t, conn: replica.Client()}).rewriteAll()
-	if output, status := replica.Try("tier", "accept"); status == 0 {
+	if output, status := replica.Try("tier", "accept", "--yes"); status == 0 {
 		t.Errorf("tier accept with a healthy tier succeeds, want a refusal: %s", output)
 	}
 
@@ -172,7 +172,7 @@ func TestRebuiltDeployment(t *testing.T) {
 	replica.AwaitOutput("status", 1, "lateral tier accept")
 	output, _ := replica.Try("status")
 	t.Log(output)
-	replica.Lateral("tier", "accept")
+	replica.Lateral("tier", "accept", "--yes")
 	lab.Eventually(t, lab.MaxWait, func() error {
 		if replica.Replication().TierLoss == "" {
 			return errors.New("the keys of the lost server are not reported as lost")

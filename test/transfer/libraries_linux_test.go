@@ -25,7 +25,7 @@ func TestLibrariesGoInAndOut(t *testing.T) {
 	c.loadLibrary("own", 3)
 	node.run("import", "--once", "redis://"+source.Addr()).expect(2, "--merge")
 	c.until("FCALL app 0", "2")
-	node.run("import", "--once", "--merge", "redis://"+source.Addr()).expect(0)
+	node.run("import", "--once", "--merge", "--yes", "redis://"+source.Addr()).expect(0)
 	c.until("FCALL app 0", "1")
 
 	file := filepath.Join(t.TempDir(), "out.rdb")

@@ -108,7 +108,7 @@ func TestAppendOnlyFilesAreRefusedByName(t *testing.T) {
 				top, _ := filepath.Glob(filepath.Join(source.Dir, "appendonly*"))
 				parts, _ := filepath.Glob(filepath.Join(source.Dir, "appendonlydir", "*"))
 				for _, path := range append(parts, top[0], source.Dir) {
-					start(t, "import", path, "--flush", "--runtime-dir", node.dir).expect(2, "--appendonly yes")
+					start(t, "import", path, "--flush", "--yes", "--runtime-dir", node.dir).expect(2, "--appendonly yes")
 				}
 			})
 		}

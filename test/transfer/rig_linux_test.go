@@ -193,7 +193,7 @@ func startServices(t *testing.T, n int, config string, args ...string) (all []*s
 		}
 		s := &service{t, dir, "127.0.0.1:" + strconv.Itoa(lab.Port(t))}
 		file := writeFile(t, filepath.Join(dir, "cache.ccf"), text)
-		s.run(append([]string{"run", "--service", "s", "--host", fmt.Sprint("h", i), "--config", file, "--state-dir", dir, "--resp", s.addr}, args...)...)
+		s.run(append([]string{"run", "--service", "s", "--host", fmt.Sprint("h", i), "--config", file, "--dir", dir, "--resp", s.addr}, args...)...)
 		all = append(all, s)
 	}
 	for _, s := range all {

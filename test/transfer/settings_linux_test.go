@@ -33,14 +33,14 @@ func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 				t.Errorf("users after an import without --settings = %q, want only default", users)
 			}
 
-			hosts[0].run("import", server.Addr(), "--once", "--flush", "--settings").expect(0)
+			hosts[0].run("import", server.Addr(), "--once", "--flush", "--yes", "--settings").expect(0)
 			other.script("AUTH shop secret; GET shop:1; PUBLISH news 1")
 			for _, line := range []string{"GET other", "PUBLISH other 1", "FLUSHALL"} {
 				if _, err := other.Do(strings.Fields(line)...); err == nil {
 					t.Errorf("%s succeeded for user shop, want a permission error", line)
 				}
 			}
-			again := hosts[1].run("import", server.Addr(), "--once", "--flush")
+			again := hosts[1].run("import", server.Addr(), "--once", "--flush", "--yes")
 			again.expect(0)
 			if strings.Contains(again.String(), "note: ") {
 				t.Errorf("something still differs:\n%s", again)
@@ -72,7 +72,7 @@ func TestBackupWithSettingsLoadsInEveryServer(t *testing.T) {
 
 	// A restore must keep settings given as flags, such as the password that the Helm chart sets.
 	pod := startService(t, "", "--requirepass", "chart", "--timeout", "60")
-	pod.run("restore", file, "--settings").expect(0, `"allkeys-lfu"`, `"60"`)
+	pod.run("restore", file, "--settings", "--yes").expect(0, `"allkeys-lfu"`, `"60"`)
 	c := dial(t, pod.addr)
 	c.script("AUTH shop secret; AUTH chart")
 	for name, want := range map[string]string{"maxmemory-policy": "allkeys-lfu", "timeout": "60"} {

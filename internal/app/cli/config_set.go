@@ -206,7 +206,7 @@ func (c *unsetCmd) Run(ctx context.Context, s *console.Streams) error {
 		return c.setWitness(ctx, s, witnessadmin.Off)
 	}
 	if strings.EqualFold(c.Name, "users") {
-		err := c.confirm(ctx, s, "This deletes the users and rules that ACL commands have created, on all hosts.", irreversible(""))
+		err := c.confirmLoss(ctx, s, "This deletes the users and rules that ACL commands have created, on all hosts.", irreversible(""))
 		if err != nil {
 			return err
 		}

@@ -15,7 +15,8 @@ import (
 // This file implements the one rule for commands that can drop keys or backups, take a working host
 // out of service or reduce redundancy. docs/reference/backups.md lists these commands. Each of them:
 //
-//  1. works out the harm that it would do, and passes that to confirm;
+//  1. works out the harm that it would do, and passes that to confirm, or to confirmLoss if the
+//     step cannot be undone;
 //  2. saves the keys that it would drop (confirm_keys.go), or the file (confirm_file.go);
 //  3. acts, and passes the commands that undo the step to printUndo.
 //
@@ -23,32 +24,41 @@ import (
 
 // A confirmation holds the flag of a destructive command.
 type confirmation struct {
-	Yes bool `help:"Do not ask for confirmation."`
+	Yes bool `help:"Do not ask for confirmation. Without a terminal, a step that cannot be undone needs this flag."`
 
 	// inputIsData is true if the command reads its data from standard input, as in
 	// "echo INVITATION | lateral join -". The answer then has to come from the terminal itself.
 	inputIsData bool
 }
 
-// confirm prints the effects of a step, and asks the operator whether to continue. It returns
-// console.No if the operator declines. A step without effects needs no confirmation.
-//
-// In a script, and with --yes, confirm prints the effects as warnings and does not ask. Neither does
-// it ask if standard error is redirected, because the question would be invisible.
+// confirm prints the effects of a step that can be undone, and asks the operator whether to continue.
+// It returns console.No if the operator declines. With --yes, or without a terminal, it prints the
+// effects as warnings and does not ask. A step without effects needs no confirmation.
 func (c *confirmation) confirm(ctx context.Context, s *console.Streams, effects ...string) error {
 	_, err := c.askToConfirm(ctx, s, effects...)
 	return err
 }
 
-// askToConfirm implements confirm. It also reports whether the operator has agreed to the effects, at the prompt or
-// with --yes. A script without --yes continues, but has agreed to nothing.
+// confirmLoss prints the effects of a step that destroys data for good. It returns console.No unless
+// the operator agrees, at the terminal or with --yes. A step without effects needs no confirmation.
+func (c *confirmation) confirmLoss(ctx context.Context, s *console.Streams, effects ...string) error {
+	agreed, err := c.askToConfirm(ctx, s, effects...)
+	if err != nil || agreed || len(effects) == 0 {
+		return err
+	}
+	s.Err.Printf("nothing was changed; to confirm this without a terminal, add --yes\n")
+	return console.No
+}
+
+// askToConfirm prints the effects of a step, and reports whether the operator has agreed to them, at the
+// terminal or with --yes. It returns console.No if the operator declines.
 func (c *confirmation) askToConfirm(ctx context.Context, s *console.Streams, effects ...string) (agreed bool, err error) {
 	if len(effects) == 0 {
 		return false, nil
 	}
-	caller := findCaller()
-	asks := !c.Yes && s.Err.Terminal && caller != calledByScript
-	if asks && c.inputIsData && caller == calledAtPrompt {
+	// The question would be invisible if standard error were redirected.
+	asks := !c.Yes && s.Err.Terminal
+	if asks && c.inputIsData {
 		if terminal, err := os.Open("/dev/tty"); err == nil {
 			defer terminal.Close()
 			s = &console.Streams{In: terminal, Out: s.Out, Err: s.Err}

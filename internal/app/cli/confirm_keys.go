@@ -37,7 +37,11 @@ func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.S
 	if preview.NotKept != "" {
 		effects = append(effects, "Keys that are dropped cannot be restored, because "+preview.NotKept+".")
 	}
-	err = g.confirm(ctx, s, effects...)
+	confirm := g.confirm
+	if preview.NotKept != "" || preview.Irreversible {
+		confirm = g.confirmLoss
+	}
+	err = confirm(ctx, s, effects...)
 	if err != nil || len(effects) == 0 || preview.NotKept != "" {
 		return preview, err
 	}
@@ -54,8 +58,7 @@ func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.S
 			Do: "free some disk space, or run the command on another host; to drop the keys for good, add --force"}
 	}
 	saved.NotKept = saved.Failure
-	s.Err.Printf("warning: %s\n", console.Escape(irreversible(saved.NotKept)))
-	return saved, nil
+	return saved, g.confirmLoss(ctx, s, irreversible(saved.NotKept))
 }
 
 // printRestore prints how to undo a step for which keys have been saved. The commands in first must

@@ -10,18 +10,13 @@ import (
 )
 
 // flagAliases lists the flags of lateral run that duplicate another feature, each with the
-// alternative that the guide recommends.
+// alternative that the guide recommends. Each is Redis's own spelling, or does something that its
+// alternative cannot: --resp opens several ports, and a password file can be a mounted secret that
+// is rotated while the service runs.
 var flagAliases = []struct{ flag, usual string }{
 	{"resp", "--port, --bind and --unixsocket"},
 	{"resp-password-file", "lateral config set requirepass"},
 	{"resp-read-password-file", "ACL SETUSER"},
-	{"resp-cert", "--tls-cert-file"},
-	{"resp-key", "--tls-key-file"},
-	{"resp-max-clients", "--maxclients"},
-	{"resp-idle", "lateral config set timeout"},
-	{"resp-notify", "lateral config set notify-keyspace-events"},
-	{"state-dir", "--dir"},
-	{"persist", "--appendonly yes"},
 	{"loglevel", "--log-level"},
 	{"log-format", "--log"},
 }

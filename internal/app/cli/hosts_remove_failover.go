@@ -169,7 +169,7 @@ func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	t, err := takeOver(false)
 	if err == nil && c.Force {
-		if err := c.confirm(ctx, s, "If this host takes over: "+t.Risk+"."); err != nil {
+		if err := c.confirmLoss(ctx, s, "If this host takes over: "+t.Risk+"."); err != nil {
 			return err
 		}
 		t, err = takeOver(true)

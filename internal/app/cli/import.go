@@ -325,10 +325,13 @@ func (v *importView) note(text string) { v.printPermanent("note: " + text) }
 
 // confirmer returns the function for importer.Config.Confirm. It clears the progress line before it
 // asks.
-func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(effects ...string) error {
-	return func(effects ...string) error {
+func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(irreversible bool, effects ...string) error {
+	return func(irreversible bool, effects ...string) error {
 		v.End()
 		v.Progress = console.Progress{Screen: v.Screen}
+		if irreversible {
+			return c.confirmLoss(ctx, s, effects...)
+		}
 		return c.confirm(ctx, s, effects...)
 	}
 }

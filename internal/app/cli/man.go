@@ -71,7 +71,7 @@ func manual(m *kong.Application, date time.Time) string {
 		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, instead of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
 		{"LATERAL_SERVICE", "The service name for lateral run, and the service that other commands connect to."},
 		{"LATERAL_PORT, LATERAL_CONFIG, …", "The help of lateral run lists the variable of each flag. A flag takes precedence over its variable. A misspelled variable causes a warning. Commas separate several addresses or files."},
-		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
+		{"STATE_DIRECTORY", "State directory of lateral run without --dir; systemd sets it."},
 		{"XDG_STATE_HOME", "Replaces ~/.local/state, which contains the default state directory."},
 		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
 	})

@@ -47,7 +47,7 @@ func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	r, err := recoverRegion(false)
 	if err == nil && c.Force {
-		if err := c.confirm(ctx, s, "If "+c.Region+" is recovered here: "+r.Risk+"."); err != nil {
+		if err := c.confirmLoss(ctx, s, "If "+c.Region+" is recovered here: "+r.Risk+"."); err != nil {
 			return err
 		}
 		r, err = recoverRegion(true)

@@ -79,7 +79,7 @@ Examples:
   lateral restore backup-20270104-000000-5c1e --db 2
   lateral restore dump.rdb
   lateral restore dump.rdb --keys-only
-  lateral restore - --settings < dump.rdb
+  lateral restore - --settings --yes < dump.rdb
   lateral config set backup-every 1d,keep=30
   lateral config set keep-flushed 24h,max=2gb`
 }
@@ -187,7 +187,7 @@ func (c *restoreCmd) newClient(conn net.Conn, view *importView) *archiveclient.C
 }
 
 func (c *restoreCmd) delete(ctx context.Context, s *console.Streams, client *archiveclient.Client, e *archiveclient.Entry) error {
-	if err := c.confirm(ctx, s, "This deletes "+e.Name+" on "+strings.Join(e.Hosts, ", ")+". "+irreversible("")); err != nil {
+	if err := c.confirmLoss(ctx, s, "This deletes "+e.Name+" on "+strings.Join(e.Hosts, ", ")+". "+irreversible("")); err != nil {
 		return err
 	}
 	if err := client.Delete(e); err != nil {

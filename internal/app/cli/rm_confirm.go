@@ -39,10 +39,10 @@ func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *in
 	isDatabase := unserved == nil && slices.Contains(slices.Collect(maps.Values(node.Status.Databases)), region)
 	// A local flush bypasses the log, so it makes no restore point.
 	if isDatabase && node.Status.Order != nil && cmd.Origin == cache.LocalOnly && cmd.Op != cache.Remove {
-		return afterwards, g.confirm(ctx, s, "This removes keys from "+textfmt.Region(region)+" on this host only, and does not save them.")
+		return afterwards, g.confirmLoss(ctx, s, "This removes keys from "+textfmt.Region(region)+" on this host only, and does not save them.")
 	}
 	if !isDatabase || cmd.Op == cache.RemoveGroup || cmd.Op == cache.RemoveTag {
-		return afterwards, g.confirm(ctx, s, removalEffects(&node.Status, region, cmd)...)
+		return afterwards, g.confirmLoss(ctx, s, removalEffects(&node.Status, region, cmd)...)
 	}
 	began := time.Now()
 	outcome, err := g.protect(ctx, s, service, guard.Request{Removal: &guard.Removal{Region: region, Prefix: []byte(cmd.Key)}})

@@ -84,6 +84,9 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 		return line, err
 	}
 	if isRun {
+		if err := checkRefusedVariables(env); err != nil {
+			return line, err
+		}
 		// The last line of a directive wins, so the lines from variables go before the lines from
 		// flags.
 		run.RedisLine = slices.Concat(directiveVariables(line.Selected(), origins, env), run.RedisLine, flagLines)
@@ -239,8 +242,7 @@ func isRedisLineFlag(run *kong.Node, directive string) bool {
 // equivalentFlags lists groups of flags that set the same thing. Giving any flag of a group
 // overrides the variables of the whole group.
 var equivalentFlags = [][]string{
-	{"requirepass", "resp-password-file"}, {"dir", "state-dir"}, {"loglevel", "log-level"}, {"log-format", "log"},
-	{"maxclients", "resp-max-clients"}, {"timeout", "resp-idle"}, {"resp", "port"}, {"resp", "bind"}, {"save", "persist"},
+	{"requirepass", "resp-password-file"}, {"loglevel", "log-level"}, {"log-format", "log"}, {"resp", "port"}, {"resp", "bind"},
 }
 
 // separators holds, for each repeatable flag, the characters that separate the values in its

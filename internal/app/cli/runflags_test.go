@@ -50,9 +50,9 @@ func TestRunOptions(t *testing.T) {
 		{"", "port=tcp://10.0.0.1:6379", listeners, "[[] ]"},
 		{"", "tls-port=tcp://10.0.0.1:6379", lines, "[[] ]"},
 		{"mine", "config=other", func(o *service.Options) any { return o.Config }, "[]"},
-		{"", "service=web config=a,b persist=yes 'define=a=1,2 b=3' resp-idle=1s log=",
+		{"", "service=web config=a,b light=yes 'define=a=1,2 b=3' busy-poll=1s log=",
 			func(o *service.Options) any {
-				return []any{o.Service, o.Config, o.Persist, o.Define, o.RespIdle, o.Log}
+				return []any{o.Service, o.Config, o.Light, o.Define, o.BusyPoll, o.Log}
 			},
 			"[web [a b] true map[a:1,2 b:3] 1s text]"},
 	} {
@@ -63,9 +63,22 @@ func TestRunOptions(t *testing.T) {
 			t.Errorf("%s with %s: %s, want %s", c.args, c.env, got, c.want)
 		}
 	}
-	for env, want := range map[string]string{"log=xml": "must be one of", "resp-idle=soon": setting.Variable("resp-idle")} {
+	for env, want := range map[string]string{"log=xml": "must be one of", "busy-poll=soon": setting.Variable("busy-poll")} {
 		if _, err := RunOptions(nil, environment(env)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error = %v, want %q", env, err, want)
+		}
+	}
+}
+
+// A host whose files still have a removed name must not start, since it could lack its data or its TLS.
+func TestRemovedNamesPreventTheStart(t *testing.T) {
+	t.Parallel()
+	for _, name := range strings.Fields("state-dir persist resp-cert resp-key resp-max-clients resp-idle resp-notify") {
+		if _, err := RunOptions([]string{"--" + name + "=1"}, nil); !strings.Contains(fmt.Sprint(err), "unknown flag --"+name) {
+			t.Errorf("--%s: error = %v, want an unknown flag", name, err)
+		}
+		if _, err := RunOptions(nil, environment(name+"=1")); !strings.Contains(fmt.Sprint(err), "unknown variable "+setting.Variable(name)+"; use ") {
+			t.Errorf("%s: error = %v, want an unknown variable and its replacement", setting.Variable(name), err)
 		}
 	}
 }
@@ -112,7 +125,7 @@ func TestUnusedVariablesAreNamed(t *testing.T) {
 		"service-host=10.0.0.1 service-port=6379 service-port-redis=6379 port=tcp://10.0.0.1:6379 port-6379-tcp-addr=10.0.0.1": "",
 		"peers-service-host=10.0.0.1 peers-port=tcp://10.0.0.1:7462 peers-port-7462-tcp-proto=tcp":                             "",
 	} {
-		o, err := RunOptions([]string{"--state-dir", "/data"}, environment(env))
+		o, err := RunOptions([]string{"--dir", "/data"}, environment(env))
 		if err != nil {
 			t.Fatalf("%s: %v", env, err)
 		}

@@ -64,8 +64,8 @@ func TestNoSecretShown(t *testing.T) {
 	var log bytes.Buffer
 	cmd := exec.Command(exe, "run", "--service", "c", "--config", file("cache.ccf"), "--runtime-dir", file("run"), "--log-level", "debug",
 		"--http", httpAddr, "--http-token-file", file("http"), "--http-read-token-file", file("http-read"),
-		"--resp", respAddr, "--resp-map", "0=R", "--resp-password-file", file("resp"), "--resp-read-password-file", file("resp-read"),
-		"--resp-cert", file("cert.pem"), "--resp-key", file("key.pem"))
+		"--bind", "127.79.1.1", "--port", "0", "--tls-port", "57483", "--resp-map", "0=R", "--resp-password-file", file("resp"), "--resp-read-password-file", file("resp-read"),
+		"--tls-cert-file", file("cert.pem"), "--tls-key-file", file("key.pem"), "--tls-auth-clients", "no")
 	cmd.Args[0] = "lateral"
 	cmd.Stdout, cmd.Stderr = &log, &log
 	if err := cmd.Start(); err != nil {

@@ -71,7 +71,7 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if err := c.confirm(ctx, s, tierEffects(request)...); err != nil {
+	if err := c.confirmLoss(ctx, s, tierEffects(request)...); err != nil {
 		return err
 	}
 	raw, err := c.DialRESP(ctx)

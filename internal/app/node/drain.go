@@ -78,7 +78,7 @@ func (n *Node) handoverError(left []undrainedRegion) error {
 			log.Info("no peer took over the " + nouns.Region() + ": it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
-			log.Warn("this is the last " + nouns.Node() + " with the " + nouns.Region() + ": the keys in memory will be lost; Persist=true or --persist would keep them")
+			log.Warn("this is the last " + nouns.Node() + " with the " + nouns.Region() + ": the keys in memory will be lost; Persist=true or --appendonly yes would keep them")
 		default:
 			log.Error("a "+nouns.Region()+" was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
 			errs = append(errs, fmt.Errorf("%w: %s, with %d keys, is complete on %d peers, but not on %s: %d changes of this host have not been acknowledged",

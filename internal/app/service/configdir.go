@@ -74,7 +74,7 @@ func (o *Options) keepsStateDir() bool {
 func (o *Options) noteIgnoredFiles(p *Plan) {
 	// Collect the files that are in use. The value of any ccf setting may be a file name.
 	used := slices.Concat(p.Files, o.redis.Files, []string{"flags", o.Join, o.LogLevel, o.RespPasswordFile, o.RespReadPasswordFile,
-		o.RespCert, o.RespKey, o.redis.TLS.CAFile, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey})
+		o.redis.TLS.CertFile, o.redis.TLS.KeyFile, o.redis.TLS.CAFile, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey})
 	for _, s := range p.Config.Effective() {
 		used = append(used, s.Value)
 	}
@@ -119,5 +119,5 @@ func (o *Options) checkShadowing(p *Plan) error {
 	}
 	return &console.Problem{Saw: p.Files[0] + " would be used instead of " + hidden[0] + ", which defines this host's cluster",
 		Why: "the cluster's data would be served without its secret, and disconnected from the other hosts",
-		Do:  "start in another directory, or choose the file with --config; a separate server also needs --state-dir"}
+		Do:  "start in another directory, or choose the file with --config; a separate server also needs --dir"}
 }

@@ -26,8 +26,6 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	}{
 		{"requirepass", "resp-password-file", redisconf.Redacted},
 		{"loglevel", "log-level", o.LogLevel},
-		{"appendonly", "persist", "yes"},
-		{"dir", "state-dir", o.StateDir},
 		{"maxmemory", "maxmemory", p.MaxMemory},
 	} {
 		if origin := o.Origins[f.flag]; origin != "" {

@@ -51,12 +51,18 @@ func (o *Options) respListeners() listenerOptions {
 		redisTLS = o.redis.TLS
 	}
 	return listenerOptions{flag: "--resp", credential: "password", redisTLS: redisTLS, addresses: list, password: o.password, aclNeedsLogin: o.defaultUserNeedsLogin(),
-		protectedModeOff: o.redis != nil && o.redis.Unprotected, fullFile: o.RespPasswordFile, readOnlyFile: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
+		protectedModeOff: o.redis != nil && o.redis.Unprotected, fullFile: o.RespPasswordFile, readOnlyFile: o.RespReadPasswordFile, cert: redisTLS.CertFile, key: redisTLS.KeyFile}
 }
 
 func (o *Options) httpListeners() listenerOptions {
 	return listenerOptions{flag: "--http", credential: "token", addresses: o.httpAddresses,
 		fullFile: o.HTTPTokenFile, readOnlyFile: o.HTTPReadTokenFile, cert: o.HTTPCert, key: o.HTTPKey}
+}
+
+// certificateRemedies says how to turn on TLS for each API.
+var certificateRemedies = map[string]string{
+	"--http": "specify a certificate with --http-cert and --http-key",
+	"--resp": "set tls-port, tls-cert-file and tls-key-file",
 }
 
 var errListener = errors.New("the listener cannot be opened with these settings")
@@ -91,16 +97,16 @@ func (l listenerOptions) check() error {
 		return listenerProblem("files for "+l.flag+", which is not set", "they would protect nothing", "set the address to listen on with "+l.flag+" ADDR")
 	}
 	if (l.cert == "") != (l.key == "") {
-		return listenerProblem("only one of "+l.flag+"-cert and "+l.flag+"-key", "TLS needs both", "specify both files")
+		return listenerProblem("a certificate without its key, or a key without its certificate", "TLS needs both", certificateRemedies[l.flag])
 	}
 	tcp := slices.DeleteFunc(slices.Clone(l.addresses), address.isSocket)
 	mayEncrypt := func(a address) bool { return a.tls != tlsNever }
 	if l.cert != "" && len(tcp) > 0 && !slices.ContainsFunc(tcp, mayEncrypt) {
-		return listenerProblem(l.flag+"-cert, but only URLs without TLS", "it would protect nothing", "write rediss:// or https://")
+		return listenerProblem("a certificate, but "+l.flag+" has only URLs without TLS", "it would protect nothing", "write rediss:// or https://")
 	}
 	for _, a := range tcp {
 		if a.tls == tlsAlways && l.cert == "" {
-			return listenerProblem("TLS at "+a.target+" without a certificate", "", "specify a certificate with "+l.flag+"-cert and "+l.flag+"-key")
+			return listenerProblem("TLS at "+a.target+" without a certificate", "", certificateRemedies[l.flag])
 		}
 		if !l.authenticates() && !localOnly(a.target) && !a.fromBind && !l.protectedModeOff {
 			return l.unprotected(a)
@@ -220,7 +226,7 @@ func (l *listeners) warnPlaintext(log *slog.Logger, flag string, a address) {
 	if l.encrypts(a) || localOnly(a.target) {
 		return
 	}
-	remedy := "specify a certificate with " + flag + "-cert and " + flag + "-key"
+	remedy := certificateRemedies[flag]
 	if l.tls != nil {
 		remedy = "close this port when all clients use TLS"
 	}

@@ -95,7 +95,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return p, err
 	}
-	if o.Persist {
+	if o.redis.Persist {
 		p.Config.PersistByDefault()
 	}
 	p.MaxMemory, p.MemorySource, err = memoryBounds(sysinfo.MemoryBounds()).choose(o.MaxMemory, p.Config)

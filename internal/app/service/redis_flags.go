@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -146,25 +145,7 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	add("unixsocket", o.UnixSocket)
 	add("unixsocketperm", o.UnixSocketPerm)
 	add("unixsocketgroup", o.UnixSocketGroup)
-	return append(lines, o.synonymLines()...), nil
-}
-
-// synonymLines returns redis.conf lines for the Lateral flags that are synonyms of a Redis setting.
-// They are applied last, and so take precedence.
-func (o *Options) synonymLines() (lines []redisconf.Line) {
-	add := func(flag string, row *setting.Setting, value any) {
-		lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(flag)}, Name: row.Name, Args: []string{fmt.Sprint(value)}})
-	}
-	if o.RespMaxClients != 0 {
-		add("resp-max-clients", setting.MaxClients, o.RespMaxClients)
-	}
-	if o.RespIdle != 0 || o.Origins["resp-idle"] != "" {
-		add("resp-idle", setting.Timeout, max(int64(o.RespIdle.Seconds()), 0))
-	}
-	if o.RespNotify != "" {
-		add("resp-notify", setting.Notify, o.RespNotify)
-	}
-	return lines
+	return lines, nil
 }
 
 var (
@@ -198,20 +179,15 @@ const persistKey = "jcs.default.cacheattributes.Persist"
 // applyStorage applies the Redis directives for persistence and for the data directory.
 func (o *Options) applyStorage() error {
 	s := o.redis
-	o.Persist = o.Persist || s.Persist
-	if s.Volatile && !o.Persist {
+	if s.Volatile {
 		define := map[string]string{persistKey: "false"}
 		maps.Copy(define, o.Define)
 		o.Define = define
 	}
-	// Use dir as the state directory, unless --state-dir is given, the service already has data
-	// elsewhere, or the directory is not usable.
+	// Use dir as the state directory, unless the service already has data elsewhere, or the
+	// directory is not usable.
 	switch {
 	case s.Dir == "":
-	case o.StateDir != "":
-		if s.HasFlag("dir") && filepath.Clean(s.Dir) != filepath.Clean(o.StateDir) {
-			return &console.Problem{Saw: "--dir and --state-dir are different directories", Why: "they are two names for one setting", Do: "give one of them"}
-		}
 	case o.keepsStateDir():
 		o.addFinding(ccf.Warning, "dir", "the service already has data in its default state directory, and keeps using that directory", "to use this directory instead, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):

@@ -3,7 +3,6 @@
 package service
 
 import (
-	"cmp"
 	"net"
 	"slices"
 	"strconv"
@@ -29,9 +28,6 @@ func (o *Options) applyListeners() error {
 	others, err := o.redisAddresses(named)
 	if err != nil {
 		return err
-	}
-	if o.redis.TLS.Port != 0 {
-		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
 	}
 	// A redis.conf, or a port or bind directive, determines the TCP port. The default address must
 	// then not be added.

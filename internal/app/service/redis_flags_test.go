@@ -39,7 +39,7 @@ func optionsOf(words string) *Options {
 	o := &Options{Origins: map[string]string{}}
 	lists := map[string]*[]string{"resp": &o.Resp, "http": &o.HTTP, "bind": &o.Bind, "config": &o.Config}
 	texts := map[string]*string{"service": &o.Service, "port": &o.Port, "requirepass": &o.RequirePass, "unixsocket": &o.UnixSocket,
-		"resp-password-file": &o.RespPasswordFile, "resp-cert": &o.RespCert, "resp-key": &o.RespKey, "state-dir": &o.StateDir,
+		"resp-password-file": &o.RespPasswordFile, "dir": &o.DataDir,
 		"log-level": &o.LogLevel, "maxmemory": &o.MaxMemory}
 	for word := range strings.FieldsSeq(words) {
 		name, value, _ := strings.Cut(word, "=")
@@ -93,8 +93,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 		"resp=:7 resp-password-file=f":   ":7",
 		"resp=redis://:a@0.0.0.0/0":      "0.0.0.0:6379",
 		"resp=unix://./s":                "./s",
-		"resp=7 resp-cert=c resp-key=k":  "127.0.0.1:7+tls",
-		"resp=redis://:1 resp=rediss://:2 resp-cert=c resp-key=k": "127.0.0.1:1 127.0.0.1:2+tls",
+		"resp=redis://:1 resp=rediss://:2 config=tls.conf": "127.0.0.1:1 127.0.0.1:2+tls",
 		"config=socket.conf":                            all("6379") + " ./s",
 		"config=socket.conf port=7":                     all("7") + " ./s",
 		"config=socket.conf resp=7":                     "127.0.0.1:7 ./s",
@@ -111,7 +110,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 			if a.network == "tcp4" || a.network == "tcp6" {
 				text += "/" + a.network
 			}
-			if o.RespCert != "" && a.tls != tlsNever {
+			if o.respListeners().cert != "" && a.tls != tlsNever {
 				text += "+tls"
 			}
 			got = append(got, text)
@@ -126,7 +125,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 }
 
 func TestWrongRedisFlagsFailInResolve(t *testing.T) {
-	inScratch(t, "mixed.ccf", "jcs.default=\nrequirepass hunter2",
+	inScratch(t, "tls.conf", tlsLines, "mixed.ccf", "jcs.default=\nrequirepass hunter2",
 		"linked.ccf", "jcs.default.cacheattributes.Mode=ordered\n")
 	for words, want := range map[string]string{
 		"port=x":                                   "not a number",
@@ -137,7 +136,7 @@ func TestWrongRedisFlagsFailInResolve(t *testing.T) {
 		"resp=redis://:hunter2@localhost:x":        "not valid",
 		"resp=http://localhost":                    "unknown scheme",
 		"resp=rediss://localhost":                  "without a certificate",
-		"resp=redis://:1 resp-cert=c resp-key=k":   "only URLs without TLS",
+		"resp=redis://:1 config=tls.conf":          "only URLs without TLS",
 		"http=./s":                                 "not a TCP address",
 		"resp=0.0.0.0:7":                           "--resp 0.0.0.0:7 without a password",
 		"bind=192.0.2.1 requirepass=hunter2":       "not an address of this host",
@@ -148,7 +147,6 @@ func TestWrongRedisFlagsFailInResolve(t *testing.T) {
 		"unixsocket=none/s":                        "no directory none",
 		"unixsocketperm=660":                       "there is no socket",
 		"unixsocket=s unixsocketgroup=no-such":     "no group",
-		"dir=a state-dir=b":                        "different directories",
 		"daemonize=yes":                            "foreground",
 		"notify-keyspace-events=?":                 "--notify-keyspace-events: Invalid event class",
 		"config=mixed.ccf":                         "among the keys",
@@ -171,15 +169,9 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", "data") {
 		t.Errorf("settings = %s, want the file's values", got)
 	}
-	o, p = resolved(t, "config=r log-level=info maxmemory=0 state-dir=mine requirepass=b")
+	o, p = resolved(t, "config=r log-level=info maxmemory=0 dir=mine requirepass=b")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.StateDir); got != fmt.Sprint("info", 0, "mine") || *o.password != sha256.Sum256([]byte("b")) {
 		t.Errorf("settings = %s, want the flags' values and password", got)
-	}
-	o = optionsOf("config=r maxclients=5")
-	o.RespIdle, o.RespMaxClients = time.Minute, 7
-	p, err := o.Resolve()
-	if err != nil || p.Config.Directives["timeout"].Value != "60" || p.Config.Directives["maxclients"].Value != "7" {
-		t.Errorf("Resolve = %v, %v; want timeout 60 and maxclients 7", p, err)
 	}
 }
 

@@ -243,7 +243,7 @@ func (v *service) saveNotifications(classes string) {
 		err = os.Rename(path+"~", path)
 	}
 	if err != nil {
-		v.log.Warn("keyspace notifications will be lost when the service restarts; set them with --resp-notify", "error", err)
+		v.log.Warn("keyspace notifications will be lost when the service restarts; set them with --notify-keyspace-events", "error", err)
 	}
 }
 

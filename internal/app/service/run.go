@@ -282,7 +282,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 // memory.
 func (v *service) protectSecrets() {
 	o := v.options
-	if !isAuthenticated(v.config) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespKey == "" {
+	if !isAuthenticated(v.config) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.redis.TLS.KeyFile == "" {
 		return
 	}
 	if err := disableCoreDumps(); err != nil {

@@ -31,8 +31,6 @@ type Options struct {
 	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; by default its hostname."`
 	Log       string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
 	LogLevel  string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error. @FILE reads the level from a file, at startup and at each SIGHUP."`
-	Persist   bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it survives a stop or power failure of all hosts; the same as jcs.default.cacheattributes.Persist=true."`
-	StateDir  string         `group:"Memory and disk:" placeholder:"DIR" help:"Directory for the data and for the voters of exact regions. Default: $$STATE_DIRECTORY, else an explicitly set runtime directory that is on a disk, else ~/.local/state/lateral."`
 	BusyPoll  *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
 	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 means no limit. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
@@ -56,6 +54,7 @@ type Options struct {
 
 	NoDefaultPort bool `kong:"-"` // if set, port 6379 is not opened by default
 
+	StateDir      string           `kong:"-"` // the state directory that Resolve takes from dir; "" means the default
 	RuntimeDir    string           `kong:"-"` // directory of the sockets
 	OwnRuntimeDir bool             `kong:"-"` // RuntimeDir is not the default
 	Now           func() time.Time `kong:"-"` // the wall clock; nil means the machine's clock
@@ -88,15 +87,10 @@ type httpOptions struct {
 
 // respOptions configure the RESP API.
 type respOptions struct {
-	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT means all addresses if there is a password, else loopback. May be repeated."`
-	RespMap              string        `placeholder:"MAP" help:"Map databases and key prefixes to regions: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
-	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications to enable at startup, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf. CONFIG SET overrides both."`
-	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line is the password of Redis clients. Required beyond loopback."`
-	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
-	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
-	RespKey              string        `placeholder:"FILE" help:"Private key for --resp-cert, in a private file."`
-	RespMaxClients       int           `placeholder:"N" help:"The same as --maxclients."`
-	RespIdle             time.Duration `placeholder:"DUR" help:"Close Redis connections after this idle time; default never."`
+	Resp                 []string `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT means all addresses if there is a password, else loopback. May be repeated."`
+	RespMap              string   `placeholder:"MAP" help:"Map databases and key prefixes to regions: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
+	RespPasswordFile     string   `placeholder:"FILE" help:"Private file whose first line is the password of Redis clients. Required beyond loopback."`
+	RespReadPasswordFile string   `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
 }
 
 // A service is a running node, together with the listeners, logs and metrics around it.

@@ -86,7 +86,7 @@ func (o Options) dirForData() (string, error) {
 
 func stateDirProblem(err error) error {
 	return &console.Problem{Saw: err.Error(), Why: "data with Persist=true is kept in the state directory", Err: err,
-		Do: "give --state-dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
+		Do: "give --dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
 }
 
 // dirForMembers returns the directory in which exact regions record their members. If there is no
@@ -100,7 +100,7 @@ func (v *service) dirForMembers() string {
 		err = prepareDir(dir)
 	}
 	if err != nil {
-		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --state-dir", "error", err)
+		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --dir", "error", err)
 		return v.options.RuntimeDir
 	}
 	return dir

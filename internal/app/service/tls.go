@@ -24,14 +24,12 @@ func (l listenerOptions) openTLS(log *slog.Logger) (*tlsport.Port, error) {
 		return nil, nil
 	}
 	files := tlsfiles.Config{Use: cache.TLSForHTTP, Cert: l.cert, Key: l.key, CheckKey: secret.Me().CheckPrivate}
-	options, origin := tlsport.Options{Protocols: []string{"http/1.1"}}, l.flag+"-cert"
+	options, origin := tlsport.Options{Protocols: []string{"http/1.1"}}, "--http-cert"
 	if l.flag == "--resp" {
 		t := l.redisTLS
 		files.Use, files.CAFile, files.CADir, files.Verifies = cache.TLSForClients, t.CAFile, t.CADir, t.ClientAuth != tls.NoClientCert
 		options = tlsport.Options{ClientAuth: t.ClientAuth, MinVersion: t.MinVersion, NoResumption: t.NoResumption}
-		if t.Port != 0 {
-			origin = "the files for tls-port"
-		}
+		origin = "the files for tls-port"
 	}
 	set, err := tlsfiles.Open(files)
 	if err != nil {

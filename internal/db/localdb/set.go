@@ -165,7 +165,7 @@ func (c *Set) LeaveReplication() error {
 	case lacking != "":
 		return fmt.Errorf("%w: %s has not finished syncing the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
 	case c.Replicator.IsActivePrimary():
-		c.Process.Log.Warn("this is the last host with the databases: the keys in memory will be lost; Persist=true or --persist would keep them", "elements", keys)
+		c.Process.Log.Warn("this is the last host with the databases: the keys in memory will be lost; Persist=true or --appendonly yes would keep them", "elements", keys)
 	}
 	return nil
 }

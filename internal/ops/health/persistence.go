@@ -53,7 +53,7 @@ var persistenceConditions = []*Condition{
 		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "the data survives a restart of Lateral, but not a reboot of the machine",
-		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start Lateral with that directory as --state-dir",
+		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start Lateral with that directory as --dir",
 		Find:     warningsWithCode(Volatile),
 	},
 	{

@@ -41,7 +41,7 @@ var settingConditions = []*Condition{
 		Code: "persist-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
 		Sentence: "{value}",
 		Why:      "after a stop of all hosts, the host without Persist serves no data if it starts first, and the writes that only it has received are lost",
-		Remedy:   "give all hosts the same value, in the ccf or with --persist, and restart the changed hosts one at a time",
+		Remedy:   "give all hosts the same value, in the ccf or with --appendonly yes, and restart the changed hosts one at a time",
 		Find:     EachNode(findUnequalPersist),
 	},
 	{

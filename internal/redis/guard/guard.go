@@ -36,6 +36,9 @@ type Outcome struct {
 	// NotKept says why the keys that the step drops get no restore point. It is "" if they get one,
 	// or if the step drops no keys.
 	NotKept string `json:"not_kept,omitempty"`
+	// Irreversible is true if the step also destroys data that no restore point would hold, such as
+	// older restore points.
+	Irreversible bool `json:"irreversible,omitempty"`
 
 	Point   string `json:"point,omitempty"`   // the name of the restore point that Request.Save has made
 	Failure string `json:"failure,omitempty"` // why the step could not be assessed, or its keys not be saved

@@ -54,8 +54,9 @@ func (d *Database) size() int64 { return d.Bytes + d.Keys*store.KeyOverhead }
 
 // An Impact is what a change of settings would do.
 type Impact struct {
-	Effects []string // as in Outcome
-	Regions []string // the regions that may lose keys
+	Effects      []string // as in Outcome
+	Irreversible bool     // as in Outcome
+	Regions      []string // the regions that may lose keys
 }
 
 // MayEvict reports whether a change of the named setting can evict keys.
@@ -227,6 +228,7 @@ func (a *assessment) checkRestorePoints() {
 	}
 	if deleted > 0 {
 		a.addEffect("This permanently deletes up to %s that lateral restore lists.", textfmt.Count(deleted, "saved state"))
+		a.impact.Irreversible = true
 	}
 }
 

@@ -189,7 +189,7 @@ func (v *saver) write(snapshot *backup.Snapshot) error {
 func (v *saver) writeFile(ctx context.Context, snapshot *backup.Snapshot) error {
 	dir := v.server.config.SaveDir
 	if dir == "" {
-		return errors.New("there is no state directory; set --state-dir")
+		return errors.New("there is no state directory; set --dir")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

@@ -175,7 +175,7 @@ func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome gu
 		return outcome, err
 	}
 	impact := guard.Assess(host, changes)
-	outcome.Effects = impact.Effects
+	outcome.Effects, outcome.Irreversible = impact.Effects, impact.Irreversible
 	if len(impact.Regions) == 0 {
 		return outcome, nil
 	}
@@ -339,6 +339,7 @@ func (s *Server) guardPrefix(ctx context.Context, region *keyspace.Region, prefi
 	outcome.Effects = []string{fmt.Sprintf("This removes %s %s.", textfmt.Count(keys, "key"), removed)}
 	if holder != "" {
 		outcome.Effects = append(outcome.Effects, "It also removes the matching keys that only "+holder+" has, which cannot be restored.")
+		outcome.Irreversible = true
 	}
 	outcome.NotKept = s.archive.WhyNotKept()
 	if save && outcome.NotKept == "" {

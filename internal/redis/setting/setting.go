@@ -101,8 +101,8 @@ func Lookup(name string) *Setting {
 	return nil
 }
 
-// Variable returns the environment variable for a setting or flag, such as LATERAL_STATE_DIR for
-// state-dir.
+// Variable returns the environment variable for a setting or flag, such as LATERAL_BACKUP_DIR for
+// backup-dir.
 func Variable(name string) string {
 	return "LATERAL_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }

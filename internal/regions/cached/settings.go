@@ -110,7 +110,7 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) agreement
 		s.Strict = setting(true, "Strict")
 	}
 	if r.Persist && mode.Replicated() { // The members of an exact region report persistence separately.
-		s.Persist = cache.Setting{Value: "true", Where: "--persist"}
+		s.Persist = cache.Setting{Value: "true", Where: "--appendonly"}
 		if at := cmp.Or(c.Position(r.Name, "Persist"), c.Position("", "Persist")); at != (ccf.Pos{}) {
 			s.Persist.Where = at.String()
 		}

@@ -26,7 +26,7 @@ const (
 // directories are left alone.
 var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import|before-limit|before-rm)-(\d{8}-\d{6})-[0-9a-f]{4})(\.rdb|\.json)(~?)$`)
 
-var errNoDir = errors.New("there is no state directory; set --state-dir")
+var errNoDir = errors.New("there is no state directory; set --dir")
 
 // pointDetails is the content of NAME.json: metadata that cannot be read quickly from the RDB file.
 type pointDetails struct {

@@ -62,34 +62,37 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 		return err
 	}
 	var effects []string
+	irreversible := false
 	if present > 0 {
-		effects = append(effects, c.keyEffect(existing, affected, present, strings.Join(names, ", ")))
+		effect := c.keyEffect(existing, affected, present, strings.Join(names, ", "))
+		// A load with a scope is a restore, which always saves the present keys.
+		if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
+			effect += " This cannot be undone, because " + why + "."
+			irreversible = true
+		}
+		effects = append(effects, effect)
 	}
 	effects = append(effects, ofLibraries...)
 	if j.settings != nil && j.config.Scope != nil {
 		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
+		irreversible = true
 	}
 	if len(effects) == 0 {
 		return nil
 	}
-	return j.config.Confirm(effects...)
+	return j.config.Confirm(irreversible, effects...)
 }
 
 // keyEffect describes what a load does to the keys that are present in the given place.
 func (c *fileCensus) keyEffect(existing Policy, affected []string, present int, place string) string {
-	j, loaded := c.job, 0
+	loaded := 0
 	for _, name := range affected {
 		loaded += c.keys[name]
 	}
-	effect := fmt.Sprintf("This removes %s from %s, and loads %s.", textfmt.Count(present, "key"), place, textfmt.Count(loaded, "key"))
 	if existing == Merge {
-		effect = fmt.Sprintf("This loads %s, and overwrites keys of the same name among the %d in %s.", textfmt.Count(loaded, "key"), present, place)
+		return fmt.Sprintf("This loads %s, and overwrites keys of the same name among the %d in %s.", textfmt.Count(loaded, "key"), present, place)
 	}
-	// A load with a scope is a restore, which always saves the present keys.
-	if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
-		effect += " This cannot be undone, because " + why + "."
-	}
-	return effect
+	return fmt.Sprintf("This removes %s from %s, and loads %s.", textfmt.Count(present, "key"), place, textfmt.Count(loaded, "key"))
 }
 
 func (j *importJob) notEmptyError(region string, keys int) error {

@@ -44,8 +44,9 @@ type Config struct {
 	Progress func(Progress)
 	Note     func(text string)
 	// Confirm is called before a load replaces keys or function libraries of the target, with a
-	// sentence for each effect. An error cancels the import. Confirm may be nil.
-	Confirm func(effects ...string) error
+	// sentence for each effect. irreversible is true if one of them cannot be undone. An error cancels
+	// the import. Confirm may be nil.
+	Confirm func(irreversible bool, effects ...string) error
 }
 
 // A Phase is what an import is doing.

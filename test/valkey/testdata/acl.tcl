@@ -10,7 +10,7 @@ proc shim_start_service {overrides} {
     set file [open $dir.conf w]
     foreach {name value} [concat $overrides port $::port] {puts $file "$name $value"}
     close $file
-    set pid [exec timeout 500 $::env(SHIM_PROGRAM) run $dir.conf --runtime-dir $dir --state-dir $dir >& $dir.log &]
+    set pid [exec timeout 500 $::env(SHIM_PROGRAM) run $dir.conf --runtime-dir $dir --dir $dir >& $dir.log &]
     wait_for_condition 600 100 {![catch {close [socket $::host $::port]}]} else {error [exec cat $dir.log]}
     return $pid
 }

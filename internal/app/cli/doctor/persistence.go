@@ -59,7 +59,7 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 	if free, known := freeBytes(p.Dir); known && free < uint64(need) {
 		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has %s free", service, p.Dir, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("the log and the next snapshot may need %s; on a full disk changes stay in memory only", console.Bytes(need)),
-			Do:  "see what fills the file system: df -h " + textfmt.ShellQuote(p.Dir) + "\nor choose another with --state-dir"})
+			Do:  "see what fills the file system: df -h " + textfmt.ShellQuote(p.Dir) + "\nor choose another with --dir"})
 	}
 	return out
 }

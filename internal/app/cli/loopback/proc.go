@@ -66,7 +66,7 @@ func (p *Proc) Start() error {
 	}
 	defer log.Close()
 	cmd := exec.Command(program, "run", "--service", p.Service, "--host", p.Host.Name,
-		"--config", filepath.Join(p.Host.Dir, p.Service), "--runtime-dir", p.Host.Runtime, "--state-dir", filepath.Join(p.Host.Dir, "state"))
+		"--config", filepath.Join(p.Host.Dir, p.Service), "--runtime-dir", p.Host.Runtime, "--dir", filepath.Join(p.Host.Dir, "state"))
 	cmd.Args = append(cmd.Args, p.Args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), isFlagVariable)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childAttr()
