@@ -356,7 +356,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: No local reads"
-          description: "lateral status has the details. Why it matters: a light host caches no keys while it is slow, while the cluster has a host of an earlier release or a node that merges writes, or while the primary cannot write the list of hosts. What to do: unless the host is slow, upgrade all hosts, including witnesses, or remove the hosts that are gone."
+          description: "lateral status has the details. Why it matters: a light host caches no keys while it is slow, while the cluster has a node that merges writes, or while the primary cannot write the list of hosts. What to do: unless the host is slow, give the databases Mode=ordered on all nodes, and check the primary's disk."
 
       - alert: LateralMemoryFull
         expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}
@@ -680,14 +680,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: SQL witness unready"
           description: "lateral status has the details. Why it matters: if a host stops responding now, the other host serves nothing until you run lateral takeover. What to do: if this lasts, check that nothing else changes the witness's table, and that both hosts can write to their disks. Then test the URL again: lateral config set sql-witness -."
-
-      - alert: LateralSqlWitnessUnsupported
-        expr: lateral_health_problems{code="sql-witness-unsupported"} > 0
-        for: 15m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }}: SQL witness unused"
-          description: "lateral status has the details. Why it matters: if the primary stops responding, clients wait for lateral takeover. What to do: upgrade that host. To stay on the earlier release, turn the witness off first: lateral config set sql-witness off."
 
       - alert: LateralStale
         expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds

@@ -301,7 +301,7 @@ func (p *Member) reportLocked(r healthReport, keepingUp int) {
 
 // copied returns the total bytes of elements and fragments that this node has received.
 func (s *Supervisor) copied() uint64 {
-	elements, _ := s.repairs.Transferred()
+	elements := s.repairs.Transferred()
 	return elements + uint64(s.counters.fragmentBytesIn.Load())
 }
 

@@ -28,8 +28,8 @@ type Repairs interface {
 	StartOver(p *Member)
 	// ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
 	ExpectsFiles() bool
-	// Transferred returns the bytes of elements received, and the total bytes that syncs have sent.
-	Transferred() (in, out uint64)
+	// Transferred returns the bytes of elements received.
+	Transferred() uint64
 }
 
 // SetRepairs installs the repair protocol. It must be called before Run.
@@ -46,7 +46,7 @@ func (noRepairs) Follow(*Member)                            {}
 func (noRepairs) ExpectOldData()                            {}
 func (noRepairs) StartOver(*Member)                         {}
 func (noRepairs) ExpectsFiles() bool                        { return false }
-func (noRepairs) Transferred() (in, out uint64)             { return 0, 0 }
+func (noRepairs) Transferred() uint64                       { return 0 }
 
 // A Process is what a hello says about its sender.
 type Process struct {
@@ -67,10 +67,6 @@ func (l *Link) Process() Process { return l.peerHello.process() }
 // PeerIsOlder reports whether the peer's process is at least as old as this process, according to
 // the two hellos. It is true on at least one end of a link.
 func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.ownHello.Age }
-
-// Forgot returns, by region, how recent the removals are that the peer had no record of when the
-// link came up.
-func (l *Link) Forgot() map[string]Forgotten { return l.peerHello.forgot() }
 
 // A MemberState is a snapshot of a Member.
 type MemberState struct {

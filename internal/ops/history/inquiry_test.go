@@ -59,9 +59,9 @@ func TestMissingSharesAreNamed(t *testing.T) {
 		h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: []cache.HostStatus{{Name: "a/s"}, {Name: "off/s"}, {Name: "witness/s", Witness: true}}}}
 		h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
 		h.linkWith("strict/s", &holder{region: "R", keys: 4}, role.Witness)
-		h.link("old/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // a reply without a result request
+		h.link("mute/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // a reply without a result
 		a, err := New("a/s", "1", h).Activity(t.Context(), "")
-		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from off/s: it is not connected", "No data from old/s: " + errNoResult.Error()}
+		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from mute/s: " + errNoResult.Error(), "No data from off/s: it is not connected"}
 		if err != nil || a.Hosts != 2 || a.Reads.Keys[0].Rate != 3 || !slices.Equal(a.Notes, want) {
 			t.Errorf("Activity = %+v, %v; want 3 reads from 2 hosts and the notes %q", a, err, want)
 		}

@@ -99,7 +99,7 @@ func TestRoundTripText(t *testing.T) {
 
 // Advice to recover a region includes the command to run.
 func TestRecoverIsNamed(t *testing.T) {
-	group := &cache.ExactStatus{Problem: "if their processes have ended, recover the region"}
+	group := &cache.ExactStatus{Problem: "if their processes have ended, recover the region", Advice: cache.AdviceRecover}
 	faults := health.Mesh(cache.Status{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}).Faults
 	if len(faults) != 1 || !strings.HasSuffix(faults[0].Text, "(lateral recover Locks)") {
 		t.Errorf("faults = %v, want one that suggests lateral recover Locks", faults)

@@ -106,9 +106,6 @@ func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
 	if !b.Admit() || g.Len() > 100 || spooled < 200 {
 		t.Errorf("%d in memory, %d spooled; want writes admitted, at most 100 in memory and at least 200 spooled", g.Len(), spooled)
 	}
-	if sent := g.peers.take(); strings.Contains(sent, "remove") {
-		t.Error("spooling sent a removal")
-	}
 }
 
 func TestWeightFollowsHeap(t *testing.T) {

@@ -91,8 +91,9 @@ func TestReadyWithoutPeers(t *testing.T) {
 }
 
 // A node waits readyTimeout for a linked peer that never responds, but only SettleTime if that peer
-// does not replicate the region.
+// does not replicate the region. In both cases it then gives the peer a moment to confirm.
 func TestReadyWithUnresponsivePeer(t *testing.T) {
+	const confirmationWait = 250 * time.Millisecond
 	for mode, after := range map[coherence.Mode]time.Duration{"replicate": readyTimeout, "invalidate": mesh.SettleTime} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
@@ -101,8 +102,8 @@ func TestReadyWithUnresponsivePeer(t *testing.T) {
 			s.Start()
 			c := meshtest.Greet(t, n, 2, s, func(h *meshtest.Hello) { h.State = mode })
 			synctest.Wait()
-			if took := meshtest.Until(t, time.Hour, "ready", func() bool { return s.Supervisor().Unready(s.State) == "" }); took != after {
-				t.Errorf("%s: ready after %v, want %v", mode, took, after)
+			if took := meshtest.Until(t, time.Hour, "ready", func() bool { return s.Supervisor().Unready(s.State) == "" }); took != after+confirmationWait {
+				t.Errorf("%s: ready after %v, want %v", mode, took, after+confirmationWait)
 			}
 			c.Close()
 			s.Stop()

@@ -40,11 +40,8 @@ func (t *traffic) export(st *cache.EndpointStatus) {
 	st.Counters["sync_bytes_out"] = t.syncBytesOut.Load()
 }
 
-// Transferred returns the bytes of element frames received, and the bytes of all frames that syncs
-// have sent.
-func (rp *Repairer) Transferred() (in, out uint64) {
-	return uint64(rp.traffic.elementBytesIn.Load()), uint64(rp.traffic.syncBytesOut.Load())
-}
+// Transferred returns the bytes of element frames received.
+func (rp *Repairer) Transferred() uint64 { return uint64(rp.traffic.elementBytesIn.Load()) }
 
 // Synced returns the sync traffic of a region.
 func (rp *Repairer) Synced(region string) Traffic {

@@ -3,6 +3,7 @@
 package meshtest
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ const (
 	Beat        mesh.FrameType = 6
 	Reckon      mesh.FrameType = 37
 	Replay      mesh.FrameType = 39
+	fragment    mesh.FrameType = 43
 )
 
 // Most is the largest value of an integer field in a frame.
@@ -67,7 +69,8 @@ type Hello struct {
 // peer's ID is its host number plus 100.
 type Peer struct {
 	net.Conn
-	to *Station
+	to        *Station
+	fragments bytes.Buffer // the frames of the ordered lane that have arrived in fragments
 }
 
 // Greet connects to a running station from the given host and performs the handshake: it exchanges
@@ -88,18 +91,31 @@ func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hel
 	}
 	hello := fmt.Appendf(nil, `{"version":%d,"cluster":"default","id":"%x","node":"%x","host":"h%d","service":"raw","endpoint":"LTCP",`+
 		`"receive":true,"dial":%d,"regions":[%s]}`, mesh.Version, 100+host, host<<8, host, h.Dial, regions)
-	p := &Peer{conn, to.station()}
+	p := &Peer{Conn: conn, to: to.station()}
 	p.Write(append([]byte(mesh.Magic), Frame(frameHello, hello)...))
 	p.Await(t, frameHello)
 	p.Write(Frame(frameResume, []byte{0}, uint64(0)))
 	return p
 }
 
-// Next reads the next frame. It returns an error if the station itself would reject a frame of that
-// type or size.
+// Next reads the next frame, and reassembles frames that were sent in fragments. It returns an error if
+// the station itself would reject a frame of that type or size.
 func (p *Peer) Next() (mesh.FrameType, []byte, error) {
+	for {
+		if b := p.fragments.Bytes(); len(b) >= mesh.HeaderSize && len(b)-mesh.HeaderSize >= int(binary.BigEndian.Uint32(b[1:])) {
+			return p.readFrame(&p.fragments)
+		}
+		t, payload, err := p.readFrame(p.Conn)
+		if err != nil || t != fragment {
+			return t, payload, err
+		}
+		p.fragments.Write(payload)
+	}
+}
+
+func (p *Peer) readFrame(from io.Reader) (mesh.FrameType, []byte, error) {
 	var head [mesh.HeaderSize]byte
-	if _, err := io.ReadFull(p, head[:]); err != nil {
+	if _, err := io.ReadFull(from, head[:]); err != nil {
 		return 0, nil, err
 	}
 	t, size := mesh.FrameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
@@ -107,7 +123,7 @@ func (p *Peer) Next() (mesh.FrameType, []byte, error) {
 		return 0, nil, fmt.Errorf("a frame of type %d with %d bytes", t, size)
 	}
 	payload := make([]byte, size)
-	_, err := io.ReadFull(p, payload)
+	_, err := io.ReadFull(from, payload)
 	return t, payload, err
 }
 
