@@ -29,7 +29,7 @@
 //
 // # Guarantees
 //
-// A session is a hash (package fields). Concurrent changes, on one node or on several, are merged
+// A session is a hash of fields. Concurrent changes, on one node or on several, are merged
 // field by field, and the later of two writes to one field wins. The session is written once per
 // request, before the response header is sent, and only if it has changed. A request that only
 // reads writes nothing, but resets the idle time on all nodes.

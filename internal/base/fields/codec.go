@@ -25,12 +25,6 @@ func (h *Hash) Value() cache.Value {
 	return h.value()
 }
 
-// AppendValue appends the encoded hash to b. The bytes are the same as those that Value returns.
-func (h *Hash) AppendValue(b []byte) []byte {
-	h.prune()
-	return h.append(b)
-}
-
 func (h *Hash) prune() {
 	newest := h.floor
 	for i := range h.fields {

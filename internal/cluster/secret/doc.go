@@ -55,8 +55,8 @@
 //
 // # APIs
 //
-// A [Door] checks the tokens and passwords of clients of the HTTP and RESP APIs. A [Certificate] is
-// the TLS certificate of their listeners. Neither depends on the cluster's secret.
+// A [Door] checks the tokens and passwords of clients of the HTTP and RESP APIs. It does not
+// depend on the cluster's secret.
 //
 // # Limits of protection
 //

@@ -3,7 +3,6 @@
 package secret
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -37,11 +36,9 @@ var ErrGuesses = errors.New("too many wrong passwords from this address")
 // concurrent use.
 type Door struct {
 	all, reads string // paths of the password files; "" if not configured
-	// fixed is the hash of a full-access password that was given directly, without a file.
-	fixed     *[sha256.Size]byte
-	now       func() time.Time
-	passwords atomic.Pointer[passwordHashes]
-	guesses   netconn.PasswordGuesses
+	now        func() time.Time
+	passwords  atomic.Pointer[passwordHashes]
+	guesses    netconn.PasswordGuesses
 }
 
 // passwordHashes holds the hashes of the current passwords. Comparing hashes does not reveal the
@@ -63,23 +60,9 @@ func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	return d, d.Reload()
 }
 
-// NewDoor returns a Door whose full-access password is given directly, as its SHA-256 hash. The
-// second argument is the path of the file with the read-only password, or "". A nil now means
-// time.Now.
-func NewDoor(all [sha256.Size]byte, reads string, now func() time.Time) (*Door, error) {
-	if now == nil {
-		now = time.Now
-	}
-	d := &Door{fixed: &all, reads: reads, now: now}
-	return d, d.Reload()
-}
-
 // Reload reads the files again. After an error the old passwords stay valid.
 func (d *Door) Reload() error {
 	w := &passwordHashes{stamps: d.stamps()}
-	if d.fixed != nil {
-		w.all, w.hasAll = *d.fixed, true
-	}
 	for _, f := range []struct {
 		path string
 		sum  *[sha256.Size]byte
@@ -95,7 +78,7 @@ func (d *Door) Reload() error {
 		*f.sum, *f.any = sha256.Sum256([]byte(word)), true
 	}
 	if w.hasAll && w.hasReads && w.all == w.reads {
-		return errors.New(d.reads + " and " + cmp.Or(d.all, "the default user") + " have the same password: read-only clients would have full access")
+		return errors.New(d.reads + " and " + d.all + " have the same password: read-only clients would have full access")
 	}
 	d.passwords.Store(w)
 	return nil

@@ -4,9 +4,6 @@ package secret
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -115,43 +112,4 @@ func TestReloadedDoor(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// Reload picks up a new listener certificate, and rejects a key file that others can read.
-func TestCertificate(t *testing.T) {
-	dir := t.TempDir()
-	ca := newCA(t)
-	ca.write(t, dir, ca, x509.ExtKeyUsageServerAuth)
-	c, err := OpenCertificate(filepath.Join(dir, "cert"), filepath.Join(dir, "key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := c.Config("http/1.1")
-	first, _ := cfg.GetCertificate(&tls.ClientHelloInfo{})
-	ca.write(t, dir, ca, x509.ExtKeyUsageServerAuth)
-	if err := c.Reload(); err != nil {
-		t.Fatal(err)
-	}
-	if second, _ := cfg.GetCertificate(&tls.ClientHelloInfo{}); second == first {
-		t.Error("Reload did not replace the certificate")
-	}
-	os.Chmod(c.files.Config().Key, 0o640)
-	if err := c.Reload(); !errors.Is(err, ErrLoose) {
-		t.Errorf("Reload with a group-readable key = %v, want ErrLoose", err)
-	}
-}
-
-func TestPasswordInMemory(t *testing.T) {
-	d, err := NewDoor(sha256.Sum256([]byte("full")), wordFile(t, "read"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for word, want := range map[string]Rights{"full": All, "read": Reads, "": Nothing} {
-		if got, _ := d.Enter("127.0.0.1:1", word); got != want {
-			t.Errorf("%q: rights %v, want %v", word, got, want)
-		}
-	}
-	if _, err := NewDoor(sha256.Sum256([]byte("same")), wordFile(t, "same"), nil); err == nil {
-		t.Error("NewDoor accepted the same password for full and read-only access")
-	}
 }

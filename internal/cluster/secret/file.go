@@ -111,7 +111,7 @@ func (u User) readPrivate(path string, f *os.File, limit int64) ([]byte, error) 
 	if !st.Mode().IsRegular() {
 		return nil, notRegular(path, st)
 	}
-	if err := u.checkPrivate(path, st); err != nil {
+	if err := u.CheckPrivate(path, st); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(f, limit))

@@ -12,9 +12,9 @@ func Me() User { return Owner }
 // UserOf returns Owner, because file owners are not available on this platform.
 func UserOf(string) User { return Owner }
 
-// checkPrivate accepts every file. This platform relies on access control lists, which the file
+// CheckPrivate accepts every file. This platform relies on access control lists, which the file
 // mode does not show.
-func (User) checkPrivate(string, fs.FileInfo) error { return nil }
+func (User) CheckPrivate(string, fs.FileInfo) error { return nil }
 
 func keepOwner(string, fs.FileInfo) {}
 

@@ -31,9 +31,9 @@ func UserOf(path string) User {
 	return Owner
 }
 
-// checkPrivate returns an error if a file is accessible to other users, belongs to neither u nor
+// CheckPrivate returns an error if a file is accessible to other users, belongs to neither u nor
 // root, or cannot be opened by u.
-func (u User) checkPrivate(path string, st fs.FileInfo) error {
+func (u User) CheckPrivate(path string, st fs.FileInfo) error {
 	owner := u
 	if s, ok := st.Sys().(*syscall.Stat_t); ok {
 		owner = User(s.Uid)

@@ -33,13 +33,13 @@ func TestRootsFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := User(nobody).checkPrivate(path, st); !errors.Is(err, os.ErrPermission) {
+	if err := User(nobody).CheckPrivate(path, st); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("check on behalf of nobody = %v, want ErrPermission", err)
 	}
 	if err := syscall.Seteuid(nobody); err != nil {
 		t.Fatal(err)
 	}
-	err = Me().checkPrivate(path, st)
+	err = Me().CheckPrivate(path, st)
 	if err := syscall.Seteuid(0); err != nil {
 		t.Fatal(err)
 	}
@@ -90,8 +90,8 @@ func TestFileWithACL(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := User(nobody).checkPrivate(path, st); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s (mode %v): checkPrivate = %v, want error text %q", name, st.Mode(), err, c.says)
+		if err := User(nobody).CheckPrivate(path, st); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s (mode %v): CheckPrivate = %v, want error text %q", name, st.Mode(), err, c.says)
 		}
 	}
 }
@@ -123,8 +123,8 @@ func TestSecretOfKubernetes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := User(nobody).checkPrivate(path, st); (err == nil) != c.taken {
-			t.Errorf("%s: checkPrivate = %v, want accepted: %t", name, err, c.taken)
+		if err := User(nobody).CheckPrivate(path, st); (err == nil) != c.taken {
+			t.Errorf("%s: CheckPrivate = %v, want accepted: %t", name, err, c.taken)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (u User) OpenPKI(cert, key, ca string, now func() time.Time) (*PKI, error) 
 		return nil
 	}
 	files, err := tlsfiles.Open(tlsfiles.Config{Use: cache.TLSForPeers, Cert: cert, Key: key, CAFile: ca, Verifies: true,
-		CheckKey: u.checkPrivate, CheckCA: u.checkWriteProtected, Validate: validate, Now: now})
+		CheckKey: u.CheckPrivate, CheckCA: u.checkWriteProtected, Validate: validate, Now: now})
 	return &PKI{files}, err
 }
 
