@@ -21,19 +21,33 @@ type certificate struct {
 	source string
 }
 
-// certificates returns the certificates of a file. If some are unusable, it returns the others with an
-// error. It never returns neither.
-//
-// CertPool.AppendCertsFromPEM would not do: it hides the certificates, whose expiry lateral status
-// reports, and silently skips a damaged one, such as the end of a half-written renewal.
-func (f file) certificates() (list []certificate, err error) {
+// blocks returns the PEM blocks of a file. Package pem silently skips a damaged block, such as the end of a
+// half-written renewal. In that case, blocks returns the other blocks with an error.
+func (f file) blocks() (list []*pem.Block, err error) {
 	if f.err != nil {
 		return nil, f.err
 	}
 	text := textfmt.Decode(f.data)
-	unread := max(bytes.Count(text, []byte("-----BEGIN")), bytes.Count(text, []byte("-----END")))
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		unread--
+		list = append(list, block)
+	}
+	switch {
+	case len(list) < max(bytes.Count(text, []byte("-----BEGIN")), bytes.Count(text, []byte("-----END"))):
+		err = fmt.Errorf("%s: a PEM block is damaged or cut off; its BEGIN and END lines must stand alone, unindented, and end in LF or CRLF", f.path)
+	case len(text) == 0:
+		err = fmt.Errorf("%s: the file is empty", f.path)
+	case len(list) == 0:
+		err = fmt.Errorf("%s: it is not PEM in UTF-8; if it is DER or PKCS#12, convert it to PEM with openssl x509, pkey or pkcs12", f.path)
+	}
+	return list, err
+}
+
+// certificates returns the certificates of a file. If some are unusable, it returns the others with an
+// error. It never returns neither. CertPool.AppendCertsFromPEM would hide the certificates, whose expiry
+// lateral status reports.
+func (f file) certificates() (list []certificate, err error) {
+	blocks, err := f.blocks()
+	for _, block := range blocks {
 		if !strings.HasSuffix(block.Type, "CERTIFICATE") {
 			continue
 		}
@@ -43,21 +57,16 @@ func (f file) certificates() (list []certificate, err error) {
 			list = append(list, certificate{c, f.path})
 		}
 	}
-	switch {
-	case unread > 0:
-		err = fmt.Errorf("%s: a PEM block is damaged or cut off; its BEGIN and END lines must stand alone, unindented, and end in LF or CRLF", f.path)
-	case len(text) == 0:
-		err = fmt.Errorf("%s: the file is empty", f.path)
-	case len(list) == 0 && err == nil:
-		err = fmt.Errorf("%s: there is no certificate in it (PEM in UTF-8); if it is DER or PKCS#12, convert it to PEM with openssl x509 or pkcs12", f.path)
+	if len(list) == 0 && err == nil {
+		err = fmt.Errorf("%s: there is no certificate in it", f.path)
 	}
 	return list, err
 }
 
 // matchKey returns the key of a file, and the certificate that belongs to it, wherever it is in the list.
 func matchKey(listed []certificate, keyFile file) (_ certificate, _ crypto.PrivateKey, firstError error) {
-	if keyFile.err != nil {
-		return certificate{}, nil, keyFile.err
+	if _, err := keyFile.blocks(); err != nil {
+		return certificate{}, nil, err
 	}
 	for _, c := range listed {
 		pair, err := tls.X509KeyPair(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}), textfmt.Decode(keyFile.data))

@@ -115,7 +115,9 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{string(h.leaf.Raw), key, ca, "if it is DER or PKCS#12, convert it"},
 		{cert, certtest.Block("ENCRYPTED PRIVATE KEY", []byte("x")), ca, "be unencrypted PEM"},
 		{cert, certtest.Block("OPENSSH PRIVATE KEY", []byte("x")), ca, "failed to parse private key"},
-		{cert, key, "text", "ca: there is no certificate"},
+		{cert, key, "text", "ca: it is not PEM"},
+		{cert, "", ca, "key: the file is empty"},
+		{cert, strings.ReplaceAll(key, "\n", "\r"), ca, "end in LF or CRLF"},
 	} {
 		if _, err := Open(configFor(t, c.cert, c.key, c.ca)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("Open = %v, want an error with %q", err, c.want)
