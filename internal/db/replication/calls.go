@@ -329,6 +329,10 @@ func (cs *Calls) handleLocalReply(id uint64, s replyStatus, reply []byte) {
 // handleRefusal handles a reply whose status is not statusDone.
 func (cs *Calls) handleRefusal(c *Call, s replyStatus, then *callbacks) {
 	switch {
+	// A long script has kept a blocking command from running until its timeout. ErrWithdrawn would
+	// tell the client that its keys are empty.
+	case s == statusNotRun && c.withdrawn && (cs.core.state.Busy || (c.to != nil && c.to.state.Busy)):
+		cs.finish(c, nil, ErrBusy, then)
 	case s == statusNotRun:
 		cs.resend(c, then)
 	case s == statusUnsuited:

@@ -109,7 +109,6 @@ type Request struct {
 	originRoom int64 // bytes that the sending host has free for one command, or 0
 
 	invalidations      partial.Wait
-	rollCalls          atomic.Int32 // the hosts that still have to show that they are alive; see ConfirmHostOf
 	postponed, resumed bool
 	withdrawn          bool // a withdrawal arrived while the request was postponed; see Blocks
 }

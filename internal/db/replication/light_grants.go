@@ -165,9 +165,8 @@ func (r *Request) Invalidate(region, key string) {
 	r.executor.grants.directory.Invalidate(region, key, &r.invalidations)
 }
 
-// AwaitsHosts reports whether a light host still caches a key that was passed to Invalidate, or a
-// host has yet to answer ConfirmHostOf.
-func (r *Request) AwaitsHosts() bool { return r.invalidations.Pending() || r.rollCalls.Load() > 0 }
+// AwaitsHosts reports whether a light host still caches a key that was passed to Invalidate.
+func (r *Request) AwaitsHosts() bool { return r.invalidations.Pending() }
 
 // Postpone sets the request aside, and calls the handler again when it no longer waits for other
 // hosts (see AwaitsHosts). The request must have had no effect so far.

@@ -9,61 +9,85 @@ import (
 
 // A blocked pop waits on the primary, which learns of its host's death only after DownAfter. An item that is pushed in
 // the meantime would be popped for nobody. It cannot be put back later, because a host that is only partitioned may have
-// delivered it. So before a request writes a key that another host's pop is waiting for, the primary asks that host for
-// a sign of life. If the host does not answer, its waiting requests are returned to it first.
+// delivered it. So before the primary hands an item to another host's blocked pop, it asks that host for a sign of life.
+// This is a roll call. If the host does not answer, its waiting requests are returned to it first.
 
-// A rollCall is a probe that postponed requests are waiting for. core.mu guards it.
-type rollCall struct {
-	sent    time.Duration // the time in the probe; see probes.began
-	waiting []*Request
+// An Origin identifies the link on which a request has arrived. The zero Origin stands for this host.
+type Origin struct {
+	member *member
+	link   Link
 }
 
-// ConfirmHostOf makes the request wait until the origin of a parked request has shown that it is alive, or has lost its
-// parked requests. The caller must postpone the request if AwaitsHosts returns true afterwards.
-func (r *Request) ConfirmHostOf(parked *Request) {
-	// A request from the same link is a sign of life itself.
-	if parked.Local() || r.SharesOrigin(parked) {
-		return
-	}
-	e := r.executor
+// Origin returns the link on which the request has arrived.
+func (r *Request) Origin() Origin { return Origin{r.from, r.link} }
+
+// A rollCall waits for a sign of life from several hosts. core.mu guards it.
+type rollCall struct {
+	missing     int       // the hosts that have neither answered nor lost their parked requests
+	firstAnswer time.Time // zero until a host has answered
+	done        func(fresh bool)
+}
+
+// A rollCallProbe is the unanswered probe on one member's link, which all roll calls share. core.mu guards it.
+type rollCallProbe struct {
+	sent    time.Duration // the time in the probe; see probes.began
+	waiting []*rollCall
+}
+
+// maxAnswerAge is how long the answer to a roll call counts as a sign of life. An answer can be older when it is used,
+// because it has waited for a slow script, or for the answer of another host.
+const maxAnswerAge = 20 * time.Millisecond
+
+// CallRoll asks the origins of parked requests for a sign of life. It calls done when each origin has either answered or
+// lost its parked requests. done runs under the exclusive command lock, within a group. fresh is false if an answer is
+// outdated by then, or if no host has answered.
+func (e *Executor) CallRoll(origins []Origin, done func(fresh bool)) {
 	e.core.mu.Lock()
 	defer e.core.mu.Unlock()
-	m := parked.from
-	call := &m.rollCall
-	if n := len(call.waiting); n > 0 && call.waiting[n-1] == r {
-		return
-	}
-	r.rollCalls.Add(1)
-	call.waiting = append(call.waiting, r)
-	switch {
-	case m.link != parked.link:
+	call := &rollCall{done: done}
+	for _, o := range origins {
+		m := o.member
 		// The link has closed, so a job that returns its requests is already queued.
-		e.endRollCall(m)
-	case len(call.waiting) == 1:
-		call.sent = time.Since(e.calls.probes.began)
-		m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(call.sent)), true)
-		e.calls.probes.expect(m)
+		if m.link != o.link {
+			continue
+		}
+		call.missing++
+		m.rollCall.waiting = append(m.rollCall.waiting, call)
+		if len(m.rollCall.waiting) == 1 {
+			m.rollCall.sent = time.Since(e.calls.probes.began)
+			m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(m.rollCall.sent)), true)
+			e.calls.probes.expect(m)
+		}
+	}
+	e.finishIfComplete(call)
+}
+
+func (e *Executor) finishIfComplete(call *rollCall) {
+	if call.missing == 0 {
+		e.core.queue.push(executorJob{call: func() { call.done(time.Since(call.firstAnswer) <= maxAnswerAge) }})
 	}
 }
 
-// SharesOrigin reports whether two requests have arrived on the same link, or are both from this host.
-func (r *Request) SharesOrigin(other *Request) bool { return r.link == other.link }
-
-// endRollCall resumes the requests that wait for a member.
+// endRollCall stops waiting for a member, which has answered or is losing its parked requests.
 func (e *Executor) endRollCall(m *member) {
-	for _, r := range m.rollCall.waiting {
-		if r.rollCalls.Add(-1) == 0 {
-			e.core.queue.push(executorJob{resume: r})
-		}
+	for _, call := range m.rollCall.waiting {
+		call.missing--
+		e.finishIfComplete(call)
 	}
-	m.rollCall = rollCall{}
+	m.rollCall = rollCallProbe{}
 }
 
 // receiveRollCallAnswer handles the time that a member has echoed in a pong.
 func (e *Executor) receiveRollCallAnswer(m *member, echoed time.Duration) {
-	if echoed >= m.rollCall.sent {
-		e.endRollCall(m)
+	if echoed < m.rollCall.sent {
+		return
 	}
+	for _, call := range m.rollCall.waiting {
+		if call.firstAnswer.IsZero() {
+			call.firstAnswer = time.Now()
+		}
+	}
+	e.endRollCall(m)
 }
 
 // reconcileRollCalls returns the parked requests of the members that have not answered within downAfter. A member that

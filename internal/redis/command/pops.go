@@ -28,24 +28,24 @@ var (
 const blockingPop = Write | Atomic | Blocking
 
 var listPopCommands = []Command{
-	{Name: "LPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listHead.runOnList,
+	{Name: "LPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listHead.runOnList, PutBack: listHead.putBack,
 		Usage: "key [count]", Summary: "removes and returns items from the head"},
-	{Name: "RPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listTail.runOnList,
+	{Name: "RPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listTail.runOnList, PutBack: listTail.putBack,
 		Usage: "key [count]", Summary: "removes and returns items from the tail"},
-	{Name: "LMPOP", Arity: -4, Flags: Write | Atomic, Keys: Keys{NumKeys: 1}, Run: popFirst(listEnds.parseMany),
+	{Name: "LMPOP", Arity: -4, Flags: Write | Atomic, Keys: Keys{NumKeys: 1}, Run: popFirst(listEnds.parseMany), PutBack: listEnds.putBackMany,
 		Usage: "numkeys key [key …] LEFT|RIGHT [COUNT n]", Summary: "removes and returns items from the first non-empty list"},
 	{Name: "LMOVE", Arity: 5, Flags: Write | Atomic, Keys: twoKeys, Run: runLMove,
 		Usage: "source destination LEFT|RIGHT LEFT|RIGHT", Summary: "moves an item from one list to another"},
 	{Name: "RPOPLPUSH", Arity: 3, Flags: Write | Atomic, Keys: twoKeys, Run: runLMove,
 		Usage: "source destination", Summary: "LMOVE from tail to head"},
 	{Name: "BLPOP", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
-		Run: popFirst(listHead.parseBlocking), ParseWait: listHead.parseBlocking,
+		Run: popFirst(listHead.parseBlocking), ParseWait: listHead.parseBlocking, PutBack: listHead.putBackBlocking,
 		Usage: "key [key …] seconds", Summary: "blocking form of LPOP"},
 	{Name: "BRPOP", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
-		Run: popFirst(listTail.parseBlocking), ParseWait: listTail.parseBlocking,
+		Run: popFirst(listTail.parseBlocking), ParseWait: listTail.parseBlocking, PutBack: listTail.putBackBlocking,
 		Usage: "key [key …] seconds", Summary: "blocking form of RPOP"},
 	{Name: "BLMPOP", Arity: -5, Flags: blockingPop, Keys: Keys{NumKeys: 2},
-		Run: popFirst(listEnds.parseManyBlocking), ParseWait: listEnds.parseManyBlocking,
+		Run: popFirst(listEnds.parseManyBlocking), ParseWait: listEnds.parseManyBlocking, PutBack: listEnds.putBackManyBlocking,
 		Usage: "seconds numkeys key [key …] LEFT|RIGHT [COUNT n]", Summary: "blocking form of LMPOP"},
 	{Name: "BLMOVE", Arity: 6, Flags: blockingPop, Keys: twoKeys, Run: runLMove, ParseWait: parseLMove,
 		Usage: "source destination LEFT|RIGHT LEFT|RIGHT seconds", Summary: "blocking form of LMOVE"},
@@ -54,20 +54,20 @@ var listPopCommands = []Command{
 }
 
 var sortedPopCommands = []Command{
-	{Name: "ZPOPMIN", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: lowestScore.runOnSorted,
+	{Name: "ZPOPMIN", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: lowestScore.runOnSorted, PutBack: lowestScore.putBack,
 		Usage: "key [count]", Summary: "removes and returns the members with the lowest scores"},
-	{Name: "ZPOPMAX", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: highestScore.runOnSorted,
+	{Name: "ZPOPMAX", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: highestScore.runOnSorted, PutBack: highestScore.putBack,
 		Usage: "key [count]", Summary: "removes and returns the members with the highest scores"},
-	{Name: "ZMPOP", Arity: -4, Flags: Write | Atomic, Keys: Keys{NumKeys: 1}, Run: popFirst(sortedEnds.parseMany),
+	{Name: "ZMPOP", Arity: -4, Flags: Write | Atomic, Keys: Keys{NumKeys: 1}, Run: popFirst(sortedEnds.parseMany), PutBack: sortedEnds.putBackMany,
 		Usage: "numkeys key [key …] MIN|MAX [COUNT n]", Summary: "removes and returns members from the first non-empty sorted set"},
 	{Name: "BZPOPMIN", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
-		Run: popFirst(lowestScore.parseBlocking), ParseWait: lowestScore.parseBlocking,
+		Run: popFirst(lowestScore.parseBlocking), ParseWait: lowestScore.parseBlocking, PutBack: lowestScore.putBackBlocking,
 		Usage: "key [key …] seconds", Summary: "blocking form of ZPOPMIN"},
 	{Name: "BZPOPMAX", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
-		Run: popFirst(highestScore.parseBlocking), ParseWait: highestScore.parseBlocking,
+		Run: popFirst(highestScore.parseBlocking), ParseWait: highestScore.parseBlocking, PutBack: highestScore.putBackBlocking,
 		Usage: "key [key …] seconds", Summary: "blocking form of ZPOPMAX"},
 	{Name: "BZMPOP", Arity: -5, Flags: blockingPop, Keys: Keys{NumKeys: 2},
-		Run: popFirst(sortedEnds.parseManyBlocking), ParseWait: sortedEnds.parseManyBlocking,
+		Run: popFirst(sortedEnds.parseManyBlocking), ParseWait: sortedEnds.parseManyBlocking, PutBack: sortedEnds.putBackManyBlocking,
 		Usage: "seconds numkeys key [key …] MIN|MAX [COUNT n]", Summary: "blocking form of ZMPOP"},
 }
 
@@ -249,6 +249,9 @@ func (p popEnd) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte)
 // the client was not blocked; the caller must then reply with null.
 func readOrBlock(ks *keyspace.Session, w *wire.Writer, r keyspace.Read) (handled bool, err error) {
 	for _, key := range r.Keys {
+		if keyspace.MustQueue(ks, &r, key) {
+			continue
+		}
 		answered, err := r.Try(ks, w, key)
 		if answered || err != nil {
 			return true, err

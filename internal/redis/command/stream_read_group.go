@@ -129,8 +129,9 @@ func (x *xreadGroup) wait() keyspace.Read {
 		id, err := parseDeliveryID(arg)
 		read.Blocks = read.Blocks && err == nil && id == newEntries
 	}
+	read.Condition, read.Timed = " "+string(group), claims
 	if claims {
-		read.ReadyName = strconv.FormatInt(minIdle, 10) + " " + text(group)
+		read.Condition = strconv.FormatInt(minIdle, 10) + read.Condition
 	}
 	read.Ready = func(stream *collection.Collection) int64 {
 		g, found := stream.Group(text(group))

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
@@ -272,11 +273,24 @@ func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 		return writeStreams(w, keys, streams, after, count)
 	}
+	if x.read.Blocks {
+		x.read.Condition = conditionOfXRead(keys, after)
+	}
 	blocked, err := ks.Block(x.read, w)
 	if !blocked {
 		w.NullArray()
 	}
 	return err
+}
+
+// conditionOfXRead returns the keyspace.Read.Condition of a read that waits for the entries after
+// the given IDs.
+func conditionOfXRead(keys [][]byte, after []collection.ID) string {
+	var b []byte
+	for i, key := range keys {
+		b = valuecodec.AppendText(valuecodec.AppendText(b, text(key)), after[i].String())
+	}
+	return string(b)
 }
 
 // writeStreams replies with the entries that follow the given IDs. If no stream has such entries,

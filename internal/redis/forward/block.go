@@ -66,12 +66,13 @@ var errOverdue = errors.New("no primary has reported the outcome of a blocking c
 // A parkedRead is a blocking command that has been sent to the host on which it waits.
 type parkedRead struct {
 	client       Client
-	cmd          *command.Command
 	args         [][]byte
 	timeout      time.Duration
 	sentAt       time.Time
 	disconnected atomic.Bool
 }
+
+func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > promptReply }
 
 // disconnect closes the client's connection, because the outcome of its command is overdue.
 func (r *parkedRead) disconnect() {
@@ -88,7 +89,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request, _ := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
-	read := &parkedRead{client: s.client, cmd: cmd, args: args, timeout: timeout, sentAt: time.Now()}
+	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now()}
 	s.awaitParked(target, units, read, func(ctx, wait context.Context) ([]byte, error) {
 		return call(ctx, wait, request, read.disconnect)
 	})
@@ -118,10 +119,8 @@ func (s *Sender) awaitParked(target Target, units []Unit, read *parkedRead, resu
 // answerParked writes the reply to a read, which is the only unit. If the client hung up while a
 // slow reply was on its way, it puts the popped item back instead; see putback.go.
 func (s *Sender) answerParked(target Target, units []Unit, read *parkedRead, reply []byte, err error) {
-	abandoned := err == nil && read.isLate() && (s.client.Abandoned() || read.disconnected.Load())
-	if abandoned {
-		pop, _ := s.ParseBlockingRead(read.cmd, read.args)
-		s.putBack(target, undoPop(&pop, firstOutcome(reply).reply))
+	if err == nil && read.isLate() && (s.client.Abandoned() || read.disconnected.Load()) {
+		s.putBack(target, units, reply)
 		return
 	}
 	s.answer(target, units, reply, err)

@@ -29,6 +29,7 @@ type PopTarget interface {
 // An eagerPop is a blocking pop that is the only pending command of a Sender.
 type eagerPop struct {
 	parkedRead
+	cmd    *command.Command
 	result ParkedResult // set by SubmitPop
 }
 
@@ -45,7 +46,7 @@ func (s *Sender) AddPop(target PopTarget, cmd *command.Command, args [][]byte, h
 	if !blocks || (hasKeys && !s.seesItem(&read)) {
 		return false
 	}
-	s.pop = &eagerPop{parkedRead: parkedRead{client: s.client, cmd: cmd, args: args, timeout: read.Timeout}}
+	s.pop = &eagerPop{parkedRead: parkedRead{client: s.client, args: args, timeout: read.Timeout}, cmd: cmd}
 	s.singles = append(s.singles, s.prepare(cmd, args))
 	s.addUnit(target, Unit{Commands: s.singles[:1:1]}, 0)
 	return true

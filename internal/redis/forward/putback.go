@@ -8,61 +8,95 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/redis/keyspace"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/collection"
 )
 
 // The primary may pop an item for a client whose host is temporarily partitioned. By the time the
-// reply arrives, the client library has timed out and closed the connection. Redis would not pop an
-// item for a client that has gone, so the client's host pushes the item back.
+// reply arrives, the client library has timed out and closed the connection. The client's host
+// knows that nobody will get the item, so it pushes the item back.
+//
+// A pop within a transaction or script is not put back, because its other writes may depend on it.
 
 // promptReply is the time within which a reply is delivered even if the client seems to have hung
-// up, because it may have closed only its sending side.
-const promptReply = time.Second
+// up, because it may have closed only its sending side. It is shorter than a failover, which is
+// enough to make some clients time out.
+const promptReply = 100 * time.Millisecond
 
-func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > promptReply }
+// notePop records when the first of the pending pops was added. Other commands need no clock.
+func (s *Sender) notePop(cmd *command.Command) {
+	// A client that has turned replies off uses a pop only to remove the item.
+	if cmd.PutBack != nil && s.firstPopAt.IsZero() && !s.client.Muted() {
+		s.firstPopAt = time.Now()
+	}
+}
 
-func (s *Sender) putBack(target Target, push [][]byte) {
-	if push == nil {
+// hasLatePop reports whether a pending pop has waited for so long that its client may have gone.
+func (s *Sender) hasLatePop() bool {
+	return !s.firstPopAt.IsZero() && time.Since(s.firstPopAt) > promptReply
+}
+
+// putBackIfAbandoned adds the items in a late reply to their keys again, if the client has hung up.
+// It then returns true, and the connection is closing.
+func (s *Sender) putBackIfAbandoned(target Target, units []Unit, reply []byte) (abandoned bool) {
+	if !s.hasLatePop() || !s.client.Abandoned() {
+		return false
+	}
+	s.putBack(target, units, reply)
+	return true
+}
+
+// putBack handles the reply to units whose client has gone. It undoes the pops among them.
+func (s *Sender) putBack(target Target, units []Unit, reply []byte) {
+	undo := Unit{Multi: true}
+	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
+	for ; outcomes.Rest != "" && len(units) > 0; units = units[1:] {
+		o := readOutcome(&outcomes)
+		s.applySideEffects(target, &o)
+		if push := s.undoOf(&units[0], o.reply); push != nil {
+			undo.Commands = append(undo.Commands, push)
+		}
+	}
+	if len(undo.Commands) == 0 {
 		return
 	}
+	// Undo the last pop first, so that the items get their old order.
+	slices.Reverse(undo.Commands)
 	s.runner.Session.MayWait()
 	ctx := s.runner.Session.Context()
-	request, slow := s.encode(target, []Unit{{Commands: [][][]byte{push}}}, newBuffer)
+	request, slow := s.encode(target, []Unit{undo}, newBuffer)
 	reply, err := target.Repeat(ctx, ctx, request, slow)
-	if answer := firstOutcome(reply).reply; !strings.HasPrefix(answer, ":") {
+	if answer := firstOutcome(reply).reply; strings.Count(answer, "\r\n:") != len(undo.Commands) {
 		s.runner.Logger.Warn("an item that was popped for a disconnected client could not be put back",
-			"key", wire.Excerpt(string(push[1])), "reply", answer, "error", err)
+			"key", wire.Excerpt(string(undo.Commands[0][1])), "reply", wire.Excerpt(answer), "error", err)
 	}
 }
 
-// undoPop returns the command that pushes the items in reply back, or nil if there is none. Moves
-// and consumer group reads need no undo, because their items are still stored.
-func undoPop(pop *keyspace.Read, reply string) [][]byte {
-	words := wordsOf(reply)
-	if len(words) < 2 || pop.Destination != nil || pop.Kind == collection.Stream {
+// undoOf returns the command that pushes the items in a unit's reply back, or nil if there is none.
+func (s *Sender) undoOf(u *Unit, reply string) [][]byte {
+	if u.Multi {
 		return nil
 	}
-	key, items := words[0], words[1:]
-	// Push the first popped item last. Reversing also puts each score before its member, as ZADD
-	// needs.
-	slices.Reverse(items)
-	switch {
-	case pop.Kind == collection.SortedSet:
-		return append([][]byte{[]byte("ZADD"), key, []byte("NX")}, items...)
-	case pop.End == collection.Head:
-		return append([][]byte{[]byte("LPUSH"), key}, items...)
+	args := u.Commands[0]
+	cmd := s.runner.Table.LookupValid(args)
+	if cmd == nil || cmd.PutBack == nil {
+		return nil
 	}
-	return append([][]byte{[]byte("RPUSH"), key}, items...)
+	words := wordsOf(reply)
+	if len(words) == 0 {
+		return nil
+	}
+	return cmd.PutBack(args, words)
 }
 
-// wordsOf returns the strings and doubles in the nested arrays of a reply, or nil if it has anything else.
+// wordsOf returns the strings and doubles in the nested arrays and sets of a reply, or nil if it has anything else.
 func wordsOf(reply string) (words [][]byte) {
 	for reply != "" {
 		line, rest, _ := strings.Cut(reply[1:], "\r\n")
 		switch size, _ := strconv.Atoi(line); {
-		case reply[0] == '*':
+		case reply[0] == '*', reply[0] == '~':
 		case reply[0] == ',':
 			words = append(words, []byte(line))
 		case reply[0] == '$' && 0 <= size && size <= len(rest)-2:

@@ -98,6 +98,7 @@ type Sender struct {
 	// the last reply was an array, which for EXEC means that the transaction ran
 	executed bool
 
+	firstPopAt  time.Time      // when the first pending pop was added, or zero; see notePop
 	submittedAt time.Duration  // when Submit was called, as a keyspace.Monotonic
 	lap         command.Lap    // the delivered units whose time comes with a later outcome
 	sample      command.Sample // a buffer for Client.Record
@@ -136,7 +137,7 @@ func (s *Sender) reset() {
 	clear(s.units)
 	s.units = s.units[:0]
 	s.target, s.pop = nil, nil
-	s.bytes, s.notRun = 0, false
+	s.bytes, s.notRun, s.firstPopAt = 0, false, time.Time{}
 }
 
 // Add adds a request to the pending ones. It is answered by Flush at the latest.
@@ -167,6 +168,7 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 		s.singles = slices.Delete(s.singles, len(s.singles)-1, len(s.singles))
 		return
 	}
+	s.notePop(cmd)
 	s.addUnit(target, u, size)
 }
 
@@ -377,6 +379,10 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	}
 	if err != nil {
 		return s.answerFailure(target, units, err)
+	}
+	abandoned := s.putBackIfAbandoned(target, units, reply)
+	if abandoned {
+		return nil
 	}
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
 	for ; outcomes.Rest != "" && len(units) > 0 && !s.client.Closing(); units = units[1:] {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -17,7 +16,8 @@ import (
 
 // This file implements blocking reads such as BLPOP and XREAD. As in Redis, a session that writes
 // to a key serves the reads blocked on that key, oldest first, before it runs its own next command.
-// After a write by a peer, one of the blocked clients or Keyspace.Run serves them.
+// After a write by a peer, one of the blocked clients or Keyspace.Run serves them; see
+// block_serve.go.
 
 // A Read describes a command that answers from the first of its keys that has data. Keys points
 // into the request, which stays in its buffer while the client is blocked.
@@ -37,9 +37,11 @@ type Read struct {
 	// stream. It returns the time from which Try would answer, as DueAt does. A group read is also
 	// tried, and fails, when its key is removed or replaced.
 	Ready func(stream *collection.Collection) (at int64)
-	// ReadyName is set if Ready searches for idle entries, and may thus return a future time. Reads
-	// with the same name share one search, so that a write does not pay for each of many workers.
-	ReadyName string
+	// Condition describes what a stream read is waiting for. Of the reads that are blocked on a key
+	// with the same Condition, either all have an answer or none has, so only the first is tried.
+	Condition string
+	// Timed is true if Ready searches for idle entries, and may thus return a future time.
+	Timed bool
 }
 
 // The results of Read.DueAt that do not depend on the time.
@@ -81,7 +83,6 @@ type Waiter struct {
 	// Span is the part of the log that holds the read's changes, once it has been served.
 	Span replication.Span
 
-	keys    []Key   // Read.Keys, each resolved to its region and stored name
 	regions Regions // the regions that the read uses
 	pins    []Pin   // pins on keys and Destination, in regions with a backing tier
 
@@ -92,9 +93,11 @@ type Waiter struct {
 	err     error
 	served  chan struct{}
 	deliver func(reply []byte, err error) // if set, called instead of closing served; see Delegate
-	// request is the forwarded request of a pop that would lose its item if the client's host were
-	// dead. waiterRegistry.mu guards it.
-	request *replication.Request
+
+	// These fields change under waiterRegistry.mu.
+	arrival uint64             // the read's number in the order in which all reads have blocked
+	places  []*waiterPlace     // one for each distinct key
+	origin  replication.Origin // where a consuming read has come from; see block_handover.go
 }
 
 // noReplyMemory is a wire.Room that refuses every reservation. One stream entry may wake thousands
@@ -124,6 +127,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		return true, nil
 	}
 	// Copy the keys, and make sure that writes by peers and other APIs wake the read.
+	keys := make([]Key, 0, len(r.Keys))
 	for _, key := range r.Keys {
 		k := s.Key(key).Clone()
 		if err := s.space.followWrites(k.Region); err != nil {
@@ -132,7 +136,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		if r.Ready != nil {
 			s.space.followRemovals(k.Region)
 		}
-		waiter.keys = append(waiter.keys, k)
+		keys = append(keys, k)
 		waiter.regions = waiter.regions.With(k.Region)
 	}
 	// The read will be served under the command lock, where it must not wait for a backing tier.
@@ -141,7 +145,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
 		waiter.pinForWait(s.now, s.Key(r.Destination))
 	}
-	waiter.pinForWait(s.now, waiter.keys...)
+	waiter.pinForWait(s.now, keys...)
 	EndBatch(s)
 	// Give the waiter its own session, which inherits the client's identity and, for a consuming
 	// read, the current term.
@@ -159,10 +163,10 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	}
 	waiter.served = make(chan struct{})
 	s.waiter = waiter
-	s.space.waiters.add(waiter)
+	s.space.waiters.add(waiter, keys)
 	// The first retry sets the alarm of a read that becomes due without a write, so it must not wait
 	// for a write either.
-	if r.ReadyName != "" {
+	if r.Timed {
 		s.space.waiters.wakeIfDue()
 	}
 	return true, nil
@@ -206,114 +210,13 @@ func (k *Keyspace) followRemovals(r *Region) {
 	})
 }
 
-// ServeWaiters serves the blocked reads whose keys have been written, if there are any.
-func (s *Session) ServeWaiters() {
-	if !s.space.waiters.due.Load() {
-		return
-	}
-	if err := s.LockUnlessBusy(); err != nil {
-		// Leave the work to another goroutine, so that a BUSY reply does not wait for the script.
-		s.space.waiters.wakeIfDue()
-		return
-	}
-	defer s.Unlock()
-	s.space.serveWaitersLocked(s.now)
-}
-
-func (k *Keyspace) serveWaitersLocked(now int64) {
-	for {
-		key, queue, ok := k.waiters.next()
-		if !ok {
-			return
-		}
-		k.serveQueueLocked(now, key, queue)
-	}
-}
-
-// serveQueueLocked tries to serve the reads blocked on key, in order of arrival. The caller holds
-// the command lock exclusively.
-func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
-	absent := false
-	var notDue []string // the ReadyName of reads that are not due
-	for _, w := range queue {
-		if slices.Contains(notDue, w.ReadyName) {
-			continue
-		}
-		// Once the key is gone, only consumer group reads still need an answer.
-		if absent && w.Ready == nil {
-			continue
-		}
-		exported := k.export.Load() != nil && !w.regions.Ordered()
-		// Postpone the read if its region is not loaded, or is reserved for a request that is
-		// running on the primary (see Export). This host's copy may then hold an item that was
-		// already popped elsewhere.
-		if exported || !w.regions.Loaded() {
-			k.waiters.postponed.Store(true)
-			continue
-		}
-		// The read blocked in an earlier term, and is being sent to the next primary.
-		if w.Term != nil && w.Term != k.config.Replicator.Executor.Term() {
-			continue
-		}
-		w.session.now = now
-		v := w.session.Lookup(key)
-		dueAt := w.DueAt(&v.element, v.found)
-		due := dueAt <= now
-		if due && w.Destination != nil {
-			RequireFetched(w.session, w.Destination)
-		}
-		// A key is neither in memory nor pinned, so the read must be sent again. That happens if
-		// the read blocked before the backing tier was turned on, or on a replica, which cannot pin
-		// keys.
-		if w.session.Missed() {
-			w.err = ErrMissed
-			k.waiters.remove(w)
-			w.finish()
-			continue
-		}
-		absent = !v.found
-		if !due {
-			if dueAt != DueOnWrite {
-				k.waiters.setAlarm(key, now, dueAt)
-			}
-			if w.ReadyName != "" {
-				notDue = append(notDue, w.ReadyName)
-			}
-			continue
-		}
-		notDue = notDue[:0] // The read may change the stream.
-		// A read that consumes nothing can be repeated, so its reply may be refused for its size.
-		w.reply.BeginReply(!w.consumes())
-		w.session.WritePermit.BeginSpan()
-		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
-		w.Span = w.session.WritePermit.EndSpan()
-		if refusal := w.reply.EndReply(); err == nil {
-			err = refusal
-		}
-		if answered || err != nil {
-			w.err = err
-			k.waiters.remove(w)
-			w.finish()
-		}
-	}
-}
-
-func (w *Waiter) finish() {
-	if w.deliver != nil {
-		w.deliver(w.reply.B, w.err)
-		return
-	}
-	close(w.served)
-}
-
 // Delegate arranges for deliver to be called when the read is served. It is used instead of Wait
 // for reads that another host has forwarded as request r. deliver runs under the exclusive command lock and in the
 // given term. Calling withdraw under the command lock before then cancels the read.
 func (w *Waiter) Delegate(r *replication.Request, term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
-	// A stream entry or a moved item stays in the database, where the queue library can find it again.
-	if w.Kind != collection.Stream && w.Destination == nil && !r.Local() {
-		w.session.space.waiters.setRemote(w, r)
+	if w.consumes() {
+		w.session.space.waiters.setOrigin(w, r.Origin())
 	}
 	// Let the goroutine that serves the read build even a large reply. The client is on another
 	// host, so it cannot repeat the read to build the reply itself.
@@ -321,12 +224,6 @@ func (w *Waiter) Delegate(r *replication.Request, term *replication.Term, delive
 	w.session.writes.written = nil // Drop the slice, which is shared with a session that is still in use.
 	return w.Cancel
 }
-
-// HasRemotePops reports whether a pop of another host's client is blocked on any key.
-func (s *Session) HasRemotePops() bool { return s.space.waiters.remote.Load() > 0 }
-
-// RemotePops returns the requests of other hosts whose pops are blocked on a key.
-func (s *Session) RemotePops(k Key) []*replication.Request { return s.space.waiters.remoteRequests(k) }
 
 // Cancel withdraws a read that no goroutine is waiting on. The caller holds the command lock.
 func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
@@ -337,15 +234,6 @@ func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
 func (w *Waiter) TakeWaits() (delay func(), await func() error) {
 	DeferAcks(w.session)
 	return TakeDeferred(w.session), TakeAcks(w.session)
-}
-
-func (k *Keyspace) serveWaiters() {
-	k.lock()
-	defer k.unlock()
-	base := k.Database(0).Base
-	now := base.Freeze()
-	defer base.Thaw()
-	k.serveWaitersLocked(now)
 }
 
 // Wait blocks until the read has been served, or withdraws the read when ctx is done. It does not

@@ -11,34 +11,31 @@ type alarm struct {
 	at    int64 // in ms on the region's clock
 }
 
-// setAlarm makes sure that the reads blocked on k are tried again no later than at.
-func (ws *waiterRegistry) setAlarm(k Key, now, at int64) {
+// setAlarm makes sure that the reads of a queue are tried again no later than at.
+func (ws *waiterRegistry) setAlarm(q *waiterQueue, now, at int64) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if earlier := ws.alarms[k]; earlier != nil && earlier.at <= at {
+	if q.alarm != nil && q.alarm.at <= at {
 		return
 	}
-	ws.stopAlarmLocked(k)
-	if ws.alarms == nil {
-		ws.alarms = map[Key]*alarm{}
-	}
+	q.stopAlarm()
 	a := &alarm{at: at}
-	ws.alarms[k] = a
+	q.alarm = a
 	a.timer = time.AfterFunc(DelayUntil(now, at), func() {
 		ws.mu.Lock()
-		if ws.alarms[k] == a {
-			delete(ws.alarms, k)
+		if q.alarm == a {
+			q.alarm = nil
 		}
+		ws.markWrittenLocked(q)
 		ws.mu.Unlock()
-		ws.noteWrite(k)
 		ws.wakeIfDue()
 	})
 }
 
-func (ws *waiterRegistry) stopAlarmLocked(k Key) {
-	if a := ws.alarms[k]; a != nil {
-		a.timer.Stop()
-		delete(ws.alarms, k)
+func (q *waiterQueue) stopAlarm() {
+	if q.alarm != nil {
+		q.alarm.timer.Stop()
+		q.alarm = nil
 	}
 }
 

@@ -3,47 +3,123 @@
 package keyspace
 
 import (
-	"maps"
-	"slices"
+	"container/list"
 	"sync"
 	"sync/atomic"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/replication"
+	"lateral/internal/storage/collection"
 )
 
-// A waiterRegistry holds the blocked reads of all sessions.
+// A waiterRegistry holds the blocked reads of all sessions. A queue may have thousands of workers,
+// so adding, serving or removing one read does not visit the others.
 type waiterRegistry struct {
-	count  atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
-	remote atomic.Int64  // number of those reads that have Waiter.request set
-	due    atomic.Bool   // ready is not empty
-	wake   chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
+	count atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
+	due   atomic.Bool   // ready is not empty
+	wake  chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
 	// postponed is set when a read was skipped because its region was unavailable; see
 	// RetryPostponed.
 	postponed atomic.Bool
 	// the progress of full syncs (Replicator.Transferred) at the last RetryPostponed
 	transferred atomic.Uint64
 
-	mu     sync.Mutex        // guards the fields below; no other lock is taken under it
-	byKey  map[Key][]*Waiter // in the order of arrival; no queue is empty
-	ready  []Key             // keys with waiters that were written since they were last tried
-	alarms map[Key]*alarm    // only for keys with waiters
+	// mu guards the fields below, and all queues and lines. No other lock is taken under it.
+	mu       sync.Mutex
+	byKey    map[Key]*waiterQueue // no queue is empty
+	ready    []*waiterQueue       // the queues that have reads to try, each listed once
+	arrivals uint64               // the number of reads that have blocked so far
 }
 
-func (ws *waiterRegistry) add(w *Waiter) {
+// A waiterQueue holds the reads that are blocked on one key.
+type waiterQueue struct {
+	key    Key
+	lines  map[waitCondition]*waiterLine // no line is empty
+	length int                           // the number of reads in all lines
+
+	// written is true if all lines must be tried, normally because the key has been written. joined
+	// lists the lines that must be tried because they have a new read.
+	written bool
+	joined  []*waiterLine
+
+	alarm    *alarm
+	handover handoverState
+}
+
+func (q *waiterQueue) isReady() bool { return q.written || len(q.joined) > 0 }
+
+// A waitCondition describes what a read is waiting for.
+type waitCondition struct {
+	kind     collection.Kind
+	consumes bool
+	name     string // Read.Condition
+	term     *replication.Term
+}
+
+// A waiterLine holds the reads of one key that wait for the same thing, such as all consumers of one
+// group. If the first read of a line has to keep waiting, so have the others.
+type waiterLine struct {
+	queue     *waiterQueue
+	condition waitCondition
+	places    list.List // of *waiterPlace, in order of arrival
+	joined    bool      // the line is listed in queue.joined
+}
+
+// A waiterPlace is the position of a read in the line of one of its keys.
+type waiterPlace struct {
+	waiter  *Waiter
+	key     []byte // the key as the client has named it
+	line    *waiterLine
+	element *list.Element
+}
+
+// placeAt returns the place that an element of a line holds, or nil if e is nil.
+func placeAt(e *list.Element) *waiterPlace {
+	if e == nil {
+		return nil
+	}
+	return e.Value.(*waiterPlace)
+}
+
+// add registers a read. keys holds Read.Keys, each resolved to its region and stored name.
+func (ws *waiterRegistry) add(w *Waiter, keys []Key) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.count.Add(1)
-	for _, k := range w.keys {
-		queue := ws.byKey[k]
-		if len(queue) == 0 || queue[len(queue)-1] != w { // a command may name a key twice
-			ws.byKey[k] = append(queue, w)
+	ws.arrivals++
+	w.arrival = ws.arrivals
+	condition := waitCondition{w.Kind, w.consumes(), w.Condition, w.Term}
+	for i, k := range keys {
+		line := ws.lineLocked(k, condition)
+		if last := placeAt(line.places.Back()); last != nil && last.waiter == w { // a command may name a key twice
+			continue
+		}
+		place := &waiterPlace{waiter: w, key: w.Keys[i], line: line}
+		place.element = line.places.PushBack(place)
+		w.places = append(w.places, place)
+		line.queue.length++
+		// Try the line once more, because a peer may have written since the read found nothing.
+		if !line.joined {
+			ws.listReadyLocked(line.queue)
+			line.joined, line.queue.joined = true, append(line.queue.joined, line)
 		}
 	}
-	// Try the read once more, because a peer may have written since it found nothing.
-	ws.ready = append(ws.ready, w.keys...)
-	ws.due.Store(true)
+}
+
+// lineLocked returns the line for a key and a condition, and creates the line if necessary.
+func (ws *waiterRegistry) lineLocked(k Key, condition waitCondition) *waiterLine {
+	q := ws.byKey[k]
+	if q == nil {
+		q = &waiterQueue{key: k, lines: map[waitCondition]*waiterLine{}}
+		ws.byKey[k] = q
+	}
+	line := q.lines[condition]
+	if line == nil {
+		line = &waiterLine{queue: q, condition: condition}
+		q.lines[condition] = line
+	}
+	return line
 }
 
 func (ws *waiterRegistry) remove(w *Waiter) {
@@ -54,38 +130,20 @@ func (ws *waiterRegistry) remove(w *Waiter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.count.Add(-1)
-	if w.request != nil {
-		w.request = nil
-		ws.remote.Add(-1)
-	}
-	for _, k := range w.keys {
-		queue := slices.DeleteFunc(ws.byKey[k], func(other *Waiter) bool { return other == w })
-		if len(queue) == 0 {
-			delete(ws.byKey, k)
-			ws.stopAlarmLocked(k)
-		} else {
-			ws.byKey[k] = queue
+	for _, place := range w.places {
+		line, q := place.line, place.line.queue
+		line.places.Remove(place.element)
+		if line.places.Len() == 0 {
+			delete(q.lines, line.condition)
+		}
+		q.handover.countRead(w.origin, -1)
+		q.length--
+		if q.length == 0 {
+			delete(ws.byKey, q.key)
+			q.stopAlarm()
 		}
 	}
-}
-
-func (ws *waiterRegistry) setRemote(w *Waiter, r *replication.Request) {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	w.request = r
-	ws.remote.Add(1)
-}
-
-func (ws *waiterRegistry) remoteRequests(k Key) (list []*replication.Request) {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	for _, w := range ws.byKey[k] {
-		// One request per host is enough, and a queue may have thousands of workers.
-		if w.request != nil && !slices.ContainsFunc(list, w.request.SharesOrigin) {
-			list = append(list, w.request)
-		}
-	}
-	return list
+	w.places = nil
 }
 
 // awaited reports whether a read is blocked on a key.
@@ -95,7 +153,7 @@ func (ws *waiterRegistry) awaited(k Key) bool {
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	return len(ws.byKey[k]) > 0
+	return ws.byKey[k] != nil
 }
 
 // noteWrite marks k as ready if a read is blocked on it. It does not retain the name of k.
@@ -105,11 +163,20 @@ func (ws *waiterRegistry) noteWrite(k Key) {
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if len(ws.byKey[k]) == 0 {
-		return
+	if q := ws.byKey[k]; q != nil {
+		ws.markWrittenLocked(q)
 	}
-	if n := len(ws.ready); n == 0 || ws.ready[n-1] != k {
-		ws.ready = append(ws.ready, k.Clone())
+}
+
+func (ws *waiterRegistry) markWrittenLocked(q *waiterQueue) {
+	ws.listReadyLocked(q)
+	q.written = true
+}
+
+// listReadyLocked must be called before a queue becomes ready.
+func (ws *waiterRegistry) listReadyLocked(q *waiterQueue) {
+	if !q.isReady() {
+		ws.ready = append(ws.ready, q)
 		ws.due.Store(true)
 	}
 }
@@ -145,8 +212,9 @@ func (ws *waiterRegistry) noteEvents(r *Region, events []cache.Event) {
 func (ws *waiterRegistry) markAllReady() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
-	ws.due.Store(len(ws.ready) > 0)
+	for _, q := range ws.byKey {
+		ws.markWrittenLocked(q)
+	}
 }
 
 func (ws *waiterRegistry) wakeIfDue() {
@@ -156,14 +224,35 @@ func (ws *waiterRegistry) wakeIfDue() {
 	sleep.Wake(ws.wake)
 }
 
-// next takes a ready key and returns it with its waiters.
-func (ws *waiterRegistry) next() (k Key, queue []*Waiter, ok bool) {
+// takeReady takes a ready queue, and appends the first read of each line that must be tried to
+// heads. It returns a nil queue if none is ready.
+func (ws *waiterRegistry) takeReady(heads []*waiterPlace) (*waiterQueue, []*waiterPlace) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if len(ws.ready) == 0 {
 		ws.due.Store(false)
-		return Key{}, nil, false
+		return nil, heads
 	}
-	k, ws.ready = ws.ready[0], ws.ready[1:]
-	return k, slices.Clone(ws.byKey[k]), true
+	q := ws.ready[0]
+	ws.ready[0], ws.ready = nil, ws.ready[1:]
+	if q.written {
+		for _, line := range q.lines {
+			heads = append(heads, placeAt(line.places.Front()))
+		}
+	}
+	for _, line := range q.joined {
+		line.joined = false
+		if !q.written && line.places.Len() > 0 {
+			heads = append(heads, placeAt(line.places.Front()))
+		}
+	}
+	q.written, q.joined = false, nil
+	return q, heads
+}
+
+// behind returns the next place in the same line, or nil.
+func (ws *waiterRegistry) behind(place *waiterPlace) *waiterPlace {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return placeAt(place.element.Next())
 }

@@ -205,7 +205,7 @@ func newKeyspace(c Config) *Keyspace {
 	}
 	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)
-	k.waiters.byKey = map[Key][]*Waiter{}
+	k.waiters.byKey = map[Key]*waiterQueue{}
 	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand)+maxOriginKeyspaceRegions)
 	return k
 }

@@ -232,34 +232,6 @@ func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
 	}
 }
 
-// An item that is pushed after a host has died must not go to a worker that was blocked on that host.
-func TestDeadHostsWorkersTakeNoJob(t *testing.T) {
-	pushes := [][]string{{"LPUSH q job"}, {"MULTI", "LPUSH q job", "EXEC"}, {`EVAL "return redis.call('LPUSH',KEYS[1],'job')" 1 q`}}
-	for name, options := range map[string]cluster.Options{"replica": {Hosts: 3}, "light host": {Hosts: 3, Light: 3}} {
-		for _, push := range pushes {
-			for pusher := 1; pusher <= 2; pusher++ {
-				cluster.Run(t, options, func(c *cluster.Cluster) {
-					awaitLeases(c)
-					afterStartup()
-					for range 3 {
-						c.Client(3).Send("BRPOP", "q", "0")
-					}
-					settle()
-					conn := c.Client(pusher)
-					c.Isolate(3)
-					for _, delay := range []time.Duration{0, time.Second} {
-						time.Sleep(delay)
-						if _, took := timed(conn, push...); took > maxPause {
-							t.Errorf("%s: %q on h%d took %v, want at most %v", name, push, pusher, took, maxPause)
-						}
-					}
-					conn.Expect("#2", "LLEN", "q")
-				})
-			}
-		}
-	}
-}
-
 // Workers on a host that was only silent keep waiting, and get the jobs when their host is back.
 func TestSuspectedHostsWorkersKeepWaiting(t *testing.T) {
 	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {

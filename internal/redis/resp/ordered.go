@@ -94,7 +94,7 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	// Run the request here if this host is the primary. Even the primary takes the forwarding path
 	// if earlier commands are pending, which must run first, or if light hosts must first
 	// invalidate a key.
-	queues := c.sender.Pending() || (place == redis.OnPrimary && (c.partial.writesGranted(cmd, args) || wakesRemotePop(c, cmd, args)))
+	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args))
 	isPrimary := !queues && c.session.WritePermit.Take()
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
@@ -245,16 +245,4 @@ func awaitOwnMessages(c *client) {
 		c.session.WritePermit.Release()
 		peers.Settle(c.session.Context())
 	}
-}
-
-// wakesRemotePop reports whether a request from the primary's own client may serve a pop that is blocked on another
-// host. Such a request is queued like a forwarded one, so that it can wait for a sign of life from that host.
-func wakesRemotePop(c *client, cmd *command.Command, args [][]byte) bool {
-	if !c.session.HasRemotePops() {
-		return false
-	}
-	for range redis.WokenPops(c.session, cmd, args) {
-		return true
-	}
-	return cmd.Has(command.Executes) && slices.ContainsFunc(c.tx.queued, func(q command.Request) bool { return wakesRemotePop(c, q.Command, q.Args) })
 }

@@ -35,28 +35,22 @@ var errInvalidating = errors.New("light hosts hold keys that the request writes"
 // transactions) will write. The request then has to wait until the light hosts have confirmed. When
 // a request resumes after waiting, the first call does nothing, so that the request makes progress.
 // Otherwise readers that keep caching the keys again could starve the writer.
-//
-// The request also waits for a sign of life from the hosts whose blocked pops would take what it pushes.
 func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
-	if waited || !(s.session.WritePermit.HasGrants() || s.session.HasRemotePops()) || !s.selectFor(units...) {
+	if waited || !s.session.WritePermit.HasGrants() || !s.selectFor(units...) {
 		return
 	}
 	for i := range units {
 		for _, args := range units[i].Commands {
-			cmd := s.lookup(args)
-			s.invalidateKeys(cmd, args)
-			for pop := range WokenPops(s.session, cmd, args) {
-				s.request.ConfirmHostOf(pop)
-			}
+			s.invalidateKeys(s.lookup(args), args)
 		}
 	}
 	s.invalidating = s.request.AwaitsHosts()
 }
 
 func (s *primaryScope) invalidateKeys(cmd *command.Command, args [][]byte) {
-	if cmd == nil || !cmd.Has(command.Write) || !s.session.WritePermit.HasGrants() {
+	if cmd == nil || !cmd.Has(command.Write) {
 		return
 	}
 	for arg := range cmd.Keys.In(args) {

@@ -31,6 +31,9 @@ func (s *primaryScope) lookup(args [][]byte) *command.Command {
 // Prepare gets ready to run units. It invalidates their keys on light hosts, queues the keys to
 // fetch from a backing tier, and prefetches the first key of each command into the CPU cache.
 func (s *primaryScope) Prepare(units []forward.Unit) {
+	// Serve what other clients have written first. This request may have been queued for long, so it
+	// is a sign of life only for the items that it adds itself.
+	s.session.ServeWaiters()
 	s.session.BeginBatch()
 	s.clocked = nil
 	s.request.Blocks = s.isBlocking(units)

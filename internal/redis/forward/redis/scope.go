@@ -241,7 +241,7 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 }
 
 func (s *primaryScope) EndUnit() (written int) {
-	s.session.ServeWaiters()
+	keyspace.ServeWaitersAfter(s.session, s.request.Origin())
 	// If a later unit of this request runs a slow script, stop it at once, so that it restarts in a
 	// new request. A slow script sends the writes made so far to the replicas, which must not get
 	// them without their replies.

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// blockAt starts a blocking command on a new connection, and waits until the command has blocked.
+func blockAt(c *cluster.Cluster, host int, request string) *respconn.Conn {
+	conn := c.Client(host)
+	conn.Send(strings.Fields(request)...)
+	settle()
+	return conn
+}
+
+// An item that is added after a host has died must not go to a worker that was blocked on that host, however the item
+// gets into its queue.
+func TestDeadHostsWorkersTakeNoJob(t *testing.T) {
+	pushes := map[string][]string{
+		"push":          {"LPUSH q job"},
+		"transaction":   {"MULTI", "LPUSH q job", "EXEC"},
+		"declared":      {`EVAL "return redis.call('LPUSH',KEYS[1],'job')" 1 q`},
+		"undeclared":    {`EVAL "return redis.call('LPUSH',ARGV[1],'job')" 0 q`},
+		"blocking-move": {"BLMOVE source q LEFT LEFT 1"},
+		"woken-move":    {"LPUSH inbox job"},
+		"move":          {"SELECT 1", "LPUSH q job", "MOVE q 0"},
+		"select":        {"SELECT 1", "MULTI", "SELECT 0", "LPUSH q job", "EXEC"},
+	}
+	for kind, options := range map[string]cluster.Options{"replica": {Hosts: 3}, "light host": {Hosts: 3, Light: 3}} {
+		for pusher := 1; pusher <= 2; pusher++ {
+			for name, requests := range pushes {
+				t.Run(fmt.Sprintf("%s/h%d/%s", kind, pusher, name), func(t *testing.T) {
+					cluster.Run(t, options, func(c *cluster.Cluster) {
+						awaitLeases(c)
+						afterStartup()
+						c.Client(1).Run("RPUSH source job job", "SELECT 1", "SET opened 1")
+						for range 2 {
+							blockAt(c, 3, "BRPOP q 0")
+							blockAt(c, pusher, "BLMOVE inbox q LEFT LEFT 0")
+						}
+						c.Isolate(3)
+						if reply, took := timed(c.Client(pusher), requests...); took > maxPause {
+							t.Errorf("%q = %s after %v, want a reply within %v", requests, reply, took, maxPause)
+						}
+						time.Sleep(time.Second)
+						c.Client(pusher).Expect("[job]", "LRANGE", "q", "0", "-1")
+					})
+				})
+			}
+		}
+	}
+}
+
+// Every kind of read that takes an item leaves it to a living worker, even if the dead host's worker was first.
+func TestJobGoesToTheFirstLivingWorker(t *testing.T) {
+	for _, test := range []struct{ read, write, want string }{
+		{"BRPOP q 0", "LPUSH q job", "[q job]"},
+		{"BZPOPMIN q 0", "ZADD q 1 job", "[q job 1]"},
+		{"BLMOVE q taken LEFT LEFT 0", "LPUSH q job", "job"},
+		{"XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XADD s 1-1 f job", "[[s [[1-1 [f job]]]]]"},
+		{"XREADGROUP GROUP g c NOACK BLOCK 0 STREAMS s >", "XADD s 1-1 f job", "[[s [[1-1 [f job]]]]]"},
+	} {
+		for living := 1; living <= 2; living++ {
+			cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+				afterStartup()
+				c.Client(1).Run("XGROUP CREATE s g $ MKSTREAM")
+				blockAt(c, 3, test.read)
+				worker := blockAt(c, living, test.read)
+				c.Isolate(3)
+				began := time.Now()
+				c.Client(1).Run(test.write)
+				expectReplies(worker, test.want)
+				if took := time.Since(began); took > maxPause {
+					t.Errorf("%s on h%d got its job after %v, want at most %v", test.read, living, took, maxPause)
+				}
+			})
+		}
+	}
+}
+
+// While an item waits for a sign of life from its worker's host, a later blocking pop does not take it.
+func TestLaterPopDoesNotOvertakeARemoteWorker(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 2}, func(c *cluster.Cluster) {
+		first, later := blockAt(c, 2, "BLPOP tokens 0"), c.Client(1)
+		c.Delay(2, 1, 5*time.Millisecond)
+		sendRaw(later, "RPUSH tokens a\r\nBLPOP tokens 0\r\n")
+		expectReplies(first, "[tokens a]")
+		c.Client(2).Run("RPUSH tokens b")
+		expectReplies(later, "#1", "[tokens b]")
+	})
+}
+
+// A pop whose reply reaches its host after the client has timed out is undone, so that the key is as it was.
+func TestLatePopIsPutBack(t *testing.T) {
+	const list, sorted, set = "LRANGE l 0 -1", "ZRANGE z 0 -1 WITHSCORES", "SORT s ALPHA"
+	for pops, read := range map[string]string{
+		"RPOP l": list, "LPOP l 2": list, "LPOP l\r\nRPOP l\r\nLPOP l 9\r\nLPOP l": list, "LMPOP 2 none l RIGHT COUNT 2": list,
+		"BRPOP l 0": list, "BLMPOP 0 1 l LEFT COUNT 2": list,
+		"ZPOPMIN z": sorted, "ZPOPMAX z 2": sorted, "ZMPOP 1 z MAX COUNT 2": sorted, "BZPOPMIN z 0": sorted,
+		"SPOP s": set, "SPOP s 2": set,
+	} {
+		for _, protocol := range []string{"2", "3"} {
+			t.Run(pops+"/RESP"+protocol, func(t *testing.T) {
+				cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+					afterStartup()
+					primary, worker := c.Client(1), c.Client(2)
+					primary.Run("RPUSH l a b c d", "ZADD z 1 a 2.5 b 3 c", "SADD s a b c")
+					worker.Run("HELLO " + protocol)
+					before := primary.Try(read)
+					deafen(c, 2)
+					sendRaw(worker, pops+"\r\n")
+					time.Sleep(700 * time.Millisecond)
+					if got := primary.Try(read); got == before {
+						t.Fatalf("%s = %s after the pop, want fewer items", read, got)
+					}
+					worker.Close()
+					settle()
+					c.Heal()
+					time.Sleep(2 * time.Second)
+					primary.Expect(before, strings.Fields(read)...)
+				})
+			})
+		}
+	}
+}
+
+// A late pop is not undone if its client is still there, or has turned replies off to discard the item.
+func TestLatePopOfAWaitingOrMutedClientStays(t *testing.T) {
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		afterStartup()
+		primary, waiting, muted := c.Client(1), c.Client(2), c.Client(2)
+		primary.Run("RPUSH l a b c")
+		deafen(c, 2)
+		waiting.Send("LPOP", "l")
+		sendRaw(muted, "CLIENT REPLY OFF\r\nRPOP l\r\n")
+		time.Sleep(700 * time.Millisecond)
+		muted.Close()
+		settle()
+		c.Heal()
+		expectReplies(waiting, "a")
+		time.Sleep(5 * time.Second)
+		primary.Expect("[b]", "LRANGE", "l", "0", "-1")
+	})
+}
+
+// A blocking pop that a long script has kept from running must not report that its list is empty.
+func TestPopThatTimesOutBehindAScriptGetsBusy(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		script, worker := c.Client(1), c.Client(2)
+		script.Run("RPUSH q job")
+		script.Send("EVAL", withNap+"nap(6000)", "1", "other")
+		time.Sleep(time.Second)
+		if got := worker.Try("BLPOP q 1"); !strings.HasPrefix(got, "-BUSY") {
+			t.Errorf("BLPOP of a list with an item = %s, want -BUSY", got)
+		}
+		expectReplies(script, "nil")
+		worker.Expect("[q job]", "BLPOP", "q", "1")
+	})
+}
+
+// Thousands of blocked workers do not lengthen a failover, and keep their order through it.
+func TestFailoverWithManyBlockedWorkers(t *testing.T) {
+	const workers = 5000
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		afterStartup()
+		producer := c.Client(2)
+		producer.Run("XGROUP CREATE s g $ MKSTREAM")
+		first := blockAt(c, 2, "XREADGROUP GROUP g first BLOCK 0 STREAMS s >")
+		for i := range workers - 1 {
+			c.Client(2).Send("XREADGROUP", "GROUP", "g", fmt.Sprint(i), "BLOCK", "0", "STREAMS", "s", ">")
+		}
+		time.Sleep(time.Second)
+		c.Isolate(1)
+		if reply, took := timed(producer, "XADD s 1-1 f job"); reply != "1-1" || took > maxPause {
+			t.Errorf("XADD = %s after %v, want 1-1 within %v", reply, took, maxPause)
+		}
+		expectReplies(first, "[[s [[1-1 [f job]]]]]")
+	})
+}
