@@ -97,6 +97,9 @@ func New(c Config) *DB {
 	t := c.Dataset.Table
 	d := &DB{config: c, keys: c.Dataset, table: t, attrs: t.Attributes(), watchers: t.Watchers()}
 	d.SetTiered(c.Tiered)
+	if c.Log != nil {
+		t.RememberRemovals() // A client of any host may watch a missing key.
+	}
 	return d
 }
 

@@ -131,7 +131,7 @@ func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	w.callReader(kind)
 	w.db.notifyLightHosts(key, "")
 	if op == cache.Expire {
-		w.db.watchers.Send(&cache.Event{Kind: kind, Op: op, Element: cache.Element{Key: key, Stamp: stamp}})
+		w.db.watchers.NotifyLastFieldExpired(key, stamp)
 	} else {
 		w.db.watchers.NotifyGone(kind, key, stamp)
 	}

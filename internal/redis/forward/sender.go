@@ -214,7 +214,7 @@ func (s *Sender) writeTrailer(u *Unit) {
 }
 
 func watchedKeys(target Target, watched *keyspace.Watchlist) (keys []WatchedKey) {
-	for key, version := range watched.All() {
+	for key, version := range watched.Stamps() {
 		keys = append(keys, WatchedKey{target.WatchedName(key), version})
 	}
 	return keys

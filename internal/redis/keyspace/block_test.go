@@ -68,7 +68,7 @@ func TestBlockedReadsOfSeveralGroups(t *testing.T) {
 		{"XREAD BLOCK 0 STREAMS s 5", false},
 		{"XREADGROUP GROUP a first BLOCK 0 STREAMS s >", true},
 		{"XREADGROUP GROUP a second BLOCK 0 STREAMS s >", false},
-		{"BLPOP s s 0", false},
+		{"XREAD BLOCK 0 STREAMS s s 5 5", false},
 		{"XREADGROUP GROUP b first BLOCK 0 STREAMS s >", true},
 		{"XREAD BLOCK 0 STREAMS s 0", true},
 		{"XREAD BLOCK 0 STREAMS s $", true},

@@ -5,6 +5,7 @@ package keyspace
 import (
 	"cmp"
 	"iter"
+	"maps"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
@@ -21,8 +22,10 @@ const (
 // A Watchlist holds the keys that a client watches with WATCH, and their versions at that time. The
 // zero value is empty.
 type Watchlist struct {
-	keys  map[Key]watchedVersion
-	bytes int // total length of the names in keys
+	keys map[Key]watchedVersion
+	// absences holds an absence key for each watched key that was missing; see watchlist_absence.go.
+	absences map[Key]Key
+	bytes    int // total length of the names in keys
 }
 
 // A watchedVersion is the state of a key when it was watched.
@@ -42,7 +45,9 @@ type watchedVersion struct {
 // unknownVersion marks a key whose version could not be determined. It always counts as changed.
 var unknownVersion = watchedVersion{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
 
-// versionOf returns the current version of k, for WATCH.
+// isMissing reports whether v is the version of a key that does not exist.
+func (v watchedVersion) isMissing() bool { return v.stamp.IsZero() && v.portable.IsZero() }
+
 // isPortableOnly reports whether v is the version of an existing key in an ordered region that had
 // a tier at the time. Its zero stamp must not be mistaken for that of an absent key.
 func (v watchedVersion) isPortableOnly() bool { return v.stamp.IsZero() && !v.portable.IsZero() }
@@ -59,7 +64,11 @@ func (v watchedVersion) differs(now watchedVersion) bool {
 	return v != now
 }
 
+// versionOf returns the current version of k, for WATCH.
 func versionOf(k Key) (v watchedVersion) {
+	if watched, mark, ok := k.parseAbsence(); ok {
+		return versionOfAbsence(watched, mark)
+	}
 	if k.Region.tiered.Load() {
 		return tieredVersionOf(k)
 	}
@@ -103,7 +112,11 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	var unreadable error
 	for _, key := range keys {
 		if k := s.Key(key); !l.Has(k) && !s.Missed() {
-			l.set(k, versionOf(k)) // An unreadable key counts as changed from now on.
+			v, absence := watchedState(s, k)
+			l.set(k, v) // An unreadable key counts as changed from now on.
+			if absence.Region != nil {
+				l.setAbsence(absence)
+			}
 			unreadable = cmp.Or(unreadable, TierError(s, k))
 		}
 	}
@@ -138,6 +151,31 @@ func (l *Watchlist) set(k Key, v watchedVersion) {
 	}
 	// Always clone the name, because assigning to an existing entry replaces the map's key too.
 	l.keys[k.Clone()] = v
+	delete(l.absences, k)
+}
+
+// setAbsence adds an absence key. It retains the key's name.
+func (l *Watchlist) setAbsence(absence Key) {
+	if l.absences == nil {
+		l.absences = map[Key]Key{}
+	}
+	watched, _, _ := absence.parseAbsence()
+	l.absences[watched] = absence
+}
+
+// versions yields all that must not change: the watched keys, and the absence keys of those that
+// were missing.
+func (l *Watchlist) versions() iter.Seq2[Key, watchedVersion] {
+	return func(yield func(Key, watchedVersion) bool) {
+		for k, v := range l.keys {
+			if !yield(k, v) {
+				return
+			}
+			if absence, missing := l.absences[k]; missing && !yield(absence, watchedVersion{}) {
+				return
+			}
+		}
+	}
 }
 
 // Len returns the number of watched keys.
@@ -146,7 +184,11 @@ func (l *Watchlist) Len() int { return len(l.keys) }
 // Size estimates the memory of the list.
 func (l *Watchlist) Size() int {
 	const perKey = 128
-	return l.bytes + perKey*len(l.keys)
+	size := l.bytes + perKey*len(l.keys)
+	if len(l.absences) > 0 {
+		size *= 2 // An absence key repeats the name of its key.
+	}
+	return size
 }
 
 // Has reports whether a key is watched.
@@ -161,10 +203,13 @@ func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, watchedVersion{stam
 // Fail watches a key after its version could not be read, so that it counts as changed.
 func (l *Watchlist) Fail(k Key) { l.set(k, unknownVersion) }
 
-// All yields the keys and their stamps, in no order.
-func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
+// All yields the watched keys, in no order.
+func (l *Watchlist) All() iter.Seq[Key] { return maps.Keys(l.keys) }
+
+// Stamps yields the keys that another host has to check, and the stamps that they must have.
+func (l *Watchlist) Stamps() iter.Seq2[Key, cache.Stamp] {
 	return func(yield func(Key, cache.Stamp) bool) {
-		for k, v := range l.keys {
+		for k, v := range l.versions() {
 			if !yield(k, v.stamp) {
 				return
 			}
@@ -172,8 +217,8 @@ func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
 	}
 }
 
-// HasCommonVersions reports whether the primary can check all watched keys from the stamps that All
-// yields.
+// HasCommonVersions reports whether the primary can check all watched keys from the stamps that
+// Stamps yields.
 func (l *Watchlist) HasCommonVersions() bool {
 	for k, v := range l.keys {
 		if !k.Region.HasCommonVersions() || v.isPortableOnly() {
@@ -185,7 +230,7 @@ func (l *Watchlist) HasCommonVersions() bool {
 
 // Changed reports whether a watched key has changed.
 func (l *Watchlist) Changed() bool {
-	for k, v := range l.keys {
+	for k, v := range l.versions() {
 		if v.differs(versionOf(k)) {
 			return true
 		}
@@ -209,7 +254,7 @@ func (l *Watchlist) DropInvalidated(s *Session) {
 	}
 }
 
-// Version returns the key's current stamp, in the form that Watchlist.All yields.
+// Version returns the key's current stamp, in the form that Watchlist.Stamps yields.
 func (k Key) Version() cache.Stamp { return versionOf(k).stamp }
 
 // AppendVersion appends the key and its current version to b, for Keyspace.ReadVersion on another
@@ -226,7 +271,7 @@ func (v watchedVersion) append(b []byte, k Key) []byte {
 // AppendOrdered appends the watched keys of ordered regions with their versions, for the primary to
 // check. It checks the other watched keys locally, and reports whether any of them has changed.
 func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
-	for k, v := range l.keys {
+	for k, v := range l.versions() {
 		if k.Region.Ordered {
 			b = v.append(b, k)
 		} else if versionOf(k) != v {
@@ -237,12 +282,16 @@ func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
 }
 
 // Adopt watches the keys in versions, at the versions given there. versions is a sequence of
-// Key.AppendVersion results from another host.
+// AppendWatched results from another host.
 func (l *Watchlist) Adopt(space *Keyspace, versions string) {
 	for in := (valuecodec.Reader{Rest: versions}); in.Rest != "" && in.Bad == ""; {
 		key := space.readKey(&in)
 		v := watchedVersion{stamp: in.Stamp(), portable: in.Stamp()}
-		if in.Bad == "" {
+		switch _, _, isAbsence := key.parseAbsence(); {
+		case in.Bad != "":
+		case isAbsence:
+			l.setAbsence(key.Clone())
+		default:
 			l.set(key, v)
 		}
 	}

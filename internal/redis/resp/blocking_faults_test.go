@@ -163,6 +163,7 @@ func TestPopThatTimesOutBehindAScriptGetsBusy(t *testing.T) {
 			t.Errorf("BLPOP of a list with an item = %s, want -BUSY", got)
 		}
 		expectReplies(script, "nil")
+		settle()
 		worker.Expect("[q job]", "BLPOP", "q", "1")
 	})
 }

@@ -55,7 +55,7 @@ func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 		r.mem.Drop(prev.Key, w.Hash)
 	}
 	r.aux.dropFromDisks(cache.Remove, prev.Key, prev.Stamp)
-	r.watchers.Send(&cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: prev.Key, Stamp: prev.Stamp}})
+	r.watchers.NotifyLastFieldExpired(prev.Key, prev.Stamp)
 }
 
 // keepFieldTTLs preserves the TTLs of hash fields when a put overwrites the hash with one that is

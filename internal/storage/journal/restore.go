@@ -42,6 +42,7 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 		return nil
 	}
 	d.Observe(e)
+	d.Table.NoteRestored(e.Stamp)
 	if kind == Range {
 		d.History.RestoreRange(now, c.Op, strings.Clone(e.Key), e.Stamp)
 		return nil

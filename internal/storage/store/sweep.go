@@ -122,10 +122,14 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 func (t *Table) Reset(cutoff uint64, whileLocked func()) (elements int, dropped iter.Seq[Record]) {
 	t.lockAll()
 	defer t.unlockAll()
+	var newest uint64
 	for i := range t.shards {
-		if t.shards[i].newest >= cutoff {
-			return 0, nil
-		}
+		newest = max(newest, t.shards[i].newest)
+	}
+	// The removed keys are not recorded one by one. If Reset does nothing, the caller removes them.
+	t.watchers.removed.addUnknown(newest)
+	if newest >= cutoff {
+		return 0, nil
 	}
 	elements = t.Len()
 	var chunks []*chunk

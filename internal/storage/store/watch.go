@@ -35,6 +35,7 @@ type Watchers struct {
 	interest atomic.Uint32 // the highest Interest of any watcher
 
 	expired, evicted atomic.Uint64 // number of values that have expired or been evicted since startup
+	removed          removalHistory
 
 	mu  sync.Mutex                 // serializes changes to the list of watchers
 	all atomic.Pointer[[]*Watcher] // nil until the first Watch; the slice is copied on write
@@ -245,8 +246,16 @@ func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 // NotifyRemoved reports the removal of one key, or of many keys, to the watchers. The event's
 // origin and caller are taken from c.
 func (ws *Watchers) NotifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
+	many := op != cache.Remove || cache.IsPrefix(key)
+	switch {
+	case !found, op == cache.RemoveAll: // Table.Reset records the removal of all keys.
+	case many:
+		ws.removed.addUnknown(s.Time)
+	default:
+		ws.removed.add(key, s.Time)
+	}
 	if f := ws.onRemoval.Load(); f != nil && found {
-		(*f)(key, op != cache.Remove || cache.IsPrefix(key))
+		(*f)(key, many)
 	}
 	if !ws.Want(Keys) {
 		return
@@ -255,8 +264,15 @@ func (ws *Watchers) NotifyRemoved(c *cache.Command, op cache.Op, key string, s c
 	ws.Send(&cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
+// NotifyLastFieldExpired reports that a hash is gone because all its fields have expired.
+func (ws *Watchers) NotifyLastFieldExpired(key string, s cache.Stamp) {
+	ws.removed.add(key, s.Time)
+	ws.Send(&cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: key, Stamp: s}})
+}
+
 // NotifyGone reports the eviction or the expiry of a value.
 func (ws *Watchers) NotifyGone(kind cache.EventKind, key string, s cache.Stamp) {
+	ws.removed.add(key, s.Time)
 	if f := ws.onRemoval.Load(); f != nil {
 		(*f)(key, false)
 	}

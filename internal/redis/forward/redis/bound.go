@@ -80,7 +80,12 @@ func (b *BoundRequest) Run() {
 		return
 	}
 	u, protocols := b.prepare(export)
-	target := &annexTarget{b.Target, annex{tracks: b.Read != nil || b.watchlist != nil, protocols: protocols, watched: string(watched)}}
+	target := &annexTarget{b.Target, annex{protocols: protocols, watched: string(watched)}}
+	if b.watchlist != nil {
+		target.annex.reports = reportsWatched
+	} else if b.Read != nil {
+		target.annex.reports = reportsVersions
+	}
 	from := len(b.Out.B)
 	if err := b.send(target, u, export); err != nil {
 		b.Out.Truncate(from)

@@ -12,20 +12,30 @@ import (
 
 // An annex is the extra data of a BoundRequest, sent at the end of its settings.
 type annex struct {
-	tracks    bool   // the result must report the keys that were read
+	reports   readReport
 	protocols string // the RESP version of each command: the byte 2 or 3
 	watched   string // the watched keys and their versions, from Watchlist.AppendOrdered
 	export    string // the sender's database map and keys, from Export.Encode
 }
 
+// A readReport says what the result of a request must report about the keys that were read. The
+// values are part of the wire format.
+type readReport byte
+
+const (
+	reportsNothing  readReport = iota
+	reportsVersions            // for client-side caching; see keyspace.Key.AppendVersion
+	reportsWatched             // for WATCH; see keyspace.AppendWatched
+)
+
 func (a *annex) append(b []byte) []byte {
-	b = valuecodec.AppendText(append(b, commandcodec.Flag(a.tracks)), a.protocols)
+	b = valuecodec.AppendText(append(b, byte(a.reports)), a.protocols)
 	return append(valuecodec.AppendText(b, a.watched), a.export...)
 }
 
 func decodeAnnex(s string) (annex, error) {
 	in := valuecodec.Reader{Rest: s}
-	a := annex{tracks: in.Byte() != 0, protocols: in.Text(), watched: in.Text()}
+	a := annex{reports: readReport(in.Byte()), protocols: in.Text(), watched: in.Text()}
 	a.export = in.Rest
 	return a, commandcodec.ReadError(&in)
 }
@@ -43,7 +53,7 @@ type boundResult struct {
 // A resultPart is the part of a boundResult that belongs to one command.
 type resultPart struct {
 	from int // offset of the command's reply in boundResult.reply
-	// the keys that the command read, with their versions; see Key.AppendVersion
+	// the keys that the command read, with their versions; see readReport
 	reads []byte
 }
 

@@ -9,7 +9,7 @@ import (
 
 func FuzzBound(f *testing.F) {
 	f.Add(string((&boundResult{writes: "w", reply: "*2\r\n:1\r\n:2\r\n", parts: []resultPart{{4, nil}, {8, []byte("r")}}}).encode()))
-	f.Add(string((&annex{true, "\x02", "watched", "export"}).append(nil)))
+	f.Add(string((&annex{reportsVersions, "\x02", "watched", "export"}).append(nil)))
 	f.Fuzz(func(t *testing.T, encoded string) {
 		if a, err := decodeAnnex(encoded); err == nil {
 			if again, _ := decodeAnnex(string(a.append(nil))); again != a {

@@ -119,7 +119,7 @@ func (s *primaryScope) beginCommand(q command.Request) {
 // noteReads records the keys that a read-only command reads, with their versions, if the origin
 // asked for them. b may be nil.
 func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
-	if b == nil || !b.tracks || !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) {
+	if b == nil || b.reports == reportsNothing || !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) {
 		return
 	}
 	if b.read == nil {
@@ -127,8 +127,14 @@ func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args []
 	}
 	last := &b.parts[len(b.parts)-1]
 	for arg := range cmd.Keys.In(args) {
-		if key := ks.Key(arg); !b.read[key] {
-			b.read[key.Clone()] = true
+		key := ks.Key(arg)
+		if b.read[key] {
+			continue
+		}
+		b.read[key.Clone()] = true
+		if b.reports == reportsWatched {
+			last.reads = keyspace.AppendWatched(last.reads, ks, key)
+		} else {
 			last.reads = key.AppendVersion(last.reads)
 		}
 	}

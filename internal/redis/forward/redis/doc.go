@@ -28,13 +28,14 @@
 // The target's part of the settings is Keyspace.MapSum and Session.Caller as uint64s, the database
 // number, two flags (the origin lacks replicas; the origin lacks memory), and the origin's clock
 // offset (keyspace.OriginHost.Ahead). The name of a watched key is prefixed with its region, as a
-// text.
+// text. The watched keys include absence keys, which package keyspace defines.
 //
 // A BoundRequest is a single unit. Its settings are followed by an annex, and its reply is replaced
 // by a result. The formats of the export, versions, missing keys and writes are defined in package
 // keyspace.
 //
-//	annex   flag: report the reads; text with the protocol of each command; text of watched versions; the export
+//	annex   byte: 1 to report the versions read, or 2 to add an absence key for each missing key; text with the
+//	        protocol of each command; text of watched versions; the export
 //	result  text of missing keys; text of writes; text of the reply; list of (offset in the reply, text of
 //	        the versions read); then, optionally, an error reply that replaces the reply
 package redis
