@@ -30,7 +30,7 @@ step_demo() {
   go run ./cmd/lateral demo --once
 }
 
-# The latest release beside this build. Step upgrades has the older ones.
+# This build against the latest release.
 step_released() {
   real_processes
   go_tool apidiff

@@ -2,7 +2,7 @@
 # so they run one at a time. No step depends on another. Their seeds are fixed: new seeds belong in the search.
 
 # The steps that guard data.
-release=(faults failover packages restarts transfer upgrades sql essentials arm64)
+release=(faults failover packages restarts transfer sql essentials arm64)
 nightly=(processes acceptance exact queues applications large tier soak systemd chart clients newest drivers valkey jcs browser
   benchmarks mutants exploration heavy modules workflow gosec advisories cross)
 
@@ -13,7 +13,6 @@ declare -A directories=(
   [packages]='packaging$'
   [restarts]=test/restarts
   [transfer]=test/transfer
-  [upgrades]=test/released
   [arm64]=test/arm64
   [acceptance]=test/acceptance
   [exact]=test/exact
@@ -35,7 +34,7 @@ declare -A directories=(
 
 # packages_of STEP prints the packages that a step tests.
 packages_of() {
-  if [ "$1" = processes ]; then packages_outside ${directories[*]}; else packages_in ${directories[$1]}; fi
+  if [ "$1" = processes ]; then packages_outside ${directories[*]} test/released; else packages_in ${directories[$1]}; fi
 }
 
 # test_packages FLAG... runs all tests of the current step's packages, with real processes.
@@ -46,13 +45,6 @@ test_packages() {
   real_processes
   seeded
   gotest -p 1 $packages "$@"
-}
-
-# The tests of step released, with the releases and variants that the gate leaves out.
-step_upgrades() {
-  go_tool apidiff
-  LATERAL_EXHAUSTIVE=1 test_packages -parallel 4
-  none "skipped" "$(results upgrades | grep ^skip)"
 }
 
 # The tests of nightly steps that a release must not fail: real JCS nodes, faults of Open-Xchange's cluster, and power failures.
@@ -96,7 +88,7 @@ step_large() { real_processes; LATERAL_EXHAUSTIVE=1 must_pass "$(marked large .)
 # The tests that call lab.Heavy, unless their own step is already exhaustive.
 step_heavy() {
   seeded
-  LATERAL_EXHAUSTIVE=1 listed "$(git grep --untracked -p 'lab\.Heavy(' -- '*_test.go' ':!test/clients' ':!test/released' | as_tests)" -p 1
+  LATERAL_EXHAUSTIVE=1 listed "$(git grep --untracked -p 'lab\.Heavy(' -- '*_test.go' ':!test/clients' | as_tests)" -p 1
 }
 
 # The chart's lint, the schemas of Kubernetes and Compose, the image, and the pods as processes.

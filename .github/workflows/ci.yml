@@ -53,7 +53,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the released builds are made from the history
+          fetch-depth: 0 # the latest release is built from the history
           persist-credentials: false
       - name: Let git read the workspace, which another user owns
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"

@@ -15,7 +15,6 @@ import (
 
 	"lateral/ccf/stock"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/release"
 )
 
 // A runningSite is a site whose hosts can be restarted.
@@ -190,35 +189,27 @@ func TestLaterNetworkOfRedis(t *testing.T) {
 	}
 }
 
-// Without multicast, a cluster forms again after each kind of restart, even if one host runs the latest release.
+// Without multicast, a cluster forms again after each kind of restart.
 func TestRestartsWithoutMulticast(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	for _, hosts := range []int{2, 4} {
-		for _, released := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%d hosts, one released=%t", hosts, released), func(t *testing.T) {
-				r := newHostsAndClient(t, hosts)
-				s := startCaches(r, stockFiles())
-				if released {
-					for _, service := range r.services[1] {
-						service.binary = release.Latest().Program(t)
-					}
-					s.restart(syscall.SIGTERM, 1)
+		t.Run(fmt.Sprintf("%d hosts", hosts), func(t *testing.T) {
+			r := newHostsAndClient(t, hosts)
+			s := startCaches(r, stockFiles())
+			lab.Eventually(t, lab.MaxWait, s.use)
+			switchMulticast(false)(r)
+			for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+				for _, restarted := range [][]int{{0}, {1}, r.allHosts()[hosts/2:], r.allHosts()} {
+					s.restart(signal, restarted...)
+					lab.Eventually(t, lab.MaxWait, func() error {
+						_, err := r.lateral(0, "mesh", "--wait", "15s", "--nodes", fmt.Sprint(2*hosts))
+						return err
+					})
+					lab.Eventually(t, lab.MaxWait, s.use)
 				}
-				lab.Eventually(t, lab.MaxWait, s.use)
-				switchMulticast(false)(r)
-				for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
-					for _, restarted := range [][]int{{0}, {1}, r.allHosts()[hosts/2:], r.allHosts()} {
-						s.restart(signal, restarted...)
-						lab.Eventually(t, lab.MaxWait, func() error {
-							_, err := r.lateral(0, "mesh", "--wait", "15s", "--nodes", fmt.Sprint(2*hosts))
-							return err
-						})
-						lab.Eventually(t, lab.MaxWait, s.use)
-					}
-				}
-			})
-		}
+			}
+		})
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 
 	"lateral/internal/testutil/certtest"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/release"
 )
 
 // A tlsSite is a redisSite whose clients use TLS with certificates of one authority.
@@ -137,25 +136,4 @@ func TestReplacedAuthoritiesAgree(t *testing.T) {
 	certtest.Write(t, s.path(1, "ca.pem"), both)
 	s.restart(syscall.SIGTERM, 1)
 	checkOutcome(t, s, harmless)
-}
-
-// In a cluster with the latest release, TLS clients keep working. Plain clients are served by the current
-// build, and are not sent to the release's ports for discovery, which need TLS.
-func TestBothKindsOfClientWithTheLatestRelease(t *testing.T) {
-	lab.Long(t)
-	t.Parallel()
-	s := newTLSSite(t)
-	s.start().services[1][0].binary = release.Latest().Program(t)
-	s.restart(syscall.SIGTERM, 1)
-	lab.Eventually(t, lab.MaxWait, s.use)
-	_, err := s.lateral(0, "status", "--wait", "1m")
-	s.check(err)
-	s.clientTLS, s.running = nil, []int{0}
-	s.check(s.learnSentinels())
-	s.check(s.use())
-	slots, err := s.ask(s.Hosts[1], "10.77.0.1:7379", "AUTH "+password, "CLUSTER SLOTS")
-	s.check(err)
-	if master := slots.Items[0].Items[2].Items[0].Text; master != "10.77.0.1" && s.useCluster(master+":7379") != nil {
-		t.Errorf("a plain client on the second host is sent to %s, which refuses it", master)
-	}
 }

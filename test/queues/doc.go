@@ -9,8 +9,6 @@
 // TestQueuesThroughBlips runs BullMQ and Sidekiq on two hosts, through partitions of 1 to 20
 // seconds.
 //
-// TestQueuesThroughUpgrade runs asynq during a rolling upgrade from the latest release.
-//
 // TestJobQueues runs the programs in the directory apps on two hosts. It needs the libraries that
 // ".ci/run full install" provides. To run 10,000 jobs per library:
 //

@@ -8,9 +8,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"lateral/internal/base/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // A target is a key in a region of a node.
@@ -127,4 +131,62 @@ func removePrefix(at target) (string, error) {
 	prefix, _, _ := strings.Cut(at.key, ":")
 	_, err := at.http(cache.Command{Op: cache.Remove, Key: prefix + ":"})
 	return "", err
+}
+
+func script(source string, args ...any) action {
+	return func(at target) (string, error) {
+		reply, err := at.node.resp[at.region].Eval(at.node.T.Context(), source, []string{at.key}, args...).Result()
+		return fmt.Sprint(reply), err
+	}
+}
+
+// transaction runs commands, in which @ stands for the key, between MULTI and EXEC.
+func transaction(commands ...string) action {
+	return func(at target) (string, error) {
+		ctx := at.node.T.Context()
+		_, err := at.node.resp[at.region].TxPipelined(ctx, func(tx redis.Pipeliner) error {
+			for _, text := range commands {
+				var args []any
+				for word := range strings.FieldsSeq(text) {
+					args = append(args, strings.ReplaceAll(word, "@", at.key))
+				}
+				tx.Do(ctx, args...)
+			}
+			return nil
+		})
+		return "", err
+	}
+}
+
+// xgroup returns an action that runs XGROUP subcommand on the key.
+func xgroup(subcommand string, args ...any) action {
+	return func(at target) (string, error) {
+		request := append([]any{"XGROUP", subcommand, at.key}, args...)
+		return at.node.resp[at.region].Do(at.node.T.Context(), request...).Text()
+	}
+}
+
+// claim makes an entry pending in the group g.
+func claim(id string) action { return command("XCLAIM", "g", "worker", 0, id, "FORCE", "JUSTID") }
+
+// must performs actions and returns their answers. An error fails the test.
+func must(t *testing.T, at target, actions ...action) string {
+	t.Helper()
+	answer, err := at.perform(actions...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return answer
+}
+
+// awaitAnswer repeats actions until their answer is want.
+func awaitAnswer(t *testing.T, at target, want string, actions ...action) {
+	t.Helper()
+	lab.Eventually(t, lab.MaxWait, func() error {
+		got, err := at.perform(actions...)
+		if err == nil && got != want {
+			return fmt.Errorf("%s, key %q of %s: got %q, want %q", at.node, at.key, at.region, got, want)
+		}
+		return err
+	})
 }

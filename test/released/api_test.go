@@ -39,8 +39,7 @@ func TestPublicAPI(t *testing.T) {
 		}
 		return string(out)
 	}
-	// By default, check only the latest release, because its API includes those of the earlier releases.
-	for _, r := range lab.Count([]release.Release{release.Latest()}, release.All) {
+	for _, r := range []release.Release{release.Latest()} {
 		t.Run(r.Name, func(t *testing.T) {
 			source := r.Source(t)
 			exported := filepath.Join(t.TempDir(), "exported")

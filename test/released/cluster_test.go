@@ -6,146 +6,105 @@ package released
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
-	"lateral/internal/cluster/secret"
+	"lateral/internal/base/ccf"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/program"
-	"lateral/internal/testutil/release"
 )
 
+const password = "upgrade-password"
+
+// The regions of the two hosts.
+const (
+	database0   = ccf.DatabasePrefix + "0"
+	database1   = ccf.DatabasePrefix + "1"
+	cleared     = "Cleared"     // replicated, and a write returns before the peer has it
+	sessions    = "Sessions"    // replicated, and a write returns when the peer has it
+	invalidated = "Invalidated" // a write removes the key from the peer
+	strict      = "Strict"      // invalidated, with leases
+	exact       = "Exact"       // replicated by Raft
+)
+
+// regions lists the regions by the numbers of their Redis databases.
+var regions = []string{database0, database1, cleared, sessions, invalidated, strict, exact}
+
+// regionSettings has the settings of the regions that the ccf declares. The exact region has
+// LocalReads, so that a read checks the queried member's data instead of the leader's.
+var regionSettings = map[string][]string{
+	cleared:     {"cacheattributes.Mode=replicate"},
+	sessions:    {"cacheattributes.Mode=replicate", "cacheattributes.Acks=all", "cacheattributes.AckTimeout=50s"},
+	invalidated: {"cacheattributes.Mode=invalidate"},
+	strict:      {"cacheattributes.Mode=invalidate", "cacheattributes.Strict=true"},
+	exact:       {"cacheattributes.Mode=exact", "cacheattributes.LocalReads=true"},
+}
+
+// patient holds ccf lines that keep a stalled test machine from looking like a partition or clock skew.
+const patient = `jcs.auxiliary.LTCP.attributes.LinkTimeout=2m
+jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
+`
+
 // A build is a lateral program.
-type build struct {
-	name, path string
-	lacks      release.Feature
+type build struct{ name, path string }
+
+// A cluster has two hosts, a witness and a light host.
+type cluster struct {
+	t              *testing.T
+	hosts          []*node
+	witness, light *node
 }
 
-func (b build) has(f release.Feature) bool { return b.lacks&f == 0 }
-
-// A pair is a release and the two builds that are tested against each other.
-type pair struct {
-	release.Release
-	old, current build
-}
-
-func currentBuild(t *testing.T) build { return build{"current", program.Build(t), 0} }
-
-func releasedBuild(t *testing.T, r release.Release) build {
-	return build{r.Name, r.Program(t), ^r.Features}
-}
-
-// eachRelease runs a subtest for every release that has the features.
-func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
-	eachReleaseWithout(t, needs, 0, test)
-}
-
-// eachReleaseWithout runs a subtest for every release that has all features in needs and none in
-// lacks.
-func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*testing.T, pair)) {
-	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r.Features&lacks == 0 }, test)
-}
-
-// eachRefusedRelease runs a subtest for every release that has the features in needs, but is too old to replicate databases with the current build.
-func eachRefusedRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
-	eachReleaseWithout(t, needs, release.SharedDatabases, test)
-}
-
-// eachReleaseThat runs a subtest for every release that suits accepts. Releases before the latest need
-// LATERAL_EXHAUSTIVE.
-func eachReleaseThat(t *testing.T, suits func(release.Release) bool, test func(*testing.T, pair)) {
-	lab.Long(t)
-	if !suits(release.Latest()) {
-		lab.Heavy(t)
+// startCluster sets up a cluster with "lateral invite" and "lateral join", and gives it a password.
+// The first host is the primary.
+func startCluster(t *testing.T, b build) *cluster {
+	var nodes []*node
+	for _, h := range process.New(t, process.Options{Program: b.path, Hosts: 4}).Hosts {
+		h.UseFile("s", "cache.ccf", "--host", h.Name)
+		nodes = append(nodes, &node{Host: h, build: b})
 	}
-	t.Parallel()
-	current := currentBuild(t)
-	for _, r := range lab.Count([]release.Release{release.Latest()}, release.All) {
-		if !suits(r) {
+	c := &cluster{t: t, hosts: nodes[:2], witness: nodes[2], light: nodes[3]}
+	var declared strings.Builder
+	for db, name := range regions {
+		if regionSettings[name] == nil {
 			continue
 		}
-		t.Run(r.Name, func(t *testing.T) {
-			t.Parallel()
-			test(t, pair{r, releasedBuild(t, r), current})
-		})
+		fmt.Fprintf(&declared, "jcs.region.%s=LTCP\njcs.region.%[1]s.cacheattributes.RespMap=%d\n", name, db)
+		for _, setting := range regionSettings[name] {
+			fmt.Fprintf(&declared, "jcs.region.%s.%s\n", name, setting)
+		}
 	}
-}
-
-// bothWays runs a subtest for each order of the two builds.
-func (p pair) bothWays(t *testing.T, test func(t *testing.T, first, second build)) {
-	t.Run("old_first", func(t *testing.T) { test(t, p.old, p.current) })
-	t.Run("current_first", func(t *testing.T) { test(t, p.current, p.old) })
-}
-
-// withAndWithoutSecret runs a subtest for plain links and one for encrypted links.
-func withAndWithoutSecret(t *testing.T, test func(t *testing.T, secured bool)) {
-	t.Run("plain", func(t *testing.T) { test(t, false) })
-	t.Run("secret", func(t *testing.T) { test(t, true) })
-}
-
-// A layout describes a cluster.
-type layout struct {
-	hosts    int
-	backed   bool // a backing Redis server stores all keys, and memory holds only some
-	regions  []region
-	secured  bool
-	timeouts string // ccf lines appended to the configuration of an invited host
-	invited  bool   // lateral invite and lateral join write the configuration
-}
-
-// A cluster has one node on each host of a lab.
-type cluster struct {
-	t       *testing.T
-	network *process.Cluster
-	nodes   []*node
-
-	invitation string // the output of lateral invite, if the layout uses invitations
-}
-
-// newCluster configures the nodes, but starts none.
-func newCluster(t *testing.T, l layout) *cluster {
-	network := process.New(t, process.Options{Hosts: l.hosts}) // no Program here, because node.start chooses the build
-	key := secret.New().Text()
-	c := &cluster{t: t, network: network}
-	for _, h := range network.Hosts {
-		h.UseFile("s", "cache.ccf", "--host", h.Name)
-		n := &node{Host: h, layout: l}
-		n.Write("secret", key)
-		c.nodes = append(c.nodes, n)
-	}
+	invitation := c.hosts[0].enter(declared.String(), "invite")
+	c.hosts[1].enter(declared.String(), "join", invitation)
+	c.witness.enter("", "join", invitation, "--witness")
+	c.light.enter("", "join", invitation, "--light")
+	c.hosts[0].awaitOutput("", "config", "set", "requirepass", password)
+	c.awaitHealth()
 	return c
 }
 
-func (c *cluster) startAll(b build) {
+// awaitHealth waits until all nodes are linked, ready and in sync.
+func (c *cluster) awaitHealth() {
 	c.t.Helper()
-	for _, n := range c.nodes {
-		n.start(b)
-	}
-}
-
-// awaitMesh waits until all nodes are linked and ready. A ready node may still lack data, so use
-// ledger.await to wait for that.
-func (c *cluster) awaitMesh() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		lab.Eventually(c.t, lab.MaxWait, func() error {
-			_, err := n.run(n.build, "mesh", "--wait", "5s", "--nodes", strconv.Itoa(len(c.nodes)))
-			return err
-		})
-	}
-	for _, n := range c.nodes {
+	all := append(slices.Clone(c.hosts), c.witness, c.light)
+	for _, n := range all {
 		n.AwaitReady()
 	}
+	for _, n := range c.hosts {
+		n.awaitOutput("", "mesh", "--wait", "5s", "--nodes", strconv.Itoa(len(all)))
+	}
+	c.awaitVoters()
 }
 
 // A node is a test host that can run a different build after each restart.
 type node struct {
 	*process.Host
-	layout layout
 
 	// These fields describe the most recently started process.
 	build build
@@ -154,24 +113,36 @@ type node struct {
 
 func (n *node) String() string { return n.Name + " (" + n.build.name + ")" }
 
-// member is the node's name in an exact region.
-func (n *node) member() string { return n.Name + "/s" }
+// enter runs invite or join, appends lines to the ccf that the command has written, and starts the
+// node. It returns the command's output.
+func (n *node) enter(lines string, args ...string) string {
+	n.T.Helper()
+	out, err := n.run(n.build, append(args, "--config", n.Path("cache.ccf"))...)
+	if err != nil {
+		n.T.Fatal(err)
+	}
+	written, err := os.ReadFile(n.Path("cache.ccf"))
+	if err != nil {
+		n.T.Fatal(err)
+	}
+	n.Write("cache.ccf", string(written)+patient+lines)
+	n.start(n.build)
+	n.AwaitReady()
+	return out
+}
 
 // start runs a build, and returns when its sockets are open.
 func (n *node) start(b build) {
 	n.T.Helper()
-	if !n.layout.invited {
-		n.Write("cache.ccf", configuration(n.layout, b, n.Dir))
-	}
 	n.build, n.Program = b, b.path
 	n.Launch()
 	n.resp = map[string]*redis.Client{}
-	for db, r := range n.layout.regions {
+	for db, name := range regions {
 		// Disable retries, because a retried command could take effect twice.
-		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.Path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
+		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.Path("resp"), Password: password, DB: db, Protocol: 2, DisableIdentity: true,
 			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.MaxWait, ReadTimeout: lab.MaxWait, WriteTimeout: lab.MaxWait})
 		n.T.Cleanup(func() { client.Close() })
-		n.resp[r.name] = client
+		n.resp[name] = client
 	}
 	n.AwaitStarted()
 }
@@ -183,4 +154,45 @@ func (n *node) run(b build, args ...string) (string, error) {
 		err = fmt.Errorf("lateral %q of %s at %s: %w\n%s%s", args, b.name, n, err, out, exit.Stderr)
 	}
 	return string(out), err
+}
+
+// awaitOutput repeats a command of the node's own build until it succeeds and prints a text.
+func (n *node) awaitOutput(want string, args ...string) {
+	n.T.Helper()
+	lab.Eventually(n.T, lab.MaxWait, func() error {
+		out, err := n.run(n.build, args...)
+		if err == nil && !strings.Contains(out, want) {
+			return fmt.Errorf("lateral %q at %s does not print %q:\n%s", args, n, want, out)
+		}
+		return err
+	})
+}
+
+// checkNothingRefused fails if the node could not decode a peer's changes. Checking the data is not
+// enough, because a sync would hide the error.
+func (n *node) checkNothingRefused() {
+	n.T.Helper()
+	st, err := n.HTTP.Status(n.T.Context())
+	if err != nil {
+		n.T.Fatal(err)
+	}
+	if bad := st.Endpoints[0].Counters["protocol_errors"]; bad > 0 {
+		n.T.Errorf("%s has had %d protocol errors", n, bad)
+	}
+	for _, line := range n.Proc.Lines() {
+		if strings.Contains(line, "change was refused") {
+			n.T.Errorf("%s has logged %s", n, line)
+		}
+	}
+}
+
+func (n *node) awaitPrimary() {
+	n.T.Helper()
+	lab.Eventually(n.T, lab.MaxWait, func() error {
+		st, err := n.HTTP.Status(n.T.Context())
+		if err == nil && !st.Order.IsPrimary {
+			return fmt.Errorf("%s is not the primary: %+v", n, *st.Order)
+		}
+		return err
+	})
 }

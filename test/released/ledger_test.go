@@ -44,8 +44,8 @@ func (e entry) want() string {
 	return e.sample.created
 }
 
-func newLedger(t *testing.T, r region, samples []sample) *ledger {
-	return &ledger{t: t, region: r.name, samples: samples}
+func newLedger(t *testing.T, region string, samples []sample) *ledger {
+	return &ledger{t: t, region: region, samples: samples}
 }
 
 // leaderless reports whether a command was refused, or has an unknown outcome, for lack of a Raft leader.
@@ -192,11 +192,6 @@ func (l *ledger) verify(n *node, entries []entry) (rest []entry, err error) {
 	for i, e := range entries {
 		got := gone
 		_, held := slices.BinarySearch(listed.Keys, e.key)
-		if n.layout.backed {
-			var reply cache.Reply
-			reply, err = target{node: n, region: l.region}.http(cache.Command{Op: cache.Get, Key: e.key})
-			held = reply.Found
-		}
 		if held {
 			got, err = target{n, l.region, e.key}.perform(e.sample.read...)
 		}

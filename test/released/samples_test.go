@@ -6,20 +6,16 @@ package released
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/testutil/release"
 )
 
 // A sample is one kind of data, which one node creates and any node may change. The expected reads are
 // literal, so that two builds cannot agree on a wrong answer.
 type sample struct {
-	name   string
-	needs  release.Feature          // features that a release needs to store the sample
-	onDisk release.Feature          // features that a release needs to read it from the current build's files
-	key    func(name string) string // nil: the key is the name
+	name string
+	key  func(name string) string // nil: the key is the name
 
 	create, change   []action
 	read             []action
@@ -34,11 +30,14 @@ const binary = "\x00\xff\r\n\xc3"
 // long has a length that needs three bytes, and exceeds the limit of most frames.
 var long = strings.Repeat("0123456789", 7000)
 
+// farDeadline is an expiry time in the distant future, in Unix milliseconds.
+const farDeadline = "4000000000000"
+
 func do(actions ...action) []action { return actions }
 
 var samples = []sample{
 	{
-		name: "string", onDisk: release.TTLs, read: do(command("TYPE"), command("GET"), daysLeft),
+		name: "string", read: do(command("TYPE"), command("GET"), daysLeft),
 		create: do(command("SET", "größe")), created: "string | größe | no TTL",
 		change: do(command("APPEND", binary)), changed: "string | größe" + binary + " | no TTL",
 	},
@@ -48,7 +47,7 @@ var samples = []sample{
 		change: do(command("SET", "")), changed: "",
 	},
 	{
-		name: "counter", onDisk: release.TTLs, read: do(command("GET")),
+		name: "counter", read: do(command("GET")),
 		create: do(command("INCRBY", 41)), created: "41",
 		change: do(command("INCR")), changed: "42",
 	},
@@ -58,12 +57,12 @@ var samples = []sample{
 		change: do(command("DEL")), changed: gone,
 	},
 	{
-		name: "expire", onDisk: release.TTLs, read: do(command("GET"), daysLeft),
+		name: "expire", read: do(command("GET"), daysLeft),
 		create: do(command("SET", "v", "EX", days(3))), created: "v | 3 days",
 		change: do(command("EXPIRE", days(9))), changed: "v | 9 days",
 	},
 	{
-		name: "persist", onDisk: release.TTLs, read: do(command("GET"), daysLeft),
+		name: "persist", read: do(command("GET"), daysLeft),
 		create: do(command("SET", "v"), command("EXPIRE", days(5))), created: "v | 5 days",
 		change: do(command("PERSIST")), changed: "v | no TTL",
 	},
@@ -98,7 +97,7 @@ var samples = []sample{
 		change: do(removePrefix), changed: gone,
 	},
 	{
-		name: "hash", onDisk: release.TTLs, read: do(command("TYPE"), fields, daysLeft),
+		name: "hash", read: do(command("TYPE"), fields, daysLeft),
 		create: do(command("HSET", "a", 1, "b", 2, "c", 3), command("EXPIRE", days(2))), created: "hash | map[a:1 b:2 c:3] | 2 days",
 		change: do(command("HDEL", "a"), command("HINCRBY", "b", 5), command("HSET", "d", 4)), changed: "hash | map[b:7 c:3 d:4] | 2 days",
 	},
@@ -108,45 +107,40 @@ var samples = []sample{
 		change: do(command("DEL")), changed: gone,
 	},
 	{
-		name: "wide-hash", onDisk: release.Collections | release.TTLs, read: do(command("TYPE"), fields),
+		name: "wide-hash", read: do(command("TYPE"), fields),
 		create: do(setFields(0, 100)), created: "hash | " + fmt.Sprint(numbered(0, 100)),
 		change: do(command("HDEL", "f0"), setFields(100, 102)), changed: "hash | " + fmt.Sprint(numbered(1, 102)),
 	},
 	{
-		name: "set", needs: release.Collections, read: do(command("TYPE"), members, daysLeft),
+		name: "set", read: do(command("TYPE"), members, daysLeft),
 		create: do(command("SADD", "a", "b", "c")), created: "set | [a b c] | no TTL",
 		change: do(command("SREM", "a"), command("SADD", "d"), command("EXPIRE", days(6))), changed: "set | [b c d] | 6 days",
 	},
 	{
-		name: "removed-set", needs: release.Collections, read: do(members),
+		name: "removed-set", read: do(members),
 		create: do(command("SADD", "a", "b")), created: "[a b]",
 		change: do(command("DEL")), changed: gone,
 	},
 	{
-		name: "sorted-set", needs: release.Collections, read: do(command("TYPE"), command("ZRANGE", 0, -1, "WITHSCORES")),
+		name: "sorted-set", read: do(command("TYPE"), command("ZRANGE", 0, -1, "WITHSCORES")),
 		create: do(command("ZADD", 2.5, "a", -1, "b", 7, "c")), created: "zset | [b -1 a 2.5 c 7]",
 		change: do(command("ZREM", "c"), command("ZINCRBY", 10, "b")), changed: "zset | [a 2.5 b 9]",
 	},
 	{
-		name: "list", needs: release.Collections, read: do(command("TYPE"), command("LRANGE", 0, -1)),
+		name: "list", read: do(command("TYPE"), command("LRANGE", 0, -1)),
 		create: do(command("RPUSH", "b", "c"), command("LPUSH", "a")), created: "list | [a b c]",
 		change: do(command("LPOP"), command("LINSERT", "BEFORE", "c", "x"), command("RPUSH", "d")), changed: "list | [b x c d]",
 	},
 	{
-		name: "stream", needs: release.Collections, read: do(command("TYPE"), command("XRANGE", "-", "+")),
+		name: "stream", read: do(command("TYPE"), command("XRANGE", "-", "+")),
 		create: do(command("XADD", "1-1", "a", 1), command("XADD", "2-0", "b", 2, "c", 3)), created: "stream | [[1-1 [a 1]] [2-0 [b 2 c 3]]]",
 		change: do(command("XDEL", "1-1"), command("XADD", "2-*", "d", 4)), changed: "stream | [[2-0 [b 2 c 3]] [2-1 [d 4]]]",
 	},
 	{
-		name: "timed-fields", needs: release.Extensions, read: do(fields, deadlines),
-		create: do(command("HSET", "plain", 1), setTimed), created: withTimed,
-		change: do(expireField, command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | [" + farDeadline + " -1]",
+		name: "timed-fields", read: do(fields, command("HPEXPIRETIME", "FIELDS", 2, "plain", "timed")),
+		create: do(command("HSET", "plain", 1), command("HSETEX", "PXAT", farDeadline, "FIELDS", 1, "timed", "1")), created: "map[plain:1 timed:1] | [-1 " + farDeadline + "]",
+		change: do(command("HPEXPIREAT", farDeadline, "FIELDS", 1, "plain"), command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | [" + farDeadline + " -1]",
 	},
-}
-
-// samplesOf returns the samples that a release can store.
-func samplesOf(r release.Release) []sample {
-	return slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return !r.Has(s.needs) })
 }
 
 // numbered returns the fields from f<from> up to, but without, f<to>.
@@ -164,4 +158,43 @@ func setFields(from, to int) action {
 		args = append(args, field, value)
 	}
 	return command("HSET", args...)
+}
+
+// databaseSamples are test values written with transactions, scripts and consumer groups.
+var databaseSamples = []sample{
+	{
+		name: "limiter", read: do(command("GET"), daysLeft),
+		create: do(limit(1000 * days(3))), created: "1 | 3 days",
+		change: do(limit(1000 * days(7))), changed: "2 | 3 days",
+	},
+	{
+		name: "renewed", read: do(fields, daysLeft),
+		create: do(transaction("HSET @ a 1", fmt.Sprint("EXPIRE @ ", days(1)))), created: "map[a:1] | 1 days",
+		change: do(transaction("HSET @ b 2", fmt.Sprint("EXPIRE @ ", days(2)))), changed: "map[a:1 b:2] | 2 days",
+	},
+	{
+		name: "consumers", read: do(command("XPENDING", "g")),
+		create: do(command("XADD", "1", "f", "a"), command("XADD", "2", "f", "b"), xgroup("CREATE", "g", 0), claim("1")), created: "[1 1-0 1-0 [[worker 1]]]",
+		change: do(claim("2"), command("XACK", "g", "1")), changed: "[1 2-0 2-0 [[worker 1]]]",
+	},
+	{
+		name: "released-entry", read: do(command("XPENDING", "g", "-", 1, 1)),
+		create: do(command("XADD", "1", "f", "a"), xgroup("CREATE", "g", 0), claim("1"), command("XNACK", "g", "FAIL", "IDS", 1, 1)), created: "[[1-0  -1 1]]",
+		change: do(command("XACK", "g", "1")), changed: "[]",
+	},
+	{
+		name: "quota", read: do(command("GET"), daysLeft),
+		create: do(command("INCREX", "BYINT", 5, "EX", days(2))), created: "5 | 2 days",
+		change: do(command("INCREX", "BYINT", 1, "EX", days(4))), changed: "6 | 4 days",
+	},
+	{
+		name: "moved", read: do(command("LRANGE", 0, -1), daysLeft),
+		create: do(transaction("RPUSH @.new a b", fmt.Sprint("EXPIRE @.new ", days(4)), "RENAME @.new @")), created: "[a b] | 4 days",
+		change: do(transaction("RPUSH @.new c", "LMOVE @.new @ LEFT LEFT")), changed: "[c a b] | 4 days",
+	},
+}
+
+// limit increments a rate limiter's counter, which gets its TTL on creation.
+func limit(milliseconds int) action {
+	return script("redis.call('SET', KEYS[1], 0, 'PX', ARGV[1], 'NX') return redis.call('INCR', KEYS[1])", milliseconds)
 }

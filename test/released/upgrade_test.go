@@ -7,23 +7,118 @@ package released
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/release"
 )
 
-// A tally records the results of INCR.
-type tally struct {
-	mu      sync.Mutex
-	numbers []int64
+// A cluster of the latest release is upgraded one node at a time while clients write. No command
+// fails, no acknowledged write is lost, and all features work while the builds are mixed.
+func TestRollingUpgrade(t *testing.T) {
+	lab.Long(t)
+	old := build{release.Latest().Name, release.Latest().Program(t)}
+	current := build{"current", program.Build(t)}
+	u := startUpgrade(t, old)
+	first, second := u.hosts[0], u.hosts[1]
+
+	// After a rotation, the only valid secret is in the state directories.
+	first.awaitOutput("", "rotate")
+	u.awaitHealth()
+
+	// The package replaces the command-line tool before the service restarts.
+	if _, err := first.run(current, "status", "--wait", "1m"); err != nil {
+		t.Fatal(err)
+	}
+
+	// The release is the primary of an upgraded replica, and then the roles are swapped.
+	u.replace(second, current)
+	first.awaitPrimary()
+	u.checkFeatures()
+	first.awaitOutput("", "failover", second.Name)
+	second.awaitPrimary()
+	u.checkFeatures()
+
+	// The witness of the release votes in a failover, and the upgraded host is rolled back once.
+	u.crash(second, first)
+	u.replace(second, old)
+	u.replace(u.witness, current)
+	u.replace(u.light, current)
+	first.awaitPrimary()
+	checkLightHost(t, second, u.light)
+
+	// The upgraded witness votes for an upgraded host after the release has crashed.
+	u.replace(second, current)
+	u.crash(first, second)
+	u.replace(first, current)
+	u.checkFeatures()
+
+	awaitAnswer(t, target{first, exact, "lock"}, "0", command("DEL")) // repeated until the key is gone
+	if next := takeLock(t, first, "lock"); next <= u.fence {
+		t.Errorf("the lock's next holder has the token %d, want more than %d", next, u.fence)
+	}
 }
 
-// during increments the counter on each node until step returns. No command may fail.
-func (y *tally) during(nodes []*node, step func()) {
+// An upgrade is a cluster with the record of what its clients have written.
+type upgrade struct {
+	*cluster
+	ledgers []*ledger
+	fence   int64 // the fencing token of a lock that is held in the exact region
+
+	mu      sync.Mutex // guards numbers
+	numbers []int64    // the results of INCR
+}
+
+func startUpgrade(t *testing.T, old build) *upgrade {
+	u := &upgrade{cluster: startCluster(t, old)}
+	all := slices.Concat(samples, databaseSamples)
+	u.ledgers = []*ledger{newLedger(t, database0, all), newLedger(t, database1, all), newLedger(t, sessions, samples), newLedger(t, exact, samples)}
+	for _, l := range u.ledgers {
+		l.write(u.hosts[1])
+	}
+	u.fence = takeLock(t, u.hosts[0], "lock")
+	return u
+}
+
+// replace restarts a node with a build, while the other hosts' clients write.
+func (u *upgrade) replace(n *node, b build) {
+	u.t.Helper()
+	u.t.Logf("restarting %s with %s", n, b.name)
+	others := slices.DeleteFunc(slices.Clone(u.hosts), func(other *node) bool { return other == n })
+	n.checkNothingRefused()
+	u.countDuring(others, func() {
+		u.ledgers[0].during(others, n.Stop)
+		for _, l := range u.ledgers {
+			l.create(others[0]) // the restarted node has to catch up
+		}
+		n.start(b)
+		u.ledgers[0].during(others, u.awaitHealth)
+	})
+	u.checkData()
+}
+
+// crash kills the primary while the replica's clients write, and starts it again after the failover.
+func (u *upgrade) crash(primary, replica *node) {
+	u.t.Helper()
+	u.t.Logf("killing %s", primary)
+	primary.awaitPrimary()
+	primary.checkNothingRefused()
+	u.countDuring([]*node{replica}, func() {
+		primary.Kill()
+		replica.awaitPrimary()
+		u.ledgers[0].check(replica)
+		u.ledgers[0].write(replica)
+		primary.start(primary.build)
+		u.awaitHealth()
+	})
+	u.checkData()
+}
+
+// countDuring increments a counter on each node until step returns. No command may fail.
+func (u *upgrade) countDuring(nodes []*node, step func()) {
 	var over atomic.Bool
 	var counting sync.WaitGroup
 	defer counting.Wait()
@@ -32,108 +127,55 @@ func (y *tally) during(nodes []*node, step func()) {
 		counting.Go(func() {
 			for last := false; !last; {
 				last = over.Load()
-				number, err := n.resp[database0.name].Incr(n.T.Context(), counterKey).Result()
+				number, err := n.resp[database0].Incr(u.t.Context(), "counter").Result()
 				if err != nil {
-					n.T.Errorf("%s, INCR: %v", n, err)
+					u.t.Errorf("%s, INCR: %v", n, err)
 					return
 				}
-				y.mu.Lock()
-				y.numbers = append(y.numbers, number)
-				y.mu.Unlock()
+				u.mu.Lock()
+				u.numbers = append(u.numbers, number)
+				u.mu.Unlock()
 			}
 		})
 	}
 	step()
 }
 
-// check verifies that INCR returned each number exactly once, and that all nodes have the final value.
-func (y *tally) check(c *cluster) {
-	c.t.Helper()
-	slices.Sort(y.numbers)
-	for i, number := range y.numbers {
+// checkData checks that INCR has returned each number once, and that both hosts have all acknowledged writes.
+func (u *upgrade) checkData() {
+	u.t.Helper()
+	slices.Sort(u.numbers)
+	for i, number := range u.numbers {
 		if number != int64(i+1) {
-			c.t.Fatalf("increment %d has given %d", i+1, number)
+			u.t.Fatalf("increment %d has returned %d", i+1, number)
 		}
 	}
-	for _, n := range c.nodes {
-		awaitAnswer(c.t, target{n, database0.name, counterKey}, fmt.Sprint(len(y.numbers)), command("GET"))
+	for _, l := range u.ledgers {
+		l.await(u.hosts...)
 	}
-}
-
-// awaitView waits until each node lists all hosts.
-func (c *cluster) awaitView() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		lab.Eventually(c.t, lab.MaxWait, func() error {
-			st, err := n.HTTP.Status(c.t.Context())
-			if err == nil && (st.Order.View == 0 || len(st.Order.Hosts) != len(c.nodes)) {
-				return fmt.Errorf("%s has %+v", n, *st.Order)
-			}
-			return err
-		})
-	}
-	c.awaitMesh()
-}
-
-func TestDefaultUpgrade(t *testing.T) {
-	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
-		for _, turns := range lab.Count([][]int{{0, 1}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
-			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
-		}
-	})
-}
-
-func upgradeInTurn(t *testing.T, p pair, turns []int) {
-	c := newDefaultCluster(t, slices.Repeat([]build{p.old}, len(turns))...)
-	ledgers := databaseLedgers(t, p)
-	for _, l := range ledgers {
-		l.write(c.nodes[1])
-	}
-	var counted tally
-	replace := func(i int, b build) {
-		counted.during(slices.Delete(slices.Clone(c.nodes), i, i+1), func() {
-			c.nodes[i].Stop()
-			c.nodes[i].start(b)
-			c.awaitView()
-		})
-		counted.check(c)
-	}
-	last := len(turns) - 1
-	for _, i := range turns[:last] {
-		replace(i, p.current)
-	}
-	replace(turns[0], p.old)
-	replace(turns[0], p.current)
-	replace(turns[last], p.current)
-	for _, n := range c.nodes {
-		n.checkFiles(ledgers)
+	for _, n := range u.hosts {
+		awaitAnswer(u.t, target{n, database0, "counter"}, fmt.Sprint(len(u.numbers)), command("GET"))
+		awaitAnswer(u.t, target{n, exact, "lock"}, fmt.Sprint("0 | ", u.fence), command("SETNX", "rival"), command("LATERAL.FENCE", "owner"))
+		// Without --repair, this fails if the builds compute different checksums of the same data.
+		n.awaitOutput("2 of 2 equal", "verify", database0)
 		n.checkNothingRefused()
 	}
 }
 
-func TestLateRelease(t *testing.T) {
-	eachReleaseWithout(t, release.Invitations, release.Views, func(t *testing.T, p pair) {
-		c := newDefaultCluster(t, p.current, p.current)
-		c.awaitView()
-		late, staying := c.nodes[0], c.nodes[1]
-		var counted tally
-		counted.during(c.nodes, func() {})
-		late.Stop()
-		late.start(p.old)
-		for _, name := range late.upgradePath() {
-			late.awaitFailure("ready", name)
+// checkFeatures uses all features from each of the two hosts.
+func (u *upgrade) checkFeatures() {
+	u.t.Helper()
+	u.awaitHealth()
+	for i, from := range u.hosts {
+		to := u.hosts[1-i]
+		for _, l := range u.ledgers {
+			l.write(from)
+			l.await(to)
 		}
-		staying.awaitTooOld(late)
-		counted.during(c.nodes[1:], func() {})
-		for _, name := range []string{"GET", "INCR"} {
-			reply, err := late.resp[database0.name].Do(t.Context(), name, counterKey).Result()
-			if !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
-				t.Errorf("%s answers %s with %v, %v, want LOADING", late, name, reply, err)
-			}
-		}
-		late.Stop()
-		late.start(p.current)
-		c.awaitView()
-		counted.check(c)
-	})
+		checkDatabases(u.t, from, to)
+		checkLightHost(u.t, from, u.light)
+		checkCacheRegions(u.t, from, to)
+	}
+	u.countDuring(append(slices.Clone(u.hosts), u.light), func() { u.ledgers[1].during(u.hosts, func() {}) })
+	u.checkData()
 }

@@ -5,10 +5,9 @@
 //
 //	LATERAL_FULL=1 go test -tags ci -v ./test/soak -seed 4 -duration 1h -timeout 2h
 //
-// The test boots machines that each run their own systemd, installs the package of the latest
-// release, and forms a cluster of two hosts and a witness. The cluster uses a password, keyspace
-// notifications and regular backups, and holds a full cache in addition to job queues. The machines
-// are upgraded one at a time to the working tree's package, and then a light host joins. On each
+// The test boots machines that each run their own systemd, installs the working tree's package, and
+// forms a cluster of two hosts, a witness and a light host. The cluster uses a password, keyspace
+// notifications and regular backups, and holds a full cache in addition to job queues. On each
 // host that serves clients, PHP increments counters in locked sessions, Sidekiq and BullMQ run
 // jobs, and other clients race for counters and locks, use the cache and subscribe to channels.
 //
@@ -31,6 +30,6 @@
 //     file descriptors do not keep growing.
 //
 // The run stops at the first failure. The flag -artifacts keeps the machines' journals and the
-// applications' logs. If LATERAL_MUTANT names a rule of package mutant, the upgrade installs a
+// applications' logs. If LATERAL_MUTANT names a rule of package mutant, the machines run a
 // program with that rule switched off, and the run should fail.
 package soak

@@ -20,7 +20,7 @@ const dataDir = "/var/lib/lateral/lateral/lateral.data"
 func faults() []step {
 	voters := []role{full, witness}
 	return []step{
-		{name: "stop", run: (*soak).stop, ends: itself, early: true},
+		{name: "stop", run: (*soak).stop, ends: itself},
 		{name: "crash", run: (*soak).crash, ends: itself},
 		{name: "crash under writes", run: (*soak).crashUnderWrites, on: []role{full}, ends: itself},
 		{name: "power failure", run: (*soak).powerFailure, ends: itself},
@@ -46,24 +46,11 @@ func (s *soak) fail(h *host, wait time.Duration) {
 	s.traffic.jobs.expectLostAnswers()
 }
 
-// failSilently tells the checkers that h is about to stop responding to all other hosts. The latest release has longer
-// leases.
-func (s *soak) failSilently(h *host) {
-	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
-		s.fail(h, afterSilence)
-		return
-	}
-	s.fail(h, calmWait)
-}
-
 // checkSurvivors checks that the other hosts report an unavailable host and keep serving, then runs an
 // operator task on one of them.
 func (s *soak) checkSurvivors(away *host) {
 	s.awaitBlame(away)
 	s.awaitProgress()
-	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
-		return // tasks may need features that the release lacks
-	}
 	all := chores()
 	chore, h := all[s.rnd.IntN(len(all))], s.otherCopy(away)
 	s.logf("  meanwhile: %s, on %s", chore.name, h.Name)
@@ -118,7 +105,7 @@ func (s *soak) crashUnderWrites(h *host) {
 }
 
 func (s *soak) powerOff(h *host) {
-	s.failSilently(h)
+	s.fail(h, calmWait)
 	h.life.ends()
 	h.PowerOff()
 }
@@ -133,7 +120,7 @@ func (s *soak) powerFailure(h *host) {
 // pause suspends a service with SIGSTOP, as if its whole machine were paused. It disables systemd's
 // watchdog, which would restart the service during a long task.
 func (s *soak) pause(h *host) {
-	s.failSilently(h)
+	s.fail(h, calmWait)
 	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
 	s.checkSurvivors(h)
 	s.repair()
@@ -146,7 +133,7 @@ func (s *soak) heal() {
 }
 
 func (s *soak) cut(h *host) {
-	s.failSilently(h)
+	s.fail(h, calmWait)
 	s.Isolate(h.Host)
 	s.checkSurvivors(h)
 	s.awaitProblem([]*host{h}, h)
@@ -156,7 +143,7 @@ func (s *soak) cut(h *host) {
 // longCut partitions a host until its clients get LOADING, and for longer than the takeover delay of a
 // cluster without a witness.
 func (s *soak) longCut(h *host) {
-	s.failSilently(h)
+	s.fail(h, calmWait)
 	s.Isolate(h.Host)
 	s.awaitBlame(h)
 	time.Sleep(38 * time.Second)
@@ -173,7 +160,7 @@ func (s *soak) mute(h *host) {
 }
 
 func (s *soak) reject(h *host) {
-	s.failSilently(h)
+	s.fail(h, calmWait)
 	s.Reject(h.Host)
 	s.checkSurvivors(h)
 	s.heal()

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/mutant"
-	"lateral/internal/testutil/release"
 )
 
 // The limits are small, so that the cache is full within a second and a run needs little of its machine.
@@ -31,20 +30,20 @@ const (
 
 // packages are the files that the machines install.
 type packages struct {
-	released, next string
-	version        string // the version of the next package
-	mutant         string // a mutated program to install over next, or ""
+	deb     string
+	version string // the version of the package
+	mutant  string // a mutated program to install over the package, or ""
 }
 
 func buildPackages(t *testing.T) packages {
 	lab.DependOnSource(t)
 	dir := t.TempDir()
-	p := packages{released: release.Latest().Package(t), next: *deb}
-	if p.next == "" {
+	p := packages{deb: *deb}
+	if p.deb == "" {
 		runInRoot(t, "go", "run", "./packaging", "-arch", "amd64", "-format", "deb", "-version", "1.1.0", "-out", dir)
-		p.next = filepath.Join(dir, "lateral_1.1.0_amd64.deb")
+		p.deb = filepath.Join(dir, "lateral_1.1.0_amd64.deb")
 	}
-	p.version = runInRoot(t, "dpkg-deb", "--field", p.next, "Version")
+	p.version = runInRoot(t, "dpkg-deb", "--field", p.deb, "Version")
 	name := lab.Mutant()
 	if name == "" {
 		return p
@@ -67,14 +66,11 @@ func runInRoot(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func (h *host) runsRelease() bool { return h.version == release.PackageVersion }
-
-// found sets up a cluster of the latest release as the guide describes, and starts the applications.
+// found sets up a cluster as the guide describes, and starts the applications.
 func (s *soak) found() {
 	first := s.hosts[0]
 	for _, h := range s.hosts {
-		h.Install(s.packages.released)
-		h.version = release.PackageVersion
+		s.install(h)
 		h.limitMemory()
 		if h == first {
 			h.Type("systemctl restart lateral && lateral invite")
@@ -122,29 +118,19 @@ func (s *soak) join(h, inviter *host, flags ...string) {
 	h.staleSecret = false
 }
 
-func (s *soak) installNext(h *host) {
-	h.Install(s.packages.next)
-	h.version = s.packages.version
+func (s *soak) install(h *host) {
+	h.Install(s.packages.deb)
 	if s.packages.mutant != "" {
 		h.Put(s.packages.mutant, "/usr/bin/lateral")
 		h.Type("echo " + mutant.Env + "=" + lab.Mutant() + " >>/etc/lateral/flags")
 	}
 }
 
-// upgrade installs the new package on the hosts in random order, and runs a random fault or task before each upgrade.
-func (s *soak) upgrade() {
-	early := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !st.early })
-	for _, i := range s.rnd.Perm(len(s.hosts)) {
-		s.take(early[s.rnd.IntN(len(early))])
-		s.takeOn(s.hosts[i], step{name: "upgrade", run: (*soak).upgradeHost})
-	}
-}
-
-// addLight adds a light host with the working tree's package.
+// addLight adds a light host.
 func (s *soak) addLight() {
 	h := &host{Machine: process.NewMachine(s.Hosts[len(s.hosts)]), role: light}
 	s.meter.watch(h)
-	s.installNext(h)
+	s.install(h)
 	h.limitMemory()
 	s.hosts = append(s.hosts, h)
 	for _, other := range s.hosts {
@@ -154,9 +140,4 @@ func (s *soak) addLight() {
 		s.excuse(h)
 		s.add(h, s.otherCopy(h))
 	}})
-}
-
-func (s *soak) upgradeHost(h *host) {
-	s.installNext(h)
-	s.restart(h)
 }

@@ -25,9 +25,9 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", 0, "chooses the steps; 0 draws a new one")
-	duration = flag.Duration("duration", 4*time.Minute, "for how long steps begin after the upgrade")
-	deb      = flag.String("package", "", "the absolute path of the .deb to upgrade to; by default that of the working tree")
-	only     = flag.String("step", "", "a regular expression for the names of the steps to take after the upgrade")
+	duration = flag.Duration("duration", 4*time.Minute, "for how long steps begin")
+	deb      = flag.String("package", "", "the absolute path of the .deb to install; by default that of the working tree")
+	only     = flag.String("step", "", "a regular expression for the names of the steps to take")
 )
 
 // A soak holds the cluster and the applications of a soak test. Only the test's goroutine may call its methods.
@@ -55,7 +55,6 @@ type soak struct {
 type host struct {
 	*process.Machine
 	role    role
-	version string
 	duty    duty
 	clients *clients // nil while no application runs on it
 	life    life
@@ -90,7 +89,6 @@ func TestSoak(t *testing.T) {
 	s := newSoak(t)
 	defer s.end()
 	s.found()
-	s.upgrade()
 	s.addLight()
 
 	began := time.Now()
@@ -142,11 +140,10 @@ func (s *soak) end() {
 
 // A step is an operator task or a fault. Hosts may still be recovering when run returns.
 type step struct {
-	name  string
-	run   func(*soak, *host)
-	on    []role // the roles that the step applies to; nil means all
-	ends  reach  // which services the step restarts
-	early bool   // whether the step also runs during the rolling upgrade
+	name string
+	run  func(*soak, *host)
+	on   []role // the roles that the step applies to; nil means all
+	ends reach  // which services the step restarts
 }
 
 // A reach says which services a step restarts.

@@ -93,7 +93,7 @@ func (s *soak) findPrimary() error {
 func (s *soak) checkHealthy(st web.ClusterStatus) error {
 	var want []listing
 	for _, h := range s.hosts {
-		want = append(want, listing{h.Name, s.roleOf(h), "ready", h.version})
+		want = append(want, listing{h.Name, s.roleOf(h), "ready", s.packages.version})
 	}
 	switch {
 	case slices.ContainsFunc(st.Hosts, func(h health.Host) bool { return h.Light != nil && !h.Light.Leased }):

@@ -35,13 +35,13 @@ func tasks() []step {
 func chores() []step {
 	copies := []role{full}
 	return []step{
-		{name: "change a setting", run: (*soak).changeSetting, on: copies, early: true},
+		{name: "change a setting", run: (*soak).changeSetting, on: copies},
 		{name: "sync every write", run: (*soak).syncWrites, on: copies},
-		{name: "add a password", run: (*soak).addPassword, on: copies, early: true},
+		{name: "add a password", run: (*soak).addPassword, on: copies},
 		{name: "rotate the secret", run: (*soak).rotate, on: copies},
 		{name: "fill all memory", run: (*soak).fillMemory, on: copies},
-		{name: "undo a FLUSHDB", run: (*soak).undoFlush, on: copies, early: true},
-		{name: "restore one database from a backup", run: (*soak).restoreCatalogue, on: copies, early: true},
+		{name: "undo a FLUSHDB", run: (*soak).undoFlush, on: copies},
+		{name: "restore one database from a backup", run: (*soak).restoreCatalogue, on: copies},
 		{name: "import from Redis", run: (*soak).importRedis, on: copies},
 	}
 }
@@ -288,7 +288,7 @@ func (s *soak) replace(h *host) {
 func (s *soak) reinstall(h *host) {
 	h.EraseDisk()
 	h.PowerOn()
-	s.installNext(h)
+	s.install(h)
 	h.limitMemory()
 }
 

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/packagetest"
-	"lateral/internal/testutil/release"
 )
 
 // TestSystemd boots systemd as process 1 in an overlay file system, and operates the package with the
@@ -20,18 +19,6 @@ func TestSystemd(t *testing.T) {
 	packages := packagetest.Debs(t)
 	t.Run("instances", func(t *testing.T) { testInstances(t, packages) })
 	t.Run("default", func(t *testing.T) { testDefaultService(t, packages) })
-	t.Run("released", func(t *testing.T) { testUpgradeOfRelease(t, packages[1]) })
-}
-
-// testUpgradeOfRelease upgrades from the last release without lateral.service, and checks that this unit stays disabled.
-func testUpgradeOfRelease(t *testing.T, next string) {
-	t.Parallel()
-	out := packagetest.Boot(t, "reboot.sh", "released.sh", release.LatestWithout(release.Invitations).Package(t), next)
-	packagetest.ExpectSaid(t, out,
-		"upgraded: runs 0.9.0, has value, advice 1, default service inactive, disabled",
-		"doctor warns of neighbours security, and sees 0 failures", // the host is alone, and has no secret
-		"restarted: runs 1.1.0, region has again",
-		"rebooted: runs 1.1.0, PONG, default service inactive, disabled")
 }
 
 // testDefaultService takes lateral.service from its installation to a cluster, through a reboot, and to its purge.

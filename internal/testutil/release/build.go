@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
 	"testing"
 
@@ -21,16 +20,9 @@ var buildMu sync.Mutex
 // Source returns a directory with the release's source tree. The directory is cached between runs
 // and must not be modified. The test is skipped if git is missing or the clone does not contain the
 // commit.
-//
-// For releases other than the latest, the test is also skipped unless LATERAL_EXHAUSTIVE is set.
-// Program and Package build from this directory, so the checks that run for each commit never build
-// an older release.
 func (r Release) Source(t testing.TB) string {
 	t.Helper()
 	lab.Long(t)
-	if r != Latest() {
-		lab.Heavy(t)
-	}
 	return r.cachedPath(t, "source", func(dir string) {
 		r.needHistory(t)
 		archive := dir + ".tar"
@@ -54,33 +46,6 @@ func (r Release) Program(t testing.TB) string {
 		// not the release.
 		run(t, source, "go", "build", "-buildvcs=false", "-ldflags", "-X lateral.Version="+r.Name, "-o", program, "./cmd/lateral")
 	})
-}
-
-// PackageVersion is the version of the .deb that Package builds, and of the binary inside it.
-const PackageVersion = "0.9.0"
-
-// Package returns the path of the release's .deb. It is built by the release's own packaging
-// command, so it contains that release's systemd units and maintainer scripts.
-func (r Release) Package(t testing.TB) string {
-	t.Helper()
-	source := r.Source(t)
-	dist := r.cachedPath(t, "dist", func(dir string) {
-		run(t, source, "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
-			"-arch", "amd64", "-format", "deb", "-version", PackageVersion, "-out", dir)
-	})
-	return filepath.Join(dist, "lateral_"+PackageVersion+"_amd64.deb")
-}
-
-// licenceOverlay returns a build overlay that lets a release's packaging command find Go's licence
-// wherever Go is installed. Without the overlay, the command works only if the path of GOROOT sorts
-// before the module cache.
-func licenceOverlay(t testing.TB, source string) string {
-	original := filepath.Join(source, "packaging", "licences.go")
-	text, err := os.ReadFile(original)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return lab.Overlay(t, t.TempDir(), map[string]string{original: strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)})
 }
 
 // cachedPath returns the path of a cached file or directory of the release. If it does not exist
