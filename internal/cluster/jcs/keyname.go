@@ -129,3 +129,14 @@ func streamClass(stream string) string {
 	n := int(binary.BigEndian.Uint16([]byte(stream[6:head])))
 	return stream[head:min(head+n, len(stream))]
 }
+
+// KeyAsWritten converts a Java key to the cache key under which releases up to 173fc03f stored it.
+// Those releases serialized a key object as it was received, including its back references, whereas
+// KeyOf uses a canonical form. If v refers to an entire JCS group, whole is true and key is the
+// group's name.
+func KeyAsWritten(v javaser.Value) (key string, whole bool, err error) {
+	return keyOf(v, func(object javaser.Value) (string, error) {
+		stream, err := javaser.Encode(object)
+		return string(stream), err
+	})
+}

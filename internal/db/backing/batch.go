@@ -104,7 +104,7 @@ func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 		if err != nil {
 			return err
 		}
-		commands = append(commands, w.persistCommand(it.change.name), store, masters.Command{"HKEYS", it.change.name})
+		commands = append(commands, persistCommand(it.change.name), store, masters.Command{"HKEYS", it.change.name})
 	}
 	// Valkey must not receive a write that a failover of the primary could still undo.
 	if len(b.items) > 0 {
@@ -126,7 +126,6 @@ func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 	// batch.
 	for i := range b.items {
 		it, at := &b.items[i], first+commandsPerKey*i
-		w.notePersistResult(commands[at], replies[at].Err)
 		l.noteScriptResult(commands[at+1], replies[at+1].Err)
 		fields := replies[at+2].Strings()
 		it.err = masters.FirstError(replies[at : at+commandsPerKey])
@@ -247,3 +246,7 @@ func (w *writer) finishBatch(l *lane, b *writeBatch, began time.Time, err error)
 		sleep.Wake(w.checkpointDue)
 	}
 }
+
+// persistCommand returns a command that removes the TTL of a hash in Valkey. The hashes that releases
+// up to 173fc03f have stored have a TTL, and would take the new version with them when they expire.
+func persistCommand(name string) masters.Command { return masters.Command{"PERSIST", name} }

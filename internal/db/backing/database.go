@@ -38,7 +38,8 @@ type Database struct {
 	pins    Pins
 	floors  floors
 	counts  tierCounters
-	old     oldChanges
+	orphans orphans
+	notes   noteReader
 	damaged atomic.Bool // the files have lost records; see NoteDamage
 
 	// The primary's writer maintains these fields.
@@ -83,7 +84,8 @@ func (d *Database) Release() {
 func (d *Database) Reset() {
 	d.dropReaders()
 	d.floors.forget(nil)
-	d.old.reset()
+	d.notes.begun = false
+	d.orphans.dropStored(nil)
 	d.damaged.Store(false)
 	d.table.SetTierPosition(new(store.Position))
 	d.tier.watermarks.Store(new(watermarks))
@@ -114,7 +116,6 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 		return
 	}
 	time := changelog.TimeOf(&e)
-	d.old.newest.Raise(time)
 	if removesMany(op, e.Key) {
 		d.noteFloor(op, &e)
 		e.Key = ""

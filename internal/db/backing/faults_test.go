@@ -217,10 +217,10 @@ func TestMasterThatIsDownFailsOnlyItsKeys(t *testing.T) {
 	})
 }
 
-func TestMovingSlotWithTheReleasedACL(t *testing.T) {
+func TestMovingSlotWithoutAsking(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		conn := r.Client(2)
-		r.valkey.Deny("asking", "info", "persist")
+		r.valkey.Deny("asking", "info")
 		r.valkey.Reshard("{moving}", sync.OnceFunc(func() {
 			conn.Run("SET {moving} v")
 			other := r.keysAt((r.valkey.MasterOf("{moving}")+1)%3, 1)[0]
@@ -229,7 +229,7 @@ func TestMovingSlotWithTheReleasedACL(t *testing.T) {
 		}))
 		time.Sleep(15 * time.Second)
 		r.expectValues("{moving}", "v")
-		r.expectProblems(1, "lacks +asking +info +persist")
+		r.expectProblems(1, "lacks +asking +info")
 	})
 }
 

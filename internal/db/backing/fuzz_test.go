@@ -28,7 +28,7 @@ func FuzzSetting(f *testing.F) {
 }
 
 func FuzzRequest(f *testing.F) {
-	for _, r := range []backing.Request{onRequest("h:1"), onRequest("h"), offRequest, {Action: backing.Sync, Region: "A"}, {Action: backing.Confirm}} {
+	for _, r := range []backing.Request{onRequest("h:1"), onRequest("h"), offRequest, {Action: backing.Sync, Region: "A"}} {
 		text, _ := json.Marshal(r)
 		f.Add(text)
 	}

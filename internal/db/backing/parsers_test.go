@@ -26,7 +26,7 @@ type noteSink []string
 func (s *noteSink) Append(_ byte, c cache.Change) { *s = append(*s, c.Element.Value.Bytes) }
 
 func readOrphan(notes []string) (c *cache.Change, err error) {
-	var old oldChanges
+	var old noteReader
 	for _, text := range notes {
 		c, err = old.readPart(&valuecodec.Reader{Rest: text[1:]})
 	}

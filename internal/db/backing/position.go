@@ -51,11 +51,6 @@ type note struct {
 	AllFloors bool     `json:"all_floors,omitempty"`
 }
 
-// positionNote is the first byte of an encoded value of type note, and precedes its JSON. The
-// number is stored on disk. Lower numbers identify the records of an earlier release; see
-// compat.go.
-const positionNote = 4
-
 // A checkpoint records which changes Valkey had at one moment. For each database it holds the
 // position (the time up to which Valkey has all changes), and for each master the watermark (the
 // timestamp of its last replicated batch).
@@ -217,7 +212,7 @@ func (d *Database) setPosition(p *store.Position) {
 	d.tier.c.Observe(p.Time)
 	d.db.LogWholeUpTo(p.Time)
 	d.table.UpdateTierPosition(p)
-	d.old.dropStored(p)
+	d.orphans.dropStored(p)
 }
 
 // note encodes the database's position (the time up to which Valkey has all changes) for the log
@@ -240,13 +235,8 @@ func parseNote(text string) (n note, err error) {
 	return n, nil
 }
 
-// readNote applies a record that says up to which time Valkey has the database's changes. The
-// record comes from the log, the files or a full sync.
-func (d *Database) readNote(text string) error {
-	body, isPosition := strings.CutPrefix(text, string(rune(positionNote)))
-	if !isPosition {
-		return d.readOldNote(text)
-	}
+// readPosition applies a note that says up to which time Valkey has the database's changes.
+func (d *Database) readPosition(body string) error {
 	n, err := parseNote(body)
 	if err != nil {
 		return err
@@ -256,7 +246,6 @@ func (d *Database) readNote(text string) error {
 		p.Except[key] = true
 	}
 	d.setPosition(p)
-	d.old.begun = false
 	if n.Watermarks.At >= d.tier.watermarks.Load().At {
 		d.tier.watermarks.Store(&n.Watermarks)
 		d.tier.link.Load().followEpochs(&n.Watermarks)
@@ -274,7 +263,7 @@ func (d *Database) readNote(text string) error {
 }
 
 // appendNote writes the tier's bookkeeping text to the journal. It uses a journal.Touched record
-// without a key, which older builds ignore. The sink may be nil.
+// without a key. The sink may be nil.
 func appendNote(to journal.Sink, text string) {
 	if to != nil {
 		to.Append(journal.Touched, cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: text}}})
@@ -313,7 +302,7 @@ func (d *Database) Export(to journal.Output) error {
 		appendNote(to, d.note())
 	}
 	to.End()
-	d.old.export(to)
+	d.orphans.export(to)
 	return to.Flush()
 }
 
@@ -321,7 +310,7 @@ func (d *Database) Export(to journal.Output) error {
 // the record.
 func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	switch e := &c.Element; {
-	// Ignore a change recorded by release 173fc03f, which may belong to an earlier tier.
+	// Ignore an orphan, which may belong to an earlier tier.
 	case stage == Copying && e.Key == "" && strings.HasPrefix(e.Value.Bytes, string(rune(changeNote))):
 		return nil
 	case kind == journal.Touched && e.Key == "":
@@ -329,8 +318,8 @@ func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	case kind == journal.Range:
 		d.noteFloor(c.Op, e)
 	}
-	d.old.begun = d.old.begun && stage != Copying
-	d.restoreOld(kind, c)
+	d.notes.begun = d.notes.begun && stage != Copying
+	d.keepEvicted(kind, c)
 	return nil
 }
 

@@ -52,7 +52,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 // Look returns the newest version of a key, even if it is expired or removed. unwritten means that
 // Valkey may not have that version yet.
 func (d *Database) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, unwritten bool, err error) {
-	orphans := d.old.orphansOf(key)
+	orphans := d.orphans.of(key)
 	e, unwritten = d.tier.currentWriter().lookUp(d.nameOf(key))
 	if unwritten {
 		return e, d.stateOf(&e), true, nil

@@ -21,7 +21,6 @@ const (
 	TurnOff   Action = "off"
 	Accept    Action = "accept"    // switches to the reported masters, although their epochs are lower
 	Sync      Action = "sync"      // runs Database.Sync for one database
-	Confirm   Action = "confirm"   // runs Database.Confirm for one database
 	Recompare Action = "recompare" // a replica has written back keys that Valkey had lost
 )
 
@@ -37,7 +36,7 @@ type Request struct {
 	// TurnOff, it allows keys to be discarded; see Setting.Forced.
 	Force bool `json:"force,omitempty"`
 
-	// These fields apply to Sync, Confirm and Recompare.
+	// These fields apply to Sync and Recompare.
 	Region string `json:"region,omitempty"`
 }
 
@@ -47,7 +46,7 @@ func ParseRequest(text []byte) (r Request, err error) {
 		return r, err
 	}
 	switch {
-	case r.Action == Show, r.Action == TurnOff, r.Action == Accept, r.Action == Sync, r.Action == Confirm, r.Action == Recompare:
+	case r.Action == Show, r.Action == TurnOff, r.Action == Accept, r.Action == Sync, r.Action == Recompare:
 		return r, nil
 	case r.Action != TurnOn:
 		return r, fmt.Errorf("the action %.40q is unknown", r.Action)

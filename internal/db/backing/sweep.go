@@ -114,7 +114,7 @@ func (w *writer) appendSweep(commands []masters.Command, d *Database, key string
 	age := time.Duration(now-max(top.Stamp.UnixMilli(), top.Accessed)) * time.Millisecond
 	expired := top.Attr != nil && top.Attr.Expired(top.Stamp.UnixMilli(), top.Accessed, now-expiryGrace.Milliseconds())
 	switch {
-	case top.field == "", d.old.orphansOf(key) != nil:
+	case top.field == "", d.orphans.of(key) != nil:
 	case d.floors.get().Covers(&top.Element), expired && age > maxLateness, top.State == cache.Tombstone && age > keptRemoved:
 		others = append(others, top.field)
 	case expired && len(others) == 0 && !strings.HasSuffix(top.field, emptied):

@@ -60,7 +60,7 @@ func (w *writer) upload(ctx context.Context, l *lane, b *writeBatch) error {
 		if err != nil {
 			return err
 		}
-		commands = append(commands, w.persistCommand(b.items[i].change.name), store)
+		commands = append(commands, persistCommand(b.items[i].change.name), store)
 	}
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
@@ -68,7 +68,6 @@ func (w *writer) upload(ctx context.Context, l *lane, b *writeBatch) error {
 	b.sent = time.Now()
 	replies := w.Upload(ctx, b.addr, commands...)
 	for i := range b.items {
-		w.notePersistResult(commands[2*i], replies[2*i].Err)
 		l.noteScriptResult(commands[2*i+1], replies[2*i+1].Err)
 		b.items[i].err = masters.FirstError(replies[2*i : 2*i+2])
 	}

@@ -206,7 +206,6 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 	}
 	if withTrial {
 		denied = w.Denied(ctx, addr, info)
-		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
 		l.lacksEval.Store(slices.Contains(denied, "+eval"))
 	}
 	evicts := info.CheckPolicy(addr)

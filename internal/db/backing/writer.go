@@ -29,8 +29,7 @@ type writer struct {
 	ended <-chan struct{}
 	// pass identifies the current scan of memory and comparison with Valkey. It is replaced when
 	// Valkey may have lost writes, which makes both run again for each database.
-	pass         atomic.Pointer[scanPass]
-	lacksPersist atomic.Bool // the ACL forbids PERSIST; see persistCommand
+	pass atomic.Pointer[scanPass]
 
 	// These channels wake the writer's goroutines. Each has capacity 1.
 	rerouteDue, scanDue, compareDue, sweepDue, checkpointDue, checkpointUrgent chan struct{}

@@ -57,6 +57,10 @@ type membership struct {
 	Since       time.Time `json:"since,omitzero"`
 }
 
+// predatesViews reports whether the record is in the format of release c582e3b, and belongs to a
+// member of a cluster. That format has no view, so the members found their first view.
+func (m membership) predatesViews() bool { return m.Met && !m.Views }
+
 // inheritLineage records that the data directory continues the data that was describes, perhaps under
 // a new cluster name.
 func (m *membership) inheritLineage(was *membership) {

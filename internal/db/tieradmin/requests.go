@@ -83,8 +83,6 @@ func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *local
 		return t.acceptMasters(ctx)
 	case backing.Sync:
 		return syncTier(ctx, m, (*backing.Database).Sync)
-	case backing.Confirm:
-		return syncTier(ctx, m, (*backing.Database).Confirm)
 	case backing.Recompare:
 		return syncTier(ctx, m, (*backing.Database).Recompare)
 	}

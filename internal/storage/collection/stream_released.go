@@ -35,3 +35,15 @@ func (c *Collection) NextReleasedPosition(group string) int64 {
 	}
 	return 1
 }
+
+// ReleasedOwnerAsConsumer returns ReleasedOwner as a consumer of a group, for checksums. A stream that
+// release a7161a0a has imported stores that consumer. Otherwise it is derived from the first released entry.
+func (c *Collection) ReleasedOwnerAsConsumer(group string) (_ Consumer, listed bool) {
+	if value, stored := c.Get(string(consumerName(nil, group, ReleasedOwner))); stored {
+		return parseConsumer(ReleasedOwner, value), true
+	}
+	for p := range c.PendingOf(group, ReleasedOwner).All() {
+		return Consumer{Name: ReleasedOwner, Seen: p.Delivered, Active: p.Delivered}, true
+	}
+	return Consumer{}, false
+}

@@ -17,16 +17,16 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/vfs"
 )
 
-// Version is the latest version of the file format. It adds effects: records that describe an edit
-// instead of the whole new value. Files are written as firstVersion, which release c582e3b can
-// read, until version 2 is needed.
+// The versions of the file format. One reader serves both. New files always get Version, and a
+// snapshot replaces files of an older version as soon as they have been loaded.
 const (
-	Version      = 2
+	// firstVersion was written by releases c582e3b to 5c49f551, until a file needed version 2.
 	firstVersion = 1
+	// Version adds effects: records that describe an edit instead of the whole new value.
+	Version = 2
 )
 
 const (
@@ -63,12 +63,12 @@ type file struct {
 	advanced func()
 }
 
-func createFile(fsys vfs.FS, path string, version uint32, follows int64) (*file, error) {
+func createFile(fsys vfs.FS, path string, follows int64) (*file, error) {
 	opened, err := fsys.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return nil, err
 	}
-	f := &file{File: opened, path: path, salt: rand.Uint32(), version: version, follows: follows, size: fileHeaderSize}
+	f := &file{File: opened, path: path, salt: rand.Uint32(), version: Version, follows: follows, size: fileHeaderSize}
 	err = f.writeHeader()
 	if err != nil {
 		f.Close()
@@ -84,21 +84,6 @@ func (f *file) writeHeader() error {
 	b = binary.BigEndian.AppendUint64(b, uint64(f.follows))
 	_, err := f.WriteAt(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
 	return err
-}
-
-// version returns the format version for new files.
-func (q *queue) version() uint32 {
-	if q.effects.Load() {
-		return Version
-	}
-	return firstVersion
-}
-
-// noteRecord switches new files to format version 2 if c needs it.
-func (q *queue) noteRecord(c *cache.Change) {
-	if !q.effects.Load() && changelog.IsEffect(c) {
-		q.effects.Store(true)
-	}
 }
 
 func (f *file) readHeader() error {

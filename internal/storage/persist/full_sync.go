@@ -45,8 +45,6 @@ func (s *Store) BeginFullSync() {
 		q.saved = make(chan struct{})
 	}
 	q.fullSync, q.latest, q.barrier = inFullSync, markState{}, q.end.events
-	// the next log must use format version 2, because it may receive records that need it
-	q.effects.Store(true)
 }
 
 // EndFullSync writes a snapshot of the databases after a full sync, and waits until it is

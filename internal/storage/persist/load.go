@@ -392,7 +392,7 @@ func (l *loader) applyBlock(h *blockHead, records string) error {
 		l.NotesEnd, l.NotesClean = l.End, l.Clean
 	}
 	l.end = h.end
-	// Update the replication position. A block from an older release has none, so its records count
+	// Update the replication position. A block may have none, and its records then count
 	// as later changes. A position written after a full sync is provisional, and is valid only if
 	// this log has its own snapshot.
 	switch {

@@ -67,7 +67,7 @@ func TestNoFailedWritePreventsAStart(t *testing.T) {
 				g.write(0)
 				g.WriteOut() // the last write reaches the unsynced .tail files, but not the log
 				disk, want := g.disk, g.last
-				if _, err := createFile(disk.Mount(), dir+"/00000002.log", firstVersion, followsBreak); err != nil {
+				if _, err := createFile(disk.Mount(), dir+"/00000002.log", followsBreak); err != nil {
 					t.Fatal(err)
 				}
 				var fsys *failingFS

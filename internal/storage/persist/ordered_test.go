@@ -270,7 +270,7 @@ func FuzzTail(f *testing.F) {
 	f.Fuzz(func(t *testing.T, log, tail []byte) {
 		disk := memfs.New()
 		writeLog(disk, log)
-		file, _ := createFile(disk.Mount(), dir+"/"+tailNames[0], Version, followsBreak)
+		file, _ := createFile(disk.Mount(), dir+"/"+tailNames[0], followsBreak)
 		file.writeBlock(tail, nil)
 		loadAnything(t, disk)
 	})

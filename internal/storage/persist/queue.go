@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"lateral/internal/base/borrow"
@@ -41,8 +40,6 @@ type recordBatch struct {
 // A queue holds the encoded records that the writer has not taken yet. It is safe for concurrent
 // use.
 type queue struct {
-	effects atomic.Bool // true once new files must use format version 2
-
 	owner      cache.NodeID
 	limit      int           // Config.MaxQueue, in bytes
 	extraLimit func() int64  // Config.Spare
@@ -88,7 +85,6 @@ type queue struct {
 
 // append encodes a record into the queue. head is the record's existing encoding, or "".
 func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
-	q.noteRecord(c)
 
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -114,7 +114,7 @@ func TestHeaderOfALogIsWrittenAgain(t *testing.T) {
 		disk := memfs.New()
 		disk.Mount().MkdirAll(dir)
 		disk.SetSyncFailure(syscall.ENOSPC)
-		f, _ := createFile(disk.Mount(), dir+"/00000001.log", firstVersion, followsNoData)
+		f, _ := createFile(disk.Mount(), dir+"/00000001.log", followsNoData)
 		f.Sync() // the process is killed before it can remove the file
 		disk.Repair()
 		open(t, disk).expectKeptByReboot()

@@ -50,7 +50,6 @@ func (s *Snapshot) Region(name string) error {
 
 // Append copies a record into memory.
 func (s *Snapshot) Append(kind byte, c cache.Change) {
-	s.store.queue.noteRecord(&c)
 	s.records = changelog.Append(append(s.records, kind), &c, 0, s.store.c.Owner)
 }
 
@@ -68,13 +67,6 @@ func (s *Snapshot) writeBlock(last bool) error {
 	}
 	if len(s.records) == 0 && !last {
 		return nil
-	}
-	// upgrading the header in place is safe, because the file is not committed yet
-	if version := s.store.queue.version(); s.file.version < version {
-		s.file.version = version
-		if err := s.file.writeHeader(); err != nil {
-			return err
-		}
 	}
 	h := s.store.newHead()
 	h.last, h.regions = last, []string{s.region}
@@ -131,7 +123,7 @@ func (w *writer) isSnapshotDue() bool {
 	if time.Since(w.failedAt) < snapshotRetry {
 		return false
 	}
-	if w.log == nil || w.needsSnapshot() {
+	if w.log == nil || w.log.version < Version || w.needsSnapshot() {
 		return true
 	}
 	expected := float64(w.c.Bytes() + estimateMargin)
@@ -171,7 +163,7 @@ func (w *writer) beginSnapshot() {
 	if stage == fullSyncDone {
 		w.queue.beginSaving()
 	}
-	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), firstVersion, 0)
+	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), 0)
 	if err != nil {
 		w.snapshotFailed(err)
 		return

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +22,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
@@ -441,23 +441,32 @@ func TestFilesOfUnusedRegionAreBackedUp(t *testing.T) {
 	})
 }
 
-func TestOnlyEffectsRaiseTheVersion(t *testing.T) {
+// Files of version 1 are replaced once they have been loaded, so that no effect stays in such a file.
+func TestFirstVersionIsConverted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := filled(t).disk
-		for version, form := range []cache.Form{cache.FormBytes, changelog.FormPatch} {
-			g, value := open(t, disk), fmt.Sprint("of form ", form)
-			g.journal.Append(1, cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: value, Form: form}}})
-			g.Close()
-			var versions []int
-			for path := range disk.Files() {
-				content, _ := vfs.ReadFile(disk.Mount(), path)
-				if strings.Contains(string(content), value) {
-					versions = append(versions, int(content[11]))
-				}
+		g := open(t, memfs.New())
+		g.journal.Append(1, cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: "stored value"}}})
+		g.Close()
+		for path := range g.disk.Files() {
+			opened, _ := g.disk.Mount().OpenFile(path, os.O_RDWR)
+			if f := (&file{File: opened}); f.readHeader() == nil {
+				f.version = firstVersion
+				f.writeHeader()
 			}
-			if !slices.Equal(versions, []int{version + 1}) {
-				t.Errorf("a record %s is in files of versions %v, want [%d]", value, versions, version+1)
+		}
+		g = open(t, g.disk)
+		time.Sleep(time.Second)
+		g.Close()
+		found := false
+		for path := range g.disk.Files() {
+			content, _ := vfs.ReadFile(g.disk.Mount(), path)
+			found = found || strings.Contains(string(content), "stored value")
+			if strings.HasPrefix(string(content), fileMagic) && content[11] != Version {
+				t.Errorf("%s has version %d, want %d", path, content[11], Version)
 			}
+		}
+		if !found {
+			t.Error("the converted files lack the value")
 		}
 	})
 }
@@ -481,7 +490,7 @@ func TestLaterFormatIsLeftAlone(t *testing.T) {
 func writeLog(disk *memfs.Disk, content []byte) {
 	fsys := disk.Mount()
 	fsys.MkdirAll(dir)
-	f, _ := createFile(fsys, dir+"/00000001.log", Version, followsNoData)
+	f, _ := createFile(fsys, dir+"/00000001.log", followsNoData)
 	f.writeBlock(content, nil)
 }
 

@@ -219,7 +219,7 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 		if f.length > reclaim.Large {
 			t.store.c.FS.Remove(t.path(t.current))
 		}
-		f.file, err = createFile(t.store.c.FS, t.path(t.current), Version, followsBreak)
+		f.file, err = createFile(t.store.c.FS, t.path(t.current), followsBreak)
 		if err != nil {
 			return err
 		}

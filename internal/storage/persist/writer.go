@@ -112,24 +112,12 @@ func (w *writer) write(last bool) (all bool) {
 		}
 	}
 	b := w.nextBlock(last)
-	w.upgradeLog()
 	// Skip the write if nothing has changed, and the log already ends with an empty block.
 	if b.records.bytes == 0 && len(b.head.notes) == 0 && b.head.end == w.logEnd && w.sealed && !last {
 		return b.all
 	}
 	w.pending = b
 	return w.syncPending() && b.all
-}
-
-// upgradeLog starts a new log with format version 2 before the first record that needs it, so that
-// an earlier release rejects the files by their version. It does nothing if a snapshot is running
-// or required, because the snapshot will have the new version.
-func (w *writer) upgradeLog() {
-	_, mayRotate := w.queue.maySnapshot()
-	if w.log.version < w.queue.version() && mayRotate && w.finished == nil && w.complete == nil && !w.needsSnapshot() {
-		// if this fails, the block goes to the current log, which this release can still read
-		w.rotate()
-	}
 }
 
 // nextBlock builds the next block from the queued records and the notes that have changed.
@@ -229,7 +217,7 @@ func (w *writer) rotate() error {
 	case w.log != nil:
 		follows = w.log.size
 	}
-	next, err := createFile(w.c.FS, w.path(w.number+1, logSuffix), w.queue.version(), follows)
+	next, err := createFile(w.c.FS, w.path(w.number+1, logSuffix), follows)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ package export
 import (
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -71,4 +73,20 @@ func chainEntries(entries []rdb.StreamEntry, chain uint64) uint64 {
 		}
 	}
 	return chain
+}
+
+// listReleasedOwnerAsConsumer adds the owner of released entries to the consumers of an exported
+// stream. Hosts compare their checksums, so this rule is part of the protocol: a host that left the
+// owner out would start a full sync at every comparison.
+func listReleasedOwnerAsConsumer(exported *rdb.StreamValue, stream *collection.Collection) {
+	for i := range exported.Groups {
+		g := &exported.Groups[i]
+		owner, listed := stream.ReleasedOwnerAsConsumer(g.Name)
+		if !listed {
+			continue
+		}
+		g.Consumers = slices.DeleteFunc(g.Consumers, func(c rdb.Consumer) bool { return c.Name == rdb.ReleasedOwner })
+		g.Consumers = append(g.Consumers, rdb.Consumer{Name: owner.Name, Seen: owner.Seen, Active: owner.Active})
+		slices.SortFunc(g.Consumers, func(a, b rdb.Consumer) int { return strings.Compare(a.Name, b.Name) })
+	}
 }

@@ -11,9 +11,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// When a key is a serialized Java object, releases up to 173fc03f store the stream with its shared
-// references, so one object can appear under several keys, called variants. Such keys still arrive
-// from the files, nodes and Redis key names of those releases. A variant cannot be renamed: a peer
+// When a key is a serialized Java object, the files of releases up to 173fc03f have the stream with
+// its shared references, so one object can appear under several keys, called variants. An application
+// may also use the Redis name of any variant. A variant cannot be renamed when it is loaded: a peer
 // that has seen the write, but does not hold the key under which it arrives again, treats that key
 // as removed.
 //
@@ -133,7 +133,7 @@ func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error)
 
 // removeVariants repeats a removal for the other encodings of a Java object key. It uses the same
 // stamp, so the same later writes survive. A removal by this node's application is sent for every
-// encoding, because older releases remove only the exact key they receive.
+// encoding, so that all replicas get the same tombstones.
 func (r *Region) removeVariants(now int64, c *cache.Command, stamp cache.Stamp, others []string) {
 	if store.IsCollection(&c.Value) { // The command removes members, not the key.
 		return
