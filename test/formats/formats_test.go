@@ -28,6 +28,9 @@ func TestSingleNode(t *testing.T) {
 				s.expectKeys(1, db, javaObject, text("tagged", "v"))
 				reply, err := s.Nodes[1].Do(context.Background(), cache.Command{Op: cache.Get, Region: region, Key: "tagged"})
 				s.check(err)
+				if !reply.Found {
+					continue // expectKeys has reported it
+				}
 				if tags := cache.SplitTags(reply.Element.Attr.Tags); len(tags) != 1 || tags[0] != "t" {
 					s.T.Errorf("the tags in %s = %q, want t", region, tags)
 				}
@@ -53,11 +56,11 @@ func TestMembersOfExactRegion(t *testing.T) {
 	eachRelease(t, "513e499", "mesh", func(s *scenario) {
 		s.Start(1)
 		time.Sleep(time.Minute)
-		if err := s.Nodes[1].Ready(); err == nil || !strings.Contains(err.Error(), "h2") {
-			s.T.Errorf("readiness of h1 alone = %v, want it to wait for h2", err)
+		if reply := s.Client(1).Do("SET", "k", "v"); !strings.Contains(reply, "h2/lateral") {
+			s.T.Errorf("SET on h1 alone = %s, want an error that names h2/lateral", reply)
 		}
 		s.Boot(2)
-		s.AwaitReady(1)
+		s.Client(1).Until("OK", "SET", "k", "v")
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -68,8 +69,10 @@ func (s *scenario) unpack(archive *zip.ReadCloser, name string) {
 	}
 	time.Sleep(time.Minute)
 	s.File = func(host int) string {
-		return strings.ReplaceAll(s.read(host, "cache.ccf"), "/mnt/", filepath.ToSlash(s.Dir())+"/")
+		return strings.NewReplacer("/mnt/", filepath.ToSlash(s.Dir())+"/", "=cluster.secret", "="+filepath.ToSlash(s.path(host, "cluster.secret"))).
+			Replace(s.read(host, "cache.ccf"))
 	}
+	s.hideCopying()
 	for host := 1; s.has(host, "cache.ccf"); host++ {
 		s.hosts = append(s.hosts, host)
 		s.Disks[host] = memfs.New()
@@ -80,6 +83,22 @@ func (s *scenario) unpack(archive *zip.ReadCloser, name string) {
 		if s.has(host, "state/lateral.dump") {
 			s.check(os.CopyFS(s.path(host, ""), os.DirFS(s.path(host, "state/lateral.dump"))))
 		}
+	}
+}
+
+var writtenField = regexp.MustCompile(`"written":\d+`)
+
+// hideCopying makes the disk tiers look like originals. A tier takes its files for an outdated backup if
+// they were created after the time in the field "written" of its state file.
+func (s *scenario) hideCopying() {
+	names, err := filepath.Glob(s.path(1, "disk/*/*/state.json"))
+	s.check(err)
+	for _, name := range names {
+		info, err := os.Stat(name)
+		s.check(err)
+		state, err := os.ReadFile(name)
+		s.check(err)
+		s.check(os.WriteFile(name, writtenField.ReplaceAll(state, fmt.Append(nil, `"written":`, info.ModTime().Add(time.Hour).UnixMilli())), 0o600))
 	}
 }
 

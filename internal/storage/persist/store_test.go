@@ -445,7 +445,7 @@ func TestFilesOfUnusedRegionAreBackedUp(t *testing.T) {
 func TestFirstVersionIsConverted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
-		g.journal.Append(1, cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: "stored value"}}})
+		g.journal.Append(1, change("0", "stored value"))
 		g.Close()
 		for path := range g.disk.Files() {
 			opened, _ := g.disk.Mount().OpenFile(path, os.O_RDWR)
@@ -455,7 +455,7 @@ func TestFirstVersionIsConverted(t *testing.T) {
 			}
 		}
 		g = open(t, g.disk)
-		time.Sleep(time.Second)
+		time.Sleep(time.Minute)
 		g.Close()
 		found := false
 		for path := range g.disk.Files() {

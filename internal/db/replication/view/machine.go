@@ -49,7 +49,9 @@ type Record struct {
 	SplitBrain *SplitBrain `json:"fork,omitempty"`  // set if the host's data is from the losing side of a split brain
 	// Behind means that the view lists the host as in sync, but its files lack some writes.
 	Behind bool `json:"behind,omitempty"`
-	compatRecord
+	// Lagging is set only in the records of release 173fc03f. Nothing reads it, but the checksum of
+	// the file includes it.
+	Lagging [3]Process `json:"lagging,omitzero"`
 }
 
 // An Input describes the state of the host outside its Machine, for one step.
@@ -225,7 +227,9 @@ type viewState struct {
 func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
-	r.Behind = r.Behind || r.mayLackSharedVotes()
+	// The records of releases up to 86bf055d do not say to which hosts an only voter was about to give
+	// votes. Those hosts may have elected a primary, and continued without this host.
+	r.Behind = r.Behind || (r.Voted && len(r.View.Voters()) == 1)
 	m := &Machine{Record: r, config: c, self: self, now: now, awakeSince: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
 	m.reconcileDownAfter()
