@@ -89,6 +89,13 @@ func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head
 	for _, key := range keys {
 		if e, unwritten := d.tier.currentWriter().lookUp(d.nameOf(key)); unwritten {
 			heads = append(heads, Head{Element: e, Size: e.Value.Size()})
+		} else if d.orphans.of(key) != nil { // Valkey's version may be outdated or missing.
+			e, _, _, err := d.Look(ctx, key)
+			if err != nil {
+				return nil, err
+			}
+			e.Key = key
+			heads = append(heads, Head{Element: e, Size: e.Value.Size()})
 		} else {
 			asked = append(asked, key)
 		}
