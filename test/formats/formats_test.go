@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/hex"
 	"io"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +26,11 @@ func TestSingleNode(t *testing.T) {
 		}
 		s.openTwice(func() {
 			for db, region := range regions {
-				s.expectKeys(1, db, javaObject, text("tagged", "v"))
+				object := canonicalObject
+				if region == "Local" { // a database, which uses every key unchanged
+					object = objectAsWritten
+				}
+				s.expectKeys(1, db, object, text("tagged", "v"))
 				reply, err := s.Nodes[1].Do(context.Background(), cache.Command{Op: cache.Get, Region: region, Key: "tagged"})
 				s.check(err)
 				if !reply.Found {
@@ -138,7 +143,7 @@ func (s *scenario) expectRestorePoint(host int, prefix, encoded string) {
 	file, err := client.Open(context.Background(), &matches[0])
 	s.check(err)
 	defer file.Close()
-	content, err := io.ReadAll(file)
+	content, err := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
 	s.check(err)
 	if !strings.Contains(string(content), encoded) {
 		s.T.Errorf("the restore point %s lacks %q", matches[0].Name, encoded)

@@ -50,9 +50,11 @@ var groupKeys = []key{
 	{"5c49f551", "released", map[string]string{"XPENDING @ g - + 9": "[[1-0  #-1 #1]]"}},
 }
 
-// javaObject is a Java list with the string "7" twice, in its canonical encoding. The scenario has
-// written it with a back reference instead of the second string.
-var javaObject = text("java:java.util.ArrayList:rO0ABXNyABNqYXZhLnV0aWwuQXJyYXlMaXN0eIHSHZnHYZ0DAAFJAARzaXpleHAAAAACdwQAAAACdAABN3QAATd4", "object")
+// javaList is the start of the name of a Java list with the string "7" twice. The scenario has written
+// the second string as a back reference, and a cache region must find it by its canonical name.
+const javaList = "java:java.util.ArrayList:rO0ABXNyABNqYXZhLnV0aWwuQXJyYXlMaXN0eIHSHZnHYZ0DAAFJAARzaXpleHAAAAACdwQAAAACdAABN"
+
+var canonicalObject, objectAsWritten = text(javaList+"3QAATd4", "object"), text(javaList+"3EAfgACeA", "object")
 
 // tierKeys returns the additional keys of the scenario "tier". The changes of the first three had not
 // reached Valkey, and neither had the removal of the key "gone".

@@ -76,6 +76,9 @@ func (s *scenario) unpack(archive *zip.ReadCloser, name string) {
 	for host := 1; s.has(host, "cache.ccf"); host++ {
 		s.hosts = append(s.hosts, host)
 		s.Disks[host] = memfs.New()
+		if s.has(host, "cluster.secret") {
+			s.check(os.Chmod(s.path(host, "cluster.secret"), 0o600))
+		}
 		if s.has(host, "state") {
 			s.copyState(os.DirFS(s.path(host, "state")), s.Disks[host].Mount())
 		}
@@ -148,7 +151,7 @@ func (s *scenario) openTwice(expect func()) {
 	for range 2 {
 		s.Boot(s.hosts...)
 		expect()
-		time.Sleep(5 * time.Second)
+		time.Sleep(time.Second)
 		for _, host := range s.hosts {
 			s.Stop(host)
 			s.expectNothingRejected(host)
