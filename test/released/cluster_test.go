@@ -22,7 +22,7 @@ import (
 
 const password = "upgrade-password"
 
-// The regions of the two hosts.
+// The regions of all nodes.
 const (
 	database0   = ccf.DatabasePrefix + "0"
 	database1   = ccf.DatabasePrefix + "1"
@@ -82,8 +82,8 @@ func startCluster(t *testing.T, b build) *cluster {
 	}
 	invitation := c.hosts[0].enter(declared.String(), "invite")
 	c.hosts[1].enter(declared.String(), "join", invitation)
-	c.witness.enter("", "join", invitation, "--witness")
-	c.light.enter("", "join", invitation, "--light")
+	c.witness.enter(declared.String(), "join", invitation, "--witness")
+	c.light.enter(declared.String(), "join", invitation, "--light")
 	c.hosts[0].awaitOutput("", "config", "set", "requirepass", password)
 	c.awaitHealth()
 	return c

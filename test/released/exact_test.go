@@ -41,8 +41,8 @@ func (n *node) exactStatus() (*cache.ExactStatus, error) {
 	return nil, fmt.Errorf("%s has no exact region", n)
 }
 
-// awaitVoters waits until every node sees exactly the two hosts as up-to-date Raft voters.
-// Waiting for readiness is not enough, because stopping a node at that point could still lose the quorum.
+// awaitVoters waits until both hosts are Raft voters, and all members are up to date. Waiting for
+// readiness is not enough, because stopping a node at that point could still lose the quorum.
 func (c *cluster) awaitVoters() {
 	c.t.Helper()
 	lab.Eventually(c.t, lab.MaxWait, func() error {
@@ -51,7 +51,7 @@ func (c *cluster) awaitVoters() {
 			if err != nil {
 				return err
 			}
-			if !allVote(st, len(c.hosts)) {
+			if !isSettled(st, len(c.hosts)) {
 				return fmt.Errorf("%s sees %+v", n, st)
 			}
 		}
@@ -59,15 +59,15 @@ func (c *cluster) awaitVoters() {
 	})
 }
 
-func allVote(st *cache.ExactStatus, nodes int) bool {
-	if st.Problem != "" || len(st.Members) != nodes {
-		return false
-	}
+func isSettled(st *cache.ExactStatus, minVoters int) bool {
+	voters := 0
 	for _, m := range st.Members {
-		votes := m.Role == "leader" || m.Role == "voter"
-		if !votes || !m.Reachable || m.Lag > 0 {
+		if !m.Reachable || m.Lag > 0 {
 			return false
 		}
+		if m.Role == "leader" || m.Role == "voter" {
+			voters++
+		}
 	}
-	return true
+	return st.Problem == "" && voters >= minVoters
 }

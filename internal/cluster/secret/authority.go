@@ -94,8 +94,8 @@ func (k *derivedKeys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*
 		return nil, errors.New("it presents no certificate")
 	}
 	leaf := shown[0]
-	// Ignore the validity period by verifying at the certificate's own expiry time. Releases up to
-	// c582e3b issue certificates with real dates.
+	// Ignore the validity period by verifying at the certificate's own expiry time. The secret alone
+	// decides who may link, so a wrong clock must not refuse a peer.
 	now := leaf.NotAfter
 	for _, a := range k.authorities {
 		if leaf.Issuer.CommonName != a.cert.Subject.CommonName {
