@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -16,68 +15,66 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// public are the packages that programs import.
-var public = []string{"lateral", "lateral/cache", "lateral/ccf", "lateral/fields", "lateral/httpsession", "lateral/lateraltest",
-	"lateral/metrics", "lateral/scsstore", "lateral/secret", "lateral/web"}
+// breaksPath is the list of deliberate breaks of the public API.
+const breaksPath = "test/released/testdata/api-breaks.txt"
 
+// TestPublicAPI checks that apidiff finds no incompatible change in a public package.
 func TestPublicAPI(t *testing.T) {
+	baseline := apiBaseline(t)
+	t.Parallel()
+	apidiff := lab.Tool(t, "bin/apidiff")
+	if _, err := os.Stat(apidiff); err != nil {
+		lab.Missing(t, "needs apidiff in "+filepath.Dir(apidiff))
+	}
+	exported := filepath.Join(t.TempDir(), "exported")
+	for _, pkg := range publicPackages(t, baseline) {
+		outputOf(t, baseline, apidiff, "-w", exported, pkg)
+		// The exit status is 0 whatever the report says.
+		if report := outputOf(t, lab.Root(t), apidiff, "-incompatible", exported, pkg); report != "" {
+			t.Errorf("%s has incompatible changes; if they are deliberate, see %s:\n%s", pkg, breaksPath, report)
+		}
+	}
+}
+
+// apiBaseline returns the source tree whose API the working tree must keep. That is the latest
+// release, or the last commit since then that has recorded a deliberate break.
+func apiBaseline(t *testing.T) (dir string) {
+	t.Helper()
 	lab.Long(t)
 	lab.DependOnSource(t)
-	t.Parallel()
-	tool := lab.Tool(t, "bin/apidiff")
-	if _, err := os.Stat(tool); err != nil {
-		lab.Missing(t, "needs apidiff in "+filepath.Dir(tool))
+	latest := release.Latest()
+	dir = latest.Source(t) // skips the test if the clone lacks the release
+	commit := strings.TrimSpace(outputOf(t, lab.Root(t), "git", "rev-list", "-1", latest.Commit+"..HEAD", "--", breaksPath))
+	if commit == "" {
+		return dir
 	}
-	apidiff := func(t *testing.T, dir string, args ...string) string {
-		t.Helper()
-		var stderr strings.Builder
-		cmd := exec.CommandContext(t.Context(), tool, args...)
-		cmd.Dir, cmd.Stderr = dir, &stderr
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("%s in %s: %v\n%s", cmd, dir, err, &stderr)
-		}
-		return string(out)
-	}
-	for _, r := range []release.Release{release.Latest()} {
-		t.Run(r.Name, func(t *testing.T) {
-			source := r.Source(t)
-			exported := filepath.Join(t.TempDir(), "exported")
-			for _, pkg := range public {
-				if _, err := os.Stat(filepath.Join(source, strings.TrimPrefix(pkg, "lateral"))); os.IsNotExist(err) {
-					continue // the package is newer than the release
-				}
-				apidiff(t, source, "-w", exported, pkg)
-				// The exit status is 0 whatever the report says.
-				if report := withoutMoves(apidiff(t, lab.Root(t), "-incompatible", exported, pkg)); report != "" {
-					t.Errorf("%s is incompatible with %s:\n%s", pkg, r.Name, report)
-				}
-			}
-		})
-	}
+	return release.Release{Name: commit, Commit: commit}.Source(t)
 }
 
-var (
-	changedType  = regexp.MustCompile(`: changed from (.+) to (.+)`)
-	internalPath = regexp.MustCompile(`lateral/internal/[\w/]+\.\w+`)
-)
-
-// withoutMoves drops the changes in which only the name or the package of an internal type differs. A program knows
-// the type by its public alias alone, and TestPublicAliases compares what that offers.
-func withoutMoves(report string) (rest string) {
-	for line := range strings.Lines(report) {
-		types := changedType.FindStringSubmatch(internalPath.ReplaceAllString(line, "internal/"))
-		if types == nil || types[1] != types[2] {
-			rest += line
+// publicPackages returns the import paths that a program can use of the module in dir.
+func publicPackages(t *testing.T, dir string) (paths []string) {
+	t.Helper()
+	const libraries = `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`
+	for path := range strings.FieldsSeq(outputOf(t, dir, "go", "list", "-f", libraries, "./...")) {
+		if !strings.HasPrefix(path, "lateral/internal/") && !strings.HasPrefix(path, "lateral/test/") {
+			paths = append(paths, path)
 		}
 	}
-	return rest
+	if len(paths) == 0 {
+		t.Fatalf("%s has no public packages", dir)
+	}
+	return paths
 }
 
-func TestWithoutMoves(t *testing.T) {
-	const moved = "- T: changed from lateral/internal/a.T to lateral/internal/ops/b.U\n"
-	const broken = "- T: changed from lateral/internal/a.T to *lateral/internal/ops/b.T\n- F: changed from func() to func(int)\n- G: removed\n"
-	if got := withoutMoves(moved + broken); got != broken {
-		t.Errorf("withoutMoves = %q, want only the incompatible changes", got)
+// outputOf runs a program in dir, and returns its standard output.
+func outputOf(t *testing.T, dir, program string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s in %s: %v\n%s", cmd, dir, err, &stderr)
 	}
+	return string(out)
 }

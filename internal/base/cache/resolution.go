@@ -5,7 +5,7 @@ package cache
 import "time"
 
 // A Resolution lists the stored keys that a text typed by a person may refer to in a region. See
-// lateral.Node.Resolve.
+// node.Node.Resolve.
 type Resolution struct {
 	// Keys is never empty. A read tries them in order, a put writes the first, and a removal removes all.
 	// An update writes the first and removes the others.
