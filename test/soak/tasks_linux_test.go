@@ -138,7 +138,7 @@ func (s *soak) limitCache() {
 		return
 	}
 	h := s.anyOf(s.withRole(full))
-	h.Lateral("config", "set", "maxmemory-db1", fmt.Sprint(cacheLimit))
+	h.Lateral("config", "set", "maxmemory-db1", fmt.Sprint(cacheLimit), "--yes")
 	s.eventually(func() error {
 		if keys := s.do(h, cacheDB, "DBSIZE").(int64); keys > cacheLimit/(pageSize-100) {
 			return fmt.Errorf("the cache has %d pages", keys)
