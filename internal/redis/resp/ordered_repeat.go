@@ -31,6 +31,8 @@ type keptRequest struct {
 	selected *keyspace.Database
 	from, to int          // the encoded requests in heldReplies.requests
 	tx       *transaction // the transaction of an EXEC
+	login    *login
+	resp3    bool
 }
 
 // transactionOf returns a copy of the client's transaction if cmd is EXEC, which is about to reset it.
@@ -50,7 +52,7 @@ func (c commitWait) keep(cmd *command.Command, args [][]byte, series [][][]byte,
 		fits = held.appendRequest(series[i])
 	}
 	if fits {
-		held.list[len(held.list)-1].kept = keptRequest{cmd, c.client.session.Database(), from, len(held.requests), tx}
+		held.list[len(held.list)-1].kept = keptRequest{cmd, c.client.session.Database(), from, len(held.requests), tx, c.client.access.login.Load(), c.client.out.RESP3}
 	}
 }
 
@@ -71,8 +73,12 @@ func (c commitWait) mayRepeat(refused []heldReply) bool {
 	client, all := c.client, c.client.held.list
 	isLast := refused[0].from == all[len(all)-len(refused)].from
 	isKept := !slices.ContainsFunc(refused, func(r heldReply) bool {
-		return r.kept.command == nil || r.kept.selected != client.session.Database()
+		return r.kept.command == nil || r.kept.selected != client.session.Database() || r.kept.login != client.access.login.Load() ||
+			r.kept.resp3 != client.out.RESP3 || (r.kept.tx != nil && !r.kept.tx.runnable())
 	})
+	if hasHungUp(client.conn) {
+		return false
+	}
 	isRecent := client.server.uptime()-client.waits.arrived < maxRepeatAge
 	return isLast && isKept && isRecent && !client.sender.Pending() && !client.closing && client.out.Rest.At == 0 && client.replyMode == replyOn
 }
