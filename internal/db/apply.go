@@ -266,7 +266,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	}
 	// Publish the removal. A transaction publishes it only at the commit, and keeps the removed
 	// entries for a rollback.
-	c.Region, c.found, c.caller, c.origin = d.keys.Name, count > 0, by.Caller, origin
+	c.Region, c.found, c.caller, c.origin, c.extent = d.keys.Name, count > 0, by.Caller, origin, by.Extent
 	d.config.Reader.Changed(by.Now, cache.Removed, origin, &c.Change, nil)
 	if by.InTx {
 		d.config.Tx.addRemoval(heldChange{change: *c, db: d, keys: keys, bytes: bytes}, dropped)

@@ -3,6 +3,7 @@
 package db
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 
@@ -21,6 +22,7 @@ type change struct {
 	origin cache.Origin
 	caller uint64
 	note   string
+	extent *Extent // Writer.Extent
 
 	found bool // the key had a value before the change
 	local bool // the value exists only on this host, so the change is not recorded
@@ -38,7 +40,7 @@ type change struct {
 // transaction, it hands the change to the Tx instead.
 func (w *Write) finishChange(kind cache.EventKind) {
 	d, c := w.db, &w.change
-	c.Region, c.More, c.origin, c.quiet = d.keys.Name, w.by.More, w.origin, w.quiet
+	c.Region, c.More, c.origin, c.quiet, c.extent = d.keys.Name, w.by.More, w.origin, w.quiet, w.by.Extent
 	if size := len(c.Element.Value.Bytes); size > changelog.MaxCopied && size <= changelog.PartSize && !w.by.InTx {
 		w.makeValueImmutable()
 	}
@@ -156,17 +158,21 @@ func (d *DB) record(c *change) {
 		d.config.Files.AppendEncoded(kind, &c.Change, c.head)
 		return
 	}
+	var index uint64
 	if len(c.Element.Value.Bytes) <= changelog.PartSize {
-		d.recordPart(&c.Change, kind, d.logs(c))
+		index = d.recordPart(&c.Change, kind, d.logs(c))
 	} else {
-		d.recordParts(c.Change, kind, d.logs(c))
+		index = d.recordParts(c.Change, kind, d.logs(c))
+	}
+	if c.extent != nil && index != 0 {
+		*c.extent = Extent{cmp.Or(c.extent.First, index), index}
 	}
 }
 
 // recordParts records a large change as several parts. The log and the files retain the value, so
 // it must never be modified. This is a separate function because its closure makes the change
-// escape to the heap.
-func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
+// escape to the heap. It returns the log index of the last part.
+func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) (index uint64) {
 	if c.Element.Value.Form < changelog.FormOperations {
 		// The parts of a long value use the same record kind as a partial update. Clear Replaced to
 		// show that they do not build on an earlier version.
@@ -178,27 +184,29 @@ func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
 	d.parts.Lock()
 	defer d.parts.Unlock()
 	changelog.Split(&c, func(part *cache.Change) bool {
-		d.recordPart(part, kind, toLog)
+		index = d.recordPart(part, kind, toLog)
 		return true
 	})
+	return index
 }
 
 // recordPart encodes one record. It appends the record to the log if toLog is true, and to the
-// files unless kind is 0.
-func (d *DB) recordPart(c *cache.Change, kind byte, toLog bool) {
+// files unless kind is 0. It returns the record's log index, or 0 if it was not appended to the log.
+func (d *DB) recordPart(c *cache.Change, kind byte, toLog bool) (index uint64) {
 	toFiles := kind != 0 && d.config.Files != nil
 	if !toLog && !toFiles {
-		return
+		return 0
 	}
 	buffer := buffers.Get().(*[]byte)
 	defer buffers.Put(buffer)
 	*buffer = changelog.AppendHead((*buffer)[:0], c, 0, changelog.NoOwner)
 	if toLog {
-		d.config.Log.Append(c, borrow.String(*buffer))
+		index = d.config.Log.Append(c, borrow.String(*buffer))
 	}
 	if toFiles {
 		d.config.Files.AppendEncoded(kind, c, borrow.String(*buffer))
 	}
+	return index
 }
 
 // kindOf returns the journal record kind under which the files store a change.

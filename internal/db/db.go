@@ -31,14 +31,17 @@ type Config struct {
 // A Log receives the changes made on the primary. Its methods may be called under the lock of a
 // shard. They must not retain their arguments, except values that changelog.SharesValue allows.
 type Log interface {
-	// Append appends a change. head is the already encoded header of the change's record.
-	Append(c *cache.Change, head string)
+	// Append appends a change. head is the already encoded header of the change's record. It returns the
+	// record's index, or 0 if the change was dropped because this host is not the primary.
+	Append(c *cache.Change, head string) (index uint64)
 	// Note logs which client made the next change of the key. It is called before Append if
 	// Writer.Note is set.
 	Note(key, note string)
 	// Announce is called after each change of a key that clients can see, including expiry and
 	// eviction, so that light hosts can be told.
 	Announce(region, key, note string)
+	// TicketOfChange returns the cache.Event.Ticket for the latest change of a key.
+	TicketOfChange(key string) (ticket uint64)
 	// IsSendingFullSync reports whether this host is sending a full sync to a replica.
 	IsSendingFullSync() bool
 	// ReplicasAreEqual reports whether every host holds only data that came through the log.
@@ -99,6 +102,7 @@ func New(c Config) *DB {
 	d.SetTiered(c.Tiered)
 	if c.Log != nil {
 		t.RememberRemovals() // A client of any host may watch a missing key.
+		d.watchers.SetTickets(c.Log.TicketOfChange)
 	}
 	return d
 }

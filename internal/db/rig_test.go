@@ -212,8 +212,9 @@ type logOf struct {
 	db   int
 }
 
-func (l logOf) Append(c *cache.Change, bytes string) {
+func (l logOf) Append(c *cache.Change, bytes string) uint64 {
 	sink{l.host, &l.host.log, l.db}.AppendEncoded(0, c, bytes)
+	return 0
 }
 
 func (logOf) IsSendingFullSync() bool { return false }
@@ -532,6 +533,8 @@ func text(s string) cache.Value { return cache.Value{Bytes: s} }
 func lasting(d time.Duration) *cache.Attributes {
 	return &cache.Attributes{Lateral: true, Spool: true, MaxLife: d, MaxIdle: -1}
 }
+
+func (logOf) TicketOfChange(string) uint64 { return 0 }
 
 func (logOf) ReplicasAreEqual() bool { return true }
 

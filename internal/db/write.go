@@ -27,7 +27,13 @@ type Writer struct {
 	// SkipsAbsent allows the removal of a missing key to be skipped, with no stamp and no event, as
 	// in Redis.
 	SkipsAbsent bool
+	// Extent, if not nil, is extended by each change that is appended to the log.
+	Extent *Extent
 }
+
+// An Extent holds the log indexes at which the first and the last change of a command take effect. For a
+// change that is logged in several parts, that is the index of its last part. Both are 0 without a change.
+type Extent struct{ First, Last uint64 }
 
 // A Write changes one key, and holds the lock of the key's shard until End. The shard reuses the
 // Write, so it must not be used after End.

@@ -291,20 +291,22 @@ type databaseLog struct {
 
 // Append adds a change to the replication log. Peers that do not follow that log (see
 // hasMergingPeer) read the mesh's change log, so while there are any, it adds the change there too.
-func (l databaseLog) Append(c *cache.Change, record string) {
+func (l databaseLog) Append(c *cache.Change, record string) (index uint64) {
 	l.m.n.dbs.ObserveStamp(&c.Element)
-	l.Replicator.Executor.Append(c, record)
+	index = l.Replicator.Executor.Append(c, record)
 	if c.Op == cache.Put {
 		l.m.n.dbs.Coverage.Raise(c.Element.Stamp)
 	}
 	if l.m.hasMergingPeer() && !changelog.IsEffect(c) {
 		l.mesh.Append(c)
 	}
+	return index
 }
 
 func (l databaseLog) Note(key, note string) { l.Replicator.Notes.Note(key, note) }
 func (l databaseLog) Announce(region, key, note string) {
 	l.Replicator.Grants.Announce(region, key, note)
 }
-func (l databaseLog) IsSendingFullSync() bool { return l.Replicator.Lead.IsSendingFullSync() }
-func (l databaseLog) ReplicasAreEqual() bool  { return l.Replicator.CopiesAreEqual() }
+func (l databaseLog) TicketOfChange(key string) uint64 { return l.Replicator.TicketOfChange(key) }
+func (l databaseLog) IsSendingFullSync() bool          { return l.Replicator.Lead.IsSendingFullSync() }
+func (l databaseLog) ReplicasAreEqual() bool           { return l.Replicator.CopiesAreEqual() }

@@ -19,6 +19,9 @@ type Event struct {
 	Found  bool
 	Origin Origin // set for Written and Removed
 	Caller uint64 // Command.Caller, for Written and Removed
+	// Ticket is the position in a database's log that must be committed before the change is final. It is 0
+	// if the change is final already. Only Lateral's own Redis server can interpret other values.
+	Ticket uint64
 }
 
 // An EventKind is the kind of an event.

@@ -56,6 +56,9 @@ func (n *Notes) reconcile() {
 
 // Note appends a log record that identifies the client behind the next change of a key.
 func (n *Notes) Note(key, note string) {
+	// The note belongs to the group of its change. A replica that loses its link in the middle of a group
+	// then receives both again.
+	n.core.queue.executor.Changing()
 	mark := append(borrow.Take(1+binary.MaxVarintLen32+len(key)+len(note)), noteMark)
 	mark = append(valuecodec.AppendText(mark, key), note...)
 	n.core.appendMark(stringOf(mark))

@@ -84,6 +84,7 @@ func (l *Lead) beginTerm() {
 	t := &Term{lead: l, epochNumber: l.core.state.EpochNumber, epoch: l.core.View().Epoch(), dataDiscards: l.core.dataDiscards.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	l.core.state.Acting, l.drained = true, false
+	l.core.lastTerm.Store(t)
 	l.core.term.Store(t)
 }
 

@@ -37,11 +37,12 @@ type core struct {
 	// clock is the time source of the view state machine and of leases.
 	clock monotonicClock
 
-	view    atomic.Pointer[view.View] // the current view; never nil again once it is set
-	loading atomic.Bool               // this host is still loading its files
-	removed atomic.Bool               // the current view lists this host as removed
-	leading atomic.Bool               // this host is the primary of the view
-	term    atomic.Pointer[Term]      // nil unless this host is the primary and accepts writes
+	view     atomic.Pointer[view.View] // the current view; never nil again once it is set
+	loading  atomic.Bool               // this host is still loading its files
+	removed  atomic.Bool               // the current view lists this host as removed
+	leading  atomic.Bool               // this host is the primary of the view
+	term     atomic.Pointer[Term]      // nil unless this host is the primary and accepts writes
+	lastTerm atomic.Pointer[Term]      // the latest value of term that was not nil
 	// dataDiscards counts how often this host has begun to discard its data, including its
 	// uncommitted writes.
 	dataDiscards atomic.Uint64

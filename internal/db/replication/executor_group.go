@@ -257,23 +257,25 @@ func (e *Executor) noteGroupBoundary() {
 }
 
 // Append adds a change of a database to the log. The change is sent by the next Calls.Flush. Only
-// the primary logs changes, so other hosts drop it.
-func (e *Executor) Append(c *cache.Change, head string) {
+// the primary logs changes, so other hosts drop it. Append returns the record's index, or 0 if it has
+// dropped the change.
+func (e *Executor) Append(c *cache.Change, head string) (index uint64) {
 	e.Changing()
 	// If no writer is registered, the region has made this change on its own. Register as a writer,
 	// which fails unless this host is the active primary.
 	if e.core.writers.Load() == 0 {
 		term := e.Enter()
 		if term == nil {
-			return
+			return 0
 		}
 		defer e.Leave()
 	}
 	e.grants.changing(c)
-	index := e.core.log.Append(c, head)
+	index = e.core.log.Append(c, head)
 	if value := c.Element.Value.Bytes; len(value) >= minValueRefBytes && c.Op == cache.Put {
 		e.valueRefs.note(index, value)
 	}
+	return index
 }
 
 // checkGroup verifies that the command lock is held exclusively, and that the group's open flag has

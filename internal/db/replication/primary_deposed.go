@@ -38,6 +38,27 @@ type Span struct {
 	From, To uint64 // Replicator.Index before and after the command
 }
 
+// spanOfRecord returns the span of the one record with the given index. Its fate is never partial.
+func (t *Term) spanOfRecord(index uint64) Span {
+	return Span{Term: t, From: max(index, 1) - 1, To: index}
+}
+
+// SpanOfGroup returns a span that has the same fate as the caller's open group. It starts the group in the
+// log, so that the group has a position even if it has written nothing.
+func (t *Term) SpanOfGroup() Span {
+	t.lead.core.queue.executor.Changing()
+	return t.spanOfRecord(t.lead.core.log.Index())
+}
+
+// SpanOfLastGroup returns a span that survives if all finished writes do. Any later commit covers it.
+func (t *Term) SpanOfLastGroup() Span { return t.spanOfRecord(t.lead.core.logEnd()) }
+
+// WasReplaced reports whether this host has been the primary, and a later epoch has begun since.
+func (o *Replicator) WasReplaced() bool {
+	t := o.lastTerm.Load()
+	return t != nil && t.epoch != o.View().Epoch()
+}
+
 // Fate reports what became of the span's changes after their commit failed with ErrDeposed. kept
 // means that all of them survived, and undone that none did. If both are false, the outcome is
 // unknown.
@@ -63,7 +84,7 @@ func (c *pendingCommit) settledResult() error {
 	if c.afterDiscard {
 		return ErrDeposed
 	}
-	kept, undone := Span{Term: c.term, From: max(c.position, 1) - 1, To: c.position}.Fate()
+	kept, undone := c.term.spanOfRecord(c.position).Fate()
 	switch {
 	case kept:
 		return nil

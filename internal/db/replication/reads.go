@@ -99,6 +99,10 @@ type pendingRead struct {
 
 var errUnconfirmed = fmt.Errorf("%w: the read has seen a write that the cluster has not confirmed", cache.ErrLoading)
 
+// ErrReadUndone fails a read because this host has discarded the changes that the read has seen. The
+// primary can answer the read instead.
+var ErrReadUndone = fmt.Errorf("%w: the read has seen a write that a failover may have undone", cache.ErrLoading)
+
 // CommitRead calls done when the changes that a read has seen are committed. ticket comes from
 // Uncommitted or UncommittedAny. done may be called on any goroutine, and must not block. If it
 // gets an error, the result of the read must not be returned to the client.
@@ -126,7 +130,9 @@ func (rs *Reads) tryFinish(r pendingRead, then *callbacks) (ended bool) {
 	case valid && index <= rs.core.log.Committed():
 	case rs.core.closed:
 		err = cache.ErrClosed
-	case !valid || rs.core.reconciled.Sub(r.since) > maxNoPrimaryWait:
+	case !valid:
+		err = ErrReadUndone
+	case rs.core.reconciled.Sub(r.since) > maxNoPrimaryWait:
 		err = errUnconfirmed
 	default:
 		return false

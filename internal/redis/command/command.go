@@ -50,6 +50,9 @@ type Command struct {
 	// SlowIf reports whether a particular request must be treated as Slow although the command
 	// lacks that flag.
 	SlowIf func(args [][]byte) bool
+	// OnlySetsState reports whether a request of a Connection command only changes how the client's later
+	// requests are treated, so that it need not wait for the commit of earlier ones.
+	OnlySetsState func(args [][]byte) bool
 	// Member returns the collection member that a request will look up. When consecutive requests
 	// for one key run together (see Series), their members are prefetched.
 	Member func(args [][]byte) []byte

@@ -44,7 +44,7 @@ type Client interface {
 	// SendReplies sends what has been written so far.
 	SendReplies()
 	// Muted reports whether the client has turned replies off. The result must not change while
-	// commands are pending, and SendReplies must do nothing while it is true.
+	// commands are pending, and SendReplies must send nothing while it is true.
 	Muted() bool
 
 	// Closing reports whether the connection is about to close. Nothing more is sent after that.
@@ -81,7 +81,8 @@ type Sender struct {
 	out    *wire.Writer
 
 	// Repeating is set while commands are sent that have already run and been counted on this host,
-	// whose writes a failover has discarded.
+	// whose writes a failover has discarded. They have waited for that failover, so they are sent only
+	// while the client is still connected.
 	Repeating bool
 
 	// The pending commands, which will be sent together.
@@ -205,6 +206,20 @@ func (s *Sender) Acknowledge(status string) {
 	last.trailer = w.B
 }
 
+// WriteInOrder writes finished replies after the replies of the pending commands.
+func (s *Sender) WriteInOrder(replies []byte) {
+	if len(replies) > 0 && s.client.Muted() { // The trailer of a muted command is dropped with its reply.
+		s.Flush()
+	}
+	switch {
+	case s.Pending():
+		last := &s.units[len(s.units)-1]
+		last.trailer = append(last.trailer, replies...)
+	case !s.client.Closing():
+		s.out.B = append(s.out.B, replies...)
+	}
+}
+
 func (s *Sender) writeTrailer(u *Unit) {
 	// Drop the trailer if the connection is closing. The unit's own reply may be missing, and the
 	// client would mistake the trailer for that reply.
@@ -326,7 +341,7 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	s.client.AwaitPublished()
 	target.NoteWrite(ks)
 	request, slow := s.encode(target, units, newBuffer)
-	if !s.notRun {
+	if !s.notRun && !s.Repeating {
 		began := keyspace.Monotonic()
 		reply, err = target.Call(ks.Context(), request, slow)
 		s.noteRoundTrip(target, false, began, reply)

@@ -75,7 +75,7 @@ func (s *Session) beginWrite(k Key, event Event) *db.Write {
 // returned by eventNames.bits.
 func (s *Session) writer(r *Region, event uint64) db.Writer {
 	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.writeBuffer != nil}
-	by.Named, by.SkipsAbsent = s.space.NamesEvents(), true
+	by.Named, by.SkipsAbsent, by.Extent = s.space.NamesEvents(), true, &s.WritePermit.extent
 	if s.WritePermit.needsNote(r) {
 		by.Note = s.note(by.Caller)
 	}

@@ -132,6 +132,9 @@ type Selection struct {
 }
 
 // Database returns the selected database.
+func (s Selection) Database() *Database { return s.db }
+
+// Database returns the selected database.
 func (s *Session) Database() *Database { return s.selected.db }
 
 // DatabaseNumber returns the number of the selected database. It returns -1 on the leader of an

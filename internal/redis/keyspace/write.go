@@ -70,6 +70,7 @@ func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, e
 
 func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	s.NoteWrite(k.Region)
+	s.WritePermit.extentUnknown = true
 	// Skip the check after a command's first write, so that a failing backing tier cannot refuse
 	// half of the command.
 	cmd.Checked = s.committing || (s.wroteViaStore && k.Region.Backed())

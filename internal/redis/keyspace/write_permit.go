@@ -5,6 +5,7 @@ package keyspace
 import (
 	"errors"
 
+	"lateral/internal/db"
 	"lateral/internal/db/cmdlock"
 	"lateral/internal/db/replication"
 )
@@ -24,6 +25,11 @@ type WritePermit struct {
 	ticket          uint64
 	confirmReplicas bool             // the session has written with min-replicas-to-write set
 	span            replication.Span // log range of the current command; see BeginSpan
+	published       bool             // the current command has published a message
+	// extent holds the current command's own records in span, unless extentUnknown is set. A write through
+	// the Store does not report its record.
+	extent        db.Extent
+	extentUnknown bool
 }
 
 // errNoWritePermit is returned when a command unexpectedly writes to an ordered region without the

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 
+	"lateral/internal/db"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/wire"
 )
@@ -61,18 +62,49 @@ func (t *WritePermit) UncommittedTerm() *replication.Term {
 	return term
 }
 
-// BeginSpan records the log position before a command that may write.
+// BeginSpan records the log position before a command that may write or publish.
 func (t *WritePermit) BeginSpan() {
+	t.published, t.extent, t.extentUnknown = false, db.Extent{}, false
 	if t.replicator != nil {
 		t.span = replication.Span{From: t.replicator.Index()}
 	}
 }
 
-// EndSpan returns the part of the log written since BeginSpan. The span has no term if the session
-// does not hold the write permit.
+// MessageSpan is called when the current command publishes a message. It returns the log position
+// that decides whether the message survives a failover. The span has no term if the session has no
+// writes that could be undone, so that the message need not wait for a commit.
+func (t *WritePermit) MessageSpan(inGroup bool) replication.Span {
+	t.published = true
+	term := t.UncommittedTerm()
+	switch {
+	case term == nil:
+		return replication.Span{}
+	case inGroup:
+		return term.SpanOfGroup()
+	}
+	// The command is a plain PUBLISH, which has to share the fate of its message.
+	t.span = term.SpanOfLastGroup()
+	return t.span
+}
+
+// Published reports whether a message has been published since BeginSpan.
+func (t *WritePermit) Published() bool { return t.published }
+
+// EndSpan returns the part of the log written since BeginSpan. The span has no term if the command could
+// not write, and has published no message that waits for a commit.
 func (t *WritePermit) EndSpan() replication.Span {
-	if t.held != nil {
-		t.span.Term, t.span.To = t.held, t.replicator.Index()
+	if t.span.Term != nil || t.held == nil {
+		return t.span
+	}
+	t.span.Term, t.span.To = t.held, t.replicator.Index()
+	// The span also contains the records of concurrent clients, and the leading parts of a large value. If
+	// the next primary's log ended among those, the command's fate would be unknown, so leave them out.
+	switch {
+	case t.extentUnknown:
+	case t.extent.First != 0:
+		t.span.From, t.span.To = t.extent.First-1, t.extent.Last
+	case !t.published: // The command has had no effect, so it may run again.
+		t.span.From = max(t.span.To, 1) - 1
 	}
 	return t.span
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -277,7 +278,9 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	}
 	stop = c.watchConnection(func(error) {})
 	// Outside Linux, only a read detects the disconnection, so give it a moment.
-	sleep.For(c.connected, 5*time.Millisecond)
+	if runtime.GOOS != "linux" {
+		sleep.For(c.connected, 5*time.Millisecond)
+	}
 	return c.connected, stop
 }
 

@@ -86,8 +86,9 @@ type client struct {
 	connected context.Context
 	hungUp    bool // the client disconnected while it was blocked; valid after the wait
 	batch     requestBatch
-	out       wire.Writer  // replies that have not been passed to output yet
-	held      *heldReplies // the parts of out that wait for a commit; nil if there are none
+	out       wire.Writer   // replies that have not been passed to output yet
+	held      *heldRequests // the requests whose replies wait for a commit; nil if there are none
+	mutedFrom int           // the offset in out from which dispatchMuted drops the replies
 
 	waitedForDataAt time.Time // when a request last finished waiting for its regions to load
 
@@ -233,6 +234,7 @@ func (c *client) settleReplies() {
 	c.counters.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.published.update(c)
 	c.session.SettleEvents()
+	c.server.notifications.release()
 	c.server.tracking.settleFlush(c)
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)
@@ -271,14 +273,15 @@ func (c *client) writeReplies() {
 }
 
 // flushBeforeWait sends the replies to earlier requests before the client blocks. Under CLIENT
-// REPLY OFF or SKIP it does nothing: there are no earlier replies, and dispatchMuted relies on its
-// offset into c.out to drop the current reply.
+// REPLY OFF or SKIP it only waits for their commit, because dispatchMuted relies on its offset into
+// c.out to drop the current reply.
 func (c *client) flushBeforeWait() {
-	if c.replyMode != replyOn {
-		return
-	}
 	wasClosing := c.closing
-	c.flush()
+	if c.replyMode == replyOn {
+		c.flush()
+	} else {
+		c.commit.settle()
+	}
 	// The earlier replies are lost, for example because a write is in doubt. Do not let the client
 	// wait any longer, or take the next reply for one of them.
 	if c.closing && !wasClosing {

@@ -79,6 +79,12 @@ func runClient(c *client, args [][]byte) error {
 	return sub.run(c, args[2:])
 }
 
+// setsReplyOrCaching reports whether a request is CLIENT REPLY or CLIENT CACHING, which clients send in the
+// middle of their pipelines.
+func setsReplyOrCaching(args [][]byte) bool {
+	return len(args) > 1 && (wire.IsWord(args[1], "reply") || wire.IsWord(args[1], "caching"))
+}
+
 func runClientID(c *client, _ [][]byte) error {
 	c.out.Int(int64(c.id))
 	return nil
@@ -203,7 +209,7 @@ func runClientReply(c *client, args [][]byte) error {
 // Confirmations of subscriptions are still sent. If the request is left pending for another host,
 // c.sender drops the reply when it arrives.
 func (c *client) dispatchMuted(args [][]byte) {
-	from := len(c.out.B)
+	c.mutedFrom = len(c.out.B)
 	if c.replyMode == replySkipNext {
 		c.replyMode = replySkipping
 	}
@@ -215,7 +221,7 @@ func (c *client) dispatchMuted(args [][]byte) {
 	cmd := c.counters.command
 	confirmation := cmd != nil && cmd.Has(command.IgnoresReplyMode)
 	if c.replyMode != replyOn && !confirmation {
-		c.out.Truncate(from)
+		c.out.Truncate(c.mutedFrom)
 	}
 	if c.replyMode == replySkipping {
 		c.replyMode = replyOn

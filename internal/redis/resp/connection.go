@@ -22,7 +22,7 @@ func connectionCommands() []command.Command {
 			Summary: "closes the connection"},
 		{Name: "RESET", Arity: 1, Flags: anyTime, Control: onClient(runReset),
 			Summary: "resets the connection's state"},
-		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient),
+		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient), OnlySetsState: setsReplyOrCaching,
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH|CAPA …",
 			Summary: "manages client connections and client-side caching"},

@@ -218,13 +218,13 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	c.trackReads(cmd, args)
 	// Run the command, and record which log entries it wrote. If the commit fails, whether those
 	// entries survived shows whether the reply is still valid.
-	held, pending, tx := heldReply{kind: c.commit.begin(cmd)}, c.batch.pending, c.commit.transactionOf(cmd)
+	var held heldRequest
+	pending := c.batch.pending
+	c.commit.begin(&held, cmd)
 	c.stopwatch.begin()
 	from := c.runUnderCommandLock(cmd, args)
 	c.session.RetriesMisses = false
-	if held.kind != heldRead {
-		held.span = c.session.WritePermit.EndSpan()
-	}
+	c.commit.end(&held)
 	if c.session.InVacant() && cmd.TouchesData() {
 		c.session.RecheckVacant()
 	}
@@ -247,6 +247,9 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// for an item.
 	waiter := c.session.TakeWaiter()
 	if waiter != nil {
+		if waiter.Timeout > 0 {
+			held.deadline = keyspace.Monotonic() + waiter.Timeout
+		}
 		c.flushBeforeItem(waiter)
 		from = len(c.out.B)
 		c.awaitItem(waiter, cmd, args)
@@ -271,14 +274,11 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
-	// If the reply depends on uncommitted writes, remember its position, so that it can be replaced
-	// if the commit fails.
+	// If the reply depends on uncommitted writes, keep the request, so that it can run again if the
+	// commit fails.
 	series := pending[min(1, len(pending)):][:len(pending)-len(c.batch.pending)]
 	if c.session.WritePermit.Uncommitted() {
-		held.from, held.requests = from, int32(1+len(series))
-		if c.commit.hold(cmd, held) {
-			c.commit.keep(cmd, args, series, tx)
-		}
+		c.commit.hold(&held, from, args, series)
 	}
 	if len(series) > 0 {
 		args = series[len(series)-1]

@@ -47,7 +47,8 @@
 //     waits here (blocking.go).
 //   - The client waits, outside the command lock, for the acknowledgements that the region's
 //     settings require. On the primary, all replies of a pipeline wait for a single commit. A read
-//     that has seen an uncommitted write also waits for the commit.
+//     that has seen an uncommitted write also waits for the commit. Until then the requests are held
+//     (ordered_held.go), and those that a failover undoes are forwarded (ordered_undone.go).
 //
 // A client that has to wait, or that runs a slow command, temporarily leaves its event loop. The
 // loop itself waits only for the command lock, and not even for that lock while a slow script holds

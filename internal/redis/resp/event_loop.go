@@ -5,7 +5,6 @@ package resp
 import (
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"lateral/internal/base/sleep"
@@ -220,42 +219,7 @@ func (p *loopHandler) submit() {
 	// no lock needed: no call is in progress, so no other goroutine uses state
 	p.state = callSent
 	p.conn.FlushAfterPoll(p.c.sender.Target())
-	commit := p.takeCommit()
-	if !commit.Pending() {
-		p.c.sender.Submit(p.onReply)
-		return
-	}
-	p.conn.FlushAfterPoll(p.c.server.primary)
-	p.c.sender.Submit(p.afterBoth(commit))
-}
-
-func (p *loopHandler) takeCommit() keyspace.Commit {
-	commit := p.awaited
-	p.awaited = keyspace.Commit{}
-	return commit
-}
-
-// afterBoth handles a pipeline that has both replies waiting for a commit and forwarded commands
-// after them. It returns the callback for the forwarded commands. The call completes when both have
-// finished.
-func (p *loopHandler) afterBoth(commit keyspace.Commit) func([]byte, error) {
-	var raw []byte
-	var err error
-	var ended atomic.Int32
-	end := func() {
-		both := ended.Add(1) == 2
-		if both {
-			p.complete(raw, err)
-		}
-	}
-	commit.Notify(func(doubt error) {
-		p.commitErr = doubt
-		end()
-	})
-	return func(reply []byte, failure error) {
-		raw, err = reply, failure
-		end()
-	}
+	p.c.sender.Submit(p.onReply)
 }
 
 // replyAfterCommit arranges for the client's replies to be sent when the awaited commit finishes.
@@ -266,7 +230,8 @@ func (p *loopHandler) replyAfterCommit() {
 			p.complete(nil, nil)
 		}
 	}
-	commit := p.takeCommit()
+	commit := p.awaited
+	p.awaited = keyspace.Commit{}
 	p.callStarted = true
 	p.state = callSent
 	p.conn.FlushAfterPoll(p.c.server.primary)
@@ -353,12 +318,12 @@ func (p *loopHandler) resume() callState {
 // connection must be closed.
 func (p *loopHandler) answerReplied() (open bool) {
 	c := p.c
-	c.commit.handleOutcome(p.commitErr)
-	p.commitErr = nil
 	if c.sender.Pending() {
 		c.sender.Answer(p.reply, p.err)
+	} else {
+		c.commit.handleOutcome(p.commitErr)
 	}
-	p.reply = nil
+	p.reply, p.commitErr = nil, nil
 	c.flush()
 	c.endPipeline()
 	return !c.closing

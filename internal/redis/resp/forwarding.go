@@ -54,6 +54,7 @@ func (c *client) tryForwardToLeader(cmd *command.Command, args [][]byte) (taken 
 // forwardToLeader sends a command, an EXEC or a WATCH to the leader of an exact region. Ordinary
 // commands are left pending, so that a pipeline shares one round trip.
 func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args [][]byte) {
+	c.commit.settle()
 	if !cmd.Has(command.NoQueue) {
 		c.sender.Send(reach, cmd, args)
 		c.track.afterCommand()

@@ -243,6 +243,10 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 	if missing, ok := why.(keyspace.Unloaded); ok {
 		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), localOnly)
 	}
+	c.commit.settle()
+	if c.closing {
+		return false
+	}
 	// The script was stopped for being slow on a replica. Send it to the primary, if it needs
 	// nothing from this host.
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {

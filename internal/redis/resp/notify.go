@@ -37,19 +37,24 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 			continue
 		}
 		key := keyspace.Key{Region: r, Name: change.Element.Key}
+		n := notification{lights: lights}
+		if r.Ordered {
+			n.change = s.config.Replicator.ChangeOf(change)
+		}
 		if change.Kind == cache.Written && !change.Found {
-			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes, lights)
+			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes, n)
 		}
 		for _, event := range s.space.Events(change) {
 			if event.Name != "" {
-				s.notifyOf(key, event, classes, lights)
+				s.notifyOf(key, event, classes, n)
 			}
 		}
 	}
 }
 
-// notifyOf sends the notifications for one event, in every database that contains the key.
-func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, lights bool) {
+// notifyOf sends the notifications for one event, in every database that contains the key. n has all
+// fields but the channel and the text.
+func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, n notification) {
 	if strings.IndexByte(classes, event.Class) < 0 {
 		return
 	}
@@ -57,24 +62,32 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, 
 	if !ok {
 		return
 	}
+	// Build the channel's name on the stack, because every write may cause several notifications.
+	send := func(prefix string, db int, subject, text string) {
+		name := strconv.AppendInt(append(make([]byte, 0, 256), prefix...), int64(db), 10)
+		channel := borrow.String(append(append(name, "__:"...), subject...))
+		if k.Region.Ordered {
+			s.notifications.add(channel, text, n)
+		} else {
+			s.deliverNotification(channel, text, false)
+		}
+	}
 	for _, d := range s.space.Databases() {
 		if s.space.RegionOf(d, key) != k.Region {
 			continue
 		}
 		if strings.Contains(classes, "K") {
-			s.deliverNotification("__keyspace@", d.Index, key, event.Name, lights)
+			send("__keyspace@", d.Index, key, event.Name)
 		}
 		if strings.Contains(classes, "E") {
-			s.deliverNotification("__keyevent@", d.Index, event.Name, key, lights)
+			send("__keyevent@", d.Index, event.Name, key)
 		}
 	}
 }
 
-// deliverNotification sends one notification. It builds the channel name on the stack, because
-// every write may cause several notifications.
-func (s *Server) deliverNotification(prefix string, db int, subject, text string, lights bool) {
-	name := strconv.AppendInt(append(make([]byte, 0, 256), prefix...), int64(db), 10)
-	channel := borrow.String(append(append(name, "__:"...), subject...))
+// deliverNotification sends a notification to its subscribers, which include those of the light hosts if
+// lights is true. It does not retain the strings.
+func (s *Server) deliverNotification(channel, text string, lights bool) {
 	s.subscribers.deliver(byChannel, channel, text)
 	if lights {
 		s.config.Bus.Notify(bus.Topic{Kind: bus.Channel, Name: strings.Clone(channel)}, strings.Clone(text), command.MatchGlob)

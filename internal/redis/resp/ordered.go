@@ -96,11 +96,15 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	// invalidate a key.
 	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args))
 	isPrimary := !queues && c.session.WritePermit.Take()
+	if !isPrimary {
+		c.commit.settle()
+	}
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
 	}
 	refusal := c.checkReplicas(cmd, args)
 	switch {
+	case c.closing:
 	case refusal != nil:
 		c.route(cmd, args, refusal)
 	case isPrimary:

@@ -31,7 +31,7 @@ func (p *attemptPath) try(cmd *command.Command, args [][]byte) (answered bool) {
 	c := p.client
 	// The request must not overtake earlier requests of its pipeline, nor run after they were
 	// refused.
-	if c.sender.Pending() || c.sender.Refuses(c.server.primary) || !cmd.MayChangeNothing(args) {
+	if c.held != nil || c.sender.Pending() || c.sender.Refuses(c.server.primary) || !cmd.MayChangeNothing(args) {
 		return false
 	}
 	attempt := c.session.Attempt()

@@ -99,7 +99,7 @@ func (c boundPath) runOnce(b *redis.BoundRequest) {
 		c.client.fail(err)
 	}
 	if c.client.session.WritePermit.Uncommitted() {
-		c.client.commit.add(heldReply{to: len(c.client.out.B), kind: heldOpaque})
+		c.client.commit.holdUnrepeatable()
 	}
 }
 

@@ -54,6 +54,16 @@ func (c commitWait) await() {
 	c.handleOutcome(err)
 }
 
+// settle waits for the pending commit, if there is one. It must be called before a request is forwarded,
+// which would otherwise overtake the requests that the commit turns out to have lost. The connection may
+// be closing afterwards.
+func (c commitWait) settle() {
+	if c.client.held != nil || c.client.session.WritePermit.Uncommitted() {
+		c.client.session.Release()
+		c.await()
+	}
+}
+
 // commitWaitReason returns what a commit with the given result has waited for. If another host has
 // become the primary, no replica or disk was slow.
 func commitWaitReason(result error) keyspace.Wait {
@@ -66,7 +76,7 @@ func commitWaitReason(result error) keyspace.Wait {
 // leaveToLoop tries to hand the wait for the commit to the event loop, so that the client need not
 // leave the loop. It reports whether it did.
 func (c commitWait) leaveToLoop() bool {
-	if !c.client.session.WritePermit.Uncommitted() || !c.client.session.InLoop() {
+	if !c.client.session.WritePermit.Uncommitted() || !c.client.session.InLoop() || c.client.sender.Pending() {
 		return false
 	}
 	if !c.client.mayLeavePending() || !c.client.output.empty() || keyspace.HasDeferred(c.client.session) {
@@ -86,12 +96,17 @@ func (c commitWait) leaveToLoop() bool {
 // connection is closed.
 func (c commitWait) handleOutcome(err error) {
 	c.client.stopwatch.endCommitWait(err)
-	defer c.release()
+	held := c.client.held
+	if held != nil {
+		c.client.held = nil
+		defer held.release()
+	}
 	if err == nil {
 		return
 	}
-	revised := c.revise(err)
-	if !revised {
+	recovered := c.recoverFrom(err, held)
+	if !recovered {
+		c.client.mutedFrom = 0
 		c.client.out.Truncate(0)
 		forwardClient{c.client}.CloseInDoubt(err)
 	}

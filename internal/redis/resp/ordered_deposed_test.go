@@ -114,7 +114,7 @@ func TestOutcomesReachAPartitionedHost(t *testing.T) {
 }
 
 // Clients of a deposed primary learn which writes survived. The new primary has the early writes, whose
-// acknowledgements were lost, but lacks the later writes.
+// acknowledgements were lost, but lacks the later writes, which it runs again.
 //
 //ci:race
 func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
@@ -143,11 +143,11 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 
 			expectReplies(worker, "[small job]")
 			expectPops()
-			expectReplies(pipeline, "job", loadingReply, "between", loadingReply, loadingReply, loadingReply)
-			expectReplies(late, loadingReply)
+			expectReplies(pipeline, "job", "#1", "between", "1", "#1", "#2")
+			expectReplies(late, "job")
 			expectReplies(blocked, "[later job]")
-			late.Expect("job", "RPOP", "e")
-			pipeline.Expect("#0", "EXISTS", "d", "n", "l")
+			pipeline.Expect("#0", "EXISTS", "d", "e")
+			pipeline.Expect("[x y]", "LRANGE", "l", "0", "-1")
 			expectJobsTakenOnce(pipeline)
 		})
 	}

@@ -85,6 +85,7 @@ func (c relayPath) isSelfContained(cmd *command.Command, args [][]byte) bool {
 // send sends a read-only request to the primary: as a plain forwarded command if possible, and
 // otherwise as a redis.BoundRequest, with additional data from this host.
 func (c relayPath) send(cmd *command.Command, args [][]byte) {
+	c.client.commit.settle()
 	if c.client.publishes(cmd) {
 		awaitOwnMessages(c.client)
 	}

@@ -43,9 +43,7 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 	// subscribers to keyspace notifications, which could otherwise get an expiry notification a
 	// second time from the new primary.
 	s.Server.reconcileNotifier()
-	s.Server.broker.mu.Lock()
-	defer s.Server.broker.mu.Unlock()
-	s.Server.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
+	s.Server.broker.deliverFromPeer(t, text)
 }
 
 func (s peerServer) Missed(peer string) { s.Server.broker.missed(peer) }

@@ -25,9 +25,12 @@ import (
 type broker struct {
 	server *Server
 
-	mu   sync.Mutex    // guards open and last, and is held while messages are delivered
+	mu   sync.Mutex    // guards open, last and bypasses, and is held while messages are delivered
 	open *heldMessages // the group to which new messages are added, or nil
 	last *heldMessages // the newest group; nil if all groups have been released
+	// bypasses counts the messages of peers that were delivered while this node held messages, and may
+	// have been taken for dead.
+	bypasses uint64
 
 	losses atomic.Uint64 // how often this node's subscribers may have missed messages
 	// postponedDrains is the set of the nodes, by cache.NodeID, that this light peer has yet to drain fully.
@@ -40,6 +43,7 @@ type heldMessages struct {
 	term *replication.Term
 	// the value of broker.losses when the group was created, to detect a loss while it waits
 	losses   uint64
+	bypasses uint64 // the value of broker.bypasses when the group was created
 	list     []message
 	released chan struct{}
 	receipt  bus.Receipt // valid once released is closed
@@ -48,10 +52,10 @@ type heldMessages struct {
 type message struct {
 	topic bus.Topic
 	text  string
-	// span is the log position of a message that is undone together with its request, which is then repeated or fails.
-	// Its Term is nil for other messages.
-	span          replication.Span
-	followsWrites bool // its publisher has uncommitted writes
+	// span decides whether the message survives a failover. If it does not, its request is undone too, and
+	// runs again. The span has no term if the publisher has no uncommitted writes.
+	span      replication.Span
+	forwarded bool // a forwarded request has published the message
 }
 
 // publish implements PUBLISH and SPUBLISH. If the reply has to wait for the delivery, publish
@@ -64,18 +68,11 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard, forwarded b
 		topic.Kind = bus.ShardChannel
 	}
 	s.space.Budget().Prepare(len(args[2]))
-	m := message{topic: topic, text: string(args[2])}
-	isUndoable := forwarded || ks.Transaction().Active()
+	m := message{topic: topic, text: string(args[2]), forwarded: forwarded}
+	inGroup := forwarded || ks.Transaction().Active()
 	send := func() {
-		term := ks.WritePermit.UncommittedTerm()
-		if term != nil && isUndoable {
-			// Start the request's group in the log, so that the message has a position even if nothing was written.
-			s.config.Replicator.Executor.Changing()
-			index := s.config.Replicator.Index()
-			m.span = replication.Span{Term: term, From: max(index, 1) - 1, To: index}
-		}
-		m.followsWrites = term != nil
-		receipt, held := b.add(m, term)
+		m.span = ks.WritePermit.MessageSpan(inGroup)
+		receipt, held := b.add(m)
 		if held != nil || receipt != (bus.Receipt{}) {
 			sent(receipt, held)
 		}
@@ -94,9 +91,9 @@ func (b *broker) publishForwarded(ks *keyspace.Session, args [][]byte, shard boo
 	return b.publish(ks, args, shard, true, func(bus.Receipt, *heldMessages) { sent() })
 }
 
-// add sends a message at once, or holds it if it follows uncommitted writes (term is not nil) or
-// other held messages.
-func (b *broker) add(m message, term *replication.Term) (bus.Receipt, *heldMessages) {
+// add sends a message at once, or holds it if it follows uncommitted writes or other held messages.
+func (b *broker) add(m message) (bus.Receipt, *heldMessages) {
+	term := m.span.Term
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if term == nil && b.last == nil {
@@ -104,7 +101,7 @@ func (b *broker) add(m message, term *replication.Term) (bus.Receipt, *heldMessa
 	}
 	if b.open == nil || (term != nil && term != b.open.term) {
 		b.server.config.Bus.AnnounceHolding()
-		b.open = &heldMessages{term: term, losses: b.losses.Load(), released: make(chan struct{})}
+		b.open = &heldMessages{term: term, losses: b.losses.Load(), bypasses: b.bypasses, released: make(chan struct{})}
 		go b.release(b.open, b.last)
 		b.last = b.open
 	}
@@ -116,6 +113,18 @@ func (b *broker) sendLocked(m message) bus.Receipt {
 	s := b.server
 	s.subscribers.deliver(subscriptionKind(m.topic.Kind), m.topic.Name, m.text)
 	return s.config.Bus.Publish(m.topic, m.text, command.MatchGlob)
+}
+
+// deliverFromPeer delivers a message that another node has published.
+func (b *broker) deliverFromPeer(t bus.Topic, text string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	// A host waits for the messages that its clients have published through this node before they can
+	// publish again. It stops waiting only after a silence that has also cost this node its lease.
+	if o := b.server.config.Replicator; b.last != nil && o != nil && (!o.Reads.HasLease() || o.WasReplaced()) {
+		b.bypasses++
+	}
+	b.server.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
 }
 
 // release sends a group of held messages. It first waits until the previous group has been sent,
@@ -144,11 +153,17 @@ func (b *broker) release(h, earlier *heldMessages) {
 			b.missed("this host")
 		}
 	}
+	// The notifications of the preceding writes come first.
+	s.space.SettleQueued()
+	s.notifications.release()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// If messages were lost while this group waited, its publishers may have sent newer messages
-	// through other nodes. Disconnect the local subscribers rather than deliver out of order.
-	overtaken := len(h.list) > 0 && h.losses != b.losses.Load()
+	// through other nodes. So may the clients of another host that has stopped waiting for this one.
+	// Disconnect the local subscribers rather than deliver out of order.
+	forwarded := slices.ContainsFunc(h.list, func(m message) bool { return m.forwarded })
+	overtaken := (len(h.list) > 0 && h.losses != b.losses.Load()) || (forwarded && h.bypasses != b.bypasses)
 	if overtaken {
 		s.disconnectSubscribers("this host")
 	}
@@ -171,7 +186,7 @@ func (h *heldMessages) dropUndone() (known bool) {
 	known = true
 	h.list = slices.DeleteFunc(h.list, func(m message) bool {
 		kept, undone := m.span.Fate()
-		known = known && (kept || undone || !m.followsWrites)
+		known = known && (kept || undone || m.span.Term == nil)
 		return undone
 	})
 	return known

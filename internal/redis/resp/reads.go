@@ -43,6 +43,11 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 			c.fail(err)
 			return from
 		}
+		// During that wait, a failover may have moved the client's earlier writes to another host.
+		admitted := c.admit(cmd, args)
+		if !admitted {
+			return len(c.out.B)
+		}
 		c.out.B = append(buffer, c.out.B...)
 		c.session.Share()
 	}

@@ -156,6 +156,9 @@ func (c *client) runBatch() (more bool) {
 	if c.session.InLoop() {
 		c.loopHandler.conn.FlushIfMany()
 	}
+	if err != nil {
+		c.commit.settle()
+	}
 	// The batch ended in a parse error, but its earlier requests were saved for the next process.
 	// The error's reply would have to follow theirs, so close the connection instead of handing it
 	// over.
@@ -165,7 +168,7 @@ func (c *client) runBatch() (more bool) {
 	}
 	// A request that was too large has been skipped, and the connection stays usable. Any other
 	// parse error closes it.
-	if _, skipped := err.(wire.LimitError); skipped {
+	if _, skipped := err.(wire.LimitError); skipped && !c.closing {
 		c.refuseSkipped(err)
 		return true
 	}
@@ -186,15 +189,18 @@ func (c *client) refuseSkipped(why error) {
 }
 
 func (c *client) runRequest(args [][]byte) {
+	if c.held != nil && !c.commit.mayFollow(c.batch.command(0), args) {
+		c.commit.settle()
+	}
 	switch {
-	case len(args) == 0: // an empty line
+	case len(args) == 0, c.closing: // an empty line, or a failed commit
 	case c.replyMode != replyOn:
 		c.dispatchMuted(args)
 	default:
 		c.dispatch(args)
 	}
 	// In builds that check borrowed memory, mark the arguments as invalid.
-	if borrow.Checked && !c.sender.Pending() && !c.in.Surrendered(args) {
+	if borrow.Checked && !c.sender.Pending() && c.held == nil && !c.in.Surrendered(args) {
 		for _, arg := range args {
 			borrow.Release(arg)
 		}

@@ -30,7 +30,7 @@ var handedOver = map[string]string{
 var transient = map[string]string{
 	"the next process derives it from the connection or from the handed-over fields": `server conn socket ip cancel trusted
 		renames onClusterPort subscribed unauthenticatedSince published loopHandler memory runner mu`,
-	"it is only used while a request runs": `bound relay partial attempt commit waiting unblock blocksOnDatabase connected held reading
+	"it is only used while a request runs": `bound relay partial attempt commit waiting unblock blocksOnDatabase connected held mutedFrom reading
 		measureLimit mayWait mayOverdraw sender refusals peers peerClientLists`,
 	"a client in this state is closed instead":        "killed hungUp closing sync upload",
 	"it is a statistic or a timer, which starts anew": "lastActive placement counters stopwatch waits waitedForDataAt",

@@ -72,8 +72,9 @@ type Server struct {
 	budget     bufferBudget
 	peakMemory memoryPeak
 
-	broker       broker
-	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
+	broker        broker
+	notifications notificationQueue
+	outputLimits  atomic.Pointer[outputlimit.Classes] // set by New
 
 	paused      atomic.Pointer[pause] // the active CLIENT PAUSE, or nil
 	subscribers subscribers
@@ -170,6 +171,7 @@ func New(c Config) (*Server, error) {
 	s.onWait = s.noteWait
 	s.subscribers.init()
 	s.demand.server = s
+	s.notifications.server = s
 	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
 	s.users.init(s)
 	s.tracking.init(s)

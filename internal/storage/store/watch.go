@@ -43,6 +43,8 @@ type Watchers struct {
 	// The callbacks registered by OnWrite and OnRemoval. They are also changed under mu.
 	onWrite   atomic.Pointer[func(key string)]
 	onRemoval atomic.Pointer[func(key string, many bool)]
+
+	ticketOf atomic.Pointer[func(key string) uint64] // see SetTickets
 }
 
 // A Watcher is a bounded queue of events; see cache.Watcher. One goroutine at a
@@ -208,6 +210,9 @@ func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
 	ws.onRemoval.Store(&all)
 }
 
+// SetTickets sets the function that returns cache.Event.Ticket for a change of a key.
+func (ws *Watchers) SetTickets(ticketOf func(key string) uint64) { ws.ticketOf.Store(&ticketOf) }
+
 // NotifyKey calls the functions registered with OnWrite.
 func (ws *Watchers) NotifyKey(key string) {
 	if f := ws.onWrite.Load(); f != nil {
@@ -232,6 +237,9 @@ func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 	}
 	if !ws.Want(needed) {
 		return
+	}
+	if ticketOf := ws.ticketOf.Load(); ticketOf != nil {
+		e.Ticket = (*ticketOf)(e.Element.Key)
 	}
 	for _, w := range *ws.all.Load() {
 		switch wanted := Interest(w.interest.Load()); {

@@ -45,6 +45,9 @@ type Log struct {
 	// patch. That part may come with a later subscription, so the field is kept here. Only the
 	// subscription's goroutine uses it, and mu does not guard it.
 	partsBegin string
+	// callers holds, by key, the client that a note has named for the key's next change. That change may
+	// also come with a later subscription, and the field is used in the same way as partsBegin.
+	callers map[string]uint64
 
 	// The following fields are tickets. A ticket is a log index in its low indexBits bits, and the
 	// number of calls of Reset in its high bits. A ticket therefore becomes invalid when the data
@@ -223,6 +226,15 @@ func (l *Log) Uncommitted(key string) (ticket uint64) {
 		return 0
 	}
 	return l.ifUncommitted(l.byKey.load(key))
+}
+
+// LastChange returns the ticket of the last record that names a key, or 0 if that record is committed.
+// Unlike the ticket of a read, it stays valid during a full sync.
+func (l *Log) LastChange(key string) (ticket uint64) {
+	if ticket = l.byKey.load(key); ticket <= l.committed.Load() {
+		return 0
+	}
+	return ticket
 }
 
 // UncommittedAny returns 0 if the whole log is committed. Otherwise it returns a ticket, which

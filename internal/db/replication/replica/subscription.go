@@ -81,7 +81,6 @@ type Subscription struct {
 	copies       []byte            // backing storage for the strings of those entries, as far as they fit
 	undecoded    undecodedRecords  // the records that follow staged in a long group
 	more         func() []Change   // stageUndecoded, bound once to avoid allocations
-	callers      map[string]uint64 // by key, the client behind a change that has not arrived yet
 	forecast     memoryForecast    // the memory needed to apply the staged and undecoded records
 
 	// joiners reassemble long values. There is one per region, since the parts of two regions may
@@ -332,22 +331,22 @@ func (s *Subscription) stage(c *cache.Change, region uint64, head string, outliv
 // callerOf returns the client that made a change, as identified by the preceding note in the log,
 // or 0. If the record is itself such a note, it stores the client and returns 0.
 func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
-	if mark == "" && len(s.callers) == 0 {
+	if mark == "" && len(s.log.callers) == 0 {
 		return 0
 	}
 	if mark == "" {
-		caller := s.callers[c.Element.Key]
-		delete(s.callers, c.Element.Key)
+		caller := s.log.callers[c.Element.Key]
+		delete(s.log.callers, c.Element.Key)
 		return caller
 	}
 	key, caller, _ := s.target.ReadNote(mark)
 	if caller == 0 {
 		return 0
 	}
-	if s.callers == nil || len(s.callers) >= maxCallers {
-		s.callers = map[string]uint64{}
+	if s.log.callers == nil || len(s.log.callers) >= maxCallers {
+		s.log.callers = map[string]uint64{}
 	}
-	s.callers[strings.Clone(key)] = caller
+	s.log.callers[strings.Clone(key)] = caller
 	return 0
 }
 
