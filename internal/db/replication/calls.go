@@ -29,7 +29,8 @@ type Call struct {
 	withdrawn bool
 	// overdue is the callback of Park, and nil for any other call.
 	overdue  func()
-	declines int // how many times a primary had no memory for the request
+	held     bool // the call must wait for a later batch; see calls_reblock.go
+	declines int  // how many times a primary had no memory for the request
 	// expires is the time after which the call fails with ErrWithdrawn instead of being sent. Zero
 	// means no limit.
 	expires time.Time
@@ -90,7 +91,8 @@ type Calls struct {
 	buffer  []byte
 
 	// releasing is true while a request of releaseIfDropped is in progress.
-	releasing bool
+	releasing  bool
+	reblocking reblocking
 
 	ended       uint64 // the number of attempts that have ended
 	confirmedAt time.Time
@@ -215,9 +217,10 @@ func (cs *Calls) sendWaiting(now time.Time) {
 	if to == nil && !cs.core.state.Acting {
 		return
 	}
+	cs.holdSurplusBlockingCalls(epochNumber, now)
 	isDue := func(c *Call) bool {
 		tooSoon := c.epochNumber == epochNumber && now.Sub(c.at) < retryAfter
-		return !tooSoon && !c.isExpired(now)
+		return !tooSoon && !c.held && !c.isExpired(now)
 	}
 	var count, bytes int
 	for _, c := range cs.waiting {

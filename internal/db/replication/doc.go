@@ -47,6 +47,7 @@
 //   - replicator.go: [Replicator], its components in dependency order, and the dispatch of messages.
 //   - calls.go: how an origin sends a request, and retries it after a failover.
 //   - calls_blocking.go and shared_flush.go: calls that a goroutine waits for, and how they are batched.
+//   - calls_reblock.go: how blocked commands move to a new primary without delaying other requests.
 //   - executor.go: how the primary queues and runs requests.
 //   - commit.go: when a write may be acknowledged.
 //   - follow.go: how a replica applies the log and acknowledges it.

@@ -176,14 +176,18 @@ func TestFailoverWithManyBlockedWorkers(t *testing.T) {
 		producer := c.Client(2)
 		producer.Run("XGROUP CREATE s g $ MKSTREAM")
 		first := blockAt(c, 2, "XREADGROUP GROUP g first BLOCK 0 STREAMS s >")
-		for i := range workers - 1 {
+		for i := range workers {
 			c.Client(2).Send("XREADGROUP", "GROUP", "g", fmt.Sprint(i), "BLOCK", "0", "STREAMS", "s", ">")
 		}
 		time.Sleep(time.Second)
+		last := blockAt(c, 2, "BRPOP q 0")
 		c.Isolate(1)
-		if reply, took := timed(producer, "XADD s 1-1 f job"); reply != "1-1" || took > maxPause {
-			t.Errorf("XADD = %s after %v, want 1-1 within %v", reply, took, maxPause)
+		// Virtual time does not show the CPU time of the workers' commands. So check that the writes do
+		// not wait behind all of them: the last worker has not blocked again, and leaves its job.
+		if reply, took := timed(producer, "XADD s 1-1 f job", "LPUSH q job", "LPUSH q next"); reply != "#2" || took > maxPause {
+			t.Errorf("the second LPUSH = %s after %v, want #2 within %v", reply, took, maxPause)
 		}
 		expectReplies(first, "[[s [[1-1 [f job]]]]]")
+		expectReplies(last, "[q job]")
 	})
 }
