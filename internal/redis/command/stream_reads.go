@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
-	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
@@ -288,7 +288,7 @@ func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 func conditionOfXRead(keys [][]byte, after []collection.ID) string {
 	var b []byte
 	for i, key := range keys {
-		b = valuecodec.AppendText(valuecodec.AppendText(b, text(key)), after[i].String())
+		b = append(strconv.AppendQuote(b, text(key)), after[i].String()...)
 	}
 	return string(b)
 }

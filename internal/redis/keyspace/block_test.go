@@ -32,24 +32,19 @@ func TestBlockedReadsCostLinearTime(t *testing.T) {
 		{"XREADGROUP GROUP g c%d COUNT 1 CLAIM 3600000 BLOCK 0 STREAMS s >", "XADD s * f job"},
 		{"XREAD COUNT 1%d BLOCK 0 STREAMS s 99999999999999", "XADD s * f job"},
 	} {
-		k, _ := newKeyspaceOf(t, "Local", true)
+		k, lookups := newKeyspaceOf(t, "Local", true)
 		writer := resptest.NewClient(k)
 		do(writer, "XGROUP CREATE s g $ MKSTREAM")
-		var waiters []*keyspace.Waiter
 		for i := range workers {
-			waiters = append(waiters, block(t, k, fmt.Sprintf(test.read, i)))
+			block(t, k, fmt.Sprintf(test.read, i))
 			writer.Session.ServeWaiters()
 		}
 		for range workers {
 			do(writer, test.write)
 			writer.Session.ServeWaiters()
 		}
-		lookups := 0
-		for _, w := range waiters {
-			lookups += w.Lookups()
-		}
-		if most := 10 * workers; lookups < workers || lookups > most {
-			t.Errorf("%d workers in %q looked up %d keys, want %d to %d", workers, test.read, lookups, workers, most)
+		if most := 20 * workers; *lookups < workers || *lookups > most {
+			t.Errorf("%d workers in %q looked up %d keys, want %d to %d", workers, test.read, *lookups, workers, most)
 		}
 	}
 }

@@ -157,8 +157,8 @@
 //
 //   - If a client of this host has the address given to CLIENT KILL, other hosts are not asked.
 //     Within a transaction, the counts returned by KILL and UNBLOCK cover only this host's clients.
-//   - If a blocked client disconnects while its host has no primary, an item that was popped for it
-//     is put back.
+//   - If a client disconnects while its host has no primary, an item that was popped for it is put
+//     back.
 //   - A clean stop of a host does not disconnect subscribers on other hosts. Neither does the crash
 //     of a host whose messages never followed writes. The soft output limit and the class "normal"
 //     are checked once a second.
