@@ -137,28 +137,42 @@ func (c *Shared) NotBefore(floor time.Time) {
 	}
 }
 
-// Meet adjusts the clock to the time in a peer's hello. ms is that time in Unix milliseconds, age
-// is how old the reading may be, and synced reports whether the peer has a primary's time. Meet has
-// no effect once this clock has a primary's time itself.
+// Meet adjusts the clock to the time in a peer's hello. ms is that time in Unix milliseconds, asked
+// is when this node requested the hello, and synced reports whether the peer has a primary's time.
+// Meet has no effect once this clock has a primary's time itself.
 //
 // A starting node thus adopts the time of a running cluster. If all hosts were stopped, none knows
 // for how long. They then choose the earliest plausible time, so that no key expires early.
-func (c *Shared) Meet(ms int64, age time.Duration, synced bool) {
+func (c *Shared) Meet(ms int64, asked time.Time, synced bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if by := c.correctionLocked(ms, asked, synced); by != 0 {
+		c.shiftLocked(by)
+	}
+}
+
+// WouldSetBack reports whether Meet would set the clock back for a hello that has taken no time to
+// arrive.
+func (c *Shared) WouldSetBack(ms int64, synced bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.correctionLocked(ms, time.Now(), synced) < 0
+}
+
+// correctionLocked returns by how much Meet moves the clock.
+func (c *Shared) correctionLocked(ms int64, asked time.Time, synced bool) time.Duration {
 	theirs := time.UnixMilli(ms)
 	by := theirs.Sub(c.Now())
-	// allow for the hello's delay before concluding that the peer's clock is behind
+	// The peer has read its clock at some point since it was asked, so it may only seem to be behind.
+	// The elapsed time is measured last, so that it includes any stall of this process.
 	if by < 0 {
-		by = min(by+age, 0)
+		by = min(by+time.Since(asked), 0)
 	}
-	switch {
-	case c.synced, by.Abs() <= helloTolerance:
-	case synced:
-		c.shiftLocked(by)
-	case by < 0 && !c.floor.IsZero() && c.floor.Sub(theirs) <= MaxDifference:
-		c.shiftLocked(by)
+	isEarlierAndPlausible := by < 0 && !c.floor.IsZero() && c.floor.Sub(theirs) <= MaxDifference
+	if c.synced || by.Abs() <= helloTolerance || !(synced || isEarlierAndPlausible) {
+		return 0
 	}
+	return by
 }
 
 // Yield moves the clock towards the time (Unix ms) of a peer that does not use a shared clock. Such

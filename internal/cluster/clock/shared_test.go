@@ -14,7 +14,7 @@ func TestLateHelloSetsNoClockBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for behind, want := range map[time.Duration]time.Duration{time.Second: 0, time.Hour + time.Second: -time.Hour} {
 			c := Shared{Suspended: func() time.Duration { return 0 }}
-			c.Meet(time.Now().Add(-behind).UnixMilli(), time.Second, true)
+			c.Meet(time.Now().Add(-behind).UnixMilli(), time.Now().Add(-time.Second), true)
 			if got := c.Offset(); got != want {
 				t.Errorf("offset after a hello that is %v behind and took a second = %v, want %v", behind, got, want)
 			}

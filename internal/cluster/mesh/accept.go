@@ -300,7 +300,7 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 	if in.opensLifeline() {
 		return nil, m.acceptLifeline(ctx, raw, conn, in)
 	}
-	h, err := m.readHello(in)
+	h, err := m.readTimedHello(conn, in)
 	if err != nil {
 		return nil, err
 	}

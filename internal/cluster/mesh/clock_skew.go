@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -28,8 +29,11 @@ type SharedClock interface {
 	// Synced reports whether the clock has been set by a primary, which may be this node.
 	Synced() bool
 	// Meet adjusts the clock to the time in a peer's hello, before the link is used. ms is the
-	// peer's time in Unix ms, age is how old that reading may be, and synced is the peer's Synced.
-	Meet(ms int64, age time.Duration, synced bool)
+	// peer's time in Unix ms, asked is when this node requested the hello, and synced is the peer's
+	// Synced.
+	Meet(ms int64, asked time.Time, synced bool)
+	// WouldSetBack reports whether Meet would set the clock back if the hello had no delay.
+	WouldSetBack(ms int64, synced bool) bool
 	// Yield adjusts the clock to the time (Unix ms) of a peer on another host that has no shared
 	// clock, so that the two can stay within MaxSkew. It is called even if the peer is then
 	// refused.
@@ -38,12 +42,37 @@ type SharedClock interface {
 
 func (m *Mesh) sharesClock(h *hello) bool { return m.c.Shared != nil && h.hasViews() }
 
+// readTimedHello reads the hello on an accepted connection.
+//
+// The dialler sends its hello unasked, so the listener cannot know how long the hello has been
+// waiting, for example during a stall of either process. An old hello looks like a clock that is
+// behind, and setting the SharedClock back would lengthen every TTL. The listener therefore
+// requests a second hello before it sets the clock back, and times that round trip.
+func (m *Mesh) readTimedHello(conn net.Conn, in *connReader) (*hello, error) {
+	h, err := m.readHello(in)
+	if err != nil {
+		return nil, err
+	}
+	asked := time.Now()
+	if h.Repeats && m.sharesClock(h) && m.c.Shared.WouldSetBack(h.Now, h.Synced) {
+		conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
+		if _, err := conn.Write(appendJSON(nil, frameHello, hello{Again: true})); err != nil {
+			return nil, stripAddrs(err)
+		}
+		if h, err = m.readHello(in); err != nil {
+			return nil, err
+		}
+	}
+	h.asked = asked
+	return h, nil
+}
+
 // checkClock passes the time in a peer's hello to the local clocks, and returns an error if it is
 // too far ahead.
 func (m *Mesh) checkClock(h *hello) error {
 	shared := m.sharesClock(h)
 	if shared {
-		m.c.Shared.Meet(h.Now, h.trip, h.Synced)
+		m.c.Shared.Meet(h.Now, h.asked, h.Synced)
 	} else if m.c.Shared != nil && h.Host != m.c.Host && h.Layer == nil {
 		m.c.Shared.Yield(h.Now)
 	}

@@ -232,17 +232,15 @@ func (e unreachableError) Unwrap() error { return e.error }
 // exchangeHellos sends this node's hello on a dialled connection, and reads and checks the reply.
 // It returns a link that is not adopted yet.
 func (m *Mesh) exchangeHellos(conn net.Conn, number uint64) (*Link, error) {
-	own, sent := m.hello(conn, number), time.Now()
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
-	if err := rawsock.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
-		return nil, err
-	}
 	in := newConnReader(conn)
-	h, err := m.readHello(in)
+	own, h, err := m.sendHello(conn, in, []byte(Magic), number)
+	if err == nil && h.Again {
+		own, h, err = m.sendHello(conn, in, nil, number)
+	}
 	if err != nil {
 		return nil, err
 	}
-	h.trip = time.Since(sent)
 	err = m.checkHello(h)
 	switch {
 	case errors.Is(err, errSelf) && h.isForeignAddr(netconn.RemoteIP(conn)):
@@ -254,4 +252,19 @@ func (m *Mesh) exchangeHellos(conn net.Conn, number uint64) (*Link, error) {
 		return nil, rejectedHelloError{err}
 	}
 	return m.newLink(conn, true, own, h, in), nil
+}
+
+// sendHello writes prefix and a new hello to a dialled connection, and reads the listener's reply.
+func (m *Mesh) sendHello(conn net.Conn, in *connReader, prefix []byte, number uint64) (own, reply *hello, err error) {
+	own = m.hello(conn, number)
+	own.Repeats = m.c.Shared != nil
+	asked := time.Now()
+	if err := rawsock.WriteSmall(conn, appendJSON(prefix, frameHello, own)); err != nil {
+		return nil, nil, err
+	}
+	if reply, err = m.readHello(in); err != nil {
+		return nil, nil, err
+	}
+	reply.asked = asked
+	return own, reply, nil
 }

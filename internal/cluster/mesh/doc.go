@@ -42,6 +42,10 @@
 // complete hello is closed after OpenTimeout. At most maxHalfOpen connections may be waiting for a
 // hello; beyond that, the oldest is closed.
 //
+// If the dialler's hello has repeats, and its time would set the listener's shared clock back, the
+// listener first replies with a hello that has only again. The dialler then sends a new hello, whose
+// delay the listener can measure (clock_skew.go).
+//
 // To find out whether a member listens at an address, a dialler sends Config.Question on a separate
 // connection. The listener replies with Magic, unencrypted and before any authentication. If the
 // dialler then sends "?", the listener adds its Fingerprint (dial_remembered.go).

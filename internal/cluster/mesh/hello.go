@@ -148,8 +148,12 @@ type hello struct {
 	// Silent maps each unlinked member to the Unix time, in ms, since which the sender has had no
 	// link with it.
 	Silent map[id]int64 `json:"silent,omitempty"`
+	// Repeats means that the dialler sends its hello a second time if the listener replies with
+	// Again. Such a reply has no other content; see readTimedHello.
+	Repeats bool `json:"repeats,omitempty"`
+	Again   bool `json:"again,omitempty"`
 
-	trip time.Duration // how long the dialler waited for this hello
+	asked time.Time // when the receiver requested this hello
 }
 
 // regionInfo describes a region in a hello or a shares frame.

@@ -130,6 +130,30 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 	})
 }
 
+// A hello that is delayed while the hosts restart is not mistaken for a clock that is behind.
+func TestDelayedHelloLengthensNoTTL(t *testing.T) {
+	for _, uninvited := range []bool{false, true} {
+		for from := 1; from <= 2; from++ {
+			t.Run(fmt.Sprintf("from h%d, without TLS %t", from, uninvited), func(t *testing.T) {
+				cluster.Run(t, cluster.Options{Uninvited: uninvited}, func(started *cluster.Cluster) {
+					c := &skewedCluster{Cluster: started, written: time.Now()}
+					c.Client(1).Run("SET session 1 EX 600")
+					time.Sleep(3 * time.Second)
+					c.Kill(1)
+					c.Kill(2)
+					c.Delay(from, 3-from, 700*time.Millisecond)
+					c.Start(1)
+					c.Start(2)
+					time.Sleep(15 * time.Second)
+					c.Delay(from, 3-from, cluster.Hop)
+					time.Sleep(10 * time.Second)
+					c.checkTTLs(0)
+				})
+			})
+		}
+	}
+}
+
 // Discovery works despite clock skew, which puts wrong timestamps in the authenticated announcements.
 func TestWrongClockInDiscovery(t *testing.T) {
 	file := invitation.Regions + "jcs.auxiliary.LTCP.attributes.ClusterSecret=" + secret.New().Text() + "\n"
