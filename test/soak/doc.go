@@ -25,7 +25,8 @@
 //     and the other hosts respond soon after the fault is repaired. Time during which the real
 //     machine gave a host no CPU is measured and not counted.
 //   - Status. The cluster status reports a failed host and blames no other host. Afterwards it is
-//     healthy and lists the hosts correctly.
+//     healthy and lists the hosts correctly. No host was falsely suspected, unless the step has
+//     silenced it or the real machine has stalled.
 //   - Growth. Memory and files stay within their limits, and a process's memory use and number of
 //     file descriptors do not keep growing.
 //

@@ -121,6 +121,7 @@ func (s *soak) powerFailure(h *host) {
 // watchdog, which would restart the service during a long task.
 func (s *soak) pause(h *host) {
 	s.fail(h, calmWait)
+	s.suspicions.expect(h)
 	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
 	s.checkSurvivors(h)
 	s.repair()
@@ -134,6 +135,7 @@ func (s *soak) heal() {
 
 func (s *soak) cut(h *host) {
 	s.fail(h, calmWait)
+	s.suspicions.expect(h)
 	s.Isolate(h.Host)
 	s.checkSurvivors(h)
 	s.awaitProblem([]*host{h}, h)
@@ -144,6 +146,7 @@ func (s *soak) cut(h *host) {
 // cluster without a witness.
 func (s *soak) longCut(h *host) {
 	s.fail(h, calmWait)
+	s.suspicions.expect(h)
 	s.Isolate(h.Host)
 	s.awaitBlame(h)
 	time.Sleep(38 * time.Second)
@@ -152,6 +155,7 @@ func (s *soak) longCut(h *host) {
 
 func (s *soak) mute(h *host) {
 	s.fail(h, afterSilence)
+	s.suspicions.expect(h)
 	for _, other := range s.others(h) {
 		s.Block(h.Host, other.Host)
 	}
@@ -161,6 +165,7 @@ func (s *soak) mute(h *host) {
 
 func (s *soak) reject(h *host) {
 	s.fail(h, calmWait)
+	s.suspicions.expect(h)
 	s.Reject(h.Host)
 	s.checkSurvivors(h)
 	s.heal()
@@ -173,6 +178,7 @@ func (s *soak) flap(h *host) {
 		h = s.otherCopy(h)
 	}
 	s.fail(h, afterSilence)
+	s.suspicions.expect(h, s.primary)
 	for range 4 {
 		s.Partition(h.Host, s.primary.Host)
 		s.traffic.flapped.Store(new(s.meter.now()))
@@ -184,6 +190,7 @@ func (s *soak) flap(h *host) {
 
 func (s *soak) losePackets(h *host) {
 	s.allowWait(afterSilence)
+	s.suspicions.expect(s.hosts...) // every host has a lossy link
 	for _, other := range s.others(h) {
 		s.Lose(h.Host.Host, other.Host.Host, 2)
 		s.Lose(other.Host.Host, h.Host.Host, 2)

@@ -15,8 +15,9 @@ import (
 // A meter measures CPU starvation, so that it is not mistaken for an outage. At each tick it adds the
 // delay of the test's own timer or a host's longest wait for a CPU, whichever is greater.
 type meter struct {
-	total atomic.Int64
-	ticks atomic.Int64
+	total  atomic.Int64
+	ticks  atomic.Int64
+	stalls atomic.Int64 // the number of ticks that have added at least longStall
 
 	mu       sync.Mutex
 	hosts    map[*host]time.Duration // each host's total wait for a CPU at the last tick
@@ -24,6 +25,9 @@ type meter struct {
 }
 
 const meterTick = 50 * time.Millisecond
+
+// longStall is a wait for a CPU that can get a host suspected, together with the interval between its heartbeats.
+const longStall = 300 * time.Millisecond
 
 func startMeter(t *testing.T, hosts []*host) *meter {
 	m := &meter{hosts: map[*host]time.Duration{}}
@@ -47,7 +51,11 @@ func (m *meter) run(ctx context.Context) {
 	for last := time.Now(); ctx.Err() == nil; m.ticks.Add(1) {
 		time.Sleep(meterTick)
 		now := time.Now()
-		m.total.Add(int64(max(now.Sub(last)-meterTick-time.Millisecond, m.longestStarved())))
+		lost := max(now.Sub(last)-meterTick-time.Millisecond, m.longestStarved())
+		m.total.Add(int64(lost))
+		if lost >= longStall {
+			m.stalls.Add(1)
+		}
 		last = now
 		if now.Sub(window.at) >= slowWindow {
 			m.noteWindow(window)

@@ -48,6 +48,7 @@ type soak struct {
 	entries      int    // the number of items in each key of catalogueDB
 	repaired     moment // when the last repair of the current step began
 	lingers      time.Duration
+	suspicions   suspicions
 	tally        tally
 }
 
@@ -195,6 +196,7 @@ func (s *soak) takeOn(h *host, st step) {
 func (s *soak) check() {
 	back := s.awaitReturn()
 	s.awaitHealth()
+	s.checkSuspicions()
 	s.limitCache()
 	s.awaitProgress()
 	wait := s.checkWaits()

@@ -53,11 +53,12 @@ func (s *soak) restart(h *host) {
 	h.Type("systemctl restart lateral && lateral ready --wait 60s")
 }
 
-// doctor checks that lateral doctor finds no problem, except slow hosts during CPU starvation, and the short silences that
-// earlier steps have caused.
+// doctor checks that lateral doctor finds no problem, except slow hosts during CPU starvation, and the false suspicions
+// of a host that checkSuspicions has traced to injected faults.
 func (s *soak) doctor(h *host) {
 	output, exit := h.Try("doctor")
-	reportsOnlySilences := strings.Contains(output, "\n0 failures, 1 warning,") && strings.Contains(output, " was taken for dead ")
+	isReported := func(name string) bool { return strings.Contains(output, name+" was taken for dead ") }
+	reportsOnlySilences := strings.Contains(output, "\n0 failures, 1 warning,") && slices.ContainsFunc(s.suspicions.explained, isReported)
 	if exit != 0 && !reportsOnlySilences && !(s.meter.isStarving() && strings.Contains(output, " is slow")) {
 		s.T.Fatalf("lateral doctor on %s has the exit status %d\n%s", h.Name, exit, output)
 	}
