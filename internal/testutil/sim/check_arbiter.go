@@ -68,19 +68,35 @@ func (c *cluster) mayLackStandby() bool {
 
 // mayHaveReadLostWrite reports whether a call may have seen an uncommitted write that the next primary
 // lacks. Only an ephemeral host can have such a write, because it has no vote in the failover. The call
-// must read on that host, and the history must have a concurrent or recent write of the same object.
+// must read on that host, and the history must have a write of the same object whose commit the host
+// may have missed.
 func (c *cluster) mayHaveReadLostWrite(o *call) bool {
 	readsLocally := o.kind == read || o.object == "go" // Modify reads before it writes
 	if !o.crossed || !readsLocally || !c.p.isEphemeral(o.life.host) {
 		return false
 	}
 	return slices.ContainsFunc(c.ordered.calls, func(w *call) bool {
-		// The primary can die before it has told the host of a commit. For that host, even an acknowledged
-		// write then stays uncommitted until the failover.
-		settled := w.ended + pauseForSilence
+		// A write stays uncommitted until the failover if its client has died with the primary, or if the
+		// primary has failed before it could tell the host of the commit.
+		settled := w.ended
+		if w.err != nil || c.interruptsCommit(w, o) {
+			settled += pauseForSilence
+		}
 		// A write without an object fills the memory, and so may evict any key.
 		touches := w.object == o.object || w.object == ""
 		return w != o && w.kind != read && w.life != nil && touches && w.began <= o.ended && o.began <= settled
+	})
+}
+
+// commitNotice is how long a commit may take to reach a replica over a healthy link.
+const commitNotice = 20 * time.Millisecond
+
+// interruptsCommit reports whether a fault that affects the read had begun by the time at which the
+// write's commit was due on every host.
+func (c *cluster) interruptsCommit(write, read *call) bool {
+	interrupts := func(t trouble) bool { return t.pause > 0 && t.at <= write.ended+commitNotice }
+	return slices.ContainsFunc(c.ordered.episodes, func(e *episode) bool {
+		return e.from <= read.ended && read.began <= e.to && slices.ContainsFunc(e.troubles, interrupts)
 	})
 }
 

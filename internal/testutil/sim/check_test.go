@@ -83,14 +83,15 @@ func TestOnlyALostWriteExcusesAnEphemeralHost(t *testing.T) {
 		failed, other call
 		want          bool
 	}{
-		"a read during a write":     {failedRead, pending, true},
-		"a read soon after a write": {failedRead, call{object: "count", kind: increment, began: 4 * s, ended: 4 * s}, true},
-		"a read long after a write": {failedRead, call{object: "count", kind: increment, began: s, ended: s}, false},
-		"a read before a write":     {failedRead, call{object: "count", kind: increment, began: 7 * s, ended: 8 * s}, false},
-		"a read of another object":  {failedRead, call{object: "lock", kind: acquire, began: 4 * s, ended: 6 * s}, false},
-		"a read during a read":      {failedRead, call{object: "count", kind: read, began: 4 * s, ended: 6 * s}, false},
-		"a forwarded write":         {call{life: ephemeral, kind: increment}, pending, false},
-		"a read on a voter":         {call{life: voter, kind: read}, pending, false},
+		"a read during a write":            {failedRead, pending, true},
+		"a read after an unanswered write": {failedRead, call{object: "count", kind: increment, began: 3 * s, ended: 3 * s, err: errKilled}, true},
+		"a read after a committed write":   {failedRead, call{object: "count", kind: increment, began: 3 * s, ended: 4*s - 2*commitNotice}, false},
+		"a write as the primary fails":     {failedRead, call{object: "count", kind: increment, began: 3 * s, ended: 4*s - commitNotice/2}, true},
+		"a read before a write":            {failedRead, call{object: "count", kind: increment, began: 7 * s, ended: 8 * s}, false},
+		"a read of another object":         {failedRead, call{object: "lock", kind: acquire, began: 4 * s, ended: 6 * s}, false},
+		"a read during a read":             {failedRead, call{object: "count", kind: read, began: 4 * s, ended: 6 * s}, false},
+		"a forwarded write":                {call{life: ephemeral, kind: increment}, pending, false},
+		"a read on a voter":                {call{life: voter, kind: read}, pending, false},
 	} {
 		o := &x.failed
 		o.object, o.began, o.ended, o.err, o.crossed, o.ready = "count", 5*s, 6*s, errKilled, true, true

@@ -157,7 +157,7 @@
 //   - A fault of the SQL server excuses no other wait, not even while hosts stop or are killed in turn.
 //   - With a healthy SQL server, the hosts agree on a token as part of every recovery.
 //   - An ephemeral host need not serve during a partition. It may fail a read that spans a failover
-//     if the object has just been written, because the read may have seen an uncommitted write.
+//     if the object was written as the primary failed, because the read may have seen an uncommitted write.
 //
 // The flavour avoids the one restore that package arbiter cannot detect. If a restore discards a
 // commit of one host and no acknowledged commit of the other, the other host cannot reach the
