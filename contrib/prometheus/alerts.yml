@@ -213,7 +213,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Files behind"
-          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts. If their data is gone for good: lateral takeover."
 
       - alert: LateralHostLeft
         expr: lateral_health_problems{code="host-left"} > 0

@@ -280,8 +280,6 @@ func (o *Replicator) Status() cache.OrderStatus {
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
 	case o.Reads.HasLease(), st.Primary != "" && !st.IsPrimary:
-	case out.AwaitsTakeover:
-		st.Obstacle, st.Problem = cache.ObstacleLacksWrites, awaitsTakeoverText
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
 		st.Obstacle = cache.ObstacleLacksWrites
 	case !votersMissing:
@@ -357,8 +355,6 @@ func (o *Replicator) Unready() string {
 		return "loading the data from its disk"
 	case o.Views.out.Apart:
 		return apartText
-	case o.Views.out.AwaitsTakeover:
-		return awaitsTakeoverText
 	case o.state.Refused != "":
 		return "this host cannot hold the data: " + o.state.Refused
 	case o.MemberList.primaryActs() && o.host.Witness && own.Process == o.config.Node:
@@ -401,8 +397,6 @@ func (o *Replicator) Unready() string {
 	}
 	return waiting + ", which may have continued without this host"
 }
-
-const awaitsTakeoverText = "only an ephemeral host has the latest writes; lateral takeover continues with its data"
 
 const apartText = "this host has found a larger cluster with the same name but different data; lateral join --again joins that cluster"
 

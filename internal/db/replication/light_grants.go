@@ -55,6 +55,7 @@ func (g *Grants) addLightHostInput(in *view.Input) {
 	}
 	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
 	in.KnowsLeases, in.LeasedLights = true, g.reconcileDirectory(in.LinkedLights)
+	in.InheritedLeasesEnded = !g.directory.HasInheritedLeases()
 	if len(g.core.View().Lights) > 0 {
 		in.LightLease = g.terms.Lease
 	}

@@ -109,7 +109,7 @@ var hostConditions = []*Condition{
 		Code: "host-lacks-writes", Level: Failure, Topic: TopicMesh, Headline: "Files behind", Fault: true, Delay: time.Minute,
 		Sentence: "{node} has started from files that lack writes, and waits for the hosts that may have them",
 		Why:      obstacleWhy,
-		Remedy:   "start the other hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
+		Remedy:   "start the other hosts. If their data is gone for good:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleLacksWrites), obstacle: true,
 	},
 	{

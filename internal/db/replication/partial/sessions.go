@@ -66,6 +66,18 @@ func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []ca
 	}
 }
 
+// HasInheritedLeases reports whether a light host may still hold a lease from an earlier primary.
+func (d *Directory) HasInheritedLeases() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.sessions {
+		if s.id == 0 && s.until != 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // End clears the directory when this host stops being the primary. The next primary has to wait for
 // the outstanding leases.
 func (d *Directory) End() {

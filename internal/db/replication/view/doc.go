@@ -59,9 +59,10 @@
 // are steady, and only if it can store its vote. Otherwise it resigns, and the other hosts hold an
 // election (handover.go).
 //
-// An ephemeral host is not elected if there are two permanent hosts. If it has become the primary
-// through a takeover or a change of the host list, it hands over to the first permanent host that
-// is in sync.
+// If there are two permanent hosts, an ephemeral host is elected only if it has writes that their
+// files lack. It then accepts no new writes, and hands over to the first permanent host that is in
+// sync. It also hands over if it has become the primary through a takeover or a change of the host
+// list.
 //
 // On a [Failover] request, the primary stops accepting writes, waits until all in-sync replicas
 // have its log, and resigns. It announces its successor, which the voters prefer among hosts with

@@ -64,7 +64,7 @@ func (m *Machine) isSuperseded(p *peer) bool {
 
 // outstandingLeases returns Heartbeat.Outstanding.
 func (m *Machine) outstandingLeases() time.Duration {
-	remaining := max(m.grantedUntil(), m.lightLeasesEnd) - m.now
+	remaining := max(m.grantedUntil(), m.lightLeasesEnd, m.inheritedLeasesEnd) - m.now
 	return max(remaining+time.Millisecond-1, 0).Truncate(time.Millisecond)
 }
 

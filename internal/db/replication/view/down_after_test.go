@@ -127,6 +127,22 @@ func TestNewVoterWaitsForOutstandingLeases(t *testing.T) {
 	}
 }
 
+// A new primary reports the leases that light hosts have from its predecessor only until the light hosts have given
+// them up. Otherwise the voters would sit out a whole lease period if the new primary failed too.
+func TestInheritedLeasesAreOutstandingUntilTheyEnd(t *testing.T) {
+	w := after(t, "ddw", productLeases+"; light 0; 1s; kill 0; 0.3s; is -P-")
+	primary, witness := w.hosts[1].machine, w.hosts[2].machine.self.Process
+	if got := primary.Heartbeat(witness).Outstanding; got <= lease/2 {
+		t.Errorf("outstanding time with an inherited lease = %v, want most of %v", got, lease)
+	}
+	in := primary.in
+	in.InheritedLeasesEnded = true
+	primary.Step(w.time(), in)
+	if got := primary.Heartbeat(witness).Outstanding; got > in.LightLease {
+		t.Errorf("outstanding time after the inherited lease = %v, want at most %v", got, in.LightLease)
+	}
+}
+
 // A heartbeat from an earlier view says nothing about the leases that the primary has granted since.
 func TestHeartbeatOfAnEarlierViewKeepsTheHoldOff(t *testing.T) {
 	w := after(t, "ddw", productLeases)

@@ -72,11 +72,6 @@ func (m *Machine) stepElection(out *Output) {
 	if !quorum {
 		m.quorumSince = m.now
 	}
-	// If the host with the most writes is not allowed to lead, the operator has to decide.
-	if m.free && m.hasData() {
-		p := m.peerWithMoreWrites()
-		out.AwaitsTakeover = p != nil && !m.View.MayLead(p.Identity)
-	}
 	m.awaitDisks()
 	m.reconcileCandidacy(quorum)
 	switch {
@@ -84,7 +79,7 @@ func (m *Machine) stepElection(out *Output) {
 		*out = Output{}
 		m.install(m.electionView(true))
 		if m.leads() {
-			m.SplitBrain = nil
+			m.SplitBrain, m.onlyHandsOver = nil, false
 		}
 	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
 		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
@@ -143,11 +138,16 @@ func (m *Machine) nominee() (found *peer) {
 }
 
 // hasFinalLog reports whether a voter that is not listed as in sync has the entire log of a primary
-// that has resigned. This happens when a failing disk kept the primary from storing the view that
-// would have listed the voter.
+// that has resigned, and so has every acknowledged write. This happens when a failing disk kept the
+// primary from storing the view that would have listed the voter. It also happens when the primary
+// has dropped a healthy replica before it could tell that its own links were at fault.
+//
+// The primary need not be responsive. Its log can no longer change in this view, so its last
+// heartbeat stays valid.
 func (m *Machine) hasFinalLog(h Host) bool {
 	primary, position, stays := m.peer(m.View.Epoch().Process), m.position(), !m.isLeaving() && !m.in.Partial
-	if h.Current || !h.Votes || !m.canVote(h) || !m.sharesView(primary) || !primary.Over || !primary.Free || !primary.CannotVote {
+	hasResigned := primary != nil && primary.View.ID() == m.View.ID() && primary.Over && primary.Free
+	if h.Current || !h.Votes || !m.canVote(h) || !hasResigned {
 		return false
 	}
 	if p := m.runningPeer(h.ID); p != nil {

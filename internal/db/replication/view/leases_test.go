@@ -144,6 +144,14 @@ func TestLightHostGetsNoLeaseBeforeTheViewIsStored(t *testing.T) {
 	}
 }
 
+// An ephemeral host that was elected for its writes accepts no new ones, even while no permanent host catches up.
+func TestEphemeralHostLeadsOnlyToHandOver(t *testing.T) {
+	w := after(t, "dde", "1s; crash 0; crash 1; truncate 0; truncate 1; start 0; start 1; lag 0; lag 1; 5s")
+	if out := w.hosts[2].out; !out.Leads || out.Writes {
+		t.Errorf("the ephemeral host leads = %t and writes = %t, want true and false\n%s", out.Leads, out.Writes, w)
+	}
+}
+
 func TestNewPrimaryInheritsTheLeasesOfLightHosts(t *testing.T) {
 	after(t, "dd", "light 0; 1s; kill 0; 0.5s; is -P")
 }

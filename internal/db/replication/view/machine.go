@@ -87,6 +87,8 @@ type Input struct {
 	// KnowsLeases is true if LeasedLights is valid. It is false just after an election, when every
 	// light host in the view may hold a lease.
 	KnowsLeases bool
+	// InheritedLeasesEnded means that no light host still holds a lease from an earlier primary.
+	InheritedLeasesEnded bool
 
 	// The next fields are set only before the first view.
 	Founder bool // the host may create the first view
@@ -127,9 +129,6 @@ type Output struct {
 	Refused     bool // a listed host has recently refused a link
 	LacksWrites bool // its files were behind, so it waits for the hosts that may have more
 	Unsteady    bool // its heartbeats with most voters have recently been late
-	// AwaitsTakeover means that only an ephemeral host has the latest writes, so the operator has
-	// to decide.
-	AwaitsTakeover bool
 
 	// Campaign asks the caller to start or repeat a Raft election in the ballot for the next view.
 	// Without a Proposal, winning it completes another host's proposal.
@@ -167,8 +166,10 @@ type Machine struct {
 	// promisedUntil is the time until which this host has promised not to elect another primary. It outlasts views,
 	// because the primary keeps relying on the promise.
 	promisedUntil Time
-	// lightLeasesEnd is, on a primary, the time by which the leases that light hosts have received so far expire.
+	// lightLeasesEnd is, on a primary, the time by which the leases that it has given to light hosts expire.
 	lightLeasesEnd Time
+	// inheritedLeasesEnd is the time by which the leases that light hosts have from earlier primaries expire.
+	inheritedLeasesEnd Time
 
 	epochState
 	viewState
@@ -188,7 +189,9 @@ type epochState struct {
 	leasesEnded bool          // all earlier leases had expired when this primary was elected
 	leasesAge   time.Duration // minimum age of the earlier primaries' leases at the election
 	successor   HostID        // the host that the primary was asked to hand over to, or 0
-
+	// onlyHandsOver means that this ephemeral host was elected only to pass its writes on to a permanent host. It
+	// accepts no new writes, because it would have their only copy.
+	onlyHandsOver bool
 }
 
 // viewState is the part of a Machine that is reset with each new view.
@@ -290,6 +293,9 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if in.LightLease > 0 {
 		m.lightLeasesEnd = max(m.lightLeasesEnd, now+in.LightLease)
 	}
+	if in.InheritedLeasesEnded {
+		m.inheritedLeasesEnd = 0
+	}
 	// Update what is known about the peers, and adopt a newer view if one of them has it.
 	m.forgetPeers()
 	m.noteLossyLinks()
@@ -328,7 +334,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	out.Refused, out.LeasesAge, out.DownAfter = m.wasRefused(), m.leasesAge, m.downAfter
 	if out.Leads {
 		m.lease = m.primaryLease()
-		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover
+		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover && (!m.onlyHandsOver || m.View.MayLead(m.self))
 		out.Awaited, out.Lights = m.awaited(), m.listedLights()
 	}
 	if out.Apart {
@@ -371,12 +377,13 @@ func (m *Machine) Decided(now Time, v *View) {
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
 		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v), leasesAge: m.minLeaseAge(v)}
+		m.onlyHandsOver = v.Epoch().Process == m.self.Process && !v.MayLead(m.self)
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}
 		// The light hosts may still hold leases from the previous primary.
 		if len(v.Lights) > 0 && !m.leasesEnded {
-			m.lightLeasesEnd = m.now + m.config.Lease
+			m.inheritedLeasesEnd = m.now + m.config.Lease
 		}
 	}
 	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}

@@ -84,9 +84,6 @@ func (w *world) mustServe(listed int) bool {
 			newest = h.record.View
 		}
 	}
-	if slices.ContainsFunc(w.hosts, func(h host) bool { return h.out.AwaitsTakeover }) {
-		return false
-	}
 	stopped := slices.ContainsFunc(w.history, func(e event) bool { return e.what == "stop" })
 	ephemeralVotes := slices.ContainsFunc(newest.hosts(), func(h Host) bool { return h.Ephemeral && h.Votes })
 	if stopped && (len(newest.Voters()) < listed-1 || ephemeralVotes) { // stopping hosts have handed over their votes
@@ -116,9 +113,7 @@ func (w *world) checkVotes(v *View) {
 // With an arbiter, no missing host counts as lost after a timeout. So if a documented loss has left no host with all
 // writes, the operator also has to end the wait for those writes.
 func (w *world) obeyStatus() {
-	asks := func(h host) bool {
-		return h.out.AwaitsTakeover || (h.usesArbiter && w.lossAllowed && h.out.LacksWrites)
-	}
+	asks := func(h host) bool { return h.usesArbiter && w.lossAllowed && h.out.LacksWrites }
 	asking := slices.IndexFunc(w.hosts, asks)
 	undecided := slices.ContainsFunc(w.hosts, func(h host) bool {
 		return h.machine == nil || !h.machine.free || (!h.ephemeral && h.machine.hasData() && !asks(h))

@@ -66,8 +66,9 @@ func (m *Machine) awaitsPeerWithMoreWrites() bool {
 	if slices.ContainsFunc(m.View.Hosts, expected) {
 		return true
 	}
+	// An ephemeral host with more writes is elected only to hand them over, which needs a host that stays.
 	p := m.peerWithMoreWrites()
-	return p != nil && (!m.sharesView(p) || !p.Free || !m.View.MayLead(p.Identity))
+	return p != nil && (!m.sharesView(p) || !p.Free || (!m.View.MayLead(p.Identity) && m.isLeaving()))
 }
 
 // stopsWithMore reports whether a permanent host has more writes than this host, but is shutting

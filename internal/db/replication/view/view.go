@@ -163,9 +163,9 @@ func (v *View) countHosts(test func(Host) bool) (n int) {
 	return n
 }
 
-// MayLead reports whether a host may be elected. An ephemeral host may not if the view has two
-// permanent data hosts, because as their primary it would be left with the only copy of the data
-// when they shut down.
+// MayLead reports whether a host may be elected to accept writes. An ephemeral host may not if the
+// view has two permanent data hosts, because as their primary it would be left with the only copy
+// of the data when they shut down.
 func (v *View) MayLead(host Identity) bool {
 	return !host.Ephemeral || v.countHosts(func(h Host) bool { return !h.Ephemeral && !h.Witness }) < 2
 }
