@@ -80,6 +80,8 @@ type replicaState struct {
 	sampledAt time.Time     // when that timing began; zero if none is in progress
 	transfer  time.Duration // extra time that is allowed for the bytes up to sample
 	late      bool          // the last timed acknowledgement was overdue
+	// idleSampledAt is when a sample last counted although the replica had nothing to acknowledge.
+	idleSampledAt time.Time
 }
 
 // awaited reports whether writes wait for the replica's acknowledgement.

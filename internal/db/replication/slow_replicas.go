@@ -32,12 +32,23 @@ func (m *member) pace() pace {
 	return pace{slow: m.state.Slow || m.waits.slow, delay: max(m.stall, m.waits.delay)}
 }
 
+// idleSampleGap is the shortest time between two samples of a replica that has nothing to acknowledge.
+const idleSampleGap = paceWindow / 10
+
 // noteWait records how long a replica took for a timed acknowledgement. A replica that is merely
 // catching up is not measured. While this host is slow itself, a wait counts as zero, because the
 // replica may not be at fault.
 func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 	if f.member == nil {
 		return
+	}
+	// A reconcile pass that finds nothing unacknowledged yields a wait of zero. Limit the rate of such
+	// samples, or frequent passes would hide the waits of a slow replica in the average.
+	if waited == 0 {
+		if now.Sub(f.idleSampledAt) < idleSampleGap {
+			return
+		}
+		f.idleSampledAt = now
 	}
 	if l.stalls.own.delay > slowDelay {
 		waited = 0

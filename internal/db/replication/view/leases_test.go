@@ -90,6 +90,31 @@ func TestDelayedHeartbeatDoesNotExtendALease(t *testing.T) {
 	}
 }
 
+// On a link whose round trip exceeds half a lease, the immediate answers to heartbeats do not multiply.
+func TestHeartbeatsDoNotMultiplyOnASlowLink(t *testing.T) {
+	const delay, interval = 200 * time.Millisecond, 100 * time.Millisecond
+	w := after(t, "dd", productLeases)
+	machines := []*Machine{w.hosts[0].machine, w.hosts[1].machine}
+	var inTransit [2][]Heartbeat // by receiver
+	for ms := range 30_000 {
+		now := w.now + Time(ms+1)*time.Millisecond
+		for i, m := range machines {
+			sends := (Time(ms)*time.Millisecond)%(interval+time.Millisecond) == 0
+			for len(inTransit[i]) > 0 && inTransit[i][0].Sent+delay <= now {
+				sends = m.Receive(now, inTransit[i][0], nil) || sends
+				inTransit[i] = inTransit[i][1:]
+			}
+			if sends {
+				m.Step(now, m.in)
+				inTransit[1-i] = append(inTransit[1-i], m.Heartbeat(machines[1-i].self.Process))
+			}
+		}
+	}
+	if got := len(inTransit[0]); got > maxAnswersPerTrip {
+		t.Errorf("heartbeats in transit after 30s = %d, want at most %d", got, maxAnswersPerTrip)
+	}
+}
+
 // An unreachable replica stays in the in-sync set while it holds a read lease, because the primary cannot tell
 // it to stop serving reads.
 func TestReplicaIsDroppedOnlyAfterItsLease(t *testing.T) {

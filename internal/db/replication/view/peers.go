@@ -112,6 +112,7 @@ type peer struct {
 	echo Time
 
 	arrivedAt     Time // when the last heartbeat of any kind arrived
+	answeredAt    Time `fingerprint:"-"` // when Receive last asked for an immediate heartbeat
 	downAt        Time // when the peer becomes unresponsive, unless it is heard from again
 	lateAt        Time // when a heartbeat was last late or the link was lossy, or 0
 	badLinksSince Time // 0 while its links are good; see timeBadLinks
@@ -155,6 +156,9 @@ func (m *Machine) noteLossyLinks() {
 	}
 }
 
+// maxAnswersPerTrip limits the immediate heartbeats that a peer gets during one round trip.
+const maxAnswersPerTrip = 16
+
 // Receive handles a heartbeat from a process that can be dialed at addrs. It reports whether the
 // sender should get a heartbeat immediately, because the two have been out of touch.
 func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
@@ -170,7 +174,13 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	gap := min(m.config.Prompt, halfLease)
 	stale := p.heardAt == 0 || now-p.heardAt > gap
 	renews := h.Ack > p.Ack || p.heardAt == 0
-	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > halfLease || h.Sent-p.echo > gap))
+	// On a link with a long round trip, every heartbeat arrives with an old Echo. If each were
+	// answered, every periodic heartbeat would start another endless exchange.
+	hasRoom := now-p.answeredAt >= (now-h.Ack)/maxAnswersPerTrip
+	answer = stale || (renews && (p.Echo == 0 || (now-p.Echo > halfLease && hasRoom) || h.Sent-p.echo > gap))
+	if answer {
+		p.answeredAt = now
+	}
 	// The link is late if heartbeats in either direction have taken longer than Config.Prompt.
 	if p.Ack != 0 && now-min(p.arrivedAt, h.Ack) > m.config.Prompt {
 		p.lateAt = now
