@@ -44,7 +44,7 @@ func TestRegressions(t *testing.T) {
 }
 
 func runWithOtherSeeds(t *testing.T, p *Plan) {
-	o := orders{Saved: p, From: p.Seed, Count: *roundsFlag, Stop: true, Logs: *logsFlag}
+	o := orders{Saved: p, From: p.Seed, Count: *roundsFlag, Stop: !*goOnFlag, Logs: *logsFlag}
 	if *seedFlag != "" {
 		seed, err := strconv.ParseUint(*seedFlag, 0, 64)
 		if err != nil {

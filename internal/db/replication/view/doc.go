@@ -57,7 +57,8 @@
 //
 // A primary drops a replica that other hosts can still reach only if its own links to a majority
 // are steady, and only if it can store its vote. Otherwise it resigns, and the other hosts hold an
-// election (handover.go).
+// election (handover.go). If its links turn out to be bad only after it has dropped the replica, it
+// resigns once that replica has its whole log.
 //
 // If there are two permanent hosts, an ephemeral host is elected only if it has writes that their
 // files lack. It then accepts no new writes, and hands over to the first permanent host that is in

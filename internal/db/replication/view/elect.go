@@ -111,7 +111,7 @@ func (m *Machine) hasData() bool {
 // isCandidate reports whether this host could propose a primary. A primary that has resigned
 // because of bad links first lets another host try.
 func (m *Machine) isCandidate() bool {
-	if m.hasBadLinks() && m.now-m.quorumSince < 2*m.config.Lease {
+	if (m.hasBadLinks() || m.yielded) && m.now-m.quorumSince < 2*m.config.Lease {
 		return false
 	}
 	return m.nominee() != nil || (m.isEligible() && !m.awaitsPeerWithMoreWrites() && !m.defersToSteadyPeer())

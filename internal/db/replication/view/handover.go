@@ -91,13 +91,45 @@ func (m *Machine) mayDropHealthyReplica(next *View) bool {
 // bad, and the other voters have a majority with good links among themselves. Over a link whose
 // round trip is longer than the interval between campaigns, the ballot would never end.
 func (m *Machine) linksStallProposal() bool {
-	hearsMajority := func(p peer) bool {
-		isHeard := func(h Host) bool {
-			return h.ID != m.Host && (h.Process == p.Process || slices.Contains(p.Hears, h.Process))
-		}
-		return m.isResponsive(&p) && m.View.hasMajority(isHeard)
+	canElect := func(p peer) bool { return m.isResponsive(&p) && m.hearsMajority(&p) }
+	return m.proposal != nil && m.isUnsteady(m.config.Lease) && slices.ContainsFunc(m.peers, canElect)
+}
+
+// hearsMajority reports whether a peer has good links to a majority that does not include this host.
+func (m *Machine) hearsMajority(p *peer) bool {
+	return m.View.hasMajority(func(h Host) bool {
+		return h.ID != m.Host && (h.Process == p.Process || slices.Contains(p.Hears, h.Process))
+	})
+}
+
+// yieldLeases is the number of lease periods for which a primary's links must stay bad before it
+// yields. A single pause or outage makes them count as bad for a shorter time.
+const yieldLeases = 3
+
+// timeUnsteadyLinks records since when the primary has been receiving heartbeats, but late ones from
+// most voters. A long silence of all peers is a partition, which says nothing about the links after it.
+func (m *Machine) timeUnsteadyLinks() {
+	isHeard := func(p peer) bool { return m.View.Host(p.ID).Votes && m.now-p.arrivedAt < 2*m.config.Lease }
+	if m.hasSteadyMajority(m.config.Lease) || !slices.ContainsFunc(m.peers, isHeard) {
+		m.unsteadySince = 0
+		return
 	}
-	return m.proposal != nil && m.isUnsteady(m.config.Lease) && slices.ContainsFunc(m.peers, hearsMajority)
+	m.unsteadySince = cmp.Or(m.unsteadySince, m.now)
+}
+
+// yieldsForBadLinks reports whether the primary should stop accepting writes and resign, because
+// lasting bad links have cost it its lease, and a voter with good links has its whole log. That voter
+// can be elected even if it is not listed as in sync; see hasFinalLog. Listing it first would take
+// a ballot over the bad links.
+func (m *Machine) yieldsForBadLinks() bool {
+	canReplace := func(p peer) bool {
+		h := m.View.Host(p.ID)
+		isRunning := h.Process == p.Process && p.View.ID() == m.View.ID() && !p.ended && m.now-p.arrivedAt < m.config.Lease
+		hasLog := !p.Witness && !p.Position.Inexact && m.View.comparePositions(p.Position, m.position()) == 0
+		return isRunning && hasLog && h.Votes && !p.Stopping && !p.CannotVote && m.hearsMajority(&p)
+	}
+	lasts := m.unsteadySince != 0 && m.now-m.unsteadySince >= yieldLeases*m.config.Lease
+	return lasts && m.lease <= m.now && slices.ContainsFunc(m.peers, canReplace)
 }
 
 // hasBadLinks reports whether the primary's links have blocked a view change for so long that

@@ -169,6 +169,25 @@ func TestLightHostGetsNoLeaseBeforeTheViewIsStored(t *testing.T) {
 	}
 }
 
+// A primary has dropped its replica, and then keeps losing its lease to bad links. The replica is elected if it has the
+// primary's whole log, and never otherwise.
+func TestPrimaryWithBadLinksYieldsToAReplicaWithItsLog(t *testing.T) {
+	for setup, want := range map[string]bool{"quiet; 1s": true, "cut 0 1; 2s; quiet": false} {
+		w := after(t, "ddw", "lag 1; 4s; is P--; "+setup)
+		replica := w.hosts[1].machine
+		for range 5 {
+			w.playAll("stall 1 0; stall 2 0; 3s; reconnect 2 0")
+			if want {
+				w.playAll("reconnect 1 0")
+			}
+			w.playAll("0.5s")
+		}
+		if got := replica.View.Epoch().Process == replica.self.Process; got != want || w.failure != "" {
+			t.Errorf("%s: replica elected = %t, want %t\n%s%s", setup, got, want, w.failure, w)
+		}
+	}
+}
+
 // An ephemeral host that was elected for its writes accepts no new ones, even while no permanent host catches up.
 func TestEphemeralHostLeadsOnlyToHandOver(t *testing.T) {
 	w := after(t, "dde", "1s; crash 0; crash 1; truncate 0; truncate 1; start 0; start 1; lag 0; lag 1; 5s")

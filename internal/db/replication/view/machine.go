@@ -189,6 +189,9 @@ type epochState struct {
 	leasesEnded bool          // all earlier leases had expired when this primary was elected
 	leasesAge   time.Duration // minimum age of the earlier primaries' leases at the election
 	successor   HostID        // the host that the primary was asked to hand over to, or 0
+	// unsteadySince is, on a primary, since when most of its links have been bad, or 0.
+	unsteadySince Time
+	yielded       bool // this host has resigned because those links stayed bad
 	// onlyHandsOver means that this ephemeral host was elected only to pass its writes on to a permanent host. It
 	// accepts no new writes, because it would have their only copy.
 	onlyHandsOver bool
@@ -334,7 +337,8 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	out.Refused, out.LeasesAge, out.DownAfter = m.wasRefused(), m.leasesAge, m.downAfter
 	if out.Leads {
 		m.lease = m.primaryLease()
-		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover && (!m.onlyHandsOver || m.View.MayLead(m.self))
+		stepsDown := m.handsOver() || m.yieldsForBadLinks() || (m.onlyHandsOver && !m.View.MayLead(m.self))
+		out.Writes = !rival && !out.Apart && !stepsDown && !in.Takeover
 		out.Awaited, out.Lights = m.awaited(), m.listedLights()
 	}
 	if out.Apart {

@@ -15,6 +15,7 @@ func (m *Machine) stepPrimary(out *Output) {
 	// decided. So a view change is necessary even if the hosts stay the same.
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.sharesView(&p) })
 	m.successor = m.requestedSuccessor()
+	m.timeUnsteadyLinks()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
 	// Hold the view change back if it would drop a replica that may only look slow because of this
@@ -37,6 +38,8 @@ func (m *Machine) stepPrimary(out *Output) {
 	dropped := func(p Process) bool { return !next.IsInSync(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
+	case m.in.Idle && m.yieldsForBadLinks():
+		m.epochEnded, m.yielded = true, true
 	case blocked, needsOthers, m.resigns():
 		m.epochEnded = true
 	case m.needsOnlyVote(next):
