@@ -3,12 +3,15 @@
 package merge
 
 import (
+	"slices"
+
 	"lateral/internal/base/cache"
+	"lateral/internal/base/fields"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
 
-// A collection can expire on one side of a partition after the other side has extended its TTL. The
+// A collection or flat hash can expire on one side of a partition after the other side has extended its TTL. The
 // later TTL wins, so the tombstone of that expiry must not delete the other side's members.
 //
 // Tombstones carry no TTL on the wire. An expiry tombstone therefore uses the time at which the TTL
@@ -27,16 +30,35 @@ func (l *Layer) ExpiryTombstone(rec *store.Record) (stamp, written cache.Stamp) 
 	return store.Successor(cache.Stamp{Time: max(end.Time, rec.LifeTime()), Node: end.Node}), end
 }
 
-// mayBeProlonged reports whether an expired element is a collection whose TTL a peer may have
+// mayBeProlonged reports whether an expired element is a collection or flat hash whose TTL a peer may have
 // extended, so that the peer's copy may replace the tombstone. It returns false while a peer may
 // lack the removal of a member. The expiry erases the record of that removal, so the peer's copy
 // would bring the member back.
 func (l *Layer) mayBeProlonged(rec *store.Record) bool {
-	members := rec.Collection()
-	if members == nil || rec.Attr.LifeFrom <= cache.OwnLife {
+	if rec.Attr.LifeFrom <= cache.OwnLife {
 		return false
 	}
-	return members.LastRemoval() <= l.Stable()
+	if members := rec.Collection(); members != nil {
+		return members.LastRemoval() <= l.Stable()
+	}
+	return rec.Value.Form == cache.FormHash && l.hasOnlyStableRemovals(rec)
+}
+
+// hasOnlyStableRemovals reports whether every peer has the removals that a flat hash records.
+func (l *Layer) hasOnlyStableRemovals(rec *store.Record) bool {
+	h, err := fields.Decode(rec.Value.Bytes, rec.Stamp)
+	if err != nil {
+		return false
+	}
+	floor, versions := h.Versions()
+	isUnstable := func(v fields.Version) bool { return v.Removed && v.Stamp.Time > l.Stable() }
+	return floor.Time <= l.Stable() && !slices.ContainsFunc(versions, isUnstable)
+}
+
+// hashOutlivesExpiry reports whether e is a flat hash that survives an expiry elsewhere: its TTL was
+// set later than the TTL that expired and left the given tombstone.
+func hashOutlivesExpiry(e, tombstone *cache.Element) bool {
+	return e.State == cache.Live && e.Value.Form == cache.FormHash && isExpiry(tombstone) && e.Attr.LifeFrom > tombstone.Stamp.Time
 }
 
 // isExpiry reports whether e is the tombstone of an expired collection whose TTL a peer may have

@@ -101,7 +101,7 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 	if newer.Stamp.Before(older.Stamp) {
 		older, newer = newer, older
 	}
-	if !l.joins(&newer) {
+	if !l.joins(&newer) || hashOutlivesExpiry(&newer, &older) {
 		return false
 	}
 	if l.Covers(c.Key, store.TagsOf(c), incoming.Written()) {
@@ -110,6 +110,10 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 	joined, same := l.join(older, newer)
 	if same {
 		return false
+	}
+	// A sync sends only the newer of two versions, so the peer may never make this merge itself.
+	if c.Origin == cache.FromSync {
+		l.resyncDue.Store(true)
 	}
 	c.Op = cache.Put
 	if joined.State == cache.Tombstone {

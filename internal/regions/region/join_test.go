@@ -190,6 +190,54 @@ func TestHashKeepsBothFields(t *testing.T) {
 	})
 }
 
+// During a partition, a hash expires on one node while the other node extends its TTL and writes to it. The expiry
+// deletes the hash only if it would otherwise bring back a removed field, and the nodes then sync again.
+func TestProlongedHashOutlivesExpiry(t *testing.T) {
+	edit := func(t rapid.TB, n *hashNode, now int64, change func(*fields.Hash)) {
+		e, found := n.Get(now, "k")
+		var h fields.Hash
+		if found {
+			h, _ = fields.Decode(e.Value.Bytes, e.Stamp)
+		}
+		change(&h)
+		n.do(t, now, cache.Command{Op: cache.Put, Key: "k", Value: h.Value(), Attr: e.Attr.WithLife(&e)})
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		ns := hashNodes(t, 2)
+		a, b := ns[0], ns[1]
+		first := fields.Hash{}
+		first.Set("x", "1")
+		first.Set("y", "1")
+		a.do(t, base, cache.Command{Op: cache.Put, Key: "k", Value: first.Value()})
+		a.do(t, base+1, cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(3 * time.Second)})
+		b.deliver(t, base+2, a, 0)
+
+		removes, want := rapid.Bool().Draw(t, "removes a field"), "map[x:1 y:1 z:1]"
+		if removes {
+			edit(t, a, base+100, func(h *fields.Hash) { h.Remove("x", true) })
+			want = "false"
+		}
+		b.do(t, base+200, cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour)})
+		edit(t, b, base+300, func(h *fields.Hash) { h.Set("z", "1") })
+		const healed = base + 5000
+		a.Expire(healed, "k")
+
+		if rapid.Bool().Draw(t, "the log reaches back") {
+			a.deliver(t, healed, b, 1)
+			b.deliver(t, healed, a, 0)
+		}
+		a.sync(t, healed, b)
+		if a.Merge().ResyncDue() || b.Merge().ResyncDue() {
+			a.sync(t, healed, b)
+		}
+		for i, n := range ns {
+			if got := n.view(t, healed); got != want {
+				t.Fatalf("hash on node %d = %s, want %s", i, got, want)
+			}
+		}
+	})
+}
+
 // A field written within one round trip of a peer's removal of the hash is removed too. A later
 // field write starts a new hash, and so does a put of a whole hash.
 func TestFieldCrossesRemoval(t *testing.T) {
