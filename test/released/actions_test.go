@@ -83,6 +83,16 @@ func daysLeft(at target) (string, error) {
 	return fmt.Sprint(int(ttl/day), " days"), err
 }
 
+func fieldDaysLeft(field string) action {
+	return func(at target) (string, error) {
+		seconds, err := at.node.resp[at.region].HTTL(at.node.T.Context(), at.key, field).Result()
+		if err != nil || seconds[0] < 0 {
+			return "no TTL", err
+		}
+		return fmt.Sprint(seconds[0]/int64(day.Seconds()), " days"), nil
+	}
+}
+
 // put stores a value over HTTP.
 func put(value string, attr *cache.Attributes) action {
 	return func(at target) (string, error) {

@@ -18,12 +18,14 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
+// serial makes every key a new one.
+var serial atomic.Int64
+
 // A ledger writes test values of every type to a region, and records the acknowledged writes for later checks.
 type ledger struct {
 	t       *testing.T
 	region  string
 	samples []sample
-	serial  atomic.Int64 // makes every key a new one
 
 	mu      sync.Mutex // guards entries against the concurrent writers of ledger.during
 	entries []entry
@@ -58,7 +60,7 @@ func leaderless(err error) bool {
 }
 
 func (l *ledger) createOne(n *node, s sample) (entry, error) {
-	e := entry{sample: s, key: fmt.Sprint(s.name, ".", l.serial.Add(1)), writers: "created at " + n.String()}
+	e := entry{sample: s, key: fmt.Sprint(s.name, ".", serial.Add(1)), writers: "created at " + n.String()}
 	if s.key != nil {
 		e.key = s.key(e.key)
 	}

@@ -137,9 +137,9 @@ var samples = []sample{
 		change: do(command("XDEL", "1-1"), command("XADD", "2-*", "d", 4)), changed: "stream | [[2-0 [b 2 c 3]] [2-1 [d 4]]]",
 	},
 	{
-		name: "timed-fields", read: do(fields, command("HPEXPIRETIME", "FIELDS", 2, "plain", "timed")),
-		create: do(command("HSET", "plain", 1), command("HSETEX", "PXAT", farDeadline, "FIELDS", 1, "timed", "1")), created: "map[plain:1 timed:1] | [-1 " + farDeadline + "]",
-		change: do(command("HPEXPIREAT", farDeadline, "FIELDS", 1, "plain"), command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | [" + farDeadline + " -1]",
+		name: "timed-fields", read: do(fields, fieldDaysLeft("plain"), fieldDaysLeft("timed")),
+		create: do(command("HSET", "plain", 1), command("HSETEX", "EX", days(3), "FIELDS", 1, "timed", "1")), created: "map[plain:1 timed:1] | no TTL | 3 days",
+		change: do(command("HEXPIRE", days(5), "FIELDS", 1, "plain"), command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | 5 days | no TTL",
 	},
 }
 
@@ -160,7 +160,7 @@ func setFields(from, to int) action {
 	return command("HSET", args...)
 }
 
-// databaseSamples are test values written with transactions, scripts and consumer groups.
+// databaseSamples are test values written with transactions, scripts, consumer groups and absolute times.
 var databaseSamples = []sample{
 	{
 		name: "limiter", read: do(command("GET"), daysLeft),
@@ -186,6 +186,11 @@ var databaseSamples = []sample{
 		name: "quota", read: do(command("GET"), daysLeft),
 		create: do(command("INCREX", "BYINT", 5, "EX", days(2))), created: "5 | 2 days",
 		change: do(command("INCREX", "BYINT", 1, "EX", days(4))), changed: "6 | 4 days",
+	},
+	{
+		name: "field-deadlines", read: do(fields, command("HPEXPIRETIME", "FIELDS", 2, "plain", "timed")),
+		create: do(command("HSET", "plain", 1), command("HSETEX", "PXAT", farDeadline, "FIELDS", 1, "timed", "1")), created: "map[plain:1 timed:1] | [-1 " + farDeadline + "]",
+		change: do(command("HPEXPIREAT", farDeadline, "FIELDS", 1, "plain"), command("HPERSIST", "FIELDS", 1, "timed")), changed: "map[plain:1 timed:1] | [" + farDeadline + " -1]",
 	},
 	{
 		name: "moved", read: do(command("LRANGE", 0, -1), daysLeft),
