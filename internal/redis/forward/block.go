@@ -72,7 +72,7 @@ type parkedRead struct {
 	disconnected atomic.Bool
 }
 
-func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > promptReply }
+func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > PromptReply }
 
 // disconnect closes the client's connection, because the outcome of its command is overdue.
 func (r *parkedRead) disconnect() {

@@ -20,10 +20,10 @@ import (
 //
 // A pop within a transaction or script is not put back, because its other writes may depend on it.
 
-// promptReply is the time within which a reply is delivered even if the client seems to have hung
+// PromptReply is the time within which a reply is delivered even if the client seems to have hung
 // up, because it may have closed only its sending side. It is shorter than a failover, which is
 // enough to make some clients time out.
-const promptReply = 100 * time.Millisecond
+const PromptReply = 100 * time.Millisecond
 
 // notePop records when the first of the pending pops was added. Other commands need no clock.
 func (s *Sender) notePop(cmd *command.Command) {
@@ -35,7 +35,7 @@ func (s *Sender) notePop(cmd *command.Command) {
 
 // hasLatePop reports whether a pending pop has waited for so long that its client may have gone.
 func (s *Sender) hasLatePop() bool {
-	return !s.firstPopAt.IsZero() && time.Since(s.firstPopAt) > promptReply
+	return !s.firstPopAt.IsZero() && time.Since(s.firstPopAt) > PromptReply
 }
 
 // putBackIfAbandoned adds the items in a late reply to their keys again, if the client has hung up.
@@ -50,53 +50,60 @@ func (s *Sender) putBackIfAbandoned(target Target, units []Unit, reply []byte) (
 
 // putBack handles the reply to units whose client has gone. It undoes the pops among them.
 func (s *Sender) putBack(target Target, units []Unit, reply []byte) {
-	undo := Unit{Multi: true}
+	var pushes [][][]byte
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
 	for ; outcomes.Rest != "" && len(units) > 0; units = units[1:] {
 		o := readOutcome(&outcomes)
 		s.applySideEffects(target, &o)
-		if push := s.undoOf(&units[0], o.reply); push != nil {
-			undo.Commands = append(undo.Commands, push)
+		if !units[0].Multi {
+			pushes = s.appendUndo(pushes, units[0].Commands[0], o.reply)
 		}
 	}
-	if len(undo.Commands) == 0 {
+	// Undo the last pop first, so that the items get their old order.
+	slices.Reverse(pushes)
+	s.sendUndo(target, pushes)
+}
+
+// PutBack adds the items in the reply of a pop to their key again. reply may also hold the replies of
+// several pops that differ only in their count.
+func (s *Sender) PutBack(target Target, pop [][]byte, reply string) {
+	s.sendUndo(target, s.appendUndo(nil, pop, reply))
+}
+
+// sendUndo runs the commands that put items back, as one transaction.
+func (s *Sender) sendUndo(target Target, pushes [][][]byte) {
+	if len(pushes) == 0 {
 		return
 	}
-	// Undo the last pop first, so that the items get their old order.
-	slices.Reverse(undo.Commands)
 	s.runner.Session.MayWait()
 	ctx := s.runner.Session.Context()
-	request, slow := s.encode(target, []Unit{undo}, newBuffer)
+	request, slow := s.encode(target, []Unit{{Multi: true, Commands: pushes}}, newBuffer)
 	reply, err := target.Repeat(ctx, ctx, request, slow)
-	if answer := firstOutcome(reply).reply; strings.Count(answer, "\r\n:") != len(undo.Commands) {
+	if answer := firstOutcome(reply).reply; strings.Count(answer, "\r\n:") != len(pushes) {
 		s.runner.Logger.Warn("an item that was popped for a disconnected client could not be put back",
-			"key", wire.Excerpt(string(undo.Commands[0][1])), "reply", wire.Excerpt(answer), "error", err)
+			"key", wire.Excerpt(string(pushes[0][1])), "reply", wire.Excerpt(answer), "error", err)
 	}
 }
 
-// undoOf returns the command that pushes the items in a unit's reply back, or nil if there is none.
-func (s *Sender) undoOf(u *Unit, reply string) [][]byte {
-	if u.Multi {
-		return nil
-	}
-	args := u.Commands[0]
+// appendUndo appends the command that pushes the items in a command's reply back, if there is one.
+func (s *Sender) appendUndo(pushes [][][]byte, args [][]byte, reply string) [][][]byte {
 	cmd := s.runner.Table.LookupValid(args)
 	if cmd == nil || cmd.PutBack == nil {
-		return nil
+		return pushes
 	}
-	words := wordsOf(reply)
-	if len(words) == 0 {
-		return nil
+	if words := wordsOf(reply); len(words) > 0 {
+		pushes = append(pushes, cmd.PutBack(args, words))
 	}
-	return cmd.PutBack(args, words)
+	return pushes
 }
 
-// wordsOf returns the strings and doubles in the nested arrays and sets of a reply, or nil if it has anything else.
+// wordsOf returns the strings and doubles in the nested arrays and sets of a reply. It skips nulls, and
+// returns nil if the reply has anything else.
 func wordsOf(reply string) (words [][]byte) {
 	for reply != "" {
 		line, rest, _ := strings.Cut(reply[1:], "\r\n")
 		switch size, _ := strconv.Atoi(line); {
-		case reply[0] == '*', reply[0] == '~':
+		case reply[0] == '*', reply[0] == '~', reply[0] == '_', reply[0] == '$' && size == -1:
 		case reply[0] == ',':
 			words = append(words, []byte(line))
 		case reply[0] == '$' && 0 <= size && size <= len(rest)-2:

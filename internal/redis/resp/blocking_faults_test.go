@@ -133,6 +133,34 @@ func TestLatePopIsPutBack(t *testing.T) {
 	}
 }
 
+// A pop of the primary's own client is undone too, if the client times out during the commit. The commit is slow because
+// the replica has failed, or because the primary is being deposed.
+func TestPopWithALateCommitIsPutBack(t *testing.T) {
+	faults := map[string]func(*cluster.Cluster){
+		"dead replica":    func(c *cluster.Cluster) { c.Isolate(2) },
+		"deposed primary": func(c *cluster.Cluster) { deafen(c, 1) },
+	}
+	for name, fault := range faults {
+		for _, pops := range []string{"RPOP l", "BLPOP l 0", "RPOP l\r\nLPOP l\r\nLPOP l\r\nLPOP l\r\nLPOP l\r\nSELECT 0"} {
+			t.Run(name+"/"+pops, func(t *testing.T) {
+				cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+					worker := inDatabase(c, 1, "1")
+					worker.Run("RPUSH l a b c d")
+					afterStartup()
+					fault(c)
+					sendRaw(worker, pops+"\r\n")
+					time.Sleep(200 * time.Millisecond)
+					worker.Close()
+					time.Sleep(2 * time.Second)
+					c.Heal()
+					time.Sleep(3 * time.Second)
+					inDatabase(c, 2, "1").Expect("[a b c d]", "LRANGE", "l", "0", "-1")
+				})
+			})
+		}
+	}
+}
+
 // A late pop is not undone if its client is still there, or has turned replies off to discard the item.
 func TestLatePopOfAWaitingOrMutedClientStays(t *testing.T) {
 	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {

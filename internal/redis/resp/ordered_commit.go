@@ -101,7 +101,8 @@ func (c commitWait) handleOutcome(err error) {
 		c.client.held = nil
 		defer held.release()
 	}
-	if err == nil {
+	abandoned := c.putBackIfAbandoned(held, err)
+	if abandoned || err == nil {
 		return
 	}
 	recovered := c.recoverFrom(err, held)

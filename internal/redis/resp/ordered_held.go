@@ -68,6 +68,7 @@ type heldRequests struct {
 	// changesState is true if the last request leaves the connection in a state that depends on its
 	// outcome. No request may follow it.
 	changesState bool
+	firstPopAt   time.Time // when the first pop was held, or zero; see ordered_putback.go
 }
 
 // heldLists pools the lists of held requests, so that no client keeps the memory of its longest
@@ -152,6 +153,9 @@ func (c commitWait) hold(r *heldRequest, from int, args [][]byte, series [][][]b
 		r.to = from
 	}
 	held := c.requests()
+	if r.to > r.from { // A client that has turned replies off uses a pop only to remove the item.
+		held.notePop(cmd)
+	}
 	if tx := r.tx; tx != nil {
 		// If a watched key changes before the transaction runs again, its commands must have no effect. A
 		// SELECT can be taken back, but a command such as CONFIG SET or CLIENT SETNAME cannot.
