@@ -518,7 +518,7 @@ func (c *cluster) evictAtRandom() {
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(pause))))
 		if hurries && random.IntN(4) == 0 {
-			c.acting.Go(func() { c.askTier(Step{}, backing.Request{Action: backing.Confirm, Region: c.p.Set.Regions[0]}) })
+			c.acting.Go(c.confirmTier)
 		}
 		for _, l := range c.dataNodes() {
 			for _, region := range c.p.Set.Regions {

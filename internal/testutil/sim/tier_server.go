@@ -132,3 +132,18 @@ func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
 	c.count("tier " + string(r.Action) + " at stage " + string(report.Stage))
 	return report
 }
+
+// confirmTier makes the primary record at once how much of the first database's log the tier has.
+func (c *cluster) confirmTier() {
+	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
+	defer cancel()
+	for _, l := range c.dataNodes() {
+		m := node.OfNode(l.node).Tier().Databases.Owner.Database(c.p.Set.Regions[0])
+		if m == nil || !l.replicator().IsActivePrimary() {
+			continue
+		}
+		if b := m.Backing(); b != nil {
+			b.Confirm(ctx) // fails during a fault of the tier or a failover
+		}
+	}
+}
