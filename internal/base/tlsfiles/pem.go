@@ -21,13 +21,17 @@ type certificate struct {
 	source string
 }
 
+// text returns the file's contents without byte order marks. A bundle that was joined with cat has a mark
+// from each of its parts, and OpenSSL accepts those.
+func (f file) text() []byte { return bytes.ReplaceAll(textfmt.Decode(f.data), []byte("\ufeff"), nil) }
+
 // blocks returns the PEM blocks of a file. Package pem silently skips a damaged block, such as the end of a
 // half-written renewal. In that case, blocks returns the other blocks with an error.
 func (f file) blocks() (list []*pem.Block, err error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	text := textfmt.Decode(f.data)
+	text := f.text()
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		list = append(list, block)
 	}
@@ -69,7 +73,7 @@ func matchKey(listed []certificate, keyFile file) (_ certificate, _ crypto.Priva
 		return certificate{}, nil, err
 	}
 	for _, c := range listed {
-		pair, err := tls.X509KeyPair(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}), textfmt.Decode(keyFile.data))
+		pair, err := tls.X509KeyPair(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}), keyFile.text())
 		if err == nil {
 			return c, pair.PrivateKey, nil
 		}

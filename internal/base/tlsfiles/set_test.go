@@ -68,6 +68,7 @@ func TestEncodings(t *testing.T) {
 		"text between blocks":    replace("-----BEGIN", "Bag Attributes\n    friendlyName: M\xfcller\n-----BEGIN"),
 		"OpenSSL's trusted form": replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
 		"byte order mark":        func(text string) string { return "\ufeff" + text },
+		"a mark before each":     replace("-----BEGIN", "\ufeff-----BEGIN"),
 		"UTF-16":                 inUTF16,
 	} {
 		s, err := Open(configFor(t, encode(h.mid.PEM()+h.leaf.PEM()), encode(h.leaf.KeyPEM()), encode(h.root.PEM())))
@@ -89,7 +90,6 @@ func TestNonstandardPEM(t *testing.T) {
 	for name, saved := range map[string]string{
 		"CR":                  strings.ReplaceAll(text, "\n", "\r"),
 		"indented":            strings.ReplaceAll(text, "\n", " \n\t"),
-		"a mark before each":  strings.ReplaceAll(text, "-----BEGIN", "\ufeff-----BEGIN"),
 		"no final line break": strings.ReplaceAll(text, "-----\n-----", "----------"),
 	} {
 		if _, err := Open(configFor(t, saved, h.leaf.KeyPEM(), h.root.PEM())); err == nil || !strings.Contains(err.Error(), "must stand alone") {

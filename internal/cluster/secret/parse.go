@@ -70,7 +70,7 @@ func parseLine(line string) (s Secret, err error) {
 		err = errors.New("wrong length")
 	}
 	if err != nil {
-		return s, fmt.Errorf("%w: it is neither 52 characters of base32 nor 64 of hexadecimal, alone in the line and without quotes. Passphrases are refused: they can be guessed offline from one recorded announcement", ErrWeak)
+		return s, fmt.Errorf("%w: it is neither 52 characters of base32 nor 64 of hexadecimal, in UTF-8, alone in the line and without quotes. Passphrases are refused: they can be guessed offline from one recorded announcement", ErrWeak)
 	}
 	if why := weakness(b); why != "" {
 		return s, fmt.Errorf("%w: %s, so it can be guessed", ErrWeak, why)

@@ -13,21 +13,28 @@ const TooOld = "runs a release that is too old: " + upgradeRemedy
 
 const upgradeRemedy = "upgrade all hosts to 5c49f551 first, or stop all hosts and upgrade them together"
 
-// waitingForHostsCodes are the conditions whose usual remedy is to start the missing hosts or to
-// take over.
-var waitingForHostsCodes = []string{"host-unadmitted", "host-outdated", "host-lacks-writes", "no-majority"}
+// RefusesOldPeer reports whether one of a problem's details is the refusal of a peer that is too old.
+func RefusesOldPeer(details []string) bool {
+	return slices.ContainsFunc(details, func(reason string) bool { return strings.Contains(reason, TooOld) })
+}
 
-// adviseUpgrade replaces the remedies in s if a peer was refused for being too old. That peer is still
-// running, so lateral takeover would cause a split brain.
-func (s *Status) adviseUpgrade() {
-	isRefusal := func(p Problem) bool {
-		return slices.ContainsFunc(p.Details, func(reason string) bool { return strings.Contains(reason, TooOld) })
+// RemedyWithOldPeer returns the remedy to show while a peer is refused for being too old. That peer is still
+// running, so a takeover or its removal would cause a split brain.
+func RemedyWithOldPeer(usual string) string {
+	if strings.Contains(usual, "lateral takeover") || strings.Contains(usual, "lateral remove") {
+		return upgradeRemedy
 	}
-	if !slices.ContainsFunc(s.Problems, isRefusal) {
+	return usual
+}
+
+// adviseUpgrade replaces the remedies in s if a peer was refused for being too old.
+func (s *Status) adviseUpgrade() {
+	if !slices.ContainsFunc(s.Problems, func(p Problem) bool { return RefusesOldPeer(p.Details) }) {
 		return
 	}
 	for i, p := range s.Problems {
-		if isRefusal(p) || slices.Contains(waitingForHostsCodes, p.Code) {
+		s.Problems[i].Remedy = RemedyWithOldPeer(p.Remedy)
+		if RefusesOldPeer(p.Details) {
 			s.Problems[i].Remedy = upgradeRemedy
 		}
 	}

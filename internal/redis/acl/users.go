@@ -89,7 +89,7 @@ func (p Parser) ReadFile(r io.Reader) (Users, error) {
 		switch w := words(line); {
 		case len(w) == 0, w[0][0] == '#':
 		case len(w) < 2, lower(w[0]) != "user":
-			err = errors.New("it must begin with user and a name")
+			err = errors.New("it must begin with user and a name, in UTF-8")
 		default:
 			err = p.Declare(users, w[1], w[2:])
 		}

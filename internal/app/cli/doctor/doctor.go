@@ -138,6 +138,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)
 	}
 	r := doctor.Run(ctx, o)
+	adviseUpgrade(r.Findings)
 	r.Nouns = health.NounsOf(running...)
 	if c.JSON {
 		err = s.Out.JSON(r)

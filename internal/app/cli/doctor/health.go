@@ -31,6 +31,16 @@ func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
 	return out
 }
 
+// adviseUpgrade replaces the remedies that are dangerous while a peer is refused for being too old.
+func adviseUpgrade(findings []doctor.Finding) {
+	if !slices.ContainsFunc(findings, func(f doctor.Finding) bool { return health.RefusesOldPeer(f.Details) }) {
+		return
+	}
+	for i, f := range findings {
+		findings[i].Do = health.RemedyWithOldPeer(f.Do)
+	}
+}
+
 // minConditionSeconds is how long a condition from a service's health history must have lasted to
 // be reported.
 const minConditionSeconds = 10
