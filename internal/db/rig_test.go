@@ -93,7 +93,7 @@ func (h *host) open(number int) *database {
 	if h.maxKeys > 0 {
 		s.MaxObjects = h.maxKeys
 	}
-	gates := region.Filters{UseLateral: true, UseDisk: true, AllowPut: true, Receive: true}
+	gates := region.Filters{UseLateral: true, UseDisk: true, AllowPut: true}
 	c := db.Config{Files: files, Tiered: h.tiered, Flushing: h.flushing}
 	if !h.local {
 		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, number}}, Filters: gates}}

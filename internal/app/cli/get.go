@@ -50,7 +50,7 @@ func (c *getCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return &console.Problem{Saw: err.Error(), Do: "copy it from the output of put --json or rm --json", Err: err}
 	}
-	rep, err := c.Do(ctx, cache.Command{Op: cache.Get, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local), Token: t})
+	rep, err := c.Do(ctx, cache.Command{Op: cache.Get, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group), Origin: origin(c.Local), Token: t})
 	if err != nil {
 		return err
 	}
@@ -132,14 +132,6 @@ func origin(local bool) cache.Origin {
 	return cache.Application
 }
 
-// keyOf builds a cache key from the key argument and the --group flag.
-func keyOf(text, group string) string {
-	if group != "" {
-		return cache.GroupKey(group, text)
-	}
-	return cache.PlainKey(text)
-}
-
 type takeCmd struct {
 	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
@@ -160,7 +152,7 @@ Examples:
 }
 
 func (c *takeCmd) Run(ctx context.Context, s *console.Streams) error {
-	rep, err := c.Do(ctx, cache.Command{Op: cache.Take, Region: c.Region, Key: keyOf(c.Key, c.Group)})
+	rep, err := c.Do(ctx, cache.Command{Op: cache.Take, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group)})
 	if err != nil {
 		return err
 	}
@@ -187,7 +179,7 @@ Examples:
 }
 
 func (c *touchCmd) Run(ctx context.Context, s *console.Streams) error {
-	rep, err := c.Do(ctx, cache.Command{Op: cache.Touch, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local)})
+	rep, err := c.Do(ctx, cache.Command{Op: cache.Touch, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group), Origin: origin(c.Local)})
 	if err != nil {
 		return err
 	}

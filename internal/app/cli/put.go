@@ -55,7 +55,7 @@ Examples:
 }
 
 func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
-	cmd := cache.Command{Op: cache.Put, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local)}
+	cmd := cache.Command{Op: cache.Put, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group), Origin: origin(c.Local)}
 	switch {
 	case c.Update:
 		cmd.Op = cache.Update

@@ -82,7 +82,7 @@ Examples:
 }
 
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
-	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local)}
+	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group), Origin: origin(c.Local)}
 	var err error
 	cmd.Acks, err = parseAcks(c.Acks)
 	if err != nil {

@@ -163,12 +163,8 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	printLosses(s, e, now)
 }
 
-// printMemory prints how much of the memory limit is in use. It prints nothing for a service whose
-// version has no memory limit.
+// printMemory prints how much of the memory limit is in use.
 func printMemory(s *console.Screen, m *cache.MemoryStatus) {
-	if m.Policy == "" {
-		return
-	}
 	s.Printf("  memory: %s\n", health.MemoryUse(m))
 	if trouble := health.MemoryTrouble(m); trouble != "" {
 		s.Printf("    %s\n", s.Paint(console.Yellow, trouble))

@@ -42,7 +42,7 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 	c.Region = region
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
-	x, err := client.Explain(ctx, c.Region, keyOf(c.Key, c.Group))
+	x, err := client.Explain(ctx, c.Region, cache.KeyInGroup(c.Key, c.Group))
 	if err != nil {
 		return err
 	}

@@ -374,11 +374,7 @@ func (n *Node) sendUses(ctx context.Context) {
 			return
 		case <-urgent:
 		case <-lazy:
-			select {
-			case <-ctx.Done():
-			case <-urgent:
-			case <-time.After(lazyUsesDelay):
-			}
+			sleep.Until(ctx, urgent, lazyUsesDelay)
 		}
 		for _, m := range n.regions.memoryEngines() {
 			uses = m.Region.Table().TakeUses(uses[:0])

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -82,10 +84,7 @@ func (q *logQueue) run() {
 		} else if q.size < logQueueBytes/2 {
 			q.reportLocked()
 		}
-		select {
-		case q.written <- struct{}{}:
-		default:
-		}
+		sleep.Wake(q.written)
 	}
 	q.running = false
 }

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"lateral/internal/app/service/fdstore"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/resp"
 )
 
@@ -118,7 +119,7 @@ func (s *storedSockets) listen(o *Options, a address) (ln net.Listener, err erro
 	if f := s.take(name); f != nil {
 		ln, err = listenerOf(f)
 		if local, ok := ln.(*net.UnixListener); ok {
-			ln = resp.UnixListener(local, a.target)
+			ln = &netconn.UnixListener{UnixListener: local, Path: a.target}
 		}
 	} else {
 		ln, err = o.listenAt(a)

@@ -23,8 +23,7 @@ func (f *Front) cluster(r *http.Request) (any, error) {
 	return f.Dashboard.History.ClusterStatus(r.Context())
 }
 
-// Cluster returns the health of the cluster, as the service sees it. If the service runs a release
-// that lacks this route, the error wraps ErrRequest.
+// Cluster returns the health of the cluster, as the service sees it.
 func (c *Client) Cluster(ctx context.Context) (ClusterStatus, error) {
 	var st ClusterStatus
 	err := c.requestJSON(ctx, http.MethodGet, "/v1/cluster", nil, &st)

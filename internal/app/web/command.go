@@ -57,7 +57,7 @@ func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 		if len(q.Get("group")) > cache.MaxGroup {
 			return c, fmt.Errorf("%w: a group name of %d bytes, at most %d are allowed", cache.ErrTooLarge, len(q.Get("group")), cache.MaxGroup)
 		}
-		if c.Key = keyOf(text, q.Get("group")); len(c.Key) > cache.MaxKey {
+		if c.Key = cache.KeyInGroup(text, q.Get("group")); len(c.Key) > cache.MaxKey {
 			return c, fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", cache.ErrTooLarge, len(c.Key), cache.MaxKey)
 		}
 	case cache.RemoveGroup:

@@ -116,15 +116,6 @@ func decode(text, encoding string) (string, error) {
 	return string(b), err
 }
 
-// keyOf builds the internal key for a key's text and optional group. No text can be mistaken for
-// another kind of key, such as a group key or a Java key.
-func keyOf(text, group string) string {
-	if group != "" {
-		return cache.GroupKey(group, text)
-	}
-	return cache.PlainKey(text)
-}
-
 // KeyOf converts an internal key to its JSON form.
 func KeyOf(key string) Key {
 	g, name, ok := cache.SplitGroup(key)
@@ -143,7 +134,7 @@ func KeyOf(key string) Key {
 func (k Key) key() (string, error) {
 	text, err := decode(k.Key, k.KeyEncoding)
 	group, err2 := decode(k.Group, k.KeyEncoding)
-	return keyOf(text, group), errors.Join(err, err2)
+	return cache.KeyInGroup(text, group), errors.Join(err, err2)
 }
 
 var formNames = map[cache.Form]string{cache.FormBytes: "bytes", cache.FormJava: "java", cache.FormHash: "hash", cache.FormCollection: "collection", cache.FormByteArray: "byte-array"}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"lateral/internal/base/servicename"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/sysinfo"
 )
 
@@ -61,57 +62,22 @@ func Listen(dir, service string) (net.Listener, error) {
 	case !isDead(err):
 		return nil, fmt.Errorf("socket %s: %w", path, err)
 	}
-	return bind(dir, path)
+	return bind(path)
 }
 
 // ListenView opens the socket for a service's read-only dashboard. The service's main socket (see
 // Listen) must already be open. Only this user can connect to either socket.
 func ListenView(dir, service string) (net.Listener, error) {
-	return bind(dir, filepath.Join(dir, service+viewSuffix))
+	return bind(filepath.Join(dir, service+viewSuffix))
 }
 
-// bind creates the socket in a private directory, and moves it to path only once it is listening
-// and has its final permissions. Other processes may connect as soon as they see the file.
-func bind(dir, path string) (net.Listener, error) {
-	tmp, err := os.MkdirTemp(dir, ".")
-	if err != nil {
-		return nil, fmt.Errorf("runtime directory: %w", err)
-	}
-	defer os.RemoveAll(tmp)
-	inside := filepath.Join(tmp, "s")
-	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: inside, Net: "unix"})
+// bind creates a socket to which only this user can connect.
+func bind(path string) (net.Listener, error) {
+	ln, err := netconn.ListenUnix(path, func(temporary string) error { return os.Chmod(temporary, 0o600) })
 	if err != nil {
 		return nil, fmt.Errorf("socket %s: %w", path, err)
 	}
-	ln.SetUnlinkOnClose(false)
-	if err = os.Chmod(inside, 0o600); err == nil {
-		err = os.Rename(inside, path)
-	}
-	if err != nil {
-		ln.Close()
-		return nil, fmt.Errorf("socket %s: %w", path, err)
-	}
-	return &unixListener{ln, path}, nil
-}
-
-// A unixListener is a Unix socket listener that removes its socket file when it is closed.
-type unixListener struct {
-	*net.UnixListener
-	path string
-}
-
-// Addr returns the path of the socket.
-func (s *unixListener) Addr() net.Addr { return &net.UnixAddr{Name: s.path, Net: "unix"} }
-
-// Close implements net.Listener.
-func (s *unixListener) Close() error {
-	// Remove the file before closing the listener. In the other order, a successor could find the
-	// socket dead and replace it, and this would remove the successor's file.
-	if err := os.Remove(s.path); errors.Is(err, fs.ErrNotExist) {
-		s.UnixListener.Close()
-		return nil
-	}
-	return s.UnixListener.Close()
+	return ln, nil
 }
 
 // Discover returns a client for each service that listens in the runtime directory, sorted by

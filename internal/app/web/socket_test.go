@@ -144,7 +144,7 @@ func TestLockedDirectory(t *testing.T) {
 		for range 1000 {
 			runtime.Gosched() // let both goroutines reach the lock
 		}
-		ln, err := bind(dir, path)
+		ln, err := bind(path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -91,6 +91,15 @@ func GroupKey(group, name string) string {
 	return string(append(b, name...))
 }
 
+// KeyInGroup builds the internal key for a key's text and optional group. No text can be mistaken for
+// another kind of key, such as a group key or a Java key.
+func KeyInGroup(text, group string) string {
+	if group != "" {
+		return GroupKey(group, text)
+	}
+	return PlainKey(text)
+}
+
 // SplitGroup splits a group key; ok is false for every other key.
 func SplitGroup(key string) (group, name string, ok bool) {
 	rest, ok := strings.CutPrefix(key, groupMark)

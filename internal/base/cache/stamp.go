@@ -65,20 +65,16 @@ func (s Stamp) String() string {
 // concurrent use.
 type Clock struct {
 	Node NodeID
-	// MaxAhead is how far in the future a peer's stamp may be for Observe to accept it. Zero means
-	// DefaultMaxAhead.
-	MaxAhead time.Duration
 
 	// last is the Time of the newest stamp issued or accepted, or the wall time to which the clock
 	// was advanced.
 	last   atomic.Uint64
-	skewed atomic.Uint64
 	writes inflightWrites
 }
 
-// DefaultMaxAhead is the default for Clock.MaxAhead. Without a limit, one node whose clock is years
-// ahead would move the clocks of all others forward too.
-const DefaultMaxAhead = time.Minute
+// MaxAhead is how far in the future a peer's stamp may be for Clock.Observe to accept it. Without a limit,
+// one node whose clock is years ahead would move the clocks of all others forward too.
+const MaxAhead = time.Minute
 
 // Next returns a stamp that is larger than every stamp issued or accepted before.
 func (c *Clock) Next(nowMs int64) Stamp {
@@ -93,19 +89,14 @@ func (c *Clock) Next(nowMs int64) Stamp {
 }
 
 // Observe advances the clock, so that future stamps are newer than s, which comes from another
-// node. If s is more than MaxAhead in the future, Observe leaves the clock unchanged, counts the
-// stamp in Skewed, and returns false.
+// node. If s is more than MaxAhead in the future, Observe leaves the clock unchanged, and
+// returns false.
 func (c *Clock) Observe(nowMs int64, s Stamp) bool {
-	limit := c.MaxAhead
-	if limit == 0 {
-		limit = DefaultMaxAhead
-	}
 	last := c.last.Load()
 	if s.Time <= last {
 		return true
 	}
-	if s.UnixMilli()-nowMs > limit.Milliseconds() {
-		c.skewed.Add(1)
+	if s.UnixMilli()-nowMs > MaxAhead.Milliseconds() {
 		return false
 	}
 	for s.Time > last && !c.last.CompareAndSwap(last, s.Time) {
@@ -128,6 +119,3 @@ func (c *Clock) Restart(nowMs int64) {
 	c.last.Store(now)
 	w.settled, w.noted = min(w.settled, now), min(w.noted, now)
 }
-
-// Skewed returns the number of stamps that Observe has rejected for being too far in the future.
-func (c *Clock) Skewed() uint64 { return c.skewed.Load() }

@@ -39,7 +39,7 @@ func TestDatabaseRegion(t *testing.T) {
 		"invalidated by map": {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "RespMap=1,a:*", "ordered [LTCP] -1 0 0s 0", "warning|database 1 is region r"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := parseIn(nil, x.text)
+			c := parseTexts(x.text)
 			r := c.DatabaseRegion()
 			life := max(r.Attr.MaxLife, r.Attr.MaxIdle)
 			if got := fmt.Sprintf("%s %v %d %d %v %d", r.Mode, r.Auxiliaries, r.MaxObjects, r.MaxBytes, life, r.Acks); got != x.want {
@@ -65,7 +65,7 @@ func TestDatabaseRegion(t *testing.T) {
 }
 
 func TestPositionOfDatabase(t *testing.T) {
-	c := parseIn(nil, replicate+ofDefault+"MaxObjects=5\nMaxBytes=1M")
+	c := parseTexts(replicate + ofDefault + "MaxObjects=5\nMaxBytes=1M")
 	if left, taken := c.Position("RespDB3", "MaxObjects"), c.Position("RespDB3", "MaxBytes"); left != (Pos{}) || taken != (Pos{"f", 3}) {
 		t.Errorf("positions of MaxObjects and MaxBytes = %s and %s, want none and f:3", left, taken)
 	}

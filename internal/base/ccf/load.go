@@ -26,10 +26,8 @@ const (
 // Options are settings from outside the files.
 type Options struct {
 	// Overrides take the role of Java's system properties. An override whose name starts with "jcs"
-	// replaces or adds a key. A ${name} in a value is looked up here first.
+	// replaces or adds a key. A ${name} in a value is looked up here first, and in the environment last.
 	Overrides map[string]string
-	// LookupEnv is the last place where a ${name} is looked up. The default is os.LookupEnv.
-	LookupEnv func(name string) (value string, ok bool)
 }
 
 // Load reads and validates the files of one service. Only the first file may set jcs.default. If

@@ -16,16 +16,13 @@ const (
 	replicate = ofDefault + "Mode=replicate\n"
 )
 
-// parseIn parses texts as files named f, g and so on, with the given environment variables.
-func parseIn(environment map[string]string, texts ...string) *Config {
+// parseTexts parses texts as files named f, g and so on.
+func parseTexts(texts ...string) *Config {
 	var files []Source
 	for i, text := range texts {
 		files = append(files, Source{Name: string(rune('f' + i)), Data: []byte(text)})
 	}
-	c, _ := Options{LookupEnv: func(name string) (string, bool) {
-		value, ok := environment[name]
-		return value, ok
-	}}.Parse(files...)
+	c, _ := Parse(files...)
 	return c
 }
 
@@ -70,7 +67,7 @@ func TestShortKeys(t *testing.T) {
 		"no disk if exact":      {ofRegion + "Mode=exact\nDiskPath=/d", "jcs.region.r=LTCP ", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := parseIn(nil, x.text)
+			c := parseTexts(x.text)
 			wantOne(t, c, x.finding)
 			wantShown(t, c, x.shown)
 		})
@@ -89,7 +86,9 @@ func TestOverridesCombineWithShortKeys(t *testing.T) {
 
 func TestEnvironment(t *testing.T) {
 	const hidden = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
-	environment := map[string]string{"PEERS": "a,b", "EMPTY": "", "ClusterName": "shop", "SECRET": hidden}
+	for name, value := range map[string]string{"PEERS": "a,b", "EMPTY": "", "ClusterName": "shop", "SECRET": hidden} {
+		t.Setenv(name, value)
+	}
 	for name, x := range map[string]struct{ text, shown, finding string }{
 		"names its source":    {"TcpServers=${PEERS}", "TcpServers=a:7462,b:7462 # f:1, environment PEERS", ""},
 		"the file is first":   {"PEERS=c\nTcpServers=${PEERS}", "TcpServers=c:7462 # f:2", ""},
@@ -105,7 +104,7 @@ func TestEnvironment(t *testing.T) {
 		"a secret in a class": {ordered + "jcs.auxiliary.LTCP.ClusterSecret=${SECRET}", "", "error: f:2|no effect"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := parseIn(environment, x.text)
+			c := parseTexts(x.text)
 			wantOne(t, c, x.finding)
 			wantShown(t, c, x.shown)
 			if text, _ := json.Marshal([]any{c, c.errs, c.Effective()}); strings.Contains(string(text), hidden[:12]) {
@@ -130,9 +129,9 @@ func TestGuardsAreNeverIgnored(t *testing.T) {
 		for _, prefix := range prefixes {
 			for _, name := range names {
 				line := prefix + name + "=" + value
-				configs := []*Config{parseIn(nil, head+line)}
+				configs := []*Config{parseTexts(head + line)}
 				if name == names[0] {
-					configs = append(configs, parseIn(nil, head, line))
+					configs = append(configs, parseTexts(head, line))
 				}
 				for _, c := range configs {
 					open := func(a Auxiliary) bool { return !a.Lateral.Secured() && a.Lateral.ClusterName != value }
@@ -168,7 +167,7 @@ func TestGuards(t *testing.T) {
 		"meant as a comment":        {base(g13) + "//" + secret, "", "warning|start a comment"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := report(parseIn(nil, x.first, x.second))
+			got := report(parseTexts(x.first, x.second))
 			refused := slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "error") })
 			matches := func(s string) bool {
 				return !slices.ContainsFunc(strings.Split(x.finding, "|"), func(part string) bool { return !strings.Contains(s, part) })
@@ -198,15 +197,15 @@ func TestSharing(t *testing.T) {
 		"case":                    {replicate + withMode + "jcs.region.R.cacheattributes.Acks=1", "warning: f:3|R differs from r only by case"},
 		"case of a database":      {replicate + "jcs.region.respdb0.cacheattributes.MaxBytes=1M", "warning|from RespDB0"},
 	} {
-		t.Run(name, func(t *testing.T) { wantOne(t, parseIn(nil, x.text), x.finding) })
+		t.Run(name, func(t *testing.T) { wantOne(t, parseTexts(x.text), x.finding) })
 	}
 	for text, want := range map[string]bool{local: true, "jcs.default=": true, ordered: false, "Standalone=true": false} {
-		said := fmt.Sprint(CheckHost(Service{"s", parseIn(nil, text)}))
+		said := fmt.Sprint(CheckHost(Service{"s", parseTexts(text)}))
 		if strings.Contains(said, "no region is shared") != want {
 			t.Errorf("findings for %q = %s, want 'no region is shared': %t", text, said, want)
 		}
 	}
-	if f, ok := parseIn(nil).Unlinked(); !ok || f.Severity != Warning {
+	if f, ok := parseTexts().Unlinked(); !ok || f.Severity != Warning {
 		t.Errorf("Unlinked without a file = %v, want a warning", f)
 	}
 }

@@ -77,7 +77,7 @@ func (s *mergedFiles) lookUp(o Options, raw []entry, e entry, name string) strin
 		s.checkNested(e, raw[i])
 		return s.withoutBlanks(e, raw[i])
 	}
-	value, ok := o.lookupEnv(name)
+	value, ok := os.LookupEnv(name)
 	if ok && javaTrim(value) == "" && guardOf(e.key) != nil {
 		ok = false // an empty secret would turn authentication off
 	}
@@ -93,13 +93,6 @@ func (s *mergedFiles) lookUp(o Options, raw []entry, e entry, name string) strin
 		s.origins[e.pos] = from
 	}
 	return value
-}
-
-func (o Options) lookupEnv(name string) (value string, ok bool) {
-	if o.LookupEnv != nil {
-		return o.LookupEnv(name)
-	}
-	return os.LookupEnv(name)
 }
 
 // checkNested reports a variable whose definition contains another ${}. As in JCS, the inner

@@ -71,22 +71,14 @@ func (h *Hash) append(b []byte) []byte {
 
 // Decode parses an encoded hash. stamp is the stamp of the element that holds it. The names and
 // values in the result are substrings of value. Errors wrap ErrHash.
-func Decode(value string, stamp cache.Stamp) (Hash, error) { return decode(value, stamp, nil) }
-
-// Reset decodes a hash into h, reusing h's memory. See [Decode] for the arguments.
-func (h *Hash) Reset(value string, stamp cache.Stamp) (err error) {
-	*h, err = decode(value, stamp, h.fields[:0])
-	return err
-}
-
-func decode(value string, stamp cache.Stamp, room []field) (Hash, error) {
+func Decode(value string, stamp cache.Stamp) (Hash, error) {
 	s := hashReader{valuecodec.Reader{Rest: value}}
 	h, n := s.head()
 	if s.Bad != "" {
 		return Hash{}, s.err()
 	}
 	// A field takes at least two bytes, so do not allocate for more fields than the input can hold.
-	h.fields = slices.Grow(room, min(n, len(s.Rest)/2))
+	h.fields = slices.Grow(h.fields, min(n, len(s.Rest)/2))
 	live := 0
 	for range n {
 		f := s.field(stamp)

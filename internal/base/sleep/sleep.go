@@ -2,9 +2,6 @@
 
 // Package sleep provides sleeps that a context can cancel, and a way to wake goroutines that wait
 // for work.
-//
-// A retry loop doubles its own pause, with min(2*pause, limit). A backoff library would replace only that
-// expression, and would add a module to every program that embeds Lateral.
 package sleep
 
 import (
@@ -21,6 +18,22 @@ func For(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	}
 }
+
+// A Backoff yields the pauses of a retry loop, which double from First up to Limit. A backoff library would add a
+// module to every program that embeds Lateral.
+type Backoff struct {
+	First, Limit time.Duration
+	last         time.Duration // 0 before the first pause
+}
+
+// Next returns the length of the next pause.
+func (b *Backoff) Next() time.Duration {
+	b.last = min(max(2*b.last, b.First), b.Limit)
+	return b.last
+}
+
+// Reset makes the next pause the first again.
+func (b *Backoff) Reset() { b.last = 0 }
 
 // Every calls f after each interval, until ctx ends.
 func Every(ctx context.Context, interval time.Duration, f func()) {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // A Beacon is a Conn on the real network.
@@ -90,10 +92,7 @@ func (b *Beacon) Run(ctx context.Context) error {
 
 // Refresh makes Run check the interfaces now. It does not wait.
 func (b *Beacon) Refresh() {
-	select {
-	case b.poke <- struct{}{}:
-	default:
-	}
+	sleep.Wake(b.poke)
 }
 
 // Status implements Conn.

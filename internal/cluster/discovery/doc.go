@@ -68,8 +68,7 @@
 // A node that cannot open the seal should still be able to detect that it is locked out of its own
 // cluster. So the outer flags repeat bit 0, and carry the kind in bits 2 and 3. The section is also
 // preceded by a tag: the first 4 bytes of the SHA-256 of "lateral cluster " followed by the
-// cluster's name. If the kind is 0, there is no tag. A rejected solicitation from the same cluster
-// is answered, about once a second.
+// cluster's name. A rejected solicitation from the same cluster is answered, about once a second.
 //
 // While a secret is being added to a cluster (Config.AllowPlain), each packet is sent twice, sealed
 // and plain, both with bit 1 set. A receiver ignores the form that it does not use itself.

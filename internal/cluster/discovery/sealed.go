@@ -135,13 +135,9 @@ func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
 }
 
 // unsealError returns the error for a sealed packet that this node cannot accept, but that may come
-// from a real member. A packet that has no kind has no tag either, and is assumed to
-// belong to this cluster.
+// from a real member.
 func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError {
 	kind := Kind(flags & flagsKind >> kindShift)
-	if kind == 0 {
-		return authError{error: why, ours: true, receive: true}
-	}
 	return authError{error: why, ours: bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind: kind, receive: flags&flagReceive != 0}
 }
 

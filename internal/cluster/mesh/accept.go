@@ -157,19 +157,19 @@ func (m *Mesh) readHello(in *connReader) (*hello, error) {
 // accept accepts connections until the listener is closed.
 func (m *Mesh) accept(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { m.c.Listener.Close() })()
-	wait := 5 * time.Millisecond
+	backoff := sleep.Backoff{First: 5 * time.Millisecond, Limit: time.Second}
 	for {
 		conn, err := m.c.Listener.Accept()
 		switch {
 		case err == nil:
-			wait = 5 * time.Millisecond
+			backoff.Reset()
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		// Errors such as running out of file descriptors are temporary, so retry with a backoff.
 		default:
+			wait := backoff.Next()
 			m.c.Logger.Error("can't accept connections", "error", err, "retry", wait)
 			sleep.For(ctx, wait)
-			wait = min(2*wait, time.Second)
 			continue
 		}
 		// Bound the connections that have not sent a hello. The set returns the connection to

@@ -54,13 +54,14 @@ func (l *Link) startLifeline() {
 		return
 	}
 	l.m.Go(func(ctx context.Context) {
-		for pause := minBackoff; ctx.Err() == nil && !l.ended(); pause = min(2*pause, maxBackoff) {
+		backoff := sleep.Backoff{First: minBackoff, Limit: maxBackoff}
+		for ctx.Err() == nil && !l.ended() {
 			err := l.dialLifeline(ctx)
 			if errors.Is(err, errProxied) {
 				l.m.c.Logger.Info("a crash of this peer will be detected only by a timeout", "peer", l.Name(), "error", err)
 				return
 			}
-			sleep.For(ctx, pause)
+			sleep.For(ctx, backoff.Next())
 		}
 	})
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package netconn provides what all listeners need before they have identified a client: address
-// parsing, the first bytes that identify a Lateral node, and limits on open connections and on
-// password guessing.
+// Package netconn provides what all listeners need before they have identified a client: private Unix
+// sockets, address parsing, the first bytes that identify a Lateral node, and limits on open connections
+// and on password guessing.
 package netconn
 
 import (

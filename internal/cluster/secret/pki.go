@@ -56,13 +56,6 @@ func (u User) OpenPKI(cert, key, ca string, now func() time.Time) (*PKI, error) 
 	return &PKI{files}, err
 }
 
-// Reload reads the files again. After an error the old ones stay in use. Existing links are
-// kept.
-func (p *PKI) Reload() error { return p.files.Reload() }
-
-// Ends returns when this node's certificate expires.
-func (p *PKI) Ends() time.Time { return p.files.Current().Certificate.Leaf.NotAfter }
-
 // Status reports when the certificates in use expire, and whether their files can still be loaded.
 func (p *PKI) Status() cache.TLSStatus { return p.files.Status() }
 

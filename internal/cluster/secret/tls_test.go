@@ -309,7 +309,7 @@ func TestPKI(t *testing.T) {
 	if err := os.Chmod(b.files.Config().Key, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Reload(); err == nil || !strings.Contains(err.Error(), "chmod 600") {
+	if err := b.files.Reload(); err == nil || !strings.Contains(err.Error(), "chmod 600") {
 		t.Errorf("Reload with a world-readable key = %v, want a chmod command", err)
 	}
 	if err := os.Chmod(b.files.Config().Key, 0o600); err != nil {
@@ -319,27 +319,27 @@ func TestPKI(t *testing.T) {
 		if err := os.Chmod(b.files.Config().CAFile, mode); err != nil {
 			t.Fatal(err)
 		}
-		if err := b.Reload(); !errors.Is(err, ErrWritable) || !strings.Contains(err.Error(), "chmod go-w "+b.files.Config().CAFile) {
+		if err := b.files.Reload(); !errors.Is(err, ErrWritable) || !strings.Contains(err.Error(), "chmod go-w "+b.files.Config().CAFile) {
 			t.Errorf("Reload with CAFile mode %o = %v, want ErrWritable with a chmod command", mode, err)
 		}
 	}
 	if err := os.Chmod(b.files.Config().CAFile, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Reload(); err != nil {
+	if err := b.files.Reload(); err != nil {
 		t.Errorf("Reload with a world-readable CAFile = %v, want nil", err)
 	}
 	if os.Geteuid() == 0 {
 		if err := os.Chown(b.files.Config().CAFile, 4711, 4711); err != nil {
 			t.Fatal(err)
 		}
-		if err := b.Reload(); !errors.Is(err, ErrWritable) {
+		if err := b.files.Reload(); !errors.Is(err, ErrWritable) {
 			t.Errorf("Reload with another user's CAFile = %v, want ErrWritable", err)
 		}
 	}
 	// After the CA is replaced, new links are verified against the new CA.
 	foreignCA.write(t, filepath.Dir(b.files.Config().Cert), foreignCA, both...)
-	if err := b.Reload(); err != nil {
+	if err := b.files.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, cerr, serr := tryHandshake(t, stranger, b); cerr != nil || serr != nil {
@@ -365,7 +365,7 @@ func TestExpiredPKI(t *testing.T) {
 		t.Fatalf("handshake before expiry: client %v, server %v", cerr, serr)
 	}
 	now = now.Add(2 * time.Hour)
-	own := "this host's certificate has expired, it was good until " + late.Ends().UTC().Format(time.RFC3339)
+	own := "this host's certificate has expired, it was good until " + late.files.Current().Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339)
 	const its = "it has expired, or the clocks differ"
 	if _, _, cerr, serr := tryHandshake(t, good, late); cerr == nil || !strings.Contains(cerr.Error(), its) || serr == nil || !strings.Contains(serr.Error(), own) {
 		t.Errorf("expired server: client %v, server %v; want %q and %q", cerr, serr, its, own)
@@ -373,7 +373,7 @@ func TestExpiredPKI(t *testing.T) {
 	if _, _, cerr, serr := tryHandshake(t, late, good); cerr == nil || !strings.Contains(cerr.Error(), own) || serr == nil || !strings.Contains(serr.Error(), its) {
 		t.Errorf("expired client: client %v, server %v; want %q and %q", cerr, serr, own, its)
 	}
-	if err := late.Reload(); err == nil || !strings.Contains(err.Error(), its) {
+	if err := late.files.Reload(); err == nil || !strings.Contains(err.Error(), its) {
 		t.Errorf("Reload of an expired certificate = %v, want %q", err, its)
 	}
 }

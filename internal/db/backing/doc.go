@@ -93,8 +93,8 @@
 // Request and Report.
 //
 // A position is the byte 4 followed by the JSON of type note. In the log it is a mark. In the files
-// and in a full sync it is the value of a record of the kind journal.Touched without a key. Builds
-// that do not support positions skip both, and all builds ignore unknown JSON fields.
+// and in a full sync it is the value of a record of the kind journal.Touched without a key.
+// Unknown JSON fields are ignored.
 //
 // Keys and floors (range tombstones, such as that of a flush) have the format of package remote. A
 // watermark is the hash PREFIX:%{N}, where N is a number that hashes to the watermark's slot.

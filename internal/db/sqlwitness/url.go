@@ -99,9 +99,6 @@ func withoutAssignment(line string) string {
 // String returns the URL without the password.
 func (t Target) String() string { return t.redacted }
 
-// Host returns the server's name or IP address without the port, or "localhost" for a Unix socket.
-func (t Target) Host() string { return t.host }
-
 // hasOwnUser reports whether the user's name shows that no application uses it. The server cannot tell, because an
 // application that is idle or not deployed yet has no sessions.
 func (t Target) hasOwnUser() bool {

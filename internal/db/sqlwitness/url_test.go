@@ -37,7 +37,7 @@ func TestParseURL(t *testing.T) {
 		"mysql://app:pw@localhost/shop?unix_socket=/run/mysqld/mysqld.sock":                "app|pw|localhost|3306|/run/mysqld/mysqld.sock|shop",
 	} {
 		p := mustParse(t, text)
-		if got := strings.Join([]string{p.user, p.password, p.Host(), p.port, p.socket, p.database}, "|"); got != want {
+		if got := strings.Join([]string{p.user, p.password, p.host, p.port, p.socket, p.database}, "|"); got != want {
 			t.Errorf("ParseURL(%q) = %s, want %s", text, got, want)
 		}
 	}

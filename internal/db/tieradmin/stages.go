@@ -65,13 +65,14 @@ func (w tierWork) run(ctx context.Context) {
 	defer context.AfterFunc(w.term.Context(), cancel)()
 	defer context.AfterFunc(w.state.replaced, cancel)()
 	w.report(func(p *backing.Progress) { p.Keys, p.Waiting = 0, "" })
-	for pause := tierPoll; ctx.Err() == nil; pause = min(2*pause, time.Second) {
+	backoff := sleep.Backoff{First: tierPoll, Limit: time.Second}
+	for ctx.Err() == nil {
 		err := w.step(ctx)
 		if err == nil {
 			break
 		}
 		w.report(func(p *backing.Progress) { p.Waiting = err.Error() })
-		sleep.For(ctx, pause)
+		sleep.For(ctx, backoff.Next())
 	}
 	w.followNodes(ctx)
 }

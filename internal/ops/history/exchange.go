@@ -126,11 +126,6 @@ func clipText(text string) string {
 	return strings.ToValidUTF8(text[:maxText], "") + "…"
 }
 
-// Answer handles a request from a member that must not see keys, and returns the JSON response.
-func (m *Monitor) Answer(data []byte) ([]byte, error) {
-	return m.AnswerPeer(context.Background(), role.Witness, data)
-}
-
 // AnswerPeer handles a request from another member, and returns the JSON response. asker is that
 // member's role, which determines whether it may make inquiries.
 func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) ([]byte, error) {

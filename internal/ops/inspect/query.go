@@ -171,7 +171,7 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		if a.Err != nil {
 			return Answer{}, "", a.Err
 		}
-		if isDeclared && len(a.Status.Profiles) > 0 && !declares(&a.Status, name) {
+		if isDeclared && !declares(&a.Status, name) {
 			continue
 		}
 		// A service chosen with --service need not have the region yet, because it can create the

@@ -5,7 +5,6 @@ package metrics
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -14,13 +13,10 @@ import (
 	"lateral/internal/base/cache"
 )
 
-// sampleOne is the sampling rate for APIs with frequent calls: only one call in sampleOne is timed.
+// SampleRate is the sampling rate for APIs with frequent calls: only one call in SampleRate is timed.
 // A RESP get takes a few hundred nanoseconds, and reading the clock twice would add a tenth to
 // that.
-const sampleOne = 64
-
-// SampleRate is the sampling rate of [Timer.Sample]: on average it times one call in SampleRate.
-const SampleRate = sampleOne
+const SampleRate = 64
 
 // callBounds are the histogram's bucket bounds in seconds. They range from a get in memory to a
 // call that waits for peers.
@@ -108,21 +104,9 @@ func (c *Calls) Do(front string, do cache.Do) cache.Do {
 // A Timer observes the duration of calls.
 type Timer struct{ observer prometheus.Observer }
 
-// Sample returns the current time for one call in [SampleRate], chosen at random, and otherwise the
-// zero time. Pass the result to [Timer.End].
-func (t *Timer) Sample() time.Time {
-	if rand.Uint32()%sampleOne != 0 {
-		return time.Time{}
-	}
-	return time.Now()
-}
-
-// End records the duration of a call, given its start time. It ignores the zero time, which marks a
-// call that was not sampled.
+// End records the duration of a call, given its start time.
 func (t *Timer) End(since time.Time) {
-	if !since.IsZero() {
-		t.observer.Observe(time.Since(since).Seconds())
-	}
+	t.observer.Observe(time.Since(since).Seconds())
 }
 
 // timerFor returns the timer for an operation, or nil if the operation is not timed.
@@ -134,17 +118,4 @@ func (f *Front) timerFor(op cache.Op) *Timer {
 		return &f.Put
 	}
 	return nil
-}
-
-// Sampled runs the command c through the given cache.Do, and times one in [SampleRate] gets and
-// puts.
-func (f *Front) Sampled(ctx context.Context, c cache.Command, do cache.Do) (cache.Reply, error) {
-	t := f.timerFor(c.Op)
-	if t == nil {
-		return do(ctx, c)
-	}
-	since := t.Sample()
-	rep, err := do(ctx, c)
-	t.End(since)
-	return rep, err
 }

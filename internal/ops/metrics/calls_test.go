@@ -71,38 +71,6 @@ func TestCallsBounded(t *testing.T) {
 	}
 }
 
-// One in sampleOne calls is timed, without allocation.
-func TestSample(t *testing.T) {
-	c := NewCalls()
-	f := c.Front("resp", "User")
-	const n = 100_000
-	for range n {
-		f.Get.End(f.Get.Sample())
-	}
-	count := gather(t, c)[`lateral_get_duration_seconds{front="resp",region="User"}`].GetHistogram().GetSampleCount()
-	if count < n/sampleOne/2 || count > n/sampleOne*2 {
-		t.Errorf("%d of %d calls were timed, want about one in %d", count, n, sampleOne)
-	}
-	if a := testing.AllocsPerRun(1000, func() { f.Get.End(f.Get.Sample()); f.Get.End(time.Now()) }); a != 0 {
-		t.Errorf("Sample and End made %v allocations, want 0", a)
-	}
-	do := func(context.Context, cache.Command) (cache.Reply, error) { return cache.Reply{}, nil }
-	if a := testing.AllocsPerRun(1000, func() { f.Sampled(t.Context(), cache.Command{Op: cache.Put}, do) }); a != 0 {
-		t.Errorf("Sampled made %v allocations, want 0", a)
-	}
-}
-
-// BenchmarkSample measures the cost of sampled timing for a get.
-func BenchmarkSample(b *testing.B) {
-	f := NewCalls().Front("resp", "User")
-	b.ReportAllocs()
-	b.RunParallel(func(p *testing.PB) {
-		for p.Next() {
-			f.Get.End(f.Get.Sample())
-		}
-	})
-}
-
 // BenchmarkEvery measures the cost of timing every get.
 func BenchmarkEvery(b *testing.B) {
 	f := NewCalls().Front("resp", "User")

@@ -64,10 +64,6 @@ func (dial Dialer) tryLinks(ctx context.Context, st cache.Status) (failed []cach
 			if l.Protocol != "mesh" || !health.LeavesHost(l) || !m.Receive || m.Addr == "" {
 				continue
 			}
-			// A release that sends no profile would count each attempt as a refused connection.
-			if !slices.ContainsFunc(st.Profiles, func(p *cache.Profile) bool { return p.Node == m.Node }) {
-				continue
-			}
 			addresses := append([]string{m.Addr}, m.Also...)
 			if l.Direction == "out" && !slices.Contains(addresses, l.Remote) {
 				addresses = slices.Insert(addresses, 0, l.Remote)

@@ -23,7 +23,7 @@ const (
 
 // linkedNode returns the status of a node that has one link, to a peer on another machine.
 func linkedNode() cache.Status {
-	return cache.Status{Profiles: []*cache.Profile{{Node: "own"}, {Node: "peer"}}, Endpoints: []cache.EndpointStatus{{ID: "a",
+	return cache.Status{Endpoints: []cache.EndpointStatus{{ID: "a",
 		Members: []cache.Member{{ID: "b", Node: "peer", Receive: true, Addr: peerAddress, Also: []string{otherAddress}}},
 		Links:   []cache.LinkStatus{{PeerID: "b", Protocol: "mesh", Direction: "in", Local: "10.0.0.1:7000", Remote: "10.0.0.2:40000"}}}}}
 }
@@ -53,7 +53,6 @@ func TestWhichPeersAreBlocked(t *testing.T) {
 		"process has no descriptors":    {failWith(syscall.EMFILE), unchanged, false},
 		"machine has no descriptors":    {failWith(syscall.ENFILE), unchanged, false},
 		"service stops":                 {failWith(context.Canceled), unchanged, false},
-		"peer sends no profile":         {refused, func(st *cache.Status) { st.Profiles = st.Profiles[:1] }, false},
 		"peer has no listener":          {refused, func(st *cache.Status) { st.Endpoints[0].Members[0].Receive = false }, false},
 		"peer runs on the same machine": {refused, func(st *cache.Status) { st.Endpoints[0].Links[0].Remote = "10.0.0.1:40000" }, false},
 	} {

@@ -202,7 +202,7 @@ func (p *prober) ownVerdicts() verdicts {
 }
 
 // targetsOf lists the ports to which clients on other machines may be sent. A host that sends no report
-// is a light host, has turned the check off, or runs a release that cannot identify itself.
+// is a light host, or has turned the check off.
 func targetsOf(hosts []replication.HostContact, reports map[view.HostID]replication.PathReport) (list []target) {
 	for _, h := range hosts {
 		if _, takesPart := reports[h.ID]; !takesPart || !h.Responds || h.LocalOnly || h.Host == "" {

@@ -15,8 +15,7 @@ import (
 //
 //	guardWord, user, permissions, then pairs of a renamed word and its command
 //
-// A host that does not know this pseudo-command refuses to run the script. A denied command is
-// reported back as an entry of unitOutcome.publish:
+// A denied command is reported back as an entry of unitOutcome.publish:
 //
 //	guardWord, user, reason, object
 const guardWord = "LATERAL.GUARD"

@@ -37,7 +37,7 @@
 // # Format
 //
 // Numbers are uvarints, a text is its length and its bytes, a list is its length and its items, and
-// a flag is one byte. Released versions use the same format, without measurements.
+// a flag is one byte.
 //
 //	request   settings (a text), then units until the end
 //	settings  flag RESP3, a flag that is always 0, then the Target's part

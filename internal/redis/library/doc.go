@@ -8,8 +8,7 @@
 // # Storage
 //
 // Each library is one entry of the shared settings (package shared), and not a key. So no flush,
-// eviction or tier can touch it, and light hosts have it too. A release without functions stores and
-// forwards the entries without interpreting them, so a rollback loses neither keys nor libraries.
+// eviction or tier can touch it, and light hosts have it too.
 //
 // A change is acknowledged when all in-sync replicas and light hosts have it in force, and the healthy
 // disks of the connected hosts, of which there must be one, have stored it. Any other host receives

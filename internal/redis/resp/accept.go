@@ -46,7 +46,7 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	from := connectionOrigin{listener: s.config.Listeners[ln.Addr().String()]}
 	_, from.trusted = ln.(trustedListener)
 	from.unlimited = from.trusted
-	pause := minAcceptRetry
+	backoff := sleep.Backoff{First: minAcceptRetry, Limit: maxAcceptRetry}
 	for {
 		conn, err := ln.Accept()
 		switch {
@@ -55,14 +55,14 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn):
 			closeConnection(conn)
 		case err == nil:
-			pause = minAcceptRetry
+			backoff.Reset()
 			s.serve(serving, conn, from)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default: // Most likely the process is out of file descriptors.
+			pause := backoff.Next()
 			s.log.Warn("RESP client not accepted", "error", err, "retry_in", pause)
 			sleep.For(ctx, pause)
-			pause = min(2*pause, maxAcceptRetry)
 		}
 	}
 }

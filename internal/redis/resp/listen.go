@@ -8,9 +8,9 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
-	"sync/atomic"
+
+	"lateral/internal/cluster/netconn"
 )
 
 // Listen opens a listener: "host:port", or the path of a unix socket, which contains a slash.
@@ -45,42 +45,11 @@ func ListenUnix(path string, access Access) (net.Listener, error) {
 	if st, err := os.Lstat(path); err == nil && st.Mode()&fs.ModeSocket == 0 {
 		return nil, fmt.Errorf("RESP socket %s: the file exists and is not a socket", path)
 	}
-	ln, err := bindUnix(path, access)
+	ln, err := netconn.ListenUnix(path, access.apply)
 	if err != nil {
 		return nil, fmt.Errorf("RESP socket %s: %w", path, err)
 	}
 	return ln, nil
-}
-
-// bindUnix creates the socket in a private directory, and moves it to path only after setting its
-// permissions. Otherwise a client could connect before that and stay connected.
-func bindUnix(path string, access Access) (net.Listener, error) {
-	dir, err := os.MkdirTemp(filepath.Dir(path), ".")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(dir)
-	inside := filepath.Join(dir, "s")
-	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: inside, Net: "unix"})
-	if err != nil {
-		return nil, err
-	}
-	ln.SetUnlinkOnClose(false)
-	err = access.apply(inside)
-	if err == nil {
-		err = os.Rename(inside, path)
-	}
-	if err != nil {
-		ln.Close()
-		return nil, err
-	}
-	return UnixListener(ln, path), nil
-}
-
-// UnixListener wraps a socket that an earlier process created with ListenUnix. The result behaves
-// like a listener from ListenUnix.
-func UnixListener(ln *net.UnixListener, path string) net.Listener {
-	return &unixSocket{UnixListener: ln, path: path}
 }
 
 func (a Access) apply(path string) error {
@@ -93,47 +62,4 @@ func (a Access) apply(path string) error {
 		}
 	}
 	return os.Chmod(path, a.Mode)
-}
-
-// A unixSocket removes its file when it is closed.
-type unixSocket struct {
-	*net.UnixListener
-	path  string
-	stays atomic.Bool // keep the file on Close
-}
-
-// SetUnlinkOnClose sets whether Close removes the socket file, as for a net.UnixListener.
-func (u *unixSocket) SetUnlinkOnClose(unlink bool) { u.stays.Store(!unlink) }
-
-func (u *unixSocket) Addr() net.Addr { return &net.UnixAddr{Name: u.path, Net: "unix"} }
-
-func (u *unixSocket) Accept() (net.Conn, error) {
-	c, err := u.AcceptUnix()
-	if err != nil {
-		return nil, err
-	}
-	return &unixConn{c, u.Addr()}, nil
-}
-
-// A unixConn reports the final path of its socket, instead of the temporary path at which the
-// socket was bound.
-type unixConn struct {
-	*net.UnixConn
-	at net.Addr
-}
-
-func (c *unixConn) LocalAddr() net.Addr { return c.at }
-
-// Unwrap implements rawsock.Wrapper.
-func (c *unixConn) Unwrap() net.Conn { return c.UnixConn }
-
-func (u *unixSocket) Close() error {
-	if u.stays.Load() {
-		return u.UnixListener.Close()
-	}
-	if err := os.Remove(u.path); err != nil && !os.IsNotExist(err) {
-		u.UnixListener.Close()
-		return err
-	}
-	return u.UnixListener.Close()
 }

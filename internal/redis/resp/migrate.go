@@ -30,7 +30,7 @@ func migratedKeys(args [][]byte) (first, last int) {
 }
 
 func parseMigration(args [][]byte) (*migration.Request, error) {
-	m := &migration.Request{Address: net.JoinHostPort(string(args[1]), string(args[2])), Keys: texts(args[3:4])}
+	m := &migration.Request{Address: net.JoinHostPort(string(args[1]), string(args[2])), Keys: textsOf(args[3:4])}
 	for rest := args[migrateOptions:]; len(rest) > 0; {
 		used := 1
 		switch word := rest[0]; {
@@ -39,15 +39,15 @@ func parseMigration(args [][]byte) (*migration.Request, error) {
 		case wire.IsWord(word, "replace"):
 			m.Replace = true
 		case wire.IsWord(word, "auth") && len(rest) > 1:
-			m.Login, used = texts(rest[1:2]), 2
+			m.Login, used = textsOf(rest[1:2]), 2
 		case wire.IsWord(word, "auth2") && len(rest) > 2:
-			m.Login, used = texts(rest[1:3]), 3
+			m.Login, used = textsOf(rest[1:3]), 3
 		case !wire.IsWord(word, "keys"):
 			return nil, command.ErrSyntax
 		case len(args[3]) > 0:
 			return nil, wire.Error("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string")
 		default:
-			m.Keys, used = texts(rest[1:]), len(rest)
+			m.Keys, used = textsOf(rest[1:]), len(rest)
 		}
 		rest = rest[used:]
 	}
@@ -61,14 +61,6 @@ func parseMigration(args [][]byte) (*migration.Request, error) {
 	}
 	m.Database, err = command.ParseInt(args[4])
 	return m, err
-}
-
-func texts(args [][]byte) []string {
-	all := make([]string, len(args))
-	for i, arg := range args {
-		all[i] = string(arg)
-	}
-	return all
 }
 
 func runMigrate(c *client, args [][]byte) error {

@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
@@ -79,7 +80,7 @@ func (s *Server) restoreClient(ctx context.Context, state *handover.Client, conn
 		return nil
 	}
 	if plain, ok := conn.(*net.UnixConn); ok {
-		conn = &unixConn{plain, &net.UnixAddr{Name: addr, Net: "unix"}}
+		conn = &netconn.UnixConn{UnixConn: plain, Local: &net.UnixAddr{Name: addr, Net: "unix"}}
 	}
 	c := s.addClient(ctx, conn, connectionOrigin{listener: state.Listener, id: state.ID, age: state.Age})
 	if c == nil {

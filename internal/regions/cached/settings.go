@@ -165,7 +165,6 @@ func FiltersOf(e *ccf.Lateral, c *ccf.Region) region.Filters {
 		IssueRemoveOnPut:       e.IssueRemoveOnPut && !replicate,
 		AllowGet:               e.AllowGet,
 		PutOnlyMode:            e.PutOnlyMode,
-		Receive:                e.Receive,
 		FilterRemoveByHashCode: e.FilterRemoveByHashCode,
 	}
 }

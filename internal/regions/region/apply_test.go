@@ -261,7 +261,7 @@ func TestFromPeers(t *testing.T) {
 			g.see("k", "")
 			g.wantSent("", "remove k", "remove k") // the remote tier is notified, so that it serves nothing older until the peer has written the removal
 		}
-		ahead := g.now + cache.DefaultMaxAhead.Milliseconds() + 1
+		ahead := g.now + cache.MaxAhead.Milliseconds() + 1
 		g.put("k", "3")
 		g.wantSent(g.sent("k", "3"), "", "put k=3")
 		g.do(cache.Command{Op: cache.RemoveAll, Origin: cache.FromLateral, Stamp: cache.StampAt(ahead, 9)})

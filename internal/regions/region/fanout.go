@@ -21,7 +21,6 @@ type Filters struct {
 	IssueRemoveOnPut       bool // a put is sent as a removal that carries the value's hash
 	AllowGet               bool // a miss may ask the peers, unless PutOnlyMode is set
 	PutOnlyMode            bool // a miss never asks the peers
-	Receive                bool // false: nothing that peers send is applied
 	FilterRemoveByHashCode bool // skip a removal whose hash matches the stored value
 }
 

@@ -74,7 +74,7 @@ func switches(n int) (a cache.Attributes, g Filters, on map[string]bool) {
 		{"Spool", &a.Spool}, {"Lateral", &a.Lateral}, {"Remote", &a.Remote},
 		{"UseLateral", &g.UseLateral}, {"UseRemote", &g.UseRemote}, {"UseDisk", &g.UseDisk}, {"DiskUpdate", &g.DiskUpdate},
 		{"AllowPut", &g.AllowPut}, {"IssueRemoveOnPut", &g.IssueRemoveOnPut}, {"AllowGet", &g.AllowGet},
-		{"PutOnlyMode", &g.PutOnlyMode}, {"Receive", &g.Receive}, {"FilterRemoveByHashCode", &g.FilterRemoveByHashCode},
+		{"PutOnlyMode", &g.PutOnlyMode}, {"FilterRemoveByHashCode", &g.FilterRemoveByHashCode},
 	} {
 		*s.bit = n>>i&1 == 1
 		on[s.name] = *s.bit
@@ -83,7 +83,7 @@ func switches(n int) (a cache.Attributes, g Filters, on map[string]bool) {
 }
 
 const (
-	allSwitches     = 1 << 13
+	allSwitches     = 1 << 12
 	puttingSwitches = 1 << 9 // all combinations of the settings that affect puts
 )
 

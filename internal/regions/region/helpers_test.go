@@ -100,8 +100,8 @@ type rig struct {
 }
 
 var (
-	sendsValues   = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
-	sendsRemovals = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, Receive: true, FilterRemoveByHashCode: true}
+	sendsValues   = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, FilterRemoveByHashCode: true}
+	sendsRemovals = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, FilterRemoveByHashCode: true}
 )
 
 // open returns a test region in mode m with a fake disk, a fake remote store and, unless m is

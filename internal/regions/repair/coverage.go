@@ -275,7 +275,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	// Ignore writers whose stamps are too far in the future. Regions reject such versions, so this
 	// node must not claim to have received them after a round.
 	ahead := func(_ cache.NodeID, time uint64) bool {
-		return cache.Stamp{Time: time}.UnixMilli()-now > cache.DefaultMaxAhead.Milliseconds()
+		return cache.Stamp{Time: time}.UnixMilli()-now > cache.MaxAhead.Milliseconds()
 	}
 	maps.DeleteFunc(theirs.Writers, ahead)
 	rp.coverages.mu.Lock()

@@ -130,9 +130,9 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 			return errors.Join(mesh.ErrProtocol, err)
 		}
 		// Accepting a version from the future would advance this node's clock, so VersionAhead may
-		// close the link. Skip the check for versions more than DefaultMaxAhead ahead. The region
+		// close the link. Skip the check for versions more than MaxAhead ahead. The region
 		// rejects them anyway, and they must not keep the link down until their time comes.
-		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
+		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.MaxAhead.Milliseconds() {
 			if err := l.Link.VersionAhead(e, now); err != nil {
 				return err
 			}

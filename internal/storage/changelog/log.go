@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/sleep"
 )
 
 // DefaultLimit is the default size of a log, in bytes. At 1,000 changes of 1 KiB per second, a peer
@@ -334,10 +335,7 @@ func (l *Log) dropFor(size int) int {
 		drop++
 	}
 	if l.allocated > l.keepBytes() {
-		select {
-		case l.needsTrim <- struct{}{}:
-		default:
-		}
+		sleep.Wake(l.needsTrim)
 	}
 	return drop
 }

@@ -96,17 +96,6 @@ func (c *Collection) Deadline(name string) (deadline int64, found bool) {
 // HasTTLs reports whether any field has a TTL, or is marked as having had its TTL removed.
 func (c *Collection) HasTTLs() bool { return c.kind == Hash && c.index.root != nil }
 
-// TTLs returns the number of fields that have a TTL, or are marked as having had their TTL removed.
-func (c *Collection) TTLs() int {
-	if c.kind != Hash {
-		return 0
-	}
-	return c.index.len()
-}
-
-// HasTTLs reports whether the edit has set or removed the TTL of any field.
-func (e *Edit) HasTTLs() bool { return e.timed }
-
 // Deadline returns when a field expires, including the effect of the changes so far. It returns 0
 // if the field has no TTL or does not exist.
 func (e *Edit) Deadline(name string) int64 {

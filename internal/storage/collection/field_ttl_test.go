@@ -41,8 +41,8 @@ func checkDeadlines(t testing.TB, c *Collection) {
 			next = m.Deadline()
 		}
 	}
-	if timed != c.TTLs() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
-		t.Fatalf("%d TTLs, next deadline %d, %d bytes; want %d, %d, %d", c.TTLs(), c.NextDeadline(), c.bytes, timed, next, bytes)
+	if timed != c.index.len() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
+		t.Fatalf("%d TTLs, next deadline %d, %d bytes; want %d, %d, %d", c.index.len(), c.NextDeadline(), c.bytes, timed, next, bytes)
 	}
 }
 

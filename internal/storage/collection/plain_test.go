@@ -89,7 +89,11 @@ func visible(c *Collection) (all []Member) {
 		}
 		all = append(all, Member{Name: m.Name, Value: m.Value, expiry: ttl{deadline: m.Deadline()}})
 	}
-	return append(all, Member{Value: fmt.Sprint(c.NextDeadline(), c.AllPending())})
+	pending := 0
+	if c.kind == Stream {
+		pending = c.index.len()
+	}
+	return append(all, Member{Value: fmt.Sprint(c.NextDeadline(), pending)})
 }
 
 // After the same edits, a plain collection (one without per-member versions) has the same members

@@ -126,15 +126,6 @@ func (c *Collection) HasGroups() bool {
 	return c.members.rank(0, zeroID) < c.firstEntry()
 }
 
-// AllPending returns the number of pending entries in all groups, or 0 if the collection is not a
-// stream.
-func (c *Collection) AllPending() int {
-	if c.kind != Stream {
-		return 0
-	}
-	return c.index.len()
-}
-
 // Group returns a consumer group of a stream.
 func (c *Collection) Group(name string) (g Group, found bool) {
 	value, found := c.Get(view(groupName(make([]byte, 0, nameBufferSize), name)))

@@ -8,7 +8,7 @@ import "math"
 // therefore belongs to no consumer. Pending.Delivered is then not a time, but the entry's position
 // in the group's queue of released entries, counted from 1.
 //
-// A release without XNACK, and any server that loads an RDB file, takes such an entry for one that
+// A server that loads an RDB file takes such an entry for one that
 // an ordinary consumer received in 1970. The entry can thus be claimed at once there, too.
 const ReleasedOwner = "lateral:released"
 

@@ -12,7 +12,7 @@ import (
 
 var someWords = [][]byte{[]byte("f"), []byte("v")}
 
-// The stream state stays compatible with older releases, which write and read only the last ID.
+// The stream state begins with the last ID, which is all that the earliest stored states have.
 func TestStreamStateOfAnEarlierRelease(t *testing.T) {
 	c, _ := apply(Empty(Stream), at(1), func(e *Edit) {
 		e.Append(ID{1, 0}, someWords)
@@ -24,7 +24,7 @@ func TestStreamStateOfAnEarlierRelease(t *testing.T) {
 		t.Errorf("state %v, want %v", got, want)
 	}
 	if value, _ := c.Get(""); parseID(value) != (ID{8, 0}) || c.Len() != 4 || c.HasGroups() {
-		t.Errorf("an earlier release would misread %q among %d members", value, c.Len())
+		t.Errorf("state %q among %d members does not begin with the last ID", value, c.Len())
 	}
 }
 

@@ -31,7 +31,7 @@ const (
 
 // writeLoop writes the queued changes, with backoff after failures, until ctx ends.
 func (t *Tier) writeLoop(ctx context.Context) {
-	pause := retry
+	backoff := sleep.Backoff{First: retry, Limit: retryMost}
 	for ctx.Err() == nil {
 		taken := t.take()
 		if !taken {
@@ -44,11 +44,10 @@ func (t *Tier) writeLoop(ctx context.Context) {
 		left := t.write(ctx)
 		t.finish(left)
 		if left.size() == 0 {
-			pause = retry
+			backoff.Reset()
 			continue
 		}
-		sleep.For(ctx, pause)
-		pause = min(2*pause, retryMost)
+		sleep.For(ctx, backoff.Next())
 	}
 }
 

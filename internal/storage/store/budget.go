@@ -5,6 +5,8 @@ package store
 import (
 	"sync"
 	"sync/atomic"
+
+	"lateral/internal/base/sleep"
 )
 
 // A Budget limits the heap that all tables of a node use together.
@@ -148,10 +150,7 @@ func (b *Budget) Add(bytes int64) {
 func (b *Budget) Changed() <-chan struct{} { return b.changed }
 
 func (b *Budget) signal() {
-	select {
-	case b.changed <- struct{}{}:
-	default:
-	}
+	sleep.Wake(b.changed)
 }
 
 // recordsReads reports whether tables should record the time of reads. It is true whenever there is

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/burst"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/sleep"
 )
 
 // An Interest selects the events that a watcher receives. Each level includes the levels before it.
@@ -155,10 +156,7 @@ func (w *Watcher) add(e *cache.Event) {
 		w.queue = append(w.queue, *e)
 	}
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	sleep.Wake(w.wake)
 }
 
 // Gone returns how many values have expired, and how many have been evicted for lack of memory or

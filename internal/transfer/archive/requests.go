@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -36,7 +35,7 @@ type Request struct {
 	File   string       `json:"file,omitempty"`
 	Offset int64        `json:"offset,omitempty"`
 	Record Record       `json:"record,omitzero"`
-	// WithRemovals includes the points of kind BeforeRemoval in a Listing. Such a point holds only some keys.
+	// WithRemovals is a constant of the protocol, which every request for a Listing sets.
 	WithRemovals bool `json:"with_removals,omitempty"`
 }
 
@@ -100,7 +99,7 @@ func (a *Archive) listing(ctx context.Context, r Request) Listing {
 			l.Note = "does not list the last flush yet, because its disk is behind"
 		}
 	}
-	l.Points = slices.DeleteFunc(a.points(), func(p Point) bool { return p.Kind == BeforeRemoval && !r.WithRemovals })
+	l.Points = a.points()
 	return l
 }
 

@@ -52,7 +52,7 @@ func (c *Cmd) health(running []cache.Status) doctor.Check {
 		cs, _ := c.Services("") // other checks report services that do not answer
 		answers := inspect.Each(ctx, cs, inspect.MembersTimeout, func(ctx context.Context, client *web.Client) []history.Finding {
 			var h history.Health
-			client.Dashboard(ctx, "health", &h) // an older version lacks this API and reports nothing
+			client.Dashboard(ctx, "health", &h) // after an error, there are no findings
 			return h.Findings
 		})
 		return append(findingsOf("health", running...), persistentFindings(slices.Concat(answers...))...)

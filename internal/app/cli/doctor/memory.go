@@ -19,9 +19,6 @@ func memory(running []cache.Status, ram int64) doctor.Check {
 		var limits int64
 		for i := range running {
 			m := &running[i].Memory
-			if m.Policy == "" { // an older version without a memory limit
-				continue
-			}
 			limits += m.Limit
 			found := findingsOf("memory", running[i])
 			if ram > 0 && m.Limit > ram {

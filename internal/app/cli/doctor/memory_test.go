@@ -16,7 +16,7 @@ func TestMemoryCheck(t *testing.T) {
 	roomy := cache.MemoryStatus{Limit: 1 << 30, Policy: "volatile-lru", Data: 1 << 20, Regions: []cache.RegionMemory{{Region: "Jobs", Data: 1 << 20}}}
 	full, refusing := roomy, roomy
 	full.Full, refusing.Refusing = true, true
-	found := memory([]cache.Status{{Memory: roomy}, {Memory: full}, {}, {Memory: refusing}}, 2<<30).Run(t.Context())
+	found := memory([]cache.Status{{Memory: roomy}, {Memory: full}, {Memory: refusing}}, 2<<30).Run(t.Context())
 	if len(found) != 4 {
 		t.Fatalf("findings = %+v, want 4", found)
 	}

@@ -6,15 +6,12 @@
 //
 // Client connections are stored together as one bundle. A bundle is a listening Unix socket whose
 // path has been removed. One unaccepted connection waits in its backlog, and carries the
-// descriptors as unread SCM_RIGHTS messages. This has three advantages over storing each descriptor
+// descriptors as unread SCM_RIGHTS messages. This has two advantages over storing each descriptor
 // separately:
 //
 //   - systemd compares each new descriptor with all stored ones, which takes quadratic time.
 //   - Reading a bundle empties it. If the process crashes afterwards, the connections are closed,
 //     so no later process can run their requests a second time.
-//   - A release that does not know about bundles mistakes a bundle for an activated listener. It
-//     accepts the connection and reads a few empty lines, which makes the kernel close the
-//     descriptors.
 //
 // The store is available only on Linux.
 package fdstore

@@ -17,8 +17,7 @@
 //     or with an error after settleTimeout.
 //   - survey makes the peer send to its discovery group, listen and dial for a moment. If the
 //     request specifies another member, the peer forwards it.
-//   - history carries a request and a response of package history. A peer that does not know this
-//     kind responds with an error, and the link stays up.
+//   - history carries a request and a response of package history.
 //
 // At most maxPending requests per link are processed at once; further requests are refused.
 package survey

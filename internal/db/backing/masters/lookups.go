@@ -5,6 +5,8 @@ package masters
 import (
 	"context"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // lookups tracks how recent the layout is. That matters during a failover by Sentinel, because the old master keeps
@@ -60,11 +62,7 @@ func (c *Client) AwaitLayout(ctx context.Context) {
 	if awaited == nil {
 		return
 	}
-	select {
-	case <-awaited:
-	case <-ctx.Done():
-	case <-time.After(c.Timeout):
-	}
+	sleep.Until(ctx, awaited, c.Timeout)
 }
 
 func (c *Client) beginLookup() {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -74,10 +76,7 @@ func (c *Client) Update(store Store, r Request) {
 	default:
 		return
 	}
-	select {
-	case c.wakeup <- struct{}{}:
-	default:
-	}
+	sleep.Wake(c.wakeup)
 }
 
 // peerHasNews reports whether the other host has just found another token or server, or has reached the store that

@@ -145,8 +145,7 @@ func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
 	return ended, rs.Add(changed...)
 }
 
-// A message carries one record to a peer. It shares a request channel with the metrics history, and
-// a node that does not know this message ignores it.
+// A message carries one record to a peer. It shares a request channel with the metrics history.
 type message struct {
 	SplitBrain Record `json:"fork"`
 }

@@ -24,7 +24,7 @@ import (
 // run keeps a connection to the peer open, redialing with exponential backoff. It returns when ctx
 // is canceled or the peer turns out to be a Lateral node.
 func (p *peer) run(ctx context.Context) {
-	wait := firstRedialDelay
+	backoff := sleep.Backoff{First: firstRedialDelay, Limit: maxRedialDelay}
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -46,10 +46,9 @@ func (p *peer) run(ctx context.Context) {
 		p.recordDisconnect(err)
 		// Reset the backoff after a connection that lasted, and add 25% jitter to each pause.
 		if time.Since(began) > maxRedialDelay {
-			wait = firstRedialDelay
+			backoff.Reset()
 		}
-		p.waitToRedial(ctx, time.Duration(float64(p.pauseAfter(err, wait))*(0.75+rand.Float64()/2)))
-		wait = min(2*wait, maxRedialDelay)
+		p.waitToRedial(ctx, time.Duration(float64(p.pauseAfter(err, backoff.Next()))*(0.75+rand.Float64()/2)))
 	}
 }
 
@@ -418,12 +417,13 @@ const maxFlight = 256
 // then starts a new TCP segment, so its length prefix cannot be split, which would kill a JCS 3.2.1
 // listener. If the peer stops reading, this blocks and the peer falls behind in the log.
 func (s *session) waitUntilSent(ctx context.Context) error {
-	for wait := 20 * time.Microsecond; ; wait = min(2*wait, 5*time.Millisecond) {
+	backoff := sleep.Backoff{First: 20 * time.Microsecond, Limit: 5 * time.Millisecond}
+	for {
 		_, unsent, ok := sendQueueSize(s.conn)
 		if !ok || unsent == 0 {
 			return nil
 		}
-		sleep.For(ctx, wait)
+		sleep.For(ctx, backoff.Next())
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

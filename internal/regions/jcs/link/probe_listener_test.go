@@ -87,7 +87,7 @@ var (
 		io.WriteString(c, netconn.Magic)
 		c.Close()
 	}
-	hangsUp = func(c net.Conn, _ string) { c.Close() } // an older Lateral release that has a secret and does not understand probes
+	hangsUp = func(c net.Conn, _ string) { c.Close() }
 	answers = func(c net.Conn, _ string) { io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n"); c.Close() }
 	nodes   = map[string]func(net.Conn, string){"JCS 1.3": oldJava(jcs.JCS133.Root), "JCS 2": oldJava(jcs.JCS2.Root), "JCS 3": java3}
 )
@@ -95,7 +95,7 @@ var (
 // Probe fails with ErrJavaNotEnabled for Java nodes, and succeeds for other servers. It remembers a
 // Java node instead of connecting again.
 func TestProber(t *testing.T) {
-	for name, serve := range map[string]func(net.Conn, string){"Lateral": lateral, "an older Lateral": hangsUp, "HTTP": answers, "JCS 1.3": nodes["JCS 1.3"], "JCS 3": java3} {
+	for name, serve := range map[string]func(net.Conn, string){"Lateral": lateral, "a server that hangs up": hangsUp, "HTTP": answers, "JCS 1.3": nodes["JCS 1.3"], "JCS 3": java3} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newProbeTarget(t, serve)
 			p := Prober{Dial: w.dial}

@@ -47,7 +47,7 @@ func newRig(t *testing.T, change func(c *Config)) *rig {
 		}}
 	c.Fresh = time.Hour // on a slow machine, a stale announcement would cause an unexpected probe message
 	c.Log = changelog.New(7, 64<<10)
-	gates := region.Filters{UseLateral: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
+	gates := region.Filters{UseLateral: true, AllowPut: true, FilterRemoveByHashCode: true}
 	var err error
 	r.alpha, err = region.New(region.Settings{Name: "alpha", MaxObjects: -1, Attr: cache.DefaultAttributes,
 		Auxiliaries: []region.Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: noter{r}, Filters: gates}}}, r.clock, converge.New(1))
