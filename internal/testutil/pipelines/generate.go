@@ -36,7 +36,7 @@ var (
 		})
 	selections = requests("SELECT 0", "SELECT 1", "SELECT 2")
 	// stateRequests change the connection, and are also allowed in a transaction.
-	stateRequests = requests("AUTH limited word", "AUTH full word", "HELLO 2", "HELLO 3")
+	stateRequests = requests("HELLO 2", "HELLO 3", "AUTH limited word", "AUTH full word")
 	otherRequests = requests("RESET", "UNWATCH", "WATCH @n", "WATCH @s @l", "CLIENT REPLY SKIP", "CLIENT REPLY OFF", "CLIENT REPLY ON",
 		"CLIENT REPLY ON", "CLIENT SETNAME n%", "CLIENT GETNAME", "AUTH full wrong", "EXEC", "DISCARD", "PUBLISH nobody %")
 	refusedRequests = requests("INCRBY @n", "NOSUCH @n", "DEL")
@@ -110,14 +110,19 @@ func (g *generator) transaction() {
 	}
 	body := generator{random: g.random, prefix: g.prefix, number: g.number}
 	changesConnection := false
-	for range g.random.IntN(4) {
+	for left := g.random.IntN(4); left > 0; left-- {
 		switch n := g.random.IntN(20); {
 		case n < 2:
 			body.pick(refusedRequests)
 		case n < 4:
 			body.pick(selections)
 		case n < 5 && !watched:
-			body.pick(stateRequests)
+			// AUTH comes only last, because on a replica it does not affect the transaction's later commands.
+			if left > 1 {
+				body.pick(stateRequests[:2])
+			} else {
+				body.pick(stateRequests)
+			}
 			changesConnection = true
 		default:
 			body.pick(dataRequests)
