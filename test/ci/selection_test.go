@@ -32,6 +32,7 @@ func testFiles(t *testing.T) []string {
 // TestEveryPackageHasOneStep checks that exactly one step runs each package's tests with real processes.
 func TestEveryPackageHasOneStep(t *testing.T) {
 	steps := map[string]int{"examples/readcache": 1, "packaging/schema": 1} // separate modules, in steps modules and chart
+	steps["test/released"] = 1                                              // the gate's step released
 	for _, dir := range outputWords(t, `for step in "${release[@]}" "${nightly[@]}"; do
 		if [[ $step = processes || -v directories[$step] ]]; then packages_of $step; fi
 	done`) {
