@@ -103,9 +103,14 @@ func (h *removalHistory) mayHave(key string, mark uint64) bool {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	// If the key is not in its bucket, it may have been displaced. Its time is then no later than the
-	// oldest time in the bucket, which is 0 unless the bucket is full.
-	return h.buckets != nil && h.slotFor(xxh3.HashString(key)).time > mark
+	if h.buckets == nil {
+		return false
+	}
+	// If the key is not in its bucket, it may have been displaced, but only once the history has stopped
+	// growing. Its time is then no later than the oldest time in the bucket, which is 0 unless the bucket is full.
+	hash := xxh3.HashString(key)
+	slot := h.slotFor(hash)
+	return (slot.hash == hash || len(h.buckets) == maxRemovalBuckets) && slot.time > mark
 }
 
 // RememberRemovals makes the table record its removals from now on, for marks that other hosts take.

@@ -33,3 +33,15 @@ func TestRemovalHistory(t *testing.T) {
 		}
 	}
 }
+
+// A bucket can be full while the history is still growing. No key has been displaced from it then.
+func TestFullBucketOfASmallHistoryIsExact(t *testing.T) {
+	var h removalHistory
+	h.enabled.Store(true)
+	for i := range 200 {
+		h.add(strconv.Itoa(i), 2)
+		if h.mayHave("untouched", 1) {
+			t.Fatalf("after %d removals of other keys, mayHave = true, want false", i+1)
+		}
+	}
+}
