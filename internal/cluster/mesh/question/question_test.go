@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/cluster/mesh"
 	"lateral/internal/base/cache"
+	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"
 )
