@@ -112,7 +112,9 @@ const tcpListen = 10
 func boundSockets(proc procfs.FS, proto string) (procfs.NetIPSocket, error) {
 	switch proto {
 	case "tcp":
+		//lint:ignore SA1019 Netlink is faster, but needs the module tcp_diag, and this runs once for a diagnosis.
 		four, err4 := proc.NetTCP()
+		//lint:ignore SA1019 The same holds for IPv6.
 		six, err6 := proc.NetTCP6()
 		return procfs.NetIPSocket(append(four, six...)), cmp.Or(err4, unlessMissing(err6))
 	case "udp":
