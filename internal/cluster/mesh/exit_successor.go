@@ -79,6 +79,8 @@ type memberTrace struct {
 	addrs []string
 	self  bool      // one of its addresses leads to this node
 	heard time.Time // last sign of life
+	// linked is true if this node has had a link with the member, and does not only know it from reports.
+	linked bool
 }
 
 // traceOf collects what is known about a member from discovery, the peers' rows and its last link.
@@ -91,7 +93,7 @@ func (m *Mesh) traceOf(p Peer) memberTrace {
 	if known != nil {
 		known.mu.Lock()
 		if known.lastHello.ID != 0 {
-			t.identity = known.lastHello.identity
+			t.identity, t.linked = known.lastHello.identity, true
 		}
 		if known.lostAt.After(t.heard) {
 			t.heard = known.lostAt
@@ -109,6 +111,14 @@ type successor struct {
 	identity
 	at    string    // address at which it is dialled
 	began time.Time // when its process started; zero if unknown
+	heard time.Time // when its link last received something; zero for this node
+}
+
+// mayPrecede reports whether s could be the earlier process, and t the later one. The link of a process
+// that has exited stays open while the network drops packets, and its successor may meanwhile be known
+// from reports.
+func (s *successor) mayPrecede(t *memberTrace) bool {
+	return !t.linked && !s.heard.IsZero() && s.heard.Before(t.heard)
 }
 
 // successors returns the possible successors, which are the linked members and this node, indexed
@@ -125,7 +135,7 @@ func (m *Mesh) successors() (byListenerID map[string]successor, byName map[strin
 	own.ID = id(m.ID())
 	note(successor{identity: own, began: m.c.Started})
 	for _, l := range m.memberList.Links() {
-		s := successor{identity: l.peerHello.identity, at: l.dialable()}
+		s := successor{identity: l.peerHello.identity, at: l.dialable(), heard: time.Now().Add(-l.Silence())}
 		if l.peerHello.Age > 0 {
 			s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
 		}
@@ -163,7 +173,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		// Two processes cannot hold the same listening socket, so a different member with this
 		// listener ID proves the exit.
 		by, seated := byListenerID[t.ListenerID]
-		seated = seated && t.ListenerID != "" && by.ID != t.ID
+		seated = seated && t.ListenerID != "" && by.ID != t.ID && !by.mayPrecede(&t)
 		if m.frontier.Ended(p.ID) { // The exit is already known, here or from a peer's member set.
 			// Normally, tell the directory only once. If the member is in fact alive and keeps
 			// announcing itself, it then reappears and is shown as missing. With a listener ID as
@@ -205,12 +215,14 @@ func (m *Mesh) dropReplaced(known []Peer) {
 //     This rules out machines cloned from one image.
 //   - Every address of t refuses connections or leads to another endpoint.
 //   - No linked peer still has a link with t.
+//
+// Neither proof holds if the candidate may be the earlier of the two; see successor.mayPrecede.
 func (m *Mesh) findSuccessor(t *memberTrace, candidates []successor) (by successor, ok bool) {
 	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
 	}
 	for _, s := range candidates {
-		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.detectionDelay()))) && m.dialer.isGoneFromAddrs(t, s.at) {
+		if s.ID != t.ID && !s.mayPrecede(t) && (s.began.IsZero() || s.began.After(t.heard.Add(-m.detectionDelay()))) && m.dialer.isGoneFromAddrs(t, s.at) {
 			return s, true
 		}
 	}
