@@ -38,7 +38,7 @@ type Status struct {
 	Access               ClientAccess  `json:"access,omitzero"`
 	TLS                  []TLSStatus   `json:"tls,omitempty"` // one for each set of certificate files in use
 
-	// Profiles holds this node's profile, followed by those of its linked peers.
+	// Profiles holds this node's profile, followed by the profile of each linked peer.
 	// The profiles must not be modified.
 	Profiles []*Profile `json:"profiles,omitempty"`
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Decode removes a byte order mark, and converts the data to UTF-8 if the mark is that of UTF-16.
+// Decode removes a byte order mark, and converts the data to UTF-8 if the mark indicates UTF-16.
 // Data without a mark is returned unchanged.
 func Decode(data []byte) []byte {
 	text, _, _ := transform.Bytes(xunicode.BOMOverride(transform.Nop), data) // cannot fail: invalid UTF-16 becomes U+FFFD

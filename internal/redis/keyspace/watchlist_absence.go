@@ -10,8 +10,8 @@ import (
 
 // A client that watches a missing key must notice if the key is created and removed again. It
 // therefore also watches an absence key, whose name stands for "the key has not existed since this
-// mark" (see store.Table.AbsenceMark). An absence key is never stored. Its version is that of a
-// missing key while the statement holds, and unknownVersion afterwards.
+// mark" (see store.Table.AbsenceMark). An absence key is never stored. It has a missing key's
+// version until the watched key is created, and unknownVersion afterwards.
 //
 // An absence key is sent to the primary like any other watched key. A release that does not know
 // absence keys finds it missing, and so ignores it.

@@ -85,8 +85,8 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, 
 	}
 }
 
-// deliverNotification sends a notification to its subscribers, which include those of the light hosts if
-// lights is true. It does not retain the strings.
+// deliverNotification sends a notification to this host's subscribers. If lights is true, it also sends
+// the notification to the light hosts. It does not retain the strings.
 func (s *Server) deliverNotification(channel, text string, lights bool) {
 	s.subscribers.deliver(byChannel, channel, text)
 	if lights {

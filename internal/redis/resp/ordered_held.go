@@ -57,7 +57,7 @@ type heldRequest struct {
 	// span is the part of the log on which the reply depends. It has no term if the request has neither
 	// written nor published a message that waits for the commit.
 	span      replication.Span
-	published bool
+	published bool // the request has published a message
 }
 
 // heldRequests lists the requests that wait for one commit, in order.

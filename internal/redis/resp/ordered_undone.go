@@ -15,7 +15,7 @@ import (
 )
 
 // If the primary is deposed during a commit, the new primary may have the first writes of a pipeline but
-// not the rest. The replies of the surviving writes stand. The other requests have had no effect, so they
+// not the rest. The replies of the surviving writes are valid. The other requests have had no effect, so they
 // become ordinary forwarded calls, like the requests of any replica's client.
 
 // recoverFrom handles the held requests of a failed commit. If the outcome of any request is unknown, it
@@ -134,7 +134,8 @@ func (c commitWait) forwardUndone(held *heldRequests, undone []*heldRequest) {
 	state, tx := client.protocolState(), client.tx
 	sender.Repeating = true
 	for _, r := range undone {
-		// Keep the replies that stand, such as those of SELECT and MULTI, in their places.
+		// The replies between two undone requests, such as the OK of SELECT or MULTI, are still valid.
+		// Copy them in their original order.
 		sender.WriteInOrder(replies[next:r.from])
 		next = r.to
 		if client.protocolState() != r.state {
