@@ -52,7 +52,7 @@ func TestWayBackToRedis(t *testing.T) {
 		systemctl start redis-server && redis-cli -e -a old mset shop:1 before gone before`)
 	m.Install(deb)
 	m.Type("echo LATERAL_PORT=6380 >> /etc/lateral/flags && lateral start")
-	expectOutput(m, "REDISCLI_AUTH=old lateral import redis://127.0.0.1 --settings --once", `slowlog-max-len is "7" in the source`)
+	expectOutput(m, "REDISCLI_AUTH=old lateral import redis://127.0.0.1 --settings --once --yes", `slowlog-max-len is "7" in the source`)
 	expectOutput(m, "lateral config show", "maxmemory-db0=104857600")
 	m.Type(`printf '%s\n' 'set shop:1 after' 'del gone' 'acl setuser audit on >eyes ~* +@read' 'config set requirepass PASSWORD' | redis-cli -e -p 6380 -a old`)
 

@@ -73,7 +73,7 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 		effects = append(effects, effect)
 	}
 	effects = append(effects, ofLibraries...)
-	if j.settings != nil && j.config.Scope != nil {
+	if j.settings != nil {
 		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
 		irreversible = true
 	}

@@ -119,6 +119,8 @@ type importJob struct {
 	caughtUp bool
 	result   Result
 
+	protection *protection // the password that the cluster gets before the first key, or nil
+
 	shown     Phase
 	lastShown time.Time
 }

@@ -54,7 +54,10 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 			j.target.written[region] = true
 		}
 	}
-	if err := j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total); err != nil {
+	err = j.withProtection(func() error {
+		return j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total)
+	})
+	if err != nil {
 		return err
 	}
 	return j.takeSettings()

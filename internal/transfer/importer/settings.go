@@ -31,6 +31,9 @@ func (j *importJob) compareServer(ctx context.Context, c *controlConn) error {
 	if err != nil {
 		return err
 	}
+	if err := j.planProtection(source, c.source.Password); err != nil {
+		return err
+	}
 	return j.compareSettings(source)
 }
 
@@ -76,7 +79,7 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	case take:
 		j.settings = plan
 	case len(plan.Obstacles) == 0 && len(j.config.Databases) == 0:
-		j.note("only the keys are copied; --settings copies the settings and users too")
+		j.note("--settings would copy these settings and users")
 	}
 	return nil
 }

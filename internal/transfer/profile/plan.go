@@ -65,6 +65,12 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 	return p, nil
 }
 
+// IsOpen reports whether the cluster admits clients without a login.
+func (c Cluster) IsOpen() (bool, error) {
+	_, users, err := c.read()
+	return err == nil && users[acl.Default].NeedsNoPassword(), err
+}
+
 func (c Cluster) read() (settings map[string]cache.Setting, users acl.Users, err error) {
 	replies, err := c.Conn.Pipeline([]string{"LATERAL.CONFIG", "show"}, []string{"ACL", "LIST"})
 	if err != nil {
