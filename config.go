@@ -56,11 +56,6 @@ type Config struct {
 	// Ephemeral makes Close remove the node from the cluster's member list. A node that stores
 	// nothing on disk is removed on Close even without this setting.
 	Ephemeral bool
-	// TakeoverAfter applies to a cluster of two hosts. It is how long a host waits for an
-	// unresponsive primary before it takes over. Zero means 30 seconds, and a negative value means
-	// never. A host that is starting waits for the other host indefinitely, unless the value is
-	// positive.
-	TakeoverAfter time.Duration
 
 	// Files lists cache.ccf files. The file with jcs.default must come first.
 	Files []string

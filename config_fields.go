@@ -24,16 +24,9 @@ func (c *Config) hasCluster() bool {
 	return c.Join+c.Cluster+c.Secret+c.Listen != "" || len(c.Peers) > 0
 }
 
-// hostSettings returns the ccf settings for the fields Witness, Light, Ephemeral and TakeoverAfter.
+// hostSettings returns the ccf settings for the fields Witness, Light and Ephemeral.
 func (c *Config) hostSettings() []invitation.Setting {
-	after := ""
-	switch {
-	case c.TakeoverAfter < 0:
-		after = "never"
-	case c.TakeoverAfter > 0:
-		after = c.TakeoverAfter.String()
-	}
-	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral, TakeoverAfter: after}.Settings()
+	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}.Settings()
 }
 
 // settings returns the configuration that results from the fields of c and from c.Files. If no
@@ -44,7 +37,7 @@ func (c *Config) settings() (*ccf.Config, error) {
 		return c.CCF, nil
 	}
 	if c.CCF != nil {
-		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers, Listen, Witness, Light, Ephemeral or TakeoverAfter")
+		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers, Listen, Witness, Light or Ephemeral")
 	}
 	keys, err := c.clusterKeys()
 	if err != nil {

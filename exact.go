@@ -19,8 +19,7 @@ var ErrLockLost = errors.New("lock is no longer held")
 
 // A Lock is a cluster-wide lock with a TTL, stored as a key in a region with Mode=ordered or
 // Mode=exact. It is compatible with the locks that Redis clients take with SET key value NX: each
-// excludes the other. In an ordered region on two hosts, both hosts can grant the lock once a
-// partition has lasted longer than [Config.TakeoverAfter].
+// excludes the other.
 type Lock struct {
 	b     *node.Region
 	key   string

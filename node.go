@@ -178,9 +178,8 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 // them, and strict regions are not served from memory.
 func (n *Node) Silent() []cache.SilentMember { return n.n.Silent() }
 
-// Acknowledge clears, on all hosts, the alerts about writes that were discarded after a partition
-// or lost by the backing tier. It returns the partitions concerned, and deletes no files.
-func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge() }
+// Acknowledge clears, on all hosts, the alert about keys that the backing tier has lost.
+func (n *Node) Acknowledge() error { return n.n.Acknowledge() }
 
 // Forget tells all members that an unreachable member is gone permanently. member is an ID,
 // host/service (all endpoints of that service) or host/service.endpoint. Use it for machines that

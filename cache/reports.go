@@ -21,8 +21,6 @@ type (
 	HostStatus = cache.HostStatus
 	// A SilentMember is a node that still counts as a member although it is unreachable.
 	SilentMember = cache.SilentMember
-	// A Partition is a network partition after which writes were discarded.
-	Partition = cache.Partition
 	// An Explanation is what a node, its peers and its tiers know about a key.
 	Explanation = cache.Explanation
 	// JavaHeld is what one Java node holds of a region.

@@ -65,7 +65,7 @@
 //
 //	GET    /v1/silent                              []cache.SilentMember
 //	GET    /v1/recover?region=R                    Recovery: what recovering an exact region may lose; POST recovers it
-//	POST   /v1/acknowledge                         []cache.Partition: the partitions whose alerts were cleared
+//	POST   /v1/acknowledge                         clears the alert about keys that the backing tier has lost
 //	POST   /v1/forget                              []cache.SilentMember: body is an id, host/service or host/service.endpoint
 //	POST   /v1/remove?host=H                       cache.HostStatus: removes a host from the cluster's member list
 //	POST   /v1/leave                               removes this host from the member list

@@ -53,7 +53,7 @@ func TestFailoverPauses(t *testing.T) {
 			t.Run(fmt.Sprint(column), func(t *testing.T) {
 				s := kind.start(t)
 				for i, l := range losses {
-					// Two hosts without a witness wait for the takeover delay if the primary is lost.
+					// Two hosts without a witness do not fail over if the primary is lost.
 					if column > 0 || !l.ofPrimary {
 						rows[1+i][1+column] = measurePauses(s, l, lab.Count(2, 20))
 					}

@@ -47,7 +47,6 @@ var (
 	neither    = survivors{}
 	thePrimary = survivors{primary: true}
 	theReplica = survivors{replica: true}
-	bothApart  = survivors{primary: true, replica: true} // the only case in which acknowledged writes are lost
 )
 
 // stopsOnlyServer reports whether the fault stops the primary's server, but leaves its machine able to
@@ -70,21 +69,21 @@ var faults = []fault{
 		func(s *site) { s.primary.Kill(); s.replica.Kill() }, func(s *site) { launchPrimary(s); launchReplica(s) }},
 	{primaryStopped, outage, theReplica, theReplica, func(s *site) { s.primary.Stop() }, launchPrimary},
 	{primaryKilled, outage, theReplica, theReplica, func(s *site) { s.primary.Kill() }, launchPrimary},
-	{"primary's host dead for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.PowerOff() }, launchPrimary},
+	{"primary's host dead for 45 s", outage, neither, theReplica, func(s *site) { s.primary.PowerOff() }, launchPrimary},
 	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.replica.PowerOff() }, launchReplica},
 	{primaryPaused, blip, neither, theReplica, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
 	{"primary's firewall rejects for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Reject(s.primary) }, nil},
 	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.replica) }, nil},
 	{"primary cut off for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
-	{"primary cut off for 45 s", outage, bothApart, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
+	{"primary cut off for 45 s", outage, thePrimary, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
 }
 
 // TestFailover measures lost acknowledged writes and downtime for each fault. It covers Lateral on two
 // hosts, without a witness and with either kind, and Redis with Sentinel on three hosts. The faults of one system
 // run concurrently, each in its own network.
 //
-// Lateral must keep serving and keep acknowledged writes wherever the manual promises it. With a SQL witness,
-// a surviving host must serve again within 3 seconds, plus any time for which the machine stalled. The other downtimes
+// Lateral must lose no acknowledged write, and must keep serving wherever the manual promises it. With a SQL
+// witness, a surviving host must serve again within 3 seconds, plus any time for which the machine stalled. The other downtimes
 // are only printed; TestFailoverPauses and TestOneOrder in test/faults check them.
 func TestFailover(t *testing.T) {
 	lab.Long(t)
@@ -108,7 +107,7 @@ func TestFailover(t *testing.T) {
 	fmt.Print("\n", harness.Table(rows))
 }
 
-// runFault starts a site and measures one fault. For Lateral, it also checks which writes were lost.
+// runFault starts a site and measures one fault. For Lateral, it also checks that no write was lost.
 func (k siteKind) runFault(t *testing.T, f fault) faultResult {
 	t.Logf("%s: %s", k.name, f.name)
 	if k.promised == nil {
@@ -117,18 +116,9 @@ func (k siteKind) runFault(t *testing.T, f fault) faultResult {
 		}
 		return measureFault(k.start(t), f, neither)
 	}
-	mustServe := k.promised(f)
-	r := measureFault(k.start(t), f, mustServe)
-	// The primary must lose nothing. Even if both hosts accept writes during a partition, the host with more writes
-	// keeps its data, and the replica accepts none for the first 30 seconds.
-	if r.primary.lost > 0 {
-		t.Errorf("lost %d writes that the primary acknowledged, want 0", r.primary.lost)
-	}
-	switch {
-	case mustServe != bothApart && r.replica.lost > 0:
-		t.Errorf("lost %d writes that the replica acknowledged, want 0", r.replica.lost)
-	case mustServe == bothApart && r.replica.lost == 0:
-		t.Error("no write was lost, but the manual says that one host's writes are discarded")
+	r := measureFault(k.start(t), f, k.promised(f))
+	if r.primary.lost+r.replica.lost > 0 {
+		t.Errorf("lost %d writes that the primary acknowledged and %d that the replica acknowledged, want none", r.primary.lost, r.replica.lost)
 	}
 	return r
 }

@@ -21,7 +21,7 @@ kind: Deployment
 metadata:
   name: web
 spec:
-  replicas: 2 # with one, the data ends with its pod
+  replicas: 3 # the smallest number that keeps serving if any one machine fails
   selector:
     matchLabels: {app: web}
   strategy:

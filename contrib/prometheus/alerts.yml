@@ -414,6 +414,14 @@ groups:
           summary: "{{ $labels.instance }}: No multicast route"
           description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so new hosts miss its changes. What to do: add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
 
+      - alert: LateralNoWitness
+        expr: lateral_health_problems{code="no-witness"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: No witness"
+          description: "lateral status has the details. Why it matters: if the primary's machine fails, the other host serves nothing until that machine returns, or until you run lateral takeover. What to do: add a witness. Join a third machine with lateral join --witness, or use a SQL server that runs on neither host: lateral config set sql-witness -."
+
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
         for: 1m
@@ -453,13 +461,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Password bypassed"
           description: "lateral status has the details. Why it matters: every user of that host can read and change all keys there. What to do: on that host, replace --http with --metrics if it is for metrics and probes, or else add --http-token-file; then restart it."
-
-      - alert: LateralPartition
-        expr: lateral_health_problems{code="partition"} > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: Writes discarded"
-          description: "lateral status has the details. Why it matters: each side of a partition had its own primary, so acknowledged writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and can restore them. To clear this alert, on any host: lateral acknowledge."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10
@@ -712,14 +713,6 @@ groups:
         annotations:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
           description: "{{ $value }} members grant no lease. lateral mesh lists them, with the cause."
-
-      - alert: LateralTakeoverDiffers
-        expr: lateral_health_problems{code="takeover-differs"} > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: Takeover waits differ"
-          description: "lateral status has the details. Why it matters: the longest wait applies, so a takeover comes later than the other value suggests, or never. What to do: remove LATERAL_TAKEOVER_AFTER or its flag from the hosts, restart them one at a time, and set one value for the cluster (the command asks for it): lateral config set takeover-after -."
 
       - alert: LateralTierAcl
         expr: lateral_health_problems{code="tier-acl"} > 0

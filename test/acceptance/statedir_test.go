@@ -83,8 +83,8 @@ func TestMissingHost(t *testing.T) {
 	name := b.Name + "/web"
 	a.AwaitOutput("ready", 1, name)
 	a.AwaitReport("status", 1, "host-outdated", name)
-	a.AwaitOutput("takeover", 1, "--force")
-	a.Lateral("takeover", "--force", "--yes")
+	a.AwaitOutput("takeover", 1, "--yes")
+	a.Lateral("takeover", "--yes")
 	a.AwaitReady()
 	a.expectSessions(orderedDB, 0, 10)
 	a.AwaitOutput("mesh", 1, "lateral forget "+name)

@@ -57,10 +57,11 @@ func TestClientFailover(t *testing.T) {
 			}
 			outage("crash of the own host", own, (*process.Host).Kill, 0)
 			outage("crash of the other host", other, (*process.Host).Kill, 0)
-			own.Lateral("failover", other.Name)
-			outage("death of the primary's machine", other, (*process.Host).PowerOff, 0)
+			// Only a cluster with a witness fails over when the primary's machine dies.
+			primaryAtDeath := map[string]*process.Host{"pair": own, "witness": other}[name]
+			own.Lateral("failover", primaryAtDeath.Name)
+			outage("death of the other machine", other, (*process.Host).PowerOff, 0)
 
-			// The partition ends before a takeover, which would discard the writes of one side.
 			own.Lateral("failover", other.Name)
 			c.Isolate(own)
 			awaitCheck(t, own, "UNAVAILABLE")
@@ -73,6 +74,7 @@ func TestClientFailover(t *testing.T) {
 			outage("stop of the other host", other, (*process.Host).Stop, 0)
 			outage("stop of the own host", own, (*process.Host).Stop, 0)
 			r.awaitNoSentinelSubscriber(other)
+			own.Lateral("failover", primaryAtDeath.Name)
 			other.PowerOff()
 			r.awaitService("death of the machine that clients had moved to", own, waitsForTCP)
 			r.checkRecords(own)

@@ -69,6 +69,8 @@ func TestHAProxyKeepsConnections(t *testing.T) {
 	expectServed("a long script")
 
 	other.PowerOff()
+	haproxy.WaitLine("Server local/local is DOWN", time.Minute)
+	own.Lateral("takeover", "--yes")
 	expectServed("a takeover")
 
 	// A check that began before the takeover must time out before HAProxy notices that the local host is back.

@@ -200,7 +200,7 @@ func (r *sqlTrial) cutWithHangingServer(h *process.Host) {
 	r.server.Pause()
 	r.Partition(h, r.After(h))
 	awaitRefusal(h, cache.SQLWitnessUnanswered)
-	r.expectNoService(func() { time.Sleep(takeoverAfter + afterSilence) }, r.Hosts...)
+	r.expectNoService(func() { time.Sleep(longCutTime) }, r.Hosts...)
 	r.server.Resume()
 	r.expectOnly(r.awaitWinner(), cache.SQLWitnessChoseOther)
 	r.Heal()

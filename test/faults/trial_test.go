@@ -27,14 +27,16 @@ type trial struct {
 
 // The documented latency limits for hosts that stay available during a fault.
 const (
-	afterExit     = time.Second            // after a process has provably exited
-	afterDeath    = 800 * time.Millisecond // after one host has stopped responding to all others
-	afterSilence  = 3 * time.Second        // after any other fault
-	takeoverAfter = 30 * time.Second       // until the replica in a two-host cluster takes over
+	afterExit    = time.Second            // after a process has provably exited
+	afterDeath   = 800 * time.Millisecond // after one host has stopped responding to all others
+	afterSilence = 3 * time.Second        // after any other fault
 )
 
 // cutTime is long enough for the cluster to fail over from an unreachable host.
 const cutTime = 4 * time.Second
+
+// longCutTime outlasts every timeout of the replication, so a host that acts on silence alone would do so.
+const longCutTime = 33 * time.Second
 
 // A fault happens to one host, and has ended when run returns.
 type fault struct {
@@ -111,7 +113,7 @@ func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 		})
 	}
 	if len(r.Hosts) == 2 {
-		r.undergo(r.primary, fault{"pause beyond TakeoverAfter", afterExit, itself, r.pauseLong})
+		r.undergo(r.primary, fault{"long cut", afterDeath, minority, r.cutLong})
 	}
 	r.dwindle()
 }
@@ -218,15 +220,13 @@ func (r *trial) pause(h *process.Host) {
 	r.resume(h, late)
 }
 
-// pauseLong pauses the primary of a two-host cluster until the replica takes over. The old primary
-// must not answer from its stale data when it resumes.
-func (r *trial) pauseLong(h *process.Host) {
-	late := r.connectLate(h)
-	r.toggle(r.After(h))
-	h.Pause()
-	time.Sleep(takeoverAfter + afterExit)
-	r.toggle(r.After(h))
-	r.resume(h, late)
+// cutLong partitions the two hosts of a cluster for a long time. The primary keeps serving, so any
+// answer from the replica would break linearizability.
+func (r *trial) cutLong(h *process.Host) {
+	r.cut(func(h *process.Host) {
+		r.Isolate(h)
+		time.Sleep(longCutTime - cutTime)
+	})(h)
 }
 
 func (r *trial) resume(h *process.Host, late lateRequests) {

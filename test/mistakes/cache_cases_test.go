@@ -96,7 +96,6 @@ var wrongKeys = map[string]wrongValue{
 	sessionEndpoint + "InvitedBy":                 {"10.77.0.1:58849", harmless},
 	sessionEndpoint + "FoundingHosts":             {"3", harmless},
 	sessionEndpoint + "Standalone":                {"true", reported("Standalone")},
-	sessionEndpoint + "TakeoverAfter":             {"never", harmless},
 	sessionEndpoint + "Witness":                   {"true", harmless},
 	sessionEndpoint + "Light":                     {"true", harmless},
 	sessionEndpoint + "Ephemeral":                 {"true", harmless},

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -30,8 +31,8 @@ Promise.all([a.ping(), b.ping()]).then(() => console.log('ready'))
 process.stdin.once('data', async () => console.log('result', ...(await Promise.all([a.rpush('pushed:js', 'job'), b.lpop('waiting:js')]))))`
 )
 
-// A push or pop that a client retries during a takeover runs only once. With default timeouts, the
-// libraries make several attempts in those 30 s.
+// A push or pop that a client retries during an outage runs only once. With default timeouts, the
+// libraries make several attempts before the operator takes over.
 func TestQueuesOfClientsThatRetry(t *testing.T) {
 	lab.Long(t)
 	packages, _ := queuePaths(t)
@@ -58,6 +59,8 @@ func TestQueuesOfClientsThatRetry(t *testing.T) {
 			results <- result
 		}()
 	}
+	time.Sleep(25 * time.Second)
+	other.Lateral("takeover", "--yes")
 	if got := []any{<-results, <-results}; !slices.Contains(got, any("first")) || !slices.Contains(got, any(int64(1))) {
 		t.Errorf("go-redis gets %v, want the length 1 and the first job", got)
 	}

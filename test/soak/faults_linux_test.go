@@ -142,8 +142,7 @@ func (s *soak) cut(h *host) {
 	s.heal()
 }
 
-// longCut partitions a host until its clients get LOADING, and for longer than the takeover delay of a
-// cluster without a witness.
+// longCut partitions a host until its clients get LOADING.
 func (s *soak) longCut(h *host) {
 	s.fail(h, calmWait)
 	s.suspicions.expect(h)

@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"lateral/internal/app/console"
-	"lateral/internal/base/cache"
 	"lateral/internal/ops/inspect"
 )
 
@@ -17,11 +16,8 @@ type acknowledgeCmd struct {
 }
 
 func (*acknowledgeCmd) Help() string {
-	return `If two hosts both accepted writes during a network partition, one host's data is
-kept, and the other host's changes are saved to an RDB file. All hosts show an
-alert until you run this command on one of them. The command deletes no files.
-
-It also clears the alert about keys that the Valkey tier has lost.
+	return `If the Valkey tier loses keys, all hosts show an alert until you run this command
+on one of them.
 
 Exit status: 0 done or nothing to acknowledge, 2 error.
 
@@ -38,32 +34,24 @@ func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
-	all := []cache.Partition{}
-	var outcomes []string
+	losses := []string{}
 	for _, client := range clients {
 		defer client.Close()
-		// Read the alert about keys lost in the backing tier first. Acknowledge clears that alert
-		// too, but returns only the network partitions.
 		if st, err := client.Status(ctx); err == nil && st.Order != nil && st.Order.TierLoss != "" {
-			outcomes = append(outcomes, "the tier has lost keys: "+st.Order.TierLoss)
+			losses = append(losses, "the tier has lost keys: "+st.Order.TierLoss)
 		}
-		ended, err := client.Acknowledge(ctx)
-		if err != nil {
+		if err := client.Acknowledge(ctx); err != nil {
 			return err
 		}
-		all = append(all, ended...)
 	}
 	if c.JSON {
-		return s.Out.JSON(all)
+		return s.Out.JSON(losses)
 	}
-	for _, p := range all {
-		outcomes = append(outcomes, p.Outcome())
-	}
-	if len(outcomes) == 0 {
+	if len(losses) == 0 {
 		s.Out.Printf("nothing to acknowledge\n")
 	}
-	for _, outcome := range outcomes {
-		s.Out.Printf("acknowledged: %s\n", console.Printable(outcome))
+	for _, loss := range losses {
+		s.Out.Printf("acknowledged: %s\n", console.Printable(loss))
 	}
 	return nil
 }

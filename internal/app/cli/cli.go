@@ -89,7 +89,7 @@ type commands struct {
 	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
 	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster's throughput, propagation, recovery and lost writes."`
 
-	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"Clear the alert about writes lost in a partition or by the tier."`
+	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"Clear the alert about keys that the tier has lost."`
 
 	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
 	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for the completion script."`

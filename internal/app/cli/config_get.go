@@ -29,7 +29,7 @@ running, the value is that of its next start. Exit status 1 if no setting matche
 Examples:
 
   lateral config get maxmemory
-  lateral config get takeover-after --json
+  lateral config get down-after --json
   lateral config get 'maxmemory*'`
 }
 

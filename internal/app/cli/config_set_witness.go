@@ -43,7 +43,7 @@ func (c *settingChange) setWitness(ctx context.Context, s *console.Streams, valu
 
 func (c *settingChange) turnWitnessOff(ctx context.Context, s *console.Streams, isOn bool) error {
 	if isOn {
-		err := c.confirm(ctx, s, "Without a witness, two hosts fail over only after takeover-after, and a longer partition discards one host's writes.")
+		err := c.confirm(ctx, s, "Without a witness, if the primary's machine fails, the other host serves nothing until you run lateral takeover.")
 		if err != nil {
 			return err
 		}

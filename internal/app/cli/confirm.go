@@ -56,15 +56,8 @@ func (c *confirmation) askToConfirm(ctx context.Context, s *console.Streams, eff
 	if len(effects) == 0 {
 		return false, nil
 	}
-	// The question would be invisible if standard error were redirected.
-	asks := !c.Yes && s.Err.Terminal
-	if asks && c.inputIsData {
-		if terminal, err := os.Open("/dev/tty"); err == nil {
-			defer terminal.Close()
-			s = &console.Streams{In: terminal, Out: s.Out, Err: s.Err}
-		}
-	}
-	asks = asks && s.Interactive()
+	s, asks, release := c.terminal(s)
+	defer release()
 	for _, effect := range effects {
 		if !asks {
 			effect = "warning: " + effect
@@ -76,11 +69,29 @@ func (c *confirmation) askToConfirm(ctx context.Context, s *console.Streams, eff
 	}
 	// An empty line, the end of the input and Ctrl-C all decline.
 	answer, err := s.ReadLine(ctx, "Continue? [y/N]")
-	if err == nil && slices.Contains([]string{"y", "yes"}, strings.ToLower(answer)) {
+	if err == nil && isYes(answer) {
 		return true, nil
 	}
 	s.Err.Printf("nothing was changed\n")
 	return false, console.No
+}
+
+func isYes(answer string) bool { return slices.Contains([]string{"y", "yes"}, strings.ToLower(answer)) }
+
+// terminal returns the streams on which to ask the operator, and whether a question may be asked at all.
+// The caller must call release.
+func (c *confirmation) terminal(s *console.Streams) (_ *console.Streams, asks bool, release func()) {
+	release = func() {}
+	// The question would be invisible if standard error were redirected.
+	if c.Yes || !s.Err.Terminal {
+		return s, false, release
+	}
+	if c.inputIsData {
+		if terminal, err := os.Open("/dev/tty"); err == nil {
+			s, release = &console.Streams{In: terminal, Out: s.Out, Err: s.Err}, func() { terminal.Close() }
+		}
+	}
+	return s, s.Interactive(), release
 }
 
 // irreversible is the effect of a step that cannot be undone. why may be empty.

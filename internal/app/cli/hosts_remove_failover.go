@@ -3,13 +3,11 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
 
 	"lateral/internal/app/console"
-	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/membership"
@@ -131,57 +129,4 @@ func (c *failoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	s.Out.Printf("%s is the primary\n", console.Escape(textfmt.Host(primary.Name)))
 	return nil
-}
-
-type takeoverCmd struct {
-	Force bool `help:"Take over. Without this flag, the command only shows what may be lost."`
-	confirmation
-	inspect.Selector
-}
-
-func (*takeoverCmd) Help() string {
-	return `Makes this host the primary, with the data that it has. Run it on only one host, and
-only if the missing hosts are really down. If they are just partitioned, the cluster
-gets two primaries, and the writes of one primary are discarded when they reconnect.
-
-A takeover is needed after two of three hosts have crashed, if one of two hosts starts
-while the other is permanently gone, or if a host has failed together with the SQL
-witness. On a host without data, it starts an empty cluster.
-
-Exit status: 0 done; 1 --force or a confirmation is needed; 2 refused.
-
-Examples:
-
-  lateral takeover
-  lateral takeover --force`
-}
-
-func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
-	node, err := c.PickHost(ctx)
-	if err != nil {
-		return err
-	}
-	defer node.Client.Close()
-	takeOver := func(force bool) (web.Takeover, error) {
-		ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
-		defer cancel()
-		return node.Client.Takeover(ctx, force)
-	}
-	t, err := takeOver(false)
-	if err == nil && c.Force {
-		if err := c.confirmLoss(ctx, s, "If this host takes over: "+t.Risk+"."); err != nil {
-			return err
-		}
-		t, err = takeOver(true)
-	}
-	switch {
-	case err != nil:
-	case c.JSON:
-		err = s.Out.JSON(t)
-	case t.Done:
-		s.Out.Printf("this host is the primary: %s\n", console.Escape(t.Risk))
-	default:
-		s.Out.Printf("if this host takes over: %s\nnothing was changed; add --force to take over\n", console.Escape(t.Risk))
-	}
-	return cmp.Or(err, console.NoUnless(t.Done))
 }

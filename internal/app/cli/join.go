@@ -19,7 +19,7 @@ import (
 
 type joinCmd struct {
 	Invitation string `arg:"" optional:"" help:"The invitation from lateral invite, @FILE, or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
-	Witness    bool   `xor:"role" help:"Only vote, and hold no data. A witness prevents a split brain between two hosts."`
+	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With a witness, two hosts fail over when either machine dies."`
 	Light      bool   `xor:"role" help:"Cache only the keys that this host's clients read. The host stores no keys on disk, and does not vote."`
 	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster when the server stops."`
 	Full       bool   `xor:"role" help:"Hold all keys, and vote. This is the default for a host that is new to the cluster."`
@@ -44,6 +44,9 @@ prompt. Without --force, it refuses to replace keys with an empty cluster.
 The hosts that start a cluster keep their settings and users. A host that joins later
 uses the cluster's settings and users, but keeps its own password until the cluster
 has a password.
+
+If the cluster then has two hosts and no witness, the command offers at a prompt to
+make your SQL server the witness.
 
 You can repeat the command. The host keeps its role in the cluster unless a flag sets
 another role. On a host without data, a corrected invitation or a new role replaces
@@ -94,7 +97,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 		return nil
 	}
 	named := m.isListedIn(v)
-	return awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
+	return c.awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
 }
 
 // needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
@@ -361,5 +364,5 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer c.printRestore(ctx, s, m)
-	return awaitPeers(ctx, s, m, true, func(*cache.Status) bool { return false })
+	return c.awaitPeers(ctx, s, m, true, func(*cache.Status) bool { return false })
 }

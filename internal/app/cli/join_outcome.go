@@ -11,7 +11,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
-	"lateral/internal/ops/health"
 )
 
 // linkTimeout is how long join waits for the first link.
@@ -22,7 +21,7 @@ const linkTimeout = 10 * time.Second
 // The callback canDoWithoutPeer reports whether the join can succeed without a link. If it cannot,
 // and there is no link, awaitPeers returns console.No. If peerIsUp is set, another host is known to
 // be running, so awaitPeers waits for the link even if none is required.
-func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsUp bool, canDoWithoutPeer func(*cache.Status) bool) error {
+func (c *joinCmd) awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsUp bool, canDoWithoutPeer func(*cache.Status) bool) error {
 	st := new(cache.Status)
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
 		st = now
@@ -41,7 +40,7 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsU
 		s.Out.Printf("%s is connected to %s, but does not serve clients yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))
 	case len(peersOf(st)) > 0:
 		s.Out.Printf("%s is connected to %s\n", st.Host, strings.Join(peersOf(st), ", "))
-		adviseWitness(s, st.Order)
+		c.leadToWitness(ctx, s, st)
 	case !canDoWithoutPeer(st):
 		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status shows what it is waiting for",
 			Do: "start the server on another host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
@@ -52,16 +51,6 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsU
 		s.Out.Printf("%s is running, but is not connected to another host yet\n", st.Host)
 	}
 	return nil
-}
-
-// adviseWitness recommends a witness if this host has made its cluster one of two hosts without a witness.
-func adviseWitness(s *console.Streams, o *cache.OrderStatus) {
-	if o == nil || o.SQLWitness != nil {
-		return
-	}
-	if text := health.WitnessText(o); text != "" {
-		s.Err.Printf("%s\n", text)
-	}
 }
 
 // isEntering reports whether the node is still entering its cluster: it has no view yet, or it is

@@ -54,7 +54,7 @@ func (*restoreCmd) Help() string {
   before-restore   the keys that a restore has replaced; before-import is similar
   before-limit     the databases before a lower limit evicted keys; it is merged
   before-rm        the keys with a prefix that lateral rm removed; it is merged
-  partition        the writes that were discarded after a partition; it is merged
+  partition        writes that the cluster continued without; it is merged
   before-join      data that a host moved to a backup directory, as are outdated,
                    damaged and unused
 
@@ -297,8 +297,7 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 		return err
 	}
 	policy := importer.Flush
-	// The file may be a restore point that has only some keys, and must be merged. For example,
-	// lateral status shows the path of the writes that were discarded after a network partition.
+	// The file may be a restore point that has only some keys, and must be merged.
 	for _, kind := range []archive.Kind{archive.Partition, archive.BeforeRemoval} {
 		if strings.HasPrefix(filepath.Base(c.Name), string(kind)+"-") {
 			policy = importer.Merge

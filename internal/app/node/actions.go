@@ -22,10 +22,17 @@ func (n *Node) RecordAction(kind, text, by string) {
 // package lateral.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	risk, err = n.Hosts().Takeover(ctx, confirm)
-	if confirm && err == nil {
+	if err != nil {
+		return "", err
+	}
+	// A peer that is too old looks like a missing host, although it is running.
+	if refusal := n.orderedEndpoint().mesh.TooOldPeer(); refusal != "" {
+		risk += ". A refused host is still running, and may be serving clients: " + refusal
+	}
+	if confirm {
 		n.RecordAction("takeover", "an operator made "+textfmt.Host(n.local.Host+"/"+n.local.Service)+" the primary with lateral takeover", "")
 	}
-	return risk, err
+	return risk, nil
 }
 
 // isFlushAction reports whether a flush that this host is applying belongs in its history. A light

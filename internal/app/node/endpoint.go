@@ -137,7 +137,7 @@ func (e *endpoint) registerProtocols() {
 	e.registerRotation()
 	e.Repairer = repair.New(e.mesh, e.repairConfig())
 	e.Fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.Repairer.Unmerged})
-	e.Inspector = survey.New(e.mesh, survey.Config{Probe: e.Net.Surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
+	e.Inspector = survey.New(e.mesh, survey.Config{Probe: e.Net.Surveyed, History: e.n.recording.answer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
 }
 
 // newID returns a new random ID by which peers know the endpoint. A listen-only endpoint gets an ID

@@ -5,10 +5,8 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/replication/splitbrain"
 	"lateral/internal/ops/history"
 )
 
@@ -164,42 +161,4 @@ func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 		}
 	}
 	return l
-}
-
-// reportSplitBrain logs a resolved split brain and adds it to the history, unless an operator has
-// already acknowledged it.
-func (n *Node) reportSplitBrain(p cache.Partition) {
-	if p.Acknowledged {
-		return
-	}
-	n.local.Log.Warn("a split brain has ended, and one host's writes were discarded", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
-	if monitor := n.recording.monitor.Load(); monitor != nil {
-		monitor.Partition(p)
-	}
-}
-
-// spreadSplitBrains passes this host's split-brain records on to its peers, until ctx ends.
-func (n *Node) spreadSplitBrains(ctx context.Context) {
-	if e := n.orderedEndpoint(); e != nil {
-		n.dbs.SplitBrains.Records.Spread(ctx, e.linkedPeers)
-	}
-}
-
-func (e *endpoint) linkedPeers() map[string]splitbrain.Peer {
-	peers := map[string]splitbrain.Peer{}
-	for _, l := range e.mesh.Vitals().Links {
-		if l.Down == "" && l.Link != nil {
-			peers[fmt.Sprint(l.Node)] = e.historyLink(l).Ask
-		}
-	}
-	return peers
-}
-
-// answerPeer handles a request on the history protocol, which is either a query for history or a
-// peer's split-brain record.
-func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
-	if splitbrain.IsMessage(request) {
-		return nil, n.dbs.SplitBrains.Records.Receive(request)
-	}
-	return n.recording.answer(ctx, asker, request)
 }

@@ -22,7 +22,7 @@ import (
 const LoadTimeout = 4 * time.Second
 
 // failoverTimeout replaces LoadTimeout on a host that has lost its lease or is reading its data
-// files. It is longer than the default wait before a failover (TakeoverAfter), so that clients see
+// files. It is longer than a failover with the largest down-after, so that clients see
 // a failover as a delay rather than an error.
 const failoverTimeout = 35 * time.Second
 

@@ -4,7 +4,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -177,9 +176,5 @@ func (n *Node) Hosts() *membership.List {
 // Reset makes the host start as a new host the next time that it starts. See package lateral.
 func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rejoin) }
 
-// Acknowledge clears the alerts about split brains and about data lost in the backing tier. See
-// package lateral.
-func (n *Node) Acknowledge() ([]cache.Partition, error) {
-	ended, err := n.dbs.SplitBrains.Records.Acknowledge()
-	return ended, errors.Join(err, n.tier.SetLoss(n.local.Life, ""))
-}
+// Acknowledge clears the alert about keys that the backing tier has lost. See package lateral.
+func (n *Node) Acknowledge() error { return n.tier.SetLoss(n.local.Life, "") }

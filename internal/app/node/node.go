@@ -152,7 +152,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		c.MaxMemory = *n.local.CCF.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
-	n.dbs.OpenSplitBrains(n.reportSplitBrain)
+	n.dbs.OpenSplitBrains(func(cache.Partition) {})
 	// Open one endpoint for each lateral auxiliary.
 	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral == nil {
@@ -267,7 +267,6 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { return n.regions.sweepExpired(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
-	g.Go(func() error { n.spreadSplitBrains(ctx); return nil })
 	g.Go(func() error { n.runSharedSettings(ctx); return nil })
 	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Replicator()); return nil })
 	g.Go(func() error { n.tier.Follow(ctx); return nil })

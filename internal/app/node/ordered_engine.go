@@ -171,7 +171,7 @@ func (n *Node) replicationStatus() *cache.OrderStatus {
 	}
 	e := n.orderedEndpoint()
 	st := e.replicator.Status()
-	st.Endpoint, st.Partitions = e.name, n.dbs.SplitBrains.Records.List(n.local.Host+"/"+n.local.Service)
+	st.Endpoint = e.name
 	st.TierLoss, _ = n.shared.Get(tieradmin.LossSetting)
 	st.SQLWitness = n.sqlWitness.Status()
 	st.Resetting, st.Brought = n.registry.Recorder.Resetting.Load(), n.broughtSettings()

@@ -73,7 +73,7 @@ func (n *Node) openReplicator() error {
 		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.HasShortfall,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
-	e.configureTakeover(&h)
+	h.TakeoverAfter = -1
 	h.HasOwnLinkTimeout = e.c.Where["LinkTimeout"] != ccf.Pos{}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
 	// Only lateral run manages the heap, so without that the node is embedded in an application.
@@ -126,7 +126,6 @@ func (n *Node) openReplicator() error {
 	// Follow the cluster's setting here and not in the Redis server, which starts only after the
 	// replicator, and which an embedded node does not have.
 	n.shared.Watch(func(shared.Change) {
-		e.replicator.Views.SetClusterTakeoverAfter(n.clusterTakeoverAfter())
 		e.replicator.Views.SetClusterDownAfter(n.clusterDownAfter())
 	})
 	n.sqlWitness.Follow()
@@ -145,27 +144,6 @@ func (n *Node) openSQLWitness(ctx context.Context) {
 // SQLWitness returns the administration of the cluster's SQL witness, or nil if the node has no
 // databases.
 func (n *Node) SQLWitness() *witnessadmin.Admin { return n.sqlWitness }
-
-// configureTakeover sets this host's own wait for a takeover. The ccf key TakeoverAfter, which
-// --takeover-after sets too, also lets the host start alone with outdated data. A line of a
-// redis.conf sets only the wait.
-func (e *endpoint) configureTakeover(h *replication.Host) {
-	hasKey := e.c.Where["TakeoverAfter"] != ccf.Pos{}
-	directive, hasDirective := e.n.local.CCF.Directives[setting.TakeoverAfter.Name]
-	h.TakeoverAfter, h.TakeoverAtStart, h.HasOwnTakeoverAfter = e.c.TakeoverAfter, hasKey, hasKey || hasDirective
-	if hasDirective && !hasKey {
-		value, _ := setting.TakeoverAfter.Type.Parse(directive.Value) // checked when the file was read
-		h.TakeoverAfter = time.Duration(value.Number)
-	}
-}
-
-// clusterTakeoverAfter returns the cluster's setting takeover-after. It is 0 if that is not set, and
-// negative for never.
-func (n *Node) clusterTakeoverAfter() time.Duration {
-	text, _ := n.shared.Get(shared.ConfigPrefix + setting.TakeoverAfter.Name)
-	value, _ := setting.TakeoverAfter.Type.Parse(text) // the zero Value if it is not set
-	return time.Duration(value.Number)
-}
 
 // clusterDownAfter returns the cluster's setting down-after, or else the value of this host's flag or
 // redis.conf. It is 0 if neither is set.

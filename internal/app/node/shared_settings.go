@@ -17,7 +17,6 @@ import (
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
 )
@@ -141,10 +140,6 @@ func (n *Node) overridden() []cache.Override {
 	chosen := n.Eviction()
 	for name, value := range n.shared.All(shared.ConfigPrefix) {
 		chosen[name] = cache.Setting{Value: value, Where: shared.Source}
-	}
-	// A host's own takeover-after is no mistake under a SQL witness. It applies again without the witness.
-	if _, isOn := witnessadmin.Stored(n.shared); isOn {
-		delete(chosen, setting.TakeoverAfter.Name)
 	}
 	list := setting.Overridden(n.local.CCF.Directives, chosen)
 	if logins := n.overriddenLogins.Load(); logins != nil {

@@ -64,7 +64,7 @@ func newView(answers []inspect.Answer) web.View {
 	v.Redis = r.Nouns == textfmt.Redis
 	v.Standalone = inspect.AllStandalone(nodes)
 	v.JavaNodes = r.JavaNodes
-	v.AddOrder(&own)
+	v.Order = own.Order
 	// Each discovery group contributes a matrix of its links, its members and its missing links.
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {

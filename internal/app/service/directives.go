@@ -7,12 +7,9 @@ import (
 	"fmt"
 	"net"
 
-	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/base/cache"
-	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
-	"lateral/internal/redis/setting"
 )
 
 // directives returns the settings from flags and files under their Redis names, each with its
@@ -30,14 +27,6 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	} {
 		if origin := o.Origins[f.flag]; origin != "" {
 			all[f.name] = cache.Setting{Value: fmt.Sprint(f.value), Where: origin}
-		}
-	}
-	// The flag --takeover-after ends up in the ccf key TakeoverAfter, which may also be set
-	// directly. That key takes precedence over the directive.
-	for _, a := range ccffiles.Endpoints(p.Config) {
-		if at := a.Lateral.Where["TakeoverAfter"]; at != (ccf.Pos{}) {
-			name := setting.TakeoverAfter.Name
-			all[name] = cache.Setting{Value: setting.WaitText(a.Lateral.TakeoverAfter), Where: cmp.Or(o.Origins[name], at.String())}
 		}
 	}
 	// Fill in the effective values of the settings that are still unset.

@@ -147,7 +147,7 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 // endpoint. It reads twice, because the names of the endpoints are known only after the first read.
 func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
 	c, err := read(ccf.Options{Overrides: overrides})
-	settings := invitation.Role{Witness: o.Witness, Light: o.Light, Ephemeral: o.Ephemeral, TakeoverAfter: o.TakeoverAfter}.Settings()
+	settings := invitation.Role{Witness: o.Witness, Light: o.Light, Ephemeral: o.Ephemeral}.Settings()
 	if o.FoundingHosts > 0 {
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: fmt.Sprint(o.FoundingHosts)})
 	}
@@ -165,12 +165,7 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 			overrides[prefix+s.Key] = s.Value
 		}
 	}
-	c, err = read(ccf.Options{Overrides: overrides})
-	// Report the error in terms of the flag, since the user has never seen the ccf key.
-	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") {
-		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a duration of 1s or more", o.TakeoverAfter), Do: "write a duration such as 30s, or never"}
-	}
-	return c, err
+	return read(ccf.Options{Overrides: overrides})
 }
 
 // joinKeys returns the ccf overrides that follow from the invitation in --join.

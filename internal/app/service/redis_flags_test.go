@@ -175,16 +175,6 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	}
 }
 
-// The redis.conf directive takeover-after must not set the ccf key TakeoverAfter, which would let a host with
-// outdated data start alone.
-func TestTakeoverDirectiveDoesNotSetTheCCFKey(t *testing.T) {
-	inScratch(t, "r", "takeover-after 45s\n")
-	o, p := resolved(t, "config=r")
-	if got := p.Config.Directives["takeover-after"].Value; got != "45s" || o.TakeoverAfter != "" {
-		t.Errorf("the directive is %q, and the value for the ccf key is %q; want 45s and none", got, o.TakeoverAfter)
-	}
-}
-
 func TestPersistenceOfRedisFlags(t *testing.T) {
 	inScratch(t)
 	for words, want := range map[string]bool{

@@ -65,7 +65,6 @@ type hostOptions struct {
 	Witness       bool   `help:"Only vote, and hold no data."`
 	Light         bool   `help:"Cache only the keys that this host's clients read. The host stores no keys on disk, and does not vote."`
 	Ephemeral     bool   `help:"Hold all keys, but leave the cluster when the server stops."`
-	TakeoverAfter string `placeholder:"DUR" help:"In a cluster of two hosts, how long this host waits for an unresponsive primary before it takes over, or never. Default 30s. If set here, it also limits the wait when this host starts alone. lateral config set takeover-after sets the wait for all hosts. It has no effect with a SQL witness."`
 	FoundingHosts uint16 `placeholder:"N" help:"Start a new cluster only when N hosts are connected, including witnesses. Use it if the invitation has a DNS name that lists only running hosts."`
 }
 

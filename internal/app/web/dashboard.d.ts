@@ -12,8 +12,7 @@ interface View {
 }
 interface ListedHost { id: string, name: string, addrs?: string[], state: string, primary?: boolean, witness?: boolean, ephemeral?: boolean, votes?: boolean }
 interface LightStatus { leased: boolean, local_reads: number, relayed_reads: number }
-interface OrderStatus { hosts?: ListedHost[], light?: LightStatus, primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
-interface Partition { with: string, began: string, ended: string, collisions: number, keys?: string[], loser?: string, changed?: number, files?: string[] }
+interface OrderStatus { hosts?: ListedHost[], light?: LightStatus, primary?: string, is_primary?: boolean, problem?: string }
 interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string, id?: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
 interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }

@@ -36,7 +36,7 @@ type Front struct {
 	Failover func(ctx context.Context, name string) (cache.HostStatus, error)
 
 	// Acknowledge is lateral.Node.Acknowledge. Only the Admin handler offers it. It may be nil.
-	Acknowledge func() ([]cache.Partition, error)
+	Acknowledge func() error
 	// Explain returns what each linked member holds under a key.
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)
 	// AskJava asks the Java nodes what they hold; see lateral.Node.AskJava. It may be nil if there

@@ -25,7 +25,7 @@ func completeFront() *Front {
 		Hosts:       struct{ Hosts }{},
 		Recover:     func(context.Context, string, bool) (string, error) { return "", nil },
 		Failover:    func(context.Context, string) (cache.HostStatus, error) { return cache.HostStatus{}, nil },
-		Acknowledge: func() ([]cache.Partition, error) { return nil, nil },
+		Acknowledge: func() error { return nil },
 		Dashboard:   &Dashboard{Browser: new(Browser), History: new(history.Monitor)},
 	}
 }

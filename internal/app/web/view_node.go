@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
@@ -24,7 +23,7 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v.SettingsDiffer = health.SettingsDiffer(m.Faults)
 	v.JavaNodes = m.JavaNodes
 	v.AddJava(&st)
-	v.AddOrder(&st)
+	v.Order = st.Order
 	for _, l := range m.Missing {
 		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason, Remedy: "run lateral doctor on both hosts"})
 	}
@@ -53,24 +52,6 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 		v.Regions = append(v.Regions, NodeRegion(&st, &st.Regions[i]))
 	}
 	return v
-}
-
-// partitionWarningPeriod is how long a warning about a network partition is shown after the
-// partition has ended.
-const partitionWarningPeriod = 24 * time.Hour
-
-// AddOrder adds a node's replication status to v, including its primary and past network
-// partitions. It also adds a warning about the last partition if that is recent and has not been
-// acknowledged.
-func (v *View) AddOrder(st *cache.Status) {
-	v.Order = st.Order
-	if st.Order == nil || len(st.Order.Partitions) == 0 {
-		return
-	}
-	last := &st.Order.Partitions[len(st.Order.Partitions)-1]
-	if !last.Acknowledged && st.Now.Sub(last.Ended) < partitionWarningPeriod {
-		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". lateral mesh has the details"})
-	}
 }
 
 // FaultWarnings returns the warnings of a View for the faults of a mesh.

@@ -15,8 +15,6 @@ const (
 	// Harmless is for a setting whose values may differ without changing any reply. A difference gets a
 	// remark, because it is often unintended.
 	Harmless Rule = "harmless"
-	// Longest is for a wait of which the longest value applies, so that a shorter one misleads.
-	Longest Rule = "longest"
 	// AllOrNone is for a port. Its number is free, but it must be open on all hosts or on none.
 	AllOrNone Rule = "all-or-none"
 	// Meet is for a key with which nodes find each other. Different values are a mistake only if they
@@ -28,7 +26,7 @@ const (
 // which a newer peer may send, is never broken.
 func (r Rule) IsBrokenBy(a, b string) bool {
 	switch r {
-	case Agree, Harmless, Longest:
+	case Agree, Harmless:
 		return a != b
 	case Differ:
 		return a == b && a != ""

@@ -285,8 +285,7 @@ type Lateral struct {
 	DrainTimeout time.Duration `json:"drain_timeout_ns"`
 
 	// The next fields set this node's role in the replication of the ordered regions.
-	TakeoverAfter time.Duration `json:"takeover_after_ns"` // with two hosts, how long to wait for an unresponsive primary; negative is never
-	Witness       bool          `json:"witness,omitempty"` // the node votes, but holds no data
+	Witness bool `json:"witness,omitempty"` // the node votes, but holds no data
 	// Light makes the node cache only those keys of ordered regions that its clients read.
 	Light         bool `json:"light,omitempty"`
 	Ephemeral     bool `json:"ephemeral,omitempty"`      // the node leaves the cluster when it stops

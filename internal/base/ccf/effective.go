@@ -103,8 +103,6 @@ func formatValue(t valueType, v any) string {
 func formatDuration(t valueType, d time.Duration) string {
 	seconds := strconv.FormatFloat(d.Seconds(), 'f', -1, 64)
 	switch {
-	case d < 0 && t == tTime:
-		return never
 	case d < 0:
 		return "-1"
 	case t == tSeconds:

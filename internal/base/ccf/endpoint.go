@@ -47,7 +47,6 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 		AnnounceInterval:       b.time(s, "AnnounceInterval"),
 		MemberTimeout:          b.time(s, "MemberTimeout"),
 		DrainTimeout:           b.time(s, "DrainTimeout"),
-		TakeoverAfter:          b.time(s, "TakeoverAfter"),
 		Witness:                b.bool(s, "Witness"),
 		Light:                  b.bool(s, "Light"),
 		Ephemeral:              b.bool(s, "Ephemeral"),

@@ -167,7 +167,7 @@ type key struct {
 	// unneededReason says why Lateral accepts the key but does not need it. It is "" if the key has
 	// an effect.
 	unneededReason string
-	words          []string // the allowed values of a tWord; for a tTime, "never" if that is allowed
+	words          []string // the allowed values of a tWord
 	secret         bool     // the value is masked in findings and in Effective
 	example        string   // an example that the reference shows in place of an empty default
 	low            int64    // the minimum of a tTime (ms) or tSize (bytes)

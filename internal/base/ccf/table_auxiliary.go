@@ -77,7 +77,6 @@ var lateralKeys = []*key{
 		shown("10.0.0.1:7462"),
 	mine(scopeLateral, "FoundingHosts", tInt, "0", "Number of hosts, including witnesses, that must be connected before a new cluster with ordered regions starts."),
 	mine(scopeLateral, "Standalone", tBool, "false", "The node has no peers, and opens no port for them.").mustMeet(),
-	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "In a cluster of two hosts, how long the replica waits for an unresponsive primary before it takes over; or never. If set, it also limits how long a host that starts alone waits.").least(1000).of(never),
 	mine(scopeLateral, "Witness", tBool, "false", "This host only votes, and holds no data of the ordered and exact regions."),
 	mine(scopeLateral, "Light", tBool, "false", "This host caches only the keys of ordered regions that its clients read. It does not vote, and keeps no keys on disk."),
 	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster when it stops, like a host without Persist."),

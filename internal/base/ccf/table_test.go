@@ -240,7 +240,6 @@ func TestDefaults(t *testing.T) {
 		AnnounceInterval:10s
 		MemberTimeout:3m0s
 		DrainTimeout:5s
-		TakeoverAfter:30s
 	`)
 	wantFields(t, c.Default, `
 		Auxiliaries:[LTCP]

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,15 +93,8 @@ func splitList(raw string) []string {
 // milliseconds. A smaller one more likely means seconds.
 const leastBareMillis = 100
 
-// never is the word for "no timeout" in the keys that allow it. It is parsed as a negative
-// duration.
-const never = "never"
-
 // readDuration parses a duration by Lateral's rules. It may return both a value and a warning.
 func readDuration(k *key, sp *spelling, text string) (any, *problem) {
-	if slices.Contains(k.words, never) && strings.EqualFold(text, never) {
-		return time.Duration(-1), nil
-	}
 	var remark *problem
 	d, ok := parseDuration(text)
 	n, err := strconv.ParseInt(text, 10, 64)

@@ -204,7 +204,6 @@ func (v Invitation) Peers() (list []Setting) {
 // A Role holds the options that make a host differ from an ordinary host.
 type Role struct {
 	Witness, Light, Ephemeral bool
-	TakeoverAfter             string
 }
 
 // Settings returns the role's settings that differ from the defaults.
@@ -217,9 +216,6 @@ func (r Role) Settings() (list []Setting) {
 	}
 	if r.Ephemeral {
 		list = append(list, Setting{"Ephemeral", "true"})
-	}
-	if r.TakeoverAfter != "" {
-		list = append(list, Setting{"TakeoverAfter", r.TakeoverAfter})
 	}
 	return list
 }

@@ -167,7 +167,7 @@ func TestRebuiltValkeyWaitsForTheOperator(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		r.expectProblems(1, "was found empty")
 		r.expectProblems(2, "was found empty")
-		_, err := r.Nodes[2].Acknowledge()
+		err := r.Nodes[2].Acknowledge()
 		r.check(err)
 		r.storeOnlyInValkey("new")
 		for _, event := range []func(){r.handOver, r.crashBoth} {

@@ -63,7 +63,7 @@ func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 				r.crashBoth()
 				r.expectProblems(1, want)
 				r.expectProblems(2, want)
-				_, err := r.Nodes[2].Acknowledge()
+				err := r.Nodes[2].Acknowledge()
 				r.check(err)
 				time.Sleep(5 * time.Second)
 				r.expectProblems(1)

@@ -45,14 +45,20 @@ func AppendEntries(b []byte, entries []Entry) []byte {
 
 var errDamaged = errors.New("the shared settings are damaged")
 
-// DecodeEntries is the inverse of AppendEntries.
+// RetiredSetting is a setting that the files and backups of release 5c49f551 and earlier can contain.
+// It has no meaning, and is dropped when it is read.
+const RetiredSetting = "takeover-after"
+
+// DecodeEntries is the inverse of AppendEntries, except that it drops RetiredSetting.
 func DecodeEntries(text string) (entries []Entry, err error) {
 	for r := (valuecodec.Reader{Rest: text}); r.Rest != ""; {
 		e := Entry{Version: r.Uvarint64(), Name: strings.Clone(r.Text()), Value: strings.Clone(r.Text()), Unset: r.Byte() == 1}
 		if r.Bad != "" || e.Version > maxVersion {
 			return nil, errDamaged
 		}
-		entries = append(entries, e)
+		if e.Name != ConfigPrefix+RetiredSetting {
+			entries = append(entries, e)
+		}
 	}
 	return entries, nil
 }

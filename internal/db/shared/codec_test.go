@@ -40,3 +40,11 @@ func TestFullStoreRefusesOnlyGrowth(t *testing.T) {
 		t.Errorf("unsetting an entry of a host whose clock is ahead: %v", err)
 	}
 }
+
+func TestRetiredSettingIsDroppedFromTheFile(t *testing.T) {
+	kept := Entry{Name: "config/timeout", Value: "900", Version: 8}
+	got, err := DecodeFile(encodeFile([]Entry{{Name: "config/takeover-after", Value: "10s", Version: 7}, kept}))
+	if err != nil || !slices.Equal(got, []Entry{kept}) {
+		t.Errorf("DecodeFile = %v, %v; want only %v", got, err, kept)
+	}
+}

@@ -5,8 +5,8 @@
 //
 // The settings are stored separately from the data. A password is therefore in force while the
 // files are being read, during a full sync, and on a witness. Each value has a version that is
-// higher than any its host has seen, and the highest version wins. Discarding data after a split
-// brain therefore does not undo a password change. A Gossip sends the values to the other hosts.
+// higher than any its host has seen, and the highest version wins. Discarding a host's data
+// therefore does not undo a password change. A Gossip sends the values to the other hosts.
 //
 // # Changes
 //

@@ -115,7 +115,6 @@ func (a *Admin) Run(ctx context.Context) {
 		a.closeStores(false)
 		var again <-chan time.Time
 		if _, isOn := Stored(a.config.Shared); isOn {
-			a.keepTakeoverOff(ctx)
 			st := a.config.Replicator.Views.ArbiterStatus()
 			a.noteFailure(st)
 			// The server's name may have moved, while this host's connection still leads to the old server.
@@ -147,28 +146,6 @@ func (a *Admin) closeStores(includingCurrent bool) {
 	}
 }
 
-// keepTakeoverOff sets takeover-after to never again, if the stored settings have the witness and another value.
-func (a *Admin) keepTakeoverOff(ctx context.Context) {
-	settings := a.config.Shared
-	changes := func() []shared.Entry {
-		s, isOn := Stored(settings)
-		if value, _ := settings.Get(takeoverEntry); !isOn || value == never || s.URL == "" {
-			return nil
-		}
-		s.TakeoverAfter = ownTakeoverAfter(settings)
-		return s.entriesToTurnOn()
-	}
-	if changes() == nil {
-		return
-	}
-	if _, err := a.testedHosts(); err != nil || !a.config.Replicator.IsActivePrimary() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
-	defer cancel()
-	_ = settings.Change(ctx, func() ([]shared.Entry, error) { return changes(), nil }) // Run tries again
-}
-
 // Set makes the SQL server at url the cluster's witness, provided that all hosts can use it. It then waits briefly until
 // a failover would work. acceptsHost means that the operator has agreed to a server on the machine of a host. No error
 // contains the password.
@@ -186,8 +163,7 @@ func (a *Admin) Set(ctx context.Context, url string, acceptsHost bool) error {
 		if old, _ := Stored(a.config.Shared); old.Server == next.Server {
 			next.Row, next.AcceptedHost = old.Row, cmp.Or(next.AcceptedHost, old.AcceptedHost)
 		}
-		next.TakeoverAfter = ownTakeoverAfter(a.config.Shared)
-		return next.entriesToTurnOn(), nil
+		return []shared.Entry{next.entry()}, nil
 	})
 	if err == nil {
 		a.awaitReady(ctx)
@@ -285,6 +261,6 @@ func (a *Admin) TurnOff(ctx context.Context) error {
 		if _, isOn := Stored(a.config.Shared); !isOn {
 			return nil, nil
 		}
-		return Setting{TakeoverAfter: ownTakeoverAfter(a.config.Shared)}.entriesToTurnOff(), nil
+		return []shared.Entry{{Name: witnessEntry, Unset: true}}, nil
 	})
 }

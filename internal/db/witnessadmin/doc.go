@@ -10,11 +10,6 @@
 // only through the links between the hosts. Light hosts, witnesses and hosts that have left get and store the entry
 // without the URL (password.go).
 //
-// # The takeover delay
-//
-// A finite wait in a view would let a long partition cause a split brain. So the same change that stores the URL also
-// sets the cluster's takeover-after to never. The earlier value returns when the witness is turned off.
-//
 // # Another URL
 //
 // The hosts do not switch at the same moment, and a partition can leave each with a different URL. A change of more than

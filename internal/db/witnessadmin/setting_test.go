@@ -10,10 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral"
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/resp"
@@ -70,7 +68,7 @@ func TestRefusalNamesTheHostAndChangesNothing(t *testing.T) {
 					c.url = witnessURL
 				}
 				r.expectRefusal(1, c.url, c.want)
-				r.expectSetting("takeover-after", "30s")
+				r.expectSetting("sql-witness", "off")
 				r.sql.with(func() {
 					if len(r.sql.rows) != 0 || r.sql.connected[1]+r.sql.connected[2] != 0 {
 						t.Errorf("rows = %v, connections = %v after a refusal; want none", r.sql.rows, r.sql.connected)
@@ -129,37 +127,15 @@ func TestChangingTheURL(t *testing.T) {
 	})
 }
 
-// takeover-after must be never for as long as the witness is on.
-func TestTakeoverAfterIsNeverWhileTheWitnessIsOn(t *testing.T) {
+func TestLeavingHostKeepsItsSettingsWithoutTheWitness(t *testing.T) {
 	run(t, cluster.Options{}, func(t testing.TB, r rig) {
-		settings := node.OfNode(r.Nodes[2].Node).Shared()
-		isNever := func() bool { value, _ := settings.Get("config/takeover-after"); return value == "never" }
-		r.config(1, "set", "takeover-after", "10s")
+		r.config(1, "set", "timeout", "900")
 		r.turnOn(1)
-		r.turnOn(2)
-		for _, args := range [][]string{{"LATERAL.CONFIG", "set", "takeover-after", "5s"}, {"LATERAL.CONFIG", "unset", "takeover-after"}, {"CONFIG", "SET", "takeover-after", "5s"}} {
-			if reply := r.tool(1, args...); !strings.Contains(reply, "stays at never") || !isNever() {
-				t.Errorf("%v = %.200s, want a refusal", args, reply)
-			}
+		entries := node.OfNode(r.Nodes[2].Node).Shared().Entries()
+		kept := shared.New(shared.Config{Entries: witnessadmin.WithoutWitness(entries)})
+		if _, isOn := witnessadmin.Stored(kept); isOn || kept.All(shared.ConfigPrefix)["timeout"] != "900" {
+			t.Errorf("settings that a leaving host keeps = %v, want timeout 900 and no witness", kept.All(""))
 		}
-		kept := shared.New(shared.Config{Entries: witnessadmin.WithoutWitness(settings.Entries())}).All("")
-		if kept["config/takeover-after"] != "10s" || strings.Contains(fmt.Sprint(kept), password) {
-			t.Errorf("settings that a leaving host keeps = %v, want takeover-after 10s and no URL", kept)
-		}
-		r.config(2, "set", "sql-witness", "OFF")
-		r.expectSetting("takeover-after", "10s")
-		r.await("the takeover by timeout to return", 5*time.Second, func() bool { return r.Nodes[2].Status().Order.TakeoverAfter == 10*time.Second })
-
-		// Another value that gets into the shared settings is corrected.
-		r.turnOn(1)
-		if err := settings.Change(t.Context(), func() ([]shared.Entry, error) {
-			return []shared.Entry{{Name: "config/takeover-after", Value: "20s"}}, nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-		r.await("takeover-after to be never again", 5*time.Second, isNever)
-		r.config(1, "unset", "sql-witness")
-		r.expectSetting("takeover-after", "20s")
 	})
 }
 
@@ -171,7 +147,6 @@ func TestTurningOffNeedsNeitherTheServerNorTheOtherHost(t *testing.T) {
 		r.config(1, "set", "sql-witness", "off")
 		r.Boot(2)
 		r.expectSetting("sql-witness", "off")
-		r.expectSetting("takeover-after", "30s")
 		r.sql.with(func() {
 			if r.sql.connected[1]+r.sql.connected[2] != 0 {
 				t.Errorf("connections = %v, want none", r.sql.connected)
@@ -202,17 +177,12 @@ func TestPasswordIsShownNowhere(t *testing.T) {
 	})
 }
 
-// A backup restores a cluster that has no witness yet, so it has the takeover-after that applies without the witness.
-func TestBackupHasNeitherTheWitnessNorItsEffect(t *testing.T) {
+func TestBackupLacksTheWitness(t *testing.T) {
 	run(t, cluster.Options{}, func(t testing.TB, r rig) {
 		r.turnOn(1)
 		file := r.backup(1)
 		if strings.Contains(file, password) || strings.Contains(file, "sql-witness") {
 			t.Error("the backup contains the witness")
-		}
-		_, rest, found := strings.Cut(file, "takeover-after")
-		if !found || !slices.Contains(strings.FieldsFunc(rest[:12], func(c rune) bool { return c < '0' || c > 'z' || c == ':' }), "30s") {
-			t.Errorf("the backup has %.12q after takeover-after, want 30s", rest)
 		}
 	})
 }
@@ -226,7 +196,7 @@ func TestRestoringSettingsKeepsTheWitness(t *testing.T) {
 		}
 		defer conn.Close()
 		backedUp := profile.New()
-		backedUp.Settings["takeover-after"], backedUp.Settings["timeout"] = "30s", "900"
+		backedUp.Settings["timeout"] = "900"
 		plan, err := profile.Cluster{Conn: respclient.New(conn, time.Minute), Catalog: resp.Catalog()}.Compare(backedUp)
 		if err != nil || len(plan.Obstacles) > 0 {
 			t.Fatalf("Compare = %+v, %v; want a plan without obstacles", plan, err)
@@ -235,30 +205,7 @@ func TestRestoringSettingsKeepsTheWitness(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.expectSetting("timeout", "900")
-		r.expectSetting("takeover-after", "never")
 		r.expectSetting("sql-witness", shownURL)
-	})
-}
-
-// A host's own takeover-after neither makes the cluster unhealthy, nor lets the host take over when it starts alone.
-func TestOwnTakeoverAfterHasNoEffect(t *testing.T) {
-	file := invitation.Regions + "\n" + invitation.Endpoint + "TakeoverAfter=5s\n"
-	own := func(_ int, c *lateral.Config) {
-		c.CCF.Directives = map[string]cache.Setting{"takeover-after": {Value: "5s", Where: "--takeover-after"}}
-	}
-	run(t, cluster.Options{File: cluster.Same(file), ConfigureNode: own}, func(t testing.TB, r rig) {
-		r.turnOn(1)
-		r.awaitReady(1, 2)
-		if s := r.health(1, 2); len(s.Problems)+len(s.Warnings) > 0 {
-			t.Errorf("problems = %+v, warnings = %+v; want none", s.Problems, s.Warnings)
-		}
-		r.Partition(1, 2)
-		r.Kill(2)
-		r.Start(2)
-		time.Sleep(time.Minute)
-		if r.Nodes[1].Ready() != nil || r.Nodes[2].Ready() == nil {
-			t.Errorf("readiness = %v and %v, want only h1 ready", r.Nodes[1].Ready(), r.Nodes[2].Ready())
-		}
 	})
 }
 

@@ -16,7 +16,9 @@ import (
 
 func TestStatusRecommendsAWitnessUntilThereIsOne(t *testing.T) {
 	run(t, cluster.Options{}, func(t testing.TB, r rig) {
-		expectText(t, r.health(1, 2), "lateral config set sql-witness -")
+		if s := r.health(1, 2); !s.Healthy || !health.HasCode(s.Warnings, health.NoWitness) {
+			t.Errorf("status = %+v, want a healthy cluster with the warning %s", s, health.NoWitness)
+		}
 		r.turnOn(1)
 		r.awaitReady(1, 2)
 		s := r.health(2, 1)

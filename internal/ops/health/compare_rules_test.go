@@ -42,7 +42,7 @@ func TestEveryRegionRuleIsApplied(t *testing.T) {
 
 // Each setting in force that has a rule leads to exactly one condition when hosts differ in it.
 func TestEveryRuleInForceHasACondition(t *testing.T) {
-	codes := map[agreement.Rule]string{agreement.Agree: configDiffers, agreement.Harmless: "config-remark", agreement.Longest: "takeover-differs"}
+	codes := map[agreement.Rule]string{agreement.Agree: configDiffers, agreement.Harmless: "config-remark"}
 	for _, row := range setting.All() {
 		if !row.IsComparedInForce(false) || row.PerDatabase() {
 			continue

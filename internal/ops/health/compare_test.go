@@ -4,7 +4,6 @@ package health
 
 import (
 	"testing"
-	"time"
 
 	"lateral/internal/base/cache"
 )
@@ -49,13 +48,5 @@ func TestWorkersOfOneMachineMayShareAName(t *testing.T) {
 	st.Endpoints[0].Links[0].Remote = "10.0.0.1:40000"
 	if got := Of(st).Problems(); HasCode(got, sameIdentity) {
 		t.Errorf("problems = %+v, want no %s", got, sameIdentity)
-	}
-}
-
-func TestOneHostAndAWitnessSurviveAPartition(t *testing.T) {
-	got := databaseSurvival(&cache.OrderStatus{TakeoverAfter: time.Minute, Hosts: []cache.HostStatus{
-		{Name: "a/s", State: cache.HostCurrent, Primary: true, Votes: true}, {Name: "w/s", State: cache.HostCurrent, Witness: true, Votes: true}}})
-	if !got.Split {
-		t.Errorf("survival = %+v, want Split", got)
 	}
 }

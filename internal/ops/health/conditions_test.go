@@ -107,7 +107,6 @@ var examples = map[string]struct {
 	"config-differs":    {differingConfig("timeout"), "timeout is 1 on a/s (--flag), but 2 on b/s"},
 	"config-overridden": {cache.Status{Overridden: []cache.Override{{Name: "timeout", Own: cache.Setting{Value: "1", Where: "--timeout"}, InForce: cache.Setting{Value: "2", Where: "cluster"}}}},
 		"a/s: timeout 1 of --timeout has no effect; it is 2 (cluster)"},
-	"takeover-differs":        {differingConfig("takeover-after"), "takeover-after is 1 on a/s (--flag), but 2 on b/s"},
 	"sql-witness-unavailable": {ofSQLWitnessHost(cache.SQLWitnessHost{Name: "a/s", Self: true, State: cache.SQLWitnessFailing, Problem: "x"}), "a/s cannot use the SQL witness: x"},
 	"sql-witness-differs":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{Disagrees: true}}), "the URL of the SQL witness leads the two hosts to different servers"},
 	"sql-witness-unready":     {ofOrder(cache.OrderStatus{SQLWitness: &cache.SQLWitnessStatus{FailingFor: SQLWitnessGrace}}), "the hosts reach the SQL witness, but it has not become ready for a failover"},
@@ -184,8 +183,7 @@ var examples = map[string]struct {
 	"certificate-expired": {ofCertificateUntil(-time.Hour), "a/s: TLS for peers: the certificate x is no longer valid: it expired at 2030-01-01T11:00:00Z"},
 	"clock-wrong": {cache.Status{Order: &cache.OrderStatus{}, Endpoints: ofLink(cache.LinkStatus{Skew: time.Hour}).Endpoints},
 		"the clock of b is 1h0m0s ahead of this host's"},
-	"partition": {ofOrder(cache.OrderStatus{Partitions: []cache.Partition{{Loser: "b/s", Changed: 2, Files: []string{"x"}}}}),
-		"a partition ended at 0001-01-01 00:00:00 UTC, and the writes of b/s were discarded (keys changed: 2, deletions repeated: 0); that host has saved them in x"},
+	"no-witness": {ofOrder(cache.OrderStatus{Hosts: []cache.HostStatus{{State: cache.HostCurrent}, {State: cache.HostCurrent}}}), "the two hosts have no witness"},
 	"host-lacks-writes": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLacksWrites}),
 		"a/s has started from files that lack writes, and waits for the hosts that may have them"},
 	"host-unrelated": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnrelated}),
@@ -299,17 +297,6 @@ func TestDifferentPasswordsAreNamed(t *testing.T) {
 	const want = "the password or the users on b, c, d and e differ from those on a; clients need no password on e"
 	if got := Of(st).Problems(); len(got) != 1 || got[0].Text != want {
 		t.Errorf("problems = %+v, want %q", got, want)
-	}
-}
-
-// If a host's takeover-after is shorter than the cluster's, it is reported as overridden. A longer value still
-// applies, and is reported as a difference.
-func TestOwnTakeoverWaitAgainstTheClusters(t *testing.T) {
-	for own, want := range map[string]string{"never": "takeover-differs", "2m0s": "takeover-differs", "30s": "config-overridden"} {
-		st := cache.Status{Overridden: []cache.Override{{Name: "takeover-after", Own: cache.Setting{Value: own}, InForce: cache.Setting{Value: "1m0s"}}}}
-		if got := Of(st).Problems(); len(got) != 1 || got[0].Code != want {
-			t.Errorf("takeover-after %s: problems = %+v, want %s", own, got, want)
-		}
 	}
 }
 

@@ -25,13 +25,6 @@ var configConditions = []*Condition{
 		Find:      allOf(findConfig(agreement.Agree), compared(configDiffers)),
 	},
 	{
-		Code: "takeover-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Takeover waits differ", Delay: 15 * time.Minute,
-		Sentence: "{value}",
-		Why:      "the longest wait applies, so a takeover comes later than the other value suggests, or never",
-		Remedy:   "remove LATERAL_TAKEOVER_AFTER or its flag from the hosts, restart them one at a time, and set one value for the cluster (the command asks for it):\n    lateral config set takeover-after -",
-		Find:     allOf(findConfig(agreement.Longest), EachNode(findLongerWait)),
-	},
-	{
 		Code: "config-remark", Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
 		Sentence: "{value}",
 		Why:      "clients get the same replies, although the smallest host limits the size of the data",
@@ -46,9 +39,7 @@ var configConditions = []*Condition{
 		RemedyFor: remedyForOverride,
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			for _, o := range n.Overridden {
-				if !keepsLongerWait(o) {
-					report(Problem{Subject: o.Name, Key: o.Name, Value: describeOverride(o)})
-				}
+				report(Problem{Subject: o.Name, Key: o.Name, Value: describeOverride(o)})
 			}
 		}),
 	},
@@ -172,20 +163,4 @@ func describeAccessDifference(nodes []cache.Status) string {
 		return text
 	}
 	return ""
-}
-
-// keepsLongerWait reports whether o is a host's own takeover-after that exceeds the cluster's. Unlike
-// other flags, such a value stays in force.
-func keepsLongerWait(o cache.Override) bool {
-	return o.Name == setting.TakeoverAfter.Name && setting.IsLongerWait(o.Own.Value, o.InForce.Value)
-}
-
-// findLongerWait reports a host whose own takeover-after exceeds the cluster's.
-func findLongerWait(n *cache.Status, report func(Problem)) {
-	for _, o := range n.Overridden {
-		if keepsLongerWait(o) {
-			report(Problem{Key: o.Name, Value: fmt.Sprintf("%s: %s is %s (%s), which is longer than the cluster's %s",
-				textfmt.Host(nodeName(n)), o.Name, o.Own.Value, o.Own.Where, o.InForce.Value)})
-		}
-	}
 }

@@ -5,20 +5,9 @@ package health
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/internal/base/cache"
 )
-
-func TestReplicaWithoutAVoteDoesNotTakeOver(t *testing.T) {
-	o := &cache.OrderStatus{TakeoverAfter: time.Minute, Hosts: []cache.HostStatus{
-		{Name: "a", State: cache.HostCurrent, Primary: true, Votes: true},
-		{Name: "b", State: cache.HostMissing},
-		{Name: "c", State: cache.HostCurrent, Ephemeral: true}}}
-	if s := databaseSurvival(o); s.Hosts != 0 {
-		t.Errorf("survival = %+v, want 0 hosts", s)
-	}
-}
 
 func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 	current := cache.HostStatus{State: cache.HostCurrent, Votes: true}
@@ -45,14 +34,5 @@ func TestHostWithoutAClusterPromisesNothing(t *testing.T) {
 	s := survivalOf(new(ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft})), []Host{{OnDisk: true}})
 	if s.Restart || s.Hosts != 0 || len(s.Text) != 1 {
 		t.Errorf("survival = %+v, want no guarantees", s)
-	}
-}
-
-func TestEachLossOfWritesIsListed(t *testing.T) {
-	n := ofOrder(cache.OrderStatus{Partitions: []cache.Partition{
-		{Loser: "b/s", Changed: 1, Files: []string{"x"}}, {Loser: "b/s", Changed: 2, Ended: time.Unix(9, 0)}}})
-	listed := mergeProblems(nil, Of(n).Select(func(c *Condition) bool { return c.Code == Partition }))
-	if len(listed) != 2 || !strings.Contains(listed[0].Remedy, "lateral restore") || strings.Contains(listed[1].Remedy, "lateral restore") {
-		t.Errorf("problems = %+v, want two, with a restore command only in the first", listed)
 	}
 }

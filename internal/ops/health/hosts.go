@@ -3,7 +3,6 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -151,17 +150,13 @@ var hostConditions = []*Condition{
 	},
 }
 
-// findNoQuorum reports a node that has no primary and cannot elect one. If the node is going to take
-// over by itself, the remedy says so instead of advising lateral takeover.
+// findNoQuorum reports a node that has no primary and cannot elect one.
 func findNoQuorum(n *cache.Status, report func(Problem)) {
 	o := n.Order
 	if o == nil || o.Obstacle != cache.ObstacleNoMajority {
 		return
 	}
 	p := Problem{Value: o.Problem}
-	if o.TakeoverPending {
-		p.Remedy = fmt.Sprintf("start the other host, or restore the network. Otherwise this host takes over by itself, %v after the other host's last response", o.TakeoverAfter)
-	}
 	if o.SQLWitness != nil && o.SQLWitness.Wait != "" {
 		p.Remedy = sqlWitnessWaitRemedies[o.SQLWitness.Wait]
 	}

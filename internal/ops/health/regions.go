@@ -19,7 +19,6 @@ const (
 	Evicting   = "evicting"
 	Dropped    = "dropped"
 	Colliding  = "colliding"
-	Partition  = "partition"
 )
 
 var regionConditions = []*Condition{
@@ -131,13 +130,6 @@ var regionConditions = []*Condition{
 			"Counters, locks and queues go wrong. lateral doctor lists the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
 	},
 	{
-		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes discarded",
-		Sentence: "{value}",
-		Why:      "each side of a partition had its own primary, so acknowledged writes are missing, and a job may have run twice",
-		Remedy:   "lateral restore lists these writes, and can restore them. " + acknowledgeRemedy,
-		Find:     findPartitions,
-	},
-	{
 		Code: "stale", Level: Warning, Only: InAlerts,
 		Delay: time.Minute, Alert: Alert{"LateralStale", "lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds",
 			"{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale",
@@ -195,29 +187,6 @@ func findEvicted(r *cache.RegionStatus, report func(Problem)) {
 // LeaseName returns the name of the member that grants a lease.
 func LeaseName(l cache.LeaseStatus) string {
 	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
-}
-
-// findPartitions reports each unacknowledged network partition in which one side's writes were
-// discarded. All nodes list the same partition, but it is reported once.
-func findPartitions(c *Cluster, report func(Problem)) {
-	seen := map[string]bool{}
-	EachNode(func(n *cache.Status, report func(Problem)) {
-		if n.Order == nil {
-			return
-		}
-		for _, p := range n.Order.Partitions {
-			ended := p.Ended.UTC().Format(time.DateTime)
-			if p.Loser == "" || p.Acknowledged || seen[p.Loser+ended] {
-				continue
-			}
-			seen[p.Loser+ended] = true
-			problem := Problem{Subject: p.Loser, Key: ended, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()}
-			if len(p.Files) == 0 {
-				problem.Remedy = "there is nothing to restore. " + acknowledgeRemedy
-			}
-			report(problem)
-		}
-	})(c, report)
 }
 
 // HasEvictingPolicy reports whether the operator has made a region a cache, by giving it one of

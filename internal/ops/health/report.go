@@ -20,14 +20,12 @@ type Report struct {
 	Problems     []Problem                `json:"problems,omitempty"`
 	Warnings     []Problem                `json:"warnings,omitempty"`
 	BlockedPeers []cache.BlockedPeer      `json:"blocked_peers,omitempty"`
-	// AnnouncesWait is always set. It says that the node tells its peers how long it waits before a takeover.
-	AnnouncesWait bool `json:"announces_wait,omitempty"`
 }
 
 // ReportOf builds a node's report from its status. reasons says why the node is unready. It is a
 // parameter because a service may know more reasons than Reasons returns.
 func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
-	r := Report{AnnouncesWait: true, BlockedPeers: n.Access.BlockedPeers, Host: Host{Name: nodeName(n), State: StateReady, Phase: ownPhase(n), Reported: true, Version: n.Version,
+	r := Report{BlockedPeers: n.Access.BlockedPeers, Host: Host{Name: nodeName(n), State: StateReady, Phase: ownPhase(n), Reported: true, Version: n.Version,
 		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
 	if n.Order != nil {
 		r.Host.Light = n.Order.Light

@@ -22,7 +22,21 @@ const (
 	noFailoverWhy     = "if a host stops responding now, the other host serves nothing until you run lateral takeover"
 )
 
+// NoWitness is the code of the warning about two hosts without a witness of either kind.
+const NoWitness = "no-witness"
+
 var sqlWitnessConditions = []*Condition{
+	{
+		Code: NoWitness, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No witness", Only: InAlerts, Delay: time.Hour,
+		Sentence: "the two hosts have no witness",
+		Why:      "if the primary's machine fails, the other host serves nothing until that machine returns, or until you run lateral takeover",
+		Remedy:   "add a witness. Join a third machine with lateral join --witness, or use a SQL server that runs on neither host:" + setWitnessCommand,
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if LacksWitness(n.Order) {
+				report(Problem{})
+			}
+		}),
+	},
 	{
 		Code: "sql-witness-unavailable", Level: Failure, Grace: SQLWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "{node} cannot use the SQL witness: {value}",
@@ -187,22 +201,30 @@ func survivalWithSQLWitness(w *cache.SQLWitnessStatus) (hosts int, text string) 
 	return 1, "It survives the loss of either host, with every acknowledged write."
 }
 
-// WitnessText describes the cluster's SQL witness, or recommends a witness to a cluster of two hosts. Otherwise it
-// returns "".
+func permanentHosts(o *cache.OrderStatus) []cache.HostStatus {
+	return slices.DeleteFunc(slices.Clone(o.Hosts), func(h cache.HostStatus) bool { return h.Ephemeral })
+}
+
+// LacksWitness reports whether a cluster consists of two connected hosts, which need a witness. o may be nil.
+func LacksWitness(o *cache.OrderStatus) bool {
+	if o == nil || o.SQLWitness != nil || lacksPermanentHost(o) {
+		return false
+	}
+	hosts := permanentHosts(o)
+	return len(hosts) == 2 && !hosts[0].Witness && !hosts[1].Witness
+}
+
+// WitnessText describes the cluster's SQL witness. It returns "" if there is none.
 func WitnessText(o *cache.OrderStatus) string {
-	permanent := slices.DeleteFunc(slices.Clone(o.Hosts), func(h cache.HostStatus) bool { return h.Ephemeral })
-	isPair := len(permanent) == 2 && !permanent[0].Witness && !permanent[1].Witness
 	w := o.SQLWitness
 	switch {
-	case w == nil && isPair && !lacksPermanentHost(o):
-		return "For a safe failover within a second, add a witness: your SQL server (lateral config set sql-witness -), or a third machine (lateral join --witness)."
 	case w == nil:
 		return ""
 	case w.Ready:
 		return "The SQL witness " + w.Server + " is ready for a failover."
 	case w.Used:
 		return "The SQL witness " + w.Server + " is not ready for a failover."
-	case len(permanent) > 2:
+	case len(permanentHosts(o)) > 2:
 		return "The SQL witness " + w.Server + " is not used, because the cluster has three or more voters."
 	}
 	return "The SQL witness " + w.Server + " is not used until the cluster has two permanent hosts with all keys."

@@ -162,12 +162,8 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 			}
 		}
 	}
-	// A partition loses no writes if no host takes over automatically (TakeoverAfter is 0). A host
-	// that has no member list yet does not know that setting, and so promises nothing.
-	// A witness never takes over, so a split brain also needs two hosts with data.
-	dataHosts := len(slices.DeleteFunc(slices.Clone(o.Hosts), func(h cache.HostStatus) bool { return h.Witness }))
-	maySplit := o.TakeoverAfter != 0 && dataHosts != 1
-	s := Survival{Split: !maySplit && len(o.Hosts) > 0}
+	// A host that has no member list yet promises nothing.
+	s := Survival{Split: len(o.Hosts) > 0}
 	var text string
 	switch spare := min(heirs, votes.spare(), upcomingVotes(o).spare()); {
 	case primary == "":
@@ -182,10 +178,6 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 		text = "The data survives the loss of a host, but the quorum does not: clients would wait for lateral takeover."
 	case o.SQLWitness != nil && o.SQLWitness.Used:
 		s.Hosts, text = survivalWithSQLWitness(o.SQLWitness)
-	// With two hosts, the replica takes over automatically after TakeoverAfter. That requires both
-	// hosts to be voters: an ephemeral replica has no vote, and never takes over.
-	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1:
-		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s stops responding, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " stops responding, clients wait for lateral takeover."
 	}
@@ -196,10 +188,7 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 		s.Hosts = writable
 	}
 	s.Text = []string{text}
-	switch {
-	case maySplit:
-		s.Text = append(s.Text, fmt.Sprintf("After a network partition of over %v, one host's writes are discarded; a witness or a third host with all keys prevents that.", o.TakeoverAfter))
-	case len(o.Hosts) > 1:
+	if len(o.Hosts) > 1 {
 		s.Text = append(s.Text, "It survives a network partition: at most one side accepts writes.")
 	}
 	if text := WitnessText(o); text != "" {

@@ -19,7 +19,7 @@ func RefusesOldPeer(details []string) bool {
 }
 
 // RemedyWithOldPeer returns the remedy to show while a peer is refused for being too old. That peer is still
-// running, so a takeover or its removal would cause a split brain.
+// running, so a takeover or its removal would leave two clusters.
 func RemedyWithOldPeer(usual string) string {
 	if strings.Contains(usual, "lateral takeover") || strings.Contains(usual, "lateral remove") {
 		return upgradeRemedy

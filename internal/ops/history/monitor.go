@@ -3,7 +3,6 @@
 package history
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"math/bits"
@@ -193,12 +192,6 @@ func (m *Monitor) Mark(text string) {
 	defer m.mu.Unlock()
 	text = textfmt.Host(m.name) + " " + text
 	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
-}
-
-// Partition records the end of a network partition as an event on the timeline. The alert about it
-// comes separately from the node's status.
-func (m *Monitor) Partition(p cache.Partition) {
-	m.Mark("reports the end of a partition between " + textfmt.Host(p.With) + " and " + cmp.Or(textfmt.Host(p.Loser), "this host"))
 }
 
 // CountRequests registers a function that returns the total number of requests to the named API.

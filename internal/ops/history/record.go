@@ -29,8 +29,7 @@ type recorder struct {
 	times       map[linkID]cache.Histogram
 	peers       map[string]knownPeer // the known peers that have been linked, by name
 	redisBefore cache.RespStatus
-	partition   cache.Partition // the latest partition in which this node's writes were discarded
-	primary     string          // the latest primary that this node has known
+	primary     string // the latest primary that this node has known
 
 	seconds float32 // the length of the current sampling interval
 	values  map[seriesKey]float32
@@ -94,7 +93,6 @@ func (m *Monitor) record() {
 	}
 	r.recordMesh(endpoints)
 	r.recordDepartures(endpoints, &status)
-	r.countDiscardedWrites(m.name, status.Order)
 	r.recordRefusals(m.name)
 	event, changed := r.newPrimary(status.Order)
 	if changed {
@@ -238,24 +236,6 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache
 func followsPrimary(st *cache.RegionStatus, order *cache.OrderStatus) bool {
 	isDatabase := coherence.Mode(st.Mode) == coherence.Ordered && len(st.Disks)+len(st.Remotes) == 0
 	return isDatabase && order != nil && !order.IsPrimary
-}
-
-// countDiscardedWrites adds the keys whose writes this node discarded after a partition to the
-// "lost" series. All nodes list the partition, so only the node that lost counts it.
-func (r *recorder) countDiscardedWrites(node string, order *cache.OrderStatus) {
-	if order == nil {
-		return
-	}
-	for _, p := range order.Partitions {
-		if p.Loser != node || p.Ended.Before(r.partition.Ended) {
-			continue
-		}
-		if p.Ended.After(r.partition.Ended) {
-			r.partition = cache.Partition{}
-		}
-		r.rate(seriesKey{metricLost, "discarded after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
-		r.partition = p
-	}
 }
 
 // collisionsText describes the most recent collisions, as in "pop from (queue:*) and lock

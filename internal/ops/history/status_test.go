@@ -248,7 +248,7 @@ func TestLimitsOfClientsAreUnhealthy(t *testing.T) {
 }
 
 func TestCacheThatEvictsIsHealthy(t *testing.T) {
-	runSite(t, testcluster.Options{}, func(s site) {
+	runSite(t, testcluster.Options{Hosts: 3}, func(s site) {
 		s.Client(2).Expect("OK", "CONFIG", "SET", "maxmemory-policy-db0", "allkeys-lru")
 		for _, n := range s.Nodes {
 			n.SetMaxMemory(4 << 20)
@@ -276,18 +276,16 @@ func TestSurvivalHolds(t *testing.T) {
 	for name, x := range map[string]struct {
 		options testcluster.Options
 		claims  []int // the number of tolerated host losses reported before each failure
-		split   bool
 	}{
-		"two":                  {testcluster.Options{}, []int{1, 0}, false},
-		"two without takeover": {testcluster.Options{File: with(1, "TakeoverAfter=never")}, []int{0}, true},
-		"two and a witness":    {testcluster.Options{Hosts: 3, File: with(3, "Witness=true")}, []int{1, 0}, true},
-		"three":                {testcluster.Options{Hosts: 3}, []int{1, 0}, true},
+		"two":               {testcluster.Options{}, []int{0}},
+		"two and a witness": {testcluster.Options{Hosts: 3, File: with(3, "Witness=true")}, []int{1, 0}},
+		"three":             {testcluster.Options{Hosts: 3}, []int{1, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runSite(t, x.options, func(s site) {
 				for _, claim := range x.claims {
 					primary := s.AwaitPrimary()
-					if got := s.status(slices.Max(s.Running())).Survives; got.Hosts != claim || got.Split != x.split || !got.Restart {
+					if got := s.status(slices.Max(s.Running())).Survives; got.Hosts != claim || !got.Split || !got.Restart {
 						s.T.Errorf("%+v, want %d hosts", got, claim)
 					}
 					s.Isolate(primary)

@@ -5,7 +5,6 @@ package inspect
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
@@ -28,12 +27,11 @@ func replications(nodes []cache.Status) (all []Replication) {
 	return all
 }
 
-// printReplications prints the primary, the hosts and the past network partitions. What several
+// printReplications prints the primary and the hosts. What several
 // services report alike is printed once. Replication problems are not printed here, because they
 // appear as faults.
 func printReplications(s *console.Screen, all []Replication) {
 	var primaries []string
-	var partitions []cache.Partition
 	for _, o := range all {
 		if !slices.Contains(primaries, o.Primary) {
 			primaries = append(primaries, o.Primary)
@@ -42,24 +40,6 @@ func printReplications(s *console.Screen, all []Replication) {
 			}
 			s.Printf("%s\n", console.Printable(o.PrimaryText()))
 			printHosts(s, o.Hosts)
-		}
-		// Compare only with the partitions of earlier services, since one service does not list a
-		// partition twice.
-		others := partitions
-		for _, p := range o.Partitions {
-			if !slices.ContainsFunc(others, func(q cache.Partition) bool { return samePartition(p, q) }) {
-				partitions = append(partitions, p)
-			}
-		}
-	}
-	for _, p := range partitions {
-		s.Printf("%s\n", s.Paint(console.Yellow, p.Ended.Local().Format(time.DateTime)+": "+console.Printable(p.Summary())))
-		for _, key := range p.Keys {
-			region, key, _ := strings.Cut(console.Escape(key), " ")
-			s.Printf("    %s %s\n", textfmt.Database(region), key)
-		}
-		if p.Collisions > len(p.Keys) {
-			s.Printf("    and others\n")
 		}
 	}
 }
@@ -80,11 +60,4 @@ func printHosts(s *console.Screen, hosts []cache.HostStatus) {
 		t.Add(s.Nouns.Name(h.Name), role, health.PhaseOf(&h), votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
 	}
 	s.Table("  ", t)
-}
-
-// samePartition reports whether a and b, from two services, describe the same partition. Their
-// times need only overlap, because the services reconnected at different moments.
-func samePartition(a, b cache.Partition) bool {
-	overlap := a.Began.Before(b.Ended) && b.Began.Before(a.Ended)
-	return overlap && a.Collisions == b.Collisions && slices.Equal(a.Keys, b.Keys)
 }

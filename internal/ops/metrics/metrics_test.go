@@ -100,8 +100,6 @@ func TestValues(t *testing.T) {
 		`lateral_persist_missing_nodes{}`:                                                            2,
 		`lateral_order_primary{}`:                                                                    0,
 		`lateral_order_available{}`:                                                                  1,
-		`lateral_order_last_partition_duration_seconds{}`:                                            40,
-		`lateral_order_last_partition_keys{}`:                                                        7,
 		`lateral_exact_voters{region="SessionCache"}`:                                                2,
 		`lateral_exact_voters_missing{region="SessionCache"}`:                                        1,
 		`lateral_exact_lag_entries{region="SessionCache"}`:                                           4,

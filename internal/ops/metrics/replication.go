@@ -6,17 +6,6 @@ import "lateral/internal/base/cache"
 
 type order = cache.OrderStatus
 
-// ofLastPartition returns a metric function that applies value to the most recent network
-// partition. The metric has no series until there has been a partition.
-func ofLastPartition(value func(p *cache.Partition) float64) func(*order) float64 {
-	return func(o *order) float64 {
-		if len(o.Partitions) == 0 {
-			return unknown
-		}
-		return value(&o.Partitions[len(o.Partitions)-1])
-	}
-}
-
 // ofLight makes a counter that only a light host has.
 func ofLight(name, help string, value func(*cache.LightStatus) uint64) family[order] {
 	return family[order]{name: name, help: help, kind: Counter, join: sum, of: func(o *order) float64 {
@@ -59,10 +48,4 @@ var orderFamilies = []family[order]{
 	ofSQLWitness("sql_witness_ready", "1 if the SQL witness would let either host continue without the other now.", func(w *cache.SQLWitnessStatus) bool { return w.Ready }),
 	ofLight("light_local_reads_total", "Reads that this light host answered from its own memory.", func(l *cache.LightStatus) uint64 { return l.LocalReads }),
 	ofLight("light_relayed_reads_total", "Reads that this light host relayed to the primary.", func(l *cache.LightStatus) uint64 { return l.RelayedReads }),
-	gauge("order_last_partition_timestamp_seconds", "When the last split brain ended.", largest,
-		ofLastPartition(func(p *cache.Partition) float64 { return float64(p.Ended.Unix()) })),
-	gauge("order_last_partition_duration_seconds", "Duration of the last split brain.", largest,
-		ofLastPartition(func(p *cache.Partition) float64 { return p.Ended.Sub(p.Began).Seconds() })),
-	gauge("order_last_partition_keys", "Keys that were written on both sides of the last split brain.", largest,
-		ofLastPartition(func(p *cache.Partition) float64 { return float64(p.Collisions) })),
 }

@@ -25,8 +25,7 @@ func full() cache.Status {
 		Travel: cache.Propagation{Times: cache.Histogram{Under: []uint64{1, 3}, Count: 4, Sum: 8 * time.Second}}}
 	java := cache.LinkStatus{To: cache.Party{Addr: "192.0.2.9:1110"}, Direction: "in", Protocol: "jcs-1.3"}
 	st := cache.Status{Version: "1.2.3", Host: "oxgw01", Service: "groupware", Node: "abc", Started: at, Warnings: []string{"w"},
-		Order: &cache.OrderStatus{Primary: "oxgw02/groupware.LTCP", SQLWitness: &cache.SQLWitnessStatus{Used: true}, Light: &cache.LightStatus{LocalReads: 9, RelayedReads: 1},
-			Partitions: []cache.Partition{{Collisions: 1}, {Began: time.Unix(1000, 0), Ended: time.Unix(1040, 0), Collisions: 7}}},
+		Order: &cache.OrderStatus{Primary: "oxgw02/groupware.LTCP", SQLWitness: &cache.SQLWitnessStatus{Used: true}, Light: &cache.LightStatus{LocalReads: 9, RelayedReads: 1}},
 		Endpoints: []cache.EndpointStatus{{Endpoint: "LTCP", Cluster: "default", Group: "224.0.0.1:6780", Members: []cache.Member{{}, {Stale: true}},
 			Links: []cache.LinkStatus{link, java}, Log: cache.LogStatus{First: 3, Next: 11, Bytes: 800, Limit: 64 << 20},
 			Counters: map[string]int64{}, Stable: cache.StableStatus{Known: true, Millis: 4500, Holder: "oxgw02/groupware.LTCP", Linked: true},

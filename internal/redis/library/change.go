@@ -13,7 +13,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// ChangeTimeout bounds a change. It is long enough for a takeover in a cluster of two hosts, and
+// ChangeTimeout bounds a change. It is long enough for the slowest failover, and
 // equals the longest wait of a command on keys.
 const ChangeTimeout = 40 * time.Second
 

@@ -135,7 +135,8 @@ func (c *agingCluster) check(hosts ...int) {
 	}
 }
 
-// lose partitions a host and then kills it, so that its peers see no closed connection. It waits for the failover.
+// lose partitions a host and then kills it, so that its peers see no closed connection. It waits for the
+// failover, or takes over by hand if a single host remains.
 func (c *agingCluster) lose(host int) {
 	for other := 1; other <= 5; other++ {
 		if other != host {
@@ -143,7 +144,12 @@ func (c *agingCluster) lose(host int) {
 		}
 	}
 	c.Kill(host)
-	time.Sleep(takeoverTime)
+	time.Sleep(35 * time.Second)
+	if survivor := c.Running()[0]; len(c.Running()) == 1 {
+		if o := c.Nodes[survivor].Status().Order; o != nil && o.Obstacle != "" {
+			takeOver(c.Cluster, survivor)
+		}
+	}
 }
 
 func (c *agingCluster) restartInTurn() {

@@ -283,10 +283,9 @@ func TestRunningHostReturnsAfterMonths(t *testing.T) {
 	stories := map[string]func(c *agingCluster, away int){
 		"cut off": func(c *agingCluster, away int) {
 			if strings.Contains(c.File(away), "Aging.cacheattributes.Mode=ordered") {
-				time.Sleep(takeoverTime)
-				want := map[int]string{2: "#1", 3: "-LOADING"}[away] // with two hosts, the isolated host accepts writes that are later discarded
-				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, want) {
-					c.T.Errorf("DEL on the isolated host = %s, want %s", got, want)
+				time.Sleep(35 * time.Second)
+				if got := c.Client(away).Words("DEL plain"); !strings.HasPrefix(got, "-LOADING") {
+					c.T.Errorf("DEL on the isolated host = %s, want -LOADING", got)
 				}
 				return
 			}

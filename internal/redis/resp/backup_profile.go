@@ -3,11 +3,9 @@
 package resp
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
-	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/profile"
@@ -31,11 +29,6 @@ func (s *Server) profile() profile.Profile {
 		if isInProfile(name) {
 			p.Settings[name] = inForce.Value
 		}
-	}
-	// The SQL witness belongs to this cluster's hosts, so a backup has neither the witness nor its effect on takeover-after.
-	if witness, isOn := witnessadmin.Stored(s.config.Shared); isOn {
-		name := setting.TakeoverAfter.Name
-		p.Settings[name] = cmp.Or(witness.TakeoverAfter, s.settings.own[name])
 	}
 	for name, u := range s.users.all() {
 		p.Users[name] = u.Rules()

@@ -4,6 +4,7 @@ package resp
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -171,9 +172,14 @@ func (c *client) awaitLoaded(regions keyspace.Regions, source dataSource) bool {
 	}
 	c.server.logLoading(err)
 	c.noteRefusal(c.morePipelined(), ordered)
-	if errors.Is(err, cache.ErrModeChange) {
-		c.out.Error("LOADING " + err.Error())
-	} else {
+	switch why := err.Error(); {
+	case errors.Is(err, cache.ErrModeChange):
+		c.out.Error("LOADING " + why)
+	// Only an operator may be able to end this wait, and the application's log is where that person looks
+	// first. The reply still begins with Redis's text, which clients recognize.
+	case strings.Contains(why, "lateral takeover"):
+		c.out.Error(string(keyspace.ErrLoading) + " (lateral: " + strings.TrimPrefix(why, cache.ErrLoading.Error()+": ") + ")")
+	default:
 		c.fail(keyspace.ErrLoading)
 	}
 	return false

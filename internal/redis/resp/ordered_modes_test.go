@@ -43,10 +43,5 @@ func changeModeInTurn(t *testing.T, persist bool, turns []int) {
 			}
 		}
 		c.AwaitPrimary()
-		for host, n := range c.Nodes {
-			if aside := n.Status().Order.Partitions; len(aside) > 0 {
-				t.Errorf("h%d reports partitions %+v, want none", host, aside)
-			}
-		}
 	})
 }

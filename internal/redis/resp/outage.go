@@ -11,8 +11,9 @@ import (
 
 // An outage is a time in which this host has lost its primary, and cannot serve its databases.
 
-// maxBlockedInOutage is how long a blocking command keeps waiting during an outage. It outlasts a
-// takeover, and leaves the time to notice the outage within the 40 seconds that the guide promises.
+// maxBlockedInOutage is how long a blocking command keeps waiting during an outage. It outlasts the
+// slowest failover, and leaves the time to notice the outage within the 40 seconds that the guide
+// promises.
 const maxBlockedInOutage = 35 * time.Second
 
 // outageWatch remembers this host's outages.

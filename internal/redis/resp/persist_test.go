@@ -353,7 +353,8 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		time.Sleep(300 * time.Millisecond) // The primary still waits for its replica.
 		c.Kill(1)
 		c.Heal()
-		time.Sleep(takeoverTime)
+		time.Sleep(5 * time.Second)
+		takeOver(c, 2)
 		c.AwaitPrimary()
 		c.Boot(1)
 		for host := range c.Nodes {

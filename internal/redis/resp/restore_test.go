@@ -83,7 +83,7 @@ func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 		"stop":            func(c *cluster.Cluster) { c.Stop(1); c.Stop(2); c.Boot(1, 2) },
 		"kill -9 at once": func(c *cluster.Cluster) { c.Kill(1); c.Kill(2); c.Boot(1, 2) },
 		"power failure":   func(c *cluster.Cluster) { time.Sleep(time.Second); c.PowerFail(1, 2); c.Boot(1, 2) },
-		"lost primary":    func(c *cluster.Cluster) { c.Kill(1); time.Sleep(takeoverTime) },
+		"lost primary":    func(c *cluster.Cluster) { c.Kill(1); c.AwaitPrimary() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

@@ -84,8 +84,7 @@ func (s *Server) followSettings(change shared.Change) {
 			continue
 		}
 		own, hasFlag := s.config.Directives[name]
-		keepsOwn := name == setting.TakeoverAfter.Name && setting.IsLongerWait(own.Value, e.Value)
-		if hasFlag && !e.Unset && own.Value != e.Value && !keepsOwn && !s.isFixedByWitness(name) {
+		if hasFlag && !e.Unset && own.Value != e.Value {
 			s.log.Warn("the cluster's value overrides this host's value; lateral config unset removes it", "setting", name, "value", e.Value, "own", own.Where)
 		}
 		if e.Unset {
@@ -146,8 +145,6 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	switch {
 	case name == witnessadmin.Name:
 		err = errWitnessNeedsTool
-	case s.isFixedByWitness(name):
-		err = errFixedByWitness
 	case a.row == nil && !reported:
 		return a, wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, s.equivalentOf(name)))
 	case s.reloadsTLS(a.row, text):

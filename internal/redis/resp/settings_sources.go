@@ -45,8 +45,6 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 			continue
 		case s.config.Shared.IsProposed(shared.ConfigPrefix + name), row == setting.RequirePass && s.config.Shared.IsProposed(passwordSetting):
 			where = shared.ProposedSource
-		case s.isFixedByWitness(name):
-			where = witnessadmin.Name
 		case ofCluster:
 			where = shared.Source
 		case row != nil && row.Scope == setting.Host && value != s.settings.own[name]:
@@ -193,8 +191,6 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 	switch row := setting.Lookup(name); {
 	case row == setting.RequirePass:
 		return []string{passwordSetting}, nil
-	case s.isFixedByWitness(name):
-		return nil, wire.Error("ERR " + errFixedByWitness.Error())
 	case name == "users":
 		for user := range s.config.Shared.All(userPrefix) {
 			names = append(names, userPrefix+user)

@@ -10,26 +10,13 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
-	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 )
 
 // The setting sql-witness is not a row of package setting. Its value contains a password, and makes the hosts connect to
 // another server and read certificate files. So it has no flag, and Redis clients can neither read nor change it.
 
-var (
-	errWitnessNeedsTool = errors.New("only lateral config set sql-witness can change it, on a host of the cluster")
-	errFixedByWitness   = errors.New("takeover-after stays at never while the cluster has a SQL witness; lateral config set sql-witness off removes the witness")
-)
-
-// isFixedByWitness reports whether the SQL witness determines the named setting.
-func (s *Server) isFixedByWitness(name string) bool {
-	if name != setting.TakeoverAfter.Name {
-		return false
-	}
-	_, isOn := witnessadmin.Stored(s.config.Shared)
-	return isOn
-}
+var errWitnessNeedsTool = errors.New("only lateral config set sql-witness can change it, on a host of the cluster")
 
 // witnessSetting returns the value of sql-witness without the password.
 func (s *Server) witnessSetting() cache.Setting {

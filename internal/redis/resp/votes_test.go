@@ -105,23 +105,17 @@ func TestLastOfThree(t *testing.T) {
 }
 
 func TestStartingHostWaitsForItsPartner(t *testing.T) {
-	for line, waits := range map[string]bool{"": true, "TakeoverAfter=30s": false} {
-		cluster.Run(t, withSettings(2, map[int]string{2: line}), func(c *cluster.Cluster) {
-			c.Kill(2)
-			c.Client(1).Expect("#1", "INCR", "orders")
-			c.Stop(1)
-			c.Start(2)
-			time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
-			if waits {
-				expectObstacle(c, 2, cache.ObstacleNoMajority, "waiting for h1")
-			} else {
-				c.Client(2).Expect("nil", "GET", "orders")
-			}
-			c.Boot(1)
-			time.Sleep(5 * time.Second)
-			c.Client(2).Expect("1", "GET", "orders")
-		})
-	}
+	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+		c.Kill(2)
+		c.Client(1).Expect("#1", "INCR", "orders")
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
+		expectObstacle(c, 2, cache.ObstacleNoMajority, "waiting for h1")
+		c.Boot(1)
+		time.Sleep(5 * time.Second)
+		c.Client(2).Expect("1", "GET", "orders")
+	})
 }
 
 func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
@@ -227,7 +221,7 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 		secrets[1] = secret.New()
 		c.Heal()
 		c.Start(1)
-		time.Sleep(lab.Count(2*takeoverTime, 5*time.Minute)) // kept short, because each virtual second costs several handshakes
+		time.Sleep(lab.Count(70*time.Second, 5*time.Minute)) // kept short, because each virtual second costs several handshakes
 		expectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
 		crash(c, 1)
 		c.Client(2).Expect("#2", "INCR", "orders")

@@ -24,7 +24,7 @@ const (
 	WithTLSFailover                 // hosts of WithFailover that have a TLS port
 
 	InForce            // all hosts that run a Redis server
-	InForceUnlessLight // hosts of InForce except light hosts, which evict by themselves and never take over
+	InForceUnlessLight // hosts of InForce except light hosts, which evict by themselves
 	AsAccess           // hosts of InForce, but only as a part of the checksum in Access
 	AsAuthorities      // hosts of WithTLSFailover that verify clients, as a checksum of the authorities in use
 )

@@ -46,9 +46,8 @@ func (s *Setting) includes(inForce, own string) bool {
 }
 
 // isBoilerplate reports whether a setting comes from a configuration file and only repeats the
-// default, as most lines of Redis's example file do. A line with TakeoverAfter always counts, because
-// it keeps the cluster's value from shortening the host's wait.
+// default, as most lines of Redis's example file do.
 func (s *Setting) isBoilerplate(own cache.Setting) bool {
 	isFlag := strings.HasPrefix(own.Where, "--") || strings.HasPrefix(own.Where, "LATERAL_")
-	return !isFlag && s != TakeoverAfter && own.Value == s.initial.Text
+	return !isFlag && own.Value == s.initial.Text
 }

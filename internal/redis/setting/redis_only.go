@@ -61,7 +61,7 @@ var RedisOnlySettings = indexRedisOnly(
 	fixed(noReplicas, `masterauth= masteruser= replicaof= replica-announce-ip= replica-announce-port=0 replica-announced=yes
 		replica-ignore-disk-write-errors=no replica-ignore-maxmemory=yes replica-read-only=yes propagation-error-behavior=ignore`),
 	fixed("a host never serves stale data", `replica-serve-stale-data=no cluster-allow-reads-when-down=no`),
-	fixed("any in-sync replica may become the primary; see takeover-after and lateral failover",
+	fixed("any in-sync replica may become the primary; see down-after and lateral failover",
 		`replica-priority=100 cluster-node-timeout=15000 cluster-replica-no-failover=no cluster-replica-validity-factor=10`),
 	fixed(noClusterBus, `cluster-allow-pubsubshard-when-down=yes cluster-announce-bus-port=0 cluster-announce-human-nodename=
 		cluster-config-file=nodes.conf cluster-port=0`),

@@ -57,8 +57,6 @@ var (
 		Help: "0 turns min-replicas-to-write off. All other values are equivalent."})
 	LastCopyDelay = add(Setting{Name: "last-copy-max-delay", Type: integer(0, 1000), Default: "1000", Scope: Cluster,
 		Help: "Milliseconds by which the last in-sync replica may delay writes."})
-	TakeoverAfter = add(Setting{Name: "takeover-after", Type: waitOrNever, Default: "30s", Scope: Cluster, Hosts: agreement.Longest, When: InForceUnlessLight,
-		Help: "In a cluster of two hosts, how long the replica waits for an unresponsive primary before it takes over, or never. If a host's own value is longer, that host uses its own value."})
 	DownAfter = add(Setting{Name: "down-after", Type: silence, Default: "500ms", Scope: Cluster,
 		Help: "How long a host may be silent before the others continue without it. Raise it for noisy machines or distant zones."})
 	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,

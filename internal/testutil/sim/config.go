@@ -89,9 +89,6 @@ func (c *cluster) config(n int) (*ccf.Config, error) {
 		return invitedConfig(defaultInviters(n > 1), keys)
 	case c.p.isSurvival():
 		keys["jcs.default.cacheattributes.PersistWait"] = shortPersistWait.String()
-		if c.p.Set.Takeover != "" {
-			keys[invitation.Endpoint+"TakeoverAfter"] = c.p.Set.Takeover
-		}
 		return invitedConfig(c.hosts[n].invitedBy, keys)
 	}
 	return c.p.listedConfig(n, func(host int) bool { return c.at(host) != nil })
@@ -103,9 +100,6 @@ func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error
 	base, err := baseConfig()
 	if p.onDisk(n) {
 		base, err = diskConfig()
-	}
-	if p.Set.Takeover != "" {
-		base, err = ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(ccfText + invitation.Endpoint + "TakeoverAfter=" + p.Set.Takeover)})
 	}
 	if err != nil {
 		return nil, err

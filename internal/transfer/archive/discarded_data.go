@@ -19,7 +19,7 @@ import (
 )
 
 // This file lists the restore points that the node creates when it discards data: data directories
-// that it has moved away, and the writes lost in a split brain. They never expire.
+// that it has moved away, and the keys that a full sync has replaced. They never expire.
 
 // When a host joins a cluster, its old data directory is renamed by appending JoinSuffix and the
 // time in JoinTimeLayout.
@@ -28,8 +28,8 @@ const (
 	JoinTimeLayout = "20060102T150405.000Z"
 )
 
-// partitionFile matches the file of writes that were discarded after a split brain. It deliberately
-// excludes the files of regions that are not Redis databases.
+// partitionFile matches the file of keys that a host saved before a full sync, because the cluster had
+// continued without them. It deliberately excludes the files of regions that are not Redis databases.
 var partitionFile = regexp.MustCompile(`^partition-[0-9a-f]+\.rdb$`)
 
 func (a *Archive) asidePoints() (points []Point) {

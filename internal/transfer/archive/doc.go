@@ -9,7 +9,7 @@
 //	                                    or that a lower limit or lateral rm dropped (dropped.go)
 //	SERVICE.dump/dump.rdb               the file written by SAVE
 //	SERVICE.data/flushed/               the data before each flush (package flushed)
-//	SERVICE.data/partition-ID.rdb       the writes discarded after a split brain
+//	SERVICE.data/partition-ID.rdb       writes that the cluster continued without
 //	SERVICE.data/REASON-TIME/           data files that were moved away at startup
 //	SERVICE.data.before-join-TIME/      the data from before the host joined a cluster
 //

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
 	"lateral/internal/transfer/rdb"
 )
@@ -38,7 +39,7 @@ func ReadFile(file io.Reader) (Profile, error) {
 		if size > maxFileBytes {
 			return fmt.Errorf("the file has more than %d MiB of settings and users", maxFileBytes>>20)
 		}
-		if name, isSetting := strings.CutPrefix(field, settingPrefix); isSetting {
+		if name, isSetting := strings.CutPrefix(field, settingPrefix); isSetting && name != shared.RetiredSetting {
 			p.Settings[name] = value
 		}
 		if name, isUser := strings.CutPrefix(field, userPrefix); isUser {

@@ -34,6 +34,13 @@ func TestFileKeepsAnyBytes(t *testing.T) {
 	}
 }
 
+func TestRetiredSettingIsDroppedFromABackup(t *testing.T) {
+	got, err := ReadFile(bytes.NewReader(fileOf(Profile{Settings: map[string]string{"takeover-after": "30s", "timeout": "30"}})))
+	if want := map[string]string{"timeout": "30"}; err != nil || !reflect.DeepEqual(got.Settings, want) {
+		t.Errorf("settings = %v, %v; want %v", got.Settings, err, want)
+	}
+}
+
 func TestBadFilesAreRefused(t *testing.T) {
 	large := Profile{Settings: map[string]string{"timeout": strings.Repeat("1", maxFileBytes)}}
 	for cause, file := range map[string][]byte{"is truncated": fileOf(example)[:40], "more than 16 MiB": fileOf(large)} {

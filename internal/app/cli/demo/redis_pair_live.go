@@ -68,8 +68,8 @@ func (p *redisPair) handleInput(line string) error {
 	case line == "c":
 		p.Cable.Pull()
 		p.say("The cable is out. %s continues within 3 s: redis-cli -p %d INCR visits\n", p.name(primary), p.ports[primary])
-		p.say("%s waits for 30 s. After that both accept writes, and one host's writes are discarded later;\n", p.name(other))
-		p.say("a witness or a third host prevents that. Press Enter to plug the cable in.\n")
+		p.say("%s waits, because it cannot tell a pulled cable from a dead machine. In production, a witness\n", p.name(other))
+		p.say("on a third machine decides which host continues. Press Enter to plug the cable in.\n")
 	default:
 		p.say(menu)
 	}
