@@ -43,7 +43,8 @@ prompt. Without --force, it refuses to replace keys with an empty cluster.
 
 The hosts that start a cluster keep their settings and users. A host that joins later
 uses the cluster's settings and users, but keeps its own password until the cluster
-has a password.
+has a password. It also adopts the flags that must be equal on all hosts, such as
+sentinel-port, and the command lists the other flags that differ.
 
 If the cluster then has two hosts and no witness, the command offers at a prompt to
 make your SQL server the witness.

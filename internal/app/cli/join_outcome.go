@@ -35,6 +35,10 @@ func (c *joinCmd) awaitPeers(ctx context.Context, s *console.Streams, m *localMe
 	if st.Order != nil && st.Order.Brought != nil && !m.change.isEmpty() {
 		printSettingsOutcome(s, st.Order.Brought)
 	}
+	// A repeated join leaves the flags alone, because the operator may be changing them one host at a time.
+	if m.path != "" && !m.change.isEmpty() && len(peersOf(st)) > 0 && st.Order != nil && !isEntering(st) {
+		st = m.alignSettings(ctx, s, st)
+	}
 	switch {
 	case len(peersOf(st)) > 0 && isUnfounded(st):
 		s.Out.Printf("%s is connected to %s, but does not serve clients yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))

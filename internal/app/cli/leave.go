@@ -205,7 +205,7 @@ func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *local
 	if err := writeConfig(m.path, m.sources[0].Data); err != nil {
 		return err
 	}
-	private := []string{m.secretPath(), invitation.GrantFile(m.path)}
+	private := []string{m.secretPath(), invitation.GrantFile(m.path), m.joinedPath()}
 	if r := rotationOf(&m.status); r != nil && r.File != "" {
 		private = append(private, r.File)
 	}

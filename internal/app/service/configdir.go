@@ -62,6 +62,23 @@ func (o *Options) findRedisFile() {
 	}
 }
 
+// JoinedFile is the name of the file, next to the cache.ccf, in which lateral join records the settings that the
+// host has adopted from its cluster. It has the syntax of a redis.conf, and every other source overrides it.
+const JoinedFile = "joined.conf"
+
+// joinedFiles returns the path of the host's JoinedFile, if it has one.
+func (o *Options) joinedFiles() []string {
+	files, _ := o.files() // Resolve reports the error
+	if len(files) == 0 {
+		return nil
+	}
+	path := filepath.Join(filepath.Dir(files[0]), JoinedFile)
+	if !exists(path) {
+		return nil
+	}
+	return []string{path}
+}
+
 // keepsStateDir reports whether to ignore the dir directive of a redis.conf that was found
 // automatically, because it would move the service away from its existing data.
 func (o *Options) keepsStateDir() bool {

@@ -55,6 +55,7 @@ type redisFlags struct {
 	respAddresses  []address           // parsed from Resp; empty if Resp has the default address
 	httpAddresses  []address           // parsed from HTTP
 	searched       []string            // the directories that were searched for a redis.conf
+	joined         []string            // see joinedFiles
 	foundRedisFile bool                // the redis.conf was found automatically, rather than named by the user
 	redisData      string              // the Redis data file that this start loads, or ""
 	activated      []net.Addr          // addresses of the sockets passed by systemd
@@ -77,7 +78,8 @@ func (o *Options) applyRedisFlags() error {
 	if err != nil {
 		return err
 	}
-	o.redis, err = redisconf.Load(o.RedisFiles, lines, o.RedisTexts)
+	o.joined = o.joinedFiles()
+	o.redis, err = redisconf.Load(slices.Concat(o.joined, o.RedisFiles), lines, o.RedisTexts)
 	if err != nil {
 		return err
 	}

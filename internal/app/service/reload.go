@@ -63,8 +63,8 @@ func (v *service) reload() {
 	}
 	now := plan.Config
 	// Joining a cluster is the one change for which the service restarts by itself.
-	if v.joinsCluster(now) {
-		why := v.whyNoRestart(plan)
+	if adopts := len(options.joined) > len(v.options.joined); adopts || v.joinsCluster(now) {
+		why := v.whyNoRestart(plan, adopts)
 		v.restarts = why == ""
 		if v.restarts {
 			v.log.Info("reload: the files define a cluster; restarting to join it", "files", plan.Files)
@@ -115,8 +115,8 @@ func isAuthenticated(c *ccf.Config) bool {
 }
 
 // whyNoRestart returns the reason why the service must not restart within this process, or "" if it
-// may.
-func (v *service) whyNoRestart(next *Plan) string {
+// may. adopts is true if the restart applies the settings of a cluster that the host has just joined.
+func (v *service) whyNoRestart(next *Plan, adopts bool) string {
 	st := v.node.Status()
 	inMemory := func(r cache.RegionStatus) bool {
 		before, _ := v.config.Region(r.Region)
@@ -127,6 +127,7 @@ func (v *service) whyNoRestart(next *Plan) string {
 	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
 		return "it is managed by systemd: use systemctl restart"
 	case isResetting(&st): // a reset discards the data anyway
+	case adopts: // the host returns to the same peers, which have all its keys
 	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
 		return "it would be disconnected from its current peers"
 	case slices.ContainsFunc(st.Regions, inMemory):

@@ -4,6 +4,7 @@ package setting
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -46,11 +47,21 @@ func RuleOf(name string) agreement.Rule {
 // Compared returns the settings of a host's profile, which the other hosts compare with their own. given
 // holds the host's flags and configuration lines. takesClients is false for a light host or a witness, to
 // which no client fails over.
+//
+// A host that takes clients also lists the other settings that it was given, without a rule. A joining host
+// compares those with its own; see CompareAtJoin.
 func Compared(given map[string]cache.Setting, takesClients bool) (list []cache.ComparedSetting) {
 	host := hostSettings(given)
 	for _, s := range table {
 		if s.Hosts != agreement.Free && host.hasInProfile(s.When, takesClients) {
 			list = append(list, cache.ComparedSetting{Name: s.Name, Rule: string(s.Hosts), Setting: host.comparedValue(s)})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		s := Lookup(name)
+		isListed := slices.ContainsFunc(list, func(c cache.ComparedSetting) bool { return c.Name == name })
+		if takesClients && s != nil && s != RequirePass && !s.Published && !isListed && given[name].Where != "default" {
+			list = append(list, cache.ComparedSetting{Name: name, Setting: given[name]})
 		}
 	}
 	return list
