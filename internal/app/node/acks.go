@@ -111,6 +111,19 @@ func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
 	return have
 }
 
+func (m *memoryEngine) AckingPeers() (n int) {
+	if m.cached.Digest == nil {
+		return 0
+	}
+	if m.replicator != nil {
+		return m.replicator.Replicas()
+	}
+	for _, e := range m.endpoints {
+		n = max(n, e.mesh.Supervisor().AckingPeers(m.Region.Name()))
+	}
+	return n
+}
+
 func (m *memoryEngine) Tell() {
 	for _, e := range m.endpoints {
 		e.mesh.Tell()

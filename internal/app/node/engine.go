@@ -119,6 +119,8 @@ type writer interface {
 	// Acked waits until the given number of peers hold this node's writes, or until ctx ends. It
 	// returns how many peers hold them.
 	Acked(ctx context.Context, want int) int
+	// AckingPeers returns the number of peers that Acked can count at present.
+	AckingPeers() int
 	// Tell sends peers the writes that were buffered because cache.Command.More was set.
 	Tell()
 }

@@ -208,3 +208,6 @@ func (s *Store) AwaitSince(ctx context.Context, began int64) error { return s.b.
 // until ctx is done. Only peers that hold the region's values count. It returns the number of peers
 // that have acknowledged the writes.
 func (s *Store) Acked(ctx context.Context, want int) int { return s.b.Acked(ctx, want) }
+
+// AckingPeers returns the number of peers that [Store.Acked] can count at present.
+func (s *Store) AckingPeers() int { return s.b.AckingPeers() }

@@ -258,6 +258,13 @@ func (s *Supervisor) Acked(ctx context.Context, region string, change uint64, wa
 	}
 }
 
+// AckingPeers returns the number of linked peers whose acknowledgements count for the region.
+func (s *Supervisor) AckingPeers(region string) int {
+	w := s.newAckWaiter(Write{Region: region, Want: 1})
+	tally := w.count()
+	return tally.have + len(tally.late)
+}
+
 // Barrier waits until every linked peer has applied and acknowledged everything written on this
 // node before the call. It returns an error if ctx is done first. For changes that were dropped
 // from the log before a peer read them, it waits for the sync that delivers their values. It does

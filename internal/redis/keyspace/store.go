@@ -72,6 +72,8 @@ type Store interface {
 	// Acked waits until all earlier writes are acknowledged by want peers, or ctx ends, and
 	// returns how many have acknowledged them.
 	Acked(ctx context.Context, want int) int
+	// AckingPeers returns the number of peers that Acked can count at present.
+	AckingPeers() int
 }
 
 // A Memory gives commands direct access to a region's memory, bypassing the Store. The Store's

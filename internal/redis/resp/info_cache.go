@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,7 +27,7 @@ type infoSnapshot struct {
 func takeInfoSnapshot(s *Server) *infoSnapshot {
 	taken := &infoSnapshot{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
 	st := s.nodeStatus()
-	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
+	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, s.space.Database(0).Base.AckingPeers()
 	taken.changes, taken.clients = countChanges(st), s.takeClientCensus()
 	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
 	taken.sizes = measureManyDatabases(s)
@@ -40,22 +39,6 @@ func viewOf(s *Server) uint64 {
 		return o.View().Number
 	}
 	return 0
-}
-
-func countReplicas(s *Server, st *cache.Status) int {
-	// Light hosts are connected too, but are not replicas, so counting links would be wrong.
-	if st.Order != nil && len(st.Order.LightHosts) > 0 {
-		return s.config.Replicator.Replicas()
-	}
-	region, peers := s.space.Database(0).Base.Name(), map[string]bool{}
-	for _, e := range st.Endpoints {
-		for _, l := range e.Links {
-			if l.Protocol == "mesh" && slices.Contains(l.Regions, region) {
-				peers[l.PeerID] = true
-			}
-		}
-	}
-	return len(peers)
 }
 
 // meanTTL estimates the mean remaining TTL, in milliseconds, of a database's expiring keys.

@@ -261,9 +261,11 @@ func (x *Region) Changes(key string) (changed <-chan struct{}, stop func(), err 
 	return changed, stop, nil
 }
 
-// Acked returns, without waiting, the minimum number of other members that hold every acknowledged
-// write.
-func (x *Region) Acked(context.Context, int) int {
+// Acked returns AckingPeers without waiting, because a write is complete only when they have it.
+func (x *Region) Acked(context.Context, int) int { return x.AckingPeers() }
+
+// AckingPeers returns the minimum number of other members that hold every acknowledged write.
+func (x *Region) AckingPeers() int {
 	voters, copies := 0, 0
 	for _, member := range x.Group.Status().Members {
 		if member.Role != "leader" && member.Role != "voter" {
