@@ -64,9 +64,10 @@ type checkCmd struct {
 func (*checkCmd) Help() string {
 	return `Checks the flags, variables and files that a service would start with, and whether
 this machine has the directories and the memory that they ask for. It also finds
-conflicts between the services of a host, such as two services on one port. For a
-packaged service, it reads /etc/lateral/flags, and checks the permissions of the
-user lateral. Exit status: 0 no problems, 1 warnings, 2 errors.
+conflicts between the services of a host. Without arguments, it checks that no
+other program uses their ports. For a packaged service, it reads /etc/lateral/flags,
+and checks the permissions of the user lateral.
+Exit status: 0 no problems, 1 warnings, 2 errors.
 
 Examples:
 
@@ -96,7 +97,11 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	l := lintServices(list)
+	lint := lintStart
+	if len(c.Paths)+len(c.Service) > 0 { // Named files may be meant for another host, or belong to a Redis that still runs.
+		lint = lintServices
+	}
+	l := lint(list)
 	switch err := s.Out.Result(c.JSON, l, func() { printLint(s.Out, l) }); {
 	case err != nil:
 		return err
@@ -106,6 +111,17 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 		return console.Exit(1)
 	}
 	return nil
+}
+
+// lintStart checks everything that would keep the services from starting on this host now: their
+// settings, and their ports. lateral config check and the commands that start a service share it.
+func lintStart(list []preflight.Service) lintReport {
+	l := lintServices(list)
+	for _, s := range list {
+		taken := s.TakenPorts()
+		l.Findings, l.Errors = append(l.Findings, taken...), l.Errors+len(taken)
+	}
+	return l
 }
 
 // lintServices checks each service by itself and against the other services, and counts the

@@ -9,17 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
 	"os"
 	"slices"
-	"strings"
 
-	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/ops/sysinfo"
 )
 
 // invite, join and start share one procedure. The command writes the files that it wants, and apply
@@ -194,57 +189,10 @@ func (m *localMember) checkStart() error {
 	if !known {
 		return nil
 	}
-	for _, f := range lintServices([]preflight.Service{server}).Findings {
+	for _, f := range lintStart([]preflight.Service{server}).Findings {
 		if f.Severity == ccf.Error {
 			return &console.Problem{Saw: f.File + ": " + f.Saw, Why: "the server would not start; nothing was changed", Do: f.Do}
 		}
 	}
-	for _, a := range ccffiles.LinkingEndpoints(server.Config) {
-		if l := a.Lateral; !listensOn(&m.status, l.TcpListenerPort) && m.isPortTaken(l.TcpListenerHost, l.TcpListenerPort) {
-			return portTakenProblem(l.TcpListenerPort, "stop that program, or choose another port with --mesh-port")
-		}
-	}
-	// Check the client ports only for the unmodified packaged unit. A process that restarts in
-	// place keeps its flags, and a unit that the operator has modified may use other flags.
-	if server.Account == nil {
-		return nil
-	}
-	for _, l := range server.Listeners {
-		switch {
-		case !m.isPortTaken(l.Host, l.Port):
-		case l.API == preflight.Redis:
-			return portTakenProblem(l.Port, fmt.Sprintf("stop and disable that program, or run Lateral on another port:\n"+
-				"    echo LATERAL_PORT=%d | sudo tee -a %s\nlateral import --help says how to copy the data of a Redis server", l.Port+1, server.FlagsFile))
-		default:
-			return portTakenProblem(l.Port, "stop that program, or choose another port in "+server.FlagsFile)
-		}
-	}
 	return nil
-}
-
-func portTakenProblem(port int, do string) error {
-	return &console.Problem{Saw: fmt.Sprint("another program is using port ", port), Why: "the server would not start; nothing was changed", Do: do}
-}
-
-func listensOn(st *cache.Status, port int) bool {
-	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return strings.HasSuffix(e.Listen, fmt.Sprint(":", port)) })
-}
-
-// isPortTaken reports whether a program other than the server listens on a port. A socket that
-// systemd holds for the server does not count.
-func (m *localMember) isPortTaken(address string, port int) bool {
-	ip, _ := netip.ParseAddr(address) // the zero value stands for any address
-	owners, err := sysinfo.OwnersOf("tcp", ip, uint16(port))
-	isOwn := func(p sysinfo.Process) bool {
-		return p.PID == m.status.PID || (m.underSystemd() && (p.PID == 1 || isOfPackagedUnit(p.PID)))
-	}
-	// A socket whose process cannot be inspected counts as another program's. That does not apply
-	// under systemd, where even root may be unable to inspect the unit's own process.
-	hidden := errors.Is(err, sysinfo.ErrHidden) && !m.underSystemd()
-	return (len(owners) > 0 || hidden) && !slices.ContainsFunc(owners, isOwn)
-}
-
-func isOfPackagedUnit(pid int) bool {
-	groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-	return bytes.Contains(groups, []byte("/"+packagedUnit+"\n"))
 }

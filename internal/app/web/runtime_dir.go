@@ -57,7 +57,7 @@ func userDir(xdg, usual, temporary string) string {
 	default:
 		return filepath.Join(xdg, "lateral")
 	}
-	if !hasSockets(own) && hasSockets(other) && checkRuntimeDir(other) == nil {
+	if !hasSockets(own) && hasSockets(other) && CheckRuntimeDir(other) == nil {
 		return other
 	}
 	return own
@@ -72,12 +72,12 @@ func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("runtime directory: %w", err)
 	}
-	return checkRuntimeDir(dir)
+	return CheckRuntimeDir(dir)
 }
 
-// checkRuntimeDir returns an error if other users could replace a service's socket in dir. A
+// CheckRuntimeDir returns an error if other users could replace a service's socket in dir. A
 // directory that does not exist yet is accepted.
-func checkRuntimeDir(dir string) error {
+func CheckRuntimeDir(dir string) error {
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -35,6 +35,9 @@ const tmpSocketPattern = "/.1234567890/s"
 // ErrRunning is wrapped when a second service with the same name is refused.
 var ErrRunning = errors.New("a service of this name is running")
 
+// SocketPath returns the path of a service's socket in the runtime directory dir.
+func SocketPath(dir, service string) string { return filepath.Join(dir, service+socketSuffix) }
+
 // Listen opens a service's Unix socket in the runtime directory dir, which it creates if necessary.
 // Only this user can connect to the socket. If a service with that name is already running, the
 // error is a *Failure that wraps ErrRunning and includes the service's PID.
@@ -42,7 +45,7 @@ func Listen(dir, service string) (net.Listener, error) {
 	if err := servicename.Check(service); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(dir, service+socketSuffix)
+	path := SocketPath(dir, service)
 	if n := max(len(path), len(dir)+len(tmpSocketPattern)); n > maxSocket {
 		return nil, fmt.Errorf("socket %s: its path is %d bytes too long for a socket", path, n-maxSocket)
 	}
@@ -68,6 +71,9 @@ func Listen(dir, service string) (net.Listener, error) {
 // ListenView opens the socket for a service's read-only dashboard. The service's main socket (see
 // Listen) must already be open. Only this user can connect to either socket.
 func ListenView(dir, service string) (net.Listener, error) {
+	if err := CheckRuntimeDir(dir); err != nil {
+		return nil, err
+	}
 	return bind(filepath.Join(dir, service+viewSuffix))
 }
 
@@ -88,7 +94,7 @@ func Discover(dir string) ([]*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
 	}
-	if err := checkRuntimeDir(dir); err != nil {
+	if err := CheckRuntimeDir(dir); err != nil {
 		return nil, err
 	}
 	slices.Sort(paths)

@@ -16,7 +16,9 @@ import (
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/app/web"
 	"lateral/internal/base/ccf"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A launchSpec holds everything that determines how lateral run starts.
@@ -114,6 +116,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 		return err
 	}
 	v.Listeners = s.listenersOf(o)
+	v.runningPID, _ = sysinfo.ProbeUnixSocket(web.SocketPath(web.RuntimeDir(o.RuntimeDir), v.Name))
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
 			Why: "this host would put the keys in a different region than hosts with the correct name", Do: "correct the name, or declare the region"})

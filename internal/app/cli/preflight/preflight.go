@@ -59,6 +59,8 @@ type Service struct {
 	Disks   []ccf.Finding // the directories of disk tiers
 	// Resources reports settings that ask for something that this machine lacks.
 	Resources []ccf.Finding
+
+	runningPID int // the process that runs the service at present, or 0
 }
 
 // Findings returns all findings that are not part of Config.
