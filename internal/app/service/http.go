@@ -14,6 +14,7 @@ import (
 	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/health"
 )
 
@@ -95,6 +96,11 @@ func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *act
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return f.Serve(ctx, lns.all, v.log) })
 	g.Go(func() error { return f.ServeView(ctx, lns.view, v.log) })
+	o := v.options
+	standbyAll := netconn.Standby(lns.all.Addr().String(), func() (net.Listener, error) { return web.Listen(o.RuntimeDir, o.Service) })
+	standbyView := netconn.Standby(lns.view.Addr().String(), func() (net.Listener, error) { return web.ListenView(o.RuntimeDir, o.Service) })
+	g.Go(func() error { return f.Serve(ctx, standbyAll, v.log) })
+	g.Go(func() error { return f.ServeView(ctx, standbyView, v.log) })
 	if ln := v.metricsPort; ln != nil {
 		v.log.Info("serving metrics and probes", "addr", ln.Addr().String())
 		g.Go(func() error { return f.ServeMetrics(ctx, ln, v.log) })

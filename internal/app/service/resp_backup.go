@@ -6,6 +6,8 @@ import (
 	"net"
 	"path/filepath"
 
+	"lateral/internal/app/web"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/resp"
 )
@@ -23,7 +25,14 @@ func (v *service) listenForCommands() []net.Listener {
 		v.log.Warn("lateral backup and lateral import cannot reach this service", "error", err)
 		return nil
 	}
-	return []net.Listener{resp.Trusted(ln)}
+	standby := netconn.Standby(path, func() (net.Listener, error) {
+		// Another user may have created the directory since it was deleted.
+		if err := web.CheckRuntimeDir(filepath.Dir(path)); err != nil {
+			return nil, err
+		}
+		return resp.Listen(path)
+	})
+	return []net.Listener{resp.Trusted(ln), resp.Trusted(standby)}
 }
 
 // saveDir returns the directory for dump.rdb, or "" if there is none. Each service has its own,
