@@ -197,7 +197,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member"
-          description: "Tombstones are kept until the member is back or removed (lateral forget). lateral stats shows which member it is."
+          description: "Tombstones are kept until the member is back or removed. lateral forget lists the missing members, and removes one."
 
       - alert: LateralHostBehind
         expr: lateral_health_problems{code="host-behind"} > 0

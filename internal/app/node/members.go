@@ -161,6 +161,7 @@ func (e *endpoint) StoredNames() (names []string) {
 }
 
 func (e *endpoint) ForgetStored(name string)                     { e.Repairer.ForgetStored(name) }
+func (e *endpoint) KeepStored(hosts []string)                    { e.Repairer.KeepStored(hosts) }
 func (e *endpoint) ForgetEverywhere(name string)                 { e.n.forgetMember(name) }
 func (e *endpoint) Knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
 

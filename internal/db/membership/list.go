@@ -48,6 +48,8 @@ type Owner interface {
 	// of them.
 	StoredNames() []string
 	ForgetStored(name string)
+	// KeepStored removes all members without a link from the stored members, except the named hosts.
+	KeepStored(hosts []string)
 	// ForgetHost makes the mesh stop waiting for a host, unless that host may still serve cache
 	// regions. ForgetEverywhere does so unconditionally.
 	ForgetHost(name string)
@@ -94,6 +96,7 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 			hl.Owner.ForgetStored(name)
 			hl.forgetUnlisted(name)
 		}
+		hl.forgetStoredOutsiders()
 		// Forget the old processes of restarted hosts. The mesh detects a restart on its own only
 		// if the address stays the same, and a container's address changes.
 		for _, id := range hl.Replicator.Views.ReplacedMembers() {
@@ -107,6 +110,20 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 	for _, name := range hl.departed(lastListed) {
 		hl.Owner.ForgetStored(name)
 	}
+}
+
+// forgetStoredOutsiders removes the hosts that are not listed from the stored members. A removed host
+// is stored again whenever it links, and a host may also have been removed while this node was down.
+// After each start, this node would keep tombstones for that host's files.
+func (hl *List) forgetStoredOutsiders() {
+	if !hl.Owner.ListsAllMembers() || len(hl.Replicator.View().Removed) == 0 {
+		return
+	}
+	var names []string
+	for _, h := range hl.All() {
+		names = append(names, h.Name)
+	}
+	hl.Owner.KeepStored(names)
 }
 
 // departed returns the hosts that were listed recently but no longer are. lastListed maps each host

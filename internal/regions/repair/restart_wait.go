@@ -260,6 +260,17 @@ func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
 	return names
 }
 
+// KeepStored forgets all unlinked members except the named ones. It also keeps this node's twins (see
+// TwinName), because their names do not say which host they are.
+func (rp *Repairer) KeepStored(names []string) {
+	for _, member := range rp.Members() {
+		isTwin := strings.HasPrefix(member.Name, rp.c.Host+"@")
+		if member.Until != 0 && !isTwin && !slices.Contains(names, member.Name) {
+			rp.ForgetStored(member.Name)
+		}
+	}
+}
+
 // lacksMembers reports whether any member is awaited or missing, and so may have newer data in its
 // files.
 func (u *restartWait) lacksMembers() bool {
