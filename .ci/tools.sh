@@ -65,7 +65,7 @@ need_for_long_steps() {
   need qemu-aarch64 qemu-user
   need_packages mariadb-server-core mariadb-client postgresql pgbouncer
   python3 -m pip --version >/dev/null 2>&1 || missing+=(python3-pip)
-  need_packages python3-redis python3-flask-session
+  need_packages python3-redis python3-flask-session libredis-perl
   need_packages php-{cli,redis,nrk-predis} php-illuminate-{bus,cache,events,queue,redis,session} php-symfony-{cache,http-foundation,lock,rate-limiter,semaphore}
   need_packages php-symfony-{event-dispatcher,messenger,redis-messenger}
   need_packages ruby-{sidekiq,actioncable,rack-attack,redis-actionpack,redis-namespace,railties} puma

@@ -5,13 +5,13 @@
 // the other, and sessions outlive the host on which they began.
 //
 // There is nothing here but tests, and a small program per language in a
-// folder of its own: php, python, node, ruby, java, go (a module of its own, so that
+// folder of its own: php, perl, python, node, ruby, java, go (a module of its own, so that
 // who uses the library does not get its clients). The pages of sessions are
 // those of docs/reference/frameworks.md, from which the tests take them word for word.
 // The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
 // TestClientFailover runs Sentinel, Cluster and HAProxy clients through restarts, crashes, dead machines
-// and a partition. With -newest it installs the newest releases, except for the PHP and Ruby clients,
+// and a partition. With -newest it installs the newest releases, except for the PHP, Perl and Ruby clients,
 // which come from Debian. TestSentinelMatchesValkey and TestClusterMatchesValkey define both modes.
 //
 // LATERAL_EXHAUSTIVE=1 adds what takes long: clients' own test suites, more browsers and

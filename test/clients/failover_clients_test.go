@@ -53,6 +53,7 @@ var failoverClients = []failoverClient{
 	{"Lettuce-MasterReplica", viaSentinel, javaProgram, "lettuce-masterreplica", returns},
 	{"Redisson", viaSentinel, javaProgram, "redisson-sentinel", returns},
 	{"Predis", viaSentinel, phpProgram, "predis-sentinel", returns | noSubscriber},
+	{"Redis.pm", viaSentinel, perlProgram, "sentinel", returns | noSubscriber},
 	{"Sidekiq", viaSentinel, sidekiqProgram, "sentinel", 0},
 
 	{"phpredis-Cluster", viaCluster, phpProgram, "phpredis-cluster", returns | noSubscriber},
@@ -100,6 +101,11 @@ func javaProgram(t *testing.T) *exec.Cmd {
 func phpProgram(t *testing.T) *exec.Cmd {
 	needPHP(t)
 	return exec.Command("php", source(t, "php/failover.php"))
+}
+
+func perlProgram(t *testing.T) *exec.Cmd {
+	// Only Debian's interpreter finds Debian's libraries.
+	return exec.Command(tool(t, "/usr/bin/perl", "apt-get install libredis-perl"), source(t, "perl/failover.pl"))
 }
 
 func sidekiqProgram(t *testing.T) *exec.Cmd {

@@ -21,7 +21,7 @@ import (
 
 const failoverPassword = "correct-horse"
 
-var onlyClients = flag.String("clients", "", "run TestClientFailover only with the clients whose names match")
+var onlyClients = flag.String("clients", "", "run the failover tests only with the clients whose names match")
 
 // TestClientFailover runs all clients on one of two hosts, through a series of outages. After each, the
 // clients must be served and receive messages again. They must lose no acknowledged write, and receive
@@ -39,7 +39,8 @@ func TestClientFailover(t *testing.T) {
 			own := c.After(other)
 			startHAProxy(c, own)
 			r := &failoverRun{t: t}
-			r.startApps(own, other)
+			// List the own host first, so that a client loses the first address that it tries.
+			r.startApps(own, []string{viaSentinel, viaCluster, viaHAProxy}, own, other)
 			r.awaitService("start", own, 0)
 			r.awaitLocalReads(own, 0)
 
@@ -80,6 +81,21 @@ func TestClientFailover(t *testing.T) {
 			r.checkRecords(own)
 		})
 	}
+}
+
+// A removed host that boots again is still the first Sentinel in the clients' lists. They must skip it.
+func TestClientsSkipARemovedHost(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	c := startFailoverCluster(t, true)
+	healthy, removed := c.Hosts[0], c.Hosts[1]
+	removed.Kill()
+	healthy.AwaitOutput("remove "+removed.Name, 0, "")
+	removed.Launch()
+	awaitCheck(t, removed, "UNAVAILABLE")
+	r := &failoverRun{t: t}
+	r.startApps(healthy, []string{viaSentinel}, removed, healthy)
+	r.awaitService("return of a removed host", healthy, 0)
 }
 
 // startFailoverCluster starts two hosts with the settings of the guide.
@@ -136,13 +152,13 @@ type failoverRun struct {
 	messages int           // how many have been published
 }
 
-func (r *failoverRun) startApps(own, other *process.Host) {
+// startApps starts the clients of some ports on own, and gives each the addresses of first and second.
+func (r *failoverRun) startApps(own *process.Host, ports []string, first, second *process.Host) {
 	for _, client := range failoverClients {
-		if !regexp.MustCompile(*onlyClients).MatchString(client.name) {
+		if !slices.Contains(ports, client.port) || !regexp.MustCompile(*onlyClients).MatchString(client.name) {
 			continue
 		}
-		// List the own host first, so that a client loses the first address that it tries.
-		addresses := []string{own.Addr.String() + ":" + client.port, other.Addr.String() + ":" + client.port}
+		addresses := []string{first.Addr.String() + ":" + client.port, second.Addr.String() + ":" + client.port}
 		if client.port == viaHAProxy {
 			addresses = []string{"127.0.0.1:" + viaHAProxy}
 		}

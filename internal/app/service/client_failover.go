@@ -173,10 +173,9 @@ func (v *service) failoverObstacle() string {
 type clientFailover struct {
 	directory *topology.Directory
 	sentinel  *sentinel.Server // nil without sentinel-port
-	listeners []net.Listener   // of sentinel
 }
 
-// openClientFailover opens the Sentinel port. The listeners for Redis clients must be open. It returns
+// openClientFailover prepares the Sentinel port. The listeners for Redis clients must be open. It returns
 // nil if neither Sentinel nor Cluster clients are served.
 func (v *service) openClientFailover() (*clientFailover, error) {
 	o := v.options
@@ -185,25 +184,47 @@ func (v *service) openClientFailover() (*clientFailover, error) {
 	}
 	config := v.announcement()
 	f := &clientFailover{directory: topology.NewDirectory(config)}
+	if len(o.SentinelAddresses()) == 0 {
+		return f, nil
+	}
+	// The Sentinel server opens the port only when it has a master to offer. Try the port now, so that a
+	// conflict fails the start.
+	trial, err := o.listenSentinel()
+	if err != nil {
+		return nil, err
+	}
+	for _, ln := range trial {
+		ln.Close()
+		v.log.Info("serving Sentinel clients", "addr", ln.Addr().String(), "tls", config.TLSPort != 0, "plain", config.Port != 0)
+	}
+	listen := func() ([]net.Listener, error) {
+		lns, err := o.listenSentinel()
+		if config.TLSPort != 0 {
+			for i := range lns {
+				lns[i] = v.secureDiscovery(lns[i], f.sentinel.FreeSlots)
+			}
+		}
+		return lns, err
+	}
+	f.sentinel = sentinel.New(sentinel.Config{Directory: f.directory, Listen: listen, MasterNames: strings.Fields(o.redis.Get(setting.SentinelMasterName).Text),
+		RedisVersion: script.RedisVersion, TLS: v.clients.tls, Logger: v.log,
+		MaxConnections: func() int { return v.resp.Load().MaxClients() },
+		OnRefusal:      func() { v.resp.Load().CountRefusal() }})
+	return f, nil
+}
+
+// listenSentinel opens the Sentinel port on all of its addresses, or on none.
+func (o *Options) listenSentinel() ([]net.Listener, error) {
+	var opened listeners
 	for _, a := range o.addressesOf(setting.SentinelPort) {
 		ln, err := net.Listen(a.network, a.target)
 		if err != nil {
-			f.close()
+			opened.close()
 			return nil, listenProblem(a, err, "Sentinel clients could not reach this service", "--sentinel-port")
 		}
-		v.log.Info("serving Sentinel clients", "addr", ln.Addr().String(), "tls", config.TLSPort != 0, "plain", config.Port != 0)
-		if config.TLSPort != 0 {
-			ln = v.secureDiscovery(ln, func() int { return f.sentinel.FreeSlots() })
-		}
-		f.listeners = append(f.listeners, ln)
+		opened.lns = append(opened.lns, ln)
 	}
-	if len(f.listeners) > 0 {
-		f.sentinel = sentinel.New(sentinel.Config{Directory: f.directory, MasterNames: strings.Fields(o.redis.Get(setting.SentinelMasterName).Text),
-			RedisVersion: script.RedisVersion, TLS: v.clients.tls, Logger: v.log,
-			MaxConnections: func() int { return v.resp.Load().MaxClients() },
-			OnRefusal:      func() { v.resp.Load().CountRefusal() }})
-	}
-	return f, nil
+	return opened.lns, nil
 }
 
 // announcement describes this host's listeners for the other hosts and for clients.
@@ -292,17 +313,7 @@ func (f *clientFailover) runAround(ctx context.Context, serveData func() error) 
 	defer stopDirectory()
 	running.Go(func() { f.directory.Run(ctx) })
 	if f.sentinel != nil {
-		running.Go(func() { f.sentinel.Run(sentinelCtx, f.listeners...) })
+		running.Go(func() { f.sentinel.Run(sentinelCtx) })
 	}
 	return serveData()
-}
-
-// close closes the listeners if runAround is not going to be called. f may be nil.
-func (f *clientFailover) close() {
-	if f == nil {
-		return
-	}
-	for _, ln := range f.listeners {
-		ln.Close()
-	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/app/regionstore"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/metrics"
 
 	"golang.org/x/sync/errgroup"
@@ -75,14 +76,14 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		api, err = v.openRESP(names, failover.hosts())
 	}
 	if err != nil {
-		failover.close()
 		v.sockets.release()
 		e.close()
 		cancel()
 		return nil, err
 	}
+	forClients := slices.Concat(e.lns, v.standbySockets())
 	// Add the private socket for lateral's own commands.
-	lns := slices.Concat(e.lns, v.listenForCommands())
+	lns := slices.Concat(forClients, v.listenForCommands())
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
 	e.watchFiles(ctx, g, v.log)
@@ -94,7 +95,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	})
 	// Make the client listeners wait until Redis's data files are imported. The private socket must
 	// not wait, because the import connects through it.
-	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
+	v.holdForRedisData(ctx, g, lns[:len(forClients)])
 	g.Go(func() error { return failover.runAround(ctx, func() error { return api.Run(ctx, lns...) }) })
 	go func() {
 		defer close(c.done)
@@ -147,6 +148,17 @@ func (v *service) listenRESP() (names map[string]string, err error) {
 		e.lns = append(e.lns, ln)
 	}
 	return names, nil
+}
+
+// standbySockets returns a standby listener for each Unix socket that the service has created for Redis
+// clients.
+func (v *service) standbySockets() (lns []net.Listener) {
+	for _, a := range v.clients.addresses {
+		if a.isSocket() && v.clients.isPlain(a) && v.inherited[a.target] == nil {
+			lns = append(lns, netconn.Standby(a.target, func() (net.Listener, error) { return v.options.listenAt(a) }))
+		}
+	}
+	return lns
 }
 
 func (o *Options) listenAt(a address) (net.Listener, error) {

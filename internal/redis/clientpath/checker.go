@@ -222,7 +222,9 @@ func targetsOf(hosts []replication.HostContact, reports map[view.HostID]replicat
 			// it admits only the certificates of real clients, and the TLS port covers the certificate.
 			needsTLS := h.TLSPort != 0 && !h.PlainToo
 			add("Cluster", h.ClusterPort, needsTLS)
-			add(sentinelKind, h.SentinelPort, needsTLS)
+			if h.Serves { // A host without a primary closes its Sentinel port.
+				add(sentinelKind, h.SentinelPort, needsTLS)
+			}
 		}
 	}
 	return list

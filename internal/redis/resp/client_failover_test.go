@@ -31,11 +31,15 @@ func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Clus
 // master, or 0 for none. It fails the test if SENTINEL and CLUSTER SLOTS disagree.
 func offeredTo(c *cluster.Cluster, from, asked int) int {
 	c.T.Helper()
-	sentinel, data := c.ClientFrom(from, asked, cluster.SentinelPort), c.ClientFrom(from, asked, cluster.ClusterPort)
-	defer sentinel.Close()
+	data := c.ClientFrom(from, asked, cluster.ClusterPort)
 	defer data.Close()
-	master, slots := sentinel.Do("SENTINEL", "get-master-addr-by-name", "shop"), data.Do("CLUSTER", "SLOTS")
-	if strings.HasPrefix(master, "-IDONTKNOW") && strings.HasPrefix(slots, "-CLUSTERDOWN") {
+	master, slots := "a closed port", data.Do("CLUSTER", "SLOTS")
+	conn, err := c.Net.Host(cluster.Addr(from)).Dial(c.T.Context(), fmt.Sprint(cluster.Addr(asked), ":", cluster.SentinelPort))
+	if err == nil {
+		defer conn.Close()
+		master = respconn.New(c.T, conn).Words("SENTINEL get-master-addr-by-name shop")
+	}
+	if err != nil && strings.HasPrefix(slots, "-CLUSTERDOWN") {
 		return 0
 	}
 	for _, host := range cluster.UpTo(9) {
@@ -162,11 +166,8 @@ func TestUnresponsiveHostsAreNotOffered(t *testing.T) {
 					fault(c, lost)
 					time.Sleep(3 * time.Second)
 					expectNeverOffered(c, lost, 2, 4-lost)
+					time.Sleep(time.Second) // The Sentinel port bridges an election before it closes.
 					expectOffer(c, 0, lost, lost)
-					time.Sleep(3 * time.Second)
-					if got := c.ClientFrom(lost, lost, cluster.SentinelPort).Do("HELLO", "3"); !strings.HasPrefix(got, "-LOADING") {
-						t.Errorf("HELLO on a Sentinel with no host to offer = %s, want LOADING", got)
-					}
 
 					c.Throttle(lost, 0, 0)
 					c.Heal()
@@ -197,12 +198,40 @@ func TestHostWithoutPrimaryOffersNothing(t *testing.T) {
 		c.PowerFail(1, 2, 3)
 		c.Start(2)
 		time.Sleep(5 * time.Second)
-		c.ClientFrom(2, 2, cluster.SentinelPort).Expect("[]", "SENTINEL", "masters")
 		expectOffer(c, 0, 2, 2)
 		c.Boot(1, 3)
 		c.AwaitPrimary()
 		time.Sleep(time.Second)
 		expectOffer(c, 2, 2, 1, 2, 3)
+	})
+}
+
+// A removed host that boots again must not stop the clients that still list its Sentinel port. Once it has
+// gone, the other hosts must not wait for its files, however late it came back.
+func TestRemovedHostThatBootsAgainLeavesNothingBehind(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Kill(1)
+		time.Sleep(5 * time.Second)
+		if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h1"); err != nil {
+			c.T.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute)
+		c.Start(1)
+		time.Sleep(10 * time.Second)
+		expectOffer(c, 0, 2, 1)
+
+		c.Stop(1)
+		time.Sleep(5 * time.Second)
+		for _, host := range c.Running() {
+			c.Restart(host)
+			c.AwaitPrimary()
+		}
+		time.Sleep(time.Minute)
+		for host, n := range c.Nodes {
+			if stable := n.Status().Endpoints[0].Stable; !stable.Known || stable.Millis > 30_000 {
+				c.T.Errorf("the frontier of h%d is %+v, want it known and recent", host, stable)
+			}
+		}
 	})
 }
 

@@ -82,7 +82,7 @@ func (i instance) fields(name string, disconnected bool) []string {
 	}
 	return slices.Concat([]string{"name", name, "ip", i.addr.Host, "port", portOf(i.addr), "runid", i.id, "flags", flags,
 		"link-pending-commands", "0", "link-refcount", "1", "last-ping-sent", "0", "last-ok-ping-reply", "0", "last-ping-reply", "0"},
-		downTime, []string{"down-after-milliseconds", strconv.FormatInt(electionTime.Milliseconds(), 10)})
+		downTime, []string{"down-after-milliseconds", "3000"})
 }
 
 func (a answer) masterFields(name string) []string {

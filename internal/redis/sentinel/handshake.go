@@ -89,9 +89,6 @@ func (s *session) hello(args [][]byte) error {
 			return errSyntax
 		}
 	}
-	if s.server.isDown() {
-		return errDown
-	}
 	s.out.RESP3 = resp3
 	protocol := int64(2)
 	if resp3 {

@@ -11,24 +11,15 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// errNoMaster makes a client ask the next Sentinel. A null reply would do that for most clients, but
-// Predis moves on only after this error code.
-const errNoMaster = wire.Error("IDONTKNOW this host knows no host that can serve clients; ask another Sentinel")
-
 // valkeyNames translates Valkey's names of subcommands.
 var valkeyNames = strings.NewReplacer("primaries", "masters", "primary", "master")
 
-func (s *session) currentAnswer() answer {
-	hosts, _ := s.server.config.Directory.Map()
-	return answerFor(hosts, s.client)
-}
-
 // query implements SENTINEL. args begins with the subcommand.
-func (s *session) query(args [][]byte) error {
+func (s *session) query(a answer, args [][]byte) error {
 	if len(args) == 0 {
 		return wrongArity("sentinel")
 	}
-	a, subcommand := s.currentAnswer(), valkeyNames.Replace(strings.ToLower(string(args[0])))
+	subcommand := valkeyNames.Replace(strings.ToLower(string(args[0])))
 	switch subcommand {
 	case "get-master-addr-by-name", "master", "replicas", "slaves", "sentinels", "ckquorum":
 		if len(args) != 2 {
@@ -87,8 +78,11 @@ func (s *session) queryMaster(a answer, subcommand, name string) error {
 		for _, other := range a.sentinels {
 			s.writeMap(sentinelFields(other))
 		}
+	// No host serves this kind of client. Reply like a Sentinel that does not monitor the name.
+	case !a.hasMaster() && subcommand == "get-master-addr-by-name":
+		s.out.NullArray()
 	case !a.hasMaster():
-		return errNoMaster
+		return wire.Error("ERR No such master with that name")
 	case subcommand == "master":
 		s.writeMap(a.masterFields(name))
 	case subcommand == "ckquorum":
@@ -111,8 +105,8 @@ func (s *session) writeMap(fields []string) {
 }
 
 // info returns the reply to INFO. StackExchange.Redis recognizes a Sentinel by its redis_mode.
-func (s *session) info(wanted [][]byte) string {
-	a, config := s.currentAnswer(), s.server.config
+func (s *session) info(a answer, wanted [][]byte) string {
+	config := s.server.config
 	status, addr := "odown", ""
 	if a.hasMaster() {
 		status, addr = "ok", a.master.addr.String()

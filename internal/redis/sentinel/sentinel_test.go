@@ -30,6 +30,7 @@ type twoHosts struct {
 	hosts    topology.Map
 	changed  chan struct{}
 	refusals atomic.Int64
+	network  *memnet.Net
 }
 
 func (d *twoHosts) Map() (topology.Map, <-chan struct{}) {
@@ -51,10 +52,15 @@ func (d *twoHosts) set(first, second topology.Service) {
 	}
 }
 
+func (d *twoHosts) listen() ([]net.Listener, error) {
+	ln, err := d.network.Host(machine(1)).Listen(26379)
+	return []net.Listener{ln}, err
+}
+
 func newServer() (*Server, *twoHosts) {
 	d := new(twoHosts)
 	d.set(topology.Local, topology.Local)
-	return New(Config{Directory: d, MasterNames: []string{"mymaster"}, RedisVersion: "7.4.0",
+	return New(Config{Directory: d, Listen: d.listen, MasterNames: []string{"mymaster"}, RedisVersion: "7.4.0",
 		MaxConnections: func() int { return 8 }, OnRefusal: func() { d.refusals.Add(1) }, Logger: slog.New(slog.DiscardHandler)}), d
 }
 
@@ -62,16 +68,14 @@ func newServer() (*Server, *twoHosts) {
 func runServer(t *testing.T, test func(t *testing.T, d *twoHosts, dial func(from int) *respconn.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		ln, err := network.Host(machine(1)).Listen(26379)
-		if err != nil {
-			t.Fatal(err)
-		}
 		s, d := newServer()
+		d.network = network
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
-		running.Go(func() { s.Run(ctx, ln) })
+		running.Go(func() { s.Run(ctx) })
+		synctest.Wait()
 		test(t, d, func(from int) *respconn.Conn {
 			conn, err := network.Host(machine(from)).Dial(ctx, "10.0.0.1:26379")
 			if err != nil {
@@ -129,15 +133,37 @@ func TestCommands(t *testing.T) {
 		if info := c.Do("INFO"); !strings.Contains(info, "redis_mode:sentinel") || !strings.Contains(info, "status=ok,address=10.0.0.2:6380") {
 			t.Errorf("INFO = %s, want sentinel mode and the master 10.0.0.2:6380", info)
 		}
+	})
+}
 
-		// While no host is serving, PING still succeeds at first. It fails only once the outage has
-		// lasted longer than an election.
+// Clients share no reply that makes them ask the next Sentinel, so a host without a master must look
+// like a Sentinel that is down.
+func TestPortIsClosedWithoutAMaster(t *testing.T) {
+	runServer(t, func(t *testing.T, d *twoHosts, dial func(int) *respconn.Conn) {
+		const query, master = "SENTINEL get-master-addr-by-name shop", "[10.0.0.1 6379]"
+		earlier, subscriber := dial(1), dial(1)
+		subscriber.Expect("[subscribe +switch-master #1]", "SUBSCRIBE", "+switch-master")
+
+		// An election is bridged with the last master.
 		d.set(topology.None, topology.None)
-		expectPrefix(t, c, "SENTINEL get-master-addr-by-name shop", "-IDONTKNOW")
-		expectPrefix(t, c, "SENTINEL masters", "[]")
-		expectPrefix(t, c, "PING", "PONG")
-		time.Sleep(electionTime + time.Second)
-		expectPrefix(t, c, "PING", "-LOADING")
+		time.Sleep(electionGrace / 2)
+		expectPrefix(t, dial(1), query, master)
+
+		time.Sleep(electionGrace)
+		if _, err := d.network.Host(machine(2)).Dial(t.Context(), "10.0.0.1:26379"); err == nil {
+			t.Error("the port accepts a connection, want a refusal")
+		}
+		earlier.Send(strings.Fields(query)...)
+		if reply, err := earlier.TryReceive(); err == nil {
+			t.Errorf("an earlier connection got %s, want it closed", reply)
+		}
+
+		d.set(topology.None, topology.Local)
+		if got, want := subscriber.Receive(), "[message +switch-master mymaster 10.0.0.1 6379 10.0.0.2 6380]"; got != want {
+			t.Errorf("event = %s, want %s", got, want)
+		}
+		time.Sleep(2 * reopenInterval)
+		expectPrefix(t, dial(1), query, "[10.0.0.2 6380]")
 	})
 }
 
@@ -292,7 +318,6 @@ func FuzzSession(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		server, _ := newServer()
-		server.noteAvailability()
 		conn := &scriptedConn{input: bytes.NewReader(input)}
 		s := &session{server: server, conn: conn, client: topology.Client{IP: machine(2)}}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -9,7 +9,12 @@
 // port reveals nothing but addresses, has no command that changes the cluster, and keeps only a
 // bounded amount of state.
 //
-//   - server.go accepts and limits connections.
+// A real Sentinel has no reply for "ask another Sentinel", and clients disagree about the replies that
+// come close: Predis fails on a null, and Perl's Redis.pm on any error. All of them skip a Sentinel
+// that is down, so the port is closed while this host has no master to offer.
+//
+//   - server.go opens and closes the port, and limits connections.
+//   - offer.go decides whether the host has a master to offer.
 //   - session.go answers the commands of a connection, and handshake.go those that describe it.
 //   - queries.go answers SENTINEL and INFO, from the description of the hosts in answer.go.
 //   - events.go tells subscribers of a new master, and of hosts that fail or return.
@@ -42,6 +47,10 @@ const (
 	// ioTimeout limits a TLS handshake, and the time that a client may leave a reply unread.
 	ioTimeout   = 10 * time.Second
 	acceptRetry = 100 * time.Millisecond
+
+	// These say how often Run checks whether to open or to close the port.
+	reopenInterval = 20 * time.Millisecond
+	closeInterval  = 100 * time.Millisecond
 )
 
 // A Directory provides the hosts, and a channel that is closed when they change.
@@ -52,6 +61,8 @@ type Directory interface {
 // Config configures a Server.
 type Config struct {
 	Directory Directory
+	// Listen opens the port. It is called each time that the host has a master to offer again.
+	Listen func() ([]net.Listener, error)
 	// MasterNames are the names that SENTINEL MASTERS lists. All other subcommands accept any name.
 	MasterNames  []string
 	RedisVersion string
@@ -69,60 +80,51 @@ type Server struct {
 	connections atomic.Int64
 	names       nameBook
 	lastID      atomic.Int64
-	// downSince is when the directory last stopped offering hosts. It is nil while hosts are offered.
-	downSince atomic.Pointer[time.Time]
+	offer       lastOffer
 }
 
 // New returns a Server, but does not start it.
-func New(c Config) *Server {
-	s := &Server{config: c, started: time.Now()}
-	s.downSince.Store(new(time.Time))
-	return s
-}
+func New(c Config) *Server { return &Server{config: c, started: time.Now()} }
 
-// Run serves the listeners until ctx is done. It then closes them and all connections.
-func (s *Server) Run(ctx context.Context, listeners ...net.Listener) {
+// Run serves the port whenever the host has a master to offer, until ctx is done. It then closes the
+// port and all connections.
+func (s *Server) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	changed := s.noteAvailability()
-	for _, ln := range listeners {
-		defer ln.Close()
-		running.Go(func() { s.accept(ctx, ln, &running) })
-	}
-	for {
-		select {
-		case <-changed:
-			changed = s.noteAvailability()
-		case <-ctx.Done():
-			return
+	var lastWarning time.Time
+	for ; ctx.Err() == nil; sleep.For(ctx, reopenInterval) {
+		if _, offers := s.hosts(); !offers {
+			continue
+		}
+		listeners, err := s.config.Listen()
+		if err != nil {
+			if time.Since(lastWarning) > time.Minute {
+				lastWarning = time.Now()
+				s.config.Logger.Warn("the Sentinel port cannot be opened", "error", err)
+			}
+			sleep.For(ctx, time.Second)
+			continue
+		}
+		for _, ln := range listeners {
+			running.Go(func() { s.accept(ctx, ln, &running) })
+		}
+		for offers := true; offers && ctx.Err() == nil; _, offers = s.hosts() {
+			sleep.For(ctx, closeInterval)
+		}
+		for _, ln := range listeners {
+			ln.Close()
 		}
 	}
 }
 
+// hosts returns the hosts to tell clients about, or false if this host has no master to offer.
+func (s *Server) hosts() (topology.Map, bool) {
+	current, _ := s.config.Directory.Map()
+	return s.offer.update(current)
+}
+
 // FreeSlots returns how many more connections fit within the limit.
 func (s *Server) FreeSlots() int { return s.config.MaxConnections() - int(s.connections.Load()) }
-
-// noteAvailability updates s.downSince, and returns a channel that is closed when it must be called
-// again.
-func (s *Server) noteAvailability() <-chan struct{} {
-	hosts, changed := s.config.Directory.Map()
-	if hosts.AnyServes() {
-		s.downSince.Store(nil)
-		return changed
-	}
-	s.downSince.CompareAndSwap(nil, new(time.Now()))
-	return changed
-}
-
-// electionTime is longer than the hosts need to replace a primary that has stopped responding.
-const electionTime = 3 * time.Second
-
-// isDown reports whether this host has known no serving host since its start, or for longer than an
-// election takes.
-func (s *Server) isDown() bool {
-	since := s.downSince.Load()
-	return since != nil && time.Since(*since) > electionTime
-}
 
 func (s *Server) accept(ctx context.Context, ln net.Listener, running *sync.WaitGroup) {
 	var lastWarning time.Time

@@ -38,10 +38,6 @@ const (
 	errTooLong  = wire.Error("ERR a name, channel or pattern on the Sentinel port has at most 128 bytes")
 	errTooMany  = wire.Error("ERR a connection to the Sentinel port has at most 128 subscriptions, and a request as many arguments")
 	errSyntax   = wire.Error("ERR syntax error")
-	// errDown refuses a handshake. Lettuce asks only the first Sentinel that completes its handshake,
-	// so a Sentinel without an answer must not complete it. The code is LOADING because redis-py moves
-	// on to the next Sentinel after that error, and after no other.
-	errDown = wire.Error("LOADING this host knows no host that can serve clients; ask another Sentinel")
 )
 
 // run answers requests until the connection ends or breaks a limit.
@@ -118,6 +114,13 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 	if len(args) > maxSubscriptions {
 		return errTooMany
 	}
+	// Without a master to offer, close the connection, so that the client asks the next Sentinel. A
+	// subscriber stays connected until it asks, and so hears of the next master.
+	hosts, offers := s.server.hosts()
+	if !offers && (s.subscriptions() == 0 || name == "sentinel") {
+		s.closing = true
+		return nil
+	}
 	// These commands are also allowed in the subscriber mode of RESP2.
 	switch name {
 	case "ping":
@@ -145,7 +148,7 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 	}
 	switch name {
 	case "sentinel":
-		return s.query(args)
+		return s.query(answerFor(hosts, s.client), args)
 	case "hello":
 		return s.hello(args)
 	case "client":
@@ -160,7 +163,7 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 		}
 		s.out.OK()
 	case "info":
-		s.out.Bulk(s.info(args))
+		s.out.Bulk(s.info(answerFor(hosts, s.client), args))
 	case "role":
 		s.out.Array(2)
 		s.out.Bulk("sentinel")
@@ -184,8 +187,6 @@ func (s *session) ping(args [][]byte) error {
 		return wrongArity("ping")
 	case s.inSubscriberMode():
 		s.out.Bulks([]string{"pong", string(slices.Concat(args...))})
-	case s.subscriptions() == 0 && s.server.isDown():
-		return errDown
 	case len(args) == 1:
 		s.out.Bytes(args[0])
 	default:

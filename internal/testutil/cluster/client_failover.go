@@ -26,19 +26,21 @@ func (c *Cluster) serveWithDiscovery(n *Node, config resp.Config, listeners ...n
 	always := func() bool { return true }
 	config.Hosts = topology.NewDirectory(topology.Config{Replicator: config.Replicator, Port: RedisPort, SentinelPort: SentinelPort,
 		ClusterPort: ClusterPort, Cluster: c.ClusterEnabled, Accepts: always, AcceptsRemote: always})
-	ln, err := n.Edge.Listen("", SentinelPort)
-	c.check(err)
+	listen := func() ([]net.Listener, error) {
+		ln, err := n.Edge.Listen("", SentinelPort)
+		return []net.Listener{ln}, err
+	}
 	clusterListener, err := n.Edge.Listen("", ClusterPort)
 	c.check(err)
 	config.ClusterPort, config.ClusterEnabled = ClusterPort, c.ClusterEnabled
 	config.Listeners[clusterListener.Addr().String()] = "cluster"
 	n.Serve(config, append(listeners, clusterListener)...)
-	server := sentinel.New(sentinel.Config{Directory: config.Hosts, MasterNames: []string{"mymaster"}, Logger: n.logger,
+	server := sentinel.New(sentinel.Config{Directory: config.Hosts, Listen: listen, MasterNames: []string{"mymaster"}, Logger: n.logger,
 		MaxConnections: n.Server.MaxClients, OnRefusal: n.Server.CountRefusal})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { config.Hosts.Run(ctx) })
-	running.Go(func() { server.Run(ctx, ln) })
+	running.Go(func() { server.Run(ctx) })
 	stopData := n.StopServer
 	n.StopServer = func() {
 		cancel()
