@@ -192,7 +192,7 @@ func TestClusterMatchesValkey(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.Valkey9.Cluster(t, 1, true, "--extended-redis-compatibility", "yes")
 	nodes[0].CLI("SET", "k", "v") // Valkey lists a replica only after it has replicated something.
-	hosts := startFailoverCluster(t, false).Hosts
+	hosts := startFailoverCluster(t, true).Hosts
 	asked := 0
 	c := &comparison{t: t, mode: clusterMode, seen: map[string]bool{},
 		dialValkey: func() *respconn.Conn { return respconn.Dial(t, nodes[asked].Addr()) },

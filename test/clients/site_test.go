@@ -63,13 +63,17 @@ jcs.region.Cache.cacheattributes.RespMap=1
 // lateAcks prevents writes from failing when a busy machine acknowledges them late.
 const lateAcks = "jcs.region.Sessions.cacheattributes.AckTimeout=20s\n"
 
-// newSite starts both services and waits until they are linked. Lines are
-// added to sessionsCCF.
+// newSite starts both services and waits until they are linked. Lines are added to sessionsCCF, for
+// tests of other modes and of links. Without lines, the third host is a witness, as in the recommended cluster.
 func newSite(t *testing.T, lines ...string) *site {
 	t.Helper()
 	s := newHosts(t)
-	for _, h := range []*lab.Host{s.a, s.b} {
-		write(t, filepath.Join(h.Dir, "sessions.ccf"), sessionsCCF+lateAcks+strings.Join(lines, "\n")+"\n")
+	hosts, text := []*lab.Host{s.a, s.b}, sessionsCCF+lateAcks+strings.Join(lines, "\n")+"\n"
+	if len(lines) == 0 {
+		hosts = append(hosts, s.browser)
+	}
+	for _, h := range hosts {
+		write(t, filepath.Join(h.Dir, "sessions.ccf"), text+fmt.Sprintf("jcs.auxiliary.LTCP.attributes.Witness=%v\n", h == s.browser))
 		s.start(h)
 	}
 	s.complete()
@@ -99,7 +103,7 @@ func (s *site) start(h *lab.Host) {
 func (s *site) complete() {
 	s.t.Helper()
 	for _, h := range []*lab.Host{s.a, s.b} {
-		s.lateral(h, "mesh", "--wait", "60s", "--nodes", "2")
+		s.lateral(h, "mesh", "--wait", "60s", "--nodes", fmt.Sprint(len(s.services)))
 	}
 }
 

@@ -93,6 +93,7 @@ func TestDashboardJCS(t *testing.T) {
 	d := showSocket(t, socket)
 	p := b.tab()
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
+	p.watchUpdates()
 	p.wait(`["jcs-1.3", "out", "` + net.Hosts[1].Addr.String() + `"].every(w => document.querySelector("#java").innerText.includes(w))`)
 	// Repeat the put, because JCS sends asynchronously and drops updates until it has connected.
 	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10*time.Millisecond, func() (found bool) {
@@ -112,12 +113,12 @@ func TestDashboardJCS(t *testing.T) {
 	p.run(`location.hash = "#mesh"`)
 	p.wait(`["not sent", "lateral → jcs-1.3", "alpha", "a tag was removed", "news"].every(w => document.querySelector("#java-losses").innerText.includes(w))`)
 	p.wait(`document.querySelector("#java-disputes").hidden`)
-	clean(t, p, d)
+	watchedPage{p, d}.visit("with a Java node", allViews...)
 	kill()
 	p.wait(`[...document.querySelectorAll("#banners p")].some(b => b.textContent.includes("Java node at ` + java + `"))`)
 	p.run(`location.hash = "#mesh"`)
 	p.wait(`document.querySelector("#java-links").hidden`)
-	clean(t, p, d)
+	watchedPage{p, d}.visit("without the Java node", allViews...)
 }
 
 // startJava starts a real JCS 1.3 node on a host. ask sends it a command of

@@ -76,7 +76,7 @@ func (p *tab) save(name string) {
 	}
 }
 
-var screens = flag.String("screens", "", "a directory for the screenshots of TestFullCacheAndStoppedHost, for review")
+var screens = flag.String("screens", "", "a directory for the screenshots that tests take for review")
 
 // saveForReview writes a screenshot to the directory given with -screens, if there is one.
 func (p *tab) saveForReview(name string) {

@@ -65,7 +65,7 @@ var wordOfJCS = regexp.MustCompile(`(?i).*(\b(region|element|endpoint|node|membe
 // expanded.
 func speaksRedis(t *testing.T, p *tab) {
 	t.Helper()
-	for _, view := range []string{"nodes", "history", "activity", "memory", "mesh", "regions", "keys", "changes", "overview"} {
+	for _, view := range allViews {
 		p.run(`location.hash = "#` + view + `"`)
 		p.wait(loaded(view))
 		if view == "keys" {
@@ -129,6 +129,6 @@ func TestRedisDemo(t *testing.T) {
 	answers(t, d.ports[1], "OK", "SET", "meanwhile", "killed")
 	d.enter("")
 	answers(t, d.ports[0], "killed", "GET", "meanwhile")
-	p.wait(healthy)
+	p.wait(healthy + "&&" + shows("#who", "^web2") + "&&" + shows("#status-hosts", `web2 \(this\)`))
 	p.do("Page.navigate", object{"url": "about:blank"})
 }

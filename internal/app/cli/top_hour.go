@@ -78,12 +78,13 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 		cells = 60
 	}
 	t := &console.Table{Head: []string{"cluster", "now", "last hour", "peak", "detail"}, Right: map[int]bool{3: true}}
+	summary := now.summary()
 	for _, tile := range h.health.Tiles {
 		i := slices.IndexFunc(h.timeline.Charts, func(c history.Chart) bool { return c.ID == tile.Topic })
 		if i < 0 {
 			continue
 		}
-		tile = tile.With(now.summary())
+		tile = tile.With(summary)
 		chart, state := &h.timeline.Charts[i], levelCells[tile.Level]
 		state.Text += tile.Headline
 		plot, peak := sparkline(chart, cells)
@@ -106,7 +107,8 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 }
 
 func (l *topSample) summary() health.Summary {
-	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes)}
+	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes),
+		LinksMissing: len(l.mesh.Missing) > 0, Causes: health.Causes(health.Of(l.nodes...).Problems())}
 }
 
 // sparkline draws a chart as a row of bar characters. Each cell shows the maximum of all the

@@ -46,7 +46,7 @@ func (n *Node) isFlushAction(recorded cache.Stamp) bool {
 // recordFlush adds a flush of the region to the history. Every host with the keys records it, so the
 // event covers all APIs, and outlasts the host that the client used.
 func (m *memoryEngine) recordFlush(flush *flushEvent) {
-	if flush.isAction {
-		m.n.RecordAction("flush", textfmt.Region(m.Region.Name())+" was flushed", "")
+	if monitor := m.n.recording.monitor.Load(); monitor != nil && flush.isAction {
+		monitor.ReplicatedAction("flush", textfmt.Region(m.Region.Name())+" was flushed", time.UnixMilli(flush.stamp.UnixMilli()))
 	}
 }

@@ -59,7 +59,7 @@ func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, ke
 type flushEvent struct {
 	isAction bool // a client has just asked for it; false for a step of an import or of a full sync
 	keys     int
-	writer   cache.NodeID
+	stamp    cache.Stamp
 }
 
 // beginFlush is called before all keys of the region are removed. The function that it returns is
@@ -69,7 +69,7 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 	replacesData := inFullSync || m.WhyImporting() != ""
 	note := func(recorded cache.Stamp) {
 		if m.cached.Digest != nil && keys > 0 && !recorded.IsZero() {
-			m.lastFlush.Store(&flushEvent{!replacesData && m.n.isFlushAction(recorded), keys, recorded.Node})
+			m.lastFlush.Store(&flushEvent{!replacesData && m.n.isFlushAction(recorded), keys, recorded})
 		}
 	}
 	f, kept := m.describeFlush(keys, bytes)

@@ -84,9 +84,9 @@ func (m *memoryEngine) logFlush() {
 	m.recordFlush(flush)
 	writer := ""
 	for _, e := range m.endpoints {
-		writer = cmp.Or(writer, e.mesh.MemberList().WriterName(flush.writer))
+		writer = cmp.Or(writer, e.mesh.MemberList().WriterName(flush.stamp.Node))
 	}
-	m.n.local.Log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
+	m.n.local.Log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.stamp.Node.String()))
 }
 
 // shrinkIfDue removes expired elements if the shrink interval has passed, or if many elements have

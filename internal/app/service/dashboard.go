@@ -60,7 +60,7 @@ func newView(answers []inspect.Answer) web.View {
 	r, nodes := inspect.Merge(answers, 0)
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
-	v.SettingsDiffer = health.SettingsDiffer(r.Faults)
+	v.SettingsDiffer, v.Causes = health.SettingsDiffer(r.Faults), health.Causes(r.Problems)
 	v.Redis = r.Nouns == textfmt.Redis
 	v.Standalone = inspect.AllStandalone(nodes)
 	v.JavaNodes = r.JavaNodes

@@ -74,7 +74,7 @@ func (v *service) clientsView(most int) (all web.RedisClients) {
 	all = web.RedisClients{Served: true, Total: total}
 	for _, c := range clients {
 		all.Clients = append(all.Clients, web.ClientView{ID: c.ID, Addr: c.Addr, Name: c.Name, User: c.User, Library: c.Library,
-			Flags: c.Flags, Command: c.Command, Database: c.Database, Age: c.AgeSeconds, Idle: c.IdleSeconds})
+			Flags: c.Flags, Command: c.Command, Database: c.Database, Age: c.AgeSeconds, Idle: c.IdleSeconds, Running: c.Running})
 	}
 	for _, e := range api.SlowCommands(most) {
 		all.Slow = append(all.Slow, web.SlowCommand{ID: e.ID, At: e.At.UTC(), Took: e.Took, Words: e.Words, Addr: e.Addr, Name: e.Name})

@@ -35,6 +35,7 @@ interface ClusterClients {
 }
 interface ClientView {
   host: string, id: number, addr: string, name: string, user: string, library: string, flags: string, command: string, database: number, age_s: number, idle_s: number
+  running?: boolean
 }
 interface SlowCommand { host: string, id: number, at: string, took_ns: number, words: string[], addr: string, name: string }
 interface LongWait { host: string, at: string, event: string, count: number, longest_ns: number }
@@ -73,7 +74,7 @@ type Level = 0 | 1 | 2
 type Unit = 'count' | 'rate' | 'ratio' | 'seconds' | 'bytes'
 interface Finding {
   kind: string, subject: string, level: Level, saw: string, cause?: string, since: number, until: number
-  topic?: string, why?: string, do?: string, members: string[]
+  topic?: string, why?: string, do?: string, members?: string[], at_us?: number
 }
 interface Tile { topic: string, title: string, level: Level, headline: string, detail: string }
 interface Health { now: number, tiles: Tile[], findings: Finding[], notes: string[], status?: Status }

@@ -222,7 +222,8 @@ func (d *Dashboard) buildFrame(ctx context.Context, last *viewFrame) {
 	defer cancel()
 	view := d.Look(ctx)
 	view.addLoads(loads)
-	f.summary = health.Summary{Complete: view.Complete, SettingsDiffer: view.SettingsDiffer, Standalone: view.Standalone}
+	f.summary = health.Summary{Complete: view.Complete, SettingsDiffer: view.SettingsDiffer, Standalone: view.Standalone,
+		LinksMissing: len(view.Missing) > 0, Causes: view.Causes}
 	data, _ := json.Marshal(view) // a View has only plain fields
 	// Take the time after Look has returned, so that a slow call is not followed immediately by the
 	// next.

@@ -33,6 +33,7 @@ type ClientView struct {
 	Database int    `json:"database"`
 	Age      int64  `json:"age_s"`
 	Idle     int64  `json:"idle_s"`
+	Running  bool   `json:"running,omitempty"` // Command has been running for Idle seconds
 }
 
 // A SlowCommand is an entry of SLOWLOG. Its arguments are truncated, and contain no passwords.

@@ -10,7 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/secret"
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -62,4 +64,24 @@ func TestTilesAgreeWithTheView(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A problem other than a missing link is shown on the tile of its own topic, and not on the mesh tile.
+func TestTilesDoNotBlameTheNetwork(t *testing.T) {
+	for kind, headline := range map[string]string{health.MemoryRefusing: "Out of memory", cache.FaultUnwritable: "Writes refused"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newNode().board(true)
+			f.Dashboard.Look = func(context.Context) View { return View{Causes: []cache.Fault{{Kind: kind}}} }
+			if _, err := f.Dashboard.currentFrame(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			f.Dashboard.History = history.New("a", "1", unlinked{})
+			body := ask(f.Handler(), "GET", "/dashboard/health?view", "").Body.String()
+			for _, want := range []string{`"title":"Mesh","level":0`, `"title":"Data loss","level":0`, `"title":"Requests","level":2,"headline":"` + headline} {
+				if !strings.Contains(body, want) {
+					t.Errorf("no %s in %s", want, body)
+				}
+			}
+		})
+	}
 }

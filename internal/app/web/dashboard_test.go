@@ -122,6 +122,9 @@ func TestListing(t *testing.T) {
 			t.Errorf("why %q = %d %s, want 200", key, w.Code, w.Body)
 		}
 	}
+	if w := ask(f, "GET", "/dashboard/keys?region=User&pattern=*", ""); w.Code != http.StatusBadRequest {
+		t.Errorf("search with an invalid pattern = %d %s, want 400", w.Code, w.Body)
+	}
 	first := decodeInto[Listing](t, ask(f, "GET", "/dashboard/keys?region=User&limit=3&pattern="+url.QueryEscape("x.*"), ""))
 	if len(first.Keys) != 3 || first.Total <= 3 || first.Keys[0].Name.Text > first.Keys[1].Name.Text {
 		t.Errorf("limited listing = %+v, want 3 sorted keys and a larger Total", first)

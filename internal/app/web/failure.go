@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"regexp/syntax"
 	"slices"
 
 	"lateral/internal/base/cache"
@@ -111,6 +112,9 @@ var failures = []struct {
 
 // failureOf converts an error to a Failure; Failure.Unwrap is the reverse.
 func failureOf(err error) *Failure {
+	if _, isPattern := errors.AsType[*syntax.Error](err); isPattern {
+		return &Failure{Status: http.StatusBadRequest, Code: "bad_request", Saw: err.Error(), Why: "nothing was searched", Do: "correct the pattern"}
+	}
 	for _, k := range failures {
 		if errors.Is(err, k.is) {
 			f := k.Failure

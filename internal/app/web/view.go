@@ -39,6 +39,10 @@ type View struct {
 	// service has no databases.
 	Order *cache.OrderStatus `json:"order,omitempty"`
 
+	// Causes lists the problems other than missing links that make Complete false. Each is shown on the
+	// tile of its topic. Without them, the mesh tile shows that the mesh is incomplete.
+	Causes []cache.Fault `json:"-"`
+
 	SettingsDiffer bool `json:"settings_differ,omitempty"` // hosts differ in a setting that affects what clients see
 	JavaNodes      int  `json:"java_nodes,omitempty"`      // connected Java processes, in addition to Nodes
 	Standalone     bool `json:"standalone,omitempty"`      // none of the queried nodes accepts peers

@@ -20,7 +20,7 @@ import (
 func NodeView(st cache.Status, m cache.MeshStatus) View {
 	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
 		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
-	v.SettingsDiffer = health.SettingsDiffer(m.Faults)
+	v.SettingsDiffer, v.Causes = health.SettingsDiffer(m.Faults), m.Faults
 	v.JavaNodes = m.JavaNodes
 	v.AddJava(&st)
 	v.Order = st.Order

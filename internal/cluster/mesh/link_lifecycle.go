@@ -89,6 +89,7 @@ func (m *Mesh) releaseLink(l *Link) bool {
 	if current {
 		p.left = left
 		p.active, p.lostAt = nil, time.Now()
+		p.lastDataAt = p.lostAt.Add(-l.Silence())
 		p.noteEndLocked(l, broke)
 		p.notifyLocked()
 	}

@@ -124,17 +124,18 @@ type Member struct {
 	// mutex as idle.
 	adopting chan struct{}
 
-	mu        sync.Mutex // guards what follows
-	active    *Link
-	lastHello hello                     // the hello of the most recent link; zero if never linked
-	row       row                       // the member's latest report of its own links
-	heard     time.Time                 // when that report arrived
-	changed   chan struct{}             // closed and replaced when active, acked or the completed rounds change
-	left      bool                      // its last link ended with a goodbye
-	exited    bool                      // the process is known to have exited; see processEnded
-	lostAt    time.Time                 // when its last link ended
-	dialAddr  string                    // where the member can be dialled, according to its last link
-	shares    map[string]coherence.Mode // the member's regions and their modes
+	mu         sync.Mutex // guards what follows
+	active     *Link
+	lastHello  hello                     // the hello of the most recent link; zero if never linked
+	row        row                       // the member's latest report of its own links
+	heard      time.Time                 // when that report arrived
+	changed    chan struct{}             // closed and replaced when active, acked or the completed rounds change
+	left       bool                      // its last link ended with a goodbye
+	exited     bool                      // the process is known to have exited; see processEnded
+	lostAt     time.Time                 // when its last link ended
+	lastDataAt time.Time                 // when data last arrived on that link
+	dialAddr   string                    // where the member can be dialled, according to its last link
+	shares     map[string]coherence.Mode // the member's regions and their modes
 	// lost is the range of our log that was skipped for the member, or replayed without its values.
 	// If that happened more than once, the range spans all occurrences.
 	lost    changeRange

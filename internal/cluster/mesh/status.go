@@ -26,6 +26,12 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		if p.ID == m.ID() {
 			continue
 		}
+		// Discovery hears of a peer only by multicast and when a link comes up.
+		if member := m.memberList.Find(p.ID); member != nil {
+			if heard := member.lastHeard(); heard.After(p.Heard) {
+				p.Heard = heard
+			}
+		}
 		st.Members = append(st.Members, memberStatus(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
@@ -81,6 +87,16 @@ func memberStatus(p Peer) cache.Member {
 		c.Addr, c.Also = p.Addrs[0], p.Addrs[1:]
 	}
 	return c
+}
+
+// lastHeard returns when data last arrived on a link from the peer, or the zero time.
+func (p *Member) lastHeard() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.active != nil {
+		return time.Now().Add(-p.active.Silence())
+	}
+	return p.lastDataAt
 }
 
 // matrixRow returns the peer's latest report of its links.

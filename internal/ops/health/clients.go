@@ -35,7 +35,7 @@ var clientConditions = []*Condition{
 		Remedy:   "block that address in the firewall, or check the application there",
 	},
 	{
-		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
+		Code: Refusals, Level: Warning, Topic: TopicSpeed, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
 		Sentence: "{subject} has just refused commands with {value}",
 		Why:      "clients get errors for valid commands",
 		Remedy:   "LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits:\n    lateral config show",

@@ -127,7 +127,7 @@ var hostConditions = []*Condition{
 		Find:     EachNode(findNoQuorum), obstacle: true,
 	},
 	{
-		Code: TooFewCopies, Level: Failure, Topic: TopicMesh, Headline: "Too few replicas", Unsettled: true, Delay: time.Minute,
+		Code: TooFewCopies, Level: Failure, Topic: TopicAgreement, Headline: "Too few replicas", Unsettled: true, Delay: time.Minute,
 		Sentence: "writes are refused: {subject} is {value}, and fewer replicas are in sync",
 		Why:      "clients get NOREPLICAS",
 		Remedy:   "start or add a host, or accept fewer replicas:\n    lateral config set {subject} 0",

@@ -79,7 +79,7 @@ var linkConditions = []*Condition{
 		Remedy:   "restore its links. If it is gone for good:\n    lateral forget {hostarg}",
 		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
-			"Tombstones are kept until the member is back or removed (lateral forget). lateral stats shows which member it is."},
+			"Tombstones are kept until the member is back or removed. lateral forget lists the missing members, and removes one."},
 	},
 	{
 		Code: Slow, Level: Warning, Grace: 5 * time.Second, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,

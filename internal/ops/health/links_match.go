@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // matchLinks determines from the status of one or more nodes which links are up and which are
@@ -277,7 +278,11 @@ func (v *linkMatcher) missingReason(a, b cache.Member, ra, rb cache.Row, aSays, 
 	}
 	for _, m := range []cache.Member{a, b} {
 		if m.Stale {
-			why += fmt.Sprintf("; %s was last heard %s", cmp.Or(m.Service, m.Addr), m.Heard.Format("15:04:05"))
+			name := m.Addr
+			if m.Service != "" {
+				name = textfmt.Host(m.Host + "/" + m.Service)
+			}
+			why += fmt.Sprintf("; %s was last heard at %s", name, m.Heard.Format("15:04:05"))
 		}
 	}
 	return why

@@ -34,7 +34,7 @@ var memoryConditions = []*Condition{
 			`Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
 	},
 	{
-		Code: MemoryRefusing, Level: Failure, Topic: TopicLoss, Headline: "Out of memory", Check: "memory", Unsettled: true, OneCause: true,
+		Code: MemoryRefusing, Level: Failure, Topic: TopicSpeed, Headline: "Out of memory", Check: "memory", Unsettled: true, OneCause: true,
 		Sentence: "{node}: {value}",
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,

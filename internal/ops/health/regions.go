@@ -23,7 +23,7 @@ const (
 
 var regionConditions = []*Condition{
 	{
-		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicMesh, Headline: "Writes refused", Fault: true,
+		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicSpeed, Headline: "Writes refused", Fault: true,
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "{region} refuses writes on {node}: {value}",
 		Why:      "every write to it fails on that host",
@@ -34,7 +34,7 @@ var regionConditions = []*Condition{
 			"Fewer replicas are linked than Acks requires, or a change of its mode is not finished. lateral status says which."},
 	},
 	{
-		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
+		Code: RegionFull, Level: Failure, Topic: TopicSpeed, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
 		Sentence:    "{region} is full: {value}",
 		Why:         "writes that need more memory are refused",
 		Remedy:      "delete keys, or raise that limit on all hosts",

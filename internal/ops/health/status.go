@@ -41,7 +41,7 @@ type Host struct {
 	// has sent no report.
 	State string `json:"state"`
 	// Phase describes the state in more detail, such as PhaseSyncing or PhaseStopped.
-	Phase string `json:"phase,omitempty"`
+	Phase string `json:"phase"`
 
 	// The other fields are known only if the host has reported.
 	Reported    bool   `json:"reported"`

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 	testcluster "lateral/internal/testutil/cluster"
@@ -209,6 +210,42 @@ func TestFullCache(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if tile := m.Health(ctx).Tiles[1]; tile.Level == health.OK || tile.Detail != "h1 is stopped" {
 			s.T.Errorf("with a stopped host: %+v, want a warning that h1 is stopped", tile)
+		}
+	})
+}
+
+// Only the surviving host records an outage. The event must outlast that host, even if it dies soon after.
+func TestOutageOutlastsItsObserver(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		s.Kill(2)
+		time.Sleep(5 * time.Second)
+		if tile := s.Nodes[1].History().Health(s.T.Context()).Tiles[0]; tile.Level == health.OK || strings.Contains(tile.Detail, "more") {
+			s.T.Errorf("with one dead host, the network tile = %+v, want one problem", tile)
+		}
+		s.Boot(2)
+		m := s.Nodes[2].History()
+		time.Sleep(3 * time.Second)
+		s.Kill(1)
+		time.Sleep(3 * time.Second)
+		tl, err := m.Timeline(s.T.Context(), history.Selection{Span: 60})
+		isOutage := func(e history.Finding) bool { return e.Level == health.Failure && e.Subject == "h2/lateral" }
+		if err != nil || !slices.ContainsFunc(tl.Events, isOutage) {
+			s.T.Errorf("events = %+v, %v; want the outage of h2", tl.Events, err)
+		}
+	})
+}
+
+// Without multicast, the only news of a host comes over its link.
+func TestDeadHostWasLastHeardWhenItDied(t *testing.T) {
+	runSite(t, testcluster.Options{Named: 1}, func(s site) {
+		time.Sleep(5 * time.Minute)
+		s.Isolate(2)
+		died := time.Now()
+		time.Sleep(45 * time.Second)
+		members := s.Nodes[1].Status().Endpoints[0].Members
+		i := slices.IndexFunc(members, func(m cache.Member) bool { return m.Host == "h2" })
+		if i < 0 || died.Sub(members[i].Heard).Abs() > time.Second {
+			s.T.Errorf("members = %+v, want h2 last heard at %v", members, died)
 		}
 	})
 }

@@ -191,9 +191,10 @@ func (m *Monitor) historyReports(q *query) (out []historyReport) {
 	}
 	for name, c := range m.copies {
 		answers := slices.ContainsFunc(peers, func(p peer) bool { return p.Peer == name && !p.stalled })
-		if name != m.name && c.store.end > q.From && (q.Member == name || q.Member == "" && !answers) {
-			r := newHistoryReport(name, c.store.read(q), c.journal.between(q.From, end))
-			r.Copy = c.store.end
+		if name != m.name && max(c.store.end, c.eventsEnd) > q.From && (q.Member == name || q.Member == "" && !answers) {
+			// Queries end on a whole step, so add one to include the latest events.
+			r := newHistoryReport(name, c.store.read(q), c.journal.between(q.From, end+coarse[0].step+settleSeconds))
+			r.Copy = cmp.Or(c.store.end, c.eventsEnd)
 			out = append(out, r)
 		}
 	}

@@ -3,6 +3,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,9 @@ type Finding struct {
 	Cause   string       `json:"cause,omitempty"`
 	Since   int64        `json:"since"` // Unix time
 	Until   int64        `json:"until"` // when it was last observed
+	// At is the time of an action in Unix microseconds, and 0 for other events. It orders the actions of
+	// one second, and tells an action from a repetition of it.
+	At int64 `json:"at_us,omitempty"`
 
 	// The following fields are set by mergeFindings.
 	Topic   string   `json:"topic,omitempty"`
@@ -127,11 +131,15 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 // the same time, and fills in Topic, Why and Do. The result is sorted oldest first. Each input
 // finding must have exactly one entry in Members.
 func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
-	slices.SortStableFunc(all, func(a, b Finding) int { return int(a.Since - b.Since) })
-	out, latest := []Finding{}, map[[2]string]int{}
+	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Or(cmp.Compare(a.Since, b.Since), cmp.Compare(a.At, b.At)) })
+	type identity struct {
+		kind, subject string
+		at            int64
+	}
+	out, latest := []Finding{}, map[identity]int{}
 	for _, f := range all {
 		f.Members = nouns.Names(f.Members)
-		id := [2]string{f.Kind, f.Subject}
+		id := identity{f.Kind, f.Subject, f.At}
 		if i, ok := latest[id]; ok && f.Since <= out[i].Until+eventGap {
 			o := &out[i]
 			o.Until, o.Level = max(o.Until, f.Until), max(o.Level, f.Level)
@@ -155,7 +163,7 @@ func observedBy(member string, findings []Finding) []Finding {
 	for i := range out {
 		f := &findings[i]
 		out[i] = Finding{Kind: clipText(f.Kind), Subject: clipText(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clipText(f.Saw), Cause: clipText(f.Cause),
-			Since: f.Since, Until: f.Until, Members: []string{member}}
+			Since: f.Since, Until: f.Until, At: f.At, Members: []string{member}}
 	}
 	return out
 }
@@ -185,7 +193,7 @@ func Remedy(e *cache.Explanation) string {
 	case mayBeEvicted:
 		return "the region is full, so the key may have been evicted: " + remedy(health.Evicting, e.Region)
 	case isDatabase: // Known.Room does not cover maxmemory or the database's own limit
-		return "if the key expired too early, give it a longer TTL. If lateral status shows evictions, raise maxmemory or the database's own limit"
+		return "a database keeps no record of a missing key: it was deleted, has expired, or was never written. Check the application's deletions and TTLs. If lateral status shows evictions, raise maxmemory or the database's own limit"
 	}
 	return "if the key expired too early, give it a longer TTL, or raise the region's MaxLifeSeconds and IdleTime"
 }

@@ -235,7 +235,7 @@ func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaCompa
 	mesh := health.Tile{Topic: health.TopicMesh, Title: nouns.Either("Mesh", "Network"), Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Replication", Headline: "In sync", Detail: "linked peers acknowledge changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := health.Tile{Topic: health.TopicLoss, Title: "Data loss", Headline: "No problem", Detail: evictionSummary(st)}
-	speed := health.Tile{Topic: health.TopicSpeed, Title: "Speed", Headline: "No problem", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
+	speed := health.Tile{Topic: health.TopicSpeed, Title: "Requests", Headline: "No problem", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {
 		mesh.Headline, mesh.Detail = "Single "+nouns.Node(), "no Lateral peer is linked"
 		agreement.Headline, agreement.Detail, speed.Detail = "No peers", "no replica is connected", "no links to measure"
@@ -259,8 +259,13 @@ func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaCompa
 		if len(of) > 0 && of[0].Kind == health.Colliding {
 			t.Detail += "; set " + cache.OrderedLine(of[0].Subject)
 		}
-		if len(of) > 1 {
-			t.Detail += fmt.Sprintf(", and %d more", len(of)-1)
+		// One dead host causes several findings, so count their subjects.
+		subjects := map[string]bool{}
+		for _, f := range of {
+			subjects[textfmt.Host(cmp.Or(f.Subject, of[0].Subject))] = true
+		}
+		if len(subjects) > 1 {
+			t.Detail += "; " + textfmt.Count(len(subjects)-1, "more problem")
 		}
 	}
 	return out

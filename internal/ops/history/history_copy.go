@@ -14,25 +14,75 @@ import (
 
 const (
 	backupEvery = 30 * time.Second
-	maxCopies   = 4
+	// copyEventsEvery is much shorter than backupEvery, because one outage often follows another, and
+	// only the surviving member has recorded the first.
+	copyEventsEvery = 2 * time.Second
+	maxCopies       = 4
 )
 
 // A historyCopy is a copy of one member's history, at the coarse resolutions.
 type historyCopy struct {
 	store   *seriesStore
 	journal journal
+	// eventsEnd is the Unix time up to which the journal is complete. It may be later than the store's end.
+	eventsEnd int64
 }
 
-// backUp updates this node's copy of the history of the next member in name order. It skips members
-// that record no history.
-func (m *Monitor) backUp(ctx context.Context) {
+// withNeighbour calls update for the next member in name order. It skips members that record no history.
+func (m *Monitor) withNeighbour(update func(peer) error) {
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return p.Peer == m.name })
 	next := max(slices.IndexFunc(peers, func(p peer) bool { return p.Peer > m.name }), 0)
 	for _, p := range slices.Concat(peers[next:], peers[:next]) {
-		if err := m.copyFrom(ctx, p, p.Peer); err != errDisabled {
+		if err := update(p); err != errDisabled {
 			return // after any other error, the next round resumes the copy
 		}
 	}
+}
+
+// backUp updates this node's copy of its neighbour's history.
+func (m *Monitor) backUp(ctx context.Context) {
+	m.withNeighbour(func(p peer) error { return m.copyFrom(ctx, p, p.Peer) })
+}
+
+// copyEvents adds the neighbour's recent events to this node's copy of the neighbour's history.
+func (m *Monitor) copyEvents(ctx context.Context) {
+	m.withNeighbour(func(p peer) error {
+		if p.HubOf != 0 { // This is a light host, and hundreds of those may have the same neighbour.
+			return nil
+		}
+		const span = int64(2 * backupEvery / time.Second)
+		now := m.source.Now().Unix()
+		a := p.ask(ctx, request{Query: &query{From: now - span, Step: span, Points: 1, Metrics: []metric{metricUp}, Member: p.Peer}})
+		if a.err != nil || len(a.Reports) == 0 {
+			return a.err
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		c := m.copyLocked(p.Peer)
+		c.addEvents(p.Peer, a.Reports[0].Events)
+		c.eventsEnd = now
+		return nil
+	})
+}
+
+func (c *historyCopy) addEvents(member string, events []Finding) {
+	for _, e := range observedBy(member, events) {
+		c.journal.update(e)
+	}
+}
+
+// copyLocked returns the local copy of a member's history, and creates it if necessary. The caller holds m.mu.
+func (m *Monitor) copyLocked(member string) *historyCopy {
+	if m.copies[member] != nil {
+		return m.copies[member]
+	}
+	// At the limit, evict the copy that ends earliest, but never the restored history of this node.
+	if len(m.copies) == maxCopies {
+		others := slices.DeleteFunc(slices.Collect(maps.Keys(m.copies)), func(name string) bool { return name == m.name })
+		delete(m.copies, slices.MinFunc(others, func(a, b string) int { return int(m.copies[a].store.end - m.copies[b].store.end) }))
+	}
+	m.copies[member] = &historyCopy{store: newStore(0, 100)}
+	return m.copies[member]
 }
 
 // restore fetches the history of this service's previous process from the peer that has the newest
@@ -90,17 +140,7 @@ func (m *Monitor) storeCopy(q *query, r *historyReport) {
 	t := r.table(q.Points)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := m.copies[q.Member]
-	if c == nil {
-		// At the limit, evict the copy that ends earliest, but never the restored history of this
-		// node.
-		if len(m.copies) == maxCopies {
-			others := slices.DeleteFunc(slices.Collect(maps.Keys(m.copies)), func(name string) bool { return name == m.name })
-			delete(m.copies, slices.MinFunc(others, func(a, b string) int { return int(m.copies[a].store.end - m.copies[b].store.end) }))
-		}
-		c = &historyCopy{store: newStore(0, 100)}
-		m.copies[q.Member] = c
-	}
+	c := m.copyLocked(q.Member)
 	values := map[seriesKey]float32{}
 	// Skip the intervals in which the member was not recording, so that they stay gaps instead of
 	// zeros.
@@ -113,7 +153,5 @@ func (m *Monitor) storeCopy(q *query, r *historyReport) {
 		}
 		c.store.add(q.time(i), q.Step, values)
 	}
-	for _, e := range observedBy(q.Member, r.Events) {
-		c.journal.update(e)
-	}
+	c.addEvents(q.Member, r.Events)
 }

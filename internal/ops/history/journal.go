@@ -75,7 +75,10 @@ func (j *journal) observe(now time.Time, f Finding) Finding {
 // update adds an event that was copied from another member, or replaces an earlier copy of that
 // event.
 func (j *journal) update(f Finding) {
-	if i := slices.IndexFunc(*j, func(e Finding) bool { return e.Since == f.Since && e.Kind == f.Kind && e.Subject == f.Subject }); i >= 0 {
+	isSame := func(e Finding) bool {
+		return e.Since == f.Since && e.At == f.At && e.Kind == f.Kind && e.Subject == f.Subject
+	}
+	if i := slices.IndexFunc(*j, isSame); i >= 0 {
 		(*j)[i] = f
 		return
 	}

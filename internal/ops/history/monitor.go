@@ -126,6 +126,7 @@ type Monitor struct {
 	copies         map[string]*historyCopy
 	liveStatuses   map[cache.NodeID]*peerLiveStatus
 	relayed        relayedLiveStatuses
+	lastActionAt   int64 // the Finding.At of the latest call of Action
 	lastHealthCall time.Time
 	lastStatusCall time.Time
 	reasons        func(*cache.Status) []cache.Reason
@@ -156,6 +157,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	all.Go(func() { m.pollLiveStatuses(ctx) })
 	all.Go(func() { m.maintain(ctx) })
 	all.Go(func() { m.announceActions(ctx) })
+	all.Go(func() { sleep.Every(ctx, copyEventsEvery, func() { m.copyEvents(ctx) }) })
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for {

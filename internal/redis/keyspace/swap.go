@@ -34,7 +34,11 @@ func SwapDatabases(s *Session, first, second *Database) (err error) {
 		}
 		s.Transaction().Refuse(err)
 	})
-	return cmp.Or(discarded, err)
+	err = cmp.Or(discarded, err)
+	if onSwap := s.space.home.config.OnSwap; onSwap != nil && err == nil && first.Base != second.Base && first.Len()+second.Len() > 0 {
+		onSwap(first.Index, second.Index)
+	}
+	return err
 }
 
 func checkSwappable(s *Session, d *Database) error {

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
 	"lateral/internal/transfer/restore"
 )
 
@@ -32,6 +33,29 @@ func actionsOf(c *client) actionRecorder {
 		if record != nil {
 			record(kind, text, by)
 		}
+	}
+}
+
+// recordBulkRequest records who has sent a flush or SWAPDB. The event itself is recorded where the
+// command takes effect, and only if it changes something.
+func recordBulkRequest(c *client, cmd *command.Command) {
+	record := actionsOf(c)
+	if cmd.Has(command.Swaps) {
+		record("swap-request", "")
+		return
+	}
+	c.server.log.Info("a client flushes", "command", cmd.Name, "client", c.String())
+	if cmd.UsesAllDatabases() {
+		record("flush-request", "")
+		return
+	}
+	record("flush-request", textfmt.Region(c.session.Database().Base.Name())+" was flushed")
+}
+
+// recordSwap records that this host has exchanged the keys of two databases.
+func (s *Server) recordSwap(first, second int) {
+	if record := s.config.RecordAction; record != nil {
+		record("swap", fmt.Sprintf("databases %d and %d were swapped", first, second), "")
 	}
 }
 

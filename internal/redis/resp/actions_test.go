@@ -97,6 +97,51 @@ func TestFlushImportAndRestoreAreEvents(t *testing.T) {
 	})
 }
 
+// Each action is its own event, in the order of the requests, however quickly they follow each other.
+func TestRepeatedActionsStayApart(t *testing.T) {
+	withHistory(t, func(c *cluster.Cluster) {
+		operator := c.Client(2)
+		operator.Run("CONFIG SET timeout 70", "CONFIG SET timeout 80", "CONFIG SET timeout 70")
+		for range 2 {
+			time.Sleep(2 * time.Second)
+			operator.Run("SET a 1", "FLUSHDB")
+		}
+		const changed, flushed = "the setting timeout was changed to ", "database 0 was flushed"
+		expectActions(c, changed+"70", changed+"80", changed+"70", flushed, flushed)
+	})
+}
+
+// A flush and SWAPDB take effect on the primary, and still show the client of the host that received them.
+func TestFlushAndSwapShowTheirClient(t *testing.T) {
+	withHistory(t, func(c *cluster.Cluster) {
+		var want []string
+		for _, step := range [][2]string{{"SWAPDB 0 7", "databases 0 and 7 were swapped"}, {"FLUSHDB", "database 0 was flushed"}} {
+			c.Client(2).Run("SWAPDB 3 4", "SET a 1", step[0]) // Swapping two empty databases is no event.
+			want = append(want, step[1])
+			if events := expectActions(c, want...); !strings.Contains(events, step[1]+" a request to h2 from the user default at ") {
+				c.T.Errorf("events = %s, want the client of %s", events, step[0])
+			}
+		}
+	})
+}
+
+// The list of clients shows a script while it runs, also if another host runs it.
+func TestClientWithARunningScriptIsNotIdle(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("PING")
+		c.Delay(1, 2, 20*time.Millisecond)
+		client.Send("EVAL", "return redis.call('SET', 'a', '1')", "0")
+		time.Sleep(10 * time.Millisecond)
+		for _, want := range []bool{true, false} {
+			if list, _ := c.Nodes[2].Server.Clients(1); list[0].Running != want || list[0].Command != "eval" {
+				c.T.Errorf("client = %+v, want the command eval, and Running = %v", list[0], want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestActionOutlastsItsHost(t *testing.T) {
 	withHistory(t, func(c *cluster.Cluster) {
 		c.Client(2).Run("CONFIG SET timeout 70")

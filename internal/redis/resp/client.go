@@ -238,6 +238,9 @@ func (c *client) settleReplies() {
 	c.server.tracking.settleFlush(c)
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)
+		if c.counters.running.Load() != nil {
+			c.counters.running.Store(nil)
+		}
 	}
 }
 

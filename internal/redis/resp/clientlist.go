@@ -71,6 +71,7 @@ type ClientInfo struct {
 	Command                 string // the last command, in lower case
 	Database                int
 	AgeSeconds, IdleSeconds int64
+	Running                 bool // Command is a script or a slow command, and has been running for IdleSeconds
 }
 
 // Clients returns the n most recently active clients, most recent first, and the total number of
@@ -90,8 +91,9 @@ func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
 		info := ClientInfo{ID: c.id, Addr: c.String(), Name: c.name.String(), User: c.user(), Flags: flagsOf(c.client),
 			Library: strings.TrimSpace(c.libName.String() + " " + c.libVersion.String()), Database: int(c.counters.database.Load()),
 			AgeSeconds: now - c.born, IdleSeconds: now - c.second}
-		if cmd := c.counters.published.Load(); cmd != nil {
-			info.Command = strings.ToLower(cmd.Name)
+		running := c.counters.running.Load()
+		if cmd := cmp.Or(running, c.counters.published.Load()); cmd != nil {
+			info.Command, info.Running = strings.ToLower(cmd.Name), running != nil
 		}
 		clients = append(clients, info)
 	}

@@ -30,8 +30,11 @@ func (c *client) dispatch(args [][]byte) {
 	if runs && !cmd.Has(command.Executes) {
 		c.server.monitors.show(c, cmd, args)
 	}
-	if refusal == nil && cmd.Has(command.Flushes) {
-		c.server.log.Info("a client flushes", "command", cmd.Name, "client", c.String())
+	if refusal == nil && cmd.Has(command.Flushes|command.Swaps) {
+		recordBulkRequest(c, cmd)
+	}
+	if runs && cmd.Has(command.Script|command.Slow) {
+		c.counters.running.Store(cmd)
 	}
 	before := len(c.batch.pending)
 	if runs && cmd.Has(command.Executes) && c.tx.editsSettings() {

@@ -141,6 +141,7 @@ func New(c Config) (*Server, error) {
 	s.budget.extra = s.extraBuffers
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
+		OnSwap:              s.recordSwap,
 		Map:                 c.Map,
 		Open:                s.openRegion,
 		OnDemand:            c.OnDemand,

@@ -124,6 +124,7 @@ type clientCounters struct {
 	internal bool
 
 	published atomic.Pointer[command.Command] // the value of command at the last flush, for CLIENT LIST
+	running   atomic.Pointer[command.Command] // a script or slow command that has no reply yet, or nil
 	database  atomic.Int64                    // the selected database at the last flush, for CLIENT LIST
 }
 

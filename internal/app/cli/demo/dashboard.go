@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/internal/app/cli/loopback"
@@ -17,8 +18,9 @@ import (
 // dashboardAddr is the address of the dashboard. If it is taken, another port is used.
 const dashboardAddr = "127.0.0.1:57480"
 
-// serveDashboard serves the dashboard on a loopback port. It shows the first node, or the second
-// node while the first is down. No token is needed, because the dashboard shows only what every
+// serveDashboard serves the dashboard on a loopback port. It shows one of the first two nodes, and
+// changes to the other only when that node is down, because an open page keeps its stream of events and
+// would mix the two. No token is needed, because the dashboard shows only what every
 // local user can read from the Redis ports.
 func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error) {
 	ln, err := net.Listen("tcp", dashboardAddr)
@@ -29,15 +31,17 @@ func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error)
 		return "", nil, err
 	}
 	log := slog.New(slog.DiscardHandler)
-	first, second := web.Showcase(nodes[0].Socket(), log), web.Showcase(nodes[1].Socket(), log)
+	showcases := []http.Handler{web.Showcase(nodes[0].Socket(), log), web.Showcase(nodes[1].Socket(), log)}
+	var shown atomic.Int32
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, err := net.Dial("unix", nodes[0].Socket())
-		if err != nil {
-			second.ServeHTTP(w, r)
-			return
+		i := shown.Load()
+		if conn, err := net.Dial("unix", nodes[i].Socket()); err == nil {
+			conn.Close()
+		} else {
+			i = 1 - i
+			shown.Store(i)
 		}
-		conn.Close()
-		first.ServeHTTP(w, r)
+		showcases[i].ServeHTTP(w, r)
 	})
 	s := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	ended := make(chan struct{})

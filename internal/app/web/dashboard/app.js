@@ -117,9 +117,9 @@ function judge(v) {
   const byLinks = !redis || !views.includes('overview')
   if (byLinks && !v.complete) judgeLinks(v)
   else if (status && !status.healthy) verdict('bad', 'Unhealthy', remark(status))
-  else if (byLinks) judgeLinks(v)
-  else if (status) verdict('good', 'Healthy', remark(status))
-  else verdict('wait', 'Waiting for the status …', statusError)
+  else if (!status && views.includes('overview')) verdict('wait', 'Waiting for the status …', statusError)
+  else if (status && !byLinks) verdict('good', 'Healthy', remark(status))
+  else judgeLinks(v)
 }
 
 /** Returns what the summary says after its verdict. @param {Status} s */
@@ -192,6 +192,7 @@ function route(focus) {
     else link.removeAttribute('aria-current')
   }
   polling(before)?.stop()
+  if (before === 'keys' && current !== 'keys') keys.leave()
   if (connected) polling(current)?.start()
   if (last) draw(last)
   if (current === before) return

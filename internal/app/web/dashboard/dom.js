@@ -93,6 +93,12 @@ export function cells(n, numbers = []) {
   return row
 }
 
+/** Gives each cell of a row in a table the text of its column's head. A phone shows the row as a card with those labels. @param {HTMLElement} row */
+export function labelCells(row) {
+  const heads = row.closest('table')?.tHead?.rows[0].cells ?? []
+  for (const [i, head] of [...heads].entries()) mark(row.children[i], 'data-head', head.textContent ?? '')
+}
+
 /** Makes a bar that shows a share of a limit. */
 export const gauge = () => el('span', { class: 'bar', 'aria-hidden': 'true' }, el('i'))
 
@@ -112,8 +118,11 @@ export const visible = text => text.replace(hidden, code)
 /** Like visible, for a single line. @param {string} text */
 export const line = text => visible(text).replace(/[\t\n]/g, code)
 
+/** Like line, but also shows the spaces that a page would drop, collapse or confuse. @param {string} text */
+export const keyText = text => line(text).replace(/^ +| +$| {2,}/g, spaces => '␣'.repeat(spaces.length)).replace(/(?! )\p{Zs}/gu, code)
+
 /** @param {Name} n */
-export const nameOf = n => (n.group ? line(n.group) + ' / ' : '') + (n.key === '' ? '(empty)' : line(n.key)) + (n.cut ? ' …' : '')
+export const nameOf = n => (n.group ? keyText(n.group) + ' / ' : '') + (n.key === '' ? '(empty)' : keyText(n.key)) + (n.cut ? ' …' : '')
 
 const whole = new Intl.NumberFormat('en')
 /** @param {number} n */

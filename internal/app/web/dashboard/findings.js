@@ -10,7 +10,7 @@ const maxMembers = 6 // members of a finding
 
 /** Lists findings or events; each opens to its cause and remedy. @param {HTMLElement} list @param {Finding[]} findings @param {boolean} present */
 export function showFindings(list, findings, present) {
-  fill(list, findings, f => [f.kind, f.subject, present || f.since].join('|'),
+  fill(list, findings, f => [f.kind, f.subject, present || f.since, f.at_us].join('|'),
     f => el('details', { 'data-topic': f.topic }, el('summary', {}, el('time'), el('span', { class: 'level' }), el('bdi'), el('small')), el('dl'), el('a', {}, 'Show the plots for this time')),
     (box, f) => {
       const lasted = f.until - f.since
@@ -21,7 +21,8 @@ export function showFindings(list, findings, present) {
       put($('small', box), lasted > 0 ? format(lasted, 'seconds') : '')
       const span = Math.min(2 * lasted + 120, 86400)
       mark($('a', box), 'href', `#history?span=${span}&end=${Math.round(f.since + (lasted + span) / 2)}`)
-      const members = f.members.slice(0, maxMembers).map(named).join(', ') + (f.members.length > maxMembers ? `, and ${f.members.length - maxMembers} more` : '')
+      const all = f.members ?? []
+      const members = all.slice(0, maxMembers).map(named).join(', ') + (all.length > maxMembers ? `, and ${all.length - maxMembers} more` : '')
       const rows = Object.entries({ Cause: f.cause, 'Why it matters': f.why, 'What to do': f.do, 'Reported by': members }).filter(([, text]) => text)
       fill($('dl', box), rows, ([name]) => name, ([name]) => el('div', {}, el('dt', {}, name), el('dd')), (row, [, text]) => put($('dd', row), line(text ?? '')))
     })

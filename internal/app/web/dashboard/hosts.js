@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, field, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
+import { $, el, put, mark, field, fill, cells, labelCells, gauge, setGauge, bytes, number, line } from './dom.js'
 import { pollClients, showClients } from './clients.js'
 import { format } from './units.js'
 import { labelOf, nodesOf, roleOf, roleWord, showSQLWitness, stateOf, stateWord } from './nodes.js'
@@ -28,6 +28,7 @@ export function show(v, status) {
   const rows = list.filter(n => named(n.name).includes(wanted)).sort((a, b) => Number(isQuiet(a.host)) - Number(isQuiet(b.host)))
   const witness = status?.sql_witness?.server.includes(wanted) ? [status.sql_witness] : []
   fill($('#loads tbody'), [...rows, ...witness], n => 'server' in n ? n.server : `${n.name}|${n.pid}`, row, (tr, n) => {
+    labelCells(tr)
     if ('server' in n) return showSQLWitness(tr, n)
     const l = n.load
     const texts = [[labelOf(n), ''], n.host ? describeRole(n.host) : roleWord(roleOf(n)), stateWord(stateOf(n)),
@@ -44,11 +45,7 @@ export function show(v, status) {
 
 function row() {
   const tr = cells(8, [4, 5, 6])
-  const heads = $('#loads thead tr').children
-  for (const [i, cell] of [...tr.children].entries()) {
-    cell.append(el('span'))
-    mark(cell, 'data-head', heads[i].textContent ?? '')
-  }
+  for (const cell of tr.children) cell.append(el('span'))
   tr.children[3].append(gauge())
   return tr
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, fill, field, visible, line, nameOf, bytes, number, date, millis } from './dom.js'
+import { $, el, put, fill, field, visible, line, nameOf, bytes, number, clock, date, millis } from './dom.js'
 import { get, act, confirmed, message } from './ask.js'
 import { explain } from './why.js'
 import { Branch, keyRow, lifetime } from './tree.js'
@@ -9,6 +9,9 @@ import { redis, named, nouns, titled } from './words.js'
 let writes = false
 let hasTree = false
 let begun = false // something has been listed or shown
+let outdated = false // the user has been in another view since then
+/** The key whose value is shown. @type {{where: string, key: Listed} | undefined} */
+let shown
 /** The regions of this node. @type {RegionView[]} */
 let regions = []
 let listings = 0 // only the latest one is shown
@@ -47,8 +50,15 @@ function label(r) {
   return mapped ? `${mapped.join(', ')} (${r.region})` : r.region
 }
 
-/** Opens the view, the first time, on the region with the most keys. */
+export function leave() { outdated = begun }
+
+/** Opens the view, the first time on the region with the most keys. After that, it loads the keys and the value again. */
 export function enter() {
+  if (outdated) {
+    const last = $('#element').hidden ? undefined : shown
+    list()
+    if (last) show(last.where, last.key)
+  }
   if (begun || !regions.length) return
   const fullest = regions.reduce((a, b) => b.elements > a.elements || (b.elements === a.elements && b.databases?.includes('0')) ? b : a)
   input('region').value = fullest.region
@@ -74,11 +84,15 @@ export function open(where, k) {
 
 function forget() {
   begun = true
+  outdated = false
   listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
   say('')
 }
+
+/** Says what was listed, and when: the list does not follow changes. @param {string} text */
+const sayListed = text => say(`${text} Listed at ${clock(Date.now())}.`)
 
 /** Escapes a text for a regular expression. @param {string} text */
 const literal = text => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
@@ -108,7 +122,7 @@ async function list() {
     const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
     if (mine !== listings) return
     $('#keys-list').replaceChildren(...found.keys.map(k => keyRow(k, open)))
-    say(found.total === 0 ? `This ${nouns.node} holds no such key in ${named(where)}.`
+    sayListed(found.total === 0 ? `This ${nouns.node} holds no such key in ${named(where)}.`
       : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys on this ${nouns.node}.` : found.total === 1 ? `1 key on this ${nouns.node}.` : `${number(found.total)} keys on this ${nouns.node}.`)
   } catch (err) {
     if (mine === listings) say(message(err))
@@ -122,12 +136,13 @@ async function browse(where, open) {
   const root = new Branch($('#keys-list'), { region: where, prefix: '', elements, open, wanted: () => mine === listings })
   if (!await root.load() || mine !== listings) return
   const n = root.cursor ? elements() : root.scanned
-  say(n === 0 ? `This ${nouns.node} holds no key in ${named(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} on this ${nouns.node}, by prefix, with type, size and TTL.`)
+  sayListed(n === 0 ? `This ${nouns.node} holds no key in ${named(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} on this ${nouns.node}, by prefix, with type, size and TTL.`)
 }
 
 /** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
 async function show(where, k, button) {
   const mine = ++asked
+  shown = { where, key: k }
   for (const b of document.querySelectorAll('#keys-list [aria-current]')) b.removeAttribute('aria-current')
   if (button instanceof Element) button.setAttribute('aria-current', 'true')
   const box = $('#element')
@@ -160,6 +175,7 @@ function element(e) {
   if (!redis) facts.push(['Replicated', e.lateral ? 'yes' : 'no'])
   if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
   if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
+  facts.push(['Shown at', clock(Date.now())])
   const box = { role: 'region', tabindex: '0', 'aria-label': 'Value' }
   return [...e.facts?.columns ? members(e.facts, box) : [el('pre', box, visible(e.text))],
     el('dl', {}, ...facts.flatMap(([name, text]) => [el('dt', {}, name), el('dd', {}, line(text))]))]

@@ -65,7 +65,7 @@ function show(u) {
 function regionRank(r) {
   const size = r.size ?? r.bytes 
   const overhead = size > r.bytes ? `; includes ${bytes(size - r.bytes)} of overhead` : ''
-  return { label: link(named(r.name), () => { region().value = r.name; start() }), about: describe(r) + overhead, value: size, text: sizeText(size, r.limit) }
+  return { label: link(named(r.name), () => { region().value = r.name; region().focus(); start() }), about: describe(r) + overhead, value: size, text: sizeText(size, r.limit) }
 }
 
 /** @param {Amount} all */

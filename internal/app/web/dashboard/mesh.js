@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, millis, number, clock, date, line, announce } from './dom.js'
+import { $, el, put, mark, fill, cells, labelCells, millis, number, clock, date, line, announce } from './dom.js'
 import * as exact from './exact.js'
 import { labelOf, nodesOf, roleOf, roleWord, stateOf, stateWord } from './nodes.js'
 import * as order from './order.js'
@@ -140,6 +140,7 @@ function java(v) {
 /** @param {View} v @param {Status | undefined} status */
 function hosts(v, status) {
   fill($('#hosts tbody'), nodesOf(v, status), n => n.name + '|' + (n.pid ?? ''), () => cells(7), (tr, n) => {
+    labelCells(tr)
     const [role, roleClass] = roleWord(roleOf(n))
     const [state, stateClass] = stateWord(stateOf(n))
     const why = n.error ?? n.unready?.join('; ') ?? (n.stale && n.heard ? 'last seen ' + millis(Date.parse(v.now) - Date.parse(n.heard)) + ' ago' : '')

@@ -2,7 +2,7 @@
 
 // The top of the overview: what lateral status prints.
 
-import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, sizeText, number, millis, line } from './dom.js'
+import { $, el, put, mark, fill, cells, labelCells, gauge, setGauge, bytes, sizeText, number, millis, line } from './dom.js'
 import { roleWord, showSQLWitness, stateWord } from './nodes.js'
 import { table } from './table.js'
 import { format } from './units.js'
@@ -109,6 +109,7 @@ function showHosts(hosts, witness) {
   const single = summed.length > 1 ? hosts.filter(h => !summed.includes(h)) : hosts
   const rows = [...single.filter(h => !isQuiet(h)), ...single.filter(isQuiet), ...summed.length > 1 ? [together(summed)] : []]
   fill($('#status-hosts tbody'), [...rows, ...witness ? [witness] : []], h => 'server' in h ? h.server : [h.name, h.id, h.address].join('|'), hostRow, (tr, h) => {
+    labelCells(tr)
     if ('server' in h) return showSQLWitness(tr, h)
     const figures = [share(h.memory, h.memory_limit), number(h.keys), number(h.clients), millis(h.lag_ms), h.on_disk ? 'yes' : 'no']
     const texts = [h.name + (h.self ? ' (this)' : ''), describeRole(h)[0], h.phase, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, line } from './dom.js'
+import { $, el, put, mark, fill, cells, labelCells, line } from './dom.js'
 
 /**
  * Shows a list as a table, or nothing if it is empty. A cell is a text, or a text and its class.
@@ -18,11 +18,14 @@ export function table(box, name, heads, list, key, texts) {
   if (!box.firstChild) {
     const id = box.id + '-h'
     box.append(el('h3', { id }, name), el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-labelledby': id },
-      el('table', {}, el('caption', { class: 'unseen' }, name), el('thead', {}, el('tr', {}, ...heads.map(h => el('th', { scope: 'col' }, h)))), el('tbody'))))
+      el('table', { class: 'cards' }, el('caption', { class: 'unseen' }, name), el('thead', {}, el('tr', {}, ...heads.map(h => el('th', { scope: 'col' }, h)))), el('tbody'))))
   }
-  fill($('tbody', box), list, key, () => cells(heads.length), (tr, row) => texts(row).forEach((cell, i) => {
-    const [text, kind] = typeof cell === 'string' ? [cell, ''] : cell
-    put(tr.children[i], line(text))
-    mark(tr.children[i], 'class', kind)
-  }))
+  fill($('tbody', box), list, key, () => cells(heads.length), (tr, row) => {
+    labelCells(tr)
+    texts(row).forEach((cell, i) => {
+      const [text, kind] = typeof cell === 'string' ? [cell, ''] : cell
+      put(tr.children[i], line(text))
+      mark(tr.children[i], 'class', kind)
+    })
+  })
 }

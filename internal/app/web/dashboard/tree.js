@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, fill, nameOf, line, number, bytes, millis } from './dom.js'
+import { $, el, put, fill, nameOf, keyText, number, bytes, millis } from './dom.js'
 import { get, message } from './ask.js'
 
 /** @typedef {(key: Listed, button: EventTarget | null) => void} Open */
@@ -93,7 +93,7 @@ export class Branch {
   /** @param {Folder} f */
   folderRow(f) {
     const list = el('ul', { class: 'plain' })
-    const details = el('details', {}, el('summary', {}, el('bdi', {}, line(f.name.key)), ' ', el('small')), list)
+    const details = el('details', {}, el('summary', {}, el('bdi', {}, keyText(f.name.key)), ' ', el('small')), list)
     details.addEventListener('toggle', () => new Branch(list, { ...this.of, prefix: f.id }).load(), { once: true })
     return el('li', {}, details)
   }

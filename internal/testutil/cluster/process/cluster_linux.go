@@ -84,6 +84,15 @@ func (c *Cluster) AddWitness() *Host {
 	return h
 }
 
+// AddLightHost connects one more host and configures it with "lateral join --light". It does not start
+// the service.
+func (c *Cluster) AddLightHost() *Host {
+	c.T.Helper()
+	h := c.wrapHost(c.Lab.AddHost())
+	h.Type(strings.TrimSpace(c.invitation) + " --light")
+	return h
+}
+
 // Copies returns the hosts that hold data, that is, all hosts except witnesses.
 func (c *Cluster) Copies() []*Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts), func(h *Host) bool { return h.Witness })
