@@ -231,6 +231,9 @@ func TestRemovedHostThatBootsAgainLeavesNothingBehind(t *testing.T) {
 			if stable := n.Status().Endpoints[0].Stable; !stable.Known || stable.Millis > 30_000 {
 				c.T.Errorf("the frontier of h%d is %+v, want it known and recent", host, stable)
 			}
+			if left, _ := n.Forget("h1"); len(left) > 0 {
+				c.T.Errorf("h%d still knows %+v, want nothing left to forget", host, left)
+			}
 		}
 	})
 }
