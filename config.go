@@ -77,6 +77,10 @@ type Config struct {
 	// second Raft group if it restarts during a partition. Without StateDir, an exact region needs
 	// three processes or the Founders setting in order to start, unless the node is standalone.
 	StateDir string
+	// AppendFsync says when the writes of ordered regions with Persist are synced to disk. With
+	// "always" or "", that happens before they return. With "everysec", writes are faster, but a power
+	// failure can lose the last second. The cluster's setting appendfsync overrides the field.
+	AppendFsync string
 	// MaxMemory is the node's memory limit in bytes. Zero means the value of lateral.MaxMemory in
 	// the ccf file, or no limit if that is unset. Elements may use 57% of the limit. Beyond that,
 	// elements with a TTL are evicted, and if there are none, writes fail with cache.ErrMemory. The

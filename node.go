@@ -32,7 +32,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	n, err := node.Open(ctx, node.Config{Service: c.Service, Host: c.Host, Files: c.Files, CCF: settings, Network: c.Network, Logger: c.Logger, Now: c.Now,
-		StateDir: c.StateDir, MaxMemory: c.MaxMemory, Version: Version,
+		StateDir: c.StateDir, AppendFsync: c.AppendFsync, MaxMemory: c.MaxMemory, Version: Version,
 		LoaderFailed: func(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }})
 	if err != nil {
 		return nil, err

@@ -32,6 +32,7 @@ import (
 //   - ErrNotCurrent: no reachable node has the write requested with WithToken
 //   - ErrFull, ErrMemory: a limit is reached, and nothing can be evicted
 //   - ErrNoMajority: too few hosts are available for an exact or ordered region
+//   - ErrDiskFault: no host can store the writes of an ordered region on its disk
 //
 // After these errors, the write has been applied on this node and is still being sent to the
 // others:

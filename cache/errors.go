@@ -21,6 +21,7 @@ var (
 	ErrFull       = cache.ErrFull       // a limit is reached, and nothing may be evicted
 	ErrMemory     = cache.ErrMemory     // the node is at its memory limit; wraps ErrFull
 	ErrNoMajority = cache.ErrNoMajority // too few hosts are available
+	ErrDiskFault  = cache.ErrDiskFault  // the disks are full or have failed
 	ErrWitness    = cache.ErrWitness    // this host is a witness, and holds no data
 	ErrLight      = cache.ErrLight      // the call needs all keys, but this is a light host
 )

@@ -131,6 +131,7 @@ func TestBytesOfWrites(t *testing.T) {
 	measureValkey(t, trials)
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		c.Client(primary).Run("CONFIG SET appendfsync everysec") // Valkey does not sync each write either
 		for _, x := range trials {
 			host := replica
 			if x.longReply {

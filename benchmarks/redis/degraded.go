@@ -20,7 +20,7 @@ import (
 //	go run ./benchmarks/redis degraded
 //	go run ./benchmarks/redis degraded -clients 1,8,200 -time 3s
 //
-// In every row an acknowledged write survives the power loss of one host. Lateral has its default settings. The server
+// In every row an acknowledged write survives the power loss of one host. Lateral has appendfsync everysec. The server
 // needs WAIT after each write while it has a replica, and appendfsync always while it has none.
 type degradedJob struct {
 	bench

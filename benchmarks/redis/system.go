@@ -163,7 +163,8 @@ func (s *system) configureHost(h *host, meshPort int) error {
 	}
 	s.invitation = cmp.Or(s.invitation, string(invitationPattern.Find(out)))
 	h.entry = h.addr
-	h.args = append([]string{"run", "--host", h.name}, files...)
+	// The servers sync once a second, so Lateral must not pay for a stronger guarantee.
+	h.args = append([]string{"run", "--host", h.name, "--appendfsync", "everysec"}, files...)
 	for _, setting := range []string{"UdpDiscoveryEnabled=false", "TcpListenerHost=" + near, "AdvertiseHost=" + ip} {
 		h.args = append(h.args, "-D", "jcs.auxiliary.LTCP.attributes."+setting)
 	}

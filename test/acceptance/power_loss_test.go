@@ -69,11 +69,8 @@ func (p *diskPair) client(h *process.Host) *respconn.Conn {
 // keep their space in a full pool, so a smaller write may reuse them and be synced successfully.
 const uploadBytes = 1 << 20
 
-// upload writes a value that a host with a full pool cannot sync.
-func (p *diskPair) upload() {
-	p.T.Helper()
-	p.client(p.replica).Expect("OK", "SET", "upload", strings.Repeat("x", uploadBytes))
-}
+// upload is a value that a host with a full pool cannot sync.
+var upload = strings.Repeat("x", uploadBytes)
 
 // cutPower simulates a power failure: no further data reaches the host's disk or its peer.
 func (p *diskPair) cutPower(h *process.Host) {
@@ -212,7 +209,7 @@ func TestRebootAfterAFailedSync(t *testing.T) {
 			for _, h := range p.Hosts {
 				p.disks[h].FillPool()
 			}
-			p.upload()
+			p.client(p.replica).Send("SET", "upload", upload) // no disk can store the write, so it gets no reply
 			for _, h := range p.Hosts {
 				h.AwaitReport("status", 1, "disk")
 			}

@@ -10,12 +10,11 @@ import (
 	"syscall"
 	"testing"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 
 // A service refuses to start with a read-only state directory. With a full one, it reports the
-// problem, keeps serving from memory, and recovers when space is freed.
+// problem, refuses writes, answers reads, and recovers when space is freed.
 func TestFullStateDirectory(t *testing.T) {
 	n := newKeepers(t, 1, "")[0]
 	must(t, os.Mkdir(n.Path("state"), 0o700))
@@ -33,29 +32,27 @@ func TestFullStateDirectory(t *testing.T) {
 	n.AwaitReady()
 	n.writeSessions(orderedDB, 0, 100)
 	fill()
-	n.writeSessions(orderedDB, 100, 200)
 	n.AwaitOutput("mesh --json", 1, `"kind": "disk"`)
-	n.AwaitOutput("status", 1, "no space left on device")
-	n.AwaitOutput("ready", 0, "no space left on device")
-	n.AwaitOutput("stats", 0, "no space left on device")
-	n.expectSessions(orderedDB, 0, 200)
+	n.AwaitOutput("status", 1, "MISCONF")
+	n.AwaitOutput("ready", 0, "no space left")
+	n.AwaitOutput("stats", 0, "no space left")
+	if err := n.dbs[orderedDB].Set(t.Context(), "k", "v", 0).Err(); err == nil || !strings.HasPrefix(err.Error(), "MISCONF ") {
+		t.Errorf("SET on a full disk = %v, want MISCONF", err)
+	}
+	n.expectSessions(orderedDB, 0, 100)
 
 	n.Run("rm", "state/ballast")
 	n.AwaitOutput("mesh --json", 0, `"complete": true`)
 	n.AwaitHealthy()
-	awaitDisks(t, n)
+	n.writeSessions(orderedDB, 100, 200)
 	n.Proc.Kill()
 	n.start()
 	n.AwaitReady()
 	n.expectSessions(orderedDB, 0, 200)
 
 	fill()
-	n.writeSessions(orderedDB, 200, 300)
 	n.Proc.Signal(syscall.SIGTERM)
-	n.Proc.WaitLine(cache.ErrNotPersisted.Error(), lab.MaxWait)
-	if status := n.AwaitExit(); status != 1 {
-		t.Errorf("after a stop on a full disk the exit status is %d", status)
-	}
+	n.AwaitExit()
 	n.start() // the disk is still full
 	n.AwaitReady()
 	n.expectSessions(orderedDB, 0, 200)

@@ -16,7 +16,7 @@ func TestStartOnAFullThinVolume(t *testing.T) {
 	p := startDiskPair(t)
 	full := p.primary
 	p.disks[full].FillPool()
-	p.upload()
+	p.client(p.replica).Expect("OK", "SET", "upload", upload)
 	full.AwaitOutput("status", 1, syscall.ENOSPC.Error())
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		full.Proc.Signal(signal)

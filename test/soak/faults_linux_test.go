@@ -198,9 +198,9 @@ func (s *soak) losePackets(h *host) {
 	s.heal()
 }
 
-// fullDisk fills a host's disk. The host must keep serving from memory.
+// fullDisk fills a host's disk. The host must keep serving.
 func (s *soak) fullDisk(h *host) {
-	if s.appendfsync == "always" { // writes wait for this disk until the cluster excludes the host
+	if s.appendfsync != "everysec" { // writes wait for this disk until the cluster excludes the host
 		s.allowWait(afterSilence)
 	}
 	s.eventually(func() error { // keep filling, because the host frees space by deleting old restore points

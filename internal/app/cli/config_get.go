@@ -12,7 +12,6 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
-	"lateral/internal/storage/eviction"
 )
 
 type configGetCmd struct {
@@ -72,9 +71,10 @@ func databaseDefault(all []ccf.Setting, name string) []ccf.Setting {
 	if row == nil || !row.PerDatabase() {
 		return nil
 	}
-	// A database without a policy of its own follows the general policy.
-	if general := matchSettings(all, eviction.PolicyName); strings.HasPrefix(name, eviction.DatabasePolicy) && len(general) > 0 {
-		return []ccf.Setting{{Key: name, Value: general[0].Value, Source: eviction.PolicyName}}
+	// A database without a value of its own follows the general setting, unless its row has a default.
+	generalName, _, _ := strings.Cut(name, "-db")
+	if general := matchSettings(all, generalName); row.Default == "" && len(general) > 0 {
+		return []ccf.Setting{{Key: name, Value: general[0].Value, Source: generalName}}
 	}
 	return []ccf.Setting{{Key: name, Value: row.Default, Source: defaultSource}}
 }

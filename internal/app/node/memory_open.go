@@ -127,7 +127,9 @@ func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.
 	m.cached.FromFiles = m.persists && n.persistence.found
 	switch {
 	case m.persists && m.replicator != nil:
-		return n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent)
+		database := n.dbs.DatabaseOf(c.Name)
+		isDurable := func() bool { return n.syncPolicy.Load().IsDurable(database) }
+		return n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent, isDurable)
 	case m.persists:
 		return n.persistence.store.Journal(c.Name)
 	}

@@ -28,6 +28,7 @@ import (
 	"lateral/internal/db/shared"
 	"lateral/internal/db/tieradmin"
 	"lateral/internal/db/witnessadmin"
+	"lateral/internal/redis/setting"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact/groups"
 	"lateral/internal/storage/vfs"
@@ -51,7 +52,8 @@ type Config struct {
 	StateDir string
 	FS       vfs.FS // the file system for persistent regions; nil means the real one
 
-	MaxMemory int64
+	MaxMemory   int64
+	AppendFsync string
 
 	Version string
 	// LoaderFailed builds the error for a loader that panicked with value. value is nil if the
@@ -82,17 +84,19 @@ type Node struct {
 	recording        historyRecorder
 	tx               db.Tx // the transaction state that the databases share
 
-	dbs         localdb.Set
-	exact       groups.Set
-	registry    membership.Registry
-	evictionMu  sync.Mutex // held while eviction rules are computed and applied
-	rewinding   sync.Mutex // serializes calls of rewind
-	eviction    evictionflags.Eviction
-	persistence persistence
-	flushes     *flushed.Keeper // saves flushed data for recovery; nil without Redis databases on disk
-	archive     atomic.Pointer[archive.Archive]
-	profile     atomic.Pointer[cache.Profile]             // caches ownProfile
-	access      atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess
+	dbs             localdb.Set
+	exact           groups.Set
+	registry        membership.Registry
+	evictionMu      sync.Mutex // held while eviction rules are computed and applied
+	rewinding       sync.Mutex // serializes calls of rewind
+	eviction        evictionflags.Eviction
+	persistence     persistence
+	syncPolicy      atomic.Pointer[setting.SyncPolicy] // set by openReplicator, before any database changes
+	insistsOnSaving atomic.Bool                        // see InsistOnSaving
+	flushes         *flushed.Keeper                    // saves flushed data for recovery; nil without Redis databases on disk
+	archive         atomic.Pointer[archive.Archive]
+	profile         atomic.Pointer[cache.Profile]             // caches ownProfile
+	access          atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess
 
 	stop context.CancelFunc
 	err  error // why the node has stopped; valid once local.Done is closed
@@ -133,6 +137,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.local.FS = cmp.Or[vfs.FS](c.FS, local.FileSystemOf(n.local.Network))
 	if err := n.configure(); err != nil {
+		return nil, err
+	}
+	if err := n.setAppendFsync(c.AppendFsync); err != nil {
 		return nil, err
 	}
 	// Lock the data directory, and open the state that the endpoints depend on. Every failure from
@@ -302,11 +309,18 @@ func (n *Node) Close() error {
 		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveReplication())
 		left = n.drain()
 		n.bus.Flush()
+		if o := n.Replicator(); o != nil && n.insistsOnSaving.Load() {
+			o.Disks.AwaitSaved(n.local.Life)
+		}
 		n.stop()
 	}
 	<-n.local.Done
 	return errors.Join(n.err, leaveErr, n.handoverError(left))
 }
+
+// InsistOnSaving makes Close wait indefinitely while acknowledged writes of a database are on no disk.
+// It is meant for a service, whose operator can end the wait with a signal.
+func (n *Node) InsistOnSaving() { n.insistsOnSaving.Store(true) }
 
 // Done returns a channel that is closed when the node has stopped: by Close, because the context of
 // Open is done, or after a failure, which Close then returns.

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db/cmdlock"
 	"lateral/internal/ops/health"
+	"lateral/internal/redis/setting"
 	"lateral/internal/storage/persist"
 )
 
@@ -54,8 +55,33 @@ func (n *Node) openPersistence(maxMemory int64) {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
 	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Owner: n.local.Clock.Node, MaxQueue: int(queue), Now: n.local.Wall, Log: n.local.Log,
-		Spare: n.local.Limiter.BacklogLimit, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
+		Spare: n.local.Limiter.BacklogLimit, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes(),
+		FaultChanged: n.noteDiskFault})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
+}
+
+// setAppendFsync applies Config.AppendFsync as if it were a line of a redis.conf.
+func (n *Node) setAppendFsync(text string) error {
+	if text == "" {
+		return nil
+	}
+	value, err := setting.AppendFsync.Type.Parse(text)
+	if err != nil {
+		return fmt.Errorf("lateral: Config.AppendFsync is %q, which is not %s", text, setting.AppendFsync.Type.Expected)
+	}
+	// Change a copy, because the caller may open other nodes with the same configuration.
+	own := *n.local.CCF
+	own.Directives = map[string]cache.Setting{}
+	maps.Copy(own.Directives, n.local.CCF.Directives)
+	own.Directives[setting.AppendFsync.Name] = cache.Setting{Value: value.Text, Where: "Config.AppendFsync"}
+	n.local.CCF = &own
+	return nil
+}
+
+func (n *Node) noteDiskFault() {
+	if o := n.Replicator(); o != nil {
+		o.Disks.Changed()
+	}
 }
 
 // Atomic returns a function that brackets a group of writes that must reach the disk together: it

@@ -119,7 +119,10 @@ func (n *Node) openReplicator() error {
 			return membership.WriteRecord(n.local.FS, path, text)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
-		h.FilesLag = func() bool { return store.Status().Lagging }
+		h.Disk = func() replication.DiskStatus {
+			st := store.Status()
+			return replication.DiskStatus{Behind: st.Behind, Lagging: st.Lagging, Failing: st.Failing}
+		}
 		h.Merged = e.hosts.HasMergedFiles()
 	}
 	e.replicator.Open(h)
@@ -127,6 +130,9 @@ func (n *Node) openReplicator() error {
 	// replicator, and which an embedded node does not have.
 	n.shared.Watch(func(shared.Change) {
 		e.replicator.Views.SetClusterDownAfter(n.clusterDownAfter())
+		policy := setting.NewSyncPolicy(n.local.CCF.Directives, n.shared.All(shared.ConfigPrefix))
+		n.syncPolicy.Store(&policy)
+		e.replicator.Syncs.SyncAlways(policy.AnyDurable())
 	})
 	n.sqlWitness.Follow()
 	return nil

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/setting"
-	"lateral/internal/storage/eviction"
 )
 
 // Settings holds the result of reading redis.conf files and flags. Most fields are zero if their
@@ -237,7 +236,7 @@ func (r *reader) reportDifferences() {
 		warn("databases", fmt.Sprint("there are ", maxDatabases, " databases"), "map higher numbers to regions, with --resp-map or RespMap in a cache.ccf")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.directives)) {
-		if number, _ := eviction.DatabaseOf(name); number >= max(databases, 16) {
+		if number, _ := setting.DatabaseOf(name); number >= max(databases, 16) {
 			warn(name, "there is no such database, unless it is mapped", "raise databases")
 		}
 	}

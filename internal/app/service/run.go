@@ -117,6 +117,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	activated.stop()
 	err = cmp.Or(err, clients.stop())
 	activated.served.Wait()
+	node.OfNode(v.node).InsistOnSaving()
 	closed := v.node.Close()
 	handOver()
 	stopHTTP()
@@ -127,7 +128,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	case err != nil:
 		return errors.Join(err, closed)
 	case errors.Is(closed, cache.ErrNotPersisted):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files are out of date, so the last changes are lost unless a peer has them",
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files lack the last changes, which are lost unless a peer has them; with appendfsync always, these include no acknowledged write of a database",
 			Do: "free disk space in the state directory or repair its disk, and start this service again while its peers are still running"})
 		return Reported{closed}
 	case errors.Is(closed, cache.ErrNotReplicated):

@@ -88,6 +88,8 @@ var failures = []struct {
 		Do: "lateral mesh shows the voters; lateral recover continues without the voters that are permanently lost"}},
 	{cache.ErrInDoubt, Failure{Status: http.StatusGatewayTimeout, Code: "in_doubt", Why: "the command takes effect once or not at all",
 		Do: "read the key before you repeat a write; lateral mesh shows the voters"}},
+	{cache.ErrDiskFault, Failure{Status: http.StatusInsufficientStorage, Code: "disk_fault", Why: "a write is acknowledged only if a disk can store it; nothing was done",
+		Do: "free disk space in the state directory of one host, or repair its disk"}},
 	{cache.ErrMemory, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "keys without a TTL fill the memory",
 		Do: "remove keys, or raise --maxmemory on all hosts"}},
 	{cache.ErrFull, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "an exact region never evicts", Do: "remove keys, or raise the limit on all members"}},

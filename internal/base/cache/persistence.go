@@ -10,6 +10,9 @@ import (
 // ErrNotPersisted is wrapped by the error of a node that has stopped without writing its last changes to the state directory.
 var ErrNotPersisted = errors.New("the last changes are not on disk")
 
+// ErrDiskFault refuses a write to an ordered region while no in-sync host can store it. The write has had no effect.
+var ErrDiskFault = errors.New("writes cannot be stored")
+
 // PersistenceStatus says how a node keeps regions in its state directory.
 type PersistenceStatus struct {
 	Dir     string   `json:"dir"`
@@ -19,8 +22,7 @@ type PersistenceStatus struct {
 	Behind       time.Duration `json:"behind_ns"`
 	Snapshots    uint64        `json:"snapshots"` // written since the start
 	LastSnapshot time.Time     `json:"last_snapshot,omitzero"`
-	// Problems lists the reasons why a power failure would currently lose more than the last second
-	// of writes.
+	// Problems lists the reasons why the files are missing recent writes, or cannot take new ones.
 	Problems []string `json:"problems,omitempty"`
 	// Warnings lists what could not be restored at startup, because files were damaged or nodes did
 	// not come back.

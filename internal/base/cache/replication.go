@@ -36,6 +36,11 @@ type OrderStatus struct {
 	// UnmetMinReplicas is the value of min-replicas-to-write while that setting causes writes to be
 	// rejected, and 0 otherwise.
 	UnmetMinReplicas int `json:"unmet_min_replicas,omitempty"`
+	// Unstorable is set on a primary that refuses writes, because no in-sync host can store them.
+	Unstorable bool `json:"unstorable,omitempty"`
+	// SlowSync is the average time that writes wait for this node's disk. It is 0 unless that time
+	// has recently been long.
+	SlowSync time.Duration `json:"slow_sync_ns,omitempty"`
 	// TakeoverAfter is how long a host in a two-host cluster waits before it takes over without the
 	// other's vote. It is 0 if no host takes over by timeout, as with a SQL witness.
 	TakeoverAfter time.Duration `json:"takeover_after_ns,omitempty"`

@@ -59,8 +59,8 @@ type Config struct {
 	// clients. Peers compare it with their own mapping. Parse leaves the field empty.
 	Databases []Database `json:"-"`
 	// Directives holds the settings from a redis.conf and from redis-server flags, keyed by the
-	// names that CONFIG GET uses. A node applies the eviction settings among them. Parse leaves the
-	// field empty.
+	// names that CONFIG GET uses. A node applies the eviction and appendfsync settings among them.
+	// Parse leaves the field empty.
 	Directives map[string]cache.Setting `json:"-"`
 
 	errs   Errors

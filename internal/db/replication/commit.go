@@ -136,7 +136,9 @@ type pendingCommit struct {
 	// afterDiscard is true if the local data was discarded before the commit was added. position is
 	// then not an index in the term's log.
 	afterDiscard bool
-	done         func(error)
+	// isSettled is true if the reply depends only on committed writes, and so waits for nothing.
+	isSettled bool
+	done      func(error)
 }
 
 // abort fails a commit because the Replicator is closed.
@@ -286,6 +288,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 	l.commits = slices.DeleteFunc(l.commits, func(c pendingCommit) bool {
 		var err error
 		switch inLog := !c.term.dataDiscarded(); {
+		case c.isSettled:
 		// The normal case: this host is the primary, and the replicas and the files have the
 		// changes.
 		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
@@ -328,25 +331,11 @@ func (l *Lead) advanceLocked(then *callbacks) {
 	}
 }
 
-// durable returns how far the disks allow the primary to commit. Normally the changes only have to
-// be written to the files. With Syncs.SyncAlways, or without an in-sync replica, they also have to
-// be synced.
+// durable returns how far this host's files allow the primary to commit. The changes must be
+// written to the files, and those that need it must also be synced (disk_sync.go).
 func (l *Lead) durable() filePlace {
-	if l.syncs.syncsAsSoleCopy() {
-		return l.syncs.done
+	if l.syncs.gatesWrites() {
+		return l.syncs.safe
 	}
-	if !l.core.state.Syncs {
-		return filePlace{math.MaxUint64, l.syncs.writtenCommit}
-	}
-	place := l.syncs.done
-	if !l.syncs.lagging {
-		return place
-	}
-	// The local disk is stalled, so accept what a replica has synced instead.
-	for _, f := range l.replicas {
-		if f.awaited() && f.member != nil && f.member.state.Syncs && f.acked >= place.index {
-			place = filePlace{f.acked, l.syncs.writtenCommit}
-		}
-	}
-	return place
+	return filePlace{math.MaxUint64, l.syncs.writtenCommit}
 }

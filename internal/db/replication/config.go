@@ -137,7 +137,7 @@ type Host struct {
 	// Resolved returns the IP addresses behind the DNS name that covers all hosts, including this
 	// one, as for Kubernetes pods. It may be nil.
 	Resolved func() []string
-	FilesLag func() bool // reports whether the files have failed or fallen behind; may be nil
+	Disk     func() DiskStatus // nil unless the data is persisted
 	// MayFound reports whether this host may create the first view of a new cluster.
 	MayFound func() bool
 	// MayGrant reports whether every change to the data goes through the log, so that light hosts
@@ -234,4 +234,11 @@ type Files interface {
 	WriteOut()
 	WriteOutHere()
 	Sync(context.Context) error
+	Unsynced() (durable, relaxed bool)
+}
+
+// A DiskStatus says whether the files keep up with the writes; see persist.Status.
+type DiskStatus struct {
+	Behind           time.Duration
+	Lagging, Failing bool
 }

@@ -51,6 +51,7 @@ type core struct {
 	writers     atomic.Int64
 	transferred atomic.Uint64
 	minReplicas atomic.Int64
+	unstorable  atomic.Bool // State.Unstorable of the primary, which may be this host
 
 	// mu guards the fields below. It also guards the fields of the components, members and calls,
 	// unless they say otherwise.

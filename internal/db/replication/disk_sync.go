@@ -4,19 +4,24 @@ package replication
 
 import (
 	"encoding/binary"
+	"math"
 	"sync/atomic"
 	"time"
 
 	"lateral/internal/base/valuecodec"
 )
 
-// Each change is written to the files before it is acknowledged, but the files are synced to disk
-// only a few times a second. A host syncs immediately in three cases: SyncAlways is on, a host has
-// asked for it on behalf of Replicator.AwaitSynced, or the primary has no replica (disk_sync_sole_copy.go).
+// A database with appendfsync always is durable: its writes are acknowledged only when every
+// in-sync host has synced them. Any host that a view lists as in sync can therefore replace the
+// others after a power failure. The primary and its replicas sync in parallel, and a replica
+// acknowledges only what it has synced. A host whose disk stalls is taken out of the view instead of
+// being skipped (disk_faults.go).
 //
-// With SyncAlways, the primary and its replicas sync in parallel. A replica acknowledges only what
-// it has synced, so if its disk stalls, it is dropped like any slow replica. If the primary's disk
-// stalls, the primary commits what a replica has synced. Writes stop only if no disk works.
+// The writes of other databases are only written to the files, which are synced a few times a
+// second. Commits follow the order of the log, so such a write waits for a sync only if it comes
+// after an unsynced write of a durable database. Those databases are also synced when a host asks
+// for it on behalf of Replicator.AwaitSynced, and while the primary has no replica
+// (disk_sync_sole_copy.go).
 
 // Syncs tracks how much of the current epoch's log this host has synced to disk, and starts the
 // syncs.
@@ -25,7 +30,7 @@ type Syncs struct {
 	memberList *MemberList
 	reads      *Reads
 
-	always  bool
+	always  bool // this host's settings make some database durable
 	lagging bool // the files are behind, as of the last reconcile pass
 	// wanted is the highest index that any host, including this one, has asked to be synced.
 	wanted    uint64
@@ -36,6 +41,13 @@ type Syncs struct {
 	resets uint64
 	// done is how far the files are synced.
 	done filePlace
+	// safe is how far the files allow writes to be acknowledged. It is ahead of done if the writes in
+	// between need no sync.
+	safe filePlace
+
+	// durations measures the syncs that writes have waited for. measuredAt is when the last one ended.
+	durations  paceGauge
+	measuredAt time.Time
 
 	// The next three fields are used on the primary.
 	soleCopy atomic.Bool // the primary has no replica that could replace it, so it syncs each write; changes only under core.mu
@@ -55,14 +67,19 @@ type filePlace struct {
 	commit uint64
 }
 
+// advance moves p forward to another place, and never back.
+func (p *filePlace) advance(to filePlace) {
+	p.index, p.commit = max(p.index, to.index), max(p.commit, to.commit)
+}
+
 // A syncPoint is an index in the log of an epoch.
 type syncPoint struct {
 	EpochNumber uint64 `json:"claim"`
 	Index       uint64 `json:"index"`
 }
 
-// SyncAlways sets whether each write must be synced to disk before it is acknowledged, so that it
-// survives a power failure.
+// SyncAlways sets whether any database is durable. Files.Unsynced reports the changes of those
+// databases.
 func (s *Syncs) SyncAlways(always bool) {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
@@ -77,7 +94,7 @@ func (s *Syncs) SyncAlways(always bool) {
 // reset forgets the synced position, when this host starts or stops leading or following a log.
 func (s *Syncs) reset() {
 	s.resets++
-	s.done = filePlace{}
+	s.done, s.safe = filePlace{}, filePlace{}
 }
 
 // written returns how much of the log is in the files, whether synced or not. ok is false unless
@@ -120,15 +137,33 @@ func (s *Syncs) askedIndex(p syncPoint) uint64 {
 	return p.Index
 }
 
+// gatesWrites reports whether acknowledgements depend on this host's syncs.
+func (s *Syncs) gatesWrites() bool { return s.core.state.Syncs || s.soleCopy.Load() }
+
+// owesSync reports whether the files have a change that must be synced before it is acknowledged.
+func (s *Syncs) owesSync() bool {
+	if !s.gatesWrites() {
+		return false
+	}
+	durable, relaxed := s.core.host.Files.Unsynced()
+	// A replica that syncs only because its primary does cannot tell which databases are durable.
+	return durable || (relaxed && (s.soleCopy.Load() || !s.always))
+}
+
 // begin starts a sync in the background if one is due and none is running. The writes that arrive
-// meanwhile share the next sync.
+// meanwhile share the next sync. If the latest writes need no sync, begin marks them as safe at once.
 func (s *Syncs) begin() {
-	due := s.core.state.Syncs || s.soleCopy.Load() || s.done.index < s.wanted
-	if !due || s.running || s.core.closed || s.core.host.Files == nil {
+	defer s.limitCommitIndex()
+	place, whole := s.written()
+	if !whole || s.core.closed || s.core.host.Files == nil {
 		return
 	}
-	place, whole := s.written()
-	if !whole || place == s.done {
+	owes := s.owesSync()
+	if !owes && s.gatesWrites() {
+		s.safe.advance(place)
+	}
+	due := (owes && place != s.safe) || (s.done.index < s.wanted && place != s.done)
+	if !due || s.running {
 		return
 	}
 	s.running, s.startedAt = true, time.Now()
@@ -142,6 +177,16 @@ func (s *Syncs) begin() {
 	})
 }
 
+// limitCommitIndex keeps a replica from treating a write as committed before its own disk has it.
+// The commit index that the primary sends covers only the other hosts.
+func (s *Syncs) limitCommitIndex() {
+	if s.core.state.Syncs && !s.core.leading.Load() {
+		s.core.log.LimitCommit(s.deliverableIndex())
+	} else {
+		s.core.log.LimitCommit(math.MaxUint64)
+	}
+}
+
 func (s *Syncs) end(place filePlace, resets uint64) {
 	var then callbacks
 	s.core.mu.Lock()
@@ -152,16 +197,31 @@ func (s *Syncs) end(place filePlace, resets uint64) {
 	}
 	if resets == s.resets {
 		s.done = place
+		s.safe.advance(place)
+	}
+	if s.core.state.Syncs && !s.core.followed.fullSyncPending {
+		s.measuredAt = time.Now()
+		s.durations.add(s.measuredAt, s.measuredAt.Sub(s.startedAt))
 	}
 	s.begin()
 	s.synced(&then)
 }
 
-// ackableIndex returns the index that this replica may acknowledge: the applied index, or with
-// SyncAlways the synced index.
+// slowSyncTime returns the average duration of a sync if writes have recently had to wait long for
+// this host's disk, and otherwise 0.
+func (s *Syncs) slowSyncTime() time.Duration {
+	const memory = time.Minute
+	if !s.core.state.Syncs || s.durations.strikes < maxStrikes || time.Since(s.measuredAt) > memory {
+		return 0
+	}
+	return s.durations.delay
+}
+
+// ackableIndex returns the index that this replica may acknowledge: the applied index, less the
+// writes that still wait for a sync.
 func (s *Syncs) ackableIndex() uint64 {
 	if s.core.state.Syncs {
-		return min(s.core.followed.applied, s.done.index)
+		return min(s.core.followed.applied, s.safe.index)
 	}
 	return s.core.followed.applied
 }
@@ -169,11 +229,11 @@ func (s *Syncs) ackableIndex() uint64 {
 // deliverableIndex returns the log index up to which this replica may deliver replies to its
 // clients.
 //
-// The primary does not wait for the replica that forwarded a write, so with SyncAlways that replica
-// has to wait for its own disk. A replica that has been dropped from the in-sync list and whose
-// disk lags no longer waits.
+// The primary does not wait for the replica that forwarded a write, so that replica has to wait for
+// its own disk. A replica that has been dropped from the in-sync list because of its disk does not
+// wait.
 func (s *Syncs) deliverableIndex() uint64 {
-	if s.lagging && !s.core.View().IsInSync(s.core.config.Node) {
+	if s.core.state.Disk.isBad() && !s.core.View().IsInSync(s.core.config.Node) {
 		return s.core.followed.applied
 	}
 	return s.ackableIndex()

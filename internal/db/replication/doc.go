@@ -146,10 +146,13 @@
 //
 // # Disks
 //
-// An acknowledged write is in the files of all in-sync hosts, and is synced to disk within a
-// second. Syncs.SyncAlways syncs each write before it is acknowledged, and Replicator.AwaitSynced
-// syncs when a client asks for it (disk_sync.go). In a cluster of several hosts, a primary without an
-// in-sync replica also syncs before it acknowledges (disk_sync_sole_copy.go).
+// An acknowledged write is in the files of all in-sync hosts. With appendfsync always, which is the
+// default, all of them have also synced it (disk_sync.go). A host whose disk stalls or fails loses
+// its role, and writes are refused if no disk works (disk_faults.go).
+//
+// With a weaker setting, a write is synced within a second, or when a client asks for it. In a cluster
+// of several hosts, a primary without an in-sync replica syncs before it acknowledges
+// (disk_sync_sole_copy.go).
 //
 // # Time
 //

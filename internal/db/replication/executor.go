@@ -83,6 +83,9 @@ type Request struct {
 	// NeedsReplicas makes the request fail after its commit if min-replicas-to-write is no longer
 	// met.
 	NeedsReplicas bool
+	// ReadsCommitted marks a read whose reply depends on no uncommitted write, so that it need not
+	// wait for the commits of other keys.
+	ReadsCommitted bool
 	// Blocks marks a blocking command, which its host withdraws when the command's timeout expires.
 	// The request still gets one complete attempt to run, even if it is postponed when the
 	// withdrawal arrives.

@@ -205,7 +205,8 @@ func (e *Executor) commitAnswers() {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, done: done}, &then)
+		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, done: done,
+			isSettled: a.request.ReadsCommitted && !a.hasEffect}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0

@@ -47,8 +47,11 @@ type State struct {
 	Slow  bool `json:"slow,omitempty"`
 	Light bool `json:"light,omitempty"` // it is a light host, which caches only the keys that its clients read
 
-	Syncs    bool      `json:"syncs,omitempty"`    // it acknowledges only what it has synced to disk
-	AsksSync syncPoint `json:"asks_sync,omitzero"` // the log index that it last asked all hosts to sync
+	Syncs    bool       `json:"syncs,omitempty"`    // it syncs the writes of durable databases before it acknowledges them
+	AsksSync syncPoint  `json:"asks_sync,omitzero"` // the log index that it last asked all hosts to sync
+	Disk     diskHealth `json:"disk,omitzero"`
+	// Unstorable is set by a primary that refuses writes, because no disk can store them.
+	Unstorable bool `json:"unstorable,omitempty"`
 
 	Tier    Tier    `json:"tier,omitzero"`
 	Contact Contact `json:"contact,omitzero"`

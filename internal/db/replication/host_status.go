@@ -319,6 +319,7 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st := cache.OrderStatus{Primary: o.MemberList.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
+	st.Unstorable, st.SlowSync = o.state.Unstorable, o.Syncs.slowSyncTime()
 	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.MemberList.noPrimarySince.IsZero() && time.Since(o.MemberList.noPrimarySince) > o.config.Silence {
 		st.Problem = "no host has been the primary for " + time.Since(o.MemberList.noPrimarySince).Round(time.Second).String() + ", so writes wait"
 	}

@@ -27,6 +27,8 @@ func (tr *trace) WriteOutHere() { tr.note("write") }
 func (tr *trace) Hold([]byte)   { tr.note("reply") }
 func (tr *trace) Flush()        { tr.note("send") }
 
+func (tr *trace) Unsynced() (durable, relaxed bool) { return false, true }
+
 func (tr *trace) NewAlarm(func()) Alarm { return tr }
 func (tr *trace) Set(time.Duration)     { tr.note("set") }
 func (tr *trace) Clear()                { tr.note("clear") }

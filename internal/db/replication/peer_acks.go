@@ -37,7 +37,7 @@ type loggedCall struct{ id, index uint64 }
 // while writes also wait for the primary's disk or for light hosts, because only the primary can
 // track those.
 func (l *Lead) appendAwaited(list []cache.NodeID, except *replicaState) []cache.NodeID {
-	if l.core.state.Syncs || l.syncs.soleCopy.Load() || len(l.core.View().Lights) > 0 {
+	if l.syncs.gatesWrites() || len(l.core.View().Lights) > 0 {
 		return list
 	}
 	for process, f := range l.replicas {
@@ -109,11 +109,12 @@ func (cs *Calls) answerLogged() {
 		return
 	}
 	// A reply from the log counts only if this host is itself an in-sync replica; see
-	// Request.recordsReply.
-	isReplica := cs.core.View().IsInSync(cs.core.config.Node)
+	// Request.recordsReply. It does not count while writes wait for syncs, because only the reply
+	// message proves that the primary has synced the request's whole group.
+	counts := cs.core.View().IsInSync(cs.core.config.Node) && !cs.core.state.Syncs
 	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
 		c := cs.sent[l.id]
-		if c == nil || c.answered || c.link != cs.core.followed.link || !isReplica {
+		if c == nil || c.answered || c.link != cs.core.followed.link || !counts {
 			return true
 		}
 		if l.index > cs.core.log.Committed() {

@@ -80,6 +80,7 @@ type replicaState struct {
 	sampledAt time.Time     // when that timing began; zero if none is in progress
 	transfer  time.Duration // extra time that is allowed for the bytes up to sample
 	late      bool          // the last timed acknowledgement was overdue
+	badDisk   bool          // the result of Lead.hasBadDisk in the last reconcile pass
 	// idleSampledAt is when a sample last counted although the replica had nothing to acknowledge.
 	idleSampledAt time.Time
 }
@@ -187,8 +188,9 @@ func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
+		f.badDisk = l.hasBadDisk(process, f)
 		l.evaluateSample(f, now)
-		if f.late || f.needsFullSync || f.isLeftOut() {
+		if f.late || f.needsFullSync || f.badDisk || f.isLeftOut() {
 			late = append(late, process)
 		}
 		if f.joined && f.acked >= f.joinAt {
@@ -215,7 +217,7 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	}
 	f.late = f.late || overdue
 	// A silent replica has acknowledged everything if nothing was written, but must not be waited for again.
-	barred := overdue || f.isLeftOut() || (f.member != nil && f.member.isSilent)
+	barred := overdue || f.badDisk || f.isLeftOut() || (f.member != nil && f.member.isSilent)
 	f.joined = f.joined && !barred
 	if !f.complete || f.acked < f.sample {
 		return
@@ -368,7 +370,7 @@ func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	f.acked, f.complete = max(f.acked, min(index, l.core.log.Index())), f.complete || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
 		l.evaluateSample(f, time.Now())
-		if f.complete && (f.late || !f.listed) && !f.isLeftOut() {
+		if f.complete && (f.late || !f.listed) && !f.isLeftOut() && !f.badDisk {
 			l.core.wake()
 		}
 	}

@@ -24,6 +24,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	unsettled := o.MemberList.reconcile(now, &then)
 	o.Notes.reconcile()
 	o.Scripts.reconcile(&then)
+	o.Disks.measure(now)
 	// Decide this host's role first. The heartbeats and votes below announce the result.
 	o.reconcileRole(&then)
 	o.Views.publishDownAfter()
@@ -32,6 +33,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	now = time.Now()
 	o.Ticks.reconcile()
 	o.Syncs.reconcile()
+	o.Disks.reconcileRefusal(now)
 	if o.followed.complete {
 		o.Following.acknowledge(false, &then)
 	}
@@ -89,7 +91,7 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
 	electing := !o.MemberList.noPrimarySince.IsZero() && o.MemberList.hasElectedPrimary()
 	switch {
-	case unsettled, electing, o.Views.expectsSuspicion(), o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
+	case unsettled, electing, o.Disks.isDelayed, o.Views.expectsSuspicion(), o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
 		return reconcileSoon
 	case o.MemberList.hasPeers.Load(), len(o.Lead.commits) > 0, !o.IsActivePrimary(), view.Time(o.Reads.lease.Load()) != view.Never:
 		return min(o.config.Silence/beatsPerSilence/2, time.Until(o.Heartbeats.nextDue))
@@ -130,8 +132,9 @@ func (o *Replicator) stepViews() view.Output {
 				o.Lead.replicaOf(process).listed = true
 			}
 		}
+		maxWait := o.Disks.maxRecordWait()
 		o.mu.Unlock()
-		v.recorder.store(r, o.config.Silence/8)
+		v.recorder.store(r, maxWait)
 		if startsEmpty {
 			// This host was made primary in the middle of a full sync, and partial data cannot be
 			// used.
@@ -150,7 +153,7 @@ func (o *Replicator) input() view.Input {
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, StopsSoon: v.stopsSoon, Remove: v.removals, Takeover: v.takeover}
 	in.Failover, in.Arbiter = o.Failovers.due(), v.arbiterInput()
 	in.Moved, in.Vacated = v.reconcileAddresses()
-	in.Behind = o.filesLag()
+	in.Behind = o.diskStatus().Lagging
 	in.Lossy = o.MemberList.lossyLinks(time.Now())
 	// The data files have just begun to lag, so the disk may have failed. Rewrite the view record
 	// to find out whether this host can still store a vote.
@@ -170,6 +173,7 @@ func (o *Replicator) input() view.Input {
 	if o.leading.Load() {
 		in.InSync, in.Late = o.Lead.reconcileReplicas(time.Now())
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
+		o.requestDiskHandover(&in)
 	}
 	o.Grants.addLightHostInput(&in)
 	if !o.HasView() {

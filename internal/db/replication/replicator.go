@@ -40,6 +40,7 @@ type Replicator struct {
 	Failovers  Failovers    // handovers, on request or from a slow primary
 	Grants     Grants       // the primary's side of the light hosts
 	Syncs      Syncs        // how much of the log is synced to disk
+	Disks      Disks        // whether the disks can store writes
 	Lead       Lead         // the primary's side: replicas, full syncs and commits
 	// requests to the primary, and their outcomes
 	Calls       Calls
@@ -71,6 +72,7 @@ func New(c Config) *Replicator {
 	o.Failovers = Failovers{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Grants = Grants{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Syncs = Syncs{core: &o.core, memberList: &o.MemberList, reads: &o.Reads, synced: o.afterSync}
+	o.Disks = Disks{core: &o.core, memberList: &o.MemberList, syncs: &o.Syncs}
 	o.Lead = Lead{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastReplicaDelay}
 	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, memberList: &o.MemberList, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
 	o.Scripts = Scripts{core: &o.core, memberList: &o.MemberList, heartbeats: &o.Heartbeats, calls: &o.Calls}

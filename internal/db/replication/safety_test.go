@@ -209,7 +209,7 @@ func TestSoleCopyKeepsSyncingUntilTheNextViewIsStored(t *testing.T) {
 	o.Syncs.reconcileSoleCopy(true, true)
 	for _, stored := range []bool{false, true} {
 		o.Syncs.reconcileSoleCopy(false, stored)
-		if got := o.Syncs.syncsAsSoleCopy(); got == stored {
+		if got := o.Syncs.owesSync(); got == stored {
 			t.Errorf("view stored = %v: syncs each write = %v, want %v", stored, got, !stored)
 		}
 	}

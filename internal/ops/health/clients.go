@@ -87,4 +87,4 @@ func findPathFailures(behindNAT bool) Finder {
 
 // RefusalCodes are the Redis error prefixes that indicate a problem with the cluster, as opposed to
 // a bad request.
-var RefusalCodes = []string{"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "OOM"}
+var RefusalCodes = []string{"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"}

@@ -164,6 +164,8 @@ var examples = map[string]struct {
 	"tier-replica":        {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", LacksReplica: []string{"v:7"}}}}), "a replica of the Valkey at v:7 is down or stuck"},
 	"tier-acl":            {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Denied: []string{"+info"}}}}), "the user of the Valkey tier lacks +info"},
 	"remote-refusing":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
+	"writes-unstorable":   {ofOrder(cache.OrderStatus{Unstorable: true}), "writes are refused, because the disk of a/s cannot store them and no other host can take over"},
+	"slow-disk":           {ofOrder(cache.OrderStatus{SlowSync: 35 * time.Millisecond}), "writes wait 35ms for the disk of a/s"},
 	"too-few-copies":      {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer replicas are in sync"},
 	"merging":             {ofRegion(cache.RegionStatus{MergesWith: "x"}), "region R is merged with x"},
 	"partly-loaded":       {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},

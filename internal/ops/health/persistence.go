@@ -32,6 +32,29 @@ var persistenceConditions = []*Condition{
 			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."},
 	},
 	{
+		Code: "writes-unstorable", Level: Failure, Topic: TopicLoss, Headline: "Writes refused", Fault: true, Delay: time.Minute,
+		Sentence: "writes are refused, because the disk of {node} cannot store them and no other host can take over",
+		Why:      "clients get MISCONF, and can only read",
+		Remedy:   "free disk space in the state directory of one host, or repair its disk; writes then resume by themselves",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order != nil && n.Order.Unstorable {
+				report(Problem{})
+			}
+		}),
+	},
+	{
+		Code: "slow-disk", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Slow disk", Delay: 15 * time.Minute,
+		Sentence: "writes wait {value} for the disk of {node}",
+		Why:      "with appendfsync always, a write is acknowledged only when the disks have it",
+		Remedy: "use a faster disk. Or accept that a power failure can lose the last second of writes, in one database (appendfsync-dbN) or in all:\n" +
+			"    lateral config set appendfsync everysec",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order != nil && n.Order.SlowSync > 0 {
+				report(Problem{Value: n.Order.SlowSync.Round(time.Millisecond).String()})
+			}
+		}),
+	},
+	{
 		Code: "settings-unsaved", Level: Failure, Topic: TopicLoss, Headline: "Settings not saved", Fault: true, Delay: time.Minute,
 		Sentence: "{node} cannot save the cluster's settings: {value}",
 		Why:      "the host's disk lacks the latest settings, users or function libraries, and a restart without the other hosts would undo them",

@@ -114,6 +114,8 @@ func ReplyOf(err error) string {
 		return "READONLY " + err.Error() // the code that a Redis replica uses
 	case errors.Is(err, cache.ErrNoMajority):
 		return "CLUSTERDOWN " + err.Error() // clients may retry the command
+	case errors.Is(err, cache.ErrDiskFault):
+		return "MISCONF " + err.Error() // the code that Redis uses when it cannot write its files
 	case errors.Is(err, cache.ErrInDoubt):
 		return "INDOUBT " + err.Error() // clients do not know this code, so they do not retry
 	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text

@@ -29,10 +29,21 @@ func (t *WritePermit) CheckReplicas() error {
 	return nil
 }
 
+// CheckDisks returns an error if writes to ordered regions are refused, because no disk can store them.
+func (t *WritePermit) CheckDisks() error {
+	if t.replicator == nil {
+		return nil
+	}
+	return t.replicator.CheckDisks()
+}
+
+// HasUncommittedWrites reports whether any client's write is still waiting for its commit.
+func (t *WritePermit) HasUncommittedWrites() bool { return t.replicator.Reads.UncommittedAny() != 0 }
+
 // ReadsMayWait reports whether a read that has just finished may have seen an uncommitted write, so
 // that the caller must call NoteRead. It costs a few atomic loads.
 func (t *WritePermit) ReadsMayWait() bool {
-	return t.replicator != nil && t.held == nil && t.replicator.Reads.UncommittedAny() != 0
+	return t.replicator != nil && t.held == nil && t.HasUncommittedWrites()
 }
 
 // NoteRead records that k has just been read. If k has an uncommitted write, the reply will wait
@@ -139,6 +150,14 @@ func (t *WritePermit) TakeNeedsReplicas() bool {
 	needed := t.confirmReplicas
 	t.confirmReplicas = false
 	return needed
+}
+
+// TakeUncommittedReads reports whether the session has read an uncommitted write, and forgets those
+// reads. It is for sessions that run forwarded commands.
+func (t *WritePermit) TakeUncommittedReads() bool {
+	ticket := t.ticket
+	t.ticket = 0
+	return ticket != 0
 }
 
 // Pending reports whether there is anything to wait for.

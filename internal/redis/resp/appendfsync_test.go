@@ -8,11 +8,12 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 // slowDisks makes each fsync take a few milliseconds, so that a simulated power failure can interrupt it.
@@ -37,7 +38,6 @@ func TestAlwaysOutlastsAPowerCut(t *testing.T) {
 	for hosts := 1; hosts <= 3; hosts++ {
 		cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
 			slowDisks(c)
-			c.Client(hosts).Run("CONFIG SET appendfsync always")
 			c.Client(1).Expect("[appendfsync always]", "CONFIG", "GET", "appendfsync")
 			for _, writer := range cluster.UpTo(hosts) {
 				for i, write := range []string{"SET %s v", "RPUSH %s a b", "EVAL redis.call('SET',KEYS[1],1) 1 %s"} {
@@ -58,7 +58,6 @@ func TestAlwaysOutlastsAPowerCut(t *testing.T) {
 func TestAlwaysReachesEveryDisk(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
-			c.Client(1).Run("CONFIG SET appendfsync always")
 			for slow := range c.Nodes {
 				c.Disks[slow].SetDelay(100 * time.Millisecond)
 				for writer := range c.Nodes {
@@ -78,7 +77,6 @@ func TestAlwaysSharesSyncs(t *testing.T) {
 	const clients, writes = 50, 20
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		slowDisks(c)
-		c.Client(1).Run("CONFIG SET appendfsync always")
 		before := []int{c.Disks[1].Syncs(), c.Disks[2].Syncs()}
 		var all sync.WaitGroup
 		for i := range clients {
@@ -99,49 +97,98 @@ func TestAlwaysSharesSyncs(t *testing.T) {
 	})
 }
 
-func TestAlwaysKeepsServingWithOneGoodDisk(t *testing.T) {
-	faults := map[string]func(c *cluster.Cluster, host int){
-		"hangs": func(c *cluster.Cluster, host int) { c.Disks[host].Hang() },
-		"fails": func(c *cluster.Cluster, host int) { c.Disks[host].SetFailure(syscall.EIO) },
-	}
-	for name, fault := range faults {
-		for _, hosts := range []int{2, 3} {
-			for _, bad := range []int{1, 2} {
-				cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
-					c.Client(1).Run("CONFIG SET appendfsync always")
-					fault(c, bad)
-					began := time.Now()
-					for _, writer := range []int{2, 1, 2} {
-						c.Client(writer).Run("INCR n")
-					}
-					if took := time.Since(began); took > 4*time.Second {
-						t.Errorf("the disk of host %d of %d %s: writes took %v, want at most 4s", bad, hosts, name, took)
-					}
-					c.PowerFail(c.Running()...)
-					c.Disks[bad].Repair()
-					c.Disks[bad].SetFailure(nil)
-					c.Boot(cluster.UpTo(hosts)...)
-					c.Client(bad).Expect("3", "GET", "n")
-				})
-			}
-		}
+// A host that is in sync has every acknowledged write on its disk, so it may continue with the witness
+// after both hosts have lost power, whichever disk was slower.
+func TestEitherHostSurvivesAPowerCutAlone(t *testing.T) {
+	for _, survivor := range []int{1, 2} {
+		cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			c.Disks[survivor].SetDelay(50 * time.Millisecond)
+			c.Client(2).Run("SET k v")
+			c.PowerFail(1, 2, 3)
+			c.Start(survivor)
+			c.Start(3)
+			time.Sleep(time.Minute)
+			c.Client(survivor).Expect("v", "GET", "k")
+		})
 	}
 }
 
-func TestAlwaysAcknowledgesNothingWithoutADisk(t *testing.T) {
-	for _, writer := range []int{1, 2} {
-		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-			client := c.Client(writer)
-			client.Run("CONFIG SET appendfsync always")
-			c.Disks[1].Hang()
-			c.Disks[2].Hang()
+// While a write waits for one disk, no host shows its value, and reads of other keys do not wait.
+func TestOnlyReadsOfAWrittenKeyWaitForTheDisks(t *testing.T) {
+	for _, slow := range []int{1, 2} {
+		cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+			writer, reader := c.Client(1), c.Client(slow)
+			writer.Run("MSET other v k old")
+			c.Disks[slow].SetDelay(2 * syncTime)
 			began := time.Now()
-			time.AfterFunc(20*time.Second, c.Disks[1].Repair)
-			client.Expect("#1", "INCR", "n")
-			if took := time.Since(began); took < 20*time.Second {
-				t.Errorf("host %d acknowledged a write after %v, want it to wait 20s for a working disk", writer, took)
+			var writing sync.WaitGroup
+			writing.Go(func() { writer.Run("SET k new") })
+			time.Sleep(5 * time.Millisecond)
+			for host := 1; host <= 3; host++ {
+				c.Client(host).Expect("v", "EVAL_RO", "return redis.call('GET', KEYS[1])", "1", "other")
+				c.Client(host).Expect("v", "GET", "other")
 			}
-			c.Disks[2].Repair()
+			if took := time.Since(began); took >= syncTime {
+				t.Errorf("the disk of host %d is slow: reads of another key took %v, want no wait for the disk", slow, took)
+			}
+			var reading sync.WaitGroup
+			for _, client := range []*respconn.Conn{reader, c.Client(3)} {
+				reading.Go(func() {
+					if got := client.Do("GET", "k"); got == "new" && time.Since(began) < 2*syncTime {
+						t.Errorf("the disk of host %d is slow: a read shows the write before that disk has it", slow)
+					}
+				})
+			}
+			reading.Wait()
+			writing.Wait()
+		})
+	}
+}
+
+func TestAppendFsyncOfOneDatabase(t *testing.T) {
+	for _, hosts := range []int{1, 2} {
+		cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
+			client := c.Client(hosts)
+			expect := func(setting string, wantWaits ...bool) {
+				t.Helper()
+				client.Run(setting)
+				for _, disk := range c.Disks {
+					disk.SetDelay(syncTime)
+				}
+				for database, want := range wantWaits {
+					client.Run(fmt.Sprint("SELECT ", database))
+					began := time.Now()
+					client.Run("INCR n")
+					if got := time.Since(began) >= syncTime; got != want {
+						t.Errorf("%d hosts, after %s: a write to database %d waits for a sync: %v, want %v", hosts, setting, database, got, want)
+					}
+				}
+			}
+			expect("CONFIG SET appendfsync-db1 everysec", true, false, true)
+			c.Client(1).Expect("[appendfsync-db1 everysec]", "CONFIG", "GET", "appendfsync-*")
+			expect("CONFIG SET appendfsync no appendfsync-db2 ALWAYS", false, false, true)
+			if lostInPowerCut(c, "n") {
+				t.Errorf("%d hosts: a write that precedes a durable write is lost", hosts)
+			}
+			client = c.Client(hosts)
+			time.Sleep(3 * time.Second) // let the replica get back in sync
+			expect("PING", false, false, true)
+			client.Expect("OK", "CONFIG", "SET", "appendfsync-db2", "")
+			expect("PING", false, false, false)
+			expectError(client, "DB index is out of range", "CONFIG", "SET", "appendfsync-db16", "no")
+			expectError(client, "must be one of", "CONFIG", "SET", "appendfsync-db1", "sometimes")
+		})
+	}
+}
+
+// A Go program chooses the weaker setting in its configuration.
+func TestAppendFsyncOfAProgram(t *testing.T) {
+	for value, want := range map[string]bool{"": true, "always": true, "everysec": false} {
+		configure := func(_ int, config *lateral.Config) { config.AppendFsync = value }
+		cluster.Run(t, cluster.Options{Hosts: 1, ConfigureNode: configure}, func(c *cluster.Cluster) {
+			if got := writeWaitsForSync(c); got != want {
+				t.Errorf("AppendFsync %q: a write waits for a sync: %v, want %v", value, got, want)
+			}
 		})
 	}
 }
@@ -151,6 +198,7 @@ func TestWaitAOF(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 			slowDisks(c)
 			client := c.Client(writer)
+			client.Run("CONFIG SET appendfsync everysec")
 			began := time.Now()
 			dialogue(client, "SET a 1 -> OK", "WAITAOF 0 0 0 -> [#0 #0]", "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 0 0 0 -> [#1 #2]")
 			if took := time.Since(began); took > 100*time.Millisecond {
@@ -178,6 +226,7 @@ func TestWaitAOF(t *testing.T) {
 func TestWaitAOFOfManyClients(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		slowDisks(c)
+		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		var all sync.WaitGroup
 		for i := range 20 {
 			client := c.Client(2)

@@ -19,7 +19,7 @@ func TestFullDisksStillVote(t *testing.T) {
 		}
 		c.Kill(1)
 		time.Sleep(3 * time.Second)
-		dialogue(c.Client(2), "INCR n -> #1")
+		dialogue(c.Client(2), "GET n -> nil")
 		if why := c.Nodes[3].Status().Order.Unsaved; why != "" {
 			t.Errorf("the vote is not on disk: %s", why)
 		}
@@ -49,10 +49,9 @@ func TestRestartWhilePeerDiskFails(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 3, File: file}, func(c *cluster.Cluster) {
 			c.Disks[failing].SetFailure(syscall.EIO)
 			c.Stop(stopped)
-			dialogue(c.Client(failing), "INCR n -> #1")
 			c.Start(stopped)
 			time.Sleep(6 * time.Second)
-			dialogue(c.Client(stopped), "INCR n -> #2")
+			dialogue(c.Client(stopped), "INCR n -> #1")
 			c.Disks[failing].SetFailure(nil)
 		})
 	}

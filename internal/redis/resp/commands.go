@@ -82,7 +82,7 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 			return err
 		}
 	}
-	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+	if err := redis.CheckWritable(c.session, cmd, args); err != nil {
 		return err
 	}
 	c.beforeNested(cmd, args)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
@@ -103,6 +104,11 @@ func (s *Server) reportedOptions() map[string]string {
 		"save":               "",
 		"tcp-keepalive":      "15",
 	})
+	for name, value := range s.config.Shared.All(shared.ConfigPrefix) {
+		if setting.Lookup(name) == setting.DatabaseFsync {
+			all[name] = value
+		}
+	}
 	for name, inForce := range s.evictionSettings() {
 		all[name] = inForce.Value
 	}

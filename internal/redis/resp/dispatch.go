@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -157,7 +158,8 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	// If EXEC itself is refused for one of these reasons, discard the transaction and reply with
 	// EXECABORT.
 	_, overLimit := why.(wire.LimitError)
-	aborts := overLimit || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
+	aborts := overLimit || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas ||
+		errors.Is(why, cache.ErrMemory) || errors.Is(why, cache.ErrDiskFault)
 	if aborts && cmd.Has(command.Executes) {
 		c.tx = transaction{}
 		c.out.Error(string(command.Aborted(cmd.WithCommandName(why))))
@@ -264,7 +266,7 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// from this host's data as a replica, which may be in a full sync by now.
 	ofPrimary := waiter != nil && waiter.Term != nil
 	if !ofPrimary && c.session.WritePermit.ReadsMayWait() {
-		c.commit.noteReads(cmd, args)
+		redis.NoteReads(c.session, cmd, args)
 	}
 	// Wait for the acknowledgements that the regions require. If only backing tiers must
 	// acknowledge, the wait is deferred so that a pipeline shares one round trip, unless a tier is

@@ -100,7 +100,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.acknowledge("QUEUED")
 		return
 	}
-	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+	if err := redis.CheckWritable(c.session, cmd, args); err != nil {
 		c.refuse(cmd, args, err)
 		return
 	}

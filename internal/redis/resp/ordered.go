@@ -86,6 +86,14 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	if !admitted {
 		return true
 	}
+	// Check the disks before taking the write permit, which would make the reply wait for the writes
+	// that are stuck on them.
+	if c.session.WritePermit.CheckDisks() != nil {
+		if refusal := c.checkWritable(cmd, args); refusal != nil {
+			c.route(cmd, args, refusal)
+			return true
+		}
+	}
 	// A request that changes nothing is a read, which a replica can answer itself.
 	answered := place == redis.OnPrimary && c.attempt.try(cmd, args)
 	if answered {
@@ -102,7 +110,7 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
 	}
-	refusal := c.checkReplicas(cmd, args)
+	refusal := c.checkWritable(cmd, args)
 	switch {
 	case c.closing:
 	case refusal != nil:
@@ -121,11 +129,11 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	return true
 }
 
-func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
+func (c *client) checkWritable(cmd *command.Command, args [][]byte) error {
 	if cmd.Has(command.Executes) {
-		return redis.CheckReplicasOfAll(c.session, c.tx.queued)
+		return redis.CheckWritableOfAll(c.session, c.tx.queued)
 	}
-	return redis.CheckReplicas(c.session, cmd, args)
+	return redis.CheckWritable(c.session, cmd, args)
 }
 
 // cachesScript reports whether the client may cache the result of a script, or of a transaction

@@ -7,6 +7,7 @@ import (
 
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 )
 
@@ -14,28 +15,12 @@ import (
 // committed.
 type commitWait struct{ client *client }
 
-// noteReads records the keys that a command has read, so that its reply waits for uncommitted
-// writes to them. Call it after the command. Under the exclusive command lock it may be called
-// before, because no other write can come in between.
-func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
-	ks := c.client.session
-	switch {
-	case !cmd.TouchesData(), cmd.Has(command.Script): // For a script, each command that it calls is recorded instead.
-	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
-		for key := range cmd.Keys.In(args) {
-			ks.WritePermit.NoteRead(ks.Key(key))
-		}
-	case ks.Database().Regions.AnyOrdered():
-		ks.WritePermit.NoteReadOfAll()
-	}
-}
-
 // beforeNested records the reads of a command inside a transaction or script, for client-side
 // caching and for the commit wait. It is called before the command runs.
 func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 	c.trackReads(cmd, args)
 	if c.session.WritePermit.ReadsMayWait() {
-		c.commit.noteReads(cmd, args)
+		redis.NoteReads(c.session, cmd, args)
 	}
 }
 

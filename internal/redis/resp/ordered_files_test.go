@@ -39,6 +39,7 @@ func TestReplyWaitsForTheFilesOfBothHosts(t *testing.T) {
 func TestStalledDiskDelaysOneWriteAndEndsNoLink(t *testing.T) {
 	for stalled := 1; stalled <= 2; stalled++ {
 		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+			c.Client(1).Run("CONFIG SET appendfsync everysec")
 			client := c.Client(2)
 			client.Run("SET n 0")
 			c.Disks[stalled].Hang()

@@ -283,6 +283,7 @@ func TestReplicaStaysInSyncDuringALongDiskWrite(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		const size = 48 << 20
 		const perMegabyte, writesPerMegabyte = 64 * time.Millisecond, 16
+		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		primary := c.AwaitPrimary()
 		replica := 3 - primary
 		long, short := c.Client(replica), c.Client(replica)
@@ -415,13 +416,14 @@ func removeDamaged(c *cluster.Cluster, host int) {
 
 func TestFullDiskIsAFault(t *testing.T) {
 	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		disk, n := c.Disks[1], c.Nodes[1].Node
 		time.Sleep(time.Second)
 		disk.SetCapacity(disk.Used() + 10)
 		c.Client(1).Run("SET first 1")
 		time.Sleep(2 * time.Second)
-		if faults := n.Mesh().Faults; len(faults) != 1 || !strings.Contains(faults[0].Text, "no space left") {
-			t.Errorf("faults = %v, want one for the full disk", faults)
+		if faults := n.Mesh().Faults; len(faults) != 2 || !strings.Contains(faults[0].Text, "no space left") {
+			t.Errorf("faults = %v, want one for the full disk and one for the refused writes", faults)
 		}
 		disk.SetCapacity(0)
 		time.Sleep(time.Second)

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/eviction"
 )
 
 // A setting takes the value stored in the cluster if there is one, otherwise the value from this
@@ -71,7 +70,7 @@ func (s *Server) openSettings() {
 // for example, for requirepass, which the user table handles, and for maxmemory, which the node
 // handles.
 func isApplied(row *setting.Setting) bool {
-	return row != nil && row.Scope != setting.Start && !row.Published && row != setting.RequirePass && row != setting.MaxMemory
+	return row != nil && row.Scope != setting.Start && !row.Published && !row.PerDatabase() && row != setting.RequirePass && row != setting.MaxMemory
 }
 
 // followSettings applies a change of the cluster's settings. A setting that was unset returns to
@@ -98,7 +97,7 @@ func (s *Server) followSettings(change shared.Change) {
 
 func (s *Server) followSetting(row *setting.Setting, text string) error {
 	switch {
-	case row != nil && row.Published:
+	case row != nil && (row.Published || row.PerDatabase()): // the node applies these
 		return nil
 	case !isApplied(row):
 		return errUnchangeable
@@ -141,7 +140,7 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	a = assignment{name: name, row: setting.Lookup(name)}
 	_, reported := s.settings.own[name]
 	changeable := a.row != nil && a.row.Scope != setting.Start
-	number, ofDatabase := eviction.DatabaseOf(name)
+	number, ofDatabase := setting.DatabaseOf(name)
 	switch {
 	case name == witnessadmin.Name:
 		err = errWitnessNeedsTool

@@ -45,10 +45,6 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 		if backups, _ := retention.ParseBackups(v.Text); s.archive != nil {
 			s.archive.SetBackups(backups)
 		}
-	case setting.AppendFsync:
-		if v.Text == "always" && !s.space.Regions().AllSyncable() {
-			s.log.Warn("appendfsync always has no effect on databases that are not on disk, or whose Mode is not ordered")
-		}
 	}
 	if s.config.Replicator != nil {
 		s.configureReplicator(s.config.Replicator, row, v)
@@ -57,9 +53,6 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 
 func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Setting, v setting.Value) {
 	switch row {
-	// "no" is treated as "everysec", which does not slow clients down either.
-	case setting.AppendFsync:
-		o.Syncs.SyncAlways(v.Text == "always")
 	case setting.LastCopyDelay:
 		o.Lead.SetLastReplicaDelay(time.Duration(v.Number) * time.Millisecond)
 	case setting.MinReplicas, setting.MaxLag:

@@ -275,6 +275,7 @@ func TestPrimaryWithAFailingDiskStepsDown(t *testing.T) {
 		for during, after := range map[string]string{"c!P": "cP", "b!Pc": "cPc"} {
 			t.Run(name+" "+after, func(t *testing.T) {
 				cluster.Run(t, cluster.Options{Hosts: len(after)}, func(c *cluster.Cluster) {
+					c.Client(1).Run("CONFIG SET appendfsync everysec")
 					fault(c.Disks[1])
 					c.Client(1).Run("SET page " + strings.Repeat("x", 50_000))
 					meanWrite(c, 1, 8*time.Second)

@@ -7,13 +7,10 @@ package resp_test
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -29,6 +26,15 @@ func writeWaitsForSync(c *cluster.Cluster) bool {
 	return time.Since(began) >= syncTime
 }
 
+// runWithEverysec runs a test in a cluster that has chosen appendfsync everysec.
+func runWithEverysec(t *testing.T, o cluster.Options, test func(c *cluster.Cluster)) {
+	t.Helper()
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		c.Client(1).Run("CONFIG SET appendfsync everysec")
+		test(c)
+	})
+}
+
 // restartAlone simulates a power failure of one host and restarts only that host.
 func restartAlone(c *cluster.Cluster, host int) {
 	c.PowerFail(host)
@@ -38,7 +44,7 @@ func restartAlone(c *cluster.Cluster, host int) {
 func TestSoleCopySurvivesAPowerCut(t *testing.T) {
 	for name, options := range map[string]cluster.Options{"pair": {}, "witness": withSettings(3, map[int]string{3: "Witness=true"})} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, options, func(c *cluster.Cluster) {
+			runWithEverysec(t, options, func(c *cluster.Cluster) {
 				slowDisks(c)
 				c.Stop(2)
 				for round := 1; round <= 10; round++ {
@@ -58,7 +64,7 @@ func TestEarlierWritesAreSyncedBeforeTheReplicaIsDropped(t *testing.T) {
 	for _, killed := range []int{1, 2} {
 		survivor := 3 - killed
 		for delay := time.Millisecond; delay < 300*time.Millisecond; delay *= 2 {
-			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+			runWithEverysec(t, cluster.Options{}, func(c *cluster.Cluster) {
 				slowDisks(c)
 				c.Client(2).Run("SET k v")
 				c.Kill(killed)
@@ -80,7 +86,7 @@ func TestEarlierWritesAreSyncedBeforeTheReplicaIsDropped(t *testing.T) {
 }
 
 func TestOnlyASoleCopyWaitsForItsDisk(t *testing.T) {
-	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+	runWithEverysec(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
 		expect := func(situation string, want bool) {
 			t.Helper()
 			time.Sleep(3 * time.Second)
@@ -104,7 +110,7 @@ func TestOnlyASoleCopyWaitsForItsDisk(t *testing.T) {
 
 func TestSoleCopySharesSyncs(t *testing.T) {
 	const clients, writes = 50, 20
-	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+	runWithEverysec(t, cluster.Options{}, func(c *cluster.Cluster) {
 		slowDisks(c)
 		c.Stop(2)
 		before := c.Disks[1].Syncs()
@@ -125,35 +131,14 @@ func TestSoleCopySharesSyncs(t *testing.T) {
 	})
 }
 
-func TestSoleCopyServesWithAFailedDisk(t *testing.T) {
-	for name, fail := range map[string]func(c *cluster.Cluster){
-		"hangs": func(c *cluster.Cluster) { c.Disks[1].Hang() },
-		"fails": func(c *cluster.Cluster) { c.Disks[1].SetFailure(syscall.EIO) },
-		"full":  func(c *cluster.Cluster) { c.Disks[1].SetCapacity(1) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-				c.Stop(2)
-				fail(c)
-				client, began := c.Client(1), time.Now()
-				for range 100 {
-					client.Run("INCR n")
-				}
-				if took := time.Since(began); took > 1500*time.Millisecond {
-					t.Errorf("100 writes took %v, want at most one wait of about a second", took)
-				}
-				st := c.Nodes[1].Status()
-				verdict := fmt.Sprintf("%+v", health.Evaluate(&st, health.ReportOf(&st, health.Reasons(&st))))
-				if !strings.Contains(verdict, "in memory only") {
-					t.Errorf("status does not report the disk: %s", verdict)
-				}
-
-				c.Disks[1].Repair()
-				time.Sleep(10 * time.Second)
-				client.Expect("#101", "INCR", "n")
-				restartAlone(c, 1)
-				c.Client(1).Expect("101", "GET", "n")
-			})
-		})
-	}
+func TestSoleCopyWaitsForASlowSync(t *testing.T) {
+	runWithEverysec(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Disks[1].SetDelay(3 * time.Second)
+		dialogue(c.Client(1), "INCR n -> #1", "INCR n -> #2")
+		c.PowerFail(1)
+		c.Disks[1].SetDelay(0)
+		c.Boot(1, 2)
+		c.Client(1).Expect("2", "GET", "n")
+	})
 }

@@ -28,7 +28,7 @@ type serverCounters struct {
 }
 
 // errorCodes lists the error codes (the first word of an error reply) that have their own counter.
-var errorCodes = []string{"BUSY", "BUSYGROUP", "CLUSTERDOWN", "ERR", "EXECABORT", "INDOUBT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
+var errorCodes = []string{"BUSY", "BUSYGROUP", "CLUSTERDOWN", "ERR", "EXECABORT", "INDOUBT", "LOADING", "MISCONF", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
 	"NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.

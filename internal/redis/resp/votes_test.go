@@ -121,6 +121,7 @@ func TestStartingHostWaitsForItsPartner(t *testing.T) {
 func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 	for _, first := range []int{1, 2} {
 		cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+			c.Client(1).Run("CONFIG SET appendfsync everysec")
 			c.Disks[1].SetCapacity(c.Disks[1].Used())
 			c.Client(1).Run(slices.Repeat([]string{"INCR orders"}, 1000)...)
 			time.Sleep(2 * time.Second)
@@ -138,9 +139,10 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 
 func TestDiskFreedBeforeStopDoesNotBlockRestart(t *testing.T) {
 	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
-		c.Stop(2)
+		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		c.Disks[1].SetCapacity(c.Disks[1].Used())
 		c.Client(1).Run(slices.Repeat([]string{"INCR n"}, 1000)...)
+		c.Stop(2)
 		time.Sleep(time.Minute)
 		c.Disks[1].SetCapacity(0)
 		c.Disks[1].SetDelay(time.Second) // so that the disk catches up only during shutdown

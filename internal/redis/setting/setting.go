@@ -88,9 +88,18 @@ const anyDatabase = "N"
 // PerDatabase reports whether the name ends in a placeholder for the number of a database.
 func (s *Setting) PerDatabase() bool { return strings.HasSuffix(s.Name, anyDatabase) }
 
+// DatabaseOf returns the database number in the name of a per-database setting.
+func DatabaseOf(name string) (number int, ok bool) {
+	// The number has the same syntax in all such settings.
+	if digits, found := strings.CutPrefix(name, databaseFsync); found {
+		name = eviction.DatabaseLimit + digits
+	}
+	return eviction.DatabaseOf(name)
+}
+
 // Lookup returns the row with the given lower-case name or alias, or nil.
 func Lookup(name string) *Setting {
-	if _, ofDatabase := eviction.DatabaseOf(name); ofDatabase {
+	if _, ofDatabase := DatabaseOf(name); ofDatabase {
 		name = strings.TrimRight(name, "0123456789") + anyDatabase
 	}
 	for _, s := range table {

@@ -59,8 +59,10 @@ var (
 		Help: "Milliseconds by which the last in-sync replica may delay writes."})
 	DownAfter = add(Setting{Name: "down-after", Type: silence, Default: "500ms", Scope: Cluster,
 		Help: "How long a host may be silent before the others continue without it. Raise it for noisy machines or distant zones."})
-	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,
-		Help: "With always, a write is synced to disk before it is acknowledged."})
+	AppendFsync = add(Setting{Name: "appendfsync", Type: syncMode, Default: syncAlways, Scope: Cluster,
+		Help: "With always, a write is synced to disk before it is acknowledged. With everysec or no, writes are faster, but a power failure can lose the last second."})
+	DatabaseFsync = add(Setting{Name: databaseFsync + anyDatabase, Type: databaseSyncMode, Scope: Cluster,
+		Help: "When the writes of database N are synced to disk. Default: the value of appendfsync."})
 	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Hosts: agreement.Harmless,
 		Help: "Interval of regular backups, such as 6h. The last 7 are kept; 1d,keep=30 keeps 30."})
 	BackupDir = add(Setting{Name: "backup-dir", Type: directory, Scope: Start,

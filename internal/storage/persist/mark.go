@@ -28,6 +28,8 @@ func (s *Store) Mark(mark []byte) {
 	}
 	q.end.markState = q.latest
 	q.end.events++
+	q.durable.includeMark(q.end.events)
+	q.relaxed.includeMark(q.end.events)
 	q.offerCut()
 }
 

@@ -81,6 +81,9 @@ type queue struct {
 	unsavedSince time.Time
 	// number of records and marks that must be synced before the next log may be created
 	barrier uint64
+
+	// the unsynced changes of durable databases, and of the other databases; see Store.Unsynced
+	durable, relaxed unsyncedChanges
 }
 
 // append encodes a record into the queue. head is the record's existing encoding, or "".
@@ -92,7 +95,10 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	// the record is discarded, because a snapshot will follow. While that snapshot is written, the
 	// record is flagged as depending on it.
 	if j.changesData != nil && q.end.stream != 0 {
-		q.latest.after = q.latest.after || j.changesData(kind)
+		if j.changesData(kind) {
+			q.latest.after = true
+			q.noteUnsynced(j)
+		}
 		if q.fullSync.discardsRecords() {
 			return
 		}
@@ -396,6 +402,7 @@ func (q *queue) anchor() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.anchored = q.accepting
+	q.forgetSynced()
 	if q.progress != nil {
 		close(q.progress)
 		q.progress = nil

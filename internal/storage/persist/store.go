@@ -34,6 +34,8 @@ type Config struct {
 	Now    func() time.Time
 	Log    *slog.Logger
 	Keeper Keeper // may be nil
+	// FaultChanged is called when Status.Failing has changed. It must not block, and may be nil.
+	FaultChanged func()
 
 	// Notes returns named strings to store with the records. They must not describe changes whose
 	// records have not been appended yet.
@@ -61,13 +63,17 @@ type Store struct {
 
 	mu      sync.Mutex // guards what follows
 	regions []string   // region names, indexed by the numbers that records use
-	status  Status     // all fields except Behind, Problem and Lagging, which Status computes
+	status  Status     // the sizes and counters; Status computes the other fields
 	// time of the oldest change that has left the queue but is not durable; zero if there is none
 	unsynced time.Time
 	failure  error // error of the last write to the log, or nil
 	// error of the last write to the tail files; cleared when the log has caught up
 	tailFailure     error
 	snapshotFailure error // error of the last snapshot, or nil
+	lowOnSpace      bool  // the disk has less than minFreeSpace left
+	// the value of progress that Status last saw, and when it first saw that value
+	seenProgress   uint64
+	seenProgressAt time.Time
 	// backup directory for the files that Load has read; "" if they need not be kept
 	keptIn string
 }
@@ -83,7 +89,18 @@ type Status struct {
 	Problem      string // why the files are falling behind or growing; "" if all is well
 	// true if writes are failing or being dropped, or Behind exceeds MaxBehind
 	Lagging bool
+	// Failing is true if new changes cannot be stored, because the disk is full, returns errors or
+	// hangs. A disk that is merely slow is not failing.
+	Failing bool
 }
+
+const (
+	// minFreeSpace is the free disk space below which the disk counts as full. Writes are then
+	// refused while the ones in progress can still be stored.
+	minFreeSpace = 1 << 20
+	// maxHang is how long a disk may finish no write before it counts as failing.
+	maxHang = 10 * time.Second
+)
 
 // New returns a Store that ignores records until Start.
 func New(c Config) *Store {
@@ -102,6 +119,8 @@ type Journal struct {
 	region uint64
 	// reports whether a kind of record changes the data; nil unless the region is a database
 	changesData func(kind byte) bool
+	// isDurable reports whether the database's writes are acknowledged only after a sync
+	isDurable func() bool
 }
 
 // Journal registers a region, and returns its Journal.
@@ -114,10 +133,10 @@ func (s *Store) Journal(region string) *Journal {
 
 // OrderedJournal registers a database, and returns its Journal. Mark and BeginFullSync apply only
 // to such journals. changes reports whether a kind of record changes the replicated data, and so
-// makes the last mark outdated.
-func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Journal {
+// makes the last mark outdated. isDurable says how Unsynced reports a change, and must not block.
+func (s *Store) OrderedJournal(region string, changes func(kind byte) bool, isDurable func() bool) *Journal {
 	j := s.Journal(region)
-	j.changesData = changes
+	j.changesData, j.isDurable = changes, isDurable
 	return j
 }
 
@@ -198,11 +217,19 @@ func (s *Store) Status() Status {
 	st.Lagging = s.failure != nil || dropped || st.Behind > MaxBehind
 	const effect = "; the changes of the last %v are in memory only"
 	behind := st.Behind.Round(time.Second)
-	switch failure := cmp.Or(s.failure, s.snapshotFailure); {
-	case s.failure != nil, failure != nil && st.Behind > MaxBehind:
+	failure := cmp.Or(s.failure, s.snapshotFailure)
+	writesFail := s.failure != nil || (failure != nil && st.Behind > MaxBehind)
+	if progress := s.progress.Load(); progress != s.seenProgress {
+		s.seenProgress, s.seenProgressAt = progress, time.Now()
+	}
+	st.Failing = writesFail || s.lowOnSpace || min(st.Behind, time.Since(s.seenProgressAt)) > maxHang
+	switch {
+	case writesFail:
 		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
 	case dropped, st.Behind > MaxBehind:
 		st.Problem = fmt.Sprintf("the disk of %s is too slow"+effect, s.c.Dir, behind)
+	case s.lowOnSpace:
+		st.Problem = fmt.Sprintf("the disk of %s has almost no space left", s.c.Dir)
 	case failure != nil:
 		st.Problem = fmt.Sprintf("the log keeps growing, because no snapshot can be written: %v", failure)
 	case s.tailFailure != nil:

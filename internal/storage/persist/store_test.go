@@ -68,7 +68,7 @@ func tryOpenOn(t *testing.T, disk *memfs.Disk, mounted vfs.FS) (g *rig, err erro
 	fsys.MkdirAll(dir)
 	g.Store = New(Config{FS: fsys, Dir: dir, Owner: 1, MaxQueue: 256 << 10, Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		Notes: g.notes, Stable: func() uint64 { return 0 }, Bytes: g.bytes, Snapshot: g.snapshot})
-	g.journal = g.OrderedJournal("region", func(kind byte) bool { return kind != accessKind })
+	g.journal = g.OrderedJournal("region", func(kind byte) bool { return kind != accessKind }, func() bool { return true })
 	g.loaded, err = g.Load(func(region string) Target {
 		if region != "region" {
 			return nil

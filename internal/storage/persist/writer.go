@@ -40,6 +40,7 @@ type writer struct {
 	// the position at which the log's last block ends; zero if the log is empty
 	logEnd   streamPoint
 	reported bool // the present problem has been logged
+	failing  bool // the value of Status.Failing that was last reported
 
 	compaction
 	result error // the error that Close returns
@@ -63,6 +64,7 @@ func (w *writer) run() {
 		w.report()
 		select {
 		case <-tick.C:
+			w.checkFreeSpace()
 		case <-w.queue.wake:
 		case err := <-w.finished:
 			w.endSnapshot(err)
@@ -72,6 +74,13 @@ func (w *writer) run() {
 			return
 		}
 	}
+}
+
+func (w *writer) checkFreeSpace() {
+	free, err := w.c.FS.Free(w.c.Dir)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lowOnSpace = err == nil && free < minFreeSpace // if the disk has failed, the next write reports that
 }
 
 func (w *writer) step() {
@@ -240,7 +249,12 @@ func (w *writer) rotate() error {
 
 // report logs the beginning and the end of a problem.
 func (w *writer) report() {
-	problem := w.Status().Problem
+	st := w.Status()
+	if st.Failing != w.failing && w.c.FaultChanged != nil {
+		w.c.FaultChanged()
+	}
+	w.failing = st.Failing
+	problem := st.Problem
 	switch {
 	case problem != "" && !w.reported:
 		w.c.Log.Error("the data is not safe on disk", "because", problem)

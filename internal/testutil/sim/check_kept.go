@@ -178,6 +178,10 @@ func (s *survivalRun) noteEnd(h *survivalHost, how string) {
 	switch {
 	case how == "stop" && h.trouble == "", how != "crash" && !behind:
 		return
+	// With the default setting the files have every acknowledged write, but the host may doubt that.
+	case s.p.Set.Always:
+		h.lacking = h.lacking || behind
+		return
 	case !behind && h.life.mustSyncBeforeAck():
 		return
 	case behind:

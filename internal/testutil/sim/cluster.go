@@ -245,6 +245,9 @@ func (c *cluster) start(n int) error {
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	config := lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out, Now: h.wallClock, Logger: c.log.With("node", l)}
+	if !c.p.Set.Always {
+		config.AppendFsync = "everysec"
+	}
 	if c.p.hasStateDir() {
 		config.Network, config.StateDir = outletWithDisk{l.out, c.power.disks[n].Mount()}, stateDir
 	}

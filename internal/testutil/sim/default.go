@@ -123,7 +123,6 @@ func (m *maker) defaultSettings() Settings {
 		Tick:       []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
 		Multicast:  m.chance(50),
 		Sweeps:     m.chance(10),
-		Always:     m.chance(25),
 		Compares:   m.chance(30),
 		Load:       m.loadTime(),
 		Functions:  m.p.Seed%2 == 0,

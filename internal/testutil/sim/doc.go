@@ -189,7 +189,9 @@
 //
 // For a database, stricter rules replace the first four (check_history.go). Every read shows
 // everything that was acknowledged or read before it, in whole transactions, and no write that the
-// cluster has continued without. A write may be lost only if every in-sync replica has lost power
+// cluster has continued without. The disks of all its hosts may also be full at once. With the
+// default appendfsync, which three plans in four have, a write may be lost only if files were
+// damaged or replaced. With everysec it may also be lost if every in-sync replica has lost power
 // within a second of the write, has had a bad disk, or stays down for longer than PersistWait.
 //
 // The search for a linearization is bounded (maxSearch). A history that cannot be decided within

@@ -69,6 +69,7 @@ func Make(seed uint64) *Plan {
 	m, drawSteps := newMaker(seed)
 	drawSteps(m)
 	m.finish()
+	m.p.Set.Always = m.chance(75)
 	return m.p
 }
 

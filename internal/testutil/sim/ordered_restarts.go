@@ -43,8 +43,8 @@ func (c *cluster) ending(l *incarnation, others []*incarnation, how string) trou
 }
 
 // restart ends a node and starts the next. After a crash its disk loses what was not synced, and all acknowledged
-// writes have to survive that. The disk is spared only if a second host has lost power in the same episode and no other
-// in-sync replica is left. Flavour power-ordered covers such overlapping power failures.
+// writes have to survive that. With appendfsync everysec, the disk is spared if a second host has lost power in the same
+// episode and no other in-sync replica is left. Flavour power-ordered covers such overlapping power failures.
 func (c *cluster) restart(l *incarnation, others []*incarnation, how string, gap time.Duration) {
 	t := c.ending(l, others, how)
 	defer c.begin(t)()
@@ -60,7 +60,7 @@ func (c *cluster) restart(l *incarnation, others []*incarnation, how string, gap
 	c.endService(l, how)
 	time.Sleep(gap)
 	runs := func(o *incarnation) bool { return !o.leaving.Load() }
-	if isFirstCrash || (crashes && slices.ContainsFunc(current, runs)) {
+	if isFirstCrash || (crashes && (c.p.Set.Always || slices.ContainsFunc(current, runs))) {
 		c.failPower(l)
 	}
 	if how == "silence" {

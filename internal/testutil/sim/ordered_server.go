@@ -61,11 +61,7 @@ func (c *cluster) serveRESP(l *incarnation) error {
 	if err != nil {
 		return err
 	}
-	options := map[string]cache.Setting{}
-	if c.p.Set.Always {
-		options["appendfsync"] = cache.Setting{Value: "always"}
-	}
-	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: regionstore.Opener(node.OfNode(l.node)), Memory: regionstore.DirectMemory,
+	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: regionstore.Opener(node.OfNode(l.node)), Memory: regionstore.DirectMemory,
 		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: node.OfNode(l.node).HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func (p *Plan) persists() bool { return p.has("Kept") || p.has("KeptOrd") }
 // step.
 type powerMaker struct {
 	*maker
-	victim int // the only host whose disk fails, so that the other disks are reliable
+	victim int // the only host whose disk fails, except in fullDisks
 }
 
 func (m *maker) power()        { m.powerPlan("Kept") }
@@ -61,9 +61,13 @@ func (m *maker) powerPlan(region string) {
 		}
 	}
 	p.pass(4*time.Second, 6*time.Second)
-	episodes := []func(){p.outage, p.absence, p.restart, p.strand, p.badDisk, p.amidSnapshot, p.failedSync}
+	episodes := []func(){p.outage, p.absence, p.restart, p.strand, p.badDisk, p.amidSnapshot, p.failedSync, p.fullDisks}
+	fullDisks := 0
+	if region == "KeptOrd" {
+		fullDisks = 14
+	}
 	for range 2 + m.IntN(3) {
-		episodes[m.pick(22, 26, 9, 9, 14, 10, 10)]()
+		episodes[m.pick(22, 26, 9, 9, 14, 10, 10, fullDisks)]()
 	}
 	p.startAll()
 	p.pass(4*time.Second, 5*time.Second)
@@ -221,6 +225,25 @@ func (p *powerMaker) badDisk() {
 		p.endVictim()
 		p.add(p.span, "clone", p.node(), v)
 		p.pass(0, compactTime)
+	}
+	p.startAll()
+}
+
+// fullDisks fills the disks of all hosts, one after the other. The hosts may all end before the disks
+// have free space again.
+func (p *powerMaker) fullDisks() {
+	all := p.hosts(true)
+	for _, n := range all {
+		p.add(p.span, "sicken", n, []string{"full", "thin"}[p.pick(70, 30)])
+		p.pass(0, []time.Duration{10 * time.Millisecond, 2 * time.Second}[p.IntN(2)])
+	}
+	p.pass(time.Second, 5*time.Second)
+	if p.chance(70) {
+		p.endAll()
+	}
+	for _, n := range all {
+		p.add(p.span, "cure", n)
+		p.pass(0, 2*time.Second)
 	}
 	p.startAll()
 }

@@ -240,6 +240,10 @@ func (c *cluster) recordDurableState(l *incarnation) {
 	if l.power.stranded != 0 {
 		l.power.kept = min(l.power.kept, l.power.stranded-spreadTime)
 	}
+	// With the default setting, neither a power failure nor a bad disk may lose a write of a database.
+	if c.p.has("KeptOrd") && c.p.Set.Always {
+		l.power.kept = never
+	}
 }
 
 func (c *cluster) strand(n int, lasts time.Duration) {

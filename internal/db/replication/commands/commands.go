@@ -52,6 +52,9 @@ func Write(ctx context.Context, o *replication.Replicator, r Region, c *cache.Co
 	if o.LacksReplicas() {
 		return rep, replication.ErrNoReplicas
 	}
+	if err := o.CheckDisks(); err != nil {
+		return rep, err
+	}
 	term := o.Executor.Enter()
 	if term == nil {
 		return Forward(ctx, o, r.Name(), c)
@@ -162,7 +165,7 @@ func Forward(ctx context.Context, o *replication.Replicator, region string, c *c
 // wireErrors lists the errors that keep their identity when they are sent from the primary to the
 // origin. Their positions are part of the wire format, so only append to the list.
 var wireErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTooLarge, cache.ErrKey, cache.ErrClosed,
-	cache.ErrNotReplicated, cache.ErrLoading, cache.ErrNoMajority}
+	cache.ErrNotReplicated, cache.ErrLoading, cache.ErrNoMajority, cache.ErrDiskFault}
 
 // Serve handles a forwarded command on the primary. find returns this host's copy of a region, or
 // nil.
@@ -180,10 +183,14 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 	case !r.LoadedNow():
 		request.Defer()
 	case !store.Writes(c.Op):
-		// A read may have to wait for a tier, so it runs outside the command lock.
+		// A read may have to wait for a tier, so it runs outside the command lock. It also waits for
+		// the commit of its own key.
+		request.ReadsCommitted = true
 		request.ReadAfter(func() ([]byte, bool) { return serveRead(ctx, o, r, c) })
 	case o.LacksReplicas():
 		request.Answer(encodeOutcome(cache.Reply{}, replication.ErrNoReplicas))
+	case o.CheckDisks() != nil:
+		request.Answer(encodeOutcome(cache.Reply{}, replication.ErrUnstorable))
 	default:
 		serveWrite(ctx, request, r, c)
 	}

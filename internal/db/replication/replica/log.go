@@ -35,6 +35,10 @@ type Log struct {
 	open          bool
 	partial       bool // a full sync is in progress
 
+	// confirmed is the highest index passed to Commit, and maxCommit the index passed to LimitCommit.
+	// The commit index follows the lower of the two.
+	confirmed, maxCommit uint64
+
 	// earliest is the epoch that Position reports while the log is at earliestAt; see
 	// UseEarliestEpoch.
 	earliest   view.EpochID
@@ -69,7 +73,7 @@ const (
 
 // NewLog returns the log of a host that has no data yet. records must be empty, and used by nothing
 // else.
-func NewLog(records *changelog.Log) *Log { return &Log{records: records} }
+func NewLog(records *changelog.Log) *Log { return &Log{records: records, maxCommit: math.MaxUint64} }
 
 // Reset drops all records and sets the position to p. Reads that are waiting for a commit then
 // fail, because their tickets become invalid. partial is true if the data is incomplete, as at the
@@ -89,6 +93,7 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	l.anyKey.Store(voidTicket)
 	l.last.Store(base + p.Index)
 	l.committed.Store(base)
+	l.confirmed = 0
 	l.byKey.clear()
 	if !partial {
 		l.anyKey.Store(l.last.Load())
@@ -112,6 +117,7 @@ func (l *Log) Continue(e view.EpochID) {
 	l.end.Epoch, l.end.Inexact, l.end.Lacking = e, false, false
 	l.groupBoundary.Epoch, l.groupBoundary.Inexact, l.groupBoundary.Lacking = e, false, false
 	l.committed.Store(min(l.committed.Load(), l.last.Load()))
+	l.confirmed = min(l.confirmed, l.end.Index)
 }
 
 // Position returns the position after the last complete group. During a full sync it returns the
@@ -212,8 +218,22 @@ func (l *Log) numberAfter(index uint64) uint64 {
 func (l *Log) Commit(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.confirmed = max(l.confirmed, index&indexMask)
+	l.raiseCommitIndex()
+}
+
+// LimitCommit keeps the commit index from advancing beyond an index, until the next call. A replica
+// uses it to hold back the records that its own disk does not have yet.
+func (l *Log) LimitCommit(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.maxCommit = index
+	l.raiseCommitIndex()
+}
+
+func (l *Log) raiseCommitIndex() {
 	was := l.committed.Load()
-	l.committed.Store(max(was, was&^indexMask|index&indexMask))
+	l.committed.Store(max(was, was&^indexMask|min(l.confirmed, l.maxCommit)))
 }
 
 // Committed returns the commit index.

@@ -131,19 +131,43 @@ func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) boo
 	return cmd.Keys.Any() && usesOnlyDatabases(ks, cmd, args)
 }
 
-// CheckReplicas refuses a write to an ordered region while there are fewer replicas than
-// min-replicas-to-write. As in Redis, a script fails only when it calls a write command.
-func CheckReplicas(ks *keyspace.Session, cmd *command.Command, args [][]byte) error {
-	if !ks.WritePermit.NeedsReplicas() || cmd.Has(command.Script) || PlaceOf(ks, cmd, args) == Anywhere {
+// CheckWritable refuses a write to an ordered region while no disk can store it, or while there are
+// fewer replicas than min-replicas-to-write. As in Redis, a script fails only when it calls a write
+// command.
+func CheckWritable(ks *keyspace.Session, cmd *command.Command, args [][]byte) error {
+	permit := &ks.WritePermit
+	diskErr := permit.CheckDisks()
+	switch {
+	case diskErr == nil && !permit.NeedsReplicas(), PlaceOf(ks, cmd, args) == Anywhere:
+		return nil
+	// The reply to a script waits for all earlier writes, so refuse it if those are stuck on a disk.
+	case diskErr != nil && (!cmd.Has(command.Script) || permit.HasUncommittedWrites()):
+		return diskErr
+	case cmd.Has(command.Script):
 		return nil
 	}
-	return ks.WritePermit.CheckReplicas()
+	return permit.CheckReplicas()
 }
 
-// CheckReplicasOfAll refuses a transaction if CheckReplicas refuses any of its commands.
-func CheckReplicasOfAll(ks *keyspace.Session, queued []command.Request) error {
-	if !ks.WritePermit.NeedsReplicas() {
+// CheckWritableOfAll refuses a transaction if CheckWritable refuses any of its commands.
+func CheckWritableOfAll(ks *keyspace.Session, queued []command.Request) error {
+	if !ks.WritePermit.NeedsReplicas() && ks.WritePermit.CheckDisks() == nil {
 		return nil
 	}
-	return command.Preview(ks, queued, func(q command.Request) error { return CheckReplicas(ks, q.Command, q.Args) })
+	return command.Preview(ks, queued, func(q command.Request) error { return CheckWritable(ks, q.Command, q.Args) })
+}
+
+// NoteReads records the keys that a command has read, so that its reply waits for uncommitted
+// writes to them. Call it after the command. Under the exclusive command lock it may be called
+// before, because no other write can come in between.
+func NoteReads(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
+	switch {
+	case !cmd.TouchesData(), cmd.Has(command.Script): // For a script, each command that it calls is recorded instead.
+	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
+		for key := range cmd.Keys.In(args) {
+			ks.WritePermit.NoteRead(ks.Key(key))
+		}
+	case ks.Database().Regions.AnyOrdered():
+		ks.WritePermit.NoteReadOfAll()
+	}
 }

@@ -48,7 +48,7 @@ func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
 	s.Out.Admit = c.admitter(s.session)
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *replication.Request) {
-		s.request, s.relayed = r, r.Relayed()
+		s.request, s.relayed, s.onlyReads = r, r.Relayed(), true
 		defer s.release()
 		decoded, found := r.Decoded.(*forward.Decoded)
 		if !found {
@@ -80,9 +80,11 @@ type primaryScope struct {
 	request  *replication.Request
 	database int64
 	relayed  bool
-	origin   keyspace.OriginHost
-	bound    *boundRun    // nil unless the request is a BoundRequest
-	await    func() error // the last unit's wait for acknowledgements after the commit, or nil
+	// onlyReads is true while all units have been relayed reads, whose keys are noted in the session.
+	onlyReads bool
+	origin    keyspace.OriginHost
+	bound     *boundRun    // nil unless the request is a BoundRequest
+	await     func() error // the last unit's wait for acknowledgements after the commit, or nil
 
 	// For light hosts (light.go).
 	prepared        bool // Prepare has been called for the request's first units
@@ -119,6 +121,8 @@ var (
 // finish answers, postpones or defers the current request, depending on the executor's results.
 func (s *primaryScope) finish(reply []byte, err error) {
 	s.request.NeedsReplicas = s.session.WritePermit.TakeNeedsReplicas()
+	sawUncommitted := s.session.WritePermit.TakeUncommittedReads()
+	s.request.ReadsCommitted = s.onlyReads && s.bound == nil && err == nil && !sawUncommitted
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
 	s.grantKeys()
 	switch {
@@ -300,7 +304,9 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 	if err != nil {
 		return err
 	}
-	if s.relayed && s.bound == nil && !slices.ContainsFunc(requests, runsOnce) {
+	isRelayedRead := s.relayed && s.bound == nil && !slices.ContainsFunc(requests, runsOnce)
+	s.onlyReads = s.onlyReads && isRelayedRead && len(u.Watched) == 0
+	if isRelayedRead {
 		return s.runRelayed(u, requests, changed)
 	}
 	return s.runChecked(u, requests, changed)
@@ -318,6 +324,10 @@ var errLongReply = errors.New("the reply is too long to be relayed together with
 // runRelayed runs a read-only unit for an origin that is not an in-sync replica, with the reply
 // limited to maxRelayed.
 func (s *primaryScope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
+	command.Preview(s.session, requests, func(q command.Request) error {
+		NoteReads(s.session, q.Command, q.Args)
+		return nil
+	})
 	limit, admit, tooLong := s.Out.Limit, s.Out.Admit, false
 	s.Out.Limit, s.Out.Admit = min(limit, maxRelayed), func(int) error {
 		tooLong = true // Admit is called only for a reply that exceeds the limit.
@@ -394,13 +404,13 @@ func runsOnce(q command.Request) bool {
 	return q.Command.Replicates() || q.Command.Has(command.Blocking)
 }
 
-// checkResources refuses a unit as a whole if memory or replicas are lacking. Like Redis, it
+// checkResources refuses a unit as a whole if memory, disks or replicas are lacking. Like Redis, it
 // reports the lack of memory first.
 func checkResources(ks *keyspace.Session, requests []command.Request) error {
 	if err := command.CheckMemoryOfAll(ks, requests); err != nil {
 		return err
 	}
-	return CheckReplicasOfAll(ks, requests)
+	return CheckWritableOfAll(ks, requests)
 }
 
 func (s *primaryScope) runCommand(q command.Request) {
@@ -497,8 +507,11 @@ func (s *primaryScope) AdmitFromScript(cmd *command.Command, args [][]byte) erro
 	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
 		return keyspace.ErrNoReplicas
 	}
-	if err := CheckReplicas(ks, cmd, args); err != nil {
+	if err := CheckWritable(ks, cmd, args); err != nil {
 		return err
+	}
+	if s.onlyReads {
+		NoteReads(ks, cmd, args)
 	}
 	s.bound.noteReads(ks, cmd, args)
 	if !cmd.TouchesData() || usesOnlyDatabases(ks, cmd, args) {

@@ -88,6 +88,9 @@ func (w *Writer) CheckWritable(name string) error {
 	if w.isOrdered(name) && w.Replicator.LacksReplicas() {
 		return fmt.Errorf("%s refuses writes: %w", textfmt.Region(name), replication.ErrNoReplicas)
 	}
+	if w.isOrdered(name) && w.Replicator.CheckDisks() != nil {
+		return fmt.Errorf("%s refuses writes: %w", textfmt.Region(name), replication.ErrUnstorable)
+	}
 	if settings, _ := w.Process.CCF.Region(name); settings.Witness {
 		return fmt.Errorf("this host is a witness of %s; import on another host", textfmt.Region(name))
 	}

@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"lateral/internal/base/cache"
+	"lateral/internal/db/replication/view"
+)
+
+// A write that needs a sync waits for the disk of every in-sync host, so a bad disk would stop the
+// cluster. Each host therefore announces the health of its disk, and the primary compares them:
+//
+//   - A replica whose disk is clearly worse than the primary's is dropped from the in-sync replicas.
+//   - A primary whose disk is clearly worse than a replica's hands over to that replica. Its pending
+//     commits then end like those of any deposed primary.
+//   - If the primary's disk has failed and no other disk can take over, writes are refused. The
+//     writes that were already running keep waiting.
+//
+// Equally slow disks change nothing. A wrong judgement costs time, but cannot lose a write.
+
+// diskHealth is what a host announces about its disk.
+type diskHealth struct {
+	Failed bool `json:"failed,omitempty"` // the disk cannot store new writes
+	// Delay is the longest time that a write has recently waited for the disk, rounded down to
+	// diskDelayStep.
+	Delay time.Duration `json:"delay,omitempty"`
+}
+
+const (
+	// diskDelayStep keeps the announced delay of a healthy disk at 0, so that it causes no heartbeats.
+	diskDelayStep = 100 * time.Millisecond
+	// stalledDiskDelay is the delay at which a disk counts as stalled. It is a little shorter than the
+	// default of down-after, so that clients wait no longer for a stalled disk than for a dead host.
+	stalledDiskDelay = 400 * time.Millisecond
+	// diskDelayMemory is how long a delay is announced after it has ended.
+	diskDelayMemory = 2 * time.Second
+)
+
+func (d diskHealth) isBad() bool { return d.Failed || d.Delay >= stalledDiskDelay }
+
+// isOutrunBy reports whether the cluster should rely on another disk instead of this one.
+func (d diskHealth) isOutrunBy(other diskHealth) bool {
+	return d.isBad() && !other.Failed && (d.Failed || d.Delay >= paceFactor*other.Delay)
+}
+
+// Disks watches this host's disk, and decides whether writes are refused for lack of a working disk.
+type Disks struct {
+	core       *core
+	memberList *MemberList
+	syncs      *Syncs
+
+	delayedAt time.Time // when a write last waited as long as State.Disk.Delay says
+	workedAt  time.Time // when the disk was last seen not to have failed
+	isDelayed bool      // a write is waiting, and the disk may be about to count as stalled
+}
+
+func (c *core) diskStatus() DiskStatus {
+	if c.host.Disk == nil {
+		return DiskStatus{}
+	}
+	return c.host.Disk()
+}
+
+// Changed must be called when DiskStatus.Failing has changed.
+func (d *Disks) Changed() { d.core.wake() }
+
+// measure updates State.Disk.
+func (d *Disks) measure(now time.Time) {
+	status, own := d.core.diskStatus(), &d.core.state.Disk
+	own.Failed = status.Failing
+	if !own.Failed {
+		d.workedAt = now
+	}
+	// The snapshot at the end of a full sync delays no client, and a pause of this process is not the
+	// disk's fault.
+	var delay time.Duration
+	if d.syncs.owesSync() && !d.core.followed.fullSyncPending {
+		delay = min(status.Behind, now.Sub(d.core.resumed)).Truncate(diskDelayStep)
+	}
+	if delay >= own.Delay || now.Sub(d.delayedAt) > diskDelayMemory {
+		own.Delay, d.delayedAt = delay, now
+	}
+	d.isDelayed = delay > 0 && !own.isBad()
+}
+
+// reconcileRefusal decides on the primary whether writes are refused. Other hosts adopt the
+// primary's decision, so that they can refuse a write without forwarding it.
+func (d *Disks) reconcileRefusal(now time.Time) {
+	own := &d.core.state
+	// A working replica normally becomes the primary long before Config.Silence has passed. It cannot
+	// if the remaining voters are too few to elect it.
+	blocksWrites := d.syncs.gatesWrites() && now.Sub(d.workedAt) > d.core.config.Silence
+	own.Unstorable = d.core.leading.Load() && own.Disk.Failed && (blocksWrites || !d.anotherDiskWorks())
+	primary := d.memberList.primary
+	d.core.unstorable.Store(own.Unstorable || (primary != nil && primary.link != nil && primary.state.Unstorable))
+}
+
+// anotherDiskWorks reports whether another in-sync host is linked, and can store writes.
+func (d *Disks) anotherDiskWorks() bool {
+	v := d.core.View()
+	return d.memberList.find(func(m *member) bool {
+		return m.link != nil && v.IsInSync(m.process) && !m.received.Ephemeral && !m.state.Disk.Failed
+	}) != nil
+}
+
+// ErrUnstorable refuses a write because no disk can store it. The write has had no effect.
+var ErrUnstorable = fmt.Errorf("%w, because the disks of the in-sync hosts are full or have failed; see lateral status", cache.ErrDiskFault)
+
+// CheckDisks returns ErrUnstorable if writes must be refused. It takes no lock.
+func (c *core) CheckDisks() error {
+	if c.unstorable.Load() {
+		return ErrUnstorable
+	}
+	return nil
+}
+
+// hasBadDisk reports whether writes should continue without a replica because of its disk.
+func (l *Lead) hasBadDisk(process cache.NodeID, f *replicaState) bool {
+	m := l.memberList.linkedProcess(process)
+	if m == nil || !m.state.Syncs {
+		return false
+	}
+	// If all disks have failed, an in-sync replica stays, because its disk may be the first to recover.
+	return m.state.Disk.isOutrunBy(l.core.state.Disk) || (m.state.Disk.Failed && !f.listed)
+}
+
+// requestDiskHandover makes the primary hand over if its disk holds up writes that a replica can
+// store. It changes the input of the view state machine's next step.
+func (o *Replicator) requestDiskHandover(in *view.Input) {
+	v, own := o.View(), o.state.Disk
+	if !own.isBad() || !o.Syncs.gatesWrites() {
+		return
+	}
+	for _, h := range v.Hosts {
+		f := o.Lead.replicas[h.Process]
+		if f == nil || f.member == nil || !own.isOutrunBy(f.member.state.Disk) {
+			continue
+		}
+		// A disk that stalls at the same moment announces that a little later, so require proof.
+		if !own.Failed && f.acked <= o.Syncs.safe.index {
+			continue
+		}
+		if in.Failover == (view.Failover{}) && o.Failovers.checkSuccessor(h) == nil {
+			in.Failover = view.Failover{From: v.Epoch(), To: h.ID}
+		}
+		// The pending commits cannot complete here, so it is enough that the replica has their writes.
+		in.Drained = in.Drained || (in.Idle && f.acked >= in.Position.Index)
+	}
+}
+
+// maxRecordWait returns how long a reconcile pass may wait for the hostRecord to be stored.
+func (d *Disks) maxRecordWait() time.Duration {
+	if disk := d.core.state.Disk; disk.isBad() && !disk.Failed {
+		return 0
+	}
+	return d.core.config.Silence / 8
+}
+
+// AwaitSaved is called when this host has stopped writing. It blocks while acknowledged writes are
+// in neither this host's files nor on the working disk of another in-sync host, or until ctx is done.
+// That can happen only in databases without appendfsync always.
+func (d *Disks) AwaitSaved(ctx context.Context) {
+	for round := 0; ctx.Err() == nil && d.holdsUnsavedWrites(); round++ {
+		if round == 1 {
+			d.core.config.Logger.Error("this host does not exit, because no disk has its last writes; free disk space or repair the disk, " +
+				"or signal the process again to discard them")
+		}
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		err := d.core.host.Files.Sync(brief)
+		cancel()
+		if err != context.DeadlineExceeded {
+			return
+		}
+	}
+}
+
+func (d *Disks) holdsUnsavedWrites() bool {
+	d.core.mu.Lock()
+	defer d.core.mu.Unlock()
+	if _, partial := d.core.log.Position(); partial || d.core.host.Files == nil {
+		return false
+	}
+	_, relaxed := d.core.host.Files.Unsynced()
+	return relaxed && !d.anotherDiskWorks()
+}

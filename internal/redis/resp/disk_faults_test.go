@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/memfs"
+)
+
+var diskFaults = map[string]func(*memfs.Disk){
+	"hangs":   (*memfs.Disk).Hang,
+	"fails":   func(d *memfs.Disk) { d.SetFailure(syscall.EIO) },
+	"is full": fillDisk,
+}
+
+func fillDisk(d *memfs.Disk) { d.SetCapacity(1) }
+
+// reportsCode reports whether lateral status shows a problem or warning for a host.
+func reportsCode(c *cluster.Cluster, host int, code string) bool {
+	st := c.Nodes[host].Status()
+	verdict := health.Evaluate(&st, health.ReportOf(&st, health.Reasons(&st)))
+	return health.HasCode(verdict.Problems, code) || health.HasCode(verdict.Warnings, code)
+}
+
+// The cluster continues without a host whose disk is bad. That host is no longer in sync, so it cannot
+// replace the other hosts with its outdated files after a power failure.
+func TestOneBadDiskDoesNotStopWrites(t *testing.T) {
+	clusters := map[string]cluster.Options{"pair": {}, "witness": withSettings(3, map[int]string{3: "Witness=true"}), "three": {Hosts: 3}}
+	for faultName, fault := range diskFaults {
+		for clusterName, options := range clusters {
+			for _, hosts := range [][2]int{{1, 1}, {1, 2}, {2, 1}, {2, 2}} {
+				bad, writer := hosts[0], hosts[1]
+				t.Run(fmt.Sprintf("%s: disk %d %s, write on %d", clusterName, bad, faultName, writer), func(t *testing.T) {
+					cluster.Run(t, options, func(c *cluster.Cluster) {
+						client, all := c.Client(writer), c.Running()
+						time.Sleep(3 * time.Second)
+						fault(c.Disks[bad])
+						began := time.Now()
+						dialogue(client, "INCR n -> #1", "INCR n -> #2")
+						c.Client(3-writer).Expect("#3", "INCR", "n")
+						if took := time.Since(began); took > 800*time.Millisecond {
+							t.Errorf("the writes took %v, want at most 800ms", took)
+						}
+
+						c.PowerFail(all...)
+						c.Disks[bad].Repair()
+						for _, host := range append([]int{bad}, all[2:]...) {
+							c.Start(host)
+						}
+						time.Sleep(time.Minute)
+						if c.Nodes[bad].Ready() != nil {
+							c.Boot(3 - bad)
+						}
+						c.Client(bad).Expect("3", "GET", "n")
+					})
+				})
+			}
+		}
+	}
+}
+
+// Disks that are equally slow change no role, and the status reports them.
+func TestEquallySlowDisksAreWaitedFor(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client, view := c.Client(2), c.Nodes[1].Status().Order.View
+		for _, delay := range []time.Duration{2 * time.Millisecond, 600 * time.Millisecond} {
+			c.Disks[1].SetDelay(delay)
+			c.Disks[2].SetDelay(delay)
+			for range 10 {
+				client.Run("INCR n")
+				time.Sleep(500 * time.Millisecond)
+			}
+			if got, want := reportsCode(c, 2, "slow-disk"), delay > syncTime; got != want {
+				t.Errorf("syncs take %v: slow-disk is reported: %v, want %v", delay, got, want)
+			}
+		}
+		if got := c.Nodes[1].Status().Order.View; got != view {
+			t.Errorf("view = %d, want it to stay %d", got, view)
+		}
+		time.Sleep(2 * time.Minute)
+		if reportsCode(c, 2, "slow-disk") {
+			t.Error("slow-disk is still reported two minutes after the last write")
+		}
+	})
+}
+
+func TestWritesAreRefusedWhileAllDisksAreFull(t *testing.T) {
+	for _, appendfsync := range []string{"always", "everysec"} {
+		for _, hosts := range []int{1, 2} {
+			cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
+				c.Client(1).Run("CONFIG SET appendfsync "+appendfsync, "SET k v")
+				time.Sleep(time.Second)
+				for _, disk := range c.Disks {
+					fillDisk(disk)
+				}
+				time.Sleep(time.Second)
+				for host := range c.Nodes {
+					client := c.Client(host)
+					for _, write := range []string{"SET k w", "DEL k", "BLPOP q 1", "FLUSHALL", "EVAL return(redis.call('DEL',KEYS[1])) 1 k"} {
+						if got := client.Words(write); !strings.HasPrefix(got, "-MISCONF ") {
+							t.Errorf("%s, host %d of %d: %s = %s, want MISCONF", appendfsync, host, hosts, write, got)
+						}
+					}
+					dialogue(client, "GET k -> v", "DBSIZE -> #1", "EVAL return(redis.call('GET',KEYS[1])) 1 k -> v")
+					region, _ := node.OfNode(c.Nodes[host].Node).Region("RespDB0")
+					if _, err := region.Execute(context.Background(), cache.Command{Op: cache.Remove, Key: "k"}, true); !errors.Is(err, cache.ErrDiskFault) {
+						t.Errorf("%s, host %d of %d: a Go program's removal = %v, want ErrDiskFault", appendfsync, host, hosts, err)
+					}
+				}
+				if !slices.ContainsFunc(c.Running(), func(host int) bool { return reportsCode(c, host, "writes-unstorable") }) {
+					t.Errorf("%s, %d hosts: the status does not report the refused writes", appendfsync, hosts)
+				}
+
+				// One working disk is enough.
+				c.Disks[hosts].Repair()
+				time.Sleep(time.Second)
+				c.Client(1).Run("SET k w")
+			})
+		}
+	}
+}
+
+// A write that is under way when the last disk fails cannot be refused any more. It waits for a disk,
+// while later writes are refused, and other keys can be read.
+func TestWriteUnderWayWaitsForADisk(t *testing.T) {
+	for name, fault := range diskFaults {
+		for _, writer := range []int{1, 2} {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				client := c.Client(writer)
+				client.Run("SET k v")
+				fault(c.Disks[1])
+				fault(c.Disks[2])
+				began := time.Now()
+				var writing sync.WaitGroup
+				writing.Go(func() {
+					client.Expect("#1", "INCR", "n")
+					if took := time.Since(began); took < 20*time.Second {
+						t.Errorf("each disk %s: host %d acknowledged a write after %v, want it to wait 20s for a disk", name, writer, took)
+					}
+				})
+				time.Sleep(15 * time.Second)
+				for host := range c.Nodes {
+					expectError(c.Client(host), "MISCONF", "SET", "k", "w")
+					expectError(c.Client(host), "MISCONF", "EVAL", "return 1", "0")
+					c.Client(host).Expect("v", "GET", "k")
+				}
+				time.Sleep(5 * time.Second)
+				c.Disks[1].Repair()
+				writing.Wait()
+				c.Disks[2].Repair()
+			})
+		}
+	}
+}
+
+func TestReadsContinueAfterARestartOnAFullDisk(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET k v")
+		c.Stop(1)
+		fillDisk(c.Disks[1])
+		c.Boot(1)
+		time.Sleep(time.Second)
+		expectError(c.Client(1), "MISCONF", "SET", "k", "w")
+		dialogue(c.Client(1), "GET k -> v", "DBSIZE -> #1")
+	})
+}
+
+// Under a weaker setting, a service does not exit with acknowledged writes that no disk has.
+func TestStopWaitsUntilWritesAreSaved(t *testing.T) {
+	for _, test := range []struct {
+		hosts, fullDisks int
+		wantWait         bool
+	}{{1, 1, true}, {2, 2, true}, {2, 1, false}} {
+		runWithEverysec(t, cluster.Options{Hosts: test.hosts}, func(c *cluster.Cluster) {
+			for host := 1; host <= test.fullDisks; host++ {
+				fillDisk(c.Disks[host])
+			}
+			c.Client(1).Run("SET k v")
+			time.Sleep(time.Second)
+			began, repair := time.Now(), time.AfterFunc(time.Minute, c.Disks[1].Repair)
+			node.OfNode(c.Nodes[1].Node).InsistOnSaving()
+			err := c.Nodes[1].Close()
+			repair.Stop()
+			if waited := time.Since(began) >= time.Minute; waited != test.wantWait || (waited && err != nil) {
+				t.Errorf("%+v: Close = %v after %v", test, err, time.Since(began))
+			}
+		})
+	}
+}
