@@ -22,15 +22,6 @@ type undrainedRegion struct {
 	mesh.Share
 }
 
-// BeginShutdown is the first step of a server's shutdown, and cannot be undone. It waits for peers
-// that still need this node's data, and clients are served meanwhile.
-func (n *Node) BeginShutdown(ctx context.Context) {
-	if e := n.orderedEndpoint(); e != nil {
-		e.replicator.Views.PrepareStop()
-	}
-	n.AwaitSuccessors(ctx)
-}
-
 // AwaitSuccessors waits while a peer is loading a region of which no other peer has a complete
 // replica.
 func (n *Node) AwaitSuccessors(ctx context.Context) {

@@ -117,7 +117,6 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
 		e.mesh.On.SharesChanged.Add(n.updateMergingPeers)
 		e.serveRequests()
-		e.replicator.Executor.Handle(replication.Revocations, e.n.dbs.ServeRevocation)
 	}
 	e.mesh.On.LinkUp.Add(e.Net.Auth.ForgetLinked)
 	if e.Java != nil {

@@ -4,7 +4,7 @@ package node
 
 import (
 	"lateral/internal/base/cache"
-	"lateral/internal/db/replication/splitbrain"
+	"lateral/internal/db/localdb"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/persist"
 	"lateral/internal/transfer/archive"
@@ -52,7 +52,7 @@ func (n *Node) keepFlushed() retention.Flushed {
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
 		Keys: keys, Bytes: bytes, Tiered: m.localDB.HasTiers()}
-	return f, m.n.flushes != nil && m.persists && f.Database != splitbrain.NoDatabase
+	return f, m.n.flushes != nil && m.persists && f.Database != localdb.NoDatabase
 }
 
 // A flushEvent records that a replicated region was flushed, so that housekeeping can log it.

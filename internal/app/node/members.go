@@ -45,7 +45,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	// Also remove the member from the databases' list of hosts, whether it was given by member ID
 	// or by host name.
 	for _, e := range n.endpoints {
-		for _, h := range e.hosts.MissingHosts() {
+		for _, h := range slices.Concat(e.hosts.MissingHosts(), e.hosts.DismissedHosts()) {
 			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
 			if !byMemberID && !e.hosts.MatchesHost(h, member) {
 				continue

@@ -159,7 +159,6 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		c.MaxMemory = *n.local.CCF.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
-	n.dbs.OpenSplitBrains(func(cache.Partition) {})
 	// Open one endpoint for each lateral auxiliary.
 	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral == nil {

@@ -73,7 +73,6 @@ func (n *Node) openReplicator() error {
 		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.HasShortfall,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
-	h.TakeoverAfter = -1
 	h.HasOwnLinkTimeout = e.c.Where["LinkTimeout"] != ccf.Pos{}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
 	// Only lateral run manages the heap, so without that the node is embedded in an application.
@@ -179,7 +178,6 @@ func (n *Node) startReplicator() {
 	if e.orderedFiles() != nil {
 		r = replication.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
 			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
-		n.dbs.SplitBrains.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
 	// Setting LostView needs no lock here. A node without a view does not connect before it has
 	// read its files, so the endpoint is not running yet.

@@ -110,7 +110,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 
 	// If peers are still loading data that only this node has, keep serving until they finish.
 	// Until then, clients have no other host to go to.
-	node.OfNode(v.node).BeginShutdown(serveCtx)
+	node.OfNode(v.node).AwaitSuccessors(serveCtx)
 
 	// Stop the clients first, then the node, and the remaining HTTP listeners last.
 	handOver := v.prepareStop(restart.received())

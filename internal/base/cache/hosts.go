@@ -47,6 +47,9 @@ const (
 	ObstacleOutdated   = "outdated"    // hosts that are now missing kept serving without this host
 	ObstacleNoMajority = "no-majority" // the host cannot reach a quorum
 	ObstacleUnrelated  = "unrelated"   // the host's data shares no history with the cluster's
+	// ObstacleDiverged means that the host has writes that its cluster lacks, usually because it has
+	// returned after a takeover. It keeps them until an operator joins it again.
+	ObstacleDiverged = "diverged"
 	// ObstacleLacksWrites means that the host's files were outdated, and missing hosts may have the
 	// newer writes.
 	ObstacleLacksWrites = "lacks-writes"

@@ -3,8 +3,6 @@
 package cache
 
 import (
-	"fmt"
-	"strings"
 	"time"
 
 	"lateral/internal/base/textfmt"
@@ -41,12 +39,6 @@ type OrderStatus struct {
 	// SlowSync is the average time that writes wait for this node's disk. It is 0 unless that time
 	// has recently been long.
 	SlowSync time.Duration `json:"slow_sync_ns,omitempty"`
-	// TakeoverAfter is how long a host in a two-host cluster waits before it takes over without the
-	// other's vote. It is 0 if no host takes over by timeout, as with a SQL witness.
-	TakeoverAfter time.Duration `json:"takeover_after_ns,omitempty"`
-	// TakeoverPending is set while this node has lost its primary, and will take over by itself
-	// when TakeoverAfter has passed.
-	TakeoverPending bool `json:"takeover_pending,omitempty"`
 	// DownAfter is how long a host may be silent before the other hosts continue without it. It is longer than the
 	// setting down-after while a host needs more time.
 	DownAfter time.Duration `json:"down_after_ns,omitempty"`
@@ -57,6 +49,11 @@ type OrderStatus struct {
 	SQLWitness *SQLWitnessStatus `json:"sql_witness,omitempty"`
 	// RemovedHosts lists the hosts that were removed from the cluster, but are still running.
 	RemovedHosts []string `json:"removed_hosts,omitempty"`
+	// DivergedHosts lists the running hosts that have ObstacleDiverged.
+	DivergedHosts []string `json:"diverged_hosts,omitempty"`
+	// RivalHosts lists the running hosts of a second cluster that has split from this one, because both
+	// sides of a partition have taken over. Both clusters serve clients.
+	RivalHosts []string `json:"rival_hosts,omitempty"`
 	// Obstacle says why this node does not serve, for example ObstacleRemoved. It is "" if there is
 	// no problem, or the problem will resolve without intervention.
 	Obstacle  string `json:"obstacle,omitempty"`
@@ -66,7 +63,6 @@ type OrderStatus struct {
 	// to this node's disk.
 	UnsavedSettings string `json:"unsaved_settings,omitempty"`
 
-	Partitions []Partition `json:"partitions,omitempty"` // the most recent partitions, in order
 	// TierLoss describes how the Valkey backing tier has lost keys. It is cleared when an operator
 	// acknowledges the loss.
 	TierLoss string `json:"tier_loss,omitempty"`
@@ -104,76 +100,10 @@ type LightStatus struct {
 	RelayedReads uint64 `json:"relayed_reads"`
 }
 
-// A Partition records a split brain: a period in which this node and another node had different
-// primaries. During that time each side had its own locks and counters. Afterwards one side's data
-// was kept in full, and the other side's writes were discarded.
-type Partition struct {
-	With string `json:"with"`
-	// Began is the time of the last write that both sides had. It equals Ended if they had none in
-	// common.
-	Began time.Time `json:"began"`
-	Ended time.Time `json:"ended"`
-
-	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It is known
-	// once Loser has completed a full sync.
-	Collisions int `json:"collisions"`
-	// Keys lists at most MaxPartitionKeys of the colliding keys, sorted, in the form "region key".
-	// A key is cut off with "…" where the rest may be a session ID.
-	Keys []string `json:"keys,omitempty"`
-
-	// Loser is the host whose writes were discarded. It is "" if the record is from a release that
-	// merges both sides.
-	Loser   string `json:"loser,omitempty"`
-	Changed int    `json:"changed,omitempty"` // number of keys that Loser had written
-	// Files lists the RDB files on Loser that hold its discarded writes. It is empty if that host
-	// stores no data on disk.
-	Files []string `json:"files,omitempty"`
-	// Revoked is the number of Loser's deletions that were repeated on the winning side. This is
-	// done only for keys with a TTL, such as sessions, that the winning side had not changed.
-	Revoked      int  `json:"revoked,omitempty"`
-	Acknowledged bool `json:"acknowledged,omitempty"`
-}
-
-// Limits on Partition.Collisions and on the length of Partition.Keys.
-const (
-	MaxPartitionCollisions = 10000
-	MaxPartitionKeys       = 20
-)
-
 // PrimaryText says in words which node is the primary.
 func (o *OrderStatus) PrimaryText() string {
 	if o.Primary == "" {
 		return "a primary is being elected"
 	}
 	return "the primary is " + textfmt.Host(o.Primary)
-}
-
-// Outcome describes what happened to the writes of Loser. It returns "" if Loser is empty.
-func (p *Partition) Outcome() string {
-	if p.Loser == "" {
-		return ""
-	}
-	text := fmt.Sprintf("the writes of %s were discarded (keys changed: %d, deletions repeated: %d)", textfmt.Host(p.Loser), p.Changed, p.Revoked)
-	switch {
-	case len(p.Files) > 0:
-		text += "; that host has saved them in " + strings.Join(p.Files, ", ")
-	case p.Changed > 0:
-		text += "; that host keeps no data on disk, so they are lost"
-	}
-	return text
-}
-
-// Summary says in words for how long the partition lasted, and how many keys collided.
-func (p *Partition) Summary() string {
-	keys := fmt.Sprint(p.Collisions, " keys were")
-	switch {
-	case p.Collisions == 0:
-		keys = "no key was"
-	case p.Collisions == 1:
-		keys = "1 key was"
-	case p.Collisions >= MaxPartitionCollisions:
-		keys = "at least " + keys
-	}
-	lasted := p.Ended.Sub(p.Began).Round(100 * time.Millisecond)
-	return fmt.Sprintf("a partition from %s ended after %v; %s written on both sides", textfmt.Host(p.With), lasted, keys)
 }

@@ -119,9 +119,6 @@ func (c *Set) Filled(ctx context.Context) {
 	for _, m := range c.Owner.Databases() {
 		m.DB.EndImport()
 	}
-	// Finish any split brain before the new files replace the old ones. After a crash, only the old
-	// files would let the host detect the split brain again.
-	c.settleSplitBrain(ctx)
 	if store := c.Files; store != nil {
 		// The store reports its own errors, and the host keeps serving from memory.
 		store.EndFullSync(ctx)

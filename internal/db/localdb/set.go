@@ -4,8 +4,8 @@
 // needs.
 //
 // It applies the primary's log and full syncs (replica.go), compares content with other replicas
-// (compare.go), and reports the host's memory capacity (memory_limit.go). It saves the writes that are
-// discarded after a split brain (split_brain.go), and connects each database to its backing tier
+// (compare.go), and reports the host's memory capacity (memory_limit.go). It saves the writes that a
+// full sync discards (discarded.go), and connects each database to its backing tier
 // (backing.go, backing_pins.go).
 package localdb
 
@@ -46,7 +46,6 @@ type Set struct {
 	rewinding    atomic.Bool  // the full sync in progress brings only some keys; see BeginRewind
 	Copies       journal.Copies
 	Coverage     orderedCoverage
-	SplitBrains  splitBrains
 }
 
 // An Owner manages the regions of the node.

@@ -177,8 +177,8 @@ func Identifies(word string, h cache.HostStatus, endpoint string) bool {
 }
 
 // findHost returns the listed host that name identifies. It fails if there is none or more than
-// one.
-func (hl *List) findHost(name string) (none replication.HostState, err error) {
+// one. If withDismissed is true, it also finds a host that a takeover has removed.
+func (hl *List) findHost(name string, withDismissed bool) (none replication.HostState, err error) {
 	if !hl.Replicator.HasView() {
 		return none, errNoList
 	}
@@ -189,6 +189,9 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	// that.
 	hl.Net.Process.AwaitFiles()
 	found := slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return !h.Listed || !hl.MatchesHost(h, name) })
+	if len(found) == 0 && withDismissed {
+		found = slices.DeleteFunc(hl.DismissedHosts(), func(h replication.HostState) bool { return !hl.MatchesHost(h, name) })
+	}
 	switch {
 	case len(found) == 0:
 		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
@@ -212,7 +215,7 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	hl.Net.Process.AwaitFiles()
 	var named replication.HostState
 	if name != "" {
-		named, err = hl.findHost(name)
+		named, err = hl.findHost(name, false)
 	}
 	if err != nil {
 		return none, err
@@ -226,23 +229,30 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	return primary.Status(), nil
 }
 
-// RemoveHost removes the named host from the list of hosts.
+// RemoveHost removes the named host from the list of hosts. If a takeover has already done that, the
+// host loses its right to rejoin by itself.
 func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	if hl == nil {
 		return cache.HostStatus{}, errNoReplicator
 	}
-	h, err := hl.findHost(name)
+	h, err := hl.findHost(name, true)
 	if err != nil {
 		return cache.HostStatus{}, err
 	}
 	if err := hl.RemoveListed(ctx, h); err != nil {
 		return cache.HostStatus{}, err
 	}
+	hl.forgetRemovedHost(h)
+	return h.Status(), nil
+}
+
+// forgetRemovedHost makes the mesh and all regions stop waiting for a removed host, unless a remaining
+// host has the same name.
+func (hl *List) forgetRemovedHost(h replication.HostState) {
 	hasTwin := slices.ContainsFunc(hl.All(), func(other replication.HostState) bool { return other.Name == h.Name })
 	if !hasTwin {
 		hl.Owner.ForgetEverywhere(h.Name)
 	}
-	return h.Status(), nil
 }
 
 var errLightDecides = hostsUnchangedError("a light host cannot change the list of hosts; run this on a host with all keys")
@@ -282,8 +292,8 @@ func (hl *List) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Takeover forces this host to become the primary, and returns a description of what may be lost.
-// If confirm is false, it only returns the description.
+// Takeover forces this host to become the primary, removes the missing hosts, and returns a description
+// of what may be lost. If confirm is false, it only returns the description.
 func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	if hl == nil {
 		return "", errNoReplicator
@@ -296,6 +306,9 @@ func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err er
 		return "", hostsUnchangedError("%w", err)
 	}
 	hl.Net.Process.Log.Warn("takeover by operator", "risk", risk)
+	for _, h := range hl.DismissedHosts() {
+		hl.forgetRemovedHost(h)
+	}
 	return risk, nil
 }
 
@@ -308,6 +321,8 @@ func (hl *List) takeoverRisk() (string, error) {
 		return "", hostsUnchangedError("a witness has no data; run this on a host with all keys")
 	case hl.Net.Config.Light:
 		return "", hostsUnchangedError("%w", cache.ErrLight)
+	case st.Obstacle == cache.ObstacleDiverged:
+		return "", hostsUnchangedError("%s", st.Problem)
 	case st.Obstacle == cache.ObstacleRemoved:
 		return "", hostsUnchangedError("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
@@ -320,20 +335,23 @@ func (hl *List) takeoverRisk() (string, error) {
 	// Refuse if another host is known or likely to have later writes, and collect the hosts that
 	// cannot be asked.
 	self := hosts[slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self })]
-	var missing []string
+	var missing, removed []string
 	for _, h := range hosts {
+		if h.Listed && !isPresent(h) {
+			removed = append(removed, textfmt.Host(h.Name))
+		}
 		switch {
 		case h.Witness:
 		case h.Loading && !h.Linked:
 			return "", hostsUnchangedError("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
-		case !h.Linked:
+		case !isPresent(h):
 			missing = append(missing, textfmt.Host(h.Name))
 		case h.Position.Writes > self.Position.Writes:
 			return "", hostsUnchangedError("%s has later writes; run this there", textfmt.Host(h.Name))
 		}
 	}
 	if len(missing) == 0 {
-		return "no write is lost, as no other host has more", nil
+		return "no write is lost, as no other host has more" + removalText(removed), nil
 	}
 	others := strings.Join(missing, ", ")
 	loss := "what " + others + " may have written without this host is lost"
@@ -343,7 +361,31 @@ func (hl *List) takeoverRisk() (string, error) {
 	if self.Position.Time != 0 {
 		loss += "; this host's data is from " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")
 	}
-	return loss + ". If a missing host returns with more writes than were made here, this host's writes are discarded", nil
+	return loss + removalText(removed), nil
+}
+
+func isPresent(h replication.HostState) bool { return h.Linked && !h.Silent }
+
+// removalText returns the end of a takeover's description, which lists the hosts that it removes.
+func removalText(names []string) string {
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "; " + names[0] + " is removed from the cluster"
+	}
+	return "; " + strings.Join(names, ", ") + " are removed from the cluster"
+}
+
+// DismissedHosts returns the hosts that a takeover has removed, and that may still return.
+func (hl *List) DismissedHosts() (hosts []replication.HostState) {
+	if hl.Replicator == nil || !hl.Replicator.HasView() {
+		return nil
+	}
+	for _, h := range hl.Replicator.View().Dismissed {
+		hosts = append(hosts, replication.HostState{Host: h})
+	}
+	return hosts
 }
 
 // MissingHosts returns the hosts that are neither connected nor known to be loading their files.

@@ -76,7 +76,8 @@ func (hl *List) probe(ctx context.Context, address string, answers chan<- string
 // already dial.
 func (hl *List) addressesToProbe() (list []string) {
 	hosts, missing := hl.All(), hl.MissingHosts()
-	for _, h := range missing {
+	// A host that a takeover has removed may be serving, and must learn of its removal as soon as possible.
+	for _, h := range slices.Concat(missing, hl.DismissedHosts()) {
 		// A host that founded the cluster has no addresses in the view until a second host has
 		// joined.
 		list = append(list, h.Addrs...)

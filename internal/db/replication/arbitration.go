@@ -16,10 +16,7 @@ import (
 // SetArbiter sets the store that decides between two hosts, or turns the arbiter off if store is nil. store must be
 // comparable. SetArbiter must be called after Replicator.Open, and for a stored setting before Replicator.Start.
 func (v *Views) SetArbiter(store arbiter.Store) {
-	v.core.update(func() {
-		v.arbiterStore = store
-		v.machine.SetTakeoverAfter(v.ownTakeoverAfter())
-	})
+	v.core.update(func() { v.arbiterStore = store })
 }
 
 // arbiterInput returns the arbiter's part of the input for a step, and updates the report in this host's heartbeats.
@@ -68,10 +65,11 @@ func (v *Views) reconcileArbiter(claim string) {
 		v.arbiter = client
 		v.core.tasks.Go(func() { client.Run(v.core.runCtx) })
 	}
-	if own := inForce.Host(v.core.self); own.ID == 0 || own.Ephemeral || !inForce.SuitsArbiter() {
+	r := arbiter.Request{Host: uint64(v.core.self), Process: uint64(v.core.config.Node), Claim: cmp.Or(claim, v.claimAfterTakeover())}
+	// A takeover has removed the other host, so the view does not suit the arbiter while that claim is due.
+	if own := inForce.Host(v.core.self); own.ID == 0 || own.Ephemeral || !(inForce.SuitsArbiter() || v.takeoverClaim.isDue) {
 		store = nil
 	}
-	r := arbiter.Request{Host: uint64(v.core.self), Process: uint64(v.core.config.Node), Claim: cmp.Or(claim, v.claimAfterTakeover())}
 	for _, h := range inForce.Hosts {
 		if h.ID != v.core.self && !h.Ephemeral {
 			r.PeerHost = uint64(h.ID)
@@ -175,14 +173,17 @@ type takeoverClaim struct {
 	token string // "" until this host has found a token
 }
 
-// noteTakeover is called when a new epoch has begun.
-func (v *Views) noteTakeover() { v.takeoverClaim = takeoverClaim{isDue: v.takeover} }
+// noteTakeover is called when a new epoch has begun, before its view is adopted.
+func (v *Views) noteTakeover() {
+	v.takeoverClaim = takeoverClaim{isDue: v.takeover && v.core.View().SuitsArbiter()}
+}
 
-// claimAfterTakeover returns the token to claim after an operator's takeover, or "". The claim ends when the other
-// host votes again, because the hosts then need the token for their own view.
+// claimAfterTakeover returns the token to claim after an operator's takeover, or "". The claim ends when the store
+// has answered it, or when a second host votes, because the hosts then need the token for their own view.
 func (v *Views) claimAfterTakeover() string {
 	c := &v.takeoverClaim
-	if c.isDue = c.isDue && len(v.core.View().Voters()) == 1; !c.isDue {
+	answered := c.token != "" && v.arbiterState.Claimed == c.token
+	if c.isDue = c.isDue && !answered && len(v.core.View().Voters()) == 1; !c.isDue {
 		return ""
 	}
 	c.token = cmp.Or(c.token, v.arbiterState.Token)

@@ -630,7 +630,7 @@ func (cs *Calls) choosePrimary() {
 	}
 	// A removed host sends no new calls. The primary still answers or returns the calls that are
 	// already in flight.
-	if v.HasRemoved(cs.core.self) {
+	if cs.core.isRemoved() {
 		next = nil
 	}
 	cs.memberList.primary = next

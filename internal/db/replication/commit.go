@@ -75,7 +75,7 @@ func (e *Executor) Leave() {
 }
 
 // maxNoPrimaryWait limits how long a command waits for a primary, or for its outcome. It is longer
-// than the default of Host.TakeoverAfter, so that commands survive a takeover.
+// than the default of Host.MaxRestartWait, so that commands survive the wait for a missing host.
 const maxNoPrimaryWait = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no host became the primary within %v", cache.ErrLoading, maxNoPrimaryWait)

@@ -102,17 +102,11 @@ type Alarm interface {
 type Host struct {
 	Name               string
 	Witness, Ephemeral bool
-	TakeoverAfter      time.Duration // negative means never
-	// HasOwnTakeoverAfter means that the operator has set TakeoverAfter on this host, so the
-	// cluster's setting cannot shorten it.
-	HasOwnTakeoverAfter bool
 	// HasOwnLinkTimeout means that a file sets LinkTimeout. This host then uses Config.Silence instead of
 	// DefaultDownAfter.
 	HasOwnLinkTimeout bool
-	// TakeoverAtStart makes TakeoverAfter apply even if the other host was never reached.
-	TakeoverAtStart bool
-	MaxRestartWait  time.Duration // how long a restarted host waits for missing hosts
-	Discovery       time.Duration // how long the other hosts may need to find a host that has started
+	MaxRestartWait    time.Duration // how long a restarted host waits for missing hosts
+	Discovery         time.Duration // how long the other hosts may need to find a host that has started
 	// AckTimeout is how long a replica may regularly take to acknowledge a write. An occasional
 	// write may take half of Config.Silence.
 	AckTimeout time.Duration
@@ -177,9 +171,6 @@ type Room struct {
 	TooSmall bool
 }
 
-// A SplitBrain describes a history of writes that was discarded in favor of another.
-type SplitBrain = view.SplitBrain
-
 // A Copy is this host's copy of the data: all its databases.
 type Copy interface {
 	// Apply and Restore store changes from the log and from a full sync; see replica.Target. Apply
@@ -213,11 +204,11 @@ type Copy interface {
 	// CheckGrowth fails if the data has grown too far beyond this host's limit. It may wait for the collector.
 	CheckGrowth() error
 
-	// A replica calls these methods for a full sync, in this order: Fits, SetAside (only after a
-	// split brain, to save the writes that will be discarded), Clear, BeginFullSync, Restore and
+	// A replica calls these methods for a full sync, in this order: Fits, SetAside (only if the
+	// cluster may lack some of this host's writes, to save them), Clear, BeginFullSync, Restore and
 	// Apply, and finally Filled.
 	Fits(size int64) error
-	SetAside(SplitBrain) error
+	SetAside(view.Discard) error
 	BeginFullSync()
 	Filled(context.Context)
 

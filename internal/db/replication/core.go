@@ -138,7 +138,7 @@ func (c *core) Self() view.HostID {
 	return c.self
 }
 
-// isRemoved reports whether this host has been removed from the cluster, and so will never have a
+// isRemoved reports whether this host has been removed from the cluster or has diverged, and so will never have a
 // primary again.
 func (c *core) isRemoved() bool { return c.removed.Load() }
 

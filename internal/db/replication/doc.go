@@ -59,7 +59,6 @@
 //	ballot      runs the vote on one view
 //	replica     stores the log, and streams it to a replica
 //	partial     tracks the keys that light hosts cache, and their leases
-//	splitbrain  saves the writes that are discarded after a split brain
 //	transport   connects this package to the mesh
 //	commands    forwards the writes of Go programs and of the HTTP API
 //

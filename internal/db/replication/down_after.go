@@ -24,10 +24,7 @@ const beatsPerDownAfter = 5
 // SetClusterDownAfter applies the cluster's setting down-after. d is 0 if the cluster has no such setting. It must be
 // called after Replicator.Open.
 func (v *Views) SetClusterDownAfter(d time.Duration) {
-	v.core.update(func() {
-		v.clusterDownAfter = d
-		v.machine.SetTakeoverAfter(v.ownTakeoverAfter())
-	})
+	v.core.update(func() { v.clusterDownAfter = d })
 }
 
 // ownDownAfter returns the longer of the cluster's setting and this host's default.

@@ -44,18 +44,16 @@ type Service byte
 
 // The services.
 const (
-	barrier  Service = iota // changes nothing, but is committed like a write
-	Commands                // the payload is one cache.Command
-	RESP                    // commands of a Redis client
-	// Revocations repeats the deletions made on the losing side of a split brain; see package
-	// splitbrain.
-	Revocations
-	Batches     // writes of an import
-	emptyWrites // a group without changes; see Calls.Barrier
-	comparison  // compares the hosts' data; the payload is the name of a region
-	Settings    // the lock of the shared settings; see package shared
-	Tiers       // requests about the backing tier; see package backing
-	Guard       // predicts what a step would destroy, and saves those keys; see package guard
+	barrier     Service = iota // changes nothing, but is committed like a write
+	Commands                   // the payload is one cache.Command
+	RESP                       // commands of a Redis client
+	_                          // a retired service
+	Batches                    // writes of an import
+	emptyWrites                // a group without changes; see Calls.Barrier
+	comparison                 // compares the hosts' data; the payload is the name of a region
+	Settings                   // the lock of the shared settings; see package shared
+	Tiers                      // requests about the backing tier; see package backing
+	Guard                      // predicts what a step would destroy, and saves those keys; see package guard
 	services
 )
 

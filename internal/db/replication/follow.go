@@ -307,7 +307,7 @@ func (f *Following) onDataComplete() {
 	f.core.state.Refused = ""
 	f.core.wake()
 	if !f.core.followed.fullSyncPending {
-		f.views.machine.SplitBrain = nil
+		f.views.machine.Discard = nil
 	}
 	if !f.core.followed.fullSyncPending || f.cancelFilled != nil || f.core.closed {
 		return
@@ -326,7 +326,7 @@ func (f *Following) onDataComplete() {
 			// The data was discarded again, or the Replicator was closed.
 			return
 		}
-		f.core.followed.fullSyncPending, f.cancelFilled, f.views.machine.SplitBrain = false, nil, nil
+		f.core.followed.fullSyncPending, f.cancelFilled, f.views.machine.Discard = false, nil, nil
 		if f.core.followed.complete {
 			f.core.followed.link.Send(f.ack(), true)
 		}
@@ -372,17 +372,17 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	}
 	// If the local data has acknowledged writes that the primary lacks, save them before they are
 	// discarded.
-	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
-	diverged := splitBrain != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
+	discard := cmp.Or(f.views.machine.Discard, f.core.View().Loss(position))
+	saves := discard != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
 	common, forked := f.core.View().ForkPoint(position)
-	rewinds := forked && splitBrain == nil && !f.core.followed.fullSyncPending && f.subscribedAt == position
+	rewinds := forked && discard == nil && !f.core.followed.fullSyncPending && f.subscribedAt == position
 	f.discardData(func() error {
 		if rewinds && f.beginRewind(common) {
 			return nil
 		}
 		err := f.core.host.Copy.Fits(size)
-		if err == nil && diverged {
-			err = f.core.host.Copy.SetAside(*splitBrain)
+		if err == nil && saves {
+			err = f.core.host.Copy.SetAside(*discard)
 		}
 		if err == nil {
 			f.clearData()

@@ -98,18 +98,25 @@ func (v *Views) Hosts() (list []HostState) {
 	return list
 }
 
-// linkedRemovedHosts returns the sorted names of the hosts that have been removed from the cluster,
-// but are still running and linked with this host.
-func (v *Views) linkedRemovedHosts() (names []string) {
+// addOutsiders adds the sorted names of the linked hosts that take no part in this host's cluster.
+func (v *Views) addOutsiders(st *cache.OrderStatus) {
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
+	inForce := v.core.View()
 	for _, m := range v.memberList.members {
-		if m.link != nil && !m.received.Stopping && v.core.View().HasRemoved(m.received.ID) {
-			names = append(names, m.received.Name)
+		switch h := &m.received; {
+		case m.link == nil, h.Stopping, m.state.Light:
+		case h.Diverged:
+			st.DivergedHosts = append(st.DivergedHosts, h.Name)
+		case areRivals(inForce, h.View):
+			st.RivalHosts = append(st.RivalHosts, h.Name)
+		case inForce.HasRemoved(h.ID) && !(m.isLoading() && inForce.HasDismissed(h.ID)):
+			st.RemovedHosts = append(st.RemovedHosts, h.Name)
 		}
 	}
-	slices.Sort(names)
-	return names
+	slices.Sort(st.DivergedHosts)
+	slices.Sort(st.RivalHosts)
+	slices.Sort(st.RemovedHosts)
 }
 
 // These errors reject an operator's request.
@@ -120,7 +127,8 @@ var (
 	ErrNoCopy         = errors.New("this host has no complete data in memory; if a full sync was interrupted, a restart brings back the previous data")
 )
 
-// Remove permanently removes a host from the view's host list.
+// Remove permanently removes a host from the view's host list. If a takeover has already removed the
+// host, Remove keeps it from rejoining by itself.
 func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 	if v.core.View().Host(id).Current && !v.core.View().HasSuccessor(id) {
 		return ErrLastInSyncHost
@@ -129,14 +137,15 @@ func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 	defer v.core.update(func() {
 		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
 	})
-	err := v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return v.core.View().Host(id).ID == 0 })
+	err := v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return v.core.View().Host(id).ID == 0 && !v.core.View().HasDismissed(id) })
 	if err != nil && ctx.Err() == nil {
 		return ErrNoPrimary
 	}
 	return err
 }
 
-// Takeover makes this host the primary without a vote, with whatever data it has.
+// Takeover makes this host the primary without a vote, with whatever data it has, and removes the
+// missing hosts.
 func (v *Views) Takeover(ctx context.Context) error {
 	_, partial := v.core.log.Position()
 	switch {
@@ -188,12 +197,6 @@ func (m *member) isStayingHost() bool {
 	return m.participates() && !m.received.Stopping && !m.state.Light
 }
 
-// PrepareStop records that this host will stop once its clients' commands have finished. From then
-// on, the host does not take over from a primary that merely stopped responding.
-func (v *Views) PrepareStop() {
-	v.core.update(func() { v.stopsSoon = true })
-}
-
 // Stop announces that this host is stopping, and waits briefly until the other hosts can continue
 // without it.
 func (v *Views) Stop(ctx context.Context) {
@@ -241,8 +244,7 @@ func (h *HostState) Status() cache.HostStatus {
 	return st
 }
 
-// Status returns the replication status as this host sees it. It does not include the records of
-// split brains.
+// Status returns the replication status as this host sees it.
 func (o *Replicator) Status() cache.OrderStatus {
 	st := o.primaryStatus()
 	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
@@ -256,10 +258,9 @@ func (o *Replicator) Status() cache.OrderStatus {
 	if o.Reads.HasLease() && o.LacksReplicas() {
 		st.UnmetMinReplicas = st.MinReplicas
 	}
-	var willTakeOver bool
-	st.TakeoverAfter, willTakeOver = o.Views.takeoverOutlook()
 	st.DownAfter, st.FalseSuspicions = o.Views.suspicionStatus()
-	st.LightHosts, st.RemovedHosts = o.Grants.lightHosts(), o.Views.linkedRemovedHosts()
+	st.LightHosts = o.Grants.lightHosts()
+	o.Views.addOutsiders(&st)
 	var self HostState
 	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
 		self = hosts[i]
@@ -269,6 +270,9 @@ func (o *Replicator) Status() cache.OrderStatus {
 	// Report the most specific reason why this host cannot serve. The empty cases have nothing to
 	// report.
 	switch {
+	case out.Diverged:
+		st.Obstacle, st.Problem = cache.ObstacleDiverged, divergedText
+		return st
 	case v.HasRemoved(self.ID):
 		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
 		return st
@@ -288,7 +292,6 @@ func (o *Replicator) Status() cache.OrderStatus {
 	default:
 		st.Obstacle = cache.ObstacleOutdated
 	}
-	st.TakeoverPending = willTakeOver && st.Obstacle == cache.ObstacleNoMajority && !isDeadlocked(hosts)
 	for _, h := range hosts {
 		st.Hosts = append(st.Hosts, h.Status())
 	}
@@ -338,12 +341,18 @@ func (o *Replicator) Unready() string {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.unreadyLocked()
+}
+
+func (o *Replicator) unreadyLocked() string {
 	v := o.View()
 	own, refusal := v.Host(o.self), ""
 	if o.config.Refusal != nil && o.MemberList.primaryName() == "" {
 		refusal = o.config.Refusal()
 	}
 	switch {
+	case o.Views.machine.Diverged:
+		return divergedText
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal
 	case v == nil:
@@ -371,8 +380,6 @@ func (o *Replicator) Unready() string {
 		return "this host is slow, and relays its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs():
 		return "catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
-	case !own.Current && !own.Witness:
-		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary))
 	}
 	// No primary is active. Name the hosts that the election is waiting for.
 	var missing []string
@@ -385,19 +392,42 @@ func (o *Replicator) Unready() string {
 			missing = append(missing, o.Views.nameOf(h))
 		}
 	}
-	waiting := "waiting for " + strings.Join(missing, ", ")
+	waiting, remedy := "waiting for "+strings.Join(missing, ", "), "; if it is permanently down, run lateral takeover on this host"
 	switch {
+	case len(missing) == 0, o.host.Witness:
+		remedy = ""
+	case len(missing) > 1:
+		remedy = "; if they are permanently down, run lateral takeover on this host"
+	}
+	switch {
+	case !own.Current && !own.Witness:
+		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary)) + remedy
 	case len(missing) == 0:
 		return "the hosts are electing a primary"
 	case o.Views.arbiterWaitText() != "":
-		return waiting + o.Views.arbiterWaitText()
+		return waiting + o.Views.arbiterWaitText() + remedy
 	case o.Views.out.Refused:
 		return waiting + ", whose address responds but refuses this host, possibly because its secret differs"
 	case o.Views.out.LacksWrites:
-		return waiting + ", which may have writes that are missing from this host's files"
+		return waiting + ", which may have writes that are missing from this host's files" + remedy
 	}
-	return waiting + ", which may have continued without this host"
+	return waiting + ", which may have continued without this host" + remedy
 }
+
+// longWait is how long a host goes without a primary before it logs why. A failover is much shorter.
+const longWait = 5 * time.Second
+
+// logLongWait logs once per outage what this host is waiting for, and how the operator can end the wait.
+func (o *Replicator) logLongWait() {
+	since := o.MemberList.noPrimarySince
+	if since.IsZero() || since.Equal(o.Views.loggedOutage) || time.Since(since) < longWait || o.isRemoved() || o.Views.out.Apart {
+		return
+	}
+	o.Views.loggedOutage = since
+	o.config.Logger.Warn("the databases have no primary", "because", o.unreadyLocked())
+}
+
+const divergedText = "this host has writes that its cluster lacks, and keeps them; lateral join --again moves its data to a backup directory and joins the cluster"
 
 const apartText = "this host has found a larger cluster with the same name but different data; lateral join --again joins that cluster"
 

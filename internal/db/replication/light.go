@@ -82,8 +82,8 @@ func (s *lightSession) end() {
 	}
 }
 
-// chooseView adopts the latest view that descends from the current one. After a split brain, it
-// switches to the other side's view only if its own side has no active primary.
+// chooseView adopts the latest view that succeeds the current one. It switches to the view of another
+// branch only if its own branch has no active primary, and has removed no host of that branch.
 func (l *Light) chooseView() {
 	for _, m := range l.memberList.members {
 		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.core.View() != nil && l.core.View().Precedes(next) {
@@ -97,7 +97,7 @@ func (l *Light) chooseView() {
 	other := l.memberList.find(func(m *member) bool {
 		theirs := m.received.View
 		acts := m.link != nil && m.state.Acting && theirs.Epoch().Process == m.process && theirs.Epoch().First == m.state.EpochNumber
-		return acts && (l.core.View() == nil || !theirs.Precedes(l.core.View()))
+		return acts && !theirs.Precedes(l.core.View()) && !l.core.View().Excludes(theirs)
 	})
 	if other != nil {
 		l.adopt(other.received.View)

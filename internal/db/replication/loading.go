@@ -92,9 +92,9 @@ func (v *Views) heartbeat(to *member) (h view.Heartbeat) {
 	if v.core.runsRules() {
 		h.Position, _ = v.core.log.Position()
 		// A light host needs this to report which failures the cluster can survive.
-		h.CannotVote, h.LongerWait = v.out.CannotVote, v.machine.LongerWait()
+		h.CannotVote = v.out.CannotVote
 	}
-	h.Stopping, h.DownAfter = v.stopping, v.DownAfter()
+	h.Stopping, h.DownAfter, h.Diverged = v.stopping, v.DownAfter(), v.machine.Diverged
 	// Always send the view, because a primary runs only requests from members that are in its own
 	// epoch.
 	h.Identity, h.View = v.identity(v.core.self), v.core.View()

@@ -203,12 +203,15 @@ func (r *MemberList) mayRelay() bool {
 	return !r.core.host.Witness && r.primaryActs() && r.primary.received.View.Epoch() == r.core.View().Epoch()
 }
 
-// isOutsider reports whether a member has been removed or belongs to an unrelated cluster, and so
-// will not join this cluster automatically.
+// isOutsider reports whether a member has been removed, has diverged, or belongs to another cluster,
+// and so will not join this cluster automatically.
 func (r *MemberList) isOutsider(m *member) bool {
 	v, theirs := r.core.View(), m.received.View
-	return v.HasRemoved(m.received.ID) || (v != nil && theirs != nil && !v.IsRelated(theirs))
+	return v.HasRemoved(m.received.ID) || m.received.Diverged || areRivals(v, theirs) || (v != nil && theirs != nil && !v.IsRelated(theirs))
 }
+
+// areRivals reports whether two views are from the two sides of a partition that have both taken over.
+func areRivals(a, b *view.View) bool { return a.Excludes(b) && b.Excludes(a) }
 
 // linkedProcess returns the linked member for a process, or nil.
 func (r *MemberList) linkedProcess(process cache.NodeID) *member {

@@ -49,7 +49,7 @@ func (rs *Reads) renew(out view.Output, relays bool) {
 		rs.leasedAt.Store(int64(now))
 	}
 	serves := relays || rs.HasLease()
-	rs.served.Store((serves || rs.served.Load()) && !rs.core.View().HasRemoved(rs.core.self) && !out.Apart)
+	rs.served.Store((serves || rs.served.Load()) && !rs.core.isRemoved() && !out.Apart)
 }
 
 // HasLease reports whether this host has a lease, and so may answer reads from its own memory.

@@ -75,6 +75,7 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	}
 	o.Views.reconcileSuspicions(time.Now())
 	o.applyStep(out)
+	o.logLongWait()
 	o.Views.reconcileArbiter(out.Claim)
 	room := o.host.Room()
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
@@ -150,7 +151,7 @@ func (o *Replicator) stepViews() view.Output {
 // input collects this host's state for a step of the view state machine.
 func (o *Replicator) input() view.Input {
 	v := &o.Views
-	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, StopsSoon: v.stopsSoon, Remove: v.removals, Takeover: v.takeover}
+	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover, in.Arbiter = o.Failovers.due(), v.arbiterInput()
 	in.Moved, in.Vacated = v.reconcileAddresses()
 	in.Behind = o.diskStatus().Lagging
@@ -244,7 +245,10 @@ func (o *Replicator) adopt(next *view.View) {
 		o.log.UseEarliestEpoch(was)
 	}
 	o.view.Store(next)
-	o.removed.Store(next.HasRemoved(o.self))
+	o.removed.Store(o.Views.machine.IsExcluded())
+	if o.Views.machine.Diverged {
+		o.config.Logger.Error(divergedText)
+	}
 	for _, m := range o.MemberList.members {
 		o.passRole(m)
 		if m.link != nil && next.HasRemoved(m.host) && !was.HasRemoved(m.host) {

@@ -201,7 +201,10 @@ const (
 	partialMessage
 )
 
-var errMessage = errors.New("a malformed message")
+var (
+	errMessage = errors.New("a malformed message")
+	errRejoins = errors.New("the peer has returned after a takeover, and joins as a new host")
+)
 
 // Receive handles a message from a linked member, and may retain it. It does not block. The caller
 // must call WorkInLoop afterwards.
@@ -388,6 +391,11 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	// mistakes a light host for a full host.
 	if m.state.Light {
 		rules.Sent = 0
+	}
+	// A host that a takeover has removed may return under a new ID. Its link has withheld the cluster's
+	// settings, which are sent when a link opens, so it needs a new link.
+	if link := m.link; o.View().HasRemoved(m.host) && !o.View().HasRemoved(rules.ID) {
+		then.add(func() { link.Abandon(errRejoins) })
 	}
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)

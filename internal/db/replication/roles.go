@@ -45,7 +45,6 @@ var serviceNeeds = [services]role.Role{
 	Guard:       role.Witness,
 	Commands:    role.Full,
 	RESP:        role.Full,
-	Revocations: role.Full,
 	Batches:     role.Full,
 	comparison:  role.Full,
 	Tiers:       role.Full,

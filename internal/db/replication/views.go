@@ -42,14 +42,11 @@ type Views struct {
 	stopping bool
 	removals []view.HostID
 	takeover bool
-	// stopsSoon is set when a shutdown begins, before the other hosts learn of it.
-	stopsSoon bool
-	// clusterTakeoverAfter is the cluster's setting takeover-after. It is 0 if that is not set, and
-	// negative for never.
-	clusterTakeoverAfter time.Duration
-	clusterDownAfter     time.Duration    // the cluster's setting down-after, or 0
-	downAfter            atomic.Int64     // see DownAfter
-	falseSuspicions      []falseSuspicion // oldest first
+	// loggedOutage is the MemberList.noPrimarySince of the last outage that has been logged.
+	loggedOutage     time.Time
+	clusterDownAfter time.Duration    // the cluster's setting down-after, or 0
+	downAfter        atomic.Int64     // see DownAfter
+	falseSuspicions  []falseSuspicion // oldest first
 
 	arbiterStore arbiter.Store   // nil unless the cluster has an arbiter
 	arbiter      *arbiter.Client // nil until it is needed
@@ -101,8 +98,8 @@ func (v *Views) now() view.Time {
 // newMachine creates the view state machine from the record that was read at startup.
 func (v *Views) newMachine() {
 	h := &v.core.host
-	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: v.ownTakeoverAfter(), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart, c.DownAfter = v.core.maxGoodRoundTrip(), h.TakeoverAtStart, v.ownDownAfter()
+	c := view.Config{Lease: v.core.config.Silence, MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
+	c.Prompt, c.DownAfter = v.core.maxGoodRoundTrip(), v.ownDownAfter()
 	v.core.clock.last = max(time.Since(v.core.clock.began), v.core.clock.last+1)
 	v.machine = view.New(v.core.clock.last, c, v.identity(view.HostID(v.core.config.Node)&view.MaxHostID), v.stored)
 }

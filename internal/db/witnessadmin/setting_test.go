@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
+	"lateral/internal/db/replication/arbiter"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/resp"
@@ -225,8 +226,7 @@ func TestTakeoverByHandSpendsTheToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.sql.with(func() { r.sql.down[replica] = false })
-		isReachable := func(h cache.SQLWitnessHost) bool { return h.Self && h.State == cache.SQLWitnessReachable }
-		r.await("the new primary's next check", time.Minute, func() bool { return slices.ContainsFunc(r.witness(replica).Hosts, isReachable) })
+		time.Sleep(2 * arbiter.CheckInterval)
 		r.sql.with(func() { r.sql.down[primary] = false })
 		r.await("the old primary's answer", time.Minute, func() bool { return r.witness(primary).Wait != cache.SQLWitnessUnanswered })
 		if got := r.witness(primary).Wait; got != cache.SQLWitnessChoseOther {

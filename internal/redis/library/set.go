@@ -28,7 +28,7 @@ type Set struct {
 	flushed   bool                 // the set results from an edit that has removed all libraries
 }
 
-// newSet indexes the functions of the libraries. The two sides of a split brain may have loaded
+// newSet indexes the functions of the libraries. Partitioned hosts may have loaded
 // different libraries with the same function. Every host then uses the library that is newer.
 func newSet(libraries map[string]*Library) *Set {
 	s := &Set{libraries: libraries, functions: map[string]*Function{}}

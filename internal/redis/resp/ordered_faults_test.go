@@ -367,7 +367,8 @@ func TestCommandOfAClientThatHasGoneDoesNotRun(t *testing.T) {
 				time.AfterFunc(5*time.Second, func() { impatient.Close() })
 			}
 		}
-		time.Sleep(35 * time.Second)
+		time.Sleep(10 * time.Second)
+		takeOver(c, 2)
 		if reply := patient.Receive(); reply != "#1" {
 			t.Errorf("RPUSH of the client that stayed connected = %s, want #1", reply)
 		}

@@ -268,8 +268,7 @@ func TestClientsWaitWhileAllHostsLoad(t *testing.T) {
 }
 
 // After a forced takeover by an outdated host, the newest writes exist only on the host that is still loading its
-// files. The loading host must not forward commands, because a write on the outdated primary would cause those newest
-// writes to be discarded.
+// files. The loading host must not forward commands, because it is going to keep those writes and serve nothing.
 func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Stop(2)
@@ -285,8 +284,9 @@ func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 		if c.Nodes[1].Status().Order.Relays {
 			t.Error("the loading host forwards to a primary that lacks its writes")
 		}
-		expectPrimary(c, 1)
-		c.Client(2).Expect("#2", "INCR", "n")
+		time.Sleep(slowLoad)
+		expectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
+		c.Client(2).Expect("#1", "INCR", "n")
 	})
 }
 

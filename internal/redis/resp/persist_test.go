@@ -345,7 +345,7 @@ func TestHostKeepsARegionThatOnlyOthersUse(t *testing.T) {
 }
 
 func TestUnansweredWriteDoesNotReturn(t *testing.T) {
-	inBothModes(t, 2, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
+	inBothModes(t, 3, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
 		on(1).Run("RPUSH jobs a b", "SET owner first")
 		time.Sleep(2 * time.Second)
 		c.Isolate(1)
@@ -355,7 +355,6 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		c.Kill(1)
 		c.Heal()
 		time.Sleep(5 * time.Second)
-		takeOver(c, 2)
 		c.AwaitPrimary()
 		c.Boot(1)
 		for host := range c.Nodes {

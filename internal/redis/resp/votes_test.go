@@ -225,8 +225,6 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 		c.Start(1)
 		time.Sleep(lab.Count(70*time.Second, 5*time.Minute)) // kept short, because each virtual second costs several handshakes
 		expectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
-		crash(c, 1)
-		c.Client(2).Expect("#2", "INCR", "orders")
 	})
 }
 
@@ -293,12 +291,17 @@ func TestSidecarsOutliveMostOfTheirPods(t *testing.T) {
 			crash(c, dead...)
 			time.Sleep(2 * time.Minute)
 			expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
-			publish(survivor)
+			remaining := []int{survivor}
 			if replaced {
+				// New pods do not show that the missing pods are gone.
 				publish(1, 2, 3, 4, 5)
 				c.Start(4)
 				c.Start(5)
+				time.Sleep(time.Minute)
+				expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
+				remaining = append(remaining, 4, 5)
 			}
+			publish(remaining...)
 			c.AwaitReady(survivor)
 			c.Client(survivor).Expect("#2", "INCR", "n")
 		})

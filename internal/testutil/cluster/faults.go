@@ -15,7 +15,7 @@ func (c *Cluster) Stop(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
 	delete(c.Nodes, host)
-	node.OfNode(n.Node).BeginShutdown(context.Background())
+	node.OfNode(n.Node).AwaitSuccessors(context.Background())
 	n.StopServer()
 	if err := n.Close(); err != nil {
 		c.T.Errorf("the stop of h%d: %v", host, err)

@@ -16,7 +16,7 @@ import (
 func (c *Cluster) StopForRestart(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
-	node.OfNode(n.Node).BeginShutdown(context.Background())
+	node.OfNode(n.Node).AwaitSuccessors(context.Background())
 	n.Server.ParkClients()
 	c.Stop(host)
 	c.parked[host] = n.HandOver()

@@ -117,10 +117,10 @@ func (m *maker) cleanDecision() {
 	m.separate(m.longEnough())
 }
 
-// longEnough returns a duration that outlasts the wait for a decision, and sometimes TakeoverAfter.
+// longEnough returns a duration that outlasts the wait for a decision, and sometimes longOutage.
 func (m *maker) longEnough() time.Duration {
 	if m.chance(10) {
-		return m.roughly(defaultTakeover+5*time.Second, 2*defaultTakeover)
+		return m.roughly(longOutage+5*time.Second, 2*longOutage)
 	}
 	return m.roughly(pauseForSilence+usualWrite, 5*time.Second)
 }

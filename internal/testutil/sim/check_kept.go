@@ -43,7 +43,7 @@ type copyState struct {
 // period's first instant.
 type allowedLoss struct {
 	period
-	splitBrains bool // a split brain is possible; the period lasts until full recovery
+	forks bool // a host that was set back may serve separately; the period lasts until full recovery
 }
 
 // watch observes the hosts until the run is over.
@@ -59,13 +59,15 @@ func (s *survivalRun) observe() {
 	s.state.Lock()
 	defer s.state.Unlock()
 	alive := s.whereLocked(func(h *survivalHost) bool { return h.life != nil && s.at(h.number) == h.life })
+	// The hosts that a takeover has given up may keep serving until they learn of it.
+	alive = slices.DeleteFunc(alive, func(h *survivalHost) bool { return s.isGivenUp(h.life.replicator().View()) })
 	for _, h := range alive {
 		if v := h.life.replicator().View(); h.life.replicator().IsActivePrimary() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
-			s.excuseNewPrimary(h, v)
+			s.excuseNewPrimary(h)
 			// After a restore from a backup, views of the replaced history may have larger numbers,
 			// so take this view regardless of its number.
-			if !s.mayCauseSplitBrain() {
+			if !s.mayFork() {
 				s.newest = v
 			}
 		}
@@ -77,7 +79,7 @@ func (s *survivalRun) observe() {
 			primaries = append(primaries, h)
 		}
 	}
-	if len(primaries) > 1 && !s.mayCauseSplitBrain() && !s.hasBroken() {
+	if len(primaries) > 1 && !s.mayFork() && !s.hasBroken() {
 		s.reportViolation("one primary: %v serve at %v", primaries, s.now())
 	}
 	s.observeVotes()
@@ -98,22 +100,21 @@ func (s *survivalRun) observeHost(h *survivalHost) {
 	}
 }
 
-func (s *survivalRun) mayCauseSplitBrain() bool {
-	return slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.splitBrains && e.to == never })
+func (s *survivalRun) mayFork() bool {
+	return slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.forks && e.to == never })
 }
 
-// endSplitBrains closes all open loss periods. It is called when the cluster has fully recovered.
-func (s *survivalRun) endSplitBrains() {
+// endForks closes all open loss periods. It is called when the cluster has fully recovered.
+func (s *survivalRun) endForks() {
 	for i := range s.excuses {
 		s.excuses[i].to = min(s.excuses[i].to, s.now())
 	}
 }
 
 // excuseNewPrimary allows a loss of writes if a new primary may legitimately start without a host
-// that has more data. There are three such cases: a host was restored from a backup and cannot
-// detect it, one of two hosts took over after TakeoverAfter, or the primary cannot know that its
-// files are missing writes.
-func (s *survivalRun) excuseNewPrimary(primary *survivalHost, v *view.View) {
+// that has more data. There are two such cases: a host was restored from a backup and cannot
+// detect it, or the primary cannot know that its files are missing writes.
+func (s *survivalRun) excuseNewPrimary(primary *survivalHost) {
 	near := s.whereLocked(func(h *survivalHost) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
 	reached := s.whereLocked(func(h *survivalHost) bool {
 		if !slices.Contains(near, h) {
@@ -128,8 +129,6 @@ func (s *survivalRun) excuseNewPrimary(primary *survivalHost, v *view.View) {
 	case len(reached) == len(s.whereLocked(func(h *survivalHost) bool { return !h.left })):
 	case slices.ContainsFunc(near, func(h *survivalHost) bool { return h.old }):
 		s.excuse(allowedLoss{period{best, never}, true}, "a backup is taken for the cluster's state")
-	case v.IsPair() && v.Epoch().Forced && len(primary.seen) > 0 && age >= s.p.takeoverAfter():
-		s.excuse(allowedLoss{period{best, never}, true}, "one of two hosts takes over")
 	case primary.unaware && age >= primary.maxWait:
 		s.excuse(allowedLoss{period: period{best, s.now()}}, "the primary cannot know what its files lack")
 	}

@@ -115,7 +115,7 @@ const usualWrite = 500 * time.Millisecond
 // host must answer after a bounded pause. A faulty host must let a command wait before refusing it,
 // but not beyond the episode (the time from a fault to recovery).
 func (c *cluster) poorService(o *call) string {
-	if o.kind == note || o.err == errDiscarded || c.tierExcuses(o) {
+	if o.kind == note || c.tierExcuses(o) {
 		return ""
 	}
 	cutShort := o.life.ended != 0 && o.life.ended <= o.ended
@@ -188,7 +188,7 @@ func (c *cluster) checkLedger(log []string) {
 			o.place = append(places[o.arg], notRun)[0]
 		}
 		var want []int
-		if o.answered() && o.reply != "nil" && !o.discarded {
+		if o.answered() && o.reply != "nil" {
 			want = o.counts()[:1]
 		}
 		if len(places[o.arg]) > 1 || (o.err == nil && !slices.Equal(places[o.arg], want)) {

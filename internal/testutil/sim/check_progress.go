@@ -70,7 +70,7 @@ func (s *survivalRun) mustServe() []*survivalHost {
 			known = v
 		}
 	}
-	if known == nil || s.mayCauseSplitBrain() || !s.canGoOn(s.newest) || !s.canGoOn(known) {
+	if known == nil || s.mayFork() || !s.canGoOn(s.newest) || !s.canGoOn(known) {
 		return nil
 	}
 	return able
@@ -167,15 +167,19 @@ func (s *survivalRun) checkRecovery() {
 		s.reportViolation("progress: all hosts run, and at %v %s\n%s", s.now(), why, s.describe())
 		return
 	}
-	s.change(s.endSplitBrains)
+	s.change(s.endForks)
 	s.demandService("recovery", s.running(), recovered)
 }
 
-// incomplete shuts down the hosts that were removed from the cluster. It then explains why the
-// remaining hosts are not fully recovered, or returns "".
+// incomplete shuts down the hosts that were removed from the cluster, and lets diverged hosts join
+// again. It then explains why the remaining hosts are not fully recovered, or returns "".
 func (s *survivalRun) incomplete() string {
 	for _, h := range s.where(func(h *survivalHost) bool { return !h.left && s.isRemoved(h) }) {
 		s.retire(h)
+	}
+	// Only a host that was set back can make another host diverge, without a takeover.
+	for _, h := range s.where(func(h *survivalHost) bool { return s.wasSetBack && h.hasDiverged() }) {
+		s.joinAgain(h)
 	}
 	return cmp.Or(s.degraded(), s.slowHostReport())
 }

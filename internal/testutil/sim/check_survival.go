@@ -19,18 +19,17 @@ import (
 // A survivalClaim is one host's statement of which failures the cluster survives.
 type survivalClaim struct {
 	health.Survival
-	by    *survivalHost
-	waits time.Duration // the takeover delay that the host announced
+	by *survivalHost
 }
 
 // collectClaims returns the claims of all running hosts, after giving them time to notice the
-// faults so far. It returns nil while a split brain is possible.
+// faults so far. It returns nil while a host that was set back may serve separately.
 func (s *survivalRun) collectClaims() (promises []survivalClaim) {
 	s.awaitStops()
 	s.repairLinks()
 	s.awaitNotice()
 	forked := false
-	s.change(func() { forked = s.mayCauseSplitBrain() })
+	s.change(func() { forked = s.mayFork() })
 	if forked {
 		return nil
 	}
@@ -47,7 +46,7 @@ func (s *survivalRun) collectClaims() (promises []survivalClaim) {
 				heard = append(heard, reports[o])
 			}
 		}
-		p := survivalClaim{health.Evaluate(statuses[h], heard...).Survives, h, max(statuses[h].Order.TakeoverAfter, 0)}
+		p := survivalClaim{health.Evaluate(statuses[h], heard...).Survives, h}
 		s.note(fmt.Sprintf("%s says %+v", h.life, p.Survival))
 		promises = append(promises, p)
 	}
@@ -130,7 +129,7 @@ func (s *survivalRun) tryLoss(first *survivalHost, how string) {
 	if len(rest) == 0 {
 		s.reportViolation("%s: no copy is left", check)
 	}
-	s.demandService(check, rest, p.waits+pauseForSilence+recovered)
+	s.demandService(check, rest, pauseForSilence+recovered)
 }
 
 // trySplit partitions the cluster while clients write on both sides, provided that a host claims
@@ -160,28 +159,19 @@ func (s *survivalRun) trySplit(first *survivalHost, lasts time.Duration) {
 	time.Sleep(lasts)
 	s.probe(hosts, true)
 	time.Sleep(usualWrite)
-	s.observe()
-	s.change(func() {
-		if s.mayCauseSplitBrain() {
-			s.reportViolation("survival: a host has said that at most one side of a split goes on, and at %v two may", s.now())
-		}
-	})
 	s.checkProgress()
 }
 
 // tryRestart terminates all hosts and restarts them in a random order while clients write, provided
-// that a host claims that the data survives this. Hosts that are partitioned from the claiming host
-// terminate first. Otherwise one of them could take over meanwhile, and the partition would cause
-// the loss.
+// that a host claims that the data survives this.
 func (s *survivalRun) tryRestart(how string, apart time.Duration, address string) {
-	p, found := boldest(s.collectClaims(), func(p survivalClaim) int { return rating(p.Restart) })
+	_, found := boldest(s.collectClaims(), func(p survivalClaim) int { return rating(p.Restart) })
 	if !found {
 		return
 	}
 	s.count("judged restart of all")
 	s.holdTo(s.now() - noticeTime)
 	hosts := s.named("all")
-	slices.SortStableFunc(hosts, func(a, b *survivalHost) int { return rating(a.side == p.by.side) - rating(b.side == p.by.side) })
 	for _, h := range hosts {
 		s.note(fmt.Sprint(how, " of ", h.life))
 		s.down(h, how)

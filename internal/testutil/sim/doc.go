@@ -94,14 +94,13 @@
 //   - On the remaining hosts commands wait, and these hosts serve within five seconds of the last
 //     fault. By then all replicas are in sync without an operator's help, except a replica on
 //     probation for having been slow.
-//   - If two hosts are partitioned for longer than TakeoverAfter, the history with more writes
-//     stays linearizable. Only the log-outs survive from the other history (ordered_diverge.go).
+//   - However long the primary of two hosts is unreachable, the replica does not take over.
 //
 // Flavour default, the most frequent one, simulates the cluster that lateral invite and lateral
 // join create. It mostly has two hosts, with the product's own settings, TLS and simulated disks,
 // with or without multicast. Clocks differ a little, and advance while a command runs. A starting
 // host may read its files slowly, and relays commands to the primary meanwhile. The flavour uses
-// the database checkers, and all faults that are shorter than TakeoverAfter. Its clients run more
+// the database checkers, and faults of up to 30 seconds. Its clients run more
 // workloads (default_clients.go, default_keys.go):
 //
 //   - Transactions, scripts and renames move amounts between keys, whose sum is the same in every
@@ -140,6 +139,8 @@
 //     (check_progress.go).
 //   - While the links of one host are lossy, slow, flapping or blocked, a healthy majority is never
 //     unavailable for more than 30 seconds (survival_links.go).
+//   - After a takeover by hand, a returning host never displaces the cluster. It rejoins by itself, or
+//     keeps the writes that the cluster lacks (check_takeover.go).
 //   - An acknowledged write survives, unless no protocol could have prevented its loss
 //     (check_kept.go). No client is served without the password.
 //
@@ -150,7 +151,6 @@
 // connections, and commits late or without an answer. It loses its table, is restored from a backup,
 // fails over to a replica that lacks commits, and has a separate copy for one host.
 //
-//   - No split brain is excused.
 //   - After a machine's death or a partition, one host serves within three seconds. A fault of the
 //     SQL server extends that wait only if it overlaps the decision, or has ended at most ten
 //     seconds earlier (check_arbiter.go).
@@ -217,8 +217,8 @@
 //     otherwise stall writes again and again: "The demotion ends once the host has responded promptly for 2 s, or for up to 5 minutes if it has been slow repeatedly."
 //   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
 //     watched keys: "During a failure, a `WATCH` may fail, and a blocking pop may time out although an item is available."
-//   - Two hosts both accept writes (diverge, excuseNewPrimary), since neither can tell a partition from a dead peer:
-//     "Without a witness, both hosts accept writes once they have been partitioned for 30 seconds."
+//   - The writes that a host lacks are lost when the operator takes over on it (tryTakeover), since the operator has
+//     confirmed that: "on a host that lacks the latest writes".
 //   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all hosts lose power at once, at most the last second of writes is lost." The same holds if "The disks of all hosts with the latest writes
 //     are lost or damaged".
 //   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever:

@@ -72,7 +72,7 @@ func (m *maker) advance(lasts time.Duration) {
 }
 
 // troubles adds count faults, of which about cuts percent are partitions or pauses. Together they
-// are shorter than the default TakeoverAfter.
+// are shorter than longOutage.
 func (m *maker) troubles(count, cuts int) {
 	for i := range count {
 		draw := m.hostTrouble
@@ -95,15 +95,14 @@ func (m *maker) ordered() {
 	}
 }
 
-// orderedCuts generates a plan with mostly network faults, or with one fault that outlasts
-// TakeoverAfter.
+// orderedCuts generates a plan with mostly network faults, or with one long fault, which a
+// cluster of two hosts has to wait out.
 func (m *maker) orderedCuts() {
 	m.orderedCluster()
 	if m.chance(60) {
 		m.troubles(1+m.IntN(4), 85)
 		return
 	}
-	m.p.Set.Takeover = "6s"
 	lasts := m.roughly(9*time.Second, 14*time.Second)
 	m.await()
 	switch {
@@ -111,11 +110,8 @@ func (m *maker) orderedCuts() {
 		m.add(m.span, "end", "primary", "silence", lasts)
 	case m.p.Nodes > 2:
 		m.add(m.span, "cut", m.role(), m.extent(), m.ways(), m.cutKind(), lasts)
-	case m.chance(15):
-		m.p.Set.Takeover = "never"
-		m.add(m.span, "cut", "primary", "all", m.ways(), m.cutKind(), defaultTakeover+lasts)
 	default:
-		m.add(m.span, "diverge", m.oneOf("primary", "follower"), lasts)
+		m.add(m.span, "cut", m.role(), "all", m.ways(), m.cutKind(), longOutage+lasts)
 	}
 }
 
@@ -203,7 +199,7 @@ func (m *maker) finale() {
 	case 0:
 		m.add(m.span, "dwindle", m.oneOf("stop", "exit", "silence"))
 	case 1:
-		m.add(m.span, "cut", m.role(), "all", m.ways(), m.cutKind(), m.roughly(5*time.Second, defaultTakeover-time.Second))
+		m.add(m.span, "cut", m.role(), "all", m.ways(), m.cutKind(), m.roughly(5*time.Second, longOutage-time.Second))
 	case 2:
 		apart := []time.Duration{0, m.roughly(0, 100*time.Millisecond)}[m.IntN(2)]
 		m.add(m.span, "outage", m.oneOf("stop", "exit", "exit", "crash"), apart, gap)

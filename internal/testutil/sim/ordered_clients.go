@@ -72,10 +72,8 @@ type call struct {
 	unwitnessed bool
 	// deposed is set if the call was a read or ran on the primary, and the primary changed
 	// meanwhile.
-	deposed   bool
-	crossed   bool // the primary changed during the call
-	apart     bool // answered by one of two primaries during a split brain
-	discarded bool // its node's history was discarded after a split brain
+	deposed bool
+	crossed bool // the primary changed during the call
 	// continues is set if the call follows a refused pipeline so closely that the server treats it
 	// as part of that pipeline.
 	continues bool
@@ -207,7 +205,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	o.crossed = successor != primary
 	o.deposed = (led || o.kind == read) && o.crossed
 	o.unwitnessed = viewBefore != nil && !viewBefore.IsInSync(successor)
-	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.replicator().IsActivePrimary()
+	o.ended = c.now()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // a long wait has just ended, so send more calls now
 		c.speedUpClients()
 	}
@@ -444,4 +442,13 @@ func (a *application) readSession() {
 	if key := a.c.ordered.session.Load(); key != nil {
 		a.send(&call{object: "session", kind: read, arg: *key}, "EXISTS "+*key)
 	}
+}
+
+// require sends writes, and reports a violation unless they are acknowledged.
+func (a *application) require(requests ...string) *call {
+	o := a.send(ownWrite(), requests...)
+	if !o.answered() {
+		a.c.reportViolation("availability: %s", o)
+	}
+	return o
 }

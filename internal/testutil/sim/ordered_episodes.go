@@ -21,7 +21,6 @@ const (
 	// pauseForDeath is the longest wait on the other hosts after one machine has died, or has lost all its links.
 	pauseForDeath   = 800 * time.Millisecond
 	pauseForSilence = 3 * time.Second // longest wait on the majority after any other fault
-	defaultTakeover = 30 * time.Second
 
 	// pauseForDeath holds for disks that sync within assumedSync.
 	assumedSync, syncsPerFailover = 5 * time.Millisecond, 16
@@ -31,6 +30,9 @@ const (
 	// recovered is the time after the last fault within which all hosts must serve again, without
 	// an operator.
 	recovered = 4 * time.Second
+	// longOutage is the longest timeout that the hosts have for each other. A fault that outlasts it shows
+	// whether a host takes silence for death.
+	longOutage = 30 * time.Second
 	// aftermath is how long the effects of a fault may take to show.
 	aftermath = 300 * time.Millisecond
 )
@@ -39,7 +41,6 @@ const (
 type trouble struct {
 	pause time.Duration  // delay that the fault may add to a command on any host
 	sick  []*incarnation // nodes whose commands may wait, be refused or have unknown outcomes
-	until time.Duration  // when the sick nodes must serve despite the fault; 0 if never
 	at    time.Duration  // when it began
 	ends  bool           // the fault is the termination of a process
 	slows bool           // the fault affects links or the CPU, so a host may be demoted as slow
@@ -88,7 +89,6 @@ type orderedRun struct {
 	session  atomic.Pointer[string] // the key whose write has begun last
 	excited  atomic.Int64           // plan time (ns) until which clients send at a high rate
 	quiet    atomic.Int64           // plan time (ns) until which clients send nothing
-	diverged atomic.Bool            // a deliberate split brain, or its recovery, is in progress
 	over     atomic.Bool            // tells the clients to exit
 }
 
@@ -148,9 +148,7 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 		}
 		pause += t.pause
 		sick = sick || o.began < t.undecidedUntil
-		if t.until == 0 || o.began < t.until {
-			sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.replicator().IsLight())
-		}
+		sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.replicator().IsLight())
 	}
 	return max(pause, usualWrite), sick || !o.ready
 }
@@ -167,7 +165,7 @@ func (c *cluster) supervise() {
 	for !c.ordered.over.Load() {
 		time.Sleep(min(100*time.Millisecond, max(2*time.Millisecond, c.now()-time.Duration(c.ordered.excited.Load()))))
 		serving := slices.DeleteFunc(c.alive(), func(l *incarnation) bool { return !l.isPrimary() })
-		if len(serving) > 1 && !c.ordered.diverged.Load() {
+		if len(serving) > 1 {
 			c.reportViolation("one primary: %v serve at %v", serving, c.now())
 		}
 		c.closeEpisode()

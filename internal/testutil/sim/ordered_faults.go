@@ -26,7 +26,7 @@ func (c *cluster) orderedStep(s Step) error {
 		c.ordered.striking.Wait()
 		c.awaitRecovery()
 		c.rush()
-	case "end", "swap", "break", "lag", "cut", "pause", "freeze", "clock", "diverge", "throttle", "failover":
+	case "end", "swap", "break", "lag", "cut", "pause", "freeze", "clock", "throttle", "failover":
 		c.ordered.striking.Go(func() { c.injectFault(s) })
 	case "tier":
 		c.ordered.striking.Go(func() { c.tierStep(s) })
@@ -115,8 +115,6 @@ func (c *cluster) injectFault(s Step) {
 		c.failover(l)
 	case "clock":
 		c.stepClock(l, s.time(1))
-	case "diverge":
-		c.diverge(l, others[0], s.time(1))
 	}
 }
 

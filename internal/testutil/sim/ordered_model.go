@@ -20,7 +20,7 @@ const notRun = -1
 // isModelled reports whether a call is part of the history that is checked against redisObject.
 func (o *call) isModelled() bool {
 	switch {
-	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && o.err == nil, o.place == notRun:
+	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.place == notRun:
 		return false
 	}
 	return o.isPage() || slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)

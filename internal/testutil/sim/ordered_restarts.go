@@ -5,7 +5,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,15 +15,6 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// takeoverAfter returns the nodes' TakeoverAfter setting, or a very long time for "never".
-func (p *Plan) takeoverAfter() time.Duration {
-	d, err := time.ParseDuration(cmp.Or(p.Set.Takeover, defaultTakeover.String()))
-	if err != nil {
-		return longLife
-	}
-	return d
-}
-
 func pauseFor(how string) time.Duration {
 	if how == "stop" || how == "exit" {
 		return pauseForExit
@@ -33,11 +23,11 @@ func pauseFor(how string) time.Duration {
 }
 
 // ending describes the fault of terminating l. If l is the primary of two hosts and its exit cannot
-// be proven, the replica need not serve until TakeoverAfter has passed, unless there is an arbiter.
+// be proven, the replica need not serve until l's host has returned, unless there is an arbiter.
 func (c *cluster) ending(l *incarnation, others []*incarnation, how string) trouble {
 	t := trouble{pause: pauseFor(how), ends: true, silences: pauseFor(how) == pauseForSilence}
 	if t.pause == pauseForSilence && len(others) == 1 && l.replicator().IsActivePrimary() && !c.p.hasArbiter() {
-		t.sick, t.until = others, c.now()+c.p.takeoverAfter()
+		t.sick = others
 	}
 	return t
 }
@@ -46,13 +36,7 @@ func (c *cluster) ending(l *incarnation, others []*incarnation, how string) trou
 // writes have to survive that. With appendfsync everysec, the disk is spared if a second host has lost power in the same
 // episode and no other in-sync replica is left. Flavour power-ordered covers such overlapping power failures.
 func (c *cluster) restart(l *incarnation, others []*incarnation, how string, gap time.Duration) {
-	t := c.ending(l, others, how)
-	defer c.begin(t)()
-	// Without a disk, the restarted process counts as a different host, so it does not prove that
-	// the old primary has exited.
-	if how == "silence" && t.until != 0 && c.p.Set.Stateless {
-		gap = max(gap, c.p.takeoverAfter())
-	}
+	defer c.begin(c.ending(l, others, how))()
 	current := c.otherCurrent(l)
 	crashes := pauseFor(how) == pauseForSilence
 	known := l.replicator().View() // nil until the host has been admitted
@@ -106,7 +90,7 @@ func (c *cluster) endService(l *incarnation, how string) {
 		how = "crash"
 	}
 	if how == "stop" {
-		node.OfNode(l.node).BeginShutdown(c.ctx())
+		node.OfNode(l.node).AwaitSuccessors(c.ctx())
 		l.closing.Store(int64(c.now()))
 		l.stopRESP()
 	} else if disk := c.power.disks[l.host]; disk != nil {

@@ -50,9 +50,8 @@ type Settings struct {
 	Floating    bool          // every node also lists the floating address
 
 	// With ordered regions.
-	Witness   bool   // the last host that is not a light host is a witness
-	Stateless bool   // no host has a disk, so all are ephemeral
-	Takeover  string // TakeoverAfter; "" is the default
+	Witness   bool // the last host that is not a light host is a witness
+	Stateless bool // no host has a disk, so all are ephemeral
 
 	// With persistent regions.
 	Discovered bool          // a node lists only the peers running at its start, as with multicast
@@ -78,7 +77,7 @@ type Settings struct {
 	// Slowness multiplies the pauses of database clients, which makes a long plan cheaper. 0 means 1.
 	Slowness int `json:",omitempty"`
 
-	// For flavour survival, in addition to Witness, Takeover, Sync and Multicast. Default clusters
+	// For flavour survival, in addition to Witness, Sync and Multicast. Default clusters
 	// use some of these too.
 	Named    bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
 	Compares bool `json:",omitempty"` // replicas are compared throughout the run
@@ -140,7 +139,6 @@ func DefaultSettings() Settings {
 //	throttle ROLE PERIOD FOR    lets the process run for only a tenth of each period
 //	failover ROLE               requests a failover: a primary to any host, a follower to itself
 //	clock ROLE TIME             sets the wall clock off by TIME
-//	diverge ROLE FOR            partitions two hosts for longer than TakeoverAfter; ROLE writes more
 //	outage HOW APART GAP        terminates all hosts at intervals of APART, and starts them GAP later
 //	dwindle HOW                 terminates in turn as many hosts as the cluster can spare, then restarts them
 //	await                       waits until the cluster has recovered from all earlier faults
@@ -180,6 +178,8 @@ func DefaultSettings() Settings {
 //	join                       adds a host to the cluster
 //	leave HOST                 runs lateral leave
 //	expel INDEX                runs lateral remove
+//	takeover HOST HOW TIME PROBE  runs lateral takeover on HOST, TIME after it has lost the other hosts
+//	                           (partition, crash or reboot), and lets them return; PROBE is read or write
 //	probe read|write           sends requests to each host
 //	progress                   checks that a majority with an in-sync replica serves
 //	lose HOST HOW              fails as many hosts as status claims to survive, including HOST
@@ -224,11 +224,11 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
-	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
+	"clock": {2, 2}, "swap": {4, 4}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
 	"sql": {3, 3}, "sql-heals": {0, 0}, "sql-loses": {2, 2}, "sql-off": {3, 3}, "disk-fails": {3, 3},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "reboot": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "impair": {5, 5}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
-	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
+	"expel": {1, 1}, "takeover": {4, 4}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"

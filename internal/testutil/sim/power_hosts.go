@@ -193,7 +193,7 @@ func (c *cluster) shutDown(n int) {
 	l.power.stopping = c.now()
 	c.mu.Unlock()
 	c.working.Go(func() {
-		node.OfNode(l.node).BeginShutdown(c.ctx())
+		node.OfNode(l.node).AwaitSuccessors(c.ctx())
 		l.stopRESP()
 		c.recordDurableState(l)
 		c.end(n, "stop")

@@ -209,7 +209,7 @@ func (c *cluster) roll(s Step) {
 			continue
 		}
 		if s.Args[0] == "stop" {
-			node.OfNode(old.node).BeginShutdown(c.ctx())
+			node.OfNode(old.node).AwaitSuccessors(c.ctx())
 		}
 		c.end(n, s.Args[0])
 		<-old.gone

@@ -44,9 +44,6 @@ func (m *maker) survival() {
 		Password:   m.chance(30),
 		FullMemory: m.chance(12),
 	}
-	if m.chance(15) {
-		m.p.Set.Takeover = "never"
-	}
 	m.p.Steps, m.p.Nodes = nil, []int{2, 3, 3, 5}[shape]
 	m.warm, m.span = 0, 0
 	s := &survivalMaker{maker: m, joins: MaxNodes - 5, readOnly: m.chance(20)}
@@ -92,6 +89,7 @@ func (s *survivalMaker) events() []func() {
 		{s.spoil, s.spoil, s.spoil, func() { s.then("mend") }},
 		{s.loseNetwork, func() { s.then("lossy", s.who(), 10+s.IntN(40)) }, s.impair},
 		{s.isolate, s.isolate, func() { s.then("heal") }},
+		{s.takeover, s.takeover},
 		{s.join, func() { s.then("leave", s.who()) }, s.expel},
 	} {
 		if s.chance(35) {
@@ -102,9 +100,9 @@ func (s *survivalMaker) events() []func() {
 }
 
 // pause lets a random time pass: about one network delay, less than a lease, or more than a lease,
-// PersistWait or TakeoverAfter. It usually adds a probe of every host afterwards.
+// PersistWait or longOutage. It usually adds a probe of every host afterwards.
 func (s *survivalMaker) pause(probe string) {
-	from := []time.Duration{0, 0, 2 * time.Second, shortPersistWait, defaultTakeover}
+	from := []time.Duration{0, 0, 2 * time.Second, shortPersistWait, longOutage}
 	spread := []time.Duration{20 * time.Millisecond, 2 * time.Second, 2 * time.Second, 3 * time.Second, 3 * time.Second}
 	i := s.pick(32, 32, 26, 9, 1)
 	s.span += from[i] + s.between(0, spread[i])
@@ -219,6 +217,11 @@ func (s *survivalMaker) expel() {
 	s.then("expel", s.index())
 }
 
+func (s *survivalMaker) takeover() {
+	after := []time.Duration{2 * time.Second, shortPersistWait, longOutage}[s.pick(50, 35, 15)] + s.roughly(0, 2*time.Second)
+	s.then("takeover", s.index(), s.oneOf("partition", "partition", "crash", "reboot"), after, s.oneOf("read", "write", "write"))
+}
+
 func (s *survivalMaker) trial() {
 	// Restart some hosts first, because a degraded cluster claims to survive little.
 	if s.chance(40) {
@@ -231,7 +234,7 @@ func (s *survivalMaker) trial() {
 	case 0:
 		s.then("lose", s.who(), s.oneOf("exit", "crash", "crash"))
 	case 1:
-		s.then("split", s.who(), []time.Duration{4 * time.Second, defaultTakeover + 3*time.Second}[s.pick(75, 25)])
+		s.then("split", s.who(), []time.Duration{4 * time.Second, longOutage + 3*time.Second}[s.pick(60, 40)])
 	default:
 		apart := []time.Duration{0, time.Second, shortPersistWait + 3*time.Second}[s.pick(40, 30, 30)]
 		s.then("restart", s.how(), apart, s.address())

@@ -63,7 +63,7 @@ func (s *survivalRun) probe(hosts []*survivalHost, writes bool) {
 
 func (s *survivalRun) probeOnce(p *prober, writes bool) {
 	defer p.hangUp()
-	began := s.now()
+	began, known := s.now(), p.life.replicator().View()
 	s.logIn(&p.application)
 	written := writes && s.write(p)
 	o := p.send(&call{object: "log", kind: read}, "LRANGE log 0 -1")
@@ -72,6 +72,9 @@ func (s *survivalRun) probeOnce(p *prober, writes bool) {
 	}
 	s.observe()
 	s.change(func() {
+		if s.isGivenUp(known) {
+			return
+		}
 		s.checkLog(o)
 		if written {
 			p.served = began
@@ -95,10 +98,16 @@ func (s *survivalRun) logIn(a *application) {
 }
 
 func (s *survivalRun) write(p *prober) (answered bool) {
-	id := p.unique()
+	id, known := p.unique(), p.life.replicator().View()
 	o := p.send(&call{object: "log", kind: push, arg: id}, "RPUSH log "+id)
 	s.observe()
-	s.change(func() { s.writes = append(s.writes, o) })
+	s.change(func() {
+		if s.isGivenUp(known) {
+			s.takeover.writes = append(s.takeover.writes, o)
+		} else {
+			s.writes = append(s.writes, o)
+		}
+	})
 	if s.p.Set.FullMemory && o.answered() {
 		p.send(&call{kind: update}, filler(id))
 	}

@@ -161,6 +161,7 @@ func (s *survivalRun) up(h *survivalHost, disk, address string) {
 	hasOthers := len(s.where(func(o *survivalHost) bool { return o != h && s.isListed(o) && !s.p.isWitness(o.number) })) > 0
 	switch {
 	case disk == "old" && h.backup != nil:
+		s.change(func() { s.wasSetBack = true })
 		s.replaceDisk(h, h.backup, h.backedUp)
 	case disk == "empty" && hasOthers: // erasing the only host with data would leave no cluster
 		// A removed host needs a new invitation, because no host dials it any more, and the hosts
@@ -298,5 +299,7 @@ func (s *survivalRun) expel(index int) {
 	s.harmed = s.now()
 }
 
-func (s *survivalRun) isListed(h *survivalHost) bool  { return h.id != 0 && s.newest.Host(h.id).ID != 0 }
-func (s *survivalRun) isRemoved(h *survivalHost) bool { return s.newest.HasRemoved(h.id) }
+func (s *survivalRun) isListed(h *survivalHost) bool { return h.id != 0 && s.newest.Host(h.id).ID != 0 }
+func (s *survivalRun) isRemoved(h *survivalHost) bool {
+	return s.newest.HasRemoved(h.id) && !s.newest.HasDismissed(h.id)
+}

@@ -34,7 +34,9 @@ type survivalRun struct {
 	writes     []*call // in order of completion
 	excuses    []allowedLoss
 	promised   []*call // writes that status claimed would survive, regardless of excuses
-	locked     bool    // the password is set
+	wasSetBack bool    // some host has started from a backup of its disk
+	takeover   takeoverState
+	locked     bool // the password is set
 }
 
 // play carries out the steps, and then has the cluster recover.
@@ -127,6 +129,8 @@ func (s *survivalRun) doTo(h *survivalHost, step Step) {
 		s.leave(h)
 	case "lose":
 		s.tryLoss(h, step.Args[1])
+	case "takeover":
+		s.tryTakeover(h, step.Args[1], step.time(2), step.Args[3] == "write")
 	case "split":
 		s.trySplit(h, step.time(1))
 	default:

@@ -290,7 +290,7 @@ func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 }
 
 // UseEarliestEpoch makes Position report the epoch that wrote the log's last record, rather than a
-// later epoch that has added nothing. After a split brain, the other side may know that epoch even
+// later epoch that has added nothing. Another branch of views may know that epoch even
 // if it does not know the later ones.
 func (l *Log) UseEarliestEpoch(v *view.View) {
 	l.mu.Lock()

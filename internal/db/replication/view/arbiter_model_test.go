@@ -48,12 +48,10 @@ func (w *world) describeArbiter(i int, periodic bool, in *Input) {
 		return
 	}
 	h := &w.hosts[i]
-	h.machine.SetTakeoverAfter(w.config.TakeoverAfter)
 	if !h.usesArbiter {
 		h.client.token = ""
 		return
 	}
-	h.machine.SetTakeoverAfter(Never)
 	if periodic && w.links[i][i] <= slow {
 		h.client.token = w.arbiter.token()
 	}

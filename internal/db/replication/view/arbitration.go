@@ -7,7 +7,7 @@ import "slices"
 // An arbiter is a store outside the cluster that holds a token, and lets at most one process win that token (package
 // arbiter). A view with two voters is arbitrated if it contains such a token. These rules then apply:
 //
-//   - The primary's lease rests on the replica's promise, and no host takes over by timeout.
+//   - The primary's lease rests on the replica's promise.
 //   - Only the two processes that the view lists may claim the token, and only once the other process has no lease.
 //     A restarted host cannot know what was decided after its exit, so it never claims. That is why exits and
 //     handovers need no arbiter, and why the token is not stored on disk.
@@ -73,7 +73,7 @@ func (m *Machine) assignToken(next *View) {
 	v, used := m.View, m.usesArbiter(next)
 	next.Arbiter = ""
 	if used {
-		next.Arbiter, next.TakeoverAfter = m.agreedToken(next), Never
+		next.Arbiter = m.agreedToken(next)
 	} else if !v.IsArbitrated() {
 		return
 	}
@@ -88,7 +88,7 @@ func (m *Machine) assignToken(next *View) {
 }
 
 // agreedToken returns the token that both voters of a view have found. While their tokens differ, it returns the
-// current view's token. Without any token, the hosts form an ordinary pair that never takes over by timeout.
+// current view's token. Without any token, the hosts form an ordinary pair.
 func (m *Machine) agreedToken(next *View) string {
 	own := m.in.Arbiter.Token
 	for _, h := range next.Hosts {

@@ -160,16 +160,6 @@ func TestTokenNeedsBothHosts(t *testing.T) {
 	after(t, "dd", "cut 1 1; arbiter; 3s; token none; is Pf; heal; 2s; token t0")
 }
 
-// The view forbids a takeover by timeout, even if the setting has not reached the replica.
-func TestArbitratedViewHasNoTakeoverByTimeout(t *testing.T) {
-	w := afterArbitrated(t, "1s")
-	primary := w.hosts[0].machine
-	primary.SetTakeoverAfter(settings.TakeoverAfter)
-	if got := primary.nextView().TakeoverAfter; got != Never {
-		t.Errorf("TakeoverAfter of the next view = %v, want Never", got)
-	}
-}
-
 // If the winner acted first and crashed, its next process would have the old view, and would tell the other host
 // that nothing has been decided.
 func TestWinnerStoresItsViewBeforeItServes(t *testing.T) {

@@ -35,7 +35,7 @@ func (m *Machine) bootstrap() {
 }
 
 func (m *Machine) firstView() *View {
-	v := &View{Number: 1, Hosts: []Host{{Identity: m.self, Current: true, Votes: true}}, TakeoverAfter: m.config.TakeoverAfter}
+	v := &View{Number: 1, Hosts: []Host{{Identity: m.self, Current: true, Votes: true}}, TakeoverAfter: Never}
 	return v.withEpoch(m.Host, Epoch{EpochID: EpochID{First: 1, Process: m.self.Process}, Start: m.in.Position})
 }
 
@@ -45,7 +45,7 @@ func (m *Machine) firstView() *View {
 //   - If it began with the same data, the host simply joins.
 //   - If it began empty, it must not replace those keys. The host creates a separate cluster, if it
 //     may.
-//   - Otherwise the keys are saved to files and discarded, as after a split brain.
+//   - Otherwise the keys are saved to files and discarded.
 func (m *Machine) join(p *peer) {
 	own, first := m.in.Position, p.View.Epochs[0]
 	// A view keeps only its latest epochs, so the first one may be gone.
@@ -60,6 +60,6 @@ func (m *Machine) join(p *peer) {
 	case beganEmpty && m.in.Founder:
 		m.install(m.firstView())
 	default:
-		m.yieldTo(p)
+		m.discardFor(p)
 	}
 }

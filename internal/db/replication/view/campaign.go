@@ -91,7 +91,7 @@ func (m *Machine) Vote(now Time, from Process, ballotView ID, request bool) (all
 		return false
 	}
 	switch {
-	case m.isStoringDecision():
+	case m.isStoringDecision(), m.Diverged:
 		return false
 	case !request:
 		// The ballot is making progress, so postpone the retry that would interrupt it.

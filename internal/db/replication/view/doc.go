@@ -16,8 +16,8 @@
 //     view lists one process per host.
 //   - A permanent host stays in the host list while it is down. An ephemeral host leaves the list
 //     when it stops. A witness votes but holds no data.
-//   - A branch is a sequence of views that descend from each other. After a split brain there are
-//     two branches.
+//   - A branch is a sequence of views that descend from each other. A takeover starts a second
+//     branch if the missing hosts are still serving.
 //
 // # Reading order
 //
@@ -85,19 +85,16 @@
 //
 // # Takeover
 //
-// In the following cases a host decides a view without the other voters. Each of them can cause a
-// split brain (takeover.go):
+// No host replaces a primary because time has passed: it cannot tell a dead primary from a partition.
+// Apart from the two-voter rules above, a host decides a view without the other voters in two cases
+// (takeover.go):
 //
-//   - The list has two hosts, not counting ephemeral ones, there is no arbiter, and this process has
-//     seen the other host stop responding for TakeoverAfter. A host that refuses the link does not
-//     count as unresponsive.
-//   - The missing hosts are ephemeral, and have exited or have been replaced. If there is only one
-//     permanent host, it also stops waiting for ephemeral hosts that have not appeared since it
-//     restarted.
-//   - The operator requests it.
+//   - The missing hosts are ephemeral, and there is evidence that their processes are gone.
+//   - The operator requests it. That view also removes the missing hosts.
 //
-// When two branches meet, the one with fewer writes is discarded. If two clusters were created
-// independently, the one with fewer hosts stops serving until the operator decides (split_brain.go).
+// A removed host never displaces the cluster. If the cluster has all its writes, it rejoins under a new
+// ID. Otherwise it keeps its data, and serves nothing until the operator decides (branches.go). If two
+// clusters were created independently, the one with fewer hosts stops serving in the same way.
 //
 // # Restarts and cloned disks
 //
@@ -121,9 +118,8 @@
 //
 //   - A primary that was paused for over 2 s asks the others whether it is still the primary. If
 //     not, it discards the writes that it had not acknowledged.
-//   - If most hosts are ephemeral and die together, the rest resume after TakeoverAfter, once
-//     replacements have arrived or the DNS name in the invitation no longer lists the dead
-//     addresses.
+//   - If most hosts are ephemeral and die together, the rest resume once new processes have the names
+//     and addresses of the dead, or the DNS name in the invitation no longer lists those addresses.
 //   - The vote of a possible clone counts if all voters are present, or if that DNS name no longer
 //     lists its old address.
 //   - A host that cannot read its view.json waits for the others.

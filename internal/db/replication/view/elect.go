@@ -79,7 +79,7 @@ func (m *Machine) stepElection(out *Output) {
 		*out = Output{}
 		m.install(m.electionView(true))
 		if m.leads() {
-			m.SplitBrain, m.onlyHandsOver = nil, false
+			m.Discard, m.onlyHandsOver = nil, false
 		}
 	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
 		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
@@ -105,7 +105,7 @@ func (m *Machine) isFree(h Host) bool {
 // hasData reports whether this host holds usable data, and the view lists it as in sync, possibly
 // with an earlier process.
 func (m *Machine) hasData() bool {
-	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.SplitBrain == nil
+	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.Discard == nil
 }
 
 // isCandidate reports whether this host could propose a primary. A primary that has resigned
@@ -214,7 +214,9 @@ func (v *View) seniority(id HostID) int {
 // forced is true for a takeover. The view assumes that all leases of the current view have expired.
 func (m *Machine) electionView(forced bool) *View {
 	next := m.draftView()
-	next.TakeoverAfter = m.config.TakeoverAfter
+	if forced && m.in.Takeover {
+		m.dismissMissingHosts(next)
+	}
 	if next.Host(m.Host).ID == 0 {
 		next.Hosts = append(next.Hosts, Host{Identity: m.self})
 	}
@@ -232,7 +234,7 @@ func (m *Machine) electionView(forced bool) *View {
 		}
 	}
 	primary := m.self
-	e := Epoch{EpochID: EpochID{First: next.Number, Forced: forced}, Start: m.in.Position, Moved: forced && m.in.Moved}
+	e := Epoch{EpochID: EpochID{First: next.Number, Forced: forced}, Start: m.in.Position}
 	// If a peer becomes the primary instead, it starts as the only in-sync host.
 	if better := cmp.Or(m.nominee(), m.peerWithMoreWrites()); m.sharesView(better) && better.Free {
 		primary, e.Start = better.Identity, better.Position

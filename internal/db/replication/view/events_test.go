@@ -60,6 +60,9 @@ func (w *world) fineEvents() (list []event) {
 		if h := &w.hosts[i]; h.machine != nil && !h.witness && !w.lostPower {
 			list = append(list, event{what: "power", host: i})
 		}
+		if w.mayTakeOverByHand(&w.hosts[i]) {
+			list = append(list, event{what: "takeover", host: i})
+		}
 		for j := range i {
 			if w.links[i][j] != open || w.links[j][i] != open {
 				list = append(list, event{what: "reconnect", host: j, other: i})
@@ -123,7 +126,7 @@ func (w *world) apply(e event) {
 		w.links = [5][5]linkState{}
 		for i := range w.hosts {
 			h := &w.hosts[i]
-			h.paused, h.hung, h.full, h.refused, h.late, h.lossy, h.lingers = false, nil, nil, false, false, false, false
+			h.paused, h.hung, h.full, h.late, h.lossy, h.lingers = false, nil, nil, false, false, false
 		}
 	case "reconnect":
 		w.links[e.host][e.other], w.links[e.other][e.host] = open, open
@@ -154,8 +157,6 @@ func (w *world) apply(e event) {
 		w.lights++
 	case "lag":
 		h.late = true
-	case "refuse":
-		h.refused = true
 	case "vacate":
 		h.vacated = append(slices.Clip(h.vacated), h.record.View.Hosts[e.other].ID)
 	case "add":
@@ -166,8 +167,6 @@ func (w *world) apply(e event) {
 		h.founder = true
 	case "quiet", "write":
 		w.quiet = e.what == "quiet"
-	case "takeover-at-start":
-		w.config.TakeoverAtStart = true
 	case "wipe":
 		*h = host{witness: h.witness}
 	case "backup":

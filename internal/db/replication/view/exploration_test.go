@@ -7,7 +7,6 @@ import (
 	"flag"
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/internal/testutil/lab"
 )
@@ -21,14 +20,15 @@ const (
 	arbiterFaults = " forget"
 	diskFaults    = " hang linger"
 	leaseChanges  = " shorten lengthen"
+	takeovers     = " takeover isolate heal kill crash start"
 	allEvents     = messageFaults + linkFaults + exits + commands + arbiterFaults
 )
 
 // failoverWindow is long enough for a lease to expire, and for a new primary to acknowledge a write.
 const failoverWindow = 2 * lease
 
-// takeoverWindow is long enough for TakeoverAfter and MaxRestartWait to pass.
-const takeoverWindow = 4 * lease
+// outageWindow is long enough for MaxRestartWait to pass.
+const outageWindow = 4 * lease
 
 // arbitrated is the setup of two hosts that have agreed on the arbiter's first token.
 const arbitrated = "arbiter; 2s; token t0"
@@ -43,13 +43,17 @@ var explorations = []struct {
 	scope
 	gateDepth, nightlyDepth int
 }{
-	{"pair", scope{"dd", "takeover-after never; 1s", allEvents, failoverWindow}, 2, 2},
-	{"pair-restarts", scope{"dd", "takeover-after never; 1s", exits, lease / 2}, 4, 4},
-	{"pair-rejoin", scope{"dd", "takeover-after never; kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
-	{"pair-partitioned", scope{"dd", "takeover-after never; 1s; isolate 1", exits + " pause heal", failoverWindow}, 2, 3},
-	{"pair-takeover", scope{"dd", "1s", allEvents, takeoverWindow}, 1, 2},
-	{"pair-outdated", scope{"dd", "1s; isolate 1; 3s; crash 1", exits + " heal", takeoverWindow}, 1, 3},
-	{"witness-outage", scope{"ddw", "1s", " isolate pause heal crash start", takeoverWindow}, 1, 1},
+	{"pair", scope{"dd", "1s", allEvents, failoverWindow}, 2, 2},
+	{"pair-restarts", scope{"dd", "1s", exits, lease / 2}, 4, 4},
+	{"pair-rejoin", scope{"dd", "kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
+	{"pair-partitioned", scope{"dd", "1s; isolate 1", exits + " pause heal", failoverWindow}, 2, 3},
+	{"pair-outage", scope{"dd", "1s", allEvents, outageWindow}, 1, 2},
+	{"pair-outdated", scope{"dd", "1s; isolate 1; 3s; crash 1", exits + " heal", outageWindow}, 1, 3},
+	// The operator takes over, although the other hosts may still be serving, and those hosts return.
+	{"pair-takeover", scope{"dd", "1s; isolate 1; 2.5s", takeovers, lease}, 2, 4},
+	{"pair-return", scope{"dd", "1s; crash 0; 3s; takeover 1; 1s", takeovers + " slow stall drop", lease}, 2, 3},
+	{"witness-takeover", scope{"ddw", "1s; isolate 1; 2.5s; takeover 1", takeovers + " reconnect", lease}, 2, 2},
+	{"witness-outage", scope{"ddw", "1s", " isolate pause heal crash start", outageWindow}, 1, 1},
 	{"witness", scope{"ddw", "1s", allEvents, failoverWindow}, 1, 2},
 	{"witness-restarts", scope{"ddw", "1s", exits, lease / 2}, 2, 2},
 	{"witness-rejoin", scope{"ddw", "kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 1},
@@ -66,7 +70,7 @@ var explorations = []struct {
 	// With the product's heartbeat interval, leases end later and elections begin sooner.
 	{"witness-timing", scope{"ddw", "interval 200ms; 1s", " cut isolate pause heal crash start", failoverWindow}, 1, 1},
 	{"arbiter", scope{"dd", arbitrated, allEvents, failoverWindow}, 1, 2},
-	{"arbiter-outage", scope{"dd", arbitrated, allEvents, takeoverWindow}, 1, 1},
+	{"arbiter-outage", scope{"dd", arbitrated, allEvents, outageWindow}, 1, 1},
 	{"arbiter-restarts", scope{"dd", arbitrated, exits, lease / 2}, 3, 4},
 	{"arbiter-rejoin", scope{"dd", arbitrated + "; kill 1; 2s; start 1", allEvents, failoverWindow}, 1, 2},
 	// The hosts have lost each other, and both are about to claim the token.
@@ -76,16 +80,16 @@ var explorations = []struct {
 	// The token has been replaced, so the hosts are about to agree on a new one.
 	{"arbiter-renewal", scope{"dd", arbitrated + "; forget", allEvents + diskFaults, lease}, 1, 2},
 	// The primary asks for the waiver that lets it turn the arbiter off.
-	{"arbiter-waiver", scope{"dd", "takeover-after never; " + arbitrated + "; toggle 0", " isolate kill crash start", failoverWindow}, 2, 3},
+	{"arbiter-waiver", scope{"dd", arbitrated + "; toggle 0", " isolate kill crash start", failoverWindow}, 2, 3},
 	// The primary has been asked to hand over.
 	{"arbiter-handover", scope{"dd", arbitrated + "; failover 0 1", " isolate stall drop kill crash start", failoverWindow}, 1, 2},
-	{"arbiter-setting", scope{"dd", "takeover-after never; " + arbitrated, " toggle cut crash start heal", failoverWindow}, 2, 3},
+	{"arbiter-setting", scope{"dd", arbitrated, " toggle cut crash start heal", failoverWindow}, 2, 3},
 	// A witness process joins, and takes the arbiter's place.
 	{"arbiter-growth", scope{"dd", arbitrated + "; resizing; add-witness; start 2", allEvents, lease}, 1, 1},
 	// The witness process is being removed, so the arbiter takes its place.
 	{"arbiter-shrinking", scope{"ddw", "arbiter; 1s; resizing; remove 0 2", allEvents, lease}, 1, 1},
 	{"arbiter-timing", scope{"dd", "interval 200ms; " + arbitrated, " cut stall isolate pause heal crash start", failoverWindow}, 1, 2},
-	{"short-pair", scope{"dd", "takeover-after never; " + shortLeases, allEvents, lease}, 1, 2},
+	{"short-pair", scope{"dd", shortLeases, allEvents, lease}, 1, 2},
 	{"short-witness", scope{"ddw", shortLeases, allEvents, lease}, 1, 1},
 	{"short-arbiter", scope{"dd", arbitrated + "; " + shortLeases, allEvents, lease}, 1, 2},
 	// The hosts disagree about the length of a lease, because the setting or a host's release changes.
@@ -130,9 +134,9 @@ func TestExploration(t *testing.T) {
 }
 
 // The explorer finds a violation, and prints a scenario that reproduces it. The violation here is the
-// split brain of two hosts in a long partition, which the setup tells the checks not to accept.
+// second primary after a takeover by hand in a partition, which the setup tells the checks not to accept.
 func TestExplorerPrintsAReproducibleScenario(t *testing.T) {
-	x := explore(scope{hosts: "dd", setup: "forbid-loss", events: "isolate", window: 10 * time.Second}, 1)
+	x := explore(scope{hosts: "dd", setup: "forbid-loss; isolate 1; 3s", events: "takeover", window: lease}, 1)
 	want, scenario, found := strings.Cut(x.failure, "\nTo reproduce it, add this to testdata/scenarios.txt:\ndd: ")
 	if !found {
 		t.Fatalf("failure = %q, want a violation with a scenario", x.failure)

@@ -24,8 +24,8 @@ type Epoch struct {
 	EpochID
 	Start Position `json:"start"`           // the primary's log position when the epoch began
 	Lossy bool     `json:"lossy,omitempty"` // the primary may have lacked acknowledged writes
-	// Moved means that the epoch began with a takeover by a process with a new name or address,
-	// which may be a clone.
+	// Moved is set only by releases up to 5c49f551. Nothing reads it, but the checksum of a stored
+	// view includes it.
 	Moved bool `json:"moved,omitempty"`
 }
 
@@ -105,8 +105,7 @@ func (v *View) ForkPoint(p Position) (common Position, forked bool) {
 // epoch.
 //
 // If exact is false, later records of that epoch may have had an effect too. A host may have
-// restarted from files that had them, or their deletions may have been repeated after a split
-// brain.
+// restarted from files that had them, or may have acknowledged them while another host took over.
 func (v *View) End(earlier EpochID) (index uint64, exact bool) {
 	index, exact = math.MaxUint64, true
 	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
@@ -146,12 +145,47 @@ func (v *View) comparePositions(a, b Position) int {
 // IsRelated reports whether two views descend from the same first view. Normally they then share an
 // epoch. If either view has dropped its oldest epochs, a common host also counts as proof.
 func (v *View) IsRelated(other *View) bool {
-	if slices.ContainsFunc(other.Epochs, func(e Epoch) bool { return v.find(e.EpochID) >= 0 }) {
+	if v.sharesEpoch(other) {
 		return true
 	}
 	shortened := v.Epochs[0].First > 1 || other.Epochs[0].First > 1
 	common := func(h Host) bool { return other.Host(h.ID).ID != 0 || other.HasRemoved(h.ID) }
-	return shortened && (slices.ContainsFunc(v.Hosts, common) || slices.ContainsFunc(other.Hosts, func(h Host) bool { return v.HasRemoved(h.ID) }))
+	return shortened && (slices.ContainsFunc(v.Hosts, common) || v.Excludes(other))
+}
+
+func (v *View) sharesEpoch(other *View) bool {
+	return slices.ContainsFunc(other.Epochs, func(e Epoch) bool { return v.find(e.EpochID) >= 0 })
+}
+
+// sharedWrites returns how many writes of the data at position p, which comes from v's history, the
+// primary of the other view is certain to have.
+//
+// For example, suppose that epoch B took over from epoch A after 10 writes. Data of A with 8 writes
+// shares all 8 with B, and data of A with 12 writes shares 10.
+func (v *View) sharedWrites(p Position, other *View) uint64 {
+	theirs := other.inheritedWrites(Position{Epoch: other.Epoch(), Writes: math.MaxUint64})
+	var shared uint64
+	for epoch, writes := range v.inheritedWrites(p) {
+		shared = max(shared, min(writes, theirs[epoch]))
+	}
+	return shared
+}
+
+// inheritedWrites returns, for each epoch that the data at position p has passed through, how many
+// writes of that epoch's log the data has. It ends at an epoch that began with incomplete files.
+func (v *View) inheritedWrites(p Position) map[EpochID]uint64 {
+	writes := map[EpochID]uint64{}
+	for _, e := range slices.Backward(v.Epochs) {
+		if e.EpochID != p.Epoch {
+			continue
+		}
+		writes[p.Epoch] = p.Writes
+		if e.Start.Lacking {
+			break
+		}
+		p = Position{Epoch: e.Start.Epoch, Writes: min(p.Writes, e.Start.Writes)}
+	}
+	return writes
 }
 
 // canReplace reports whether this host's data, at ownPos, can be replaced by a peer's data, at
@@ -188,25 +222,23 @@ func (v *View) canReplace(peerPos, ownPos Position, restarted bool) bool {
 	return (first.Lossy || lostItsStart) && v.comparePositions(peerPos, ownPos) > 0
 }
 
-// descendsFrom reports whether v is a successor of the given view, rather than a view from the
-// other side of a split brain. contested means that the very next view came from a takeover, which
-// may have left acknowledged writes behind.
-func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
-	i := v.find(earlier.Epoch())
-	switch i {
+// descendsFrom reports whether v is a successor of the given view, rather than an older view or a
+// view from another branch.
+func (v *View) descendsFrom(earlier *View) bool {
+	switch i := v.find(earlier.Epoch()); i {
 	case -1:
-		return false, false
+		return false
 	case len(v.Epochs) - 1:
-		return earlier.Number < v.Number, false
+		return earlier.Number < v.Number
+	default:
+		return earlier.Number < v.Epochs[i+1].First
 	}
-	next := &v.Epochs[i+1]
-	return earlier.Number < next.First, next.Forced && next.Lossy && earlier.Number+1 == next.First
 }
 
 // withEpoch starts a new epoch, with the given primary, in a view that is being built.
 func (v *View) withEpoch(primary HostID, e Epoch) *View {
 	v.Primary = primary
-	v.Epochs = append(v.Epochs[max(0, len(v.Epochs)+1-maxEpochs):], e)
+	v.Epochs = appendBounded(v.Epochs, e, maxEpochs)
 	return v
 }
 
@@ -214,8 +246,7 @@ func (v *View) withEpoch(primary HostID, e Epoch) *View {
 // must descend from the stored one, and its primary must have every acknowledged write that those
 // files could contain.
 func (r *Record) YieldsTo(later *View) bool {
-	descends, _ := later.descendsFrom(r.View)
-	if !descends {
+	if !r.continuesIn(later) {
 		return false
 	}
 	for _, e := range later.Epochs[later.find(r.View.Epoch())+1:] {

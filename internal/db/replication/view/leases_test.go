@@ -147,17 +147,7 @@ func TestElectionAfterAnExitWaitsForOtherReplicas(t *testing.T) {
 // A primary that resumes from a pause does not serve right away without hearing from its replica, because an
 // operator may have promoted the replica meanwhile.
 func TestResumedPrimaryHasNoLeaseUntilItGetsAnAnswer(t *testing.T) {
-	after(t, "dd", "takeover-after never; 1s; isolate 0; pause 0; 3s; heal; isolate 0; 0.5s; is --")
-}
-
-func TestPrimaryOfAPairHasNoLeaseOnceATakeoverIsDue(t *testing.T) {
-	w := after(t, "dd", "1s; isolate 0; pause 0; 3.5s; heal; isolate 0; 1.5s")
-	// The wait for a first answer ends just as the replica may take over.
-	primary := w.hosts[0].machine
-	primary.now += 2 * beat
-	if got := primary.primaryLease(); got > primary.now {
-		t.Errorf("the primary has a lease for %v after TakeoverAfter of silence, want none", got-primary.now)
-	}
+	after(t, "dd", "1s; isolate 0; pause 0; 3s; heal; isolate 0; 0.5s; is --")
 }
 
 // A light (cache-only) host gets no lease until the membership that lists it is on disk. Otherwise a restarted

@@ -38,13 +38,6 @@ func (m *Machine) HasEnded(process Process) bool {
 	return p != nil && p.ended
 }
 
-// Precedes reports whether the given view is a successor of v that did not directly replace v by a
-// takeover that may have lost writes.
-func (v *View) Precedes(later *View) bool {
-	descends, contested := later.descendsFrom(v)
-	return descends && !contested
-}
-
 // minLeaseAge returns for how long no primary can have granted a lease, at the moment when next
 // replaces the current view. It returns 0 unless the current view's primary is an earlier process of
 // this host, which had exited before this process learned of the view.
@@ -64,7 +57,7 @@ func (m *Machine) minLeaseAge(next *View) time.Duration {
 // outlastsLeases reports whether the given view was decided after the current primary's lease had
 // expired. The leases of light hosts have then expired too, because none outlasts the primary's.
 // That is certain if a majority has waited out its promises to the primary and stopped renewing
-// them, or, with two hosts, after the takeover timeout or a claim of the arbiter's token.
+// them, or, with two hosts, after a claim of the arbiter's token.
 func (m *Machine) outlastsLeases(next *View) bool {
 	waited := func(h Host) bool {
 		p := m.runningPeer(h.ID)
@@ -74,10 +67,8 @@ func (m *Machine) outlastsLeases(next *View) bool {
 	switch {
 	case m.isStoringDecision():
 		return next == m.pending
-	case v == nil, next.Number != v.Number+1, m.epochEnded, !m.free:
+	case v == nil, next.Number != v.Number+1, m.epochEnded, !m.free, len(v.Voters()) <= 2:
 		return false
-	case len(v.Voters()) <= 2:
-		return m.takeoverIsDue(v.Host(v.Primary))
 	}
 	return v.hasMajority(waited)
 }

@@ -25,34 +25,32 @@ type Config struct {
 	Lease time.Duration
 	// DownAfter is how long a host may be silent before this host suspects it. Up to Lease, it is also the length of
 	// new leases (down_after.go). 0 means Lease. Machine.SetDownAfter changes it.
-	DownAfter time.Duration
-	// TakeoverAfter is how long a host in a two-host cluster waits for the other before it
-	// continues alone. It is at least two leases, and may be Never. Machine.SetTakeoverAfter
-	// changes it.
-	TakeoverAfter  time.Duration
+	DownAfter      time.Duration
 	MaxRestartWait time.Duration // how long a restarted host waits for missing hosts
 	Discovery      time.Duration // how long the other hosts may need to find a host that has started
 	// Prompt is how long a good link may take to deliver the next heartbeat and its answer.
 	Prompt time.Duration
-
-	// TakeoverAtStart makes TakeoverAfter apply even to a host that has not reached the other host
-	// since it started.
-	TakeoverAtStart bool
 }
 
 // A Record is the state that a host keeps on disk. It must be stored before an Output or a
 // Heartbeat takes effect.
 type Record struct {
-	Host       HostID      `json:"host"`
-	View       *View       `json:"view,omitempty"`
-	Voted      bool        `json:"voted,omitempty"` // the host has taken part in the ballot for the next view
-	SplitBrain *SplitBrain `json:"fork,omitempty"`  // set if the host's data is from the losing side of a split brain
+	Host    HostID   `json:"host"`
+	View    *View    `json:"view,omitempty"`
+	Voted   bool     `json:"voted,omitempty"` // the host has taken part in the ballot for the next view
+	Discard *Discard `json:"fork,omitempty"`  // set if the host's data waits to be replaced by a full sync
 	// Behind means that the view lists the host as in sync, but its files lack some writes.
 	Behind bool `json:"behind,omitempty"`
 	// Lagging is set only in the records of release 173fc03f. Nothing reads it, but the checksum of
 	// the file includes it.
 	Lagging [3]Process `json:"lagging,omitzero"`
+	// Diverged means that the host has writes that the branch of View lacks. The host leaves its data
+	// untouched, and takes no part in the cluster.
+	Diverged bool `json:"diverged,omitempty"`
 }
+
+// IsExcluded reports whether the host serves nothing until the operator joins it again.
+func (r *Record) IsExcluded() bool { return r.Diverged || r.View.HasRemoved(r.Host) }
 
 // An Input describes the state of the host outside its Machine, for one step.
 type Input struct {
@@ -65,9 +63,6 @@ type Input struct {
 	Behind   bool // the files have stopped keeping up with the writes
 	Unsaved  bool // the Record of the last step is not on disk yet
 	Stopping bool
-	// StopsSoon means that a shutdown has begun. The host finishes its clients' commands before it
-	// sets Stopping.
-	StopsSoon bool
 	// Preferred favors the host as the primary, for example because it serves Redis clients.
 	Preferred bool
 
@@ -126,6 +121,7 @@ type Output struct {
 	Spared      bool // the host is stopping, and the others no longer need it
 	CannotVote  bool // its disk has failed to store its vote
 	Apart       bool // it serves nothing, because it has met a larger, unrelated cluster
+	Diverged    bool // it serves nothing; see Record.Diverged
 	Refused     bool // a listed host has recently refused a link
 	LacksWrites bool // its files were behind, so it waits for the hosts that may have more
 	Unsteady    bool // its heartbeats with most voters have recently been late
@@ -304,13 +300,13 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	m.noteLossyLinks()
 	m.timeBadLinks()
 	m.installDecision()
-	rival := !m.isStoringDecision() && m.comparePeerViews()
+	paused := !m.isStoringDecision() && m.comparePeerViews()
 	if m.View == nil {
 		m.bootstrap()
 	}
 	m.reconcileDownAfter()
-	if m.View == nil || m.View.HasRemoved(m.Host) {
-		return Output{DownAfter: m.downAfter}
+	if m.View == nil || m.IsExcluded() {
+		return Output{DownAfter: m.downAfter, Diverged: m.Diverged}
 	}
 	// Work toward the next view. Both stepPrimary and stepElection may install a view, so
 	// Record.Behind is updated before and after them.
@@ -338,14 +334,14 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if out.Leads {
 		m.lease = m.primaryLease()
 		stepsDown := m.handsOver() || m.yieldsForBadLinks() || (m.onlyHandsOver && !m.View.MayLead(m.self))
-		out.Writes = !rival && !out.Apart && !stepsDown && !in.Takeover
+		out.Writes = !paused && !out.Apart && !stepsDown && !in.Takeover
 		out.Awaited, out.Lights = m.awaited(), m.listedLights()
 	}
 	if out.Apart {
 		m.lease = 0
 	}
-	out.Follows = m.supportsPrimary() && now < m.supportEnd() && !in.Takeover
-	if m.View.IsInSync(m.self.Process) && !m.epochEnded && !rival {
+	out.Follows = m.supportsPrimary() && now < m.supportEnd() && !in.Takeover && !paused
+	if m.View.IsInSync(m.self.Process) && !m.epochEnded && !paused {
 		out.Lease = m.lease
 	}
 	return out
@@ -363,7 +359,7 @@ func (m *Machine) supportsPrimary() bool {
 // position returns the log position that this host announces. It is zero if the host's data must
 // not become the cluster's data.
 func (m *Machine) position() Position {
-	if m.SplitBrain != nil || m.self.Witness {
+	if m.Discard != nil || m.self.Witness {
 		return Position{}
 	}
 	return m.in.Position

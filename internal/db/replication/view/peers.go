@@ -78,9 +78,7 @@ type Status struct {
 	Apart      bool `json:"apart,omitempty"`  // the sender has met a larger, unrelated cluster, and serves nothing
 	// BadLinks means that the sender has restarted, and its links to most voters are late or lossy.
 	BadLinks bool `json:"bad_links,omitempty"`
-	// LongerWait is the sender's Config.TakeoverAfter if it exceeds the view's. Only status reports
-	// use it.
-	LongerWait time.Duration `json:"longer_wait,omitempty"`
+	Diverged bool `json:"diverged,omitempty"` // see Record.Diverged
 
 	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
 	// that host's previous process, if the sender has proof that the process has exited. Without
@@ -196,8 +194,7 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	m.postponeSuspicion(p, now+m.downAfterOf(p))
 	// If the peer's view is a regular successor of this host's, adopt it at once. All other cases
 	// wait for comparePeerViews.
-	descends, contested := h.View.descendsFrom(m.View)
-	if descends && !contested && !m.isStoringDecision() {
+	if m.continuesIn(h.View) && !m.isStoringDecision() {
 		m.install(h.View)
 	}
 	if h.Process == m.View.Epoch().Process && h.View.Epoch() == m.View.Epoch() {
@@ -247,6 +244,11 @@ func (m *Machine) Refused(now Time, addr string) {
 	}
 }
 
+// wasRefused reports whether a listed host has recently refused a link.
+func (m *Machine) wasRefused() bool {
+	return m.refusedAt != 0 && m.now-m.refusedAt < m.config.MaxRestartWait
+}
+
 // Heartbeat returns the next heartbeat for a process. It must be called after a Step. On the
 // primary, it may grant a lease.
 func (m *Machine) Heartbeat(to Process) Heartbeat {
@@ -286,7 +288,7 @@ func (m *Machine) OwnStatus() Status {
 		Able: m.candidacy == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
 		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
-		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), LongerWait: m.LongerWait(),
+		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), Diverged: m.Diverged,
 		ArbiterToken: m.in.Arbiter.Token, AsksWaiver: m.asksWaiver, Waived: m.waived, DownAfter: m.downAfter,
 	}
 }
@@ -298,10 +300,10 @@ func (m *Machine) HasAnnouncedStop(id HostID) bool {
 	return p != nil && p.Stopping
 }
 
-// isResponsive reports whether a peer has been heard from within DownAfter, and has not exited. p
-// may be nil.
+// isResponsive reports whether a peer has been heard from within DownAfter, and has neither exited nor
+// diverged. p may be nil.
 func (m *Machine) isResponsive(p *peer) bool {
-	return p != nil && p.heardAt != 0 && !p.ended && m.now < p.downAt
+	return p != nil && p.heardAt != 0 && !p.ended && !p.Diverged && m.now < p.downAt
 }
 
 // Misses reports whether this host is a voter, and another voter is unresponsive. Only voters are
@@ -345,10 +347,6 @@ func (m *Machine) silence(id HostID) time.Duration {
 	}
 	return m.now - last
 }
-
-// absence returns how long a host has shown no sign of life. A heartbeat from the host resets it.
-// So does any listed host's refusal of a link, which shows that a process is running.
-func (m *Machine) absence(id HostID) time.Duration { return min(m.silence(id), m.now-m.refusedAt) }
 
 // hasEnded reports whether the process that the view lists for a host has exited. A new process of
 // the same host at the same location also counts as proof.

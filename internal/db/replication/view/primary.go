@@ -86,7 +86,8 @@ func (m *Machine) shareVotes(next *View) {
 
 // sameMembers reports whether two views have the same hosts and the same rules for a takeover.
 func sameMembers(a, b *View) bool {
-	return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) && slices.Equal(a.Lights, b.Lights) && a.TakeoverAfter == b.TakeoverAfter && a.Arbiter == b.Arbiter
+	sameHosts := slices.EqualFunc(a.Hosts, b.Hosts, sameHost) && slices.EqualFunc(a.Dismissed, b.Dismissed, sameHost)
+	return sameHosts && slices.Equal(a.Lights, b.Lights) && a.TakeoverAfter == b.TakeoverAfter && a.Arbiter == b.Arbiter
 }
 
 func sameHost(a, b Host) bool {
@@ -105,11 +106,10 @@ func (m *Machine) otherVoter() (h Host, found bool) {
 
 // decidesAlone reports whether the primary's own vote is enough to decide the given view. That is
 // the case if it is the only voter. With two voters, the primary may also drop the other voter on
-// its own: either while its lease rules out a takeover, or after the other voter has been absent
-// for View.TakeoverAfter.
+// its own while it holds its lease.
 func (m *Machine) decidesAlone(next *View) bool {
 	if other, found := m.otherVoter(); found {
-		return !next.IsInSync(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
+		return !next.IsInSync(other.Process) && m.now < m.primaryLease()
 	}
 	return len(m.View.Voters()) == 1 && !m.awaitsFirstAnswers()
 }
@@ -130,21 +130,7 @@ func (m *Machine) primaryLease() Time {
 	}
 	// With one or two voters the primary needs no other voter's consent for its lease. The lease is
 	// still finite, so that a pause of this process ends it.
-	until := m.now + m.config.Lease
-	other, found := m.otherVoter()
-	wait := m.earliestTakeover(other)
-	if !found || !m.View.IsPair() || wait == Never {
-		return until
-	}
-	// In a two-host cluster the other host takes over after TakeoverAfter of silence, so the lease
-	// must end by then.
-	var echoed Time
-	for i := range m.peers {
-		if p := &m.peers[i]; p.ID == other.ID && p.Echo >= m.voidBefore {
-			echoed = max(echoed, p.Echo+wait)
-		}
-	}
-	return min(until, echoed)
+	return m.now + m.config.Lease
 }
 
 // majorityLease returns the time until which a majority of the voters, including this host, has
@@ -226,21 +212,19 @@ func (m *Machine) awaited() (list []Process) {
 	return list
 }
 
-// maxRemoved limits how many removed hosts a view remembers.
-const maxRemoved = 1024
-
 // nextView returns the view that the primary would like to have now. It may have the same members
 // as the current view.
 func (m *Machine) nextView() *View {
 	next := m.draftView()
-	next.Hosts, next.Lights, next.TakeoverAfter = next.Hosts[:0], m.nextLights(), m.config.TakeoverAfter
+	next.Hosts, next.Lights = next.Hosts[:0], m.nextLights()
+	next.Dismissed = slices.DeleteFunc(next.Dismissed, func(h Host) bool { return m.isRemoving(h.ID) })
 	for _, h := range m.View.Hosts {
 		switch {
 		case h.ID == m.Host:
 			h.Addrs = m.ownAddrs(h.Addrs)
 		case m.staysInSync(h):
 		case m.isRemoving(h.ID):
-			next.Removed = append(next.Removed[max(0, len(next.Removed)+1-maxRemoved):], h.ID)
+			next.Removed = appendBounded(next.Removed, h.ID, maxRemoved)
 			continue
 		case m.hasLeft(h):
 			continue
@@ -317,19 +301,18 @@ func (m *Machine) admit(next *View) {
 		}
 		h := m.hostWithoutLease(Host{Identity: p.Identity})
 		if h.Current || (h.Witness && m.stays(h)) {
-			next.Hosts = slices.DeleteFunc(next.Hosts, func(old Host) bool { return m.replaces(h, old) })
-			next.Hosts = append(next.Hosts, h)
+			isReplaced := func(old Host) bool { return m.replaces(h, old) }
+			next.Hosts, next.Dismissed = append(slices.DeleteFunc(next.Hosts, isReplaced), h), slices.DeleteFunc(next.Dismissed, isReplaced)
 		}
 	}
 }
 
-// replaces reports whether a new host is really a listed, missing host that has lost its files, and
-// therefore its ID.
+// replaces reports whether a new host is really a missing host under a new ID, because it has lost its
+// files or was dismissed.
 func (m *Machine) replaces(h, old Host) bool {
 	if h.Name != old.Name || old.Current || m.isPresent(old) {
 		return false
 	}
-	sameAddr := slices.ContainsFunc(h.Addrs, func(a string) bool { return slices.Contains(old.Addrs, a) })
-	ambiguous := slices.ContainsFunc(m.View.Hosts, func(o Host) bool { return o.Name == h.Name && o.ID != old.ID })
-	return sameAddr || !ambiguous
+	isTwin := func(o Host) bool { return o.Name == h.Name && o.ID != old.ID }
+	return old.hasAnyAddr(h.Addrs) || !slices.ContainsFunc(slices.Concat(m.View.Hosts, m.View.Dismissed), isTwin)
 }

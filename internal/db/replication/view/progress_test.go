@@ -5,15 +5,19 @@ package view
 import (
 	"math/bits"
 	"slices"
+	"strings"
 )
 
 // serves reports whether there is a primary, all running hosts agree on the membership, and all of them except
-// witnesses can serve reads. Removed hosts do not count.
+// witnesses can serve reads. Hosts that the operator has removed do not count. Nor do hosts that keep writes which the
+// primary lacks.
 func (w *world) serves() bool {
 	primary := w.primary()
 	return primary >= 0 && !slices.ContainsFunc(w.hosts, func(h host) bool {
 		v := w.hosts[primary].record.View
-		return h.machine != nil && !v.HasRemoved(h.record.Host) && (h.record.View.ID() != v.ID() || (!h.witness && !w.reads(&h)))
+		removed := v.HasRemoved(h.record.Host) && !v.HasDismissed(h.record.Host)
+		keepsWrites := h.dismissed && h.out.Diverged && !strings.HasPrefix(w.hosts[primary].log, h.log)
+		return h.machine != nil && !removed && !keepsWrites && (h.record.View.ID() != v.ID() || (!h.witness && !w.reads(&h)))
 	})
 }
 
@@ -110,10 +114,10 @@ func (w *world) checkVotes(v *View) {
 // obeyStatus acts as an operator who follows lateral status. It requests a takeover when all hosts are
 // running, and every permanent host with data asks for one.
 //
-// With an arbiter, no missing host counts as lost after a timeout. So if a documented loss has left no host with all
+// No missing host counts as lost after a timeout. So if a documented loss has left no host with all
 // writes, the operator also has to end the wait for those writes.
 func (w *world) obeyStatus() {
-	asks := func(h host) bool { return h.usesArbiter && w.lossAllowed && h.out.LacksWrites }
+	asks := func(h host) bool { return w.lossAllowed && h.out.LacksWrites }
 	asking := slices.IndexFunc(w.hosts, asks)
 	undecided := slices.ContainsFunc(w.hosts, func(h host) bool {
 		return h.machine == nil || !h.machine.free || (!h.ephemeral && h.machine.hasData() && !asks(h))

@@ -54,7 +54,7 @@ func (m *Machine) awaitsPeerWithMoreWrites() bool {
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
 		switch {
-		case h.Witness, m.takeoverIsDue(h):
+		case h.Witness:
 			return false
 		case m.isPresent(h):
 			return m.stopsWithMore(h)

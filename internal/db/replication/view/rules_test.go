@@ -70,9 +70,6 @@ func (w *world) play(step string) {
 		for i := range w.hosts {
 			w.hosts[i].setDownAfter(d)
 		}
-	case step == "takeover-after never":
-		w.config.TakeoverAfter = Never
-		w.setTakeoverAfter(Never)
 	case step == "arbiter":
 		w.addArbiter()
 	case what == "token":
@@ -127,6 +124,8 @@ func (w *world) runWithJitter(d time.Duration) {
 func (w *world) roles() (roles string) {
 	for _, h := range w.hosts {
 		switch {
+		case h.out.Diverged:
+			roles += "x"
 		case !w.reads(&h):
 			roles += "-"
 		case h.out.Writes:

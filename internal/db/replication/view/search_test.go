@@ -18,7 +18,7 @@ import (
 func search(t *testing.T, w *world, events int) (runs int) {
 	horizon := lease + 2*beat
 	if len(w.hosts) == 2 {
-		horizon = settings.TakeoverAfter + 2*beat
+		horizon = settings.MaxRestartWait + 2*beat
 	}
 	if len(w.history) == 0 {
 		horizon = beat

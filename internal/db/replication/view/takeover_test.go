@@ -3,64 +3,83 @@
 package view
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
 
-func (w *world) setTakeoverAfter(d time.Duration) {
+// mayTakeOverByHand reports whether lateral takeover would accept a request on a host: the host has
+// no primary, and reaches no host with more writes. The explorer injects one takeover per run.
+func (w *world) mayTakeOverByHand(h *host) bool {
+	isRepeated := slices.ContainsFunc(w.history, func(e event) bool { return e.what == "takeover" })
+	if isRepeated || h.machine == nil || h.witness || w.reads(h) || h.out.Follows {
+		return false
+	}
+	hasMore := func(p peer) bool { return h.machine.isResponsive(&p) && p.Position.Writes > h.position().Writes }
+	return !slices.ContainsFunc(h.machine.peers, hasMore)
+}
+
+// confirmLoss records a takeover by hand, which has led to the view v. The operator has given up the
+// writes that the host lacks, and whatever the other branch does from now on. All other checks stay on.
+func (w *world) confirmLoss(h *host, v *View) {
+	if w.forbidsLoss {
+		return
+	}
+	shared := 0
+	for shared < min(len(h.log), len(w.acknowledged)) && h.log[shared] == w.acknowledged[shared] {
+		shared++
+	}
+	w.takeover, w.newest, w.acknowledged = v.Epoch(), v, w.acknowledged[:shared]
 	for i := range w.hosts {
-		w.hosts[i].machine.SetTakeoverAfter(d)
+		other := &w.hosts[i]
+		other.dismissed = other.dismissed || v.HasDismissed(other.record.Host)
 	}
 }
 
-// The primary publishes its takeover-after setting with the membership, so that a replica with a shorter
-// setting of its own does not take over early.
-func TestPrimaryPutsItsWaitIntoTheView(t *testing.T) {
-	w := newWorld("dd")
-	w.hosts[0].machine.SetTakeoverAfter(Never)
-	for _, step := range []string{"1s", "is Pf", "crash 0", "60s", "is --"} {
-		w.play(step)
-	}
-	if w.failure != "" {
-		t.Error(w.failure)
-	}
-}
+// isGivenUp reports whether a view does not descend from the last takeover by hand.
+func (w *world) isGivenUp(v *View) bool { return w.takeover != (EpochID{}) && v.find(w.takeover) < 0 }
 
-// While takeover-after is being changed, the primary's lease must expire before the replica may take over. The
-// test checks this after each message of the change.
-func TestChangeOfTheWaitKeepsTheLeaseSafe(t *testing.T) {
-	const short = 2 * lease
-	for _, change := range [][2]time.Duration{{short, Never}, {Never, short}} {
-		for messages := range 30 {
-			w := newWorld("dd")
-			w.setTakeoverAfter(change[0])
-			w.run(lease)
-			primary, replica := w.hosts[0].machine, w.hosts[1].machine
-			replica.SetTakeoverAfter(short)
-			primary.SetTakeoverAfter(change[1])
-			w.step(0, true)
-			for range messages {
-				w.next()
-			}
-			wait := replica.View.TakeoverWait(replica.LongerWait())
-			// Let the primary wake from a pause that has lasted as long as the replica waits.
-			primary.now += short
-			if wait == short && primary.primaryLease() > primary.now {
-				t.Errorf("from %v to %v, after %d messages: the primary has a lease while the replica may have taken over", change[0], change[1], messages)
-			}
+// A host of release 5c49f551 takes over after View.TakeoverAfter. So the primary replaces any other value,
+// and each new epoch begins without one.
+func TestViewsForbidATakeoverByTimeout(t *testing.T) {
+	for _, steps := range []string{"1s; is Pf", "kill 0; 1s; is -P"} {
+		w := newWorld("dd")
+		inherited := *w.hosts[0].record.View
+		inherited.TakeoverAfter = 30 * time.Second
+		for i := range w.hosts {
+			w.hosts[i].machine.View = &inherited
+		}
+		w.playAll(steps)
+		if got := w.hosts[1].record.View.TakeoverAfter; got != Never || w.failure != "" {
+			t.Errorf("after %q: TakeoverAfter = %v, want Never\n%s", steps, got, w.failure)
 		}
 	}
 }
 
-func TestStoppingReplicaDoesNotTakeOverFromASilentPrimary(t *testing.T) {
-	w := newWorld("dd")
-	for _, step := range []string{"1s", "is Pf", "isolate 1", "3s", "stop 1", "60s"} {
-		w.play(step)
+// The view of a takeover lists a dismissed host only until that host has returned.
+func TestReturnedHostIsNotDismissed(t *testing.T) {
+	w := after(t, "ddw", "quiet; 1s; crash 0; crash 2; 3s; takeover 1; 1s; start 0; 4s; is fP-")
+	if got := w.hosts[1].record.View.Dismissed; len(got) != 1 || !got[0].Witness {
+		t.Errorf("dismissed hosts = %+v, want only the witness", got)
 	}
-	if w.failure != "" {
-		t.Error(w.failure)
-	}
-	if w.hosts[1].machine.leads() {
-		t.Error("the replica has become a second primary during its shutdown")
+}
+
+func TestSharedWritesEndWhereTheBranchesFork(t *testing.T) {
+	a, b, c := EpochID{First: 1}, EpochID{First: 3, Process: 2}, EpochID{First: 3, Process: 1}
+	own := &View{Epochs: []Epoch{{EpochID: a}, {EpochID: c, Start: Position{Epoch: a, Writes: 9}}}}
+	for _, test := range []struct {
+		own, theirStart Position
+		want            uint64
+	}{
+		{Position{Epoch: a, Writes: 8}, Position{Epoch: a, Writes: 10}, 8},
+		{Position{Epoch: a, Writes: 12}, Position{Epoch: a, Writes: 10}, 10},
+		{Position{Epoch: c, Writes: 9}, Position{Epoch: a, Writes: 10}, 9},
+		{Position{Epoch: c, Writes: 10}, Position{Epoch: a, Writes: 10}, 9}, // as many writes, but a different one
+		{Position{Epoch: a, Writes: 8}, Position{Epoch: a, Writes: 10, Lacking: true}, 0},
+	} {
+		other := &View{Epochs: []Epoch{{EpochID: a}, {EpochID: b, Start: test.theirStart}}}
+		if got := own.sharedWrites(test.own, other); got != test.want {
+			t.Errorf("writes of %+v that a branch from %+v has = %d, want %d", test.own, test.theirStart, got, test.want)
+		}
 	}
 }

@@ -36,6 +36,10 @@ type Host struct {
 	Votes   bool     `json:"votes,omitempty"`
 }
 
+func (h Host) hasAnyAddr(addrs []string) bool {
+	return slices.ContainsFunc(addrs, func(a string) bool { return slices.Contains(h.Addrs, a) })
+}
+
 // A View is one version of the cluster configuration. It never changes once it has been proposed.
 // Most methods treat a nil View as a view without hosts.
 type View struct {
@@ -45,15 +49,18 @@ type View struct {
 	Removed []HostID  `json:"removed,omitempty"`
 	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see light_hosts.go
 	Epochs  []Epoch   `json:"epochs"`           // the latest epochs, oldest first; the last one is the epoch of Primary
-	// TakeoverAfter is the primary's Config.TakeoverAfter. No replica takes over from an
-	// unresponsive primary sooner, whatever its own setting. The primary changes the view when its
-	// setting changes.
+	// TakeoverAfter is how long the replica of a pair may wait for a silent primary before it takes
+	// over. It is a constant of the protocol: every view that this host builds says Never.
 	TakeoverAfter time.Duration `json:"takeover_after"`
 	// Arbiter is the token that decides between the two voters, or ""; see arbitration.go.
 	Arbiter string `json:"arbiter,omitempty"`
+	// Dismissed lists the hosts that a takeover has removed, and that have neither returned nor been
+	// removed by the operator since. Their IDs are also in Removed. Unlike other removed hosts, they
+	// may rejoin under a new ID; see leaveBranch.
+	Dismissed []Host `json:"dismissed,omitempty"`
 }
 
-// An ID identifies a view uniquely, even across the two sides of a split brain.
+// An ID identifies a view uniquely, even across branches.
 type ID struct {
 	Epoch  EpochID `json:"epoch"`
 	Number uint64  `json:"number"`
@@ -100,8 +107,22 @@ func (v *View) IsInSync(p Process) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.Process == p })
 }
 
-// HasRemoved reports whether an operator has removed a host.
+// HasRemoved reports whether an operator has removed a host, directly or by a takeover. No later
+// view lists that ID again.
 func (v *View) HasRemoved(id HostID) bool { return v != nil && slices.Contains(v.Removed, id) }
+
+// HasDismissed reports whether a host is in View.Dismissed.
+func (v *View) HasDismissed(id HostID) bool {
+	return v != nil && slices.ContainsFunc(v.Dismissed, func(h Host) bool { return h.ID == id })
+}
+
+// maxRemoved and maxDismissed limit how many removed hosts a view remembers.
+const maxRemoved, maxDismissed = 1024, 64
+
+// appendBounded appends an element to a list, and drops the oldest elements beyond limit.
+func appendBounded[T any](list []T, element T, limit int) []T {
+	return append(list[max(0, len(list)+1-limit):], element)
+}
 
 // Voters returns the hosts that decide the next view.
 func (v *View) Voters() (ids []HostID) {
@@ -150,6 +171,7 @@ const MaxHostID = 1<<53 - 1
 func (v *View) next() *View {
 	next := *v
 	next.Number++
+	next.TakeoverAfter, next.Dismissed = Never, slices.Clone(v.Dismissed)
 	next.Hosts, next.Removed, next.Epochs = slices.Clone(v.Hosts), slices.Clip(v.Removed), slices.Clip(v.Epochs)
 	return &next
 }
@@ -174,9 +196,6 @@ func (v *View) MayLead(host Identity) bool {
 func (v *View) HasSuccessor(id HostID) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != id && v.MayLead(h.Identity) })
 }
-
-// IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
-func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.permanentHosts() == 2 }
 
 func count(b bool) int {
 	if b {

@@ -21,7 +21,7 @@ const (
 	maxSteps = 100_000
 )
 
-var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
+var settings = Config{Lease: lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
 
 // A world is a model of a cluster. Its hosts run the real Machine and Ballot, while the clock, the
 // network, the disks and the logs are simulated. A log is a string with one letter per write.
@@ -49,6 +49,7 @@ type world struct {
 	lostPower     bool    // some host has lost power
 	isResizing    bool    // a host is joining or being removed, and may be listed before or after it has a vote
 	forbidsLoss   bool    // the safety checks stay on even in the documented cases of data loss
+	takeover      EpochID // the epoch that the last takeover by hand has begun
 	failure       string
 }
 
@@ -71,7 +72,7 @@ type host struct {
 	sent                                                  [5]Heartbeat
 	heard                                                 Time // the last contact with a permanent host that holds data
 	startedAt                                             Time
-	founder, refused, late                                bool
+	founder, late                                         bool
 	vacated                                               []HostID
 
 	waitsUntil [maxLights]Time // on a primary, when each light host's lease expires
@@ -86,6 +87,9 @@ type host struct {
 
 	lossy   bool // the host's links count as lossy, although the model delivers all messages
 	lingers bool // the disk stores a pending view, but does not confirm the write
+
+	// dismissed means that a takeover has removed the host, and that it has not received a log since.
+	dismissed bool
 
 	backup *host // the host's files at an earlier time
 
@@ -353,9 +357,6 @@ func (h *host) committed() int {
 func (w *world) step(i int, periodic bool) (news bool) {
 	h := &w.hosts[i]
 	m := h.machine
-	if h.refused {
-		m.Refused(w.time(), address(0))
-	}
 	for again := true; again; {
 		was, pending := h.out, m.pending
 		in := h.input()
@@ -447,21 +448,22 @@ func (w *world) cannotKnowGap(i int) bool {
 	return h.unaware && w.now-h.machine.awakeSince >= settings.MaxRestartWait
 }
 
-// beginEpoch updates a host that has learned of a new primary. If the host has taken over in one of
-// the documented ways that can lose writes, beginEpoch turns the safety checks off.
+// beginEpoch updates a host that has learned of a new primary. If the host has become the primary in the
+// documented way that can lose writes, beginEpoch turns the safety checks off.
 func (w *world) beginEpoch(i int) {
 	h := &w.hosts[i]
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	v := h.machine.View
-	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= w.config.TakeoverAfter-beat
-	timed := longSilence && !h.usesArbiter && v.Epoch().Forced && (!v.Epochs[len(v.Epochs)-1].Lossy || w.config.TakeoverAtStart)
 	switch {
-	case h.out.Leads:
+	case h.takeover && v.Epoch().Forced:
+		w.confirmLoss(h, v)
+	case !w.isGivenUp(h.record.View) && w.isGivenUp(v) && !w.lossAllowed:
+		w.fail("host %d has returned to the branch that a takeover has given up", i)
+	}
+	if h.out.Leads {
 		h.epoch = v.Epoch()
-		w.lossAllowed = w.lossAllowed || timed || h.takeover || w.cannotKnowGap(i)
+		w.lossAllowed = w.lossAllowed || w.cannotKnowGap(i)
 		h.unaware, h.lostTail = false, false
-	case h.stopping: // a stopping host may have taken over on behalf of another replica
-		w.lossAllowed = w.lossAllowed || timed
 	}
 	h.takeover = false
 }
@@ -495,7 +497,7 @@ func (w *world) check(stepped *host) {
 	}
 	w.checkVotes(stepped.record.View)
 	w.lossAllowed = w.lossAllowed && !w.forbidsLoss
-	if w.lossAllowed {
+	if w.lossAllowed || w.isGivenUp(stepped.record.View) {
 		return
 	}
 	if done := stepped.log[:stepped.committed()]; stepped.out.Leads && !strings.HasPrefix(w.acknowledged, done) {
@@ -507,7 +509,7 @@ func (w *world) check(stepped *host) {
 	primaries := 0
 	for i := range w.hosts {
 		h := &w.hosts[i]
-		if !w.reads(h) {
+		if !w.reads(h) || w.isGivenUp(h.record.View) {
 			continue
 		}
 		primaries += count(h.out.Leads)
@@ -531,7 +533,7 @@ func (w *world) checkNewestView(installed *View) {
 	}
 	for i := range w.hosts {
 		h := &w.hosts[i]
-		if h.machine == nil {
+		if h.machine == nil || w.isGivenUp(h.record.View) {
 			continue
 		}
 		process := h.machine.self.Process
@@ -585,9 +587,11 @@ func (w *world) receiveLog(h *host, m *message) {
 	case !m.leads || !h.out.Follows || h.witness || m.beat.View.Epoch() != v.Epoch():
 	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
 		w.fail("a replica resumes from a log that has diverged from the primary's")
+	case h.dismissed && !strings.HasPrefix(m.log, h.log):
+		w.fail("a host has returned after a takeover, and discards writes that the cluster lacks")
 	case v.Contains(h.position()) || m.offers:
-		h.log, h.epoch, h.machine.SplitBrain, h.unaware = m.log, v.Epoch(), nil, false
-		h.lostTail = false
+		h.log, h.epoch, h.machine.Discard, h.unaware = m.log, v.Epoch(), nil, false
+		h.lostTail, h.dismissed = false, false
 	}
 }
 
@@ -641,5 +645,5 @@ func (w *world) run(d time.Duration) {
 
 // primary returns the host that runs writes, or -1.
 func (w *world) primary() int {
-	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) })
+	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) && !w.isGivenUp(h.record.View) })
 }
