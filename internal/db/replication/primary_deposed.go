@@ -53,6 +53,9 @@ func (t *Term) SpanOfGroup() Span {
 // SpanOfLastGroup returns a span that survives if all finished writes do. Any later commit covers it.
 func (t *Term) SpanOfLastGroup() Span { return t.spanOfRecord(t.lead.core.logEnd()) }
 
+// Epoch returns a number that is equal for all terms of one tenure as the primary.
+func (t *Term) Epoch() uint64 { return t.epoch.First }
+
 // WasReplaced reports whether this host has been the primary, and a later epoch has begun since.
 func (o *Replicator) WasReplaced() bool {
 	t := o.lastTerm.Load()

@@ -79,7 +79,8 @@ const (
 	errKilled     = wire.Error("ERR Script killed by user with SCRIPT KILL...")
 )
 
-// ErrPreempted cancels a script that has run for Session.Preempt.
+// ErrPreempted cancels a script that has run for Session.Preempt, or that needs the primary's
+// variables (see Script.UseVariables).
 var ErrPreempted = errors.New("the script is slow, and starts again where it holds up less")
 
 var errStopping = errors.New("the script was aborted because the host is stopping")

@@ -73,11 +73,13 @@ type Session struct {
 	guard        *writeCondition
 	script       *Script // the running script, or nil
 	cancellation error   // why the script was stopped and must restart; see Transaction.Cancel
-	attempt      attemptState
-	reservation  memoryReservation
-	series       editSeries   // state of the running RunSeries call
-	prepared     preparedCopy // the copy that PrepareCopy built in advance
-	waiter       *Waiter      // registered by Block, and not yet taken
+	// atTransactionEnd holds the arguments of Script.UseVariables in the running transaction.
+	atTransactionEnd []func(keep bool)
+	attempt          attemptState
+	reservation      memoryReservation
+	series           editSeries   // state of the running RunSeries call
+	prepared         preparedCopy // the copy that PrepareCopy built in advance
+	waiter           *Waiter      // registered by Block, and not yet taken
 	// fetched holds values read from tiers and peers. An entry is deleted when its key is written.
 	fetched       map[Key]readResult
 	fetchedBytes  int  // total size of the values in fetched

@@ -58,6 +58,7 @@ func (t Transaction) Run(repeatable bool, f func()) error {
 			mayRestart = false
 		}
 		err := t.attempt(f, mayRestart)
+		endVariables(s, err == nil)
 		// Undo any SELECT made by the failed attempt.
 		if err != nil {
 			s.selected = selected

@@ -139,6 +139,8 @@ func Put(l *shared.Lock, before, after *Set) error {
 // entry is written even if it seems to need no change, so that the failed host's change loses when
 // that host returns. This concerns a library that is loaded again with the same code, and a flush of
 // a library that this host has never seen.
+//
+// Unchanged code is also written if it has variables, because the load must reset them on the primary.
 func entriesFor(before, after *Set, unsettled []string) (entries []shared.Entry) {
 	for _, lib := range before.All() {
 		if after.Library(lib.Name) == nil {
@@ -154,7 +156,7 @@ func entriesFor(before, after *Set, unsettled []string) (entries []shared.Entry)
 	for _, lib := range after.All() {
 		old := before.Library(lib.Name)
 		isLoaded := old != lib
-		if isLoaded && (old == nil || old.encoded != lib.encoded || slices.Contains(unsettled, entryPrefix+lib.Name)) {
+		if isLoaded && (old == nil || old.encoded != lib.encoded || slices.Contains(unsettled, entryPrefix+lib.Name) || lib.hasVariables()) {
 			entries = append(entries, shared.Entry{Name: entryPrefix + lib.Name, Value: lib.encoded})
 		}
 	}

@@ -16,8 +16,8 @@
 // new code and another the old. Replicas cannot diverge because of that, since the log holds the
 // results of a call.
 //
-// Loading unchanged code stores nothing, unless a failed host may hold an unsent change of that
-// library (change.go).
+// Loading unchanged code stores nothing, unless the library has variables to reset, or a failed host
+// may hold an unsent change of that library (change.go).
 //
 // # Format
 //

@@ -20,6 +20,10 @@ type Library struct {
 	Source    string
 	Functions []*Function
 
+	// hasVariables reports whether calls may change the library's variables. The first call runs the
+	// top level.
+	hasVariables func() bool
+
 	encoded string // the value of the shared entry
 	version uint64 // the version of the shared entry; 0 until the library is stored
 }
@@ -154,6 +158,10 @@ func decode(name, encoded string) *Library {
 	in := valuecodec.Reader{Rest: encoded}
 	lib := &Library{Name: name, Source: in.Text(), encoded: encoded}
 	compile := sync.OnceValues(func() (*script.Library, error) { return script.CompileLibrary(lib.Source) })
+	lib.hasVariables = sync.OnceValue(func() bool {
+		code, err := compile()
+		return err == nil && code.HasVariables()
+	})
 	for index := 0; in.Rest != "" && in.Bad == ""; index++ {
 		f := &Function{Declaration: script.Declaration{Name: in.Text(), Flags: strings.Fields(in.Text())}, library: name}
 		f.Description, f.HasDescription = strings.CutPrefix(in.Text(), "+")

@@ -31,42 +31,91 @@ func returning(function string, n int) string {
 	return fmt.Sprintf("redis.register_function('%s', function() return %d end)", function, n)
 }
 
-type hostWithoutKeys struct{ script.Host }
+// A fakeHost runs functions that use no keys.
+type fakeHost struct {
+	script.Host
+	epoch uint64
+	atEnd func(keep bool) // nil unless the last call has asked for its library's variables
+}
 
-func (hostWithoutKeys) Poll(time.Duration) int { return 0 }
+func (*fakeHost) Poll(time.Duration) int { return 0 }
 
-func call(t *testing.T, f *Function) string {
+func (h *fakeHost) UseVariables(atEnd func(keep bool)) (uint64, error) {
+	h.atEnd = atEnd
+	return h.epoch, nil
+}
+
+// call runs a function in a transaction, which is discarded unless keep is true.
+func (h *fakeHost) call(t *testing.T, f *Function, keep bool) string {
 	t.Helper()
 	sc, err := f.Script()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var w wire.Writer
-	new(script.Run).Prepare(sc, hostWithoutKeys{}, nil, [][]byte{[]byte("x")}).Do(&w, 0)
+	h.atEnd = nil
+	new(script.Run).Prepare(sc, h, nil, [][]byte{[]byte("x")}).Do(&w, 0)
+	if h.atEnd != nil {
+		h.atEnd(keep)
+	}
 	return strings.TrimSpace(string(w.B))
 }
 
-// Changes that a Redis function makes to its library's Lua variables must not be visible to later calls. Otherwise,
-// results would depend on which host had run the earlier calls.
-func TestEachCallStartsFromTheLoadedVariables(t *testing.T) {
-	const variables = "local n, list, nested = 0, {0, 2}, {{}} local function bump() n = n + 1 end local api = {bump = bump} "
+// Each of these functions counts its calls in another way. The calls of a discarded transaction must
+// not count, and a new primary starts from the loaded values.
+func TestVariablesKeepTheChangesOfCommittedCalls(t *testing.T) {
+	const variables = `local n, list, nested, queue, last = 0, {0, 2}, {{}}, {1, 2, 3, 4, 5} local alias = list
+		local function bump() n = n + 1 end local api = {bump = bump} `
 	for _, body := range []string{
 		"n = n + 1 return n",
 		"api.bump() return n",
 		"list[1] = list[1] + 1 return list[1]",
+		"alias[1], last = alias[1] + 1, 0 return list[1]",
 		"table.insert(nested[1], args) return #nested[1]",
-		"table.remove(list) return #list",
-		"local first = list[1] table.sort(list, function(a, b) return a > b end) return first + 1",
-		"local had = getmetatable(list) setmetatable(list, {}) return had and 0 or 1",
-		"local had = math.x math.x = 1 return had and 0 or 1",
-		"for i = 1, 200 do local t = {i, function() return i end} end return list[2] - 1",
+		"table.insert(list, 1, list[1] + 1) return list[#list] == 2 and list[1]",
+		"return table.remove(queue, 1)",
+		"local t = nested[1] for i = 40, 1, -1 do t[i] = (t[i] or 0) + 1 end return math.min(unpack(t, 1, 40))",
+		"local depth = (getmetatable(list) or {0})[1] + 1 setmetatable(list, {depth}) return depth",
+		"last = last or args last.calls = (last.calls or 0) + 1 return last[1] == 'x' and last.calls",
+		"if not last then local calls = 0 last = function() calls = calls + 1 return calls end end return last()",
+		"last = last or {0} for i = 1, 200 do local t = {i, function() return i end} end last[1] = last[1] + 1 return last[1]",
 		"local s = string.rep('x', 1e6) n = n + 1 return n",
+		"math.x = 1 n = n + 1 return n",
 	} {
-		f := mustLoad(t, "lib", variables+"redis.register_function('f', function(keys, args) "+body+" end)").Functions[0]
-		for i := range 4 {
-			if got := call(t, f); got != ":1" {
-				t.Errorf("call %d of %q = %s, want :1", i, body, got)
-			}
+		f, host := mustLoad(t, "lib", variables+"redis.register_function('f', function(keys, args) "+body+" end)").Functions[0], new(fakeHost)
+		var got []string
+		for _, keep := range []bool{false, true, false, true, false, true} {
+			got = append(got, host.call(t, f, keep))
+		}
+		host.epoch++
+		got = append(got, host.call(t, f, true))
+		if want := strings.Fields(":1 :1 :2 :2 :3 :3 :1"); !slices.Equal(got, want) {
+			t.Errorf("calls of %q = %s, want %s", body, got, want)
+		}
+	}
+}
+
+// A function needs the primary if it can reach anything that another function may change. Helper
+// functions and constants must not cost a read its speed.
+func TestOnlyFunctionsThatReachChangeableVariablesAskForThem(t *testing.T) {
+	const variables = `local n, limit, names, cache, inner = 0, 5, {'a', 'b'}, {}, {} local alias, outer, util = cache, {inner}, {}
+		function util.double(x) return 2 * x end
+		local function count() return n end
+		redis.register_function('change', function() n = n + 1 alias.k = 1 outer[1].k = 1 end) `
+	for body, want := range map[string]bool{
+		"return util.double(limit)":                                   false,
+		"for _, name in ipairs(names) do return name .. names[2] end": false,
+		"local t = {} t[1] = #names return t":                         false,
+		"local i = 0 local function inc() i = i + 1 end inc()":        false,
+		"return n":       true,
+		"return count()": true,
+		"return cache.k": true,
+		"return inner.k": true,
+	} {
+		lib, host := mustLoad(t, "lib", variables+"redis.register_function('f', function() "+body+" end)"), new(fakeHost)
+		reply := host.call(t, lib.Functions[1], true)
+		if got := host.atEnd != nil; got != want || strings.HasPrefix(reply, "-") {
+			t.Errorf("%q replies %s, and asks for the variables: %t; want no error, and %t", body, reply, got, want)
 		}
 	}
 }
@@ -106,7 +155,7 @@ func TestNewerLibraryWinsAConflict(t *testing.T) {
 	older, newer := mustLoad(t, "a", returning("f", 1)), mustLoad(t, "b", returning("F", 2))
 	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/b", Value: newer.encoded, Version: 9}}})
 	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/a", Value: older.encoded, Version: 8}}})
-	if got := call(t, r.Current().Function("f")); got != ":2" {
+	if got := new(fakeHost).call(t, r.Current().Function("f"), true); got != ":2" {
 		t.Errorf("f returns %s, want :2", got)
 	}
 	for lib, wantInForce := range map[*Library]bool{older: false, newer: true} {

@@ -66,15 +66,10 @@ func (r *Registry) follow(change shared.Change) {
 		if next == nil {
 			next = r.Current().cloneLibraries()
 		}
-		// Keep the compiled code if only the version has changed.
-		lib := next[name]
-		if lib == nil || lib.encoded != e.Value {
-			lib = decode(name, e.Value)
-		}
+		// Decode even unchanged code, because every load resets the library's variables.
 		delete(next, name)
-		if lib != nil && !e.Unset {
-			next[name] = new(*lib)
-			next[name].version = e.Version
+		if lib := decode(name, e.Value); lib != nil && !e.Unset {
+			lib.version, next[name] = e.Version, lib
 		}
 	}
 	if next != nil {

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -181,4 +182,58 @@ func TestReaderRunsNothingThatMayWrite(t *testing.T) {
 			}
 		}
 	}
+}
+
+// countingLibrary counts in a variable. Its function "slow" counts first, and then takes long enough to
+// be stopped and repeated within a forwarded pipeline.
+const countingLibrary = `#!lua name=counter
+local n = 0
+local function count(keys) n = n + 1 if keys[1] then redis.call('llen', keys[1]) end return n end
+redis.register_function('count', count)
+redis.register_function{function_name='count_ro', callback=count, flags={'no-writes'}}
+redis.register_function{function_name='peek', callback=function() return n end, flags={'no-writes'}}
+redis.register_function('fail', function() n = n + 1 error('failed') end)
+redis.register_function('slow', function() n = n + 1 for i = 1, 3e6 do end return n end)`
+
+// A library has one set of variables, whichever host a client uses.
+func TestLibraryVariablesAsRedis(t *testing.T) {
+	theirs, hosts := respconn.Dial(t, redistest.Redis74.Start(t).Addr()), orderedPair(t)
+	requests := []string{"FCALL count 0", "FCALL_RO peek 0", "FCALL peek 0", "FCALL_RO count_ro 0", "FCALL count 1 k", "FCALL fail 0",
+		"MULTI|FCALL count 0|FCALL_RO peek 0|EXEC", "MULTI|GET k|FCALL_RO count_ro 0|EXEC", "FLUSHALL", "SET k v|FCALL slow 0|DEL k"}
+	for _, loader := range hosts {
+		load := []string{"FUNCTION", "LOAD", "REPLACE", countingLibrary}
+		loader.Expect(theirs.Do(load...), load...)
+		for _, request := range requests {
+			for i, ours := range hosts {
+				pipeline := append(strings.Split(request, "|"), "FCALL_RO peek 0")
+				if got, want := ours.Try(pipeline...), theirs.Try(pipeline...); got != want {
+					t.Errorf("%s on host %d = %s, want %s", pipeline, i+1, got, want)
+				}
+			}
+		}
+	}
+}
+
+// A call that misses a key in memory is repeated after the key has been fetched, and must count once.
+func TestRepeatedCallChangesVariablesOnce(t *testing.T) {
+	replica := backedSite(t, redistest.Start(t)).client(1, "0")
+	replica.Expect("counter", "FUNCTION", "LOAD", strings.Replace(countingLibrary, "if keys[1] then redis.call('llen', keys[1]) end", "redis.call('llen', 'l' .. n)", 1))
+	writeLists(replica, 10, "a")
+	for n := 1; n <= 20; n++ {
+		replica.Expect(fmt.Sprint("#", n), "FCALL", "count", "0")
+	}
+}
+
+func TestLibraryVariablesFollowThePrimary(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		c.Client(1).Expect("counter", "FUNCTION", "LOAD", countingLibrary)
+		dialogue(c.Client(3), "FCALL count 0 -> #1", "FCALL_RO count_ro 0 -> #2", "FCALL_RO peek 0 -> #2")
+		// The first primary must not bring its old values back when it regains the role.
+		for range 2 {
+			if _, err := c.Nodes[c.AwaitPrimary()].Failover(c.T.Context(), ""); err != nil {
+				c.T.Fatal(err)
+			}
+			dialogue(c.Client(3), "FCALL count 0 -> #1")
+		}
+	})
 }

@@ -253,8 +253,8 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 	if c.closing {
 		return false
 	}
-	// The script was stopped for being slow on a replica. Send it to the primary, if it needs
-	// nothing from this host.
+	// The script was stopped on a replica, because it is slow or uses its library's variables. Send
+	// it to the primary, if it needs nothing from this host.
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
 		c.stopwatch.abandon()
 		awaitOwnMessages(c)

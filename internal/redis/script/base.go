@@ -65,6 +65,9 @@ func setMetatable(l *state) int {
 	if !l.metamethod(t.value(), "__metatable").isNil() {
 		l.fail("cannot change a protected metatable")
 	}
+	if t.journal != nil {
+		keepFirst(&t.journal.metatables, t, t.meta)
+	}
 	t.meta, t.changed = meta.table(), true
 	return result(l, t.value())
 }

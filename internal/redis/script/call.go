@@ -37,6 +37,7 @@ type location struct {
 	// upvalue index.
 	local bool
 	index int
+	use   *variableUse // set only in prototype.upvalues
 }
 
 // An activation holds what the running function needs to find its variables.
@@ -57,9 +58,9 @@ type frame struct {
 // its block runs, and the upvalue is then called open. When the block ends, the value moves into
 // the upvalue's closed field.
 type upvalue struct {
-	slot      int // the variable's stack slot, or -1 once it has moved to closed
-	closed    value
-	ofLibrary bool // the variable belongs to a libraryInstance
+	slot    int // the variable's stack slot, or -1 once it has moved to closed
+	closed  value
+	journal *journal // nil unless this is one of a library's variables
 }
 
 // upvalueRef returns a pointer to an upvalue of the running function. The pointer is valid only

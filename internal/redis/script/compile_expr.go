@@ -62,6 +62,7 @@ func (c *compiler) expression(e ast.Expr) expression {
 		inner := c.expression(e.Expr)
 		return func(l *state) value { return boolean(!inner(l).isTrue()) }
 	case *ast.UnaryLenOpExpr:
+		c.inspected = e.Expr
 		at, inner := c.site(e, e.Expr), c.expression(e.Expr)
 		return func(l *state) value { return number(l.length(at, inner(l))) }
 	}
@@ -114,6 +115,7 @@ func (c *compiler) variable(e *ast.IdentExpr) expression {
 	if where.local {
 		return func(l *state) value { return l.stack[l.base+where.index] }
 	}
+	v.use.exposed = v.use.exposed || c.inspected != e
 	return func(l *state) value { return *l.upvalueRef(where.index) }
 }
 
@@ -141,6 +143,7 @@ func (f *fieldName) of(l *state, container value) value {
 
 func (c *compiler) index(e *ast.AttrGetExpr) expression {
 	at := c.site(e, e.Object)
+	c.inspected = e.Object
 	if key, ok := e.Key.(*ast.StringExpr); ok {
 		container, name := c.expression(e.Object), c.fieldName(at, key.Value)
 		return func(l *state) value { return name.of(l, container(l)) }

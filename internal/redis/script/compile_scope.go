@@ -20,6 +20,8 @@ type compiler struct {
 	function *functionScope
 	visible  map[string]*local
 	level    int
+	// inspected is the expression that is compiled next, if only its fields or its length are read.
+	inspected ast.Expr
 
 	// Totals so far.
 	functions int
@@ -43,7 +45,7 @@ type local struct {
 	slot     int
 	shadowed *local
 	used     bool
-	captured bool
+	use      *variableUse // nil unless a closure captures the variable
 }
 
 func newCompiler(sum string) *compiler {
@@ -79,7 +81,7 @@ func (c *compiler) endScope(first int, body statement) statement {
 	f, captured := c.function, false
 	for _, v := range slices.Backward(f.locals[first:]) {
 		c.visible[v.name] = v.shadowed
-		captured = captured || v.captured
+		captured = captured || v.use != nil
 	}
 	f.locals = f.locals[:first]
 	if !captured {
@@ -105,9 +107,13 @@ func (c *compiler) locate(line int, f *functionScope, v *local) location {
 		if index == maxUpvalues {
 			failCompile(line, "function has more than %d upvalues", maxUpvalues)
 		}
-		v.captured = true
+		if v.use == nil {
+			v.use = new(variableUse)
+		}
 		f.upvalues[v] = index
-		f.proto.upvalues = append(f.proto.upvalues, c.locate(line, f.outer, v))
+		source := c.locate(line, f.outer, v)
+		source.use = v.use
+		f.proto.upvalues = append(f.proto.upvalues, source)
 		c.bytes += upvalueBytes
 	}
 	return location{index: index}

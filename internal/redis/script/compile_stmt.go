@@ -161,12 +161,13 @@ func (c *compiler) assignment(target ast.Expr, source expression) statement {
 	if where.local {
 		return setLocal(where.index, source)
 	}
+	c.visible[name].use.assigned = true
 	return func(l *state) flow {
 		v := source(l)
-		*l.upvalueRef(where.index) = v
-		if l.closure.upvalues[where.index].ofLibrary {
-			l.instance.assigned = true
+		if u := l.closure.upvalues[where.index]; u.journal != nil {
+			keepFirst(&u.journal.upvalues, u, u.closed)
 		}
+		*l.upvalueRef(where.index) = v
 		return proceeds
 	}
 }
@@ -345,7 +346,21 @@ func (l *state) loopBound(at *site, v value, role string) float64 {
 	return n
 }
 
+// iterated returns t if a loop's header is pairs(t) or ipairs(t), and otherwise nil.
+func (c *compiler) iterated(header []ast.Expr) ast.Expr {
+	call, isCall := header[0].(*ast.FuncCallExpr)
+	if !isCall || len(call.Args) != 1 {
+		return nil
+	}
+	name, isName := call.Func.(*ast.IdentExpr)
+	if isName && c.visible[name.Value] == nil && (name.Value == "pairs" || name.Value == "ipairs") {
+		return call.Args[0]
+	}
+	return nil
+}
+
 func (c *compiler) genericFor(s *ast.GenericForStmt) statement {
+	c.inspected = c.iterated(s.Exprs)
 	at, values, first, count := c.site(s), c.list(s.Exprs), c.nextSlot(), len(s.Names)
 	c.declare(s.Line(), s.Names...)
 	body := c.endScope(first, c.loopBody(s.Stmts))

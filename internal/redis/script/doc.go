@@ -17,6 +17,7 @@
 //   - redis.go: redis.call, and the conversion between replies and Lua values
 //   - meter.go: how a run is stopped when it exceeds a limit
 //   - library.go: the libraries of FUNCTION LOAD, and how their functions are called
+//   - library_variables.go: how a library keeps its variables between calls
 //
 // # The interpreter
 //

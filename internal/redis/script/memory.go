@@ -50,9 +50,7 @@ func softLimit() uint64 {
 // heap to be measured. It stops recycling objects, and sets the heap size up to which the run may
 // continue without further checks.
 func (l *state) becomeHeavy(used, goal uint64) {
-	l.tables.stop()
-	l.functions.stop()
-	l.captured.stop()
+	l.stopRecycling()
 	l.meter.heavy, l.meter.heapLimit = true, max(used, goal)+maxMemory
 	switch limit := softLimit(); {
 	// With a Heap, the run asks the Heap for memory, but only after the process has grown by

@@ -66,6 +66,11 @@ type Host interface {
 	// NoteUndetermined is called before the script gets a value that another run with the same keys
 	// and arguments would not get: a random number, a time or a memory address.
 	NoteUndetermined()
+	// UseVariables is called before a function that can reach changeable variables of its library.
+	// An error aborts the run. Otherwise no other transaction may use the variables until the host
+	// has called atEnd, which undoes the changes unless keep is true. The variables return to their
+	// loaded values whenever epoch changes.
+	UseVariables(atEnd func(keep bool)) (epoch uint64, err error)
 	// Poll is called every few milliseconds once the script has become slow. It returns how many
 	// bytes the host holds for the script; the host limits that memory separately.
 	Poll(took time.Duration) (held int)

@@ -21,6 +21,8 @@ func (host) NoteUndetermined()                     {}
 func (host) Log(int, string)                       {}
 func (host) Allows([][]byte) (allowed, valid bool) { return true, true }
 
+func (host) UseVariables(func(bool)) (uint64, error) { return 0, nil }
+
 func (host) Poll(time.Duration) int { return 0 }
 
 func run(t testing.TB, text string, h host, argv ...string) string {

@@ -17,6 +17,8 @@ type state struct {
 	meter meter
 	// instance is set once the top level of a Library has run in this state.
 	instance *libraryInstance
+	// keepsObjects is true if the run may store its objects in a library's variables.
+	keepsObjects bool
 
 	// The running function's locals start at stack[base]. Intermediate values follow the locals, up
 	// to top.
@@ -60,11 +62,9 @@ func (l *state) release() {
 	if library := l.run.s.library; library != nil {
 		pool = &library.states
 	}
-	if l.instance != nil && l.instance.changed() {
-		l.instance = nil
-	}
-	// After a run that used much time or memory, keep only what would be expensive to build again.
-	if l.meter.heavy || len(l.stack) > keptStack || cap(l.frames) > keptStack {
+	// After a run that used much time or memory, or whose objects live on, keep only what would be
+	// expensive to build again.
+	if l.meter.heavy || l.keepsObjects || len(l.stack) > keptStack || cap(l.frames) > keptStack {
 		if l.instance != nil {
 			pool.Put(&state{environment: l.environment, instance: l.instance})
 		}
@@ -125,6 +125,12 @@ func (r *recycler[T]) reclaim() []*T {
 // would keep alive a table that the script has dropped, and everything that the table refers to.
 func (r *recycler[T]) stop() { *r = recycler[T]{stopped: true} }
 
+func (l *state) stopRecycling() {
+	l.tables.stop()
+	l.functions.stop()
+	l.captured.stop()
+}
+
 func (l *state) newTable(items, entries int) *table { return l.tables.get().init(items, entries) }
 
 // Strings of up to shortText bytes are allocated from shared blocks of textBlock bytes, which are
@@ -135,10 +141,11 @@ const (
 )
 
 // newString returns a Lua string with a copy of b. Short strings are packed into shared blocks to
-// save allocations. A run whose memory is being measured (meter.heavy) does not use the blocks,
-// because each string that it keeps could keep a whole block alive.
+// save allocations. A run whose memory is being measured (meter.heavy), or whose strings may
+// outlive it, does not use the blocks, because each string that it keeps could keep a whole block
+// alive.
 func (l *state) newString(b []byte) value {
-	if len(b) > shortText || l.meter.heavy {
+	if len(b) > shortText || l.meter.heavy || l.keepsObjects {
 		return str(string(b))
 	}
 	if l.texts.Cap()-l.texts.Len() < len(b) {

@@ -17,6 +17,8 @@ import (
 type table struct {
 	object
 	meta *table
+	// journal is nil unless the table is part of a library's variables.
+	journal *journal
 
 	// array is the array part. It may be shorter than arraySize, and the missing slots are nil.
 	array paged[value]
@@ -129,19 +131,24 @@ func (t *table) hashedField(name string, hash uint64) value {
 func (t *table) setField(name string, v value) { t.set(str(name), v) }
 
 func (t *table) setItem(i int, v value) {
-	switch {
-	case i < 1 || i > int(t.arraySize):
+	if i < 1 || i > int(t.arraySize) {
 		t.setEntry(number(i), v)
-	case i <= t.array.len():
-		*t.array.at(i - 1) = v
-		t.changed = true
-	default:
-		for t.array.len() < i-1 {
-			t.array.add(value{})
-		}
-		t.array.add(v)
-		t.changed = true
+		return
 	}
+	t.beforeWrite(number(i))
+	t.putInArray(i, v)
+}
+
+// putInArray stores item i, which must belong to the array part.
+func (t *table) putInArray(i int, v value) {
+	if i <= t.array.len() {
+		*t.array.at(i - 1) = v
+		return
+	}
+	for t.array.len() < i-1 {
+		t.array.add(value{})
+	}
+	t.array.add(v)
 }
 
 // set performs t[key] = v, ignoring metamethods. The key must not be nil or NaN.
@@ -154,7 +161,7 @@ func (t *table) set(key, v value) {
 }
 
 func (t *table) setEntry(key, v value) {
-	t.changed = true
+	t.beforeWrite(key)
 	switch i := t.find(key); {
 	case i >= 0:
 		t.entries.at(i).value = v
@@ -281,7 +288,7 @@ func (t *table) sizeArray(size int) {
 	for i := range t.entries.len() {
 		e := t.entries.at(i)
 		if key := arrayKey(e.key); key > 0 && key <= size {
-			t.setItem(key, e.value)
+			t.putInArray(key, e.value)
 			e.value = value{}
 		}
 	}

@@ -46,6 +46,7 @@ func tableInsert(l *state) int {
 	for i := n; i >= position; i-- {
 		// Once the remaining items are all in the array part, shift them in one step.
 		if position >= 1 && i < t.array.len() {
+			t.beforeShift(position, i+1)
 			t.array.shiftUp(position-1, i)
 			break
 		}
@@ -65,6 +66,7 @@ func tableRemove(l *state) int {
 	}
 	removed := t.item(position)
 	if last := min(n, t.array.len()); position < last {
+		t.beforeShift(position, last)
 		t.array.shiftDown(position, last)
 		position = last
 	}

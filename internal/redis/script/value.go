@@ -16,8 +16,8 @@ type value struct {
 // they fit in the padding.
 type object struct {
 	kind kind
-	// changed is set by every write to a table. It reveals whether a run has modified a table that
-	// outlives it; see environment and libraryInstance.
+	// changed is set by every write to a table. It reveals whether a run has modified its
+	// environment.
 	changed bool
 	// cursor is the position that table.next last returned: the negated key for the array part, or
 	// the position in entries plus 1 for the hash part.
