@@ -454,14 +454,6 @@ groups:
           summary: "{{ $labels.instance }}: Peers need no secret"
           description: "lateral status has the details. Why it matters: whoever reaches its port for peers can read and change all keys. What to do: follow \"Adding a secret to a running cluster\" in docs/jcs/security.md."
 
-      - alert: LateralOpenHttp
-        expr: lateral_health_problems{code="open-http"} > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: Password bypassed"
-          description: "lateral status has the details. Why it matters: every user of that host can read and change all keys there. What to do: on that host, replace --http with --metrics if it is for metrics and probes, or else add --http-token-file; then restart it."
-
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10
         for: 1m

@@ -168,7 +168,7 @@ func (s *soak) restoreLastFlush(h *host) {
 	if len(flushes) == 0 {
 		s.T.Fatalf("%s lists no flush", h.Name)
 	}
-	h.Lateral("restore", slices.MaxFunc(flushes, func(a, b restorePoint) int { return a.Time.Compare(b.Time) }).Name)
+	h.Lateral("restore", slices.MaxFunc(flushes, func(a, b restorePoint) int { return a.Time.Compare(b.Time) }).Name, "--replace")
 }
 
 // deleteSetAside deletes the backup directories that hosts keep until an operator removes them.

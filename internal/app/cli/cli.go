@@ -137,6 +137,7 @@ func printShortHelp(s *console.Screen, parser *kong.Kong) {
 // Main runs the command in os.Args and returns the exit status. now is the clock for lateral run;
 // nil means the system clock.
 func Main(now func() time.Time) int {
+	hideSecrets()
 	service.CoarsenHeapProfile()
 	var cli commands
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions

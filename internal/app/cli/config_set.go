@@ -160,11 +160,7 @@ func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	err = c.change(ctx, s, "set", c.Name, value)
-	if err == nil && strings.EqualFold(c.Name, "requirepass") {
-		c.warnOpenHTTP(ctx, s)
-	}
-	return err
+	return c.change(ctx, s, "set", c.Name, value)
 }
 
 // value returns the new value, reading it from standard input if the argument is "-". On a terminal

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -111,7 +112,7 @@ func warnAboutPooler(out *console.Screen, found witnessadmin.Findings) {
 // readWitnessURL reads the URL from standard input. A terminal does not show it, because it contains a password.
 func readWitnessURL(ctx context.Context, s *console.Streams) (string, error) {
 	if s.Interactive() {
-		s.Err.Printf("Give the witness a SQL user of its own. In MySQL or MariaDB:\n%sIn PostgreSQL:\n%s"+
+		s.Err.Printf("Give the witness a SQL user of its own, with a random PASSWORD. In MySQL or MariaDB:\n%sIn PostgreSQL:\n%s"+
 			"The URL is then mysql://lateral_witness:PASSWORD@HOST/lateral_witness, or the same with postgres://.\n", ownMySQLUser, ownPostgresUser)
 	}
 	url, err := s.ReadSecret(ctx, "URL of the SQL server (not shown)")
@@ -134,4 +135,15 @@ func (r *runningService) printSurvival(ctx context.Context, s *console.Streams) 
 	for _, text := range st.Survives.Text {
 		s.Err.Printf("%s\n", console.Escape(text))
 	}
+}
+
+func (r *runningService) clusterStatus(ctx context.Context) (health.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	running, err := r.Services(r.Service)
+	if err != nil {
+		return health.Status{}, err
+	}
+	defer running[0].Close()
+	return running[0].Cluster(ctx)
 }

@@ -60,8 +60,8 @@ The exit status is 1 if you decline, or if the running server reaches no peer.
 It is 0 on a host that is listed in the invitation and waits for the other listed
 hosts: a new cluster starts when all of them, and at least two, have joined.
 
-Other users of this host can see command-line arguments, so pass the invitation in a
-file or on standard input.
+Pass the invitation in a file or on standard input, because sudo and the shell's
+history would show it.
 
 Examples:
 

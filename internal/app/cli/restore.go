@@ -30,17 +30,19 @@ import (
 )
 
 type restoreCmd struct {
-	Name     string `arg:"" optional:"" help:"A name from the list or a prefix of it, an RDB file, or - for standard input."`
-	DB       []int  `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
-	Merge    bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
-	Replace  bool   `xor:"action" help:"Remove the present keys. This is the default for backups and flushes."`
-	Evict    bool   `help:"Evict keys if the data does not fit into memory."`
-	Settings bool   `xor:"extent" help:"Also restore the backup's settings and users."`
-	KeysOnly bool   `xor:"extent" help:"Restore only the keys, and leave the function libraries as they are."`
-	Force    bool   `help:"Restore even if there is too little disk space to save the present keys."`
-	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and leave the cluster unchanged."`
-	Delete   bool   `xor:"action" help:"Delete the named data on all hosts."`
-	TempDir  string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
+	Name     string  `arg:"" optional:"" help:"A name from the list or a prefix of it, an RDB file, or - for standard input."`
+	DB       []int   `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
+	Prefix   *string `placeholder:"PREFIX" help:"Restore only the keys that begin with this, and keep all other keys."`
+	Missing  bool    `xor:"action" help:"Restore only the keys that do not exist now. This is the default for flushes."`
+	Merge    bool    `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
+	Replace  bool    `xor:"action" help:"Remove the present keys, even from the databases that a backup lacks."`
+	Evict    bool    `help:"Evict keys if the data does not fit into memory."`
+	Settings bool    `xor:"extent" help:"Also restore the backup's settings and users."`
+	KeysOnly bool    `xor:"extent" help:"Restore only the keys, and leave the function libraries as they are."`
+	Force    bool    `help:"Restore even if there is too little disk space to save the present keys."`
+	To       string  `xor:"action" placeholder:"FILE" help:"Write an RDB file, and leave the cluster unchanged."`
+	Delete   bool    `xor:"action" help:"Delete the named data on all hosts."`
+	TempDir  string  `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
 	confirmation
 	inspect.Selector
 }
@@ -52,17 +54,18 @@ func (*restoreCmd) Help() string {
   backup           a regular backup
   manual, save     the result of lateral backup without a file, or of SAVE
   before-restore   the keys that a restore has replaced; before-import is similar
-  before-limit     the databases before a lower limit evicted keys; it is merged
-  before-rm        the keys with a prefix that lateral rm removed; it is merged
+  before-limit     the databases before a lower limit evicted keys
+  before-rm        the keys with a prefix that lateral rm removed
   partition        writes that the cluster continued without; it is merged
   before-join      data that a host moved to a backup directory, as are outdated,
                    damaged and unused
 
-With a name, the command replaces the listed databases with that data, on all hosts.
+A backup replaces the databases for which it has keys, on all hosts. From flush,
+before-limit and before-rm, only the missing keys come back, so newer writes stay.
 Clients wait meanwhile, so they see either the old or the new data. Keys that have
-expired are not restored. The saved function libraries are restored too, unless you
-give --keys-only or --db. At a prompt, the command lists the keys and libraries that
-it would change, and asks. It then prints how to undo the restore.
+expired are not restored. The saved function libraries are restored too, unless the
+restore is limited to some keys. At a prompt, the command lists the keys and libraries
+that it would change, and asks. It then prints how to undo the restore.
 
 A backup also has the cluster's settings and users. The command shows how they
 differ, and restores them with --settings.
@@ -79,6 +82,7 @@ Examples:
   lateral restore backup-20270104-000000-5c1e --db 2
   lateral restore dump.rdb
   lateral restore dump.rdb --keys-only
+  lateral restore dump.rdb --prefix /photos/ --missing
   lateral restore - --settings --yes < dump.rdb
   lateral config set backup-every 1d,keep=30
   lateral config set keep-flushed 24h,max=2gb`
@@ -161,12 +165,16 @@ func fileProblem(path string, err error) error {
 func (c *restoreCmd) changesData() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
-	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force || c.Settings || c.KeysOnly
+	ofLoad := len(c.DB) > 0 || c.Prefix != nil || c.Missing || c.Merge || c.Replace || c.Evict || c.Force || c.Settings || c.KeysOnly
 	switch {
 	case c.Name == "" && (ofLoad || !c.changesData()):
 		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
 	case ofLoad && !c.changesData():
-		return &console.Problem{Saw: "--db, --evict, --force, --keys-only and --settings do not apply to --to or --delete", Do: "leave them out"}
+		return &console.Problem{Saw: "--db, --evict, --force, --keys-only, --prefix and --settings do not apply to --to or --delete", Do: "leave them out"}
+	case c.Prefix != nil && *c.Prefix == "":
+		return &console.Problem{Saw: "--prefix is empty", Do: "give a prefix, or leave out the flag to restore all keys"}
+	case c.Prefix != nil && c.Replace:
+		return &console.Problem{Saw: "--prefix removes no keys, and --replace does", Do: "give one of them"}
 	case c.Name == "-" && !c.changesData():
 		return &console.Problem{Saw: "--to and --delete do not apply to standard input", Do: "give a name that lateral restore lists"}
 	}
@@ -236,7 +244,7 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 		// container's memory limit with this command.
 		debug.FreeOSMemory()
 		c.Name = e.Name
-		return c.load(ctx, s, view, e.Name, file, e.Policy(), e.Regions())
+		return c.load(ctx, s, view, e.Name, file, e.Kind, e.Regions())
 	}
 	view.End()
 	err = outputFile{path: c.To, confirmation: c.confirmation}.write(ctx, s, func(to io.Writer) (counts backupCounts, err error) {
@@ -251,21 +259,16 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	return c.report(s, e, "wrote "+e.Name+" to "+c.To+loadAdvice(e))
 }
 
-// loadAdvice returns a hint with the flags needed to restore the file that --to has written for a
-// restore point. It returns "" if the restore point covers all data. Without those flags, restoring
-// a partial file would remove all other keys.
+// loadAdvice returns a hint with the flag that makes the file of --to restore as its restore point does.
+// The file itself would replace its databases.
 func loadAdvice(e *archiveclient.Entry) string {
-	var flags string
-	for _, index := range e.Databases {
-		flags += fmt.Sprint(" --db ", index)
+	switch {
+	case e.Kind.HoldsDroppedKeys():
+		return "; restore it with --missing, or newer keys are removed"
+	case e.Kind.IsPartial():
+		return "; restore it with --merge, or all other keys are removed"
 	}
-	if e.Kind.IsPartial() {
-		flags = " --merge"
-	}
-	if flags == "" {
-		return ""
-	}
-	return "; restore it with" + flags + ", or all other keys are removed"
+	return ""
 }
 
 // openProblem adds a remedy to an error from fetching a restore point.
@@ -296,30 +299,46 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 	if err := checkIsRDB(file, c.Name); err != nil {
 		return err
 	}
-	policy := importer.Flush
-	// The file may be a restore point that has only some keys, and must be merged.
-	for _, kind := range []archive.Kind{archive.Partition, archive.BeforeRemoval} {
-		if strings.HasPrefix(filepath.Base(c.Name), string(kind)+"-") {
-			policy = importer.Merge
+	// The file may be a restore point that must not replace its databases.
+	name, kind := filepath.Base(c.Name), archive.Manual
+	for _, other := range []archive.Kind{archive.Partition, archive.BeforeRemoval, archive.BeforeLimit} {
+		if strings.HasPrefix(name, string(other)+"-") {
+			kind = other
 		}
 	}
-	return c.load(ctx, s, view, filepath.Base(c.Name), file, policy, nil)
+	return c.load(ctx, s, view, name, file, kind, nil)
 }
 
-// load imports an RDB file into the cluster and prints the result. The given policy decides what
-// happens to the existing keys, unless --merge or --replace overrides it.
-func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importView, name string, file *os.File, policy importer.Policy, regions []string) error {
-	if c.Merge {
-		policy = importer.Merge
-	} else if c.Replace {
-		policy = importer.Flush
+// extent returns what a restore does to the present keys. The kind of the restored data decides that,
+// unless a flag does. regions lists the regions that the data stands for, and is nil for a backup.
+func (c *restoreCmd) extent(kind archive.Kind, regions []string) (importer.Policy, *restore.Scope) {
+	scope := &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}
+	scope.Missing = c.Missing || (kind.HoldsDroppedKeys() && !c.Merge && !c.Replace)
+	if c.Prefix != nil {
+		scope.Prefix = []byte(*c.Prefix)
 	}
+	scope.KeysOnly = c.KeysOnly || scope.IsPartial()
+	switch {
+	case c.Replace:
+		return importer.Flush, scope
+	case c.Merge, scope.IsPartial(), kind.IsPartial():
+		return importer.Merge, scope
+	case kind.IsDataDirectory(): // the data may never have belonged to this cluster
+		return importer.Refuse, scope
+	}
+	scope.SparesOthers = len(regions)+len(c.DB) == 0
+	return importer.Flush, scope
+}
+
+// load imports an RDB file into the cluster and prints the result.
+func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importView, name string, file *os.File, kind archive.Kind, regions []string) error {
+	policy, scope := c.extent(kind, regions)
 	target, err := c.DialRESP(ctx)
 	if err != nil {
 		return err
 	}
 	result, err := importer.File(ctx, importer.Config{Target: target, Restores: name, Existing: policy, Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir,
-		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force, KeysOnly: c.KeysOnly}, Progress: view.show, Note: view.note, Confirm: view.confirmer(ctx, s, &c.confirmation)}, file)
+		Scope: scope, Progress: view.show, Note: view.note, Confirm: view.confirmer(ctx, s, &c.confirmation)}, file)
 	view.End()
 	switch {
 	case errors.Is(err, importer.ErrSettings):
@@ -337,9 +356,12 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		s.Out.Printf(" (%d more had expired)", result.Expired)
 	}
 	s.Out.Printf("\n")
-	if result.Undo != "" {
+	// A restore of missing keys has overwritten nothing, whereas its undo would discard newer writes.
+	if result.Undo != "" && !scope.Missing {
 		undo := []string{"restore", result.Undo}
-		if c.KeysOnly {
+		if c.Prefix != nil {
+			undo = append(undo, "--prefix="+*c.Prefix)
+		} else if c.KeysOnly {
 			undo = append(undo, "--keys-only")
 		}
 		printUndo(s.Out, commandLine(&c.Selector, undo...))

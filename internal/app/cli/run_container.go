@@ -12,7 +12,8 @@ import (
 const imageService = "web"
 
 const unreachableNote = `Only this container or pod can reach the Redis port. For other clients, start it with
-  -e LATERAL_BIND=0.0.0.0 -e LATERAL_REQUIREPASS=PASSWORD -p 6379:6379
+  -e LATERAL_BIND=0.0.0.0 -e LATERAL_REQUIREPASS -p 6379:6379
+after you have made a password: export LATERAL_REQUIREPASS=$(openssl rand -hex 16)
 `
 
 // useMountedFiles configures the service from the files mounted in the container, as if --service

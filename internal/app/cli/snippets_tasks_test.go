@@ -54,7 +54,8 @@ var guideTasks = []guideTask{
 		after:  `web2> GET first  "1"`,
 	},
 	{
-		name: "set a password",
+		name:   "set a password",
+		before: `ssh web1 "echo PASSWORD > redis.password"`,
 		after: `web2> GET first  (error) NOAUTH…
 			web2> AUTH PASSWORD  OK`,
 	},

@@ -15,7 +15,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/netconn"
-	"lateral/internal/ops/health"
 )
 
 // readJava describes a value that Java has serialized.
@@ -55,20 +54,7 @@ func (v *service) access() (a cache.ClientAccess) {
 		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
 		a.PathFailures = v.paths.Failures()
 	}
-	if v.http.auth == nil {
-		for _, ln := range v.http.lns {
-			a.OpenHTTP = append(a.OpenHTTP, ln.Addr().String())
-		}
-	}
 	return a
-}
-
-// warnOpenHTTP logs a warning about HTTP ports that allow clients to bypass the Redis password.
-func (v *service) warnOpenHTTP() {
-	st := cache.Status{Host: v.node.Status().Host, Service: v.options.Service, Access: v.access()}
-	for _, p := range health.Of(st).Select(func(c *health.Condition) bool { return c.Code == health.OpenHTTP }) {
-		v.log.Warn(p.Text + "; " + p.RemedyLine())
-	}
 }
 
 // activatedHTTP controls the HTTP listeners that systemd has passed. They are stopped before the
@@ -107,8 +93,9 @@ func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *act
 	}
 	e := v.http
 	e.watchFiles(ctx, g, v.log)
+	password := &redisPassword{service: v}
 	for i, ln := range e.lns {
-		in := web.Entrance{Door: e.auth}
+		in := web.Entrance{Door: e.auth, Password: password}
 		if e.encrypts(e.addresses[i]) {
 			in.TLS, in.Handshakes = e.tls.FollowingConfig(), e.tls
 		}

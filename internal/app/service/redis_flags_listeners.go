@@ -6,7 +6,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
@@ -78,9 +77,6 @@ func (o *Options) choosePassword(named []address) error {
 		o.password = nil
 		o.findings = append(o.findings, ccf.Finding{File: o.origin("resp-password-file"), Severity: ccf.Note,
 			Saw: "it overrides the password in Redis's files"})
-	case strings.HasPrefix(origin, "--"):
-		o.findings = append(o.findings, ccf.Finding{File: origin, Severity: ccf.Warning,
-			Saw: "other users of this host can see the password among the arguments", Do: "use lateral config set requirepass -, or in a container LATERAL_REQUIREPASS"})
 	case origin == "" && s.Has("requirepass") && readableByAll(s.Where("requirepass").File):
 		o.addFinding(ccf.Warning, "requirepass", "every user of this host can read this file", "chmod o-r "+s.Where("requirepass").File)
 	}

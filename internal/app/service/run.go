@@ -94,7 +94,6 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		return errors.Join(err, <-http)
 	}
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
-	v.warnOpenHTTP()
 	v.welcome(stderr)
 	// Report the service's state to systemd and to the log until it is time to stop.
 	notify, endNotifying := v.notifySystemd(v.condition)
@@ -238,6 +237,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	}
 	if local.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
+		v.warnCopiedDump(dir)
 		// Ask systemd to keep waiting. The node cannot report progress yet, and a restart would
 		// only begin reading the files again.
 		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "loading the data in " + dir} })

@@ -49,6 +49,17 @@ func (c *Client) Alive(ctx context.Context) error {
 	return c.requestJSON(ctx, http.MethodGet, "/healthz", nil, &Alive{})
 }
 
+// CommandLine returns the arguments with which a service was started, including their secrets.
+func CommandLine(ctx context.Context, c *Client) ([]string, error) {
+	res, err := c.send(ctx, http.MethodGet, "/debug/pprof/cmdline", nil, cache.Token{})
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	return strings.Split(string(text), "\x00"), err
+}
+
 // Ready reports whether the service is ready for work, and if not why.
 func (c *Client) Ready(ctx context.Context) (r Ready, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://lateral/readyz", nil)

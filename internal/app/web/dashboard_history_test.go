@@ -37,7 +37,7 @@ func TestHistoryRequests(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"health", "timeline", "usage", "activity", "clients"} {
-		if w := ask(f.routes().tcpHandler(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
+		if w := ask(f.routes().tcpHandler(Entrance{Door: new(secret.Door)}), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
 			t.Errorf("%s without a token = %d, want 401", path, w.Code)
 		}
 	}

@@ -37,7 +37,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 	for i, row := range routes {
 		routes[i].handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { reached = row.pattern })
 	}
-	withDoor := routes.tcpHandler(doorOf(t, "all", "reads"))
+	withDoor := routes.tcpHandler(Entrance{Door: doorOf(t, "all", "reads")})
 	for _, row := range routes {
 		method, path, _ := strings.Cut(row.pattern, " ")
 		path = strings.NewReplacer("{$}", "", "{", "", "...}", "", "}", "").Replace(path)
@@ -58,7 +58,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 			{"a wrong token", "guess", withDoor, isPage || path == "/healthz"},
 			{"the token for reading", "reads", withDoor, byTCP && method == http.MethodGet},
 			{"the token", "all", withDoor, byTCP},
-			{"a port without a token", "", routes.tcpHandler(nil), byTCP},
+			{"a port without a token", "", routes.tcpHandler(Entrance{}), byTCP},
 			{"the socket", "", routes.grant(accessAdmin, notFound), true},
 		} {
 			r := httptest.NewRequest(method, "http://localhost"+path, nil)

@@ -16,12 +16,25 @@ import (
 
 // An Entrance configures authentication and TLS for a Front's TCP listener.
 type Entrance struct {
-	// Door checks bearer tokens. If it is nil, every client has full access, which is suitable only
-	// for loopback listeners.
+	// Door checks bearer tokens. If it is nil, every client has full access unless Password is
+	// required, which is suitable only for loopback listeners.
 	Door *secret.Door
-	TLS  *tls.Config // nil disables TLS
+	// Password takes the place of a missing Door. It may be nil.
+	Password Password
+	TLS      *tls.Config // nil disables TLS
 	// Handshakes is told of failed TLS handshakes. It may be nil.
 	Handshakes HandshakeObserver
+}
+
+// A Password is a bearer token that may be set or removed while a listener runs.
+type Password interface {
+	tokenChecker
+	IsRequired() bool
+}
+
+// A tokenChecker has the method of secret.Door that checks a token.
+type tokenChecker interface {
+	Enter(addr, token string) (secret.Rights, error)
 }
 
 // A HandshakeObserver records failed TLS handshakes.
@@ -39,7 +52,7 @@ func (f *Front) ServeTCP(ctx context.Context, ln net.Listener, e Entrance, log *
 	if e.TLS != nil {
 		ln = tls.NewListener(ln, e.TLS)
 	}
-	return f.serve(ctx, ln, f.routes().tcpHandler(e.Door), log, e.noteFailedHandshake)
+	return f.serve(ctx, ln, f.routes().tcpHandler(e), log, e.noteFailedHandshake)
 }
 
 func (e Entrance) noteFailedHandshake(conn net.Conn, state http.ConnState) {
@@ -49,22 +62,48 @@ func (e Entrance) noteFailedHandshake(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// tcpHandler returns the handler for a TCP listener. If d is nil, it requires a local Host header
-// instead of a token.
-func (t routeTable) tcpHandler(d *secret.Door) http.Handler {
-	h := t.grant(accessWrite, notFound)
-	if d == nil {
-		return browserGuard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			markAuthenticated(r)
-			h.ServeHTTP(w, r)
-		}), func(*http.Request) bool { return true })
+// tcpHandler returns the handler for a TCP listener. Without a Door, it requires a local Host header.
+func (t routeTable) tcpHandler(e Entrance) http.Handler {
+	forReader, forWriter := t.grant(accessRead, refuseReader), t.grant(accessWrite, notFound)
+	if e.Door != nil {
+		return browserGuard(requireToken(e.Door, forReader, forWriter), func(*http.Request) bool { return false })
 	}
-	return browserGuard(requireToken(d, t.grant(accessRead, refuseReader), h), func(*http.Request) bool { return false })
+	// Metrics and probes reveal no keys, and must keep working when a password is set.
+	withPassword := t.grant(accessMonitor, requireToken(e.Password, forReader, forWriter).ServeHTTP)
+	return browserGuard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if e.Password != nil && e.Password.IsRequired() {
+			withPassword.ServeHTTP(w, r)
+			return
+		}
+		if e.Password != nil {
+			w = openResponse{w, e.Password}
+		}
+		markAuthenticated(r)
+		forWriter.ServeHTTP(w, r)
+	}), func(*http.Request) bool { return true })
 }
+
+// An openResponse answers a request that needed no password when it arrived, and is aborted if one is
+// required by now. A new host learns the password while the request waits for the keys, and the
+// dashboard's events can run for days.
+type openResponse struct {
+	http.ResponseWriter
+	password Password
+}
+
+func (w openResponse) Write(b []byte) (int, error) {
+	if w.password.IsRequired() {
+		panic(http.ErrAbortHandler)
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// Unwrap is for http.ResponseController.
+func (w openResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // requireToken returns a handler that checks the bearer token, and passes the request to forReader
 // or forWriter according to the token's rights. Public requests need no token.
-func requireToken(d *secret.Door, forReader, forWriter http.Handler) http.Handler {
+func requireToken(d tokenChecker, forReader, forWriter http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isPublicRequest(r) {
 			forReader.ServeHTTP(w, r)
@@ -121,5 +160,6 @@ func rejectUnauthenticated(w http.ResponseWriter, status int, saw, more string) 
 	w.Header().Set("WWW-Authenticate", "Bearer")
 	w.Header().Set("Connection", "close")
 	writeFailure(w, &Failure{Status: status, Code: "no_entry", Saw: saw + more, Why: "this listener requires a token",
-		Do: "send it as Authorization: Bearer TOKEN; it is in the file of --http-token-file or --http-read-token-file"})
+		Do: "send it as Authorization: Bearer TOKEN; it is in the file of --http-token-file or --http-read-token-file. " +
+			"Without those flags, it is the Redis password, unless ACL rules restrict the user default"})
 }

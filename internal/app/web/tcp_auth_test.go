@@ -46,7 +46,7 @@ func TestTokenAuthentication(t *testing.T) {
 	n := newNode()
 	f := n.front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}
-	h := f.routes().tcpHandler(doorOf(t, "all", "reads"))
+	h := f.routes().tcpHandler(Entrance{Door: doorOf(t, "all", "reads")})
 	for _, x := range []struct {
 		method, path, token string
 		want                int
@@ -141,7 +141,7 @@ func TestReadOnlyTokenDisablesActions(t *testing.T) {
 
 // A listener without a token accepts only local Host headers, to prevent DNS rebinding.
 func TestTokenlessListenerNeedsLocalHost(t *testing.T) {
-	h := newNode().front().routes().tcpHandler(nil)
+	h := newNode().front().routes().tcpHandler(Entrance{})
 	for host, want := range map[string]int{"127.0.0.1:8080": 200, "localhost:8080": 200, "[::1]:8080": 200, "evil.example.com": 421, "10.0.0.7": 421} {
 		r := httptest.NewRequest("GET", "/v1/status", nil)
 		r.Host = host
@@ -280,4 +280,27 @@ func selfSigned(t *testing.T) (cert, key string, pool *x509.CertPool) {
 	pool = x509.NewCertPool()
 	pool.AppendCertsFromPEM(text)
 	return cert, key, pool
+}
+
+// A latePassword is required from its second check on.
+type latePassword struct {
+	tokenChecker
+	checks int
+}
+
+func (p *latePassword) IsRequired() bool {
+	p.checks++
+	return p.checks > 1
+}
+
+// A host that learns the cluster's password while a request waits for the keys must not answer it.
+func TestPasswordAbortsAnOpenResponse(t *testing.T) {
+	w := httptest.NewRecorder()
+	defer func() {
+		if got := recover(); got != http.ErrAbortHandler || w.Body.Len() > 0 {
+			t.Errorf("the handler ended with %v after sending %q, want an abort and no body", got, w.Body)
+		}
+	}()
+	h := newNode().front().routes().tcpHandler(Entrance{Password: new(latePassword)})
+	h.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/v1/status", nil))
 }

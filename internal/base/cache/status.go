@@ -45,8 +45,7 @@ type Status struct {
 
 // ClientAccess says which credentials a service asks of its clients.
 type ClientAccess struct {
-	Password bool     `json:"password,omitempty"`  // Redis clients must log in
-	OpenHTTP []string `json:"open_http,omitempty"` // the addresses of --http, if the HTTP API requires no token
+	Password bool `json:"password,omitempty"` // Redis clients must log in
 	// FailoverObstacle says why Sentinel or Cluster clients on other hosts cannot use this host. It is
 	// "" if they can, or if the service offers neither protocol.
 	FailoverObstacle string `json:"failover_obstacle,omitempty"`

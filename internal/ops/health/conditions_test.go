@@ -130,7 +130,6 @@ var examples = map[string]struct {
 	"no-other-host":       {ofEndpoint(cache.EndpointStatus{Members: []cache.Member{{Host: "a"}}}), "a/s has heard no other host"},
 	"region-split":        {splitRegion(), "a/s and b/s exchange no changes of region R: UdpDiscoveryPort is 1 on a/s, but 2 on b/s"},
 	"same-identity":       {clonedHost(), "host is a on both 10.0.0.1 and 10.0.0.2"},
-	"open-http":           {cache.Status{Access: cache.ClientAccess{Password: true, OpenHTTP: []string{"127.0.0.1:80"}}}, "a/s serves keys without the password at --http 127.0.0.1:80"},
 	"open-beside-password": {cache.Status{Access: cache.ClientAccess{Password: true}, Endpoints: []cache.EndpointStatus{{Security: cache.Security{Open: "x"}}}},
 		"a/s has a password for clients, but admits peers without a secret"},
 	"rotation-waits": {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Rotation: &cache.Rotation{Pending: true, Awaited: []cache.AwaitedHost{{Name: "b/s", Why: "x"}}}}}),

@@ -13,11 +13,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Codes that other packages look for.
-const (
-	Strangers = "strangers" // peers were refused
-	OpenHTTP  = "open-http" // an HTTP port serves keys without the Redis password
-)
+// Strangers is the code for peers that were refused.
+const Strangers = "strangers"
 
 var securityConditions = []*Condition{
 	{
@@ -29,17 +26,6 @@ var securityConditions = []*Condition{
 		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
 			"There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."},
-	},
-	{
-		Code: OpenHTTP, Level: Warning, Topic: TopicMesh, Headline: "Password bypassed", Delay: 15 * time.Minute,
-		Sentence: "{node} serves keys without the password at --http {value}",
-		Why:      "every user of that host can read and change all keys there",
-		Remedy:   "on that host, replace --http with --metrics if it is for metrics and probes, or else add --http-token-file; then restart it",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
-			if n.Access.Password && len(n.Access.OpenHTTP) > 0 {
-				report(Problem{Value: strings.Join(n.Access.OpenHTTP, ", ")})
-			}
-		}),
 	},
 	{
 		Code: "open-beside-password", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers need no secret", Delay: time.Hour,

@@ -227,13 +227,16 @@ func TestRepeatedCallChangesVariablesOnce(t *testing.T) {
 func TestLibraryVariablesFollowThePrimary(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Expect("counter", "FUNCTION", "LOAD", countingLibrary)
-		dialogue(c.Client(3), "FCALL count 0 -> #1", "FCALL_RO count_ro 0 -> #2", "FCALL_RO peek 0 -> #2")
+		light := c.Client(3)
+		light.Expect("#1", "FCALL", "count", "0")
+		light.Expect("#2", "FCALL_RO", "count_ro", "0")
+		light.Expect("#2", "FCALL_RO", "peek", "0")
 		// The first primary must not bring its old values back when it regains the role.
 		for range 2 {
 			if _, err := c.Nodes[c.AwaitPrimary()].Failover(c.T.Context(), ""); err != nil {
 				c.T.Fatal(err)
 			}
-			dialogue(c.Client(3), "FCALL count 0 -> #1")
+			light.Expect("#1", "FCALL", "count", "0")
 		}
 	})
 }

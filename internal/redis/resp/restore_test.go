@@ -16,9 +16,11 @@ import (
 
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/restore"
 )
@@ -52,7 +54,7 @@ func (r *importRun) restore(c *cluster.Cluster, name string, databases ...int) (
 		return importer.Result{}, err
 	}
 	defer f.Close()
-	r.existing, r.scope = e.Policy(), &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
+	r.existing, r.scope = importer.Flush, &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
 	return r.loadFile(c, f)
 }
 
@@ -331,5 +333,53 @@ func TestFlushesOfOtherDatabasesLeaveAPlace(t *testing.T) {
 		if latest := pointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
 			t.Errorf("latest restore point = %+v, want database 0", latest.Summary)
 		}
+	})
+}
+
+// A partial restore must leave all other keys as they are.
+func TestPartialRestoreKeepsTheOtherKeys(t *testing.T) {
+	large := strings.Repeat("x", 3*rdb.PartSize) // is loaded in several parts
+	var file []rdb.Entry
+	for key, text := range map[string]string{"a:gone": large, "a:new": large, "a:hash": "old", "b:gone": "old"} {
+		file = append(file, rdb.Entry{Key: key, Value: rdb.Value{Text: text}})
+	}
+	lengths := func(conn *respconn.Conn) (got string) {
+		for _, request := range []string{"STRLEN a:gone", "STRLEN a:new", "TYPE a:hash", "STRLEN b:gone", "STRLEN a:added"} {
+			got += conn.Words(request) + " "
+		}
+		return strings.ReplaceAll(got, fmt.Sprint("#", len(large)), "large")
+	}
+	for want, scope := range map[string]restore.Scope{
+		"large #1 hash #3 #1 ":      {Missing: true},
+		"large #1 hash #0 #1 ":      {Missing: true, Prefix: []byte("a:")},
+		"large large string #0 #1 ": {Prefix: []byte("a:")},
+	} {
+		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+			c.Client(1).Run("SET a:new 1", "HSET a:hash f v", "SET a:added 1")
+			if _, err := (&importRun{existing: importer.Merge, scope: &scope}).load(c, file); err != nil {
+				c.T.Fatal(err)
+			}
+			for host := range c.Nodes {
+				if got := lengths(c.Client(host)); got != want {
+					t.Errorf("keys on h%d after a restore with %+v = %s, want %s", host, scope, got, want)
+				}
+			}
+		})
+	}
+}
+
+// The rollback of a partial restore clears the databases, and must bring back the keys outside that part.
+func TestPartialRestoreThatFailsMidwayIsUndone(t *testing.T) {
+	withOldData(t, "", func(c *cluster.Cluster) {
+		file := generation(strings.Repeat("v", 1000))
+		for i := range file {
+			file[i].Key = "new:" + file[i].Key
+		}
+		r := &importRun{existing: importer.Merge, scope: &restore.Scope{Prefix: []byte("new:"), Missing: true}}
+		r.midway = func() { c.Nodes[2].SetMaxMemory(8 << 20) }
+		if result, err := r.load(c, file); !strings.Contains(fmt.Sprint(err), "undone") || result.Changed {
+			c.T.Errorf("restore = %+v, %v; want it to be undone", result, err)
+		}
+		expectGeneration(c, "old")
 	})
 }

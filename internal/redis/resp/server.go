@@ -237,6 +237,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	var background, accepting sync.WaitGroup
 	background.Go(func() { s.space.Run(serving) })
 	background.Go(func() { s.reportSettings(serving) })
+	background.Go(func() { s.users.publishPassword(serving) })
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.checkLoading) })
 	if s.isLight() {

@@ -47,6 +47,9 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 			where = shared.ProposedSource
 		case ofCluster:
 			where = shared.Source
+		case row == setting.RequirePass && value != "" && s.users.ownLogin() == "":
+			text, _ := s.config.Shared.Get(hostPasswordSetting)
+			where = "the flags or files of " + decodeHostPassword(text).Name
 		case row != nil && row.Scope == setting.Host && value != s.settings.own[name]:
 			where = untilRestart
 		case row == setting.Notify && value != "" && where == "default":
@@ -177,7 +180,7 @@ func (c *client) unsetOptions(words [][]byte) error {
 		}
 		// Do not open the server to everyone as a side effect. Only unsetting requirepass itself
 		// may do that.
-		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == passwordSetting })
+		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == passwordSetting || e.Name == hostPasswordSetting })
 		if !namesPassword && t.opensWhenUnset(entries) {
 			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
 		}
@@ -190,6 +193,11 @@ func (c *client) unsetOptions(words [][]byte) error {
 func (s *Server) storedAs(name string) (names []string, err error) {
 	switch row := setting.Lookup(name); {
 	case row == setting.RequirePass:
+		// Without a password of the cluster, the operator means the one that another host's flag has
+		// set. A host that still has the flag publishes it again.
+		if _, isSet := s.config.Shared.Get(passwordSetting); !isSet && s.users.ownLogin() == "" {
+			return []string{hostPasswordSetting}, nil
+		}
 		return []string{passwordSetting}, nil
 	case name == "users":
 		for user := range s.config.Shared.All(userPrefix) {

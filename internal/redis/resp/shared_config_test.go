@@ -21,6 +21,7 @@ import (
 	"lateral/internal/redis/setting"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
+	"lateral/internal/transfer/respclient"
 )
 
 func withSetting(name, value string) func(*resp.Config) {
@@ -48,10 +49,10 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 		}
 	}
 	cluster.Run(t, cluster.Options{ConfigureServer: flags}, func(c *cluster.Cluster) {
-		if got := differingSettings(c, 2); got != "access timeout " {
-			t.Errorf("differing settings = %q, want access and timeout", got)
+		if got := differingSettings(c, 2); got != "timeout " {
+			t.Errorf("differing settings = %q, want timeout", got)
 		}
-		c.Client(2).Run("CONFIG SET requirepass common timeout 900 lua-time-limit 70", "CONFIG REWRITE")
+		c.Client(2).Run("AUTH own", "CONFIG SET requirepass common timeout 900 lua-time-limit 70", "CONFIG REWRITE")
 		c.Restart(1)
 		c.Boot(3)
 		for _, host := range c.Running() {
@@ -71,7 +72,7 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 		conn := c.Client(1)
 		conn.Run("AUTH own")
 		conn.Expect("[timeout 700]", "CONFIG", "GET", "timeout")
-		c.Client(2).Expect("[timeout 0]", "CONFIG", "GET", "timeout")
+		loggedIn(c, 2, "own").Expect("[timeout 0]", "CONFIG", "GET", "timeout")
 	})
 }
 
@@ -125,17 +126,45 @@ func TestConfigKnowsEachRow(t *testing.T) {
 	})
 }
 
+// One host's password protects the hosts that have none, until the operator removes it.
+//
 //ci:race
-func TestLightHostWithoutThePasswordIsReported(t *testing.T) {
+func TestPasswordOfOneHostProtectsAllHosts(t *testing.T) {
+	password := "own"
 	flags := func(host int, c *resp.Config) {
-		if host < 3 {
-			withSetting("maxmemory-policy", "allkeys-lru")(c)
-			c.Logins.Default = new(sha256.Sum256([]byte("own")))
+		if host == 1 && password != "" {
+			c.Logins.Default = new(sha256.Sum256([]byte(password)))
 		}
 	}
 	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3, ConfigureServer: flags}, func(c *cluster.Cluster) {
-		if got := differingSettings(c, 2); got != "access " {
-			t.Errorf("differing settings = %q, want access", got)
+		expectPassword := func(want string) {
+			c.T.Helper()
+			time.Sleep(time.Second)
+			for _, host := range c.Running() {
+				dialogue(c.Client(host), "GET k -> -NOAUTH", "AUTH "+want+" -> OK", "SET k v -> OK")
+			}
 		}
+		expectPassword("own")
+		password = "changed"
+		c.Restart(1)
+		expectPassword("changed")
+		password = ""
+		c.Restart(1)
+		expectPassword("changed")
+
+		admin, err := c.Dial(c.T.Context(), 2, cluster.TrustedPort)
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		defer admin.Close()
+		if _, err := respclient.New(admin, 0).Do("LATERAL.CONFIG", "unset", "requirepass"); err != nil {
+			c.T.Fatal(err)
+		}
+		anonymous := c.Client(2)
+		dialogue(anonymous, "GET k -> v")
+		password = "again"
+		c.Restart(1)
+		expectPassword("again")
+		expectExpelled(anonymous)
 	})
 }

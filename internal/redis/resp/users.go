@@ -5,6 +5,7 @@ package resp
 import (
 	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
@@ -115,12 +117,15 @@ func newPrincipal(u *acl.User) *principal {
 // userTable holds the users in force: the cluster's users, combined with this host's.
 type userTable struct {
 	server     *Server
+	log        *slog.Logger
 	byName     atomic.Pointer[map[string]*principal] // each map is immutable, and is replaced as a whole
 	owner      *principal                            // the unrestricted identity of trusted clients
 	digest     atomic.Pointer[string]
 	unswept    atomic.Bool // the rules have changed, so sweepAgain must check the clients once more
 	denials    acl.Log
 	lockoutLog logLimiter
+	rebuilt    chan struct{} // wakes publishPassword; has capacity 1
+	dropped    string        // a value of hostPasswordSetting that does not apply; see droppedPassword
 
 	saving sync.Mutex // held while the aclfile is written
 
@@ -131,6 +136,7 @@ type userTable struct {
 
 func (t *userTable) init(s *Server) {
 	t.server, t.own, t.owner = s, s.config.Logins, newPrincipal(builtIn().unrestricted)
+	t.log, t.rebuilt, t.dropped = s.log, make(chan struct{}, 1), t.droppedPassword()
 	t.byName.Store(&map[string]*principal{})
 	t.rebuild()
 }
@@ -170,12 +176,17 @@ func (s *Server) SetPasswords(p Passwords) {
 // follow applies a change of the shared settings to the users, and enforces the new rules on
 // connected clients.
 func (t *userTable) follow(c shared.Change) {
-	if !slices.ContainsFunc(c.Entries, func(e shared.Entry) bool { return strings.HasPrefix(e.Name, accessPrefix) }) {
+	hasEntry := func(prefix string) bool {
+		return slices.ContainsFunc(c.Entries, func(e shared.Entry) bool { return strings.HasPrefix(e.Name, prefix) })
+	}
+	if !hasEntry(accessPrefix) && !hasEntry(hostPasswordSetting) {
 		return
 	}
 	before := t.all()
 	t.rebuild()
-	if c.Missed {
+	// Another host's password is always learned late, because that host has demanded it since its
+	// start.
+	if c.Missed || (hasEntry(hostPasswordSetting) && before[acl.Default].NeedsNoPassword()) {
 		t.server.logOutStale(before)
 		t.logOverridden()
 	}
@@ -216,6 +227,7 @@ func (t *userTable) rebuild() {
 	}
 	t.digest.Store(new(digestOf(users, t.own.Renames)))
 	t.server.settingsChanged()
+	sleep.Wake(t.rebuilt)
 }
 
 // combineLocked returns the users stored in the cluster's settings, plus this host's users with
@@ -239,6 +251,9 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 		}
 		return t.decoded[key]
 	}
+	if text := settings[hostPasswordSetting]; text != "" && text != t.dropped && credentials.NeedsNoPassword() {
+		credentials = decode(acl.Default, decodeHostPassword(text).Rules)
+	}
 	for key, value := range settings {
 		switch name, isUser := strings.CutPrefix(key, userPrefix); {
 		case key == passwordSetting:
@@ -252,7 +267,8 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 			users[name] = decode(name, value)
 		}
 	}
-	// The default user's passwords come from their own setting, or else from this host.
+	// The default user's passwords come from their own setting, or else from this host, or else from
+	// another host.
 	users[acl.Default] = users[acl.Default].WithPasswords(credentials.Passwords...)
 	users[acl.Default].NoPassword = credentials.NoPassword
 	return users
@@ -261,7 +277,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 func (t *userTable) decode(name, value string) *acl.User {
 	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(strings.TrimPrefix(value, readerFilePrefix))...)
 	if err != nil {
-		t.server.log.Error("a user is disabled on this host, which does not support one of the user's rules; upgrade the host", "user", name, "error", err)
+		t.log.Error("a user is disabled on this host, which does not support one of the user's rules; upgrade the host", "user", name, "error", err)
 		return Catalog().Disabled(name)
 	}
 	return u
@@ -339,11 +355,15 @@ func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
 	if u.Name != acl.Default {
 		return []shared.Entry{{Name: userPrefix + u.Name, Value: acl.Encode(u.Rules())}}
 	}
-	credentials := acl.Encode(append([]string{"resetpass"}, u.Hashes("#")...))
+	return []shared.Entry{{Name: passwordSetting, Value: passwordRules(u)}, {Name: userPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
+}
+
+// passwordRules returns the encoded ACL rules that give a user the passwords of u.
+func passwordRules(u *acl.User) string {
 	if u.NoPassword {
-		credentials = noPassword
+		return noPassword
 	}
-	return []shared.Entry{{Name: passwordSetting, Value: credentials}, {Name: userPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
+	return acl.Encode(append([]string{"resetpass"}, u.Hashes("#")...))
 }
 
 // passwordEntries returns the shared settings that CONFIG SET requirepass stores.

@@ -13,7 +13,7 @@ import (
 // Clients and commands.
 var (
 	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster, When: AsAccess,
-		Help: "Password for Redis clients. Other users can see command-line arguments, so use lateral config set requirepass -, or the variable in a container."})
+		Help: "Password for Redis clients. It also applies to --http without a token, and to the hosts that have no password of their own."})
 	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Hosts: agreement.Harmless,
 		Help: "Maximum number of clients on this host. It is lowered to what the open-file limit and maxmemory allow."})
 	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,

@@ -43,6 +43,10 @@ func (k Kind) IsDataDirectory() bool {
 // that it must be merged with the present keys.
 func (k Kind) IsPartial() bool { return k == Partition || k == BeforeRemoval }
 
+// HoldsDroppedKeys reports whether a restore point of this kind undoes a step that has only removed
+// keys. Any key that exists now is then as new as the saved one, or newer.
+func (k Kind) HoldsDroppedKeys() bool { return k == Flush || k == BeforeLimit || k == BeforeRemoval }
+
 // A Summary is the part of a Point that is shown to the user.
 type Summary struct {
 	Name      string    `json:"name"`

@@ -35,6 +35,8 @@ type Node interface {
 	// replace. It fails if the region would reject p. It consumes p's value, which must not be
 	// written afterwards.
 	Measure(p *Put) (size, replaced Size, err error)
+	// Has reports whether a region has a key, in memory or in a tier.
+	Has(ctx context.Context, region, key string) (bool, error)
 	// Begin starts an import. It clears the regions listed in cleared, and writes the marker key of
 	// an unfinished import to the databases listed in marked. All changes to databases happen in
 	// one step.

@@ -21,7 +21,8 @@ func (c *fileCensus) affectedRegions(existing Policy) []string {
 	layout, databases := &j.target.layout, j.config.Databases
 	// A followed source may later write to any database, or flush them all.
 	follows := j.deadlines != nil
-	affectsAll := len(databases) == 0 && (existing == Flush || follows)
+	sparesOthers := j.config.Scope != nil && j.config.Scope.SparesOthers
+	affectsAll := len(databases) == 0 && (existing == Flush || follows) && !sparesOthers
 	var affected []string
 	for _, name := range slices.Sorted(maps.Keys(layout.Regions)) {
 		holds := func(number int) bool { return layout.Databases[number] == name }
@@ -42,17 +43,19 @@ func (c *fileCensus) affectedRegions(existing Policy) []string {
 // the operator confirm everything that it replaces.
 func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 	j := c.job
-	regions := j.target.layout.Regions
+	regions, scope := j.target.layout.Regions, j.config.Scope
 	var names []string
 	present := 0
 	for _, name := range slices.Sorted(maps.Keys(regions)) {
 		keys := regions[name].Keys
 		switch {
-		case keys == 0, !slices.Contains(affected, name):
+		case keys > 0 && !slices.Contains(affected, name) && existing == Flush && scope != nil && scope.SparesOthers:
+			j.note("%s is left as it is, because the restored data has no keys for it; --replace empties it", textfmt.Region(name))
+		case keys == 0, !slices.Contains(affected, name), scope != nil && scope.Missing:
 		case existing != Refuse:
 			names, present = append(names, textfmt.Region(name)), present+keys
 		// For a restore, the service refuses the load, with a remedy that suits lateral restore.
-		case j.config.Scope == nil:
+		case scope == nil:
 			return j.notEmptyError(name, keys)
 		}
 	}
@@ -105,7 +108,7 @@ func (j *importJob) notEmptyError(region string, keys int) error {
 
 // loadOptions returns the options for loading a snapshot of the source.
 func (j *importJob) loadOptions(existing Policy, affected []string) restore.Options {
-	o := restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope, Renumber: j.config.Databases,
+	o := restore.Options{Merge: existing == Merge && !j.config.Scope.IsPartial(), Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope, Renumber: j.config.Databases,
 		Restores: j.config.Restores}
 	// Clear only the databases that get keys. Force makes the load proceed even if it cannot be
 	// undone, as every import does.

@@ -118,6 +118,9 @@ var seed = maphash.MakeSeed()
 // add checks and counts a key, or one part of a large key.
 func (c *fileCensus) add(e *rdb.Entry) error {
 	t := c.job.target
+	if !c.job.config.Scope.Selects(e.Key) {
+		return nil
+	}
 	if !e.Later {
 		c.total++
 		c.size = 0

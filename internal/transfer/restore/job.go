@@ -84,6 +84,7 @@ type Status struct {
 	Phase   Phase    `json:"phase"`
 	Keys    int      `json:"keys"`    // keys handled in this phase; at the end, keys stored
 	Expired int      `json:"expired"` // keys skipped because they had expired
+	Kept    int      `json:"kept"`    // keys skipped because the cluster has them; see Scope.Missing
 	Notes   []string `json:"notes,omitempty"`
 
 	Changed bool `json:"changed"` // the cluster no longer has the old data
@@ -127,7 +128,7 @@ func (j *Job) update(change func(*Status)) {
 }
 
 func (j *Job) enter(p Phase) {
-	j.update(func(s *Status) { s.Phase, s.Keys, s.Expired = p, 0, 0 })
+	j.update(func(s *Status) { s.Phase, s.Keys, s.Expired, s.Kept = p, 0, 0, 0 })
 }
 
 func (j *Job) note(format string, args ...any) {
@@ -242,7 +243,7 @@ func NotEmpty(region string, keys int64) *bulk.CapacityError {
 
 func (j *Job) check(reports []bulk.Report) error {
 	for _, region := range j.plan.Regions() {
-		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush {
+		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush && !j.options.Scope.IsPartial() {
 			refusal := NotEmpty(region, keys)
 			if j.options.Scope != nil {
 				refusal.Remedy = "add --merge to keep the existing keys, or --replace to remove them; both can be undone"
@@ -335,6 +336,9 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	err = j.load(ctx, file, &j.plan, j.verify)
 	if err == nil {
 		j.noteEvictions()
+		if kept := j.Status().Kept; kept > 0 {
+			j.note("not restored, because the databases have keys of the same names: %s; --merge overwrites those", textfmt.Count(kept, "key"))
+		}
 		return nil
 	}
 	// A rollback clears the regions. It must not run if another import has taken over, if the saved
@@ -367,6 +371,8 @@ func (j *Job) undo(ctx context.Context) error {
 	j.enter(Undoing)
 	j.libraries.edit = j.libraries.undo
 	j.options.Renumber = nil // the saved file has the cluster's own numbers
+	// The regions are cleared, so all of the saved keys must come back.
+	j.options.Scope = j.options.Scope.withAllKeys()
 	file := EmptyFile()
 	if j.needsSave() {
 		saved, err := os.Open(j.previousFile())

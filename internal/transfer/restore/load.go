@@ -38,6 +38,8 @@ type fileRecord struct {
 	region *keyspace.Region
 	put    bulk.Put
 	next   bulk.Part // the template for the key's next part
+
+	isPresent bool // the cluster had the key before its first part; set only for Scope.Missing
 }
 
 // each calls f for every record of the file, and counts the keys in the Status.
@@ -55,7 +57,7 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 		for rest, more := *e, true; more && failure == nil; {
 			r.entry, more = cutMembers(&rest)
 			r.entry.Database = j.databaseOf(e)
-			failure = j.handleRecord(&r, f)
+			failure = j.handleRecord(ctx, &r, f)
 		}
 		return failure
 	}
@@ -96,10 +98,10 @@ func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
 	return first, true
 }
 
-func (j *Job) handleRecord(r *fileRecord, f func(*fileRecord) error) error {
+func (j *Job) handleRecord(ctx context.Context, r *fileRecord, f func(*fileRecord) error) error {
 	if j.options.Scope != nil {
 		key, err := j.config.Space.Resolve(r.entry.Database, r.entry.Key)
-		if err == nil && !j.affects(key.Region) {
+		if (err == nil && !j.affects(key.Region)) || !j.options.Scope.Selects(r.entry.Key) {
 			return nil
 		}
 	}
@@ -107,11 +109,17 @@ func (j *Job) handleRecord(r *fileRecord, f func(*fileRecord) error) error {
 	if err != nil {
 		return r.failed(err)
 	}
+	kept := false
 	if lives {
+		kept, err = j.keepsPresentKey(ctx, r)
+	}
+	if lives && !kept && err == nil {
 		err = f(r)
 	}
 	switch {
 	case err != nil, r.entry.More:
+	case kept:
+		j.update(func(s *Status) { s.Kept++ })
 	case lives:
 		j.update(func(s *Status) { s.Keys++ })
 	default:
@@ -202,12 +210,13 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 // checks that it is writable.
 func (j *Job) completePlan(ctx context.Context) error {
 	j.config.Space.OpenUsed()
+	clearsAll := j.plan.Clears && (j.options.Scope == nil || !j.options.Scope.SparesOthers)
 	for _, r := range j.config.Space.Regions() {
 		if !j.affects(r) {
 			continue
 		}
 		growth, getsKeys := j.plan.Growth[r.Name()]
-		if !getsKeys && !j.plan.Clears && !j.config.Node.Marked(r.Name()) {
+		if !getsKeys && !clearsAll && !j.config.Node.Marked(r.Name()) {
 			continue
 		}
 		j.plan.Growth[r.Name()] = growth

@@ -6,7 +6,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -20,6 +22,46 @@ type Scope struct {
 	Databases []int    `json:"databases,omitempty"`
 	Force     bool     `json:"force,omitempty"`     // restore even if there is no disk space to undo it
 	KeysOnly  bool     `json:"keys_only,omitempty"` // leave the function libraries as they are
+
+	// SparesOthers makes Options.Flush clear only the regions for which the file has keys.
+	SparesOthers bool `json:"spares_others,omitempty"`
+
+	// Prefix selects the file's keys that begin with it, and Missing selects those that the cluster
+	// lacks. Both keep all other keys, without Options.Merge: a service that knows neither field then
+	// refuses the restore instead of overwriting everything.
+	Prefix  []byte `json:"prefix,omitempty"`
+	Missing bool   `json:"missing,omitempty"`
+}
+
+// IsPartial reports whether a restore loads only some keys of its regions. The Scope may be nil.
+func (s *Scope) IsPartial() bool { return s != nil && (s.Missing || len(s.Prefix) > 0) }
+
+// withAllKeys returns the Scope without Prefix and Missing. It returns nil for a nil Scope.
+func (s *Scope) withAllKeys() *Scope {
+	if s == nil {
+		return nil
+	}
+	all := *s
+	all.Prefix, all.Missing = nil, false
+	return &all
+}
+
+// Selects reports whether a key has the Prefix. A nil Scope selects every key.
+func (s *Scope) Selects(key string) bool {
+	return s == nil || strings.HasPrefix(key, borrow.String(s.Prefix))
+}
+
+// keepsPresentKey reports whether a record must be skipped, because the restore is limited to missing
+// keys and the cluster has this one. It must be called for each part of a key in turn.
+func (j *Job) keepsPresentKey(ctx context.Context, r *fileRecord) (_ bool, err error) {
+	if j.options.Scope == nil || !j.options.Scope.Missing {
+		return false, nil
+	}
+	// Check only before the first part, which creates the key.
+	if !r.entry.Later {
+		r.isPresent, err = j.config.Node.Has(ctx, r.put.Region, r.put.Key)
+	}
+	return r.isPresent, err
 }
 
 // resolveScope opens the databases of the Scope.

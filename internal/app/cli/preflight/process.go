@@ -3,11 +3,13 @@
 package preflight
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
@@ -31,13 +33,34 @@ func unitOf(pid int) (systemdUnit, bool) {
 
 // launchSpecOf returns how a process was started. It reports false if the process is not lateral
 // run, or if its environment is unreadable because it belongs to another user.
-func launchSpecOf(pid int) (launchSpec, bool) {
+func (f Finder) launchSpecOf(pid int) (launchSpec, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	args, env := procList(proc+"cmdline"), procList(proc+"environ")
 	if len(args) < 2 || args[1] != "run" || len(env) == 0 {
 		return launchSpec{dir: proc + "cwd", env: Variables(os.Environ())}, false
 	}
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "*") }) {
+		args = f.unmasked(pid, args)
+	}
 	return launchSpec{origin: "lateral run", args: args[2:], env: Variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
+}
+
+// unmasked asks a service for its command line, because it replaces the secrets in /proc with
+// asterisks. It returns shown if the service does not answer.
+func (f Finder) unmasked(pid int, shown []string) []string {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	clients, _ := web.Discover(f.Locator.Dir()) // a missing directory means no running service
+	for _, c := range clients {
+		if owner, _ := sysinfo.ProbeUnixSocket(c.Socket); owner != pid {
+			continue
+		}
+		defer c.Close()
+		if args, err := web.CommandLine(ctx, c); err == nil && len(args) == len(shown) {
+			return args
+		}
+	}
+	return shown
 }
 
 // procList reads a /proc file of NUL-terminated strings. It returns nil if the file cannot be read.
@@ -62,9 +85,9 @@ func accountOf(proc string) *Account {
 
 // launchSpecAtSocket returns how the process behind a control socket was started. It reports false
 // for a process in another container, where the same paths refer to different files.
-func launchSpecAtSocket(c *web.Client) (launchSpec, bool) {
+func (f Finder) launchSpecAtSocket(c *web.Client) (launchSpec, bool) {
 	pid, _ := sysinfo.ProbeUnixSocket(c.Socket)
-	s, ok := launchSpecOf(pid)
+	s, ok := f.launchSpecOf(pid)
 	return s, ok && sameFile(fmt.Sprintf("/proc/%d/root", pid), "/")
 }
 
@@ -86,7 +109,7 @@ func (f Finder) OfHost() []Service {
 	var files []string
 	clients, _ := web.Discover(f.Locator.Dir()) // a missing directory means no running service
 	for _, c := range clients {
-		s, ok := launchSpecAtSocket(c)
+		s, ok := f.launchSpecAtSocket(c)
 		if !ok {
 			continue
 		}
@@ -111,7 +134,7 @@ func (f Finder) OfHost() []Service {
 // determined.
 func (f Finder) AtSocket(c *web.Client) (Service, bool) {
 	if c != nil {
-		if s, ok := launchSpecAtSocket(c); ok {
+		if s, ok := f.launchSpecAtSocket(c); ok {
 			return f.resolve(s), true
 		}
 	}
@@ -131,7 +154,7 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 		return f.resolveUnit(u)
 	}
 	// Use the process's real flags if they can be read, and otherwise only its name and files.
-	s, known := launchSpecOf(st.PID)
+	s, known := f.launchSpecOf(st.PID)
 	o := &service.Options{Service: st.Service, Config: files}
 	if given, err := f.Parse(s.args, s.env); known && err == nil {
 		o = given

@@ -16,7 +16,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -152,19 +151,6 @@ func (c *Client) Delete(e *Entry) error {
 		}
 	}
 	return err
-}
-
-// Policy returns the default treatment of the cluster's existing keys when this point is restored.
-func (e *Entry) Policy() importer.Policy {
-	switch {
-	case e.Kind.IsPartial():
-		return importer.Merge
-	case e.Kind == archive.BeforeLimit: // keep the keys that clients have added since
-		return importer.Merge
-	case e.Kind.IsDataDirectory(): // the data may never have belonged to this cluster
-		return importer.Refuse
-	}
-	return importer.Flush
 }
 
 // Regions returns the regions that restoring the point replaces. nil means all.

@@ -135,6 +135,16 @@ func (w *Writer) Measure(p *bulk.Put) (size, replaced bulk.Size, err error) {
 	return size, replaced, err
 }
 
+func (w *Writer) Has(ctx context.Context, name, key string) (bool, error) {
+	r := w.Region(name)
+	if _, found := r.Peek(w.Process.Now(), key); found {
+		return true, nil
+	}
+	// A tier or a peer may have the key. Do not wait for the region, which the import itself holds.
+	reply, err := r.Execute(ctx, cache.Command{Op: cache.Get, Region: name, Key: key}, false)
+	return reply.Found, err
+}
+
 func (w *Writer) isOrdered(name string) bool {
 	return w.Region(name).Mode() == coherence.Ordered
 }
