@@ -92,6 +92,7 @@ func TestClientsSkipARemovedHost(t *testing.T) {
 	removed.Kill()
 	healthy.AwaitOutput("remove "+removed.Name, 0, "")
 	removed.Launch()
+	removed.AwaitStarted()
 	awaitCheck(t, removed, "UNAVAILABLE")
 	r := &failoverRun{t: t}
 	r.startApps(healthy, []string{viaSentinel}, removed, healthy)
