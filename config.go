@@ -19,7 +19,7 @@ var (
 
 // Config holds the settings for [Open]. You can describe the regions and the cluster with its
 // fields, with the cache.ccf files that lateral run reads, or with both. A field overrides the
-// corresponding line of a file. With neither, every region is local and holds up to 100 elements.
+// corresponding line of a file. With neither, the node is standalone and every region is ordered.
 type Config struct {
 	Service string // name of this node on its host; "" is "lateral"
 	Host    string // name of this machine in the cluster; "" is the hostname
@@ -83,7 +83,7 @@ type Config struct {
 	AppendFsync string
 	// MaxMemory is the node's memory limit in bytes. Zero means the value of lateral.MaxMemory in
 	// the ccf file, or no limit if that is unset. Elements may use 57% of the limit. Beyond that,
-	// elements with a TTL are evicted, and if there are none, writes fail with cache.ErrMemory. The
+	// invalidated and local regions evict elements, and then writes fail with cache.ErrMemory. The
 	// node does not set the Go runtime's memory limit (debug.SetMemoryLimit).
 	MaxMemory int64
 }
@@ -94,7 +94,7 @@ type RegionConfig struct {
 	Mode string // ccf.ModeOrdered, ModeReplicate, ModeExact, ModeInvalidate or ModeLocal; "" is ordered
 
 	// MaxObjects is the number of keys beyond which keys are evicted. An exact region rejects
-	// writes instead. Zero means 100,000, or no limit in a Redis database.
+	// writes instead. Zero means no limit in an ordered or replicated region, and 100,000 otherwise.
 	MaxObjects int
 	// MaxBytes is the total size of keys and values beyond which keys are evicted. An exact region
 	// rejects writes instead. Zero means no limit, or ccf.MaxExactBytes in an exact region.

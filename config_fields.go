@@ -29,11 +29,12 @@ func (c *Config) hostSettings() []invitation.Setting {
 	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}.Settings()
 }
 
-// settings returns the configuration that results from the fields of c and from c.Files. If no
-// field describes the cluster, a region or the host's role, it returns c.CCF. That may be nil, in
-// which case the node loads c.Files itself.
+// settings returns the configuration that results from the fields of c and from c.Files. If
+// files are given, and no field describes the cluster, a region or the host's role, it returns c.CCF.
+// That may be nil, in which case the node loads c.Files itself.
 func (c *Config) settings() (*ccf.Config, error) {
-	if !c.hasCluster() && len(c.Regions) == 0 && len(c.hostSettings()) == 0 {
+	hasFiles := c.CCF != nil || len(c.Files) > 0
+	if hasFiles && !c.hasCluster() && len(c.Regions) == 0 && len(c.hostSettings()) == 0 {
 		return c.CCF, nil
 	}
 	if c.CCF != nil {

@@ -3,6 +3,8 @@
 package lateral_test
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/memnet"
@@ -62,6 +65,27 @@ func TestClusterOfFields(t *testing.T) {
 			t.Errorf("stats of Rows = %+v, want mode invalidate and MaxObjects 7", st)
 		}
 	})
+}
+
+// Ordered and replicated regions, and those of an empty Config, have no limit on their keys. At the memory
+// limit they refuse writes, and keep even the keys with a TTL.
+func TestRegionsKeepEveryKeyByDefault(t *testing.T) {
+	for name, regions := range map[string][]lateral.RegionConfig{
+		"empty Config": nil,
+		"ordered":      {{Name: "R", MaxLife: time.Hour}},
+		"replicated":   {{Name: "R", MaxLife: time.Hour, Mode: ccf.ModeReplicate}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, err := lateral.In(openOn(t, memnet.New(), "10.0.0.1", lateral.Config{Regions: regions, MaxMemory: 2 << 20}), "R", lateral.Text)
+			stored := 0
+			for ; err == nil && stored < 1000; stored++ {
+				err = r.Put(t.Context(), fmt.Sprint(stored), strings.Repeat("v", 4000))
+			}
+			if limit := r.Stats().MaxObjects; limit != -1 || !errors.Is(err, cache.ErrMemory) || r.Len() != stored-1 {
+				t.Errorf("%s: MaxObjects = %d, put number %d = %v, Len = %d; want no limit, ErrMemory, and all earlier keys", name, limit, stored, err, r.Len())
+			}
+		})
+	}
 }
 
 func TestStandaloneNodeFoundsItsExactRegion(t *testing.T) {

@@ -49,12 +49,12 @@
 //   - Update changes the source first and removes the key afterwards.
 //   - GetOrLoad does not cache a value if the key was removed while the value was being loaded.
 //   - GetOrLoadVersion uses version numbers to detect values from a lagging replica of the source.
-//   - WhenLinkDown and StaleMax in the ccf file limit how long cached values are served while a
-//     link is down.
+//   - Reads bypass memory while a link is down, unless the ccf file sets WhenLinkDown or StaleMax.
 //
-// When Remove returns, a Get on another node may still return the old value. That ends when the
-// removal arrives, which Barrier waits for, or, if the link is down, after at most LinkTimeout plus
-// StaleMax. A region with Strict=true closes this gap: see docs/jcs/modes.md.
+// With Acks=linked, the default in a file without a Mode, Remove returns when the linked peers have
+// dropped the key. With Mode=invalidate it does not wait, but Barrier does. If a link fails, the other
+// node may return the old value for up to LinkTimeout. A region with Strict=true closes this gap: see
+// docs/jcs/modes.md.
 //
 // # Reading the source
 //

@@ -53,7 +53,7 @@ func (r *Region[V]) TryLock(ctx context.Context, key string, ttl time.Duration) 
 // Lock acquires a lock that lasts for ttl, waiting until the key is free or ctx is done. Waiting
 // callers get the lock in no particular order.
 func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
-	changed, stop, err := r.b.Changes(key)
+	changed, stop, err := r.b.Changes(cache.EscapeKey(key))
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.do(ctx, cache.Remove
 // do runs op on the lock's key, provided that the key still has the stamp with which the lock was
 // acquired.
 func (l *Lock) do(ctx context.Context, op cache.Op, attr *cache.Attributes) error {
-	rep, err := l.b.Do(ctx, &cache.Command{Op: op, Key: l.key, Attr: attr, Seen: &l.stamp})
+	rep, err := l.b.Do(ctx, cache.Command{Op: op, Key: l.key, Attr: attr, Seen: &l.stamp})
 	if rep.Conflict {
 		return fmt.Errorf("region %s, key %q: %w", l.b.Name(), l.key, ErrLockLost)
 	}

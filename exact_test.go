@@ -83,7 +83,9 @@ func TestExactCommands(t *testing.T) {
 			})
 		}
 		all.Wait()
-		c.is(errors.Join(c.at(0).Put(ctx, "a:1", "v"), c.at(0).Put(ctx, "idle", "v"), c.at(0).Put(ctx, "once", "v"), c.at(1).PutTagged(ctx, "b", "v", "tag"), c.at(2).Remove(ctx, "a:")), nil)
+		c.is(errors.Join(c.at(0).Put(ctx, "a:1", "v"), c.at(0).Put(ctx, "idle", "v"), c.at(0).Put(ctx, "once", "v"), c.at(1).PutTagged(ctx, "b", "v", "tag")), nil)
+		_, prefixErr := c.at(2).RemovePrefix(ctx, "a:")
+		c.is(prefixErr, nil)
 		c.is(c.at(0).Put(ctx, "big", strings.Repeat("x", 1000)), cache.ErrFull)
 		c.is(c.at(0).Put(ctx, "", "v"), cache.ErrKey)
 		for i, want := range []string{"v", ""} {

@@ -108,7 +108,8 @@ func ExampleRegion_Put() {
 		}
 	}
 	fmt.Println(users.Remove(ctx, "2:3"), users.Len())
-	fmt.Println(users.Remove(ctx, "1:"), users.Len())
+	_, err := users.RemovePrefix(ctx, "1:")
+	fmt.Println(err, users.Len())
 	_, ok, err := users.Get(ctx, "1:3")
 	fmt.Println(ok, err)
 	err = users.Put(ctx, "", "x")

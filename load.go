@@ -4,7 +4,6 @@ package lateral
 
 import (
 	"context"
-	"fmt"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/regions/region"
@@ -44,6 +43,9 @@ func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx con
 // 65,536 other keys, and possibly longer. Once the version is forgotten, a value from a lagging
 // replica may be cached again, until the key is next removed or expires.
 func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(ctx context.Context) (v V, version uint64, err error)) (v V, err error) {
+	if key, err = r.b.KeyToWrite(key); err != nil {
+		return v, err
+	}
 	var e cache.Element
 	ok := r.b.LoadedNow()
 	if ok {
@@ -81,16 +83,19 @@ func (r *Region[V]) Update(ctx context.Context, key string, fn func(ctx context.
 // rules of [Region.Update]. fn returns the key's new version at the source, so that
 // GetOrLoadVersion does not cache older values afterwards. See also [Region.RemoveVersion].
 func (r *Region[V]) UpdateVersion(ctx context.Context, key string, fn func(ctx context.Context) (version uint64, err error)) (err error) {
-	return r.b.Change(ctx, key, fn, outcomeUnknown)
+	return r.b.Change(ctx, cache.Remove, key, fn, outcomeUnknown)
+}
+
+// UpdatePrefix calls fn to change keys at their data source, and then invalidates every key that begins
+// with prefix, under the rules of [Region.Update]. The prefix must end in ":".
+func (r *Region[V]) UpdatePrefix(ctx context.Context, prefix string, fn func(ctx context.Context) error) error {
+	return r.b.Change(ctx, cache.RemovePrefix, prefix, func(ctx context.Context) (uint64, error) { return 0, fn(ctx) }, outcomeUnknown)
 }
 
 // RemoveVersion removes a key on this node and its peers, and records that the key has the given
 // version at its data source. GetOrLoadVersion then does not cache a value with an older version,
 // even if a lagging replica returns it later. See [Region.GetOrLoadVersion] for how long versions
-// are remembered. A prefix (a key that ends in ":") has no version, and causes an error.
+// are remembered.
 func (r *Region[V]) RemoveVersion(ctx context.Context, key string, version uint64) error {
-	if cache.IsPrefix(key) {
-		return fmt.Errorf("region %s: %w %q: it stands for many keys, which have no common version", r.b.Name(), cache.ErrKey, key)
-	}
 	return r.apply(ctx, cache.Command{Op: cache.Remove, Key: key, Value: region.VersionValue(version)})
 }

@@ -17,8 +17,8 @@ import (
 
 // A Region gives typed access to a named cache on one node. It is safe for concurrent use.
 //
-// Keys have 1 to cache.MaxKey bytes (64 KiB), and values at most cache.MaxValue (64 MiB). A key
-// that ends in ":" is a prefix: it can only be removed, which removes all keys that begin with it.
+// Keys have at most cache.MaxKey bytes (64 KiB), and values at most cache.MaxValue (64 MiB). A key
+// that is empty or ends in ":" can be written or removed only in a Redis database.
 //
 // Errors come from the codec, from the caller's own functions or from ctx, or they wrap an error of
 // package cache. After these errors, the call has had no effect:
@@ -77,6 +77,7 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 // the codec cannot decode are not merged.
 func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 	r.b.SetMerger(func(key string, ours, theirs cache.Element) (cache.Value, bool) {
+		key = cache.UnescapeKey(key)
 		a, _, errA := r.value(ours)
 		b, _, errB := r.value(theirs)
 		if errA != nil || errB != nil {
@@ -97,6 +98,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 	if !r.timeless {
 		now = r.now()
 	}
+	key = cache.EscapeKey(key)
 	// Fast path: try to serve a hit straight from memory.
 	bytes, held, result, direct := r.b.Read(ctx, now, key)
 	if result == store.Hit && r.text {
@@ -121,7 +123,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 // key's idle time, which keeps a session alive, and does not count as a write. Peers learn of the
 // access within an eighth of the idle time.
 func (r *Region[V]) Touch(ctx context.Context, key string) (ok bool, err error) {
-	_, ok, err = r.b.Lookup(ctx, r.now, key, store.UseGet, r.b.LoadedNow())
+	_, ok, err = r.b.Lookup(ctx, r.now, cache.EscapeKey(key), store.UseGet, r.b.LoadedNow())
 	return ok, err
 }
 
@@ -220,7 +222,7 @@ func (r *Region[V]) Replace(ctx context.Context, key string, v V) error {
 }
 
 func (r *Region[V]) write(ctx context.Context, op cache.Op, key string, v V, acks cache.Acks) error {
-	if r.text && op == cache.Put && acks == cache.RegionAcks && r.b.PutText(key, *any(&v).(*string)) {
+	if r.text && op == cache.Put && acks == cache.RegionAcks && !cache.NeedsEscape(key) && r.b.PutText(key, *any(&v).(*string)) {
 		return nil
 	}
 	val, err := r.encode(key, v)
@@ -251,7 +253,7 @@ func (r *Region[V]) encode(key string, v V) (cache.Value, error) {
 // do runs a command and, for a write, waits for the required acknowledgements. The reply is valid
 // even if that wait fails.
 func (r *Region[V]) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	return r.b.Do(ctx, &c)
+	return r.b.Do(ctx, c)
 }
 
 // apply runs a command and discards its reply.
@@ -260,11 +262,18 @@ func (r *Region[V]) apply(ctx context.Context, c cache.Command) error {
 	return err
 }
 
-// Remove deletes a key on this node and its peers. A key that ends in ":" deletes every key with
-// that prefix. Removing a key that does not exist is not an error, and the removal is still sent to
-// peers. In a region with Acks, Remove waits for acknowledgements as Put does.
+// Remove deletes one key on this node and its peers. Removing a key that does not exist is not an
+// error, and the removal is still sent to peers. In a region with Acks, Remove waits for
+// acknowledgements as Put does.
 func (r *Region[V]) Remove(ctx context.Context, key string) error {
 	return r.apply(ctx, cache.Command{Op: cache.Remove, Key: key})
+}
+
+// RemovePrefix deletes every key that begins with prefix, on this node and its peers. The prefix must
+// end in ":". It returns the number of keys deleted on this node.
+func (r *Region[V]) RemovePrefix(ctx context.Context, prefix string) (n int, err error) {
+	rep, err := r.do(ctx, cache.Command{Op: cache.RemovePrefix, Key: prefix})
+	return rep.Count, err
 }
 
 // RemoveTag deletes every element with the given tag on this node and its peers. It returns the
@@ -297,7 +306,7 @@ func (r *Region[V]) Keys() iter.Seq[string] {
 		for at := uint64(0); ; {
 			keys, next := r.b.ScanCommitted(context.Background(), at, scanStep)
 			for _, k := range keys {
-				if !yield(k) {
+				if !yield(cache.UnescapeKey(k)) {
 					return
 				}
 			}

@@ -44,7 +44,7 @@ func (s *Store) Len() int { return s.b.Len() }
 // caller read the clock once for many keys. A collection larger than cache.MaxValue is returned
 // without Bytes.
 func (s *Store) Get(now int64, key string) (cache.Element, bool) {
-	e, ok := s.b.Get(now, key)
+	e, ok := s.b.Get(now, cache.EscapeKey(key))
 	e.Value = collection.Export(e.Value)
 	return e, ok
 }
@@ -54,5 +54,9 @@ func (s *Store) Get(now int64, key string) (cache.Element, bool) {
 // the scan is returned once; in a region with a disk, it may be returned again if it is written
 // meanwhile. A call may return fewer than n keys, or none, before the end.
 func (s *Store) Scan(from uint64, n int) (keys []string, next uint64) {
-	return s.b.ScanAll(s.n.Instant(), from, n)
+	keys, next = s.b.ScanAll(s.n.Instant(), from, n)
+	for i, key := range keys {
+		keys[i] = cache.UnescapeKey(key)
+	}
+	return keys, next
 }

@@ -74,12 +74,12 @@ func (r *Region[V]) Watch(ctx context.Context) iter.Seq2[Event[V], error] {
 }
 
 func (r *Region[V]) event(c *cache.Event) (e Event[V], err error) {
-	e = Event[V]{Kind: c.Kind, Key: c.Element.Key, Stamp: c.Element.Stamp, Peer: c.Origin == cache.FromLateral || c.Origin == cache.FromSync}
+	e = Event[V]{Kind: c.Kind, Key: cache.UnescapeKey(c.Element.Key), Stamp: c.Element.Stamp, Peer: c.Origin == cache.FromLateral || c.Origin == cache.FromSync}
 	switch {
 	case c.Kind == cache.Written:
 		e.Value, _, err = r.value(c.Element)
 	case c.Kind == cache.Removed:
-		e.Many = c.Op != cache.Remove || cache.IsPrefix(e.Key)
+		e.Many = c.Op != cache.Remove || cache.IsPrefix(c.Element.Key)
 	}
 	return e, err
 }

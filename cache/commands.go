@@ -21,19 +21,20 @@ type (
 
 // The operations.
 const (
-	Get         = cache.Get
-	Put         = cache.Put
-	PutIfAbsent = cache.PutIfAbsent // store unless a live element exists (JCS: putSafe)
-	Update      = cache.Update      // remove the key at the peers, and store the value on this node
-	Remove      = cache.Remove      // remove one key or, if the key ends in ":", every key with that prefix
-	RemoveAll   = cache.RemoveAll   // remove every key of the region
-	RemoveGroup = cache.RemoveGroup // remove every key of the group named by Key
-	RemoveTag   = cache.RemoveTag   // remove every element with the tag named by Key
-	Keys        = cache.Keys        // list the live keys that match Pattern
-	GetMatching = cache.GetMatching // return the live elements whose keys match Pattern
-	Touch       = cache.Touch       // record an access to an element without returning its value
-	Take        = cache.Take        // remove an element, and return it to at most one caller in the cluster
-	Expire      = cache.Expire      // set an element's TTL from Attr
+	Get          = cache.Get
+	Put          = cache.Put
+	PutIfAbsent  = cache.PutIfAbsent  // store unless a live element exists (JCS: putSafe)
+	Update       = cache.Update       // remove the key at the peers, and store the value on this node
+	Remove       = cache.Remove       // remove one key
+	RemovePrefix = cache.RemovePrefix // remove every key that begins with Key, which must end in ":"
+	RemoveAll    = cache.RemoveAll    // remove every key of the region
+	RemoveGroup  = cache.RemoveGroup  // remove every key of the group named by Key
+	RemoveTag    = cache.RemoveTag    // remove every element with the tag named by Key
+	Keys         = cache.Keys         // list the live keys that match Pattern
+	GetMatching  = cache.GetMatching  // return the live elements whose keys match Pattern
+	Touch        = cache.Touch        // record an access to an element without returning its value
+	Take         = cache.Take         // remove an element, and return it to at most one caller in the cluster
+	Expire       = cache.Expire       // set an element's TTL from Attr
 )
 
 // The origins of a program's commands.

@@ -30,9 +30,10 @@ const (
 )
 
 // Default is the cache.ccf that New uses if it is given no files. Undeclared regions replicate
-// their values. The region Invalidated sends only removals to peers. In the region Sessions, a put
-// returns only when one other node has the value.
+// their values. The region Invalidated sends only removals to peers. Writes do not wait for peers,
+// except in the region Sessions, where a put returns only when one other node has the value.
 const Default = `jcs.default=MESH
+jcs.default.cacheattributes.Acks=0
 jcs.region.Invalidated=MESH
 jcs.region.Invalidated.elementattributes=org.apache.jcs.engine.ElementAttributes
 jcs.region.Invalidated.elementattributes.IsLateral=false

@@ -39,7 +39,7 @@
 //	POST   /v1/regions/{region}/touch/{key…}       Done: counts as an access, as reading the value does; local
 //	POST   /v1/regions/{region}/take/{key…}        returns the value as GET does, and removes it, so that at
 //	                                               most one caller gets it; acks
-//	DELETE /v1/regions/{region}/elements/{key…}    Done; a key that ends in ":" is a prefix; local
+//	DELETE /v1/regions/{region}/elements/{key…}    Done; prefix (removes all keys that begin with key), local
 //	DELETE /v1/regions/{region}/groups/{group}     Done; local
 //	DELETE /v1/regions/{region}/tags/{tag}         Done: removes every element that has the tag; local
 //	POST   /v1/verify                              cache.Verification; region=NAME (else all replicated ones), repair

@@ -235,7 +235,7 @@ func splitting(r *harness.Run, e *engine, s settings) (harness.Figures, error) {
 		return errors.Join(errA, errB)
 	})
 	time.Sleep(s.Partition)
-	if e.lateral() && !e.strict { // its puts wait for no peer: all of them must end within the partition
+	if e.lateral() && !e.strict { // its puts do not wait for a silent peer: all of them must end within the partition
 		if err := written(); err != nil {
 			return nil, err
 		}

@@ -69,6 +69,8 @@ func (r *report) merge(newer *report) error {
 		}
 		maps.Copy(r.Figures[id], byEngine)
 	}
+	measured := slices.Concat(r.Engines, newer.Engines)
+	r.Engines = slices.DeleteFunc(shorts(engines), func(short string) bool { return !slices.Contains(measured, short) })
 	note := fmt.Sprintf("the figures of `%s` %s", newer.Command, separateRun)
 	// The run has replaced the figures of an earlier one with the same command, on whichever machine.
 	r.Notes = slices.DeleteFunc(r.Notes, func(n string) bool { return strings.HasPrefix(n, note) })

@@ -26,6 +26,8 @@ type engine struct {
 	drops bool
 	// strict is Lateral's promise that a put returns only when no node serves the old value.
 	strict bool
+	// waits leaves Acks at Lateral's default, with which a put waits for the peer. Otherwise Acks is 0, as in JCS.
+	waits bool
 	// says is the durability that its acknowledgement of the failover run has.
 	says string
 	// about is what is set beyond defaults, and why: the documented best for the task.
@@ -46,8 +48,10 @@ var engines = []*engine{
 	{short: "ispn-replicated", name: "Infinispan replicated", java: true, replicates: true, says: "REPL_SYNC: put returns when B has it",
 		about: "15.0.13: REPL_SYNC, media type application/x-java-object (reads without unmarshalling), IGNORE_RETURN_VALUES, ALLOW_READ_WRITES with PREFERRED_NON_NULL after a split; " +
 			"JGroups' TCP stack with TCPPING, FD_ALL3 10 s (default 40 s), MERGE3 1 to 3 s (default 10 to 30 s)"},
-	{short: "lateral", name: "Lateral, replicated", replicates: true, says: "PutAcks 1: put returns when B has it",
-		about: "TcpServers, MaxObjects=2000000; all else default. In the failover run each put waits for one acknowledgement"},
+	{short: "lateral-default", name: "Lateral, replicated, default", replicates: true, waits: true, says: "PutAcks 1: put returns when B has it",
+		about: "TcpServers, MaxObjects=2000000; all else default, so each put waits for the peer"},
+	{short: "lateral", name: "Lateral, replicated, Acks=0", replicates: true, says: "PutAcks 1: put returns when B has it",
+		about: "TcpServers, MaxObjects=2000000, Acks=0: a put does not wait, as in JCS. In the failover run each put waits for one acknowledgement"},
 	{short: "hz-near", name: "Hazelcast near cache", java: true, says: "put returns when the backup at B has it (backup-count 1)",
 		about: "as above; IMap, backup-count 1 (synchronous), per-entry-stats-enabled (LatestUpdateMergePolicy wants it), near cache OBJECT with cache-local-entries and invalidate-on-change, map.invalidation.batch.enabled=false (invalidations are sent at once)"},
 	{short: "ispn-invalidation", name: "Infinispan invalidation", java: true, drops: true, says: "-",
@@ -55,9 +59,11 @@ var engines = []*engine{
 	{short: "redis", name: "Redis 7, client-side caching", redis: true, says: "answered by the one server; appendonly everysec in the failover run",
 		about: "one redis-server, save \"\", appendonly no; A and B by valkey-go (RESP3 tracking, OPTIN), automatic pipelining, values cached 10 minutes at most"},
 	{short: "lateral-strict", name: "Lateral, strict", drops: true, strict: true, says: "-",
-		about: "as the next, with Strict=true: a put returns when nobody serves the old value any more"},
-	{short: "lateral-invalidate", name: "Lateral, invalidated", drops: true, says: "-",
-		about: "TcpServers, IsLateral=false, MaxObjects=2000000; put is Update (source first, then every copy is dropped), what was read from the source is kept by GetOrLoad"},
+		about: "as the last, with Strict=true: a put returns when nobody serves the old value any more"},
+	{short: "lateral-invalidate-default", name: "Lateral, invalidated, default", drops: true, waits: true, says: "-",
+		about: "as the next, without Acks=0: a put returns when the peer has dropped its copy"},
+	{short: "lateral-invalidate", name: "Lateral, invalidated, Acks=0", drops: true, says: "-",
+		about: "TcpServers, IsLateral=false, MaxObjects=2000000, Acks=0; put is Update (source first, then every copy is dropped), what was read from the source is kept by GetOrLoad"},
 }
 
 // jcs2 is measured only in a cluster with Lateral.
@@ -121,7 +127,7 @@ func (p *pair) javaCommand(dir string, args ...string) *exec.Cmd {
 
 // setup is the cache.ccf of JCS and of Lateral, for a node with its own port and that of its peer.
 func (e *engine) setup(s settings, port, peer int) setup {
-	c := setup{root: e.root, maxObjects: max(2_000_000, 2*s.Hold), drops: e.drops, tcp: []string{
+	c := setup{root: e.root, maxObjects: max(2_000_000, 2*s.Hold), drops: e.drops, noAcks: e.lateral() && !e.waits, tcp: []string{
 		"TransmissionTypeName=TCP", fmt.Sprint("TcpListenerPort=", port), "TcpServers=" + loopback(peer),
 		"UdpDiscoveryEnabled=false", "IssueRemoveOnPut=false", "AllowGet=false", "EventQueueType=SINGLE",
 	}}
@@ -134,7 +140,7 @@ func (e *engine) setup(s settings, port, peer int) setup {
 	if s.smoke && e.strict { // a stalled process must not lose its lease
 		c.more = append(c.more, regionAttribute+"Lease=6s")
 	}
-	if s.smoke && e.lateral() && e.replicates { // nor fail a put
+	if s.smoke && e.lateral() && e.replicates && !e.waits { // nor fail a put
 		c.more = append(c.more, regionAttribute+"AckTimeout=30s")
 	}
 	return c

@@ -79,8 +79,8 @@ func TestSmoke(t *testing.T) {
 	if !privateNetwork() {
 		lab.Missing(t, "needs root and ip for a network of its own")
 	}
-	r := smoke(t, "-only", "lateral,lateral-invalidate,lateral-strict,redis")
-	for _, e := range []string{"lateral", "lateral-invalidate", "lateral-strict", "redis"} {
+	r := smoke(t, "-only", "lateral,lateral-default,lateral-invalidate,lateral-invalidate-default,lateral-strict,redis")
+	for _, e := range []string{"lateral", "lateral-default", "lateral-invalidate", "lateral-invalidate-default", "lateral-strict", "redis"} {
 		r.wants(t, e, nothingLost)
 		r.wants(t, e, map[string]float64{"diverged": 0, "splitlost": 0})
 		if got := harness.Median(r.Figures["heal"][e]); !finite(got) {

@@ -19,6 +19,7 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
+	"lateral/internal/base/cache"
 )
 
 // A lateralMember is a node in a driver.
@@ -57,7 +58,7 @@ func (m *lateralMember) hold(key, value string) error {
 
 func (m *lateralMember) bulk(keys, values []string) error {
 	for i, key := range keys {
-		if err := m.r.Put(background, key, values[i]); err != nil {
+		if err := m.r.PutAcks(background, key, values[i], cache.NoAcks); err != nil {
 			return err
 		}
 	}

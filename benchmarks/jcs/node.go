@@ -36,6 +36,7 @@ type setup struct {
 	root       string // the Java package of the class names; Lateral knows those of all generations
 	maxObjects int
 	drops      bool     // IsLateral=false: a put invalidates the copies of the others
+	noAcks     bool     // Acks=0: writes do not wait for peers, as in JCS
 	tcp        []string // attributes of the lateral TCP auxiliary; a local region has none
 	more       []string // whole lines, which override the others
 }
@@ -53,6 +54,9 @@ func (s setup) String() string {
 		"jcs.default.elementattributes=" + root + ".engine.ElementAttributes",
 		fmt.Sprint("jcs.default.elementattributes.IsLateral=", !s.drops),
 		"jcs.region.Bench=" + auxiliary,
+	}
+	if s.noAcks {
+		lines = append(lines, "jcs.default.cacheattributes.Acks=0")
 	}
 	if s.tcp != nil {
 		lines = append(lines,
@@ -77,7 +81,7 @@ func (s setup) writeTo(dir string) error {
 
 // multicast is a replicated region whose nodes find each other on loopback, and ignore those of other runs.
 func multicast(attributes ...string) setup {
-	return setup{maxObjects: 4_000_000, tcp: append([]string{
+	return setup{maxObjects: 4_000_000, noAcks: true, tcp: append([]string{
 		"TcpListenerPort=0", "TcpListenerHost=127.0.0.1", "Interface=lo", "ClusterName=" + clusterName(),
 		"UdpDiscoveryEnabled=true", "UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryPort=16780",
 	}, attributes...)}
@@ -89,7 +93,7 @@ func clusterName() string { return fmt.Sprint("bench-", os.Getpid()) }
 var soloKinds = []string{"tinylfu", "lru", "replicated"}
 
 func solo(kind string, maxObjects int) setup {
-	s := setup{maxObjects: maxObjects}
+	s := setup{maxObjects: maxObjects, noAcks: true}
 	switch kind {
 	case "lru":
 		s.more = []string{regionAttribute + "MemoryCacheName=org.apache.jcs.engine.memory.lru.LRUMemoryCache"}

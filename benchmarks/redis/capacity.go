@@ -99,10 +99,7 @@ type tank struct {
 
 // with runs a measurement on a new system.
 func (j *capacityJob) with(p product, measure func(*tank) error) error {
-	settings := []string{"--maxmemory", fmt.Sprint(j.mib, "mb")}
-	if p.server {
-		settings = append(settings, "--maxmemory-policy", "volatile-lru") // Lateral's default
-	}
+	settings := []string{"--maxmemory", fmt.Sprint(j.mib, "mb"), "--maxmemory-policy", "volatile-lru"}
 	s, err := j.start(p, layout{hosts: 2, settings: settings})
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
-          description: "A link has been down for longer than StaleMax: every get goes to the source."
+          description: "A link is down or slow, so every get goes to the source."
 
       - alert: LateralCertificate
         expr: lateral_health_problems{code="certificate"} > 0
@@ -364,7 +364,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at its memory limit"
-          description: "Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
+          description: "Caches evict keys, and writes are refused once nothing is left to evict. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
+
+      - alert: LateralMemoryLow
+        expr: lateral_health_problems{code="memory-low"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Memory is low"
+          description: "lateral status has the details. Why it matters: when the limit is reached, writes that need memory are refused. What to do: delete keys, give them shorter TTLs, or give every host more memory: raise LATERAL_MAXMEMORY, or the memory limit of the container or pod, and restart the hosts one at a time."
 
       - alert: LateralMemoryRefusing
         expr: lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0
@@ -468,7 +476,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Peer missing"
-          description: "lateral status has the details. Why it matters: it may be running behind a partition, so invalidated regions keep their values for at most StaleMax. What to do: restore its links. If it is gone for good: lateral forget NAME."
+          description: "lateral status has the details. Why it matters: it may be running behind a partition, so invalidated regions keep their values only for LinkTimeout, or for StaleMax if that is set. What to do: restore its links. If it is gone for good: lateral forget NAME."
 
       - alert: LateralPeerSynced
         expr: increase(lateral_log_fallen_cursors_total[15m]) > 0

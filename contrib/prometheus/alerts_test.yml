@@ -258,7 +258,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a is at its memory limit
-              description: Keys with a TTL are evicted, caches before sessions. The largest region is Pages with 200MiB.
+              description: Caches evict keys, and writes are refused once nothing is left to evict. The largest region is Pages with 200MiB.
     promql_expr_test:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 3m

@@ -36,6 +36,7 @@ const (
 // faultCCF declares three replicated regions: Plain never fills up, Top evicts constantly, and Ses
 // requires an acknowledgement.
 const faultCCF = `jcs.default=
+jcs.default.cacheattributes.Acks=0
 jcs.region.Plain=L
 jcs.region.Plain.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.Plain.cacheattributes.MaxObjects=1000000

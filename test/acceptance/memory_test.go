@@ -137,7 +137,7 @@ func startCapped(t *testing.T, h *lab.Host, most int) *capped {
 	s := &capped{Host: h, t: t, dbs: map[int]*redis.Client{}}
 	h.Run(binary, "init", s.path("cache.ccf"))
 	cmd := exec.Command("prlimit", fmt.Sprint("--data=", most), binary, "run", "--service", "web", "--config", s.path("cache.ccf"),
-		"--runtime-dir", s.path("run"), "--dir", s.path("state"), "--resp", s.path("resp"))
+		"--runtime-dir", s.path("run"), "--dir", s.path("state"), "--resp", s.path("resp"), "--maxmemory-policy", "volatile-lru")
 	proc, err := h.StartCmd(cmd)
 	must(t, err)
 	s.pid = proc.PID

@@ -89,7 +89,7 @@ func TestDashboardMemoryIsFull(t *testing.T) {
 		})
 	}
 
-	fill("Pages", "web1/shop: memory is full, and keys with a TTL are evicted. Largest: Pages ")
+	fill("Pages", "web1/shop: memory is full, and the keys of caches are evicted. Largest: Pages ")
 	p.run(`document.querySelector("#notes summary").click()`)
 	fill("Jobs", "web1/shop: memory is full and nothing can be evicted, so writes are refused. Largest: Jobs ")
 	p.wait(`document.querySelector(".banner.memory")?.checkVisibility()`)

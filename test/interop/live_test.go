@@ -220,7 +220,7 @@ func TestCommands(t *testing.T) {
 		both("prefix removed by Java", false, false, "a:2", "s:a:2")
 		both("the other prefix", true, true, "b:1", "s:b:1")
 		prefix()
-		do(t, l, cache.Command{Op: cache.Remove, Key: "a:"})
+		do(t, l, cache.Command{Op: cache.RemovePrefix, Key: "a:"})
 		both("prefix removed by Lateral", false, false, "a:1", "s:a:1")
 		both("the other prefix", true, true, "b:1", "s:b:1")
 		groups(t, j, l)

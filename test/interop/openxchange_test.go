@@ -180,7 +180,7 @@ func TestOpenXchange(t *testing.T) {
 	})
 	x.want("lateral keys User --removed --pattern '.*contextId=424242,.*'", 0, `["7"]`)
 	x.removesLikeTheHelp()
-	x.want("lateral rm User 424242:", 1, "cannot match…prefix")
+	x.want("lateral rm User --prefix 424242:", 1, "cannot match…prefix")
 	x.want("lateral rm User 3", 1, "cannot match…CONTEXT:USER")
 	x.want("lateral rm User 'java:Unknown{id=3}'", 1, "cannot match…no key of that name")
 	x.readsSessions(x.java[2])

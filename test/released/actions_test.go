@@ -5,6 +5,7 @@
 package released
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
+	"lateral/web"
 )
 
 // A target is a key in a region of a node.
@@ -139,7 +141,10 @@ func removeGroup(at target) (string, error) {
 
 func removePrefix(at target) (string, error) {
 	prefix, _, _ := strings.Cut(at.key, ":")
-	_, err := at.http(cache.Command{Op: cache.Remove, Key: prefix + ":"})
+	_, err := at.http(cache.Command{Op: cache.RemovePrefix, Key: prefix + ":"})
+	if errors.Is(err, web.ErrRequest) { // the latest release lacks the option, and takes the colon for a prefix
+		_, err = at.http(cache.Command{Op: cache.Remove, Key: prefix + ":"})
+	}
 	return "", err
 }
 

@@ -16,7 +16,7 @@ const shopUser = "ACL SETUSER shop on >secret ~shop:* resetchannels &news +@all 
 func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {
-			server := s.startSource(t, "--notify-keyspace-events", "KEA", "--lua-time-limit", "700")
+			server := s.startSource(t, "--notify-keyspace-events", "KEA", "--lua-time-limit", "700", "--maxmemory-policy", "volatile-lru")
 			dial(t, server.Addr()).script("SET shop:1 cart; " + shopUser)
 			hosts := startServices(t, 2, "")
 			other := dial(t, hosts[1].addr)

@@ -120,7 +120,7 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		case x.Remembered && c.Member != "":
 			text = "no longer dialled"
 		case x.Remembered:
-			text = "cached values expire after StaleMax"
+			text = "cached values expire within seconds"
 		case c.Member != "":
 			text = fmt.Sprintf("%d keys dropped", x.Dropped)
 		case x.ID == "":

@@ -48,11 +48,12 @@ func (c *clearCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 type rmCmd struct {
-	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
-	Key    string `arg:"" optional:"" help:"The key. If it ends in ':', every key with that prefix is removed."`
-	Group  string `placeholder:"GROUP" help:"The group of the key. Without a key, the whole group is removed."`
-	Local  bool   `help:"Remove the key only from this service. In a Redis database, this makes the hosts differ."`
-	Acks   string `placeholder:"K" help:"How many peers must acknowledge the removal before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
+	Region string  `arg:"" name:"database" help:"Number of a database, or name of a region."`
+	Key    *string `arg:"" optional:"" help:"The key."`
+	Prefix bool    `xor:"many" help:"Remove every key that begins with the given key, which must end in ':'."`
+	Group  string  `xor:"many" placeholder:"GROUP" help:"The group of the key. Without a key, the whole group is removed."`
+	Local  bool    `help:"Remove the key only from this service. In a Redis database, this makes the hosts differ."`
+	Acks   string  `placeholder:"K" help:"How many peers must acknowledge the removal before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
 	keyGuard
 	inspect.Selector
 }
@@ -73,7 +74,7 @@ Java, or the form of the region's keys is unknown; 2 error.
 
 Examples:
 
-  lateral rm 0 session:                          every key of database 0 with that prefix
+  lateral rm 0 --prefix session:                 every key of database 0 with that prefix
   lateral rm User 424242:3                       user 3 of context 424242
   lateral rm MailAccount 424242:0:3              mail account 0 of that user
   lateral rm UserConfiguration '[424242,3]'      exactly this key
@@ -82,18 +83,24 @@ Examples:
 }
 
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
-	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Key: cache.KeyInGroup(c.Key, c.Group), Origin: origin(c.Local)}
+	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Origin: origin(c.Local)}
 	var err error
 	cmd.Acks, err = parseAcks(c.Acks)
 	if err != nil {
 		return err
 	}
 	switch {
-	case c.Key == "" && c.Group == "":
-		return &console.Problem{Saw: "neither a key nor --group is given", Why: "an empty key could be mistaken for the whole region",
+	case c.Key == nil && c.Group == "":
+		return &console.Problem{Saw: "neither a key nor --group is given", Why: "the command does not say what to remove",
 			Do: "lateral clear " + c.Region + " removes everything"}
-	case c.Key == "":
+	case c.Key == nil:
 		cmd.Op, cmd.Key = cache.RemoveGroup, c.Group
+	case c.Prefix && !cache.IsPrefix(*c.Key):
+		return &console.Problem{Saw: "the prefix does not end in ':'", Why: "only whole parts of a key can be matched", Do: "write it as in --prefix session:"}
+	case c.Prefix:
+		cmd.Op, cmd.Key = cache.RemovePrefix, *c.Key
+	default:
+		cmd.Key = cache.KeyInGroup(*c.Key, c.Group)
 	}
 	return c.remove(ctx, s, &c.Selector, cmd)
 }

@@ -26,7 +26,7 @@ import (
 func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *inspect.Selector, cmd cache.Command) (afterwards func(), err error) {
 	afterwards = func() {}
 	// A command that names one key does exactly what it says.
-	if cmd.Op == cache.Remove && !cache.IsPrefix(cmd.Key) {
+	if cmd.Op == cache.Remove {
 		return afterwards, nil
 	}
 	node, region, err := o.Pick(ctx, cmd.Region)
@@ -38,7 +38,7 @@ func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *in
 	_, unserved := os.Stat(inspect.RESPSocket(o.Dir(), service.Service))
 	isDatabase := unserved == nil && slices.Contains(slices.Collect(maps.Values(node.Status.Databases)), region)
 	// A local flush bypasses the log, so it makes no restore point.
-	if isDatabase && node.Status.Order != nil && cmd.Origin == cache.LocalOnly && cmd.Op != cache.Remove {
+	if isDatabase && node.Status.Order != nil && cmd.Origin == cache.LocalOnly && cmd.Op != cache.RemovePrefix {
 		return afterwards, g.confirmLoss(ctx, s, "This removes keys from "+textfmt.Region(region)+" on this host only, and does not save them.")
 	}
 	if !isDatabase || cmd.Op == cache.RemoveGroup || cmd.Op == cache.RemoveTag {
@@ -76,7 +76,7 @@ func removalEffects(st *cache.Status, region string, cmd cache.Command) []string
 	}
 	keys := "all keys"
 	switch cmd.Op {
-	case cache.Remove:
+	case cache.RemovePrefix:
 		keys = fmt.Sprintf("all keys with the prefix %q", cmd.Key)
 	case cache.RemoveGroup:
 		keys = fmt.Sprintf("all keys of the group %q", cmd.Key)

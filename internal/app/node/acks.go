@@ -31,12 +31,16 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 			return err
 		}
 	}
-	// A region without a digest is not replicated, so no peer can acknowledge the write.
-	if m.cached.Digest == nil && store.Writes(op) {
+	if !store.Writes(op) {
+		return nil
+	}
+	// A region without a digest is not replicated, so a write can only wait for the linked peers to drop
+	// their copies.
+	if m.cached.Digest == nil && m.cached.AcksOf(want) != cache.LinkedAcks {
 		return m.cached.CheckAcks(want)
 	}
 	want = m.cached.AcksOf(want)
-	if want == cache.NoAcks || !store.Writes(op) {
+	if want == cache.NoAcks {
 		return nil
 	}
 	if least := leastReplicas(want); m.ackedByReplicas(least) {
@@ -88,7 +92,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 // Awaits reports whether a write may have to wait after it is applied: for peers or a remote tier
 // to acknowledge it or, in a strict region, until no node serves the value that it replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.cached.Strict != nil || m.cached.HasWriteThrough() || m.cached.Session || m.localDB.Backing() != nil
+	return m.cached.Strict != nil || m.cached.HasWriteThrough() || m.cached.Session || m.cached.AwaitsInvalidations || m.localDB.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {

@@ -127,7 +127,7 @@ func TestAcksOfNewRegion(t *testing.T) {
 func TestAcksThatCannotBeGiven(t *testing.T) {
 	for mode, accepted := range map[string][]cache.Acks{
 		"Mode=local":            {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
-		"Mode=invalidate":       {cache.RegionAcks, cache.NoAcks},
+		"Mode=invalidate":       {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
 		"Mode=ordered":          {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
 		"Mode=exact Founders=1": {cache.RegionAcks, cache.NoAcks, cache.LinkedAcks},
 	} {

@@ -16,13 +16,14 @@ import (
 
 // The disk tier of a database drops only the keys that its maxmemory-policy allows it to evict. All
 // other keys are protected. When the disk is full of protected keys, writes are refused, just as
-// when memory is full.
+// when memory is full. The disk tier of a cache region drops its oldest elements instead, as in JCS.
 
-// protectsKeys reports whether a region is a Redis database, whose disk tier protects keys. The
-// disk tier of a cache region drops its oldest elements instead, as in JCS.
-func (m *memoryEngine) protectsKeys(name string) bool {
-	_, used := m.n.local.DatabasesOf(name)
-	return used && (m.replicator != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
+// isRedisDatabase reports whether Redis clients use a region, and it is not a cache region that has
+// merely been mapped for them.
+func (n *Node) isRedisDatabase(name string) bool {
+	_, used := n.local.DatabasesOf(name)
+	settings, _ := n.local.CCF.Region(name)
+	return used && (settings.Mode == ccf.ModeOrdered || settings.Mode == ccf.ModeExact || strings.HasPrefix(name, ccf.DatabasePrefix))
 }
 
 // diskProtection returns which keys the disk tier must not drop. It implements
@@ -34,7 +35,7 @@ func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection
 func (m *memoryEngine) reconcileProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
-	case len(m.cached.Disks) == 0, !m.protectsKeys(m.Region.Name()), m.localDB.Backing() != nil, policy.Takes(false):
+	case len(m.cached.Disks) == 0, !m.n.isRedisDatabase(m.Region.Name()), m.localDB.Backing() != nil, policy.Takes(false):
 		protection = disk.ProtectNone
 	case policy.Takes(true):
 		protection = disk.ProtectPermanent

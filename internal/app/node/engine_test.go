@@ -38,7 +38,7 @@ func inEachMode(t *testing.T, test func(t *testing.T, n *node.Node, r *node.Regi
 
 func mustDo(t *testing.T, r *node.Region, c cache.Command) cache.Reply {
 	t.Helper()
-	rep, err := r.Do(t.Context(), &c)
+	rep, err := r.Do(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestEnginesInvalidateAfterAChange(t *testing.T) {
 				commits++
 				return 0, nil
 			}
-			return r.Change(t.Context(), key, commit, nil)
+			return r.Change(t.Context(), cache.Remove, key, commit, nil)
 		}
 		mustDo(t, r, cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}})
 		if err := change("k"); err != nil {
@@ -104,7 +104,7 @@ func TestEnginesInvalidateAfterAChange(t *testing.T) {
 		if err := change("k"); !errors.Is(err, cache.ErrClosed) {
 			t.Errorf("a change after Close: %v", err)
 		}
-		if _, err := r.Do(t.Context(), &cache.Command{Op: cache.Get, Key: "k"}); !errors.Is(err, cache.ErrClosed) {
+		if _, err := r.Do(t.Context(), cache.Command{Op: cache.Get, Key: "k"}); !errors.Is(err, cache.ErrClosed) {
 			t.Errorf("a get after Close: %v", err)
 		}
 		if commits != 1 {

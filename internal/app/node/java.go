@@ -40,6 +40,9 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 	if err != nil {
 		return cache.Resolution{}, err
 	}
+	if cache.NeedsEscape(c.Key) && c.Op != cache.RemovePrefix && c.Op != cache.RemoveAll && c.Op != cache.RemoveGroup {
+		return cache.Resolution{Keys: []string{c.Key}}, nil // Java has no such key
+	}
 	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(openxchange.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
 		Holds: r.hasKey, Database: r.isDatabase()}
 	for _, links := range r.javaLinks() {

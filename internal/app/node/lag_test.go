@@ -15,7 +15,7 @@ import (
 // be.
 func TestStatusReportsLag(t *testing.T) {
 	inBubble(t, func(c *services) {
-		three(c)
+		three(c, attribute("Inv", "WhenLinkDown=serve"))
 		time.Sleep(5 * time.Second)
 		see := func(name string) cache.EndpointStatus { return c.nodes[name].Status().Endpoints[0] }
 		st := see("1")

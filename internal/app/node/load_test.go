@@ -346,7 +346,7 @@ func TestUpdate(t *testing.T) {
 		}()
 		// Updating a prefix invalidates the keys that start with it.
 		c.local("2", "Inv", "p:1", "old")
-		if err := r.Update(c.T.Context(), "p:", func(context.Context) error { return nil }); err != nil {
+		if err := r.UpdatePrefix(c.T.Context(), "p:", func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(10 * time.Millisecond)

@@ -269,7 +269,7 @@ func (m *memoryEngine) Changes(string) (<-chan struct{}, func(), error) {
 
 // SessionAcks implements mesh.SessionRegion.
 func (m *memoryEngine) SessionAcks() cache.Acks {
-	if !m.cached.Session {
+	if !m.cached.Session && !m.cached.AwaitsInvalidations {
 		return cache.NoAcks
 	}
 	return m.cached.Acks

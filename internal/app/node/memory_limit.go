@@ -278,11 +278,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 	}
 	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < recentRefusalWindow.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
-	databases := map[string]*store.Table{}
+	tables := map[string]*store.Table{}
 	for _, m := range n.regions.memoryEngines() {
-		if t := m.Region.Table(); t.ChosenRule().Database {
-			databases[m.Region.Name()] = t
-		}
+		tables[m.Region.Name()] = m.Region.Table()
 	}
 	// List the regions, largest first.
 	regions := n.regions.all()
@@ -290,8 +288,11 @@ func (n *Node) Memory() cache.MemoryStatus {
 	for _, r := range regions {
 		used := cache.RegionMemory{Region: r.Name()}
 		used.Data, used.Tombstones = r.Memory()
-		if t := databases[r.Name()]; t != nil {
-			used.Size, used.Limit = t.Counted(), t.ChosenRule().Limit
+		if t := tables[r.Name()]; t != nil {
+			used.Evictable = t.Evictable()
+			if rule := t.ChosenRule(); rule.Database {
+				used.Size, used.Limit = t.Counted(), rule.Limit
+			}
 		}
 		st.Data += used.Data
 		st.Tombstones += used.Tombstones
@@ -323,11 +324,12 @@ func (n *Node) evictionPolicy() string {
 			return "allkeys-lru"
 		}
 	}
-	return "volatile-lru"
+	return eviction.NoEviction.String()
 }
 
-// applyEviction applies the current eviction settings to the given regions. Regions that Redis
-// clients do not use keep the default rule.
+// applyEviction applies the current eviction settings to the given regions. A region that
+// Redis clients do not use evicts at most its keys with a TTL. If it is ordered or replicated, its values
+// may exist nowhere else, so it does that only if maxmemory-policy allows eviction.
 func (n *Node) applyEviction(regions ...*memoryEngine) {
 	n.evictionMu.Lock()
 	defer n.evictionMu.Unlock()
@@ -341,6 +343,10 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 			m.Region.Table().SetRule(localdb.LightRule(settings.Rule(databases...)))
 		case used:
 			m.Region.Table().SetRule(settings.Rule(databases...))
+		case m.Mode().Replicated() && settings.Rule().Order == eviction.Never:
+			m.Region.Table().SetRule(eviction.Settings{}.Rule())
+		default:
+			m.Region.Table().SetRule(eviction.Rule{})
 		}
 		m.reconcileProtection()
 		if b := m.localDB.Backing(); b != nil {

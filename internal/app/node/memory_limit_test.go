@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 )
@@ -25,13 +26,15 @@ var (
 )
 
 // limited starts a node with a memory limit and the replicated regions Pages, Carts and Logins. Logins
-// is a session region (Acks=linked).
+// is a session region (Acks=linked). Keys with a TTL may be evicted.
 func (c *services) limited(n int, limit int64) {
 	var lines []string
 	for _, region := range []string{"Pages", "Carts", "Logins"} {
 		lines = append(lines, "jcs.region."+region+"=LTCP", attribute(region, "Mode=replicate"), attribute(region, "MaxObjects=100000"))
 	}
-	c.own(n, append(lines, attribute("Logins", "Acks=linked"))...).SetMaxMemory(limit)
+	cfg, name := c.configuration(append(lines, attribute("Logins", "Acks=linked"))...), fmt.Sprint(n)
+	cfg.Directives = map[string]cache.Setting{"maxmemory-policy": {Value: "volatile-lru"}}
+	c.open(name, onHost(n), lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg}).SetMaxMemory(limit)
 }
 
 func (c *services) store(name, region, key string, attr *cache.Attributes) error {

@@ -62,12 +62,14 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	var digest merge.Digest
 	if mode.Replicated() {
 		m.cached.Session = m.cached.Acks != cache.NoAcks
+		m.cached.AsksAllPeers = m.cached.Session && (c.Mode != "" || n.local.CCF.Position(c.Name, "Acks") != ccf.Pos{})
 		m.cached.Digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
 		digest = m.cached.Digest
 		for _, e := range m.endpoints {
 			m.servingFlags = append(m.servingFlags, e.mesh.Supervisor().ServingFlag(c.Name))
 		}
 	}
+	m.cached.AwaitsInvalidations = mode.Invalidated() && m.cached.Acks == cache.LinkedAcks
 	var err error
 	m.cached.Strict, err = cached.StrictOf(&n.local, c, mode, m.cached.Endpoints)
 	if err != nil {
@@ -182,16 +184,14 @@ func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode c
 			to.MergesMembers = true
 			to.Filters = region.Filters{UseRemote: c.UseRemote}
 		case e != nil:
-			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.cached.Session)
+			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.cached.AsksAllPeers)
 			to.Filters = cached.FiltersOf(e.c, c)
 			// A database sends its changes through the replication log, and does not query peers
 			// after a miss.
 			if m.replicator != nil {
 				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.replicator, e.mesh, m}, e.replicationLog}, false
 			}
-			// A session region (a replicated region whose writes wait for acknowledgements) always
-			// queries its peers after a miss.
-			if m.cached.Session && !e.c.ListenOnly {
+			if m.cached.AsksAllPeers && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}
 		default:

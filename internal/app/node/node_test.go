@@ -29,8 +29,9 @@ func TestMain(m *testing.M) {
 }
 
 // plain is the base ccf: one lateral auxiliary and the regions Inv (invalidated), Rep (replicated) and
-// Loc (local).
+// Loc (local). Writes do not wait for peers.
 const plain = `jcs.default=LTCP
+jcs.default.cacheattributes.Acks=0
 jcs.region.Inv=LTCP
 jcs.region.Inv.elementattributes=org.apache.jcs.engine.ElementAttributes
 jcs.region.Inv.elementattributes.IsLateral=false
@@ -115,6 +116,13 @@ func (c *services) stop(name string) {
 func (c *services) remove(name, region, key string) {
 	c.T.Helper()
 	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Remove, Region: region, Key: key}); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+func (c *services) removePrefix(name, region, prefix string) {
+	c.T.Helper()
+	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.RemovePrefix, Region: region, Key: prefix}); err != nil {
 		c.T.Fatal(err)
 	}
 }

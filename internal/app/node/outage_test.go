@@ -40,7 +40,7 @@ func (c *services) heal() {
 // if both nodes dial at once.
 const settle = 2 * time.Second
 
-// While a link is down, an invalidated region serves from memory for StaleMax and then bypasses it.
+// While a link is down, a region with WhenLinkDown=serve or StaleMax serves from memory for StaleMax, and then bypasses it.
 // Memory is used again after the missed changes arrive.
 func TestServe(t *testing.T) {
 	for _, set := range []string{"", "StaleMax=3s"} {
@@ -50,7 +50,7 @@ func TestServe(t *testing.T) {
 				stale = 3 * time.Second
 				pair(c, attribute("Inv", set))
 			} else {
-				pair(c)
+				pair(c, attribute("Inv", "WhenLinkDown=serve"))
 			}
 			c.local("1", "Inv", "fresh", "v")
 			time.Sleep(stale - 10*time.Millisecond) // just before StaleMax, allowing for the 5 ms polling interval
@@ -120,7 +120,7 @@ func TestStoppedProcess(t *testing.T) {
 		c.now = func(string) func() time.Time {
 			return func() time.Time { return time.Now().Add(time.Duration(stopped.Load())) }
 		}
-		c.own(1)
+		c.own(1, attribute("Inv", "WhenLinkDown=serve"))
 		c.local("1", "Inv", "k", "v")
 		c.local("1", "Loc", "k", "v")
 		time.Sleep(5*time.Second + 100*time.Millisecond) // avoid coinciding with housekeeping

@@ -72,7 +72,7 @@ func (r requestTarget) DoHere(ctx context.Context, c cache.Command) (cache.Reply
 }
 
 func (r requestTarget) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
+	return r.m.n.regions.lookup(r.m.Region.Name()).Execute(ctx, c, c.Origin == cache.Application)
 }
 
 func (r requestTarget) Awaits() bool { return r.m.replicator == nil || r.m.cached.HasWriteThrough() }

@@ -150,13 +150,7 @@ func (r *Region) Generation(key string) uint64 {
 	return r.hits.Region.Generation(key)
 }
 
-// Do waits until the region is loaded, and runs a command. A Get or a Touch that misses in memory
-// queries the region's auxiliaries. A write waits for its required acknowledgements.
-func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	return r.Execute(ctx, *c, c.Origin == cache.Application)
-}
-
-// DoLoaded runs a command without waiting for the region to load. It is for callers that have
+// DoLoaded runs a command with a stored key, without waiting for the region to load. It is for callers that have
 // checked Loaded themselves, and must not wait in the middle of a transaction.
 func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, error) {
 	return r.Execute(ctx, *c, false)
@@ -170,21 +164,24 @@ func (r *Region) AwaitLoaded(ctx context.Context) error {
 
 // Change calls fn, which changes a key at its source and returns the key's new version there, or 0
 // if there is none. Change then invalidates the key on this node and its peers, even if ctx is
-// done.
+// done. op is cache.Remove, or cache.RemovePrefix if key is a prefix.
 //
 // If fn returns an error, the source is assumed to be unchanged, unless uncertain returns true for
 // that error. A panic in fn counts as a change. In a strict region, no node holds the key in memory
 // while fn runs.
-func (r *Region) Change(ctx context.Context, key string, fn func(context.Context) (uint64, error), uncertain func(error) bool) (err error) {
-	removal := cache.Command{Op: cache.Remove, Key: key}
+func (r *Region) Change(ctx context.Context, op cache.Op, key string, fn func(context.Context) (uint64, error), uncertain func(error) bool) (err error) {
+	removal := cache.Command{Op: op, Key: key}
 	// Validate the removal first. After fn has changed the source, it would be too late to refuse.
+	if err := r.translate(&removal); err != nil {
+		return err
+	}
 	if err := r.Validate(removal); err != nil {
 		return err
 	}
 	if err := r.AwaitLoaded(replication.WithRelay(ctx)); err != nil {
 		return err
 	}
-	release, err := r.HoldKey(ctx, key)
+	release, err := r.HoldKey(ctx, removal.Key)
 	if err != nil {
 		return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
 	}
@@ -195,12 +192,17 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 		if !changed {
 			return
 		}
-		if failure := r.Invalidate(context.WithoutCancel(ctx), removal); failure != nil {
+		ctx := context.WithoutCancel(ctx)
+		failure := r.Invalidate(ctx, removal)
+		if failure == nil && op == cache.RemovePrefix {
+			failure = r.removeEscaped(ctx, removal, new(cache.Reply))
+		}
+		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s, key %q: its source was changed, but %w", textfmt.Region(r.Name()), key, failure))
 		}
 	}()
 	version, err := fn(ctx)
-	if err == nil && version != 0 && !cache.IsPrefix(key) {
+	if err == nil && version != 0 {
 		removal.Value = region.VersionValue(version)
 	}
 	changed = err == nil || uncertain(err)

@@ -199,7 +199,7 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	if err != nil {
 		return cache.Reply{}, err
 	}
-	return r.Do(ctx, &c)
+	return r.Do(ctx, c)
 }
 
 // WatchRegion returns a watcher of the named region. room is the capacity of the watcher's event

@@ -182,7 +182,7 @@ func TestTwoMeshesOneRemote(t *testing.T) {
 		b.put("1", region, "p:1", "v")
 		b.put("1", region, "q", "v")
 		everywhere(region, "p:1", "v")
-		a.remove("2", region, "p:")
+		a.removePrefix("2", region, "p:")
 		everywhere(region, "p:1", "")
 		everywhere(region, "q", "v")
 		if _, err := b.nodes["2"].Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: region}); err != nil {

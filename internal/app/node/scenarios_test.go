@@ -170,7 +170,7 @@ func TestGapIsHealed(t *testing.T) {
 		c.local("1", "Inv", "kept", "x")
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		c.remove("1", "Rep", "gone")
-		c.remove("1", "Rep", "g:") // a prefix removal
+		c.removePrefix("1", "Rep", "g:") // a prefix removal
 		for i := range 500 {
 			c.put("1", "Rep", fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
@@ -208,7 +208,7 @@ func TestJoinerIsFilled(t *testing.T) {
 		}
 		c.put("1", "Rep", "p:1", "v")
 		c.remove("1", "Rep", "k7")
-		c.remove("1", "Rep", "p:")
+		c.removePrefix("1", "Rep", "p:")
 		time.Sleep(time.Second)
 		c.stop("1")
 		c.own(3)

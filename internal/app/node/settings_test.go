@@ -64,7 +64,7 @@ func TestSettingsAreCompared(t *testing.T) {
 	}{
 		"equal": {one: replicate, two: "\n" + replicate, mapOne: mapped, mapTwo: mapped},
 		"MaxObjects": {one: regionLines("Mode=replicate MaxObjects=1000"), two: replicate,
-			fault: "region R: MaxObjects is 1000 on h1/web (1.ccf:2), but 100000 on h2/web (default)"},
+			fault: "region R: MaxObjects is -1 on h2/web (default), but 1000 on h1/web (1.ccf:2)"},
 		"MaxBytes":       {one: replicate, two: regionLines("Mode=replicate MaxBytes=1K"), fault: "MaxBytes is 0 on h1/web (default), but 1024 on h2/web (2.ccf:2)"},
 		"inherited line": {one: replicate + "jcs.default.cacheattributes.MaxObjects=7\n", two: replicate, fault: "7 on h1/web (1.ccf:2)"},
 		"exact limit":    {one: regionLines("Mode=exact MaxObjects=10"), two: regionLines("Mode=exact"), fault: "MaxObjects is 10 on h1/web (1.ccf:2)"},
@@ -86,7 +86,7 @@ func TestSettingsAreCompared(t *testing.T) {
 		"private region of another application": {one: replicate, two: regionLines("Mode=local") + other, service: "shop", remark: "Mode is local"},
 		"no Redis clients":                      {one: replicate, two: replicate, mapOne: mapped},
 		"witness":                               {one: regionLines("Mode=exact MaxObjects=10") + other, two: regionLines("Mode=exact Witness=true"), mapOne: mapped, mapTwo: unmapped},
-		"only sends":                            {one: replicate, two: regionLines("Mode=replicate MaxObjects=0") + "jcs.auxiliary.LTCP.attributes.Receive=false\n", service: "sender", remark: "MaxObjects is 0"},
+		"only sends":                            {one: replicate, two: regionLines("Mode=replicate MaxObjects=0") + "jcs.auxiliary.LTCP.attributes.Receive=false\n", service: "sender", remark: "but 0 on h2/sender"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

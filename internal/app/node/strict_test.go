@@ -58,7 +58,7 @@ func TestStrictRemoval(t *testing.T) {
 	ctx := context.Background()
 	for what, remove := range map[string]func(c *services) error{
 		"remove": func(c *services) error { return c.in("1", "Inv").Remove(ctx, "p:k") },
-		"prefix": func(c *services) error { return c.in("1", "Inv").Remove(ctx, "p:") },
+		"prefix": func(c *services) error { _, err := c.in("1", "Inv").RemovePrefix(ctx, "p:"); return err },
 		"clear":  func(c *services) error { return c.in("1", "Inv").Clear(ctx) },
 		"group": func(c *services) error {
 			_, err := c.nodes["1"].Do(ctx, cache.Command{Op: cache.RemoveGroup, Region: "Inv", Key: "g"})
@@ -221,7 +221,11 @@ func TestStrictUpdateHolds(t *testing.T) {
 		}
 		for _, key := range []string{"k", "p:"} {
 			one := strings.Replace(key, "p:", "p:1", 1)
-			err := c.in("1", "Inv").Update(c.T.Context(), key, func(context.Context) error {
+			update := c.in("1", "Inv").Update
+			if one != key {
+				update = c.in("1", "Inv").UpdatePrefix
+			}
+			err := update(c.T.Context(), key, func(context.Context) error {
 				d.slow = time.Second
 				for _, name := range []string{"1", "2"} {
 					go c.load(name, "Inv", one, d, "0") // reads the source before the commit
@@ -374,7 +378,7 @@ func TestStrictOfReplicated(t *testing.T) {
 			n.Close()
 			t.Fatal("Open accepted a strict replicated region")
 		}
-		if !strings.Contains(err.Error(), "test.ccf:5") || !strings.Contains(err.Error(), "IsLateral=false") {
+		if !strings.Contains(err.Error(), "test.ccf:6") || !strings.Contains(err.Error(), "IsLateral=false") {
 			t.Error(err)
 		}
 	})

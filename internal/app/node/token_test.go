@@ -80,11 +80,13 @@ func TestTokenOfRemoval(t *testing.T) {
 	for _, key := range []string{"k", "p:k"} {
 		inBubble(t, func(c *services) {
 			behind(c, sessionRegion)
-			gone := key
-			if key != "k" {
-				gone = "p:"
+			var token string
+			var err error
+			if key == "k" {
+				token, err = c.in("1", "Rep").RemoveToken(c.T.Context(), key)
+			} else {
+				token = cache.Token{Stamp: do(c, "1", cache.Command{Op: cache.RemovePrefix, Region: "Rep", Key: "p:"}).Stamp, Removed: true}.String()
 			}
-			token, err := c.in("1", "Rep").RemoveToken(c.T.Context(), gone)
 			if err != nil {
 				c.T.Fatal(err)
 			}

@@ -28,7 +28,7 @@ func TestTombstonesArePurged(t *testing.T) {
 		for i := range 100 {
 			c.remove("3", "Rep", fmt.Sprint("k", i))
 		}
-		c.remove("3", "Rep", "p:")
+		c.removePrefix("3", "Rep", "p:")
 		took := c.until(10*time.Second, "tombstones are purged", all)
 		t.Logf("forgotten after %v", took)
 

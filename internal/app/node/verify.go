@@ -153,6 +153,7 @@ func (n *Node) differingSettings(region string) (list []string) {
 // Explain reports what this node, its tiers and every connected peer know about a key, and which
 // rules determine the result of a get. See package lateral.
 func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
+	key = cache.EscapeKey(key)
 	out := cache.Explanation{Region: region, At: n.local.Wall().UTC(), KeyName: cache.NameKey(key)}
 	r := n.regions.lookup(region)
 	if r == nil {

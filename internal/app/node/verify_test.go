@@ -86,7 +86,7 @@ func storm(c *services, pause time.Duration) (stop func()) {
 				cmd := cache.Command{Op: cache.Put, Region: "Rep", Key: fmt.Sprintf("p%d:%d", r.IntN(3), r.IntN(40)), Value: cache.Value{Bytes: "x"}}
 				switch r.IntN(20) {
 				case 0:
-					cmd.Op, cmd.Key = cache.Remove, fmt.Sprintf("p%d:", r.IntN(3))
+					cmd.Op, cmd.Key = cache.RemovePrefix, fmt.Sprintf("p%d:", r.IntN(3))
 				case 1, 2, 3, 4, 5, 6, 7:
 					cmd.Op = cache.Remove
 				case 8:
@@ -281,7 +281,7 @@ func TestExplain(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		explain("3", "Rep", "k2", "tombstone kept until all hosts have it")
 		c.put("1", "Rep", "p:x", "v")
-		c.remove("1", "Rep", "p:")
+		c.removePrefix("1", "Rep", "p:")
 		time.Sleep(10 * time.Millisecond)
 		explain("3", "Rep", "p:y", "(removal of prefix p:)")
 		explain("3", "Rep", "never", "no host that answered has the key")

@@ -46,7 +46,7 @@ func TestWatch(t *testing.T) {
 		c.put("1", "Rep", "k", "theirs")
 		synctest.Wait()
 		c.put("2", "Rep", "k", "ours")
-		c.remove("1", "Rep", "p:")
+		c.removePrefix("1", "Rep", "p:")
 		synctest.Wait()
 		cancel()
 		<-ended

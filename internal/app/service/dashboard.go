@@ -152,7 +152,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 }
 
 func isOfMemory(c *health.Condition) bool {
-	return c.Code == health.MemoryFull || c.Code == health.MemoryRefusing
+	return c.Code == health.MemoryLow || c.Code == health.MemoryFull || c.Code == health.MemoryRefusing
 }
 
 // addHosts adds the members of a group to their hosts.

@@ -166,6 +166,8 @@ func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err err
 		putOptions(&cmd, q)
 		method, body = http.MethodPut, strings.NewReader(cmd.Value.Bytes)
 	case cache.Remove:
+	case cache.RemovePrefix:
+		q.Set("prefix", "")
 	case cache.RemoveAll:
 		path = "/elements"
 	case cache.RemoveGroup:
@@ -176,7 +178,7 @@ func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err err
 		return d, fmt.Errorf("%w: operation %s is not offered over HTTP", ErrRequest, cmd.Op)
 	}
 	// Only the removal of a single key accepts the group parameter.
-	if method == http.MethodDelete && cmd.Op != cache.Remove {
+	if method == http.MethodDelete && cmd.Op != cache.Remove && cmd.Op != cache.RemovePrefix {
 		q.Del("group")
 	}
 	err = c.requestJSON(ctx, method, region+path+query(q), body, &d)

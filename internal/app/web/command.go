@@ -22,7 +22,7 @@ var allowedOptions = map[cache.Op][]string{
 	cache.Touch:       {"group", "local"},
 	cache.Take:        {"group", "acks"},
 	cache.Put:         {"group", "local", "update", "if-absent", "form", "eternal", "max-life", "max-idle", "tag", "acks"},
-	cache.Remove:      {"group", "local", "acks"},
+	cache.Remove:      {"group", "local", "acks", "prefix"},
 	cache.RemoveAll:   {"local", "acks"},
 	cache.RemoveGroup: {"local", "acks"},
 	cache.RemoveTag:   {"local", "acks"},
@@ -51,7 +51,7 @@ func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 	switch op {
 	case cache.Get, cache.Touch, cache.Take, cache.Put, cache.Remove:
 		text := r.PathValue("key")
-		if text == "" {
+		if text == "" && q.Has("group") {
 			return c, fmt.Errorf("%w: it is empty", cache.ErrKey)
 		}
 		if len(q.Get("group")) > cache.MaxGroup {
@@ -80,7 +80,7 @@ func boolOption(q url.Values, name string) (bool, error) {
 	return on, err
 }
 
-// applyOptions applies the query parameters to c. The parameters update and if-absent change c.Op.
+// applyOptions applies the query parameters to c. The parameters update, if-absent and prefix change c.Op.
 func applyOptions(c *cache.Command, q url.Values) error {
 	// The helper is(name) parses a boolean parameter, and records the first error in the variable
 	// bad.
@@ -106,6 +106,9 @@ func applyOptions(c *cache.Command, q url.Values) error {
 		default:
 			return fmt.Errorf("%w: form %.40q is neither java nor byte-array", ErrRequest, name)
 		}
+	}
+	if is("prefix") {
+		c.Op = cache.RemovePrefix
 	}
 	update, ifAbsent := is("update"), is("if-absent")
 	switch {

@@ -79,8 +79,8 @@ func nameOf(key string, limit int) (n Name) {
 // idOf encodes an arbitrary key as a URL-safe ID.
 func idOf(key string) string { return base64.RawURLEncoding.EncodeToString([]byte(key)) }
 
-// keyOfID decodes an ID from idOf. It rejects keys that are empty, too long, or reserved for the
-// region's internal use.
+// keyOfID decodes an ID from idOf. It rejects keys that are too long, that no element is stored under,
+// or that are reserved for the region's internal use.
 func keyOfID(id string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(id)
 	key := string(raw)
@@ -89,7 +89,7 @@ func keyOfID(id string) (string, error) {
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("%w: invalid key id: %v", ErrRequest, err)
-	case key == "" || strings.HasPrefix(key, "\x00") && !grouped && !java && key != cache.PlainKey(cache.TextKey(key)):
+	case cache.NeedsEscape(key) || strings.HasPrefix(key, "\x00") && !grouped && !java && key != cache.EscapeKey(cache.PlainKey(cache.TextKey(key))):
 		return "", fmt.Errorf("%w: %.40q is empty or reserved", cache.ErrKey, key)
 	case len(key) > cache.MaxKey:
 		return "", fmt.Errorf("%w: a key of %d bytes, at most %d are allowed", cache.ErrTooLarge, len(key), cache.MaxKey)
@@ -124,7 +124,7 @@ func (b *dashboardHandler) keys(r *http.Request) (any, error) {
 func (b *dashboardHandler) requestedElement(q url.Values) (region, key string, err error) {
 	region, id := q.Get("region"), q.Get("id")
 	if q.Has("key") { // typed by the user, for example because the key is no longer listed
-		id = idOf(cache.PlainKey(q.Get("key")))
+		id = idOf(cache.EscapeKey(cache.PlainKey(q.Get("key"))))
 	}
 	if key, err = keyOfID(id); err == nil {
 		err = b.front.checkRegionExists(region)
@@ -307,9 +307,6 @@ func (b *dashboardHandler) perform(r *http.Request, a *Action) (any, error) {
 		return b.Diagnose(ctx)
 	case "remove":
 		key, err := keyOfID(a.ID)
-		if err == nil && cache.IsPrefix(key) {
-			err = fmt.Errorf("%w: an action removes one key, and no prefix", cache.ErrKey)
-		}
 		if err != nil {
 			return nil, err
 		}

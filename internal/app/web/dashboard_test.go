@@ -209,6 +209,8 @@ func TestActions(t *testing.T) {
 		{"verify", true, `{"do":"verify","region":"User"}`, []string{header}, 200, 0},
 		{"verify all", true, `{"do":"verify"}`, []string{header}, 200, 0},
 		{"own page", true, remove, []string{header, "Sec-Fetch-Site: same-origin"}, 200, cache.Remove},
+		{"key with a colon", true, `{"do":"remove","region":"User","id":"` + idOf(cache.EscapeKey("4:")) + `"}`, []string{header}, 200, cache.Remove},
+		{"empty key", true, `{"do":"remove","region":"User","id":"` + idOf(cache.EscapeKey("")) + `"}`, []string{header}, 200, cache.Remove},
 		{"read only", false, remove, []string{header}, 403, 0},
 		{"by a proxy that shows", true, remove, []string{header, readOnlyHeader + ": true"}, 403, 0},
 		{"without the header", true, remove, nil, 403, 0},

@@ -74,7 +74,9 @@ func TestCommands(t *testing.T) {
 		{Op: cache.Take, Region: "User", Key: cache.GroupKey("g", "k"), Acks: 2},
 		{Op: cache.Touch, Region: "User", Key: cache.GroupKey("g", "elements/x"), Origin: cache.LocalOnly},
 		{Op: cache.Remove, Region: "User", Key: "k"},
+		{Op: cache.RemovePrefix, Region: "User", Key: "424242:"},
 		{Op: cache.Remove, Region: "User", Key: "424242:"},
+		{Op: cache.Remove, Region: "User", Key: ""}, // must not clear the region
 		{Op: cache.Remove, Region: "User", Key: cache.GroupKey("g", "k"), Origin: cache.LocalOnly},
 		{Op: cache.RemoveAll, Region: "User"},
 		{Op: cache.RemoveAll, Region: "User", Origin: cache.LocalOnly},
@@ -222,8 +224,7 @@ func TestBadRequests(t *testing.T) {
 	}{
 		{"GET", "/v2/status", 400, "/v2/status"},
 		{"GET", "/v1/regions/Nope", 404, "Nope"},
-		{"GET", "/v1/regions/User/elements/", 400, "empty"},
-		{"DELETE", "/v1/regions/User/elements/", 400, "empty"}, // an empty key must not clear the region
+		{"DELETE", "/v1/regions/User/elements/?group=g", 400, "empty"}, // an empty key must not remove the group
 		{"GET", "/v1/regions/User/elements/k?lokal", 400, "lokal"},
 		{"DELETE", "/v1/regions/User/elements?group=g", 400, "group"},
 		{"PUT", "/v1/regions/User/elements/k?update&if-absent", 400, "exclude"},

@@ -54,8 +54,8 @@ func FuzzRequest(f *testing.F) {
 			if floor || c.Region == "" || len(c.Region) > cache.MaxRegion || len(c.Key) > cache.MaxKey && c.Op != cache.RemoveGroup && c.Op != cache.RemoveTag {
 				t.Errorf("%s %q became %+v, which has an invalid region or key", method, target, c)
 			}
-			if c.Key == "" && (c.Op == cache.Remove || c.Op == cache.Put || c.Op == cache.Get) {
-				t.Errorf("%s %q became %+v, which has an empty key", method, target, c)
+			if c.Op == cache.RemovePrefix && !strings.Contains(target, "?") {
+				t.Errorf("%s %q became %+v, although it has no option", method, target, c)
 			}
 			if c.Attr != nil && cache.CheckTags(c.Attr.Tags) != nil {
 				t.Errorf("%q produced the invalid tags %q", target, c.Attr.Tags)

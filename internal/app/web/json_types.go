@@ -92,7 +92,7 @@ type Done struct {
 func DoneOf(op cache.Op, rep *cache.Reply) Done {
 	t := cache.Token{Stamp: rep.Stamp}
 	switch op {
-	case cache.Remove, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag:
+	case cache.Remove, cache.RemovePrefix, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag:
 		t.Removed = true
 	}
 	return Done{Found: rep.Found, Count: rep.Count, Stamp: rep.Stamp.String(), Token: t.String()}

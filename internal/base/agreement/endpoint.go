@@ -34,6 +34,11 @@ type RegionSettings struct {
 	Puts       cache.Setting `json:"puts,omitzero"` // whether a put invalidates; zero in other modes
 	Witness    bool          `json:"witness,omitempty"`
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
+
+	// Defaults holds the values in effect for settings that no line sets, by the names that Get accepts.
+	// They take precedence over the fields above, which then hold a nominal default. Two nodes agree if
+	// their nominal defaults do, so a default can depend on the region's mode or on the release.
+	Defaults map[string]string `json:"defaults,omitempty"`
 }
 
 // Get returns the setting with the name of a ccf.RegionRule. It returns false for any other name.

@@ -21,7 +21,8 @@ const (
 	// Update is for a key whose data source has changed. It removes the key at the peers, and then
 	// stores the value on this node.
 	Update
-	// Remove removes one key or, if the key ends in Separator, every key with that prefix.
+	// Remove removes one key. In changes, and in commands within a node, a key that ends in Separator
+	// stands for every key with that prefix, as on JCS's wire.
 	Remove
 	RemoveAll   // remove every key of the region
 	RemoveGroup // remove every key of the group named by Key
@@ -33,9 +34,12 @@ const (
 	Take
 	RemoveTag // remove every element with the tag named by Key
 	Expire    // set a live element's TTL from Attr, keeping its value and version
+	// RemovePrefix removes every key that begins with Key, which must end in Separator. Only applications
+	// use it: node.Region.Do turns it into a Remove.
+	RemovePrefix
 )
 
-var opNames = [...]string{"?", "get", "put", "put-if-absent", "update", "remove", "remove-all", "remove-group", "keys", "get-matching", "merge", "touch", "take", "remove-tag", "expire"}
+var opNames = [...]string{"?", "get", "put", "put-if-absent", "update", "remove", "remove-all", "remove-group", "keys", "get-matching", "merge", "touch", "take", "remove-tag", "expire", "remove-prefix"}
 
 // String returns the name of the operation.
 func (o Op) String() string {
@@ -184,7 +188,7 @@ type Reply struct {
 	Element  Element
 	Elements []Element // the result of GetMatching
 	Keys     []string  // the result of Keys
-	Count    int       // RemoveAll, RemoveGroup, RemoveTag, prefix Remove: number of removed elements
+	Count    int       // RemoveAll, RemoveGroup, RemoveTag, RemovePrefix: number of removed elements
 	Stamp    Stamp     // the version of the write or removal
 	// Conflict is set if the condition of a conditional write (Command.Seen, SeenAttr or
 	// SeenGeneration) was not met. Found and Element then describe the key's current state.

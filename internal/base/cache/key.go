@@ -32,7 +32,7 @@ const Separator = ":"
 // byte and a letter, so that they differ from every text key.
 const (
 	groupMark = "\x00g" // \0 g uvarint(len(group)) group name
-	plainMark = "\x00s" // \0 s text: a text key that itself begins with NUL
+	plainMark = "\x00s" // \0 s text: a text key that itself begins with NUL, or see EscapeKey
 	javaMark  = "\x00j" // \0 j kind text: a Java key other than a String, see JavaKey
 	floorMark = "\x00f" // \0 f op name: the removal of many elements
 )
@@ -119,7 +119,30 @@ func IsPrefix(key string) bool {
 	return strings.HasSuffix(key, Separator) && !strings.HasPrefix(key, "\x00")
 }
 
-// TextKey is the inverse of PlainKey.
+// NeedsEscape reports whether a key cannot be stored as it is, because it is empty or would stand for a
+// prefix. Redis clients write such keys, for example when an ID is missing.
+func NeedsEscape(key string) bool { return key == "" || IsPrefix(key) }
+
+// EscapeKey returns the stored key for an application's key. Only a key that NeedsEscape is changed.
+func EscapeKey(key string) string {
+	if NeedsEscape(key) {
+		return plainMark + key
+	}
+	return key
+}
+
+// UnescapeKey is the inverse of EscapeKey.
+func UnescapeKey(stored string) string {
+	if key, escaped := strings.CutPrefix(stored, plainMark); escaped && NeedsEscape(key) {
+		return key
+	}
+	return stored
+}
+
+// HasPrefix reports whether RemovePrefix removes a stored key.
+func HasPrefix(stored, prefix string) bool { return strings.HasPrefix(UnescapeKey(stored), prefix) }
+
+// TextKey is the inverse of PlainKey and EscapeKey.
 func TextKey(key string) string { return strings.TrimPrefix(key, plainMark) }
 
 // KeyText returns a key in readable form: groups as "group/name", and a Java object by its class and fields, as in

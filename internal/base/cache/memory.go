@@ -29,7 +29,7 @@ type MemoryStatus struct {
 	Log        int64          `json:"log"`                // changes that are kept for peers
 	Regions    []RegionMemory `json:"regions"`            // the largest first
 
-	// Policy is the Redis setting maxmemory-policy. If it is not configured, it is volatile-lru,
+	// Policy is the Redis setting maxmemory-policy. If it is not configured, it is noeviction,
 	// and becomes allkeys-lru while a Redis database has more keys without a TTL than MaxObjects or
 	// MaxBytes allow.
 	Policy string `json:"policy"`
@@ -63,6 +63,7 @@ type RegionMemory struct {
 	Region     string `json:"region"`
 	Data       int64  `json:"data"`
 	Tombstones int64  `json:"tombstones"`
+	Evictable  int64  `json:"evictable,omitempty"` // an estimate of the part of Data that may be evicted
 	// Size and Limit are set only for a Redis database. Limit is its own limit (maxmemory-dbN), or 0
 	// for none. Size is what counts against that limit: the keys and values, and a fixed overhead per
 	// key. Unlike Data, it is the same on all hosts.

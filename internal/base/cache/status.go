@@ -110,7 +110,7 @@ type EndpointStatus struct {
 	// PeersUnreadable says why the file with the peers of the previous process could not be read.
 	PeersUnreadable string `json:"peers_unreadable,omitempty"`
 	// MissingPeers lists the peers that may be running behind a partition, and that discovery no
-	// longer reports. Invalidated regions keep their values for at most StaleMax meanwhile.
+	// longer reports. Invalidated regions keep their values only briefly meanwhile.
 	MissingPeers []MissingPeer `json:"missing_peers,omitempty"`
 }
 
@@ -397,7 +397,7 @@ type RegionStatus struct {
 	ModeAt     string      `json:"mode_at,omitempty"`
 
 	// StaleMost and StaleNow are upper bounds on how stale a value served from memory can be.
-	// StaleMost holds whichever link fails (LinkTimeout + StaleMax), and StaleNow holds for the
+	// StaleMost holds whichever link fails (LinkTimeout, plus any StaleMax), and StaleNow holds for the
 	// present state of the links. They apply to invalidated regions, and to local regions with a
 	// remote tier. They are 0 if the region is strict, or is not served from memory.
 	StaleMost time.Duration `json:"stale_most_ns,omitempty"`

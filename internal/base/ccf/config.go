@@ -126,8 +126,8 @@ type Region struct {
 	// IssueRemoveOnPut of the region's endpoints.
 	Mode string `json:"mode,omitempty"`
 
-	// MaxObjects limits the elements in memory, and 0 keeps none there. In a Redis database, -1
-	// means no limit.
+	// MaxObjects limits the elements in memory, and 0 keeps none there. With a Mode and in a Redis
+	// database, -1 means no limit.
 	MaxObjects int `json:"max_objects"`
 	// MaxBytes limits the size of the keys and values in memory. 0 means no limit, or MaxExactBytes
 	// in an exact region.

@@ -23,8 +23,9 @@ const (
 )
 
 const (
-	// modeMaxObjects replaces JCS's default of 100, which evicts almost at once.
-	modeMaxObjects = 100_000
+	// ModeMaxObjects is the default of MaxObjects with Mode=local, invalidate or exact. JCS's default
+	// of 100 would evict almost at once.
+	ModeMaxObjects = 100_000
 
 	// The built-in endpoint serves regions with a Mode when the files define no
 	// lateral auxiliary. Its port is below Linux's ephemeral range (32768 to
@@ -104,7 +105,12 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	}
 	mode := st.v.(string)
 	line := entry{b.prefix + ".Mode", mode, st.pos}
-	b.byDefault(scopeCache, "MaxObjects", int64(modeMaxObjects))
+	// The values of an ordered or replicated region may exist nowhere else, so only memory limits them.
+	maxObjects := int64(ModeMaxObjects)
+	if coherence.Mode(mode).Replicated() {
+		maxObjects = -1
+	}
+	b.byDefault(scopeCache, "MaxObjects", maxObjects)
 	r.modeTTL(line, el)
 	if mode == ModeLocal {
 		return slices.DeleteFunc(auxiliaries, r.isLateral)

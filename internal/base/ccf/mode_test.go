@@ -41,18 +41,18 @@ func TestMode(t *testing.T) {
 	mesh := strings.ReplaceAll(base(g3), "LTCP", "MESH")
 	second := strings.NewReplacer("jcs.default=LTCP", "", "region.r", "region.s", "57462", "1").Replace(base(g3))
 	for name, x := range map[string]struct{ text, want, finding string }{ // want: auxiliaries, MaxObjects, IsLateral, IsEternal
-		"replicate":                {mode + "replicate", "[LTCP] 100000 true true", ""},
+		"replicate":                {mode + "replicate", "[LTCP] -1 true true", ""},
 		"invalidate":               {mode + "Invalidate ", "[LTCP] 100000 false true", ""},
 		"local":                    {all + mode + "local", "[] 100000 true true", ""},
-		"undeclared":               {all, "[LTCP] 100000 true true", ""},
+		"undeclared":               {all, "[LTCP] -1 true true", ""},
 		"declared by an attribute": {all + "jcs.region.x.cacheattributes.MaxObjects=5", "[LTCP] 5 true true", ""},
 		"memory only stays so":     {all + "jcs.region.x=", "[] 100 true true", ""},
 		"lifetime":                 {mode + "local" + el + "MaxLifeSeconds=60", "[] 100000 true false", ""},
 		"inherited lifetime":       {"jcs.default.elementattributes.IsEternal=false\njcs.default.elementattributes.IdleTime=60\n" + mode + "local", "[] 100000 true false", "warning|1m0s at f:2"},
 		"existing endpoint":        {mesh + mode + "invalidate", "[MESH] 100000 false true", ""},
 		"local beside an endpoint": {mesh + mode + "local", "[] 100000 true true", ""},
-		"two endpoints":            {strings.Replace(mesh, "default=MESH", "default=", 1) + second + mode + "replicate", "[] 100000 true true", "error|jcs.region.x=MESH"},
-		"contradiction":            {mode + "replicate" + el + "IsLateral=false", "[LTCP] 100000 true true", "warning|Mode takes precedence"},
+		"two endpoints":            {strings.Replace(mesh, "default=MESH", "default=", 1) + second + mode + "replicate", "[] -1 true true", "error|jcs.region.x=MESH"},
+		"contradiction":            {mode + "replicate" + el + "IsLateral=false", "[LTCP] -1 true true", "warning|Mode takes precedence"},
 		"misspelt":                 {mode + "copy", "[] 100 true true", "error|replicate or invalidate or local"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -122,6 +122,15 @@ func (r *reader) readRegion(prefix, name string, e entry, base, elements *block)
 	if isDatabase(name, b) && !b.written(scopeCache, "MaxObjects") {
 		b.imply(must(scopeCache, "MaxObjects"), int64(-1), Pos{})
 	}
+	// Without a Mode, the file has not chosen between speed and freshness. Writes then wait for the linked
+	// peers, so that the next request sees them on any node.
+	if !native && slices.ContainsFunc(auxiliaries, r.isLateral) {
+		b.byDefault(scopeCache, "Acks", int64(cache.LinkedAcks))
+	}
+	// StaleMax asks for memory to be served during an outage.
+	if b.written(scopeCache, "StaleMax") {
+		b.byDefault(scopeCache, "WhenLinkDown", "serve")
+	}
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
 	b.doc = must(scopeTop, "jcs.region.NAME").doc
 	if base == nil {
@@ -188,6 +197,10 @@ func (r *reader) readAttributes(prefix string, s scope, base *block, native bool
 			if k := must(scopeCache, name); base.set[k].v != nil {
 				b.set[k] = base.set[k]
 			}
+		}
+		// So is Acks=0, so that one line gives all regions of a JCS file the behaviour of JCS.
+		if k := must(scopeCache, "Acks"); base.set[k].v == int64(0) {
+			b.set[k] = base.set[k]
 		}
 	}
 	r.fill(b, l)
@@ -284,7 +297,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 	}
 	// Values below the minimum are raised to it, with a warning.
 	leastObjects := 0
-	if isDatabase(g.Name, b) {
+	if isDatabase(g.Name, b) || g.Mode != "" {
 		leastObjects = -1 // no limit
 	}
 	for _, c := range []struct {

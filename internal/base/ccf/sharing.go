@@ -94,7 +94,9 @@ func (r *reader) checkSharing() {
 		severity = Error
 	}
 	// Acks in jcs.default is fine if a replicated region may be inheriting it.
-	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool { return g.Acks != 0 && r.c.effectiveMode(g) == ModeReplicate })
+	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool {
+		return g.Acks != 0 && g.Acks == r.c.Default.Acks && r.c.effectiveMode(g) == ModeReplicate
+	})
 	for _, g := range all {
 		r.checkKeepsNothing(g)
 		if g.Name != "" || !inherited {
@@ -118,7 +120,7 @@ func (r *reader) checkAcks(g Region, severity Severity) {
 	case mode == ModeOrdered && demanded:
 		r.report(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and also succeeds if no other node is ready",
 			"remove the line, or write Mode=replicate to refuse writes without a peer")
-	case mode == ModeInvalidate, mode == ModeLocal && demanded:
+	case (mode == ModeInvalidate || mode == ModeLocal) && demanded:
 		r.report(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
 			"remove the line, or write Mode=replicate")
 	}

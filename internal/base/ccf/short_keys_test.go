@@ -49,7 +49,7 @@ func TestShortKeys(t *testing.T) {
 		"after an empty list":   {ordered + "jcs.region.r=\nMaxBytes 1M", ofDefault + "MaxBytes=1M", ""},
 		"twice":                 {"MaxBytes=1M\nmaxbytes=2M", "MaxBytes=2M", "warning: f:2|already set"},
 		"the full key wins":     {"MaxLife=5\n" + ordered + "jcs.default.elementattributes.MaxLifeSeconds=7", "MaxLifeSeconds=7", "warning: f:1|at f:3"},
-		"a variable":            {replicate + "MaxObjects=5\n" + ofRegion + "MaxObjects=${MaxObjects}", ofDefault + "MaxObjects=100000", ""},
+		"a variable":            {replicate + "MaxObjects=5\n" + ofRegion + "MaxObjects=${MaxObjects}", ofDefault + "MaxObjects=-1", ""},
 		"an unused variable":    {"jcs.default=\nmode=production", ofDefault + "MaxObjects=100 ", "warning|unknown key"},
 		"in a file of JCS":      {base(g13) + "TcpServers=a:1", "TcpServers= #", "warning|write " + ofPeers + "TcpServers"},
 		"beside Java nodes":     {base(g13) + withMode + "MaxBytes=1M", ofDefault + "MaxBytes=0", "warning|write " + ofDefault + "MaxBytes"},
@@ -189,7 +189,8 @@ func TestSharing(t *testing.T) {
 	for name, x := range map[string]struct{ text, finding string }{
 		"Acks if local":           {local + ofRegion + "Acks=1", "warning: f:2|no peer can acknowledge"},
 		"Acks if JCS invalidates": {base(g13) + ofPeers + "IssueRemoveOnPut=true\n" + ofRegion + "Acks=all", "warning: f:7|no peer can"},
-		"Acks in a new file":      {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "Acks=linked", "error: f:3|no peer can"},
+		"Acks in a new file":      {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "Acks=1", "error: f:3|no peer can"},
+		"linked invalidations":    {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "Acks=linked", ""},
 		"Acks for other regions":  {ofDefault + "Mode=invalidate\n" + ofDefault + "Acks=1\n" + withMode, ""},
 		"inherited Acks":          {replicate + ofDefault + "Acks=1\n" + local, ""},
 		"keeps nothing":           {local + ofRegion + "MaxObjects=0", "warning: f:2|keeps nothing"},

@@ -246,7 +246,8 @@ func TestDefaults(t *testing.T) {
 		MaxObjects:100
 		AckTimeout:250ms
 		PersistWait:30s
-		WhenLinkDown:serve
+		Acks:-3
+		WhenLinkDown:bypass
 		StaleMax:10s
 		Lease:2s
 		ShrinkerInterval:30s

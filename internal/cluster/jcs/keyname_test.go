@@ -74,3 +74,13 @@ func FuzzKeyName(f *testing.F) {
 		}
 	})
 }
+
+// JCS takes the removal of a key that ends in a colon for the removal of a prefix, so a single key of that
+// form must not reach it.
+func TestOnlyAPrefixReachesJavaWithItsColon(t *testing.T) {
+	for key, sent := range map[string]bool{"session:": true, cache.EscapeKey("session:"): false} {
+		if _, err := JCS3.JavaKey("R", key); (err == nil) != sent {
+			t.Errorf("JavaKey(%q) = %v, want a Java key: %t", key, err, sent)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"lateral/internal/base/cache"
@@ -222,10 +223,12 @@ func (g *Generation) JavaGroup(region, group string) javaser.Value {
 func javaSimpleKey(key string) (javaser.Value, error) {
 	kind, text, ok := cache.SplitJavaKey(key)
 	if !ok {
-		if key = cache.TextKey(key); !javaser.Representable(key) {
-			return nil, fmt.Errorf("%w: %.40q", ErrKey, key)
+		// An escaped key that ends in ":" is a single key, which JCS would take for a prefix.
+		text := cache.TextKey(key)
+		if !javaser.Representable(text) || text != key && strings.HasSuffix(text, cache.Separator) {
+			return nil, fmt.Errorf("%w: %.40q", ErrKey, text)
 		}
-		return &javaser.String{S: key}, nil
+		return &javaser.String{S: text}, nil
 	}
 	if kind == kindObject {
 		return javaser.Decode([]byte(text), peerLimits)

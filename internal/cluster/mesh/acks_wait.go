@@ -123,8 +123,12 @@ func (w *ackWaiter) count() (t ackTally) {
 // isEligibleLocked reports whether the peer's acknowledgement counts towards the write. The caller
 // holds p.mu.
 func (w *ackWaiter) isEligibleLocked(p *Member) bool {
-	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.Forbids(p.m.ExistingRegion(w.Region)) {
+	if p.active == nil || !p.lastHello.Receive || p.active.Forbids(p.m.ExistingRegion(w.Region)) {
 		return false
+	}
+	// A peer that invalidates the region holds no replica, but may have cached the old value.
+	if mode := p.shares[w.Region]; !mode.Replicated() {
+		return mode.Invalidated() && w.Want == cache.LinkedAcks && !p.isSkippedLocked()
 	}
 	switch w.Want {
 	case cache.LinkedAcks:

@@ -12,7 +12,8 @@ import (
 
 // With Acks=linked, a write waits for every peer that is loaded and keeps up. A peer that makes a
 // write wait for its whole timeout is excluded: writes no longer wait for it, and it is notified so
-// that it blocks its own clients.
+// that it blocks the clients of its replicated regions, and bypasses the memory of its invalidated
+// regions.
 //
 // An excluded peer is readmitted in three steps, so that it misses no write that returns after the
 // readmission:
@@ -192,7 +193,25 @@ func (x *exclusion) startProbe(now time.Time, logged uint64) {
 // Such a peer is evidence that this node is healthy.
 func (p *Member) keepsUpLocked() bool {
 	h := &p.health
-	return p.active != nil && len(h.loaded) > 0 && h.exclusion.cause == "" && h.in.Excluded == ""
+	return p.active != nil && h.exclusion.cause == "" && h.in.Excluded == "" && (len(h.loaded) > 0 || p.onlyInvalidatesLocked())
+}
+
+// onlyInvalidatesLocked reports whether the peer has regions, and none of them has to be loaded.
+func (p *Member) onlyInvalidatesLocked() bool {
+	for _, mode := range p.shares {
+		if !mode.Invalidated() {
+			return false
+		}
+	}
+	return len(p.shares) > 0
+}
+
+// excludesSelf reports whether the peer's writes may return before this node has them. That holds whichever
+// of the two is at fault. It outlasts the link by SettleTime, by when the OutageTracker has taken over.
+func (p *Member) excludesSelf(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.health.in.Excluded != "" && !p.left && (p.active != nil || now.Sub(p.lostAt) < SettleTime)
 }
 
 // An exclusionVerdict is a node's response to being excluded by a peer.

@@ -13,16 +13,17 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// In a session region (a replicated region with an Acks setting), writers wait for
+// In a replicated or invalidated region with an Acks setting, writers wait for
 // acknowledgements. Its changes must therefore not queue behind a large value or a burst in another
 // region. While the ordered lane is busy with fragments, a second cursor reads ahead in the log and
 // sends these changes in priority frames.
 //
 // When the ordered lane later reaches such a change, it sends a placeholder instead, so the
 // numbering of changes is unaffected. Applying a change early is harmless, because a replicated
-// region resolves conflicts by version, not by arrival order.
+// region resolves conflicts by version, not by arrival order, and an invalidated region receives only
+// removals.
 
-// A SessionRegion is a replicated Region whose writes may wait for acknowledgements.
+// A SessionRegion is a Region whose writes may wait for acknowledgements.
 type SessionRegion interface {
 	// SessionAcks returns how many acknowledgements the region's writes wait for, or cache.NoAcks.
 	SessionAcks() cache.Acks

@@ -54,6 +54,7 @@ func New(c Config) *Mesh {
 		dialLoops: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, results: map[string]dialResult{}}
 	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, memberList: &m.memberList, dialer: &m.dialer, ackNotifier: &m.ackNotifier, counters: &m.counters,
 		poke: make(chan struct{}, 1), loads: map[string]*regionLoad{}}
+	m.supervisor.caughtUp.until.Store(Always)
 	// Start with no-op protocols, which the real ones replace before Run.
 	m.SetLeases(noLeases{})
 	m.SetLayer(noLayer{})

@@ -45,6 +45,7 @@ type Supervisor struct {
 	orderedSet   sync.Map                 // has the names in orderedNames as keys
 	large        largeChanges
 
+	caughtUp ServingFlag // see CaughtUpFlag
 	released atomic.Bool // see Mesh.ReleaseOrdered
 
 	poke   chan struct{}
@@ -100,6 +101,10 @@ const Always = math.MaxInt64
 
 // Until returns the time (ms of Config.Now) before which the region may answer; 0 while it may not.
 func (g *ServingFlag) Until() int64 { return g.until.Load() }
+
+// CaughtUpFlag returns a flag that is set unless a linked peer may have stopped waiting for this node. An
+// invalidated region with Acks=linked reads its memory only while the flag is set.
+func (s *Supervisor) CaughtUpFlag() *ServingFlag { return &s.caughtUp }
 
 // ServingStarted returns a channel that is closed when a region may have started serving clients.
 func (s *Supervisor) ServingStarted() <-chan struct{} {
@@ -188,19 +193,25 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	s.layer.Reconciled(s.reconcileOrdered())
 	// With Acks=linked, let the regions serve only until maxPause from now. Each pass extends that
 	// time, so if this process is paused, the permission has expired by the time it resumes.
-	switch {
-	case s.blockReason != "" || !s.resuming.IsZero():
+	until := int64(Always)
+	if leased {
+		until = wall.Add(maxPause).UnixMilli()
+	}
+	behind := !s.resuming.IsZero() || slices.ContainsFunc(peers, func(p *Member) bool { return p.excludesSelf(now) })
+	if behind {
+		s.caughtUp.until.Store(0)
+	} else {
+		s.caughtUp.until.Store(until)
+	}
+	if s.blockReason != "" || !s.resuming.IsZero() {
 		s.setServingFlags(0)
 		return reconcileSoon
-	case leased:
-		s.setServingFlags(wall.Add(maxPause).UnixMilli())
-	default:
-		s.setServingFlags(Always)
 	}
+	s.setServingFlags(until)
 	switch {
 	case loading:
 		return reconcileSoon
-	case periodic || excluding || !s.stopping.IsZero():
+	case periodic || excluding || behind || !s.stopping.IsZero():
 		return reconcileInterval
 	}
 	return 0

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -82,7 +81,7 @@ func (i *Snapshot) readAll() error {
 	})
 }
 
-func (i *Snapshot) leavesOut(key string) bool { return !strings.HasPrefix(key, i.prefix) }
+func (i *Snapshot) leavesOut(key string) bool { return !cache.HasPrefix(key, i.prefix) }
 
 func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	for n := range elements {

@@ -15,7 +15,7 @@ import (
 // (LFU).
 func LightRule(cluster eviction.Rule) eviction.Rule {
 	r := cluster
-	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true
+	r.Policy, r.Limit, r.Chosen, r.Default = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true, false
 	return r
 }
 

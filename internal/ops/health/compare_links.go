@@ -121,6 +121,10 @@ func compareRegion(name string, here, there *LinkEnd) (list []cache.SettingDiffe
 		x, _ := a.Get(key.Name)
 		y, _ := b.Get(key.Name)
 		x, y = cmp.Or(x, unset), cmp.Or(y, unset)
+		if x == y && x.Where == unset.Where { // neither node sets the key
+			continue
+		}
+		x.Value, y.Value = cmp.Or(a.Defaults[key.Name], x.Value), cmp.Or(b.Defaults[key.Name], y.Value)
 		if !agreement.Rule(key.Rule).IsBrokenBy(x.Value, y.Value) {
 			continue
 		}

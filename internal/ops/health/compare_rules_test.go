@@ -40,6 +40,20 @@ func TestEveryRegionRuleIsApplied(t *testing.T) {
 	}
 }
 
+// A default never conflicts with another node's default, but it is compared with a value that a line sets.
+func TestDefaultsAreComparedOnlyWithWrittenValues(t *testing.T) {
+	end := func(r agreement.RegionSettings) *LinkEnd {
+		r.Mode.Value = "replicate"
+		return &LinkEnd{Receives: true, EndpointSettings: agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{"R": r}}}
+	}
+	linked := end(agreement.RegionSettings{Defaults: map[string]string{"Acks": "linked"}})
+	for acks, differences := range map[cache.Setting]int{{}: 0, {Value: "linked", Where: "f:1"}: 0, {Value: "0", Where: "f:1"}: 1} {
+		if got := CompareLinkEnds(linked, end(agreement.RegionSettings{Acks: acks})); len(got) != differences {
+			t.Errorf("the default linked and %+v differ in %+v, want %d differences", acks, got, differences)
+		}
+	}
+}
+
 // Each setting in force that has a rule leads to exactly one condition when hosts differ in it.
 func TestEveryRuleInForceHasACondition(t *testing.T) {
 	codes := map[agreement.Rule]string{agreement.Agree: configDiffers, agreement.Harmless: "config-remark"}

@@ -176,6 +176,7 @@ var examples = map[string]struct {
 	"exact-damaged":       {ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{Damage: "x"}}), "exact region R: x"},
 	"exact-at-risk":       {ofGroup(cache.ExactStatus{Warnings: []string{"x"}}), "exact region R: x"},
 	"memory-full":         {cache.Status{Memory: cache.MemoryStatus{Full: true}}, "a/s: memory is full, and keys with a TTL are evicted"},
+	"memory-low":          {cache.Status{Memory: cache.MemoryStatus{Limit: 200, DataLimit: 100, Data: 80}}, "a/s: keys that may not be evicted fill 80% of the memory, so writes will soon be refused"},
 	"memory-refusing":     {cache.Status{Memory: cache.MemoryStatus{Refusing: true, Peer: "b/s"}}, "a/s: memory is full at b/s, so writes are refused"},
 	"disk-tier":           {ofRegion(cache.RegionStatus{Disks: []cache.DiskStatus{{Why: "x"}}}), "region R of s has no disk: x"},
 	"remote-tier":         {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Name: "V", Why: "x"}}}), "region R of s has had no invalidations from V for 0s: x"},

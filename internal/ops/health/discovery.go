@@ -59,7 +59,7 @@ var discoveryConditions = []*Condition{
 	{
 		Code: peerMissing, Level: Failure, Topic: TopicMesh, Headline: "Peer missing", Delay: time.Minute,
 		Sentence: "{subject} has been unreachable since {value}",
-		Why:      "it may be running behind a partition, so invalidated regions keep their values for at most StaleMax",
+		Why:      "it may be running behind a partition, so invalidated regions keep their values only for LinkTimeout, or for StaleMax if that is set",
 		Remedy:   "restore its links. If it is gone for good:\n    lateral forget {hostarg}",
 		Find:     EachNode(findMissingPeers),
 	},

@@ -14,7 +14,7 @@ import (
 // hosts share is listed once. Status.Problems and Status.Warnings keep one entry per host, because
 // scripts and metrics rely on that.
 func (s *Status) Distinct() (problems, warnings []Problem) {
-	return mergeShared(s.Problems), s.foldEvictions(mergeShared(s.Warnings))
+	return mergeShared(s.Problems), mergeShared(s.Warnings)
 }
 
 // mergeShared replaces each set of problems that differ only in their host with one problem.
@@ -87,27 +87,6 @@ func mergeGroup(group []Problem) Problem {
 		merged.Text += " (also on " + HostList(hosts[1:]) + ")"
 	}
 	return merged
-}
-
-// foldEvictions turns the warnings about databases that evict keys into details of the warning that
-// the hosts' memory is full, if there is one. A database with its own limit keeps its warning, because
-// that limit may be the cause.
-func (s *Status) foldEvictions(warnings []Problem) []Problem {
-	full := slices.IndexFunc(warnings, func(p Problem) bool { return p.Code == MemoryFull })
-	if full < 0 {
-		return warnings
-	}
-	isEffect := func(p Problem) bool {
-		return p.Code == Evicting && slices.ContainsFunc(s.Databases, func(d Database) bool {
-			return IsPlainDatabase(d.Region, d.Mode) && d.Limit == 0 && (p.Subject == d.Region || p.Subject == d.Name)
-		})
-	}
-	for _, p := range warnings {
-		if isEffect(p) {
-			warnings[full].Details = append(slices.Clip(warnings[full].Details), p.Text)
-		}
-	}
-	return slices.DeleteFunc(warnings, isEffect)
 }
 
 // maxListedHosts limits the names in a sentence, because a cluster may have hundreds of light hosts.

@@ -27,17 +27,14 @@ func evaluateHosts(names []string, statuses []cache.Status, sampled ...Problem) 
 }
 
 func TestFullMemoryIsOneWarning(t *testing.T) {
-	evicting := Lookup(Evicting).Describe(Problem{Subject: "RespDB0"})
-	for limit, want := range map[int64]string{0: "healthy, with 1 warning", 1 << 20: "healthy, with 2 warnings"} {
-		full := cache.Status{Memory: cache.MemoryStatus{Full: true, Regions: []cache.RegionMemory{{Region: "RespDB0", Limit: limit}}}}
-		s := evaluateHosts([]string{"web2", "web1", "web10"}, []cache.Status{full, full, full}, evicting)
-		_, warnings := s.Distinct()
-		if s.Summary != want || warnings[0].Text != "web1, web10 and web2: memory is full, and keys with a TTL are evicted" {
-			t.Errorf("with a limit of %d: %s: %+v; want %q and one memory warning for all hosts", limit, s.Summary, warnings, want)
-		}
-		if len(s.Warnings) != 4 {
-			t.Errorf("the JSON must keep the warning of each host: %+v", s.Warnings)
-		}
+	full := cache.Status{Memory: cache.MemoryStatus{Full: true}}
+	s := evaluateHosts([]string{"web2", "web1", "web10"}, []cache.Status{full, full, full})
+	_, warnings := s.Distinct()
+	if s.Summary != "healthy, with 1 warning" || warnings[0].Text != "web1, web10 and web2: memory is full, and keys with a TTL are evicted" {
+		t.Errorf("%s: %+v; want one memory warning for all hosts", s.Summary, warnings)
+	}
+	if len(s.Warnings) != 3 {
+		t.Errorf("the JSON must keep the warning of each host: %+v", s.Warnings)
 	}
 }
 

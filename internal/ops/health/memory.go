@@ -15,6 +15,7 @@ import (
 
 // Codes of conditions of memory.
 const (
+	MemoryLow      = "memory-low"
 	MemoryFull     = "memory-full"
 	MemoryRefusing = "memory-refusing"
 )
@@ -22,7 +23,24 @@ const (
 const memoryRemedy = "delete keys, give them shorter TTLs, or give every host more memory: raise LATERAL_MAXMEMORY, " +
 	"or the memory limit of the container or pod, and restart the hosts one at a time"
 
+// makeCacheRemedy is the remedy if most of the memory that cannot be evicted is in a Redis database.
+const makeCacheRemedy = "delete keys, or raise the limit: LATERAL_MAXMEMORY or the container's limit on every host, " +
+	"or maxmemory-db{number} if that is set. If database {number} holds only a cache, let it evict keys " +
+	"(with allkeys-lru instead, if the cache has no tags and stores keys without a TTL):\n    lateral config set maxmemory-policy-db{number} volatile-lru"
+
+// lowMemoryPercent is the share of a limit from which data that cannot be evicted causes a warning.
+const lowMemoryPercent = 80
+
 var memoryConditions = []*Condition{
+	{
+		Code: MemoryLow, Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Memory is low", Check: "memory", OneCause: true,
+		Sentence:    "{node}: {value}",
+		Why:         "when the limit is reached, writes that need memory are refused",
+		Remedy:      memoryRemedy,
+		RedisRemedy: makeCacheRemedy,
+		Find:        EachNode(findLowMemory),
+		Delay:       5 * time.Minute,
+	},
 	{
 		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts, OneCause: true,
 		Sentence: "{node}: {value}",
@@ -31,15 +49,16 @@ var memoryConditions = []*Condition{
 		Find:     findMemoryProblems(isUnexpectedlyFull),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.instance }} is at its memory limit",
-			`Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
+			`Caches evict keys, and writes are refused once nothing is left to evict. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
 	},
 	{
 		Code: MemoryRefusing, Level: Failure, Topic: TopicSpeed, Headline: "Out of memory", Check: "memory", Unsettled: true, OneCause: true,
-		Sentence: "{node}: {value}",
-		Why:      "writes that need memory are refused",
-		Remedy:   memoryRemedy,
-		Find:     findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) }),
-		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
+		Sentence:    "{node}: {value}",
+		Why:         "writes that need memory are refused",
+		Remedy:      memoryRemedy,
+		RedisRemedy: makeCacheRemedy,
+		Find:        findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) }),
+		Delay:       time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats shows what fills the memory. Delete keys, or raise maxmemory on all nodes."},
 	},
@@ -47,9 +66,51 @@ var memoryConditions = []*Condition{
 
 func refusesWrites(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
+// findLowMemory reports a node, and any database with a limit of its own, that is close to refusing writes.
+// MemoryRefusing and RegionFull take over once writes are refused.
+func findLowMemory(n *cache.Status, report func(Problem)) {
+	m := &n.Memory
+	if percent := unevictablePercent(m); percent >= lowMemoryPercent && !refusesWrites(m) {
+		report(Problem{Subject: largestUnevictable(m), Why: MemoryUse(m) + "; most of it is in " + LargestRegions(m),
+			Value: fmt.Sprintf("keys that may not be evicted fill %d%% of the memory, so writes will soon be refused", percent)})
+	}
+	for _, r := range m.Regions {
+		if r.Limit > 0 && r.Evictable == 0 && r.Size <= r.Limit && 100*r.Size/r.Limit >= lowMemoryPercent {
+			report(Problem{Region: r.Region, Value: fmt.Sprintf("%s fills %d%% of its own limit, and may not evict keys", textfmt.Region(r.Region), 100*r.Size/r.Limit)})
+		}
+	}
+}
+
+// unevictablePercent returns how much of the memory for data is taken by data that may not be evicted. It
+// returns 0 if there is no limit, or if a backing tier holds the keys.
+func unevictablePercent(m *cache.MemoryStatus) int64 {
+	if m.Limit == 0 || m.DataLimit == 0 || m.Backed {
+		return 0
+	}
+	return 100 * (m.Used() - evictableBytes(m)) / m.DataLimit
+}
+
+func evictableBytes(m *cache.MemoryStatus) (bytes int64) {
+	for _, r := range m.Regions {
+		bytes += r.Evictable
+	}
+	return bytes
+}
+
+// largestUnevictable returns the region with the most data that may not be evicted, or "" if there is none.
+func largestUnevictable(m *cache.MemoryStatus) (region string) {
+	var most int64
+	for _, r := range m.Regions {
+		if kept := r.Data - r.Evictable; kept > most {
+			region, most = r.Region, kept
+		}
+	}
+	return region
+}
+
 // isUnexpectedlyFull reports whether a node is at its memory limit although it is not configured as
-// a cache. For a cache, full memory is normal. It returns false if the node refuses writes, which
-// is a separate condition.
+// a cache. For a cache, full memory is normal. It returns false if the node refuses writes or is
+// about to, because those are separate conditions.
 func isUnexpectedlyFull(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
@@ -59,13 +120,13 @@ func isUnexpectedlyFull(n *cache.Status) bool {
 		// to evict.
 		return false
 	}
-	return m.Full && !refusesWrites(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+	return m.Full && !refusesWrites(m) && unevictablePercent(m) < lowMemoryPercent && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
 }
 
 func findMemoryProblems(troubled func(*cache.Status) bool) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if m := &n.Memory; troubled(n) {
-			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + LargestRegions(m)})
+			report(Problem{Subject: largestUnevictable(m), Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + LargestRegions(m)})
 		}
 	})
 }
@@ -129,6 +190,8 @@ func WhenFull(m *cache.MemoryStatus) string {
 		return "the least recently used keys are kept only in the tier"
 	case isCache(m):
 		return "keys are evicted by " + m.Policy
+	case m.Policy == "noeviction" && evictableBytes(m) > 0:
+		return "the keys of caches are evicted"
 	case m.Policy == "noeviction":
 		return "writes will be refused unless a database has a policy that evicts"
 	}

@@ -55,3 +55,29 @@ func TestHostWithoutACopyLeavesFullMemoryToItsPeers(t *testing.T) {
 		}
 	}
 }
+
+// Status warns while writes still succeed, and gives the command that makes the largest database a cache.
+// The keys of caches do not count, because they can be evicted.
+func TestLowMemoryIsReportedBeforeWritesFail(t *testing.T) {
+	const command = "lateral config set maxmemory-policy-db1 volatile-lru"
+	sessions := cache.RegionMemory{Region: "RespDB0", Data: 10}
+	for name, x := range map[string]struct {
+		pages cache.RegionMemory
+		warns bool
+	}{
+		"79% full":                 {cache.RegionMemory{Data: 69}, false},
+		"80% full":                 {cache.RegionMemory{Data: 70}, true},
+		"a full cache":             {cache.RegionMemory{Data: 90, Evictable: 90}, false},
+		"a cache without TTLs":     {cache.RegionMemory{Data: 90, Evictable: 5}, true},
+		"near its own limit":       {cache.RegionMemory{Data: 20, Size: 17, Limit: 20}, true},
+		"a cache at its own limit": {cache.RegionMemory{Data: 20, Size: 20, Limit: 20, Evictable: 20}, false},
+		"far below its own limit":  {cache.RegionMemory{Data: 20, Size: 17, Limit: 40}, false},
+	} {
+		x.pages.Region = "RespDB1"
+		m := cache.MemoryStatus{Limit: 200, DataLimit: 100, Data: sessions.Data + x.pages.Data, Regions: []cache.RegionMemory{x.pages, sessions}}
+		warnings := evaluateHosts([]string{"a"}, []cache.Status{{Memory: m}}).Warnings
+		if warns := len(warnings) == 1 && warnings[0].Code == MemoryLow; warns != x.warns || warns && !strings.HasSuffix(warnings[0].Remedy, command) {
+			t.Errorf("%s: warnings = %+v; want a warning that ends in %q: %t", name, warnings, command, x.warns)
+		}
+	}
+}

@@ -38,7 +38,7 @@ var regionConditions = []*Condition{
 		Sentence:    "{region} is full: {value}",
 		Why:         "writes that need more memory are refused",
 		Remedy:      "delete keys, or raise that limit on all hosts",
-		RedisRemedy: "delete keys, or raise that limit (the command asks for the value):\n    lateral config set maxmemory-db{number} -",
+		RedisRemedy: makeCacheRemedy,
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			if r.Full != "" {
 				report(Problem{Value: r.Full})
@@ -139,15 +139,15 @@ var regionConditions = []*Condition{
 		Code: "bypassed", Level: Warning, Only: InAlerts,
 		Delay: 2 * time.Minute, Alert: Alert{"LateralBypassed", "rate(lateral_region_bypassed_gets_total[5m]) > 0",
 			"{{ $labels.region }} of {{ $labels.instance }} is not served from memory",
-			"A link has been down for longer than StaleMax: every get goes to the source."},
+			"A link is down or slow, so every get goes to the source."},
 	},
 }
 
 const (
 	acknowledgeRemedy   = "To clear this alert, on any host:\n    lateral acknowledge"
-	evictionWhy         = "memory is full, so keys are evicted before they expire; an evicted session is a logged-out user"
-	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the TTLs of its elements"
-	evictionRedisRemedy = "raise maxmemory on all hosts, or the database's own limit if it has one. If the database is a cache without tags, let it evict any key:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
+	evictionWhy         = "a limit in the cache.ccf is reached, so keys are evicted before they expire; an evicted session is a logged-out user"
+	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or shorten the TTLs of its elements"
+	evictionRedisRemedy = "raise or remove MaxObjects and MaxBytes in the cache.ccf of all hosts. To refuse writes at those limits instead:\n    lateral config set maxmemory-policy-db{number} noeviction"
 )
 
 func findUnwritable(n *cache.Status, report func(Problem)) {

@@ -252,8 +252,9 @@ func TestLoads(t *testing.T) {
 	run(t, 2, func(t *testing.T, c cluster) {
 		c.Delay(1, 2, 20*time.Millisecond)
 		for range 50 {
+			next := time.Now().Add(100 * time.Millisecond)
 			c.do(1, cache.Put, "k", "v")
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(time.Until(next))
 		}
 		loads := c.Node(0).History().Loads(t.Context())
 		if len(loads) != 2 || loads[0].Name != "host0/node0" || loads[1].Name != "host1/node1" { // node2 has no history enabled

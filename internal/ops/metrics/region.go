@@ -19,7 +19,7 @@ var regionFamilies = []family[region]{
 	}),
 	boolGauge("region_ready", "1 if the region has everything that its peers held when they first connected.", func(r *region) bool { return r.Ready }),
 	boolGauge("region_writable", "0 if every write to the region fails here: for lack of replicas (Acks) or of a majority, or while its mode is changed.", func(r *region) bool { return r.Unwritable == "" }),
-	gauge("region_staleness_bound_seconds", "Maximum staleness of an invalidated region after any link failure (LinkTimeout + StaleMax).", most, func(r *region) float64 {
+	gauge("region_staleness_bound_seconds", "Maximum staleness of an invalidated region after any link failure (LinkTimeout, plus StaleMax unless WhenLinkDown is bypass).", most, func(r *region) float64 {
 		if r.StaleMost <= 0 {
 			return unknown
 		}

@@ -98,6 +98,10 @@ func discardedReply(cause error) string {
 	return reply + " (nothing was written)"
 }
 
+// cacheAdvice ends the reply to a write that finds the memory full. It gives no number, because the
+// database that refuses the write need not be the cache that has filled the memory.
+const cacheAdvice = "If database N is a cache, let it evict keys: lateral config set maxmemory-policy-dbN volatile-lru (allkeys-lru if its keys have no TTL)"
+
 // ReplyOf returns the text of the error reply for err. Errors from a region are given the Redis
 // error code that clients know how to handle.
 func ReplyOf(err error) string {
@@ -120,7 +124,7 @@ func ReplyOf(err error) string {
 		return "INDOUBT " + err.Error() // clients do not know this code, so they do not retry
 	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
 		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
-		return "OOM command not allowed when used memory > 'maxmemory'" + where + "."
+		return "OOM command not allowed when used memory > 'maxmemory'" + where + ". " + cacheAdvice
 	case errors.Is(err, cache.ErrFull):
 		return "OOM " + err.Error()
 	}

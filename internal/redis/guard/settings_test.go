@@ -20,7 +20,7 @@ func pairs(text string) map[string]string {
 }
 
 func TestAssess(t *testing.T) {
-	const defaults = "maxmemory 20000000 keep-flushed 6h backup-every 1d,keep=30 min-replicas-to-write 0 min-replicas-max-lag 10 maxclients 100 "
+	const defaults = "maxmemory 20000000 maxmemory-policy volatile-lru keep-flushed 6h backup-every 1d,keep=30 min-replicas-to-write 0 min-replicas-max-lag 10 maxclients 100 "
 	now := time.Unix(1e9, 0)
 	points := slices.Repeat([]archive.Summary{{Kind: archive.Regular, Time: now, KeepUntil: now.Add(time.Hour)}}, 8)
 	points = append(points, archive.Summary{Kind: archive.Regular, Time: now.Add(-96 * time.Hour)})

@@ -47,7 +47,7 @@ const escape = jcs.KeyEscape
 // the cache are escaped. Java keys other than Strings are addressed by a text form (jcs.KeyName),
 // which is converted back here.
 func nameOf(key string) string {
-	if key == "" || key[0] == 0 || cache.IsPrefix(key) {
+	if cache.NeedsEscape(key) || key[0] == 0 {
 		return escape + key
 	}
 	if strings.HasPrefix(key, jcs.KeyMark) {

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
-	"strings"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
@@ -128,7 +127,7 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 // CountPrefix returns about how many of the region's stored keys start with prefix, including the
 // keys that only a disk or a backing tier has. It reads no values.
 func (r *Region) CountPrefix(ctx context.Context, prefix string) (n int, err error) {
-	matches := func(name string) bool { return strings.HasPrefix(name, prefix) }
+	matches := func(name string) bool { return cache.HasPrefix(name, prefix) }
 	if r.tierHasAllKeys.Load() {
 		n, err = r.backing.Count(ctx, matches)
 		if !r.tierTurnedOff(err) {

@@ -54,7 +54,7 @@ func TestPoliciesAtEachLimit(t *testing.T) {
 			}
 			cluster.Run(t, o, func(c *cluster.Cluster) {
 				for _, p := range eviction.Policies {
-					if name != "MaxObjects" || !p.IsDefault() { // under the default policy, MaxObjects does not refuse keys without a TTL
+					if name != "MaxObjects" || !p.IsVolatileLRU() { // under volatile-lru, MaxObjects does not refuse keys without a TTL
 						checkPolicy(c, p)
 					}
 				}
@@ -91,6 +91,29 @@ func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
 		c.T.Errorf("%s: %d writes were refused; want refusals = %v", p, refused, never)
 	}
 	conn.Expect(c.Client(1).Do("DBSIZE"), "DBSIZE")
+}
+
+// By default, a growing cache evicts neither sessions nor locks. The reply to the refused write gives the
+// command that makes its database a cache, after which the cache evicts only its own keys.
+func TestNothingIsEvictedByDefault(t *testing.T) {
+	cluster.Run(t, cluster.Options{ConfigureNode: withTwoMegabytes}, func(c *cluster.Cluster) {
+		sessions, pages := c.Client(2), c.Client(2)
+		pages.Run("SELECT 1")
+		fillKeys(sessions, "session", 50, "EX", "1000")
+		refused := fillKeys(pages, "page", 200, "EX", "1000")
+		if left := countKeys(pages, "EXISTS", "page", 200); refused == 0 || left != 200-refused {
+			t.Errorf("%d pages left, %d refused; want some refusals and no eviction", left, refused)
+		}
+		if reply := pages.Do("SET", "k", tenKilobytes); !strings.Contains(reply, "lateral config set maxmemory-policy-dbN volatile-lru") {
+			t.Errorf("SET on a full host = %q, want the command that makes a cache", reply)
+		}
+		pages.Run("CONFIG SET maxmemory-policy-db1 volatile-lru")
+		time.Sleep(2 * time.Second)
+		refused = fillKeys(pages, "more", 200, "EX", "1000")
+		if left := countKeys(sessions, "EXISTS", "session", 50); left != 50 || refused > 0 {
+			t.Errorf("with a cache, %d sessions left, %d writes refused; want 50, 0", left, refused)
+		}
+	})
 }
 
 func TestCacheAndQueueHaveSeparatePolicies(t *testing.T) {

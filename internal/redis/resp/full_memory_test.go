@@ -416,6 +416,7 @@ func TestLongEditsEqualTheirItems(t *testing.T) {
 
 func TestLightHostShowsOnlyItsOwnMemory(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
+		makeCache(c)
 		writeLarge(c, 2, "page", 400, " EX 9000")
 		expectNoEviction(c, func() { node.OfNode(c.Nodes[3].Node).SetMemoryOverhead(0) })
 		full, light := c.Nodes[1].Memory(), c.Nodes[3].Memory()

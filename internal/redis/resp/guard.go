@@ -225,7 +225,7 @@ func (s *Server) describeForGuard(ctx context.Context, changes map[string]string
 	status := s.nodeStatus()
 	h := guard.Host{Now: s.config.Archive.Now(), Settings: s.reportedOptions(), UsedMemory: status.Memory.Used(), DataLimit: s.config.DataLimit,
 		Full: status.Memory.Full || status.Memory.Refusing, Clients: len(s.allClients()) - 1} // the client that asks does not count
-	// Without a memory limit, CONFIG GET reports noeviction, although a database's own limit evicts.
+	// CONFIG GET may report allkeys-lru for a database that has reached its MaxObjects, so use the setting.
 	h.Settings[eviction.PolicyName] = s.evictionSettings()[eviction.PolicyName].Value
 	h.Settings[setting.MaxMemory.Name] = strconv.FormatInt(status.Memory.Limit, 10)
 	if order := status.Order; order != nil {

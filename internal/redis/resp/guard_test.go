@@ -27,6 +27,7 @@ import (
 const guardedSessions = 200
 
 func storeSessions(c *cluster.Cluster) {
+	makeCache(c)
 	client := c.Client(1)
 	for i := range guardedSessions {
 		client.Run(fmt.Sprintf("SET session:%d %0100d EX 9000", i, i))
@@ -212,7 +213,7 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		if o := guardPrefixOn(c, 2, "session:"); len(o.Effects) != 1 || !strings.Contains(o.Effects[0], "200 keys") {
 			t.Fatalf("outcome = %+v, want one effect on 200 keys", o)
 		}
-		if _, err := c.Nodes[2].Do(c.T.Context(), cache.Command{Op: cache.Remove, Region: "RespDB0", Key: "session:"}); err != nil {
+		if _, err := c.Nodes[2].Do(c.T.Context(), cache.Command{Op: cache.RemovePrefix, Region: "RespDB0", Key: "session:"}); err != nil {
 			t.Fatal(err)
 		}
 		dialogue(client, "DBSIZE -> #0")

@@ -392,6 +392,7 @@ func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 				}
 			}
 			r, small := &importRun{existing: importer.Flush}, c.Nodes[1].Node
+			makeCache(c)
 			small.SetMaxMemory(1 << 30)
 			r.mustLoad(c, entries)
 			m := small.Memory()

@@ -248,19 +248,15 @@ func writeMemory(s *Server, r *infoReport) {
 }
 
 // evictionPolicy returns the maxmemory-policy to report. The value matters to clients: Symfony's
-// tag-aware cache refuses to work with an allkeys policy, while Sidekiq and BullMQ only warn about
-// a volatile policy.
+// tag-aware cache refuses to work with an allkeys policy, and Sidekiq and BullMQ warn about any policy
+// that evicts.
 func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
 	if chosen, ok := s.evictionSettings()[eviction.PolicyName]; ok {
 		return chosen.Value
 	}
-	if m.Limit == 0 {
-		return "noeviction"
-	}
-	// A light host only caches keys, so report the default policy: a key that it evicts remains in
-	// the cluster.
-	if s.isLight() {
-		return eviction.Policy{}.String()
+	// A key that a light host evicts remains in the cluster, so report the cluster's default.
+	if m.Limit == 0 || s.isLight() {
+		return eviction.NoEviction.String()
 	}
 	return m.Policy
 }

@@ -161,6 +161,7 @@ func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 		for i := range entries {
 			entries[i].Expires = time.Now().Add(time.Hour).UnixMilli()
 		}
+		makeCache(c)
 		r := &importRun{existing: importer.Flush}
 		r.mustLoad(c, entries)
 		for _, n := range c.Nodes {

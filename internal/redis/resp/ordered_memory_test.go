@@ -14,10 +14,16 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// withMemory returns cluster options with a memory limit for each host, in KiB.
+// withMemory returns cluster options with a memory limit for each host, in KiB. Keys with a TTL may be evicted.
 func withMemory(limits map[int]int64) cluster.Options {
-	return cluster.Options{ConfigureNode: func(host int, c *lateral.Config) { c.MaxMemory = limits[host] << 10 }}
+	return cluster.Options{ConfigureNode: func(host int, c *lateral.Config) {
+		c.MaxMemory = limits[host] << 10
+		withFlag(host, "maxmemory-policy", "volatile-lru")(host, c)
+	}}
 }
+
+// makeCache lets all databases evict their keys with a TTL.
+func makeCache(c *cluster.Cluster) { c.Client(1).Run("CONFIG SET maxmemory-policy volatile-lru") }
 
 var largeValue = strings.Repeat("v", 8000)
 

@@ -38,6 +38,7 @@ func TestMain(m *testing.M) {
 // file is a cache.ccf with a local region (Loc), an invalidated region (Inv) and two replicated regions (Rep and
 // Ses). Writes to Ses wait for one acknowledgement.
 const file = `jcs.default=LTCP
+jcs.default.cacheattributes.Acks=0
 jcs.region.Loc=
 jcs.region.Loc.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.Loc.cacheattributes.MaxObjects=100000

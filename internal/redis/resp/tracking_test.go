@@ -150,7 +150,7 @@ func TestTrackingModes(t *testing.T) {
 		w.Do("FLUSHDB") // clears the region of database 2
 		expectNext(c, ">invalidate nil<")
 		c.Do("GET", "p:1")
-		if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.Remove, Region: "Rep", Key: "p:"}); err != nil {
+		if _, err := s.nodes[0].Do(t.Context(), cache.Command{Op: cache.RemovePrefix, Region: "Rep", Key: "p:"}); err != nil {
 			t.Fatal(err)
 		}
 		expectNext(c, ">invalidate [p:1]<")

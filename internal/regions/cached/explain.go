@@ -39,7 +39,7 @@ func Reasons(x *cache.Explanation) (why []string) {
 	case own.Bypassed && own.Strict:
 		say("memory is bypassed: the region is strict and a lease is missing")
 	case own.Bypassed:
-		say("memory is bypassed: a link is down, and WhenLinkDown=%s", own.Outage)
+		say("memory is bypassed: a link is down or slow, and WhenLinkDown=%s", own.Outage)
 	default:
 		say("%s", ownReason(own))
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/mesh"
@@ -36,6 +37,9 @@ type outage struct {
 	seen []atomic.Uint64
 
 	endpoints []*mesh.OutageTracker // the sources that can have missing peers
+	// caughtUp has a flag for each receiving endpoint if the region has Acks=linked. A flag is unset while a
+	// peer's removals may return without waiting for this node.
+	caughtUp []*mesh.ServingFlag
 	// lifetime is how long values are kept while a peer is missing, in milliseconds.
 	lifetime int64
 	// expiresAt is when the region must next be emptied because a peer is missing, in Unix
@@ -59,6 +63,9 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 		if e.Net.Config.Receive {
 			o.sources, o.endpoints = append(o.sources, e.Net.Outages), append(o.endpoints, e.Net.Outages)
 			silent = max(silent, e.Net.Config.LinkTimeout)
+			if cache.Acks(c.Acks) == cache.LinkedAcks {
+				o.caughtUp = append(o.caughtUp, e.Net.Mesh.Supervisor().CaughtUpFlag())
+			}
 		}
 	}
 	for _, name := range c.Auxiliaries {

@@ -130,17 +130,14 @@ func (m *Region) JavaLinks() (all []*link.Links) {
 }
 
 // CheckAcks returns an error if a caller asks for acknowledgements in a region that does not
-// replicate values. LinkedAcks is allowed in a local region, where it is trivially met because
-// there are no linked peers.
+// replicate values. LinkedAcks is allowed in any region, because it requires no peer to hold a value.
 func (m *Region) CheckAcks(want cache.Acks) error {
 	switch {
-	case want == cache.RegionAcks, want == cache.NoAcks, m.Digest != nil:
+	case want == cache.RegionAcks, want == cache.NoAcks, want == cache.LinkedAcks, m.Digest != nil:
 		return nil
 	case len(m.Endpoints) > 0:
-		return fmt.Errorf("%w: region %s is invalidated, so peers hold no values and acknowledge none; use Mode=ordered or Mode=replicate",
+		return fmt.Errorf("%w: region %s is invalidated, so peers hold no values; use acks linked, Mode=ordered or Mode=replicate",
 			cache.ErrNotReplicated, m.Region.Name())
-	case want == cache.LinkedAcks:
-		return nil
 	}
 	return fmt.Errorf("%w: region %s is local, so no peer can acknowledge a write; use Mode=ordered or Mode=replicate",
 		cache.ErrNotReplicated, m.Region.Name())

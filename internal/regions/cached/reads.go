@@ -41,6 +41,12 @@ func (m *Region) BypassAt(now int64) bool {
 	if len(m.Outage.sources) > 0 && now-m.Process.Awake.Load() > m.Outage.maxStaleMillis {
 		return true
 	}
+	// The caller's time may run ahead of the node's clock, so confirm an expired flag with that clock.
+	for _, flag := range m.Outage.caughtUp {
+		if now >= flag.Until() && m.Process.Now() >= flag.Until() {
+			return true
+		}
+	}
 	m.DropLost()
 	for _, d := range m.Outage.sources {
 		if since, ok := d.Since(); ok && time.Since(since) >= m.Outage.staleMax {
@@ -144,7 +150,7 @@ func (m *Region) fill(c cache.Command, version uint64, t region.Ticket) (kept bo
 // Removed reports whether key is a session for which this node has a tombstone. Session IDs are
 // never reused, so there is no need to ask peers.
 func (m *Region) Removed(key string) bool {
-	if !m.Session {
+	if !m.AsksAllPeers {
 		return false
 	}
 	e, _ := m.Region.Lookup(key)
@@ -154,7 +160,7 @@ func (m *Region) Removed(key string) bool {
 // latestAfterMerge returns the current state of a session that was just fetched and merged, because
 // a newer value or a removal may have arrived in the meantime. In other regions it returns e.
 func (m *Region) latestAfterMerge(e cache.Element) (cache.Element, bool) {
-	if !m.Session {
+	if !m.AsksAllPeers {
 		return e, true
 	}
 	now := m.Process.Now()

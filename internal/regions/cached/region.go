@@ -34,9 +34,14 @@ type Region struct {
 	// the acknowledgements that a write waits for by default; never RegionAcks
 	Acks       cache.Acks
 	AckTimeout time.Duration
-	Session    bool         // the region holds sessions: it is replicated and Acks is not NoAcks
-	Strict     *strictState // nil unless Strict=true
-	Outage     *outage      // nil in a strict region, and if a lost link does not affect reads
+	Session    bool // the region holds sessions: it is replicated and Acks is not NoAcks
+	// AsksAllPeers is set in a session region whose configuration chooses Acks. A miss then takes the newest
+	// answer of all peers. In a JCS file without that line, AllowGet decides whom a miss asks.
+	AsksAllPeers bool
+	// AwaitsInvalidations is set in an invalidated region with Acks=linked.
+	AwaitsInvalidations bool
+	Strict              *strictState // nil unless Strict=true
+	Outage              *outage      // nil in a strict region, and if a lost link does not affect reads
 
 	Flights  Flights
 	votes    voteTable

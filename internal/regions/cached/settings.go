@@ -27,7 +27,8 @@ func (e *Peers) Settings() *agreement.EndpointSettings {
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
 		if mode != "" && !isExtraDatabase(r.Name) {
-			settings := regionSettings(c, &r, mode)
+			_, isDatabase := e.Net.Process.DatabasesOf(r.Name)
+			settings := regionSettings(c, &r, mode, isDatabase)
 			if mode == coherence.Invalidate {
 				settings.Puts = e.effectOfPut(&r)
 			}
@@ -89,11 +90,15 @@ func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
 
 // regionSettings returns the settings of one region that peers compare, each with the place where
 // it is configured.
-func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) agreement.RegionSettings {
+func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode, isDatabase bool) agreement.RegionSettings {
 	setting := func(value any, attributes ...string) cache.Setting {
 		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
 	}
-	s := agreement.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness}
+	s := agreement.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness,
+		Defaults: map[string]string{}}
+	if r.MaxObjects < 0 && !isDatabase && position(c, r, "MaxObjects") == (ccf.Pos{}) {
+		s.Defaults["MaxObjects"], s.MaxObjects.Value = s.MaxObjects.Value, strconv.Itoa(ccf.ModeMaxObjects)
+	}
 	if r.Mode == "" && s.Mode.Where == (ccf.Pos{}).String() {
 		s.Mode.Where = r.Where.String() // The mode follows from the region's list of auxiliaries.
 	}
@@ -103,8 +108,12 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) agreement
 	case r.MaxBytes != 0:
 		s.MaxBytes = setting(r.MaxBytes, "MaxBytes")
 	}
-	if r.Acks != 0 && mode.Replicated() {
-		s.Acks = setting(cache.Acks(r.Acks), "Acks")
+	switch acks := cmp.Or(cache.Acks(r.Acks), cache.NoAcks); {
+	case mode != coherence.Replicate:
+	case position(c, r, "Acks") != (ccf.Pos{}):
+		s.Acks = setting(acks, "Acks")
+	case acks != cache.NoAcks:
+		s.Defaults["Acks"] = acks.String()
 	}
 	if r.Strict {
 		s.Strict = setting(true, "Strict")

@@ -74,7 +74,7 @@ type prefixSink struct {
 }
 
 func (s prefixSink) Add(e *cache.Element) {
-	if strings.HasPrefix(e.Key, s.prefix) {
+	if cache.HasPrefix(e.Key, s.prefix) {
 		s.Spool.Add(e)
 	}
 }

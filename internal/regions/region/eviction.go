@@ -46,7 +46,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 	if r.mem.Rule().Takes(c.Attr != nil && store.IsVolatile(c.Attr)) {
 		return nil // The eviction policy can evict this element later.
 	}
-	return fmt.Errorf("%w; this host has too little memory for the cluster's keys without a TTL", cache.ErrMemory)
+	return fmt.Errorf("%w; this host has too little memory for the cluster's keys", cache.ErrMemory)
 }
 
 // onEvict implements store.Hooks.Evicted. It updates the digest and the journal, spools the element

@@ -9,6 +9,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
@@ -208,7 +209,7 @@ func (r *Region) Status() cache.RegionStatus {
 		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),
 		MaxObjects: r.settings.MaxObjects, Auxiliaries: []string{},
 	}
-	if rule := r.mem.Rule(); rule.Chosen || !rule.IsDefault() {
+	if rule := r.mem.ChosenRule(); !rule.Default && rule != (eviction.Rule{}) {
 		st.Policy = rule.Policy.String()
 	}
 	for _, b := range r.aux.bindings() {

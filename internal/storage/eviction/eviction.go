@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// A Policy is a value of maxmemory-policy. The zero value is the default, volatile-lru.
+// A Policy is a value of maxmemory-policy. The zero value is volatile-lru.
 type Policy struct {
 	AllKeys bool // if false, only keys with a TTL are evicted
 	Order   Order
@@ -36,8 +36,11 @@ const (
 var Policies = []Policy{{false, LRU}, {false, LFU}, {false, Random}, {false, TTL}, {false, LRM},
 	{true, LRU}, {true, LFU}, {true, Random}, {true, LRM}, {false, Never}}
 
-// IsDefault reports whether the policy is volatile-lru.
-func (p Policy) IsDefault() bool { return p == Policy{} }
+// NoEviction is the default of maxmemory-policy, as in Redis.
+var NoEviction = Policy{Order: Never}
+
+// IsVolatileLRU reports whether the policy is volatile-lru.
+func (p Policy) IsVolatileLRU() bool { return p == Policy{} }
 
 func (p Policy) String() string {
 	order := [...]string{"lru", "lfu", "lrm", "random", "ttl", "noeviction"}[p.Order]
@@ -78,7 +81,7 @@ const (
 type Settings map[string]string
 
 // Defaults holds the default values of the settings that apply to all databases.
-var Defaults = Settings{PolicyName: Policy{}.String(), LogFactorName: "10", DecayName: "1"}
+var Defaults = Settings{PolicyName: NoEviction.String(), LogFactorName: "10", DecayName: "1"}
 
 // DatabaseOf returns the database number in the name of a per-database setting.
 func DatabaseOf(name string) (number int, ok bool) {
@@ -131,12 +134,16 @@ func ParseSize(text string) (int64, error) {
 	return int64(n) * unit, nil
 }
 
-// A Rule is the eviction configuration of one region, derived from the Settings.
+// A Rule is the eviction configuration of one region, derived from the Settings. The zero Rule is
+// for the caches among the regions that Redis clients do not use.
 type Rule struct {
 	Policy
 	// Database is true if the region is a Redis database, whose bounds may cause writes to be
 	// refused.
 	Database bool
+	// Default is true if no setting names a policy. The policy is then noeviction, but a MaxObjects or
+	// MaxBytes in a cache.ccf still evicts.
+	Default bool
 	// Chosen is true if the policy was set for this database rather than inherited from the global
 	// setting.
 	Chosen       bool
@@ -155,7 +162,8 @@ func (s Settings) Rule(databases ...int) Rule {
 		limit = cmp.Or(limit, s[DatabaseLimit+strconv.Itoa(number)])
 	}
 	r := Rule{Database: len(databases) > 0, Chosen: policy != ""}
-	r.Policy, _ = parsePolicy(cmp.Or(policy, s[PolicyName]))
+	r.Default = policy == "" && s[PolicyName] == ""
+	r.Policy, _ = parsePolicy(cmp.Or(policy, s[PolicyName], Defaults[PolicyName]))
 	r.Limit, _ = ParseSize(limit)
 	r.LogFactor, _ = ParseSize(cmp.Or(s[LogFactorName], Defaults[LogFactorName]))
 	r.DecayMinutes, _ = ParseSize(cmp.Or(s[DecayName], Defaults[DecayName]))

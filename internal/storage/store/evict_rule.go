@@ -29,12 +29,13 @@ func (t *Table) SetRule(r eviction.Rule) {
 		t.usesKnownSince.CompareAndSwap(0, t.budget.now())
 	}
 	// If evicted keys survive elsewhere, eviction loses nothing, so replace noeviction and
-	// volatile-ttl with the default policy.
+	// volatile-ttl with volatile-lru.
 	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) {
 		r.Policy = eviction.Policy{}
 	}
 	byRecency := r.Order == eviction.LRU && (r.AllKeys || r.Limit > 0)
-	t.rule.Store(&activeRule{Rule: r, chosen: chosen, tracksUses: byRecency || r.Order == eviction.LFU, governsBounds: r.AllKeys || (r.Database && !r.IsDefault())})
+	governsBounds := r.AllKeys || (r.Database && !r.Default && !r.IsVolatileLRU())
+	t.rule.Store(&activeRule{Rule: r, chosen: chosen, tracksUses: byRecency || r.Order == eviction.LFU, governsBounds: governsBounds})
 }
 
 // Rule returns the eviction rule in effect.
@@ -113,7 +114,7 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 	const timeBits = 44
 	r := t.rule.Load()
 	switch {
-	case r.IsDefault() && !r.tracksUses:
+	case r.IsVolatileLRU() && !r.tracksUses:
 		return t.heat(e)
 	case r.Order == eviction.LFU:
 		return int64(r.frequency(atomic.LoadUint64(&e.accessed), now))<<timeBits + e.lastUse()

@@ -58,7 +58,7 @@ func (e *Entry) lastUse() int64 {
 	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.ttl().from}.UnixMilli())
 }
 
-// heat returns e's sort key for the default eviction policy: the time of its last use, plus
+// heat returns e's sort key for volatile-lru: the time of its last use, plus
 // readBonus if it has been read or used since its write. The element with the lowest heat is
 // evicted first.
 func (t *Table) heat(e *Entry) int64 {
@@ -262,7 +262,7 @@ func (b *Budget) chooseVictims(now int64, c evictionClass, sources []victimSourc
 		sample = from.table.candidates(sample, now, int((sampleSize*from.bytes+total-1)/total))
 	}
 	p.fill(sample, now)
-	if len(p.victims) == 0 || !sources[0].policy.IsDefault() {
+	if len(p.victims) == 0 || !sources[0].policy.IsVolatileLRU() {
 		return
 	}
 	// Spare the recently read elements, unless the sample has nothing colder and these tables use

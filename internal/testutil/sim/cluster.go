@@ -256,6 +256,7 @@ func (c *cluster) start(n int) error {
 	}
 	if c.p.Set.FullMemory {
 		config.MaxMemory = smallMemory
+		cfg.Directives = map[string]cache.Setting{"maxmemory-policy": {Value: "volatile-lru"}}
 	}
 	if c.p.isInvited() {
 		c.power.disks[n].SetLoadDelay(c.p.Set.Load)

@@ -23,6 +23,7 @@ jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
 jcs.auxiliary.LTCP.attributes.TcpServers=10.0.0.1:57462
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=false
 jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
+jcs.default.cacheattributes.Acks=0
 jcs.region.Rep=LTCP
 jcs.region.Rep.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.region.Rep.cacheattributes.MaxObjects=100000

@@ -129,7 +129,7 @@ func (a *application) flush() {
 	o = ownWrite()
 	o.request = "Remove " + prefix
 	a.embedded(o, func(*lateral.Region[string]) (string, error) {
-		_, err := a.life.node.Do(a.c.ctx(), cache.Command{Op: cache.Remove, Region: a.c.p.Set.Regions[0], Key: prefix})
+		_, err := a.life.node.Do(a.c.ctx(), cache.Command{Op: cache.RemovePrefix, Region: a.c.p.Set.Regions[0], Key: prefix})
 		return "OK", err
 	})
 	if o.answered() {

@@ -127,6 +127,8 @@ func (c *cluster) do(o *Op) {
 		cmd.Op, cmd.Key = cache.Remove, keyOf(o.Args[2])
 		if g, ok := strings.CutSuffix(o.Args[2], "/"); ok {
 			cmd.Op, cmd.Key = cache.RemoveGroup, g
+		} else if cache.IsPrefix(cmd.Key) {
+			cmd.Op = cache.RemovePrefix
 		}
 	case "clear":
 		cmd.Op = cache.RemoveAll

@@ -5,7 +5,6 @@ package backup
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"lateral/internal/base/cache"
 )
@@ -39,7 +38,7 @@ type prefixSnapshot struct {
 }
 
 func (p prefixSnapshot) Each(now int64, yield func(*cache.Element) bool) error {
-	return p.DatabaseSnapshot.Each(now, func(e *cache.Element) bool { return !strings.HasPrefix(e.Key, p.prefix) || yield(e) })
+	return p.DatabaseSnapshot.Each(now, func(e *cache.Element) bool { return !cache.HasPrefix(e.Key, p.prefix) || yield(e) })
 }
 
 func (p prefixSnapshot) CatchUpWithWriters() error {

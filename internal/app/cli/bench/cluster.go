@@ -120,6 +120,7 @@ func clusterFile(cluster string, port, room int) string {
 	return fmt.Sprintf(`jcs.default=
 jcs.region.Bench=LTCP
 jcs.region.Bench.cacheattributes.MaxObjects=%d
+jcs.region.Bench.cacheattributes.Acks=0
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 %[2]s=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
 %[2]s.TcpListenerPort=%[5]d
@@ -220,9 +221,9 @@ func (b *cluster) close() error {
 	if len(b.procs) == 0 && len(b.members) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
 		defer cancel()
-		_, err := b.members[0].Do(ctx, cache.Command{Op: cache.Remove, Region: b.region, Key: b.prefix})
+		_, err := b.members[0].Do(ctx, cache.Command{Op: cache.RemovePrefix, Region: b.region, Key: b.prefix})
 		if err != nil {
-			err = &console.Problem{Saw: "the benchmark's keys could not be removed: " + err.Error(), Do: fmt.Sprintf("lateral rm %s %s", b.region, b.prefix), Err: err}
+			err = &console.Problem{Saw: "the benchmark's keys could not be removed: " + err.Error(), Do: fmt.Sprintf("lateral rm %s --prefix %s", b.region, b.prefix), Err: err}
 		}
 		return err
 	}

@@ -101,7 +101,7 @@ func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Fi
 	c := a.Remote
 	what := fmt.Sprintf("server of %s in %s, %s", a.Name, service, strings.Join(c.Servers, ","))
 	masters, err := tieradmin.ProbeRemote(ctx, c)
-	why := "its regions continue without it, and serve from memory only for StaleMax"
+	why := "its regions continue without it, and bypass their memory (WhenLinkDown)"
 	if c.Backing {
 		why = "writes fail, and so do reads of keys outside memory"
 	}

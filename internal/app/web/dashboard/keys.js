@@ -213,9 +213,11 @@ async function perform(action, describe) {
 async function remove(where, k) {
   const name = nameOf(k.name)
   if (!await confirmed('Remove a key?', `${name} of ${titled(where)} will be removed on every ${nouns.node} of the cluster.`, 'Remove')) return
-  await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
-  $('#element').hidden = true
-  document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
+  await perform({ do: 'remove', region: where, id: k.id }, d => {
+    $('#element').hidden = true
+    document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
+    return d.found ? `${name} was removed.` : `${name} no longer existed.`
+  })
   input('text').focus()
 }
 

@@ -46,6 +46,13 @@ type Region struct {
 // It also counts the Java nodes that would receive the change. For the removal of a region, group
 // or tag it only counts the nodes.
 func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolution, err error) {
+	// A prefix is checked like a key, to learn whether it can match in Java, but it means only itself.
+	if c.Op == cache.RemovePrefix {
+		c.Op = cache.Remove
+		res, err = r.Resolve(ctx, c)
+		res.Keys, res.Groups = []string{c.Key}, nil
+		return res, err
+	}
 	res.Keys = []string{c.Key}
 	if c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag { // JCS has no tags
 		res.Java, res.JavaDown = r.receivers()
