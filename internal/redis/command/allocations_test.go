@@ -5,6 +5,7 @@ package command_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/testutil/resptest"
@@ -16,6 +17,12 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 	if borrow.Checked {
 		t.Skip("this build copies what it lends")
 	}
+	// The clock must stand still. Otherwise the fields' deadlines give their index a random shape, and in a few
+	// shapes HEXPIRE splits a leaf.
+	synctest.Test(t, expectNoAllocations)
+}
+
+func expectNoAllocations(t *testing.T) {
 	c := newClient(t, "Local", true)
 	for i := range 500 {
 		for _, request := range []string{"HSET h f%d 1", "SADD s m%d", "ZADD z 1 m%d", "RPUSH l %d", "PFADD p %d", "GEOADD g 1 2 m%d",
