@@ -67,9 +67,28 @@ func (s *Server) pauseUntil(end time.Time, onlyWrites bool) {
 }
 
 func runClientUnpause(c *client, _ [][]byte) error {
+	var paused []*client
+	if c.server.paused.Load() != nil && !c.session.Transaction().Active() {
+		paused = slices.DeleteFunc(c.server.allClients(), func(other *client) bool { return !other.waiting.Load() })
+	}
 	_, err := hostAction(unpauseClients).runOnAllHosts(c, "unpause", nil)
+	if len(paused) > 0 {
+		c.session.MayWait()
+		c.session.WritePermit.Release()
+		awaitResumed(paused)
+	}
 	c.out.OK()
 	return err
+}
+
+// awaitResumed waits briefly until the clients have run their paused commands, or are blocked in them. Redis runs
+// those commands before the next one, so a CLIENT UNBLOCK that follows CLIENT UNPAUSE finds its client.
+func awaitResumed(paused []*client) {
+	const maxWait = 100 * time.Millisecond
+	hasResumed := func(c *client) bool { return c.unblock.Load() != nil || (!c.waiting.Load() && betweenRequests(c)) }
+	for end := time.Now().Add(maxWait); len(paused) > 0 && time.Now().Before(end); paused = slices.DeleteFunc(paused, hasResumed) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 func unpauseClients(s *Server, _ *client, _ [][]byte) (string, error) {
