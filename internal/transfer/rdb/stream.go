@@ -61,9 +61,12 @@ func (in *decoder) stream(encoding byte) *StreamValue {
 		s.MaxDeleted = in.id()
 		s.Added = in.length()
 	}
-	if length != s.entries {
-		in.damaged("a stream of %d entries has %d", length, s.entries)
-	} else if s.last.Compare(s.LastID) > 0 {
+	// Some releases of Redis miscount a stream's entries, and Valkey loads such a file.
+	if length != s.entries && in.err == nil {
+		in.note("a stream's stored length differs from the number of its entries, which is used instead")
+		s.Added = max(s.Added, s.entries)
+	}
+	if s.last.Compare(s.LastID) > 0 {
 		in.damaged("an entry of a stream is beyond its last ID")
 	}
 	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding, s)) })
