@@ -26,18 +26,26 @@ func (f *followed) expectReplies(replies map[string]string) {
 	}
 }
 
+// merge starts an import with --merge, during which Lateral serves its own keys.
+func merge(t *testing.T, s server, config string, args ...string) *followed {
+	f := prepareImport(t, s.startSource(t, args...), config).start("--merge")
+	f.await(caughtUp, 1)
+	f.target = dial(t, f.node.addr)
+	return f
+}
+
 // A key that was renewed on the target survives its expiry on the source. Active expiry is off, so that the test
 // controls the order of events.
 func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 	for _, s := range servers {
 		t.Run(s.name, func(t *testing.T) {
-			f := follow(t, s, mixed)
+			f := merge(t, s, mixed)
 			f.source.script("DEBUG SET-ACTIVE-EXPIRE 0; SET renewed 1 PX 300; SET x:renewed 1 PX 300; PSETEX kept 300 1; SET over 1 PX 300; SET logout 1 EX 1000")
 			f.settle()
 			f.target.script("SET renewed 2 EX 1000; SET x:renewed 2 EX 1000; SET kept 2; EXPIRE logout 2000")
 			f.source.until("EXISTS renewed x:renewed kept over", "0")
 			f.source.script("DEL logout")
-			f.expectReplies(map[string]string{"EXISTS renewed kept": "2", "GET x:renewed": "2", "EXISTS over logout": "0"})
+			f.expectReplies(map[string]string{"EXISTS renewed kept logout": "3", "GET x:renewed": "2", "EXISTS over": "0"})
 			if s.fieldTTLs {
 				f.source.script("MULTI; HSET h a 1 b 1 c 1; HPEXPIRE h 1000 FIELDS 2 a b; HSET last a 1; HPEXPIRE last 1000 FIELDS 1 a; EXEC")
 				f.settle()
@@ -45,8 +53,7 @@ func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 				f.source.script("DEBUG SET-ACTIVE-EXPIRE 1")
 				f.source.until("EXISTS last", "0")
 				f.source.until("HLEN h", "1")
-				f.source.script("HDEL h c")
-				f.expectReplies(map[string]string{"HGET h a": "2", "HLEN h": "1", "HGET last a": "2"})
+				f.expectReplies(map[string]string{"HGET h a": "2", "HLEN h": "2", "HGET last a": "2"})
 			}
 			f.interrupt().expect(0)
 		})
@@ -54,7 +61,7 @@ func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 }
 
 func TestEvictionOfTheSourceSparesChangedKeys(t *testing.T) {
-	f := follow(t, redis7, mixed, "--maxmemory-policy", "allkeys-random")
+	f := merge(t, redis7, mixed, "--maxmemory-policy", "allkeys-random")
 	f.source.script("SET renewed 1 EX 1000; SET changed 1; SET x:changed 1; HSET both a 1; SADD set a; SADD set b; SET x:plain 1")
 	f.settle()
 	f.target.script("EXPIRE renewed 2000; INCR changed; INCR x:changed; HSET both b 1")
@@ -67,16 +74,36 @@ func TestEvictionOfTheSourceSparesChangedKeys(t *testing.T) {
 	f.interrupt().expect(0)
 }
 
+func TestMergeNeverOverwritesAClientsWrite(t *testing.T) {
+	f := prepareImport(t, redis7.startSource(t, "--repl-diskless-sync-delay", "1000"), mixed)
+	f.source.script("MSET old source early source; SET counter 0")
+	f.target.script("SET old lateral")
+	f.start("--merge", "--yes")
+	// The source delays its snapshot, so these writes precede the load.
+	f.server.Until("the import has asked for a snapshot", func() bool { return strings.Contains(f.server.CLI("INFO"), "wait_bgsave") })
+	f.target.script("MSET early lateral unknown lateral")
+	f.source.script("CONFIG SET repl-diskless-sync-delay 0")
+	f.await(caughtUp, 1)
+	f.target.script("SET late lateral; SET x:late lateral")
+	f.source.script("SET early again; DEL unknown; MSET late source other source; SET x:late source; INCR counter; INCR counter")
+	f.target.until("GET other", "source")
+	f.expectReplies(map[string]string{"GET old": "source", "GET counter": "2",
+		"GET early": "lateral", "GET unknown": "lateral", "GET late": "lateral", "GET x:late": "lateral"})
+	if got := f.interrupt().result().Skipped; got != 4 {
+		t.Errorf("skipped keys = %d, want 4", got)
+	}
+}
+
 func (f *followed) overrunBacklog() {
 	for i := range 200 {
 		f.source.do("SET", fmt.Sprint("k", i%10), strings.Repeat("v", 10_000))
 	}
 }
 
-func TestNothingIsClearedAfterCatchingUp(t *testing.T) {
+func TestMergeClearsNothing(t *testing.T) {
 	for _, event := range []string{"FLUSHALL", "FLUSHDB", "SWAPDB 0 1", "overrun"} {
 		t.Run(event, func(t *testing.T) {
-			f := follow(t, redis7, "", "--repl-backlog-size", "16384")
+			f := merge(t, redis7, "", "--repl-backlog-size", "16384")
 			f.target.script("SET moved 1")
 			cause := strings.Fields(event)[0]
 			if event == "overrun" {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -119,6 +120,17 @@ func (p *process) await(text string, times int) {
 	})
 }
 
+// awaitOutput returns as soon as the process has printed text, or has ended.
+func (p *process) awaitOutput(text string) {
+	for !strings.Contains(p.String(), text) {
+		select {
+		case <-p.ended:
+			return
+		case <-time.After(100 * time.Microsecond):
+		}
+	}
+}
+
 // expect waits for the end of the process, and checks its exit status and parts of its output.
 func (p *process) expect(status int, texts ...string) {
 	p.t.Helper()
@@ -165,6 +177,20 @@ func (p *process) interrupt() *process {
 type service struct {
 	t         *testing.T
 	dir, addr string
+	args      []string // of lateral run
+	sentinel  string   // the address of the Sentinel port, or ""
+	process   *process
+}
+
+// ownSocket returns the socket for Lateral's own commands, whose clients are never passed through.
+func (s *service) ownSocket() string { return filepath.Join(s.dir, "s.resp") }
+
+// crash kills the service, and starts it again.
+func (s *service) crash() {
+	s.process.cmd.Process.Kill()
+	<-s.process.ended
+	s.process = s.run(s.args...)
+	s.run("ready", "--wait", "40s").expect(0)
 }
 
 // mixed maps database 1 and the keys that begin with "x:" to Raft-replicated (exact) regions. Other databases keep the default mode.
@@ -174,6 +200,7 @@ jcs.region.Locks.cacheattributes.Mode=exact
 jcs.region.Locks.cacheattributes.RespMap=x:*
 `
 
+// startServices starts a cluster. If args has --sentinel-port, each host gets a port of its own as the value.
 func startServices(t *testing.T, n int, config string, args ...string) (all []*service) {
 	lab.Long(t)
 	var peers []string
@@ -191,9 +218,14 @@ func startServices(t *testing.T, n int, config string, args ...string) (all []*s
 		for _, line := range []string{"UdpDiscoveryEnabled=false", "TcpListenerHost=127.0.0.1", "TcpListenerPort=" + port, "TcpServers=" + strings.Join(peers, ",")} {
 			text += "jcs.auxiliary.LTCP.attributes." + line + "\n"
 		}
-		s := &service{t, dir, "127.0.0.1:" + strconv.Itoa(lab.Port(t))}
+		s := &service{t: t, dir: dir, addr: "127.0.0.1:" + strconv.Itoa(lab.Port(t))}
 		file := writeFile(t, filepath.Join(dir, "cache.ccf"), text)
-		s.run(append([]string{"run", "--service", "s", "--host", fmt.Sprint("h", i), "--config", file, "--dir", dir, "--resp", s.addr}, args...)...)
+		s.args = append([]string{"run", "--service", "s", "--host", fmt.Sprint("h", i), "--config", file, "--dir", dir, "--resp", s.addr}, args...)
+		if i := slices.Index(s.args, "--sentinel-port"); i >= 0 {
+			s.args = slices.Insert(s.args, i+1, strconv.Itoa(lab.Port(t)))
+			s.sentinel = "127.0.0.1:" + s.args[i+1]
+		}
+		s.process = s.run(s.args...)
 		all = append(all, s)
 	}
 	for _, s := range all {
@@ -225,7 +257,11 @@ type client struct {
 }
 
 func dial(t *testing.T, addr string) *client {
-	conn, err := net.Dial("tcp", addr)
+	network := "tcp"
+	if filepath.IsAbs(addr) {
+		network = "unix"
+	}
+	conn, err := net.Dial(network, addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -271,8 +307,7 @@ type proxy struct {
 	refused int // connections that were closed at once, because the proxy was down
 }
 
-// newProxy forwards its first connections to the addresses in first, and all later connections to the address to.
-func newProxy(t *testing.T, to string, first ...string) *proxy {
+func newProxy(t *testing.T, to string) *proxy {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -288,9 +323,7 @@ func newProxy(t *testing.T, to string, first ...string) *proxy {
 			if err != nil {
 				return
 			}
-			first = append(first, to)
-			p.connect(conn, first[0])
-			first = first[1:]
+			p.connect(conn, to)
 		}
 	}()
 	return p

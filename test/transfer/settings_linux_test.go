@@ -19,11 +19,11 @@ func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 			server := s.startSource(t, "--notify-keyspace-events", "KEA", "--lua-time-limit", "700", "--maxmemory-policy", "volatile-lru")
 			dial(t, server.Addr()).script("SET shop:1 cart; " + shopUser)
 			hosts := startServices(t, 2, "")
-			other := dial(t, hosts[1].addr)
 
 			shown := hosts[0].run("import", server.Addr())
 			shown.await(caughtUp, 1)
 			shown.interrupt().expect(0)
+			other := dial(t, hosts[1].addr)
 			before, _, _ := strings.Cut(shown.String(), caughtUp)
 			notes := []string{"maxmemory-policy", "notify-keyspace-events", "busy-reply-threshold", "shop", "--settings"}
 			if strings.Count(before, "note: ") != len(notes) || slices.ContainsFunc(notes, func(n string) bool { return !strings.Contains(before, n) }) {

@@ -79,7 +79,8 @@ func TestBusyServerIsFollowed(t *testing.T) {
 				}
 				return nil
 			})
-			importing := nodes[i%2].run("import", network.addr, "--json")
+			// An import with --merge sends its writes in another way.
+			importing := nodes[i%2].run("import", network.addr, "--json", "--merge="+strconv.FormatBool(i >= 3))
 			importing.await(caughtUp, 1)
 			watcher := dial(t, source.Addr())
 			for range 3 {
@@ -129,8 +130,10 @@ func awaitWrites(c *client, rounds int64) {
 	})
 }
 
-// A followed is a running lateral import, with clients of its source and target.
+// A followed is a running lateral import, with clients of its source and target. The target's client sees
+// Lateral's own keys, also while other clients are passed through.
 type followed struct {
+	node           *service
 	server         *redistest.Server
 	source, target *client
 	network        *proxy
@@ -138,32 +141,21 @@ type followed struct {
 }
 
 func follow(t *testing.T, s server, config string, args ...string) *followed {
-	f := startFollowing(t, s.startSource(t, args...), config)
+	f := prepareImport(t, s.startSource(t, args...), config).start()
 	f.await(caughtUp, 1)
 	return f
 }
 
-// followBehind starts an import that cannot report having caught up, because a proxy sends its INFO and PSYNC to different servers.
-func followBehind(t *testing.T, config string, args ...string) *followed {
-	f := startFollowing(t, redis7.startSource(t, args...), config, redis7.startSource(t).Addr())
-	lab.Eventually(t, maxWait, func() error {
-		if reply, err := f.target.Do("GET", "first"); reply.Text != "1" {
-			return fmt.Errorf("GET first = %q, %v, want the value from the snapshot", reply.Text, err)
-		}
-		return nil
-	})
-	f.source.script("SET first streamed")
-	f.target.until("GET first", "streamed")
+func prepareImport(t *testing.T, source *redistest.Server, config string) *followed {
+	f := &followed{server: source, node: startService(t, config)}
+	f.source, f.target = dial(t, f.server.Addr()), dial(t, f.node.ownSocket())
+	f.network = newProxy(t, f.server.Addr())
+	f.source.script("SET first 1")
 	return f
 }
 
-func startFollowing(t *testing.T, source *redistest.Server, config string, first ...string) *followed {
-	f := &followed{server: source}
-	node := startService(t, config)
-	f.source, f.target = dial(t, f.server.Addr()), dial(t, node.addr)
-	f.network = newProxy(t, f.server.Addr(), first...)
-	f.source.script("SET first 1")
-	f.process = node.run("import", "redis://"+f.network.addr+"/0", "--json")
+func (f *followed) start(flags ...string) *followed {
+	f.process = f.node.run(append([]string{"import", "redis://" + f.network.addr + "/0", "--json"}, flags...)...)
 	return f
 }
 
@@ -183,8 +175,8 @@ func TestSessionThatIsRenewedDuringAnOutageStays(t *testing.T) {
 	f.target.until("HGET h a", "1")
 }
 
-func TestFlushesBeforeCatchingUp(t *testing.T) {
-	f := followBehind(t, mixed)
+func TestFlushesAreFollowed(t *testing.T) {
+	f := follow(t, redis7, mixed)
 	f.source.script("SET x:lock 1; SELECT 1; SET one 1; SELECT 2; SET two 2; SELECT 1; MULTI; FLUSHDB; SET after 1; EXEC")
 	f.target.script("SELECT 1")
 	f.target.until("GET after", "1")
@@ -197,7 +189,7 @@ func TestFlushesBeforeCatchingUp(t *testing.T) {
 	f.source.script("FLUSHALL")
 	f.target.until("DBSIZE", "0")
 	f.source.script("SWAPDB 0 1")
-	f.expect(2, "SWAPDB", "--flush")
+	f.expect(2, "SWAPDB", "resume")
 }
 
 func TestCommandsThatTheServiceLacks(t *testing.T) {
@@ -209,13 +201,14 @@ func TestCommandsThatTheServiceLacks(t *testing.T) {
 }
 
 func TestOverrunBacklogIsCopiedAgain(t *testing.T) {
-	f := followBehind(t, "", "--repl-backlog-size", "16384")
+	f := follow(t, redis7, "", "--repl-backlog-size", "16384")
 	f.network.setDown(true)
 	f.network.awaitRetry(t)
 	f.overrunBacklog()
 	f.source.script("DEL first")
 	f.network.setDown(false)
-	f.await(caughtUp, 1)
+	f.await("copied again", 1)
+	f.target.until("EXISTS first", "0")
 	f.interrupt().expectKeys(10)
 	f.expect(0, "repl-backlog-size")
 	f.target.until("DBSIZE", "10")
@@ -225,14 +218,14 @@ func TestRestartedSourceClearsNothing(t *testing.T) {
 	f := follow(t, redis7, "")
 	f.server.Kill()
 	f.server.Start()
-	f.expect(2, f.network.addr, "--flush")
+	f.expect(2, f.network.addr, "stays in charge")
 	f.target.until("GET first", "1")
 }
 
 func TestStopWithoutTheSourceSaysSo(t *testing.T) {
 	f := follow(t, redis7, "")
 	f.network.setDown(true)
-	f.interrupt().expect(2, f.network.addr, "--flush")
+	f.interrupt().expect(2, f.network.addr, "stays in charge")
 }
 
 func TestEvictionEndsTheImport(t *testing.T) {
@@ -279,7 +272,8 @@ func TestReplicaAsTheSource(t *testing.T) {
 	c := dial(t, primary.Addr())
 	c.script("SELECT 3; SET before 1; WAIT 1 0")
 	node := startService(t, "")
-	importing := node.run("import", "redis://"+replica.Addr())
+	node.run("import", "redis://"+replica.Addr()).expect(2, "is a replica", primary.Addr())
+	importing := node.run("import", "redis://"+replica.Addr(), "--merge")
 	importing.await(caughtUp, 1)
 	c.script("SET after 1; WAIT 1 0")
 	importing.interrupt().expect(0)

@@ -5,8 +5,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -26,11 +24,13 @@ import (
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/passthrough"
 	"lateral/internal/transfer/rdb"
 )
 
 type importCmd struct {
-	Source       string   `arg:"" help:"An RDB file, - for standard input, a data directory that a host has saved, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
+	Source       string   `arg:"" optional:"" help:"An RDB file, - for standard input, a data directory that a host has saved, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS. The server may be a Sentinel."`
+	Cancel       bool     `help:"Stop passing clients through to the source of an unfinished import."`
 	Once         bool     `help:"Copy a snapshot of the server, and do not follow it."`
 	Merge        bool     `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool     `xor:"existing" help:"Clear all databases of the cluster first. With --map-db, clear only the databases that get keys."`
@@ -59,9 +59,14 @@ load the second server into other databases with --map-db.
 The command first shows how the source's settings and users differ. It copies them
 only with --settings, which cannot be combined with --map-db.
 
-If the source is a server, the command then follows its writes as a replica would.
-When it prints "caught up", move the applications to Lateral, and then press Ctrl-C.
-The command applies the server's last writes and exits.
+If the source is a server, the command then follows its writes as a replica would,
+and all hosts pass their clients through to that server. When the command prints
+"caught up", move the applications to Lateral one by one, and then press Ctrl-C. The
+hosts then switch to their own keys. If the command fails or is killed, the server
+stays in charge: run the same command to resume, or use --cancel.
+
+With --merge or --map-db, Lateral keeps serving its own keys, and the import skips
+those that clients write in the meantime.
 
 Exit status: 0 everything was copied; 1 not confirmed; 2 error.
 
@@ -69,11 +74,18 @@ Examples:
 
   lateral import dump.rdb
   lateral import redis://10.0.0.5:6379 --settings
+  lateral import redis://10.0.0.5:26379/mymaster --settings
   lateral import redis://10.0.0.6:6379 --map-db 0:1
   lateral import rediss://admin@cache.example --password-file password --once`
 }
 
 func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Cancel == (c.Source != "") {
+		return &console.Problem{Saw: "give either a source or --cancel", Do: "see lateral import --help"}
+	}
+	if c.Cancel {
+		return c.cancel(ctx, s)
+	}
 	// The first signal starts a graceful stop. Restore the default handlers then, so that a second
 	// signal exits at once.
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) })
@@ -86,7 +98,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 		defer printUndo(s.Err, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	if err != nil {
-		return importProblem(err, result.Changed)
+		return importProblem(err, result)
 	}
 	if c.JSON {
 		return s.Out.JSON(result)
@@ -98,7 +110,14 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	if result.Commands > 0 {
 		s.Out.Printf(", and %s after them", console.Count(result.Commands, "write"))
 	}
+	if result.Skipped > 0 {
+		s.Out.Printf("; skipped %s that clients had written in Lateral", console.Count(result.Skipped, "key"))
+	}
 	s.Out.Printf("\n")
+	if result.Switched {
+		s.Out.Printf("all hosts now serve their own keys; the source can be stopped\n")
+		return nil
+	}
 	// A recent write suggests that applications still use the source, and would lose their later
 	// writes.
 	if since := time.Since(result.LastWrite); since < 5*time.Second {
@@ -110,7 +129,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
 	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
 	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note,
-		Confirm: view.confirmer(ctx, s, &c.confirmation)}
+		Confirm: view.confirmer(ctx, s, &c.confirmation), ConfirmSwitch: view.switchConfirmer(s, &c.confirmation)}
 	config.Databases, err = importer.ParseDatabaseMap(c.MapDB)
 	if err != nil {
 		return r, fmt.Errorf("--map-db: %w", err)
@@ -151,6 +170,25 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		return importer.Copy(ctx, config, server)
 	}
 	return importer.Follow(ctx, config, server)
+}
+
+func (c *importCmd) cancel(ctx context.Context, s *console.Streams) error {
+	conn, err := c.DialRESP(ctx)
+	if err != nil {
+		return err
+	}
+	source, err := importer.Cancel(conn, func(effects ...string) error { return c.confirmLoss(ctx, s, effects...) })
+	switch {
+	case err != nil:
+		return importProblem(err, importer.Result{})
+	case c.JSON:
+		return s.Out.JSON(map[string]string{"canceled": source})
+	case source == "":
+		s.Out.Printf("no import passes clients through\n")
+	default:
+		s.Out.Printf("canceled the import from %s\n", console.Escape(source))
+	}
+	return nil
 }
 
 // openSourceFile opens the source as a file that can be read twice. Standard input and pipes are
@@ -221,14 +259,18 @@ func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) 
 	if err != nil || u.Hostname() == "" {
 		return nil, &console.Problem{Saw: "the source is not a valid URL", Do: form}
 	}
-	database := strings.Trim(u.Path, "/")
-	if strings.Trim(database, "0123456789") != "" || u.RawQuery != "" {
+	if u.RawQuery != "" {
 		return nil, &console.Problem{Saw: "the URL has more than a server", Why: "all databases are copied", Do: form}
 	}
-	if database != "" {
-		note("all databases are copied, not only database " + database)
+	from := &importer.Source{}
+	from.Address, from.User = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), u.User.Username()
+	// The path is a database's number, as in a client's URL, or the name of a Sentinel's master.
+	switch path := strings.Trim(u.Path, "/"); {
+	case strings.Trim(path, "0123456789") != "":
+		from.Master = path
+	case path != "":
+		note("all databases are copied, not only database " + path)
 	}
-	from := &importer.Source{Address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), User: u.User.Username()}
 	// --password-file takes precedence over the URL, and the URL over REDISCLI_AUTH.
 	inURL, _ := u.User.Password()
 	from.Password = cmp.Or(inURL, os.Getenv("REDISCLI_AUTH"))
@@ -260,32 +302,30 @@ func readPasswordFile(path string) (string, error) {
 	return password.Read(f)
 }
 
-func (c *importCmd) tlsConfig() (*tls.Config, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
+func (c *importCmd) tlsConfig() (files *passthrough.TLS, err error) {
+	files = &passthrough.TLS{}
 	if c.CA != "" {
-		pem, err := os.ReadFile(c.CA)
-		if err != nil {
-			return nil, fmt.Errorf("--ca: %w", err)
+		if files.CA, err = os.ReadFile(c.CA); err == nil {
+			_, err = files.Config()
 		}
-		config.RootCAs = x509.NewCertPool()
-		found := config.RootCAs.AppendCertsFromPEM(pem)
-		if !found {
-			return nil, fmt.Errorf("--ca: %s has no certificate in PEM", c.CA)
+		if err != nil {
+			return nil, fmt.Errorf("--ca %s: %w", c.CA, err)
 		}
 	}
 	if c.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(c.Cert, cmp.Or(c.Key, c.Cert))
-		if err != nil {
+		var noCert, noKey error
+		files.Cert, noCert = os.ReadFile(c.Cert)
+		files.Key, noKey = os.ReadFile(cmp.Or(c.Key, c.Cert))
+		_, invalid := files.Config()
+		if err := cmp.Or(noCert, noKey, invalid); err != nil {
 			return nil, fmt.Errorf("--cert: %w", err)
 		}
-		config.Certificates = []tls.Certificate{pair}
 	}
-	return config, nil
+	return files, nil
 }
 
-// importProblem adds the consequence and a remedy to an import error. The second argument says
-// whether the import had already modified the cluster's data.
-func importProblem(err error, changed bool) error {
+// importProblem adds the consequence and a remedy to an import error. r is what the import had done by then.
+func importProblem(err error, r importer.Result) error {
 	if errors.Is(err, console.No) { // the operator has declined
 		return err
 	}
@@ -293,9 +333,12 @@ func importProblem(err error, changed bool) error {
 		return p
 	}
 	p := &console.Problem{Saw: err.Error(), Why: "nothing was changed", Err: err}
-	if errors.Is(err, importer.ErrSettings) {
+	switch {
+	case r.PassesThrough:
+		p.Why = "the import has stopped; the source stays in charge, and the hosts keep passing their clients through to it"
+	case errors.Is(err, importer.ErrSettings):
 		p.Why = "the cluster may have only some of the settings and users"
-	} else if changed {
+	case r.Changed:
 		p.Why = "the import has stopped, and the service may lack keys or writes of the source"
 	}
 	if advised, ok := errors.AsType[*importer.Error](err); ok {
@@ -306,75 +349,4 @@ func importProblem(err error, changed bool) error {
 		p.Do = "remove such keys from the source, or from a copy of it"
 	}
 	return p
-}
-
-// An importView shows the progress of an import.
-type importView struct {
-	*progressMeter
-	phase importer.Phase
-}
-
-var phaseAnnouncements = map[importer.Phase]string{
-	importer.CaughtUp:     "caught up: move the applications to Lateral, and then press Ctrl-C",
-	importer.CatchingUp:   "applying the writes of the source; do not move the applications yet",
-	importer.Disconnected: "the connection with the source is lost; trying again",
-	importer.Draining:     "applying the last writes of the source",
-}
-
-func (v *importView) note(text string) { v.printPermanent("note: " + text) }
-
-// confirmer returns the function for importer.Config.Confirm. It clears the progress line before it
-// asks.
-func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(irreversible bool, effects ...string) error {
-	return func(irreversible bool, effects ...string) error {
-		v.End()
-		v.Progress = console.Progress{Screen: v.Screen}
-		if irreversible {
-			return c.confirmLoss(ctx, s, effects...)
-		}
-		return c.confirm(ctx, s, effects...)
-	}
-}
-
-func (v *importView) show(p importer.Progress) {
-	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {
-		v.printPermanent(text)
-	}
-	v.phase = p.Phase
-	if v.due() {
-		v.Say(progressText(p))
-	}
-}
-
-func progressText(p importer.Progress) string {
-	writes := console.Count(p.Commands, "write")
-	switch p.Phase {
-	case importer.Receiving:
-		if p.Done == 0 {
-			return "waiting for the source's snapshot"
-		}
-		return "receiving the snapshot: " + console.Bytes(p.Done)
-	case importer.Scanning:
-		return fmt.Sprintf("reading: %d of about %d keys", p.Done, p.Total)
-	case importer.Checking:
-		return fmt.Sprintf("checking: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
-	case importer.Sending:
-		return fmt.Sprintf("sending: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
-	case importer.Measuring:
-		return fmt.Sprintf("measuring: %d of %d keys", p.Done, p.Total)
-	case importer.Waiting:
-		return "waiting for another import"
-	case importer.Saving:
-		return "saving the present keys"
-	case importer.Undoing:
-		return fmt.Sprintf("restoring the previous keys: %d", p.Done)
-	case importer.Loading:
-		return fmt.Sprintf("loading: %d of %d keys", p.Done, p.Total)
-	case importer.CatchingUp, importer.Draining:
-		return fmt.Sprintf("%s applied; at least %s behind", writes, console.Bytes(max(p.Total-p.Done, 0)))
-	}
-	if p.LastWrite.IsZero() {
-		return writes + " applied"
-	}
-	return fmt.Sprintf("%s applied, the last at %s", writes, p.LastWrite.Format(time.TimeOnly))
 }

@@ -279,7 +279,7 @@ func openProblem(ctx context.Context, err error) error {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
 		err = &importer.Error{Err: err, Do: "choose a directory with enough free space with --temp-dir"}
 	}
-	return importProblem(err, false)
+	return importProblem(err, importer.Result{})
 }
 
 func (c *restoreCmd) openFile(in io.Reader) (*os.File, error) {
@@ -293,7 +293,7 @@ func (c *restoreCmd) openFile(in io.Reader) (*os.File, error) {
 func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *importView) error {
 	file, err := c.openFile(s.In)
 	if err != nil {
-		return importProblem(err, false)
+		return importProblem(err, importer.Result{})
 	}
 	defer reclaim.Close(file)
 	if err := checkIsRDB(file, c.Name); err != nil {
@@ -342,12 +342,12 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 	view.End()
 	switch {
 	case errors.Is(err, importer.ErrSettings):
-		return importProblem(err, true)
+		return importProblem(err, importer.Result{Changed: true})
 	case err != nil && result.Changed:
 		return &console.Problem{Saw: err.Error(), Why: "the restore may be unfinished, and then its databases answer -LOADING",
 			Do: "repeat it on any host, or go back to the latest before-restore that lateral restore lists", Err: err}
 	case err != nil:
-		return importProblem(err, false)
+		return importProblem(err, importer.Result{})
 	case c.JSON:
 		return s.Out.JSON(result)
 	}

@@ -53,6 +53,7 @@ func (v *service) access() (a cache.ClientAccess) {
 	if server := v.resp.Load(); server != nil {
 		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
 		a.PathFailures = v.paths.Failures()
+		a.ImportSource, a.ImportFailure = server.ImportSource()
 	}
 	return a
 }

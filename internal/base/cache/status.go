@@ -52,6 +52,10 @@ type ClientAccess struct {
 	// PathFailures lists the announced addresses of other hosts that this host has tried in vain.
 	PathFailures []PathFailure `json:"path_failures,omitempty"`
 	BlockedPeers []BlockedPeer `json:"blocked_peers,omitempty"`
+	// ImportSource is the address of the server that clients are passed through to during a live import, or "".
+	// ImportFailure says why this host cannot connect to that server, or is "".
+	ImportSource  string `json:"import_source,omitempty"`
+	ImportFailure string `json:"import_failure,omitempty"`
 }
 
 // EndpointStatus describes one endpoint of a node. An endpoint is what a lateral auxiliary in the

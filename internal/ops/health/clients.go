@@ -41,6 +41,29 @@ var clientConditions = []*Condition{
 		Remedy:   "LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits:\n    lateral config show",
 	},
 	{
+		Code: "import-unfinished", Level: Warning, Topic: TopicLoss, Headline: "Import unfinished", OneCause: true, Delay: time.Hour,
+		Sentence: "clients are passed through to {value}, because its import is not finished",
+		Why:      "the applications still depend on that server",
+		Remedy: "when all applications have moved, press Ctrl-C in lateral import. If that command has ended, run it again to resume the import, or end the import:\n" +
+			"    lateral import --cancel",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Access.ImportSource != "" {
+				report(Problem{Value: n.Access.ImportSource})
+			}
+		}),
+	},
+	{
+		Code: "import-source-down", Level: Failure, Topic: TopicLoss, Headline: "Source unreachable", Delay: time.Minute,
+		Sentence: "{node} cannot pass its clients through to the source of an import: {value}",
+		Why:      "its clients get errors",
+		Remedy:   "start the source, or run lateral import again after a failover. To serve the keys that have been copied so far:\n    lateral import --cancel",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Access.ImportFailure != "" {
+				report(Problem{Value: n.Access.ImportFailure})
+			}
+		}),
+	},
+	{
 		Code: "failover-unreachable", Level: Warning, Topic: TopicMesh, Headline: "No client failover", Delay: 15 * time.Minute,
 		Sentence: "clients cannot fail over to {node}, because {value}",
 		Why:      "Sentinel and Cluster clients lose Redis while their own host is down",

@@ -80,6 +80,10 @@ type connectionOrigin struct {
 }
 
 func (s *Server) serve(ctx context.Context, conn net.Conn, from connectionOrigin) {
+	if !from.trusted && s.gate.IsOn() {
+		s.passThrough(ctx, conn, from)
+		return
+	}
 	if isTLS(conn) {
 		from.listener = "" // the keys of a TLS session cannot be passed to the next process
 	}
@@ -87,6 +91,10 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, from connectionOrigin
 	if c == nil {
 		refuseConnection(conn)
 		return
+	}
+	// An import may have begun, and closed the other clients, just before this client was added.
+	if !from.trusted && s.gate.IsOn() {
+		kill(nil, c)
 	}
 	if !isTLS(conn) {
 		s.serveClient(c)

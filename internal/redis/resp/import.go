@@ -28,6 +28,8 @@ import (
 //	LOAD options   starts the job, with restore.Options as JSON
 //	STATUS         returns the restore.Status as JSON, when the job ends or after a moment
 //	CANCEL         cancels the job unless it has changed data; so does disconnecting
+//	VERSIONS       returns a version for each region that is below those of all later writes, as JSON
+//	GATE request   carries out a passthrough.Request, and returns the passthrough.Reply; both are JSON
 //	ABANDON        lets clients use the data that an interrupted import has left
 
 // An upload is the state of one client's import.
@@ -100,6 +102,10 @@ func runImport(c *client, args [][]byte) error {
 		return cache.ErrLight
 	case is("abandon", 2):
 		return abandonImport(c)
+	case is("gate", 3):
+		return controlGate(c, args[2])
+	case is("versions", 2):
+		return reportVersions(c)
 	case is("part", 3):
 		c.session.MayWait()
 		c.out.OK()
@@ -210,6 +216,23 @@ func reportImport(c *client) {
 	}
 	status, _ := json.Marshal(c.upload.job.Status())
 	c.out.Bytes(status)
+}
+
+func reportVersions(c *client) error {
+	defer beginLongCommand(c)()
+	s := c.server
+	s.space.OpenUsed()
+	var names []string
+	for _, r := range s.space.Regions() {
+		names = append(names, r.Name())
+	}
+	versions, err := s.config.Bulk.Settle(c.session.Context(), names)
+	if err != nil {
+		return finishLongCommand(c, "", err)
+	}
+	text, _ := json.Marshal(versions)
+	c.out.Bytes(text)
+	return nil
 }
 
 // abandonImport implements ABANDON. It imports an empty file in merge mode, which changes no keys

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/passthrough"
 )
 
 // The verbs of the requests that RESP servers send each other over the bus. The strings are part of
@@ -98,6 +99,9 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	case verb == verbArchive:
 		request := strings.Clone(text)
 		go func() { reply(s.Server.answerArchive(request)) }()
+	case verb == passthrough.Verb:
+		question := strings.Clone(text)
+		go func() { reply(s.Server.gate.Answer(question)) }()
 	case verb == verbClient:
 		reply(s.Server.answerClientRequest(text))
 	default:

@@ -23,6 +23,7 @@ import (
 	"lateral/internal/redis/resp/eventloop"
 	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/passthrough"
 )
 
 // A Server serves RESP clients while Run is running. docs/contributing/concurrency.md gives the
@@ -105,6 +106,7 @@ type Server struct {
 	changedSettings chan struct{} // wakes reportSettings; has capacity 1
 
 	imports imports
+	gate    *passthrough.Gate
 	saver   saver
 	archive *archive.Archive // nil without Config.Archive
 	sending chan struct{}    // a semaphore, held while a snapshot is being sent
@@ -176,6 +178,7 @@ func New(c Config) (*Server, error) {
 	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
 	s.users.init(s)
 	s.tracking.init(s)
+	s.gate = newImportGate(s)
 	s.openArchive()
 	s.openSettings()
 	s.logFewerClients()
@@ -252,6 +255,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		s.backlogUntil = time.Now().Add(backlogTime)
 	}
 	s.resume(serving)
+	stopGate := s.gate.Start(ctx)
 	if s.archive != nil && !s.isWitness() && !s.isLight() {
 		background.Go(func() { s.archive.Run(ctx) })
 	}
@@ -270,6 +274,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		ln.Close()
 	}
 	accepting.Wait()
+	stopGate()
 	s.drain(cancel)
 	// Wait for running commands. A script that another host forwarded must get its reply, or that
 	// host would send it again to the next primary.

@@ -128,7 +128,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 // during the wait.
 func (c *client) lockSettings() *shared.Lock {
 	s := c.server
-	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.HasLease() && !s.relays() {
+	if !s.hasCurrentSettings() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)

@@ -37,6 +37,8 @@ type Node interface {
 	Measure(p *Put) (size, replaced Size, err error)
 	// Has reports whether a region has a key, in memory or in a tier.
 	Has(ctx context.Context, region, key string) (bool, error)
+	// Version returns the version timestamp of a key in memory, as LATERAL.CHANGED does, or 0.
+	Version(region, key string) uint64
 	// Begin starts an import. It clears the regions listed in cleared, and writes the marker key of
 	// an unfinished import to the databases listed in marked. All changes to databases happen in
 	// one step.

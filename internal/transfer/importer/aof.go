@@ -57,7 +57,7 @@ func manifestFiles(manifest string) ([]string, error) {
 // target must have no other clients, and must be empty unless Config.Existing is Flush. After an
 // error the target may hold some of the keys, with wrong TTLs.
 func AppendOnly(ctx context.Context, c Config, path string) (Result, error) {
-	return run(c, func(j *importJob) error {
+	return run(c, false, func(j *importJob) error {
 		names, err := appendOnlyFiles(path)
 		if err == nil && c.Existing == Flush {
 			err = j.clear()

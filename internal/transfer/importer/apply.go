@@ -5,6 +5,7 @@ package importer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -18,8 +19,7 @@ import (
 // A sentWrite is a write from the source, with the details of sending it to the target.
 type sentWrite struct {
 	*streamWrite
-	keys        []dbKey
-	guardScript []string // the EVAL request to send instead of the write, or nil; see guard
+	keys []dbKey
 	// refusal is the target's error reply to the unit that contains the write, or nil.
 	refusal     error
 	refusedName string // what was rejected, for messages: the command name or "a transaction"
@@ -29,7 +29,7 @@ type sentWrite struct {
 type sentUnit struct {
 	writes      []sentWrite
 	transaction bool
-	probes      []versionProbe
+	skipped     bool // the unit was not sent, because a client has written one of its keys
 }
 
 // applyUnits applies commands and transactions from the source to the target, in batches. A batch
@@ -75,7 +75,7 @@ var specials = map[string]func(*streamApplier, *streamWrite) error{
 	"FLUSHALL": (*streamApplier).flushAll,
 	"FLUSHDB":  (*streamApplier).flushDatabase,
 	"SWAPDB": func(*streamApplier, *streamWrite) error {
-		return errorWithRemedy(startOverRemedy, "the source has run SWAPDB, which a live import cannot follow")
+		return errors.New("the source has run SWAPDB, which a live import cannot follow")
 	},
 	"FUNCTION": func(f *streamApplier, w *streamWrite) error { return f.applyFunction(w.words) },
 }
@@ -105,11 +105,8 @@ func (f *streamApplier) applySpecial(ctx context.Context, u *streamUnit) error {
 // mayFlush returns an error if applying FLUSHALL or FLUSHDB could remove keys that did not come
 // from the source.
 func (f *streamApplier) mayFlush(w *streamWrite) error {
-	if f.caughtUp {
-		return errorWithRemedy(startOverRemedy, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
-	}
-	if f.keepsOtherKeys() {
-		return errorWithRemedy("import again", "the source has run %s, which could also remove the keys that --merge or --map-db has kept", w.name)
+	if f.config.keepsOtherKeys() {
+		return fmt.Errorf("the source has run %s, which could also remove the keys that --merge or --map-db has kept", w.name)
 	}
 	return nil
 }
@@ -145,22 +142,21 @@ func (f *streamApplier) applyBatch(ctx context.Context, units []streamUnit) erro
 	if err != nil {
 		return err
 	}
-	if err := f.target.run(batch); err != nil {
+	if err := f.send(batch); err != nil {
 		return err
 	}
 	const clockError = 100 // ms by which a region's clock may be ahead of this process
 	after := time.Now().UnixMilli() + clockError
 	for _, u := range batch {
+		if u.skipped {
+			// The unit's other keys have missed its writes.
+			u.skipped = false
+			f.stale.add(slices.DeleteFunc(keysOf([]sentUnit{u}), func(p dbKey) bool { return f.sparing.spared[p] }))
+			continue
+		}
 		for i := range u.writes {
 			if err := f.recordOutcome(&u.writes[i], f.since.UnixMilli(), after); err != nil {
 				return err
-			}
-		}
-		for i := range u.probes {
-			p := &u.probes[i]
-			f.noteVersion(p)
-			if p.after.Null() {
-				f.deadlines.forgetEmptied(p.dbKey, after)
 			}
 		}
 	}
@@ -168,29 +164,16 @@ func (f *streamApplier) applyBatch(ctx context.Context, units []streamUnit) erro
 }
 
 func (f *streamApplier) prepareBatch(ctx context.Context, units []streamUnit) (batch []sentUnit, err error) {
-	written := map[dbKey]bool{}
 	for _, u := range units {
-		var out sentUnit
+		out := sentUnit{transaction: u.transaction}
 		for i := range u.writes {
 			s, err := f.prepare(ctx, &u.writes[i])
 			if err != nil {
 				return nil, err
 			}
-			f.guard(ctx, &s, u.end, written)
 			out.writes = append(out.writes, s)
-			// Removals that are sent as checking scripts (see guard) do not need MULTI. If a
-			// transaction has only such removals, it is sent without MULTI, which the target could
-			// reject for spanning two regions.
-			if s.guardScript != nil {
-				continue
-			}
-			out.transaction = u.transaction
-			for _, p := range s.keys {
-				written[p] = true
-			}
 		}
 		if len(out.writes) > 0 {
-			out.probes = f.target.probesOf(out.writes)
 			batch = append(batch, out)
 		}
 	}
@@ -276,11 +259,6 @@ func (f *streamApplier) recordOutcome(s *sentWrite, earliest, latest int64) erro
 	}
 	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may come from expiry, and not from a client
 		f.result.LastWrite = time.Now()
-	}
-	// If the script that conditionally removes an expired key has failed, fail the import. Copying
-	// the key again instead would remove it even if an application has renewed it.
-	if s.guardScript != nil && s.refusal != nil && s.refusedName == s.name {
-		return fmt.Errorf("the service refuses to remove %v: %w", s.keys[0], s.refusal)
 	}
 	// The write came too late if its result depends on a key that the target may already have
 	// expired.

@@ -86,15 +86,6 @@ func (d *deadlines) passed(p dbKey, w *streamWrite, now int64) bool {
 	return true
 }
 
-// forgetEmptied drops the entry of a key that no longer exists on the target after a write. It
-// keeps the entry if the key may merely have expired by now. The source will eventually send a
-// removal for such a key.
-func (d *deadlines) forgetEmptied(p dbKey, now int64) {
-	if d.keys[p.hash()] > now && len(d.fields[p.hash()]) == 0 {
-		d.forget(p)
-	}
-}
-
 func (d *deadlines) forgetFields(p dbKey, words []string, step int) {
 	fields := d.fields[p.hash()]
 	for i := 0; i < len(words); i += step {

@@ -36,23 +36,20 @@
 // to exactly that offset. So no command is applied twice or left out. If the repair fails too, the
 // import fails.
 //
-// # After catching up
+// # Clients during a live import
 //
-// Once the target has caught up, applications may start writing to it, so the importer no longer
-// clears it. A FLUSHDB or FLUSHALL on the source then fails the import. With --merge or --map-db
-// this applies from the start.
-//
-// When the source expires or evicts a key that an application has renewed on the target, the key is
-// kept (removals.go). The key's version shows whether it was renewed (versions.go). A client's DEL
-// on the source is treated in the same way if it comes within a second of the key's expiry time, or
-// while the source is evicting, because the stream does not distinguish these cases.
+// Follow normally has the hosts pass their clients through to the source, so that only the import writes to the
+// target, and switches the clients at the end (switch.go). With --merge or --map-db, the target is in use, and
+// keeps serving its clients. The import then spares the keys that they write (spare.go), and a FLUSHDB or FLUSHALL
+// on the source fails it.
 //
 // # A broken connection
 //
 // After reconnecting, the source continues from its replication backlog. If the backlog has been
 // overrun, everything is copied again, provided that the target may still be cleared. If the source
 // offers a full sync under a new replication ID, as after a restart, the import fails, because an
-// empty source must not clear the target.
+// empty source must not clear the target. After a failover that a Sentinel reports, everything is copied
+// again from the new master (sentinel.go).
 //
 // # Other modes and tiers
 //

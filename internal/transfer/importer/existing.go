@@ -66,7 +66,7 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 	}
 	var effects []string
 	irreversible := false
-	if present > 0 {
+	if present > 0 && !j.resumes {
 		effect := c.keyEffect(existing, affected, present, strings.Join(names, ", "))
 		// A load with a scope is a restore, which always saves the present keys.
 		if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
@@ -75,7 +75,9 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
 		}
 		effects = append(effects, effect)
 	}
-	effects = append(effects, ofLibraries...)
+	if !j.resumes {
+		effects = append(effects, ofLibraries...)
+	}
 	if j.settings != nil {
 		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
 		irreversible = true
@@ -110,6 +112,9 @@ func (j *importJob) notEmptyError(region string, keys int) error {
 func (j *importJob) loadOptions(existing Policy, affected []string) restore.Options {
 	o := restore.Options{Merge: existing == Merge && !j.config.Scope.IsPartial(), Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope, Renumber: j.config.Databases,
 		Restores: j.config.Restores}
+	if j.sparing != nil && o.Merge {
+		o.KeepAfter = j.sparing.began
+	}
 	// Clear only the databases that get keys. Force makes the load proceed even if it cannot be
 	// undone, as every import does.
 	if o.Flush && len(o.Renumber) > 0 {

@@ -3,10 +3,12 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"lateral/internal/transfer/rdb"
@@ -35,17 +37,83 @@ type streamApplier struct {
 	since time.Time
 }
 
-// startOverRemedy is the advice for an import that has failed after applications may have started
-// to use the target.
-const startOverRemedy = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
+// startOverRemedy is the advice for an import that keeps other keys, and has failed after applications may have
+// started to use the target.
+const startOverRemedy = "import again with --merge, which overwrites the keys that the source has too; " +
+	"or with --flush, if Lateral has no keys of its own"
 
 func (j *importJob) follow(ctx context.Context, from *Source) error {
-	c := &controlConn{source: from}
-	defer c.close()
-	if err := j.inspect(ctx, c); err != nil {
+	if !j.config.keepsOtherKeys() {
+		if err := j.openGate(strings.TrimSuffix(from.Address+"/"+from.Master, "/")); err != nil {
+			return err
+		}
+	}
+	err := j.followMasters(ctx, from)
+	// Add what to do next to the advice about the cause.
+	next := resumeRemedy
+	switch {
+	case err == nil:
+		return nil
+	case j.result.PassesThrough && j.sentinels == nil && errors.As(err, new(failover)):
+		return err
+	case j.result.PassesThrough:
+	case j.gate == nil && j.deadlines != nil && j.target.changed:
+		next = startOverRemedy
+	default:
 		return err
 	}
-	l, err := from.replicate(ctx, "", 0)
+	if advised, ok := errors.AsType[*Error](err); ok && !errors.As(err, new(failover)) {
+		next = advised.Do + "; " + next
+	}
+	return &Error{err, next}
+}
+
+// followMasters follows the source, and after a failover that a Sentinel reports, the new master.
+func (j *importJob) followMasters(ctx context.Context, from *Source) error {
+	from, err := j.locate(ctx, from)
+	if err != nil {
+		return err
+	}
+	if j.sentinels != nil {
+		defer j.sentinels.conn.close()
+	}
+	j.stop = ctx
+	for isFirst := true; ; isFirst = false {
+		err := j.followServer(from, isFirst)
+		if err == nil || j.sentinels == nil || !j.result.PassesThrough {
+			return err
+		}
+		// The old master may have broken the import before the Sentinel was asked again.
+		moved, ok := errors.AsType[failover](errors.Join(j.sentinels.check(from.Address), err))
+		if !ok || j.stop.Err() != nil {
+			return err
+		}
+		j.note("%v, whose keys are copied again", moved)
+		from = &Source{Source: from.Source}
+		from.Address = moved.to
+		j.config.Existing, j.resumes = Flush, true
+	}
+}
+
+// followServer follows one server until j.stop is canceled.
+func (j *importJob) followServer(from *Source, isFirst bool) error {
+	c := &controlConn{source: from}
+	defer c.close()
+	if j.gate != nil {
+		j.gate.source, j.gate.isOurs = from, false
+	}
+	err := j.inspect(j.stop, c)
+	if err == nil && isFirst {
+		err = j.compareServer(j.stop, c)
+	}
+	// Applications may have been moved already, so do not make them wait for the snapshot.
+	if err == nil && j.resumes {
+		err = j.putSourceInCharge()
+	}
+	if err != nil {
+		return err
+	}
+	l, err := from.replicate(j.stop, "", 0)
 	if errors.Is(err, errNoReplica) {
 		return &Error{err, "allow the user PSYNC and REPLCONF; or stop the writers and import with --once, which then reads key by key; " +
 			"or import a file that the provider has exported"}
@@ -54,18 +122,26 @@ func (j *importJob) follow(ctx context.Context, from *Source) error {
 	// one.
 	for existing := j.config.Existing; err == nil && l != nil; existing = Flush {
 		f := &streamApplier{importJob: j, control: c, applied: l.offset, since: l.requestedAt}
-		l, err = f.run(ctx, l, existing)
+		l, err = f.run(l, existing)
+	}
+	// A master that is demoted also breaks the replication stream. Report the cause.
+	if err != nil && j.result.PassesThrough {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		c.close() // the demoted master may have closed this connection
+		info, _ := c.do(ctx, "INFO", "replication")
+		err = cmp.Or(j.checkStillMaster(info), err)
 	}
 	return err
 }
 
 // run loads the snapshot on l, and then applies the writes that follow it. If the source has
 // started a new full sync and the import can continue with it, run returns that link as next.
-func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Policy) (next *replicationLink, err error) {
+func (f *streamApplier) run(l *replicationLink, existing Policy) (next *replicationLink, err error) {
 	f.deadlines, f.origins = newDeadlines(), partOrigins{}
-	err = f.start(ctx, l, existing)
+	err = f.start(f.stop, l, existing)
 	if err == nil {
-		err = f.keepUp(ctx)
+		err = f.keepUp()
 	}
 	if f.stream == nil {
 		l.conn.Close()
@@ -76,16 +152,15 @@ func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Po
 		return nil, err
 	}
 	// If the source has overrun its backlog, the target must be cleared and copied again. That is
-	// safe only if it holds no other keys: none kept by --merge or --map-db, and none that
-	// applications wrote after it caught up.
+	// safe only if it holds no other keys.
 	_, overrun := errors.AsType[resync](err)
-	if overrun && !f.keepsOtherKeys() && !f.caughtUp && ctx.Err() == nil {
+	if overrun && !f.config.keepsOtherKeys() && f.stop.Err() == nil {
 		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
 		return next, nil
 	}
 	next.conn.Close()
 	if overrun {
-		err = errorWithRemedy("raise its repl-backlog-size; "+startOverRemedy, "the source has overrun its backlog, so writes are missing")
+		err = errorWithRemedy("raise its repl-backlog-size", "the source has overrun its backlog, so writes are missing")
 	}
 	return nil, err
 }
@@ -116,44 +191,82 @@ const (
 	drainTime = 10 * time.Second
 )
 
-// keepUp applies writes and reports progress until ctx is canceled, and then drains the remaining
-// writes.
-func (f *streamApplier) keepUp(ctx context.Context) error {
+// keepUp applies writes and reports progress until f.stop is canceled. It then applies the remaining
+// writes, and switches the clients to Lateral.
+func (f *streamApplier) keepUp() error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for ctx.Err() == nil {
-		if err := f.step(ctx, ticker.C); err != nil {
-			return err
+	for {
+		for f.stop.Err() == nil {
+			if err := f.step(f.stop, ticker.C); err != nil {
+				return err
+			}
+			f.report(f.phase(), f.applied, f.goalOffset)
 		}
-		switch {
-		case !f.stream.connected.Load():
-			f.report(Disconnected, f.applied, 0)
-		case time.Since(f.caughtUpAt) < caughtUpWindow:
-			f.caughtUp = true
-			f.report(CaughtUp, f.applied, f.goalOffset)
-		default:
-			f.report(CatchingUp, f.applied, f.goalOffset)
+		next := f.awaitConsent()
+		if next == nil {
+			break
 		}
+		f.stop = next
 	}
-	return f.drain(ticker.C)
+	if f.gate != nil {
+		return f.switchOver(ticker.C)
+	}
+	return f.drain(Draining, ticker.C)
 }
 
-// drain applies all writes that the source has accepted up to now.
-func (f *streamApplier) drain(ticks <-chan time.Time) error {
-	stopped := time.Now()
-	deadline := stopped.Add(drainTime)
+func (f *streamApplier) phase() Phase {
+	switch {
+	case !f.stream.connected.Load():
+		return Disconnected
+	case time.Since(f.caughtUpAt) < caughtUpWindow:
+		return CaughtUp
+	}
+	return CatchingUp
+}
+
+// catchUp applies all writes that the source has accepted up to now.
+func (f *streamApplier) catchUp(phase Phase, ticks <-chan time.Time) error {
+	began := time.Now()
 	f.goalTime = time.Time{}
+	return f.applyUntil(phase, ticks, func() bool { return !f.caughtUpAt.Before(began) })
+}
+
+// drain applies all writes that the source has accepted up to now, and fails unless all keys are then the same.
+func (f *streamApplier) drain(phase Phase, ticks <-chan time.Time) error {
+	began := time.Now()
+	if err := f.catchUp(phase, ticks); err != nil {
+		return err
+	}
 	// If the source is still being written to, new writes can make further keys stale. Allow a
 	// little extra time to repair those too.
-	for f.caughtUpAt.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < caughtUpWindow) {
-		f.report(Draining, f.applied, f.goalOffset)
+	isRepaired := func() bool { return f.stale.repaired(f.stale.mark()) }
+	if err := f.applyUntil(phase, ticks, func() bool { return isRepaired() || time.Since(began) > caughtUpWindow }); err != nil {
+		return err
+	}
+	if !isRepaired() {
+		return errorWithRemedy("stop the programs that write to the source directly", "the source is still being written, and some keys have not been copied again")
+	}
+	return f.target.checkEvictions()
+}
+
+// applyUntil applies writes until done returns true. It fails if there is no progress for drainTime.
+func (f *streamApplier) applyUntil(phase Phase, ticks <-chan time.Time, done func() bool) error {
+	// The first step gets a tick at once, because clients may be waiting.
+	now := make(chan time.Time, 1)
+	now <- time.Now()
+	for deadline := time.Now().Add(drainTime); !done(); {
+		f.report(phase, f.applied, f.goalOffset)
 		if time.Now().After(deadline) {
-			return errorWithRemedy("if the source had no writers at the end, nothing; "+startOverRemedy,
-				"%s does not answer, so its last writes may be missing", f.control.source.Address)
+			return fmt.Errorf("%s does not answer, so its last writes may be missing", f.control.source.Address)
+		}
+		next := ticks
+		if len(now) > 0 {
+			next = now
 		}
 		before := f.result.Commands + f.result.Recopied
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
-		err := f.step(ctx, ticks)
+		err := f.step(ctx, next)
 		cancel()
 		if err != nil {
 			return err
@@ -162,10 +275,7 @@ func (f *streamApplier) drain(ticks <-chan time.Time) error {
 			deadline = time.Now().Add(drainTime)
 		}
 	}
-	if !f.stale.repaired(f.stale.mark()) {
-		return errorWithRemedy("stop the writers; "+startOverRemedy, "the source is still being written, and some keys have not been copied again")
-	}
-	return f.target.checkEvictions()
+	return nil
 }
 
 // step waits for new units or a tick, and handles them. It then repairs stale keys, and checks for
@@ -178,7 +288,9 @@ func (f *streamApplier) step(ctx context.Context, ticks <-chan time.Time) (err e
 		}
 		err = f.applyUnits(ctx, f.collect(u))
 	case <-ticks:
-		err = f.setGoal(ctx)
+		if err = f.sentinels.poll(f.control.source.Address); err == nil {
+			err = f.setGoal(ctx)
+		}
 	case <-ctx.Done():
 		return nil
 	}
@@ -224,6 +336,9 @@ func (f *streamApplier) setGoal(ctx context.Context) error {
 	if !f.goalTime.IsZero() || !f.stream.connected.Load() {
 		return nil
 	}
+	// A master whose machine has failed must not keep the import from asking the Sentinels.
+	ctx, cancel := context.WithTimeout(ctx, caughtUpWindow)
+	defer cancel()
 	asked := time.Now()
 	info, err := f.control.do(ctx, "INFO", "replication")
 	if err != nil && isTransient(err) {
@@ -232,13 +347,13 @@ func (f *streamApplier) setGoal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := f.checkStillMaster(info); err != nil {
+		return err
+	}
 	if !f.stream.matchesInfo(info) {
 		return nil
 	}
 	f.goalOffset, err = offsetOf(info)
-	if !f.caughtUp { // take a baseline, because evictions before catching up do not matter
-		f.sampleEvictions(ctx)
-	}
 	f.goalTime, f.goalMark = asked, -1
 	return err
 }

@@ -47,6 +47,10 @@ type Config struct {
 	// sentence for each effect. irreversible is true if one of them cannot be undone. An error cancels
 	// the import. Confirm may be nil.
 	Confirm func(irreversible bool, effects ...string) error
+	// ConfirmSwitch is called before Follow gives the clients to Lateral, if some still use the source
+	// directly. It gets a sentence for each finding. To postpone the switch, it returns a context that is
+	// canceled for the next attempt, and otherwise nil. ConfirmSwitch may be nil.
+	ConfirmSwitch func(findings []string) context.Context
 }
 
 // A Phase is what an import is doing.
@@ -67,6 +71,7 @@ const (
 	CaughtUp                  // the target has had all the source's writes within the last few seconds
 	Disconnected              // the connection to the source is broken
 	Draining                  // applying the last writes after a request to stop
+	Switching                 // clients are paused, and the last writes are applied
 )
 
 // Progress is the state of an import.
@@ -82,11 +87,16 @@ type Result struct {
 	Expired     int       `json:"expired"`  // keys in that snapshot that had expired and were not stored
 	Commands    int       `json:"commands"` // commands applied from the replication stream or append-only file
 	Recopied    int       `json:"recopied"` // stale keys that were copied again
+	Skipped     int       `json:"skipped"`  // keys that were left as they are, because a client had written them
 	LastWrite   time.Time `json:"last_write,omitzero"`
 	Notes       []string  `json:"notes,omitempty"`
 	Differences []string  `json:"differences,omitempty"` // differences in settings and users before the import
 	Undo        string    `json:"undo,omitempty"`        // the restore point that holds the previous keys
 	Changed     bool      `json:"changed"`               // the target has been written to
+	// PassesThrough is true while the cluster's clients are passed through to the source. Switched is true once
+	// the import has ended that.
+	PassesThrough bool `json:"passes_through"`
+	Switched      bool `json:"switched"`
 }
 
 // An Error is an import failure with advice for the operator in Do.
@@ -108,16 +118,16 @@ var errInterrupted = errors.New("interrupted")
 type importJob struct {
 	config    Config
 	target    *target
-	deadlines *deadlines  // nil except in Follow
-	origins   partOrigins // nil except in Follow
-	versions  versions
-	source    sourceState
+	stop      context.Context // in Follow, canceled when the operator asks for the end
+	deadlines *deadlines      // nil except in Follow
+	origins   partOrigins     // nil except in Follow
+	sparing   *sparedKeys     // nil unless clients may write to the target during the import
+	gate      *gate           // nil unless the import passes clients through
+	resumes   bool            // the target's keys are from an earlier import of the same source
+	sentinels *sentinels      // nil unless the source was found through a Sentinel
 	libraries map[string]bool // the names of the source's function libraries
 	settings  *profile.Plan   // the settings changes still to be applied, or nil
-	// caughtUp is true once the CaughtUp phase has been reported. Applications may be writing to
-	// the target from then on.
-	caughtUp bool
-	result   Result
+	result    Result
 
 	protection *protection // the password that the cluster gets before the first key, or nil
 
@@ -125,13 +135,21 @@ type importJob struct {
 	lastShown time.Time
 }
 
-func run(c Config, work func(*importJob) error) (Result, error) {
+// run connects to the target, and calls work. passesThrough is true for an import that passes the cluster's clients
+// through to its source.
+func run(c Config, passesThrough bool, work func(*importJob) error) (Result, error) {
 	j := &importJob{config: c, target: newTarget(c.Target)}
 	j.target.mayEvict, j.target.note = c.Evict, j.note
 	defer j.target.conn.Close()
 	err := j.target.readLayout()
 	if err == nil {
 		err = j.prepareMap()
+	}
+	if err == nil && !passesThrough {
+		err = j.checkNoSourceInCharge()
+	}
+	if err == nil {
+		err = j.beginSparing()
 	}
 	if err == nil {
 		err = work(j)
@@ -143,7 +161,7 @@ func run(c Config, work func(*importJob) error) (Result, error) {
 // File imports an RDB file. If ctx is canceled before the first change to the target, File returns
 // an error.
 func File(ctx context.Context, c Config, f *os.File) (Result, error) {
-	return run(c, func(j *importJob) error {
+	return run(c, false, func(j *importJob) error {
 		if err := j.compareFile(io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
 			return err
 		}
@@ -153,13 +171,14 @@ func File(ctx context.Context, c Config, f *os.File) (Result, error) {
 
 // Copy imports one snapshot of a running server.
 func Copy(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, func(j *importJob) error { return j.copyOnce(ctx, from) })
+	return run(c, false, func(j *importJob) error { return j.copyOnce(ctx, from) })
 }
 
 // Follow imports a snapshot of a running server, and then applies its writes until ctx is canceled.
-// Before returning, it applies all writes that the server had accepted by that moment.
+// Before returning, it applies all writes that the server had accepted by that moment. Unless the
+// import keeps other keys, the cluster's clients are passed through to the server until then.
 func Follow(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, func(j *importJob) error { return j.follow(ctx, from) })
+	return run(c, !c.keepsOtherKeys(), func(j *importJob) error { return j.follow(ctx, from) })
 }
 
 const progressInterval = 200 * time.Millisecond

@@ -55,7 +55,9 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 		}
 	}
 	err = j.withProtection(func() error {
-		return j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total)
+		return j.withSourceInCharge(func() error {
+			return j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total)
+		})
 	})
 	if err != nil {
 		return err

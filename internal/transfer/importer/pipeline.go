@@ -12,11 +12,18 @@ import (
 type pipeline struct {
 	target   *target
 	requests [][]string
-	into     []*respclient.Reply // where to store the reply to each request, or nil
 }
 
-func (l *pipeline) add(words ...string) {
-	l.requests, l.into = append(l.requests, words), append(l.into, nil)
+// add queues a request, and returns its index.
+func (l *pipeline) add(words ...string) int {
+	l.requests = append(l.requests, words)
+	return len(l.requests) - 1
+}
+
+// addIn queues a request in a database, and returns its index.
+func (l *pipeline) addIn(database int, words ...string) int {
+	l.use(database)
+	return l.add(words...)
 }
 
 func (l *pipeline) use(database int) {
@@ -26,44 +33,23 @@ func (l *pipeline) use(database int) {
 	}
 }
 
-func (l *pipeline) probe(p dbKey, into *respclient.Reply) {
-	l.use(p.database)
-	l.add("LATERAL.CHANGED", p.key)
-	l.into[len(l.into)-1] = into
-}
-
-// addUnit queues the writes of a command or transaction. Before and after them it queues
-// LATERAL.CHANGED requests, which read the keys' versions. It returns the range of l.requests that
-// holds the writes.
+// addUnit queues the writes of a command or transaction, and returns the range of l.requests that holds them.
 func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
-	for i := range u.probes {
-		if p := &u.probes[i]; !p.replaced {
-			l.probe(p.dbKey, &p.before)
-		}
-	}
 	l.use(u.writes[0].database)
 	span[0] = len(l.requests)
 	if u.transaction {
 		l.add("MULTI")
 	}
 	for _, w := range u.writes {
-		l.use(w.database)
-		if w.guardScript != nil {
-			l.add(w.guardScript...)
-		} else {
-			l.add(w.words...)
-		}
+		l.addIn(w.database, w.words...)
 	}
 	if u.transaction {
 		l.add("EXEC")
 	}
-	span[1] = len(l.requests)
 	if l.target.selected != u.writes[0].database { // if the transaction is rejected, its SELECT has no effect
 		l.target.selected = -1
 	}
-	for i := range u.probes {
-		l.probe(u.probes[i].dbKey, &u.probes[i].after)
-	}
+	span[1] = len(l.requests)
 	return span
 }
 
@@ -72,16 +58,10 @@ func (l *pipeline) run() ([]respclient.Reply, error) {
 	if err != nil {
 		return nil, serviceError(err)
 	}
-	for i, into := range l.into {
-		if into != nil {
-			*into = replies[i]
-		}
-	}
 	return replies, nil
 }
 
-// run sends a batch to the target. It stores any error reply in the unit's writes, and the version
-// replies in its probes.
+// run sends a batch to the target, and stores any error reply in the unit's writes.
 func (t *target) run(batch []sentUnit) error {
 	line := pipeline{target: t}
 	spans := make([][2]int, len(batch))
@@ -93,15 +73,20 @@ func (t *target) run(batch []sentUnit) error {
 	if err != nil {
 		return err
 	}
-	for i, u := range batch {
-		refusal := respclient.Reply{Items: replies[spans[i][0]:spans[i][1]]}.Err()
-		for j := range u.writes {
-			w := &u.writes[j]
-			w.refusal, w.refusedName = refusal, w.name
-			if u.transaction {
-				w.refusedName = "a transaction"
-			}
-		}
+	for i := range batch {
+		batch[i].noteReplies(replies[spans[i][0]:spans[i][1]])
 	}
 	return nil
+}
+
+// noteReplies stores the first error among the target's replies to a unit in all its writes.
+func (u *sentUnit) noteReplies(replies []respclient.Reply) {
+	refusal := respclient.Reply{Items: replies}.Err()
+	for i := range u.writes {
+		w := &u.writes[i]
+		w.refusal, w.refusedName = refusal, w.name
+		if u.transaction {
+			w.refusedName = "a transaction"
+		}
+	}
 }

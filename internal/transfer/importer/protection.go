@@ -56,7 +56,7 @@ func (j *importJob) planProtection(source profile.Profile, login string) error {
 	for _, r := range j.target.layout.Regions {
 		keys += r.Keys
 	}
-	clearsAll := j.config.Existing == Flush && !j.keepsOtherKeys()
+	clearsAll := j.config.Existing == Flush && !j.config.keepsOtherKeys()
 	if keys > 0 && !clearsAll && !j.config.Settings.Take {
 		return errorWithRemedy("set a password with lateral config set requirepass -, and give it to the applications that use Lateral",
 			"the source needs a password, but Lateral needs none and already has %s", textfmt.Count(keys, "key"))

@@ -109,9 +109,7 @@ func (j *importJob) prepareMap() error {
 
 // keepsOtherKeys reports whether the target may hold keys that are not from the source, and that
 // the import must not clear.
-func (j *importJob) keepsOtherKeys() bool {
-	return j.config.Existing == Merge || len(j.config.Databases) > 0
-}
+func (c *Config) keepsOtherKeys() bool { return c.Existing == Merge || len(c.Databases) > 0 }
 
 // claimRegion must be called before each write from the replication stream. At the source's first
 // write to a region, it fails if the region has other keys, which a second import may have loaded
@@ -127,7 +125,7 @@ func (j *importJob) claimRegion(p dbKey) error {
 	}
 	present := t.layout.Regions[region]
 	if present.Keys > 0 && j.config.Existing != Merge {
-		return errorWithRemedy(fmt.Sprintf("import again with --map-db %d:N as well; %s", j.config.Databases.sourceOf(p.database), startOverRemedy),
+		return errorWithRemedy(fmt.Sprintf("add --map-db %d:N", j.config.Databases.sourceOf(p.database)),
 			"the source has written %v, and that database has other keys here", p)
 	}
 	// The region's earlier evictions have removed none of the source's keys.

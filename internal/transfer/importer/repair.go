@@ -140,14 +140,30 @@ func (f *streamApplier) storeRepairs() error {
 	s := &f.stale
 	byDatabase := func(a, b dbKey) int { return a.database - b.database }
 	keys := slices.SortedFunc(maps.Keys(s.fetched), byDatabase)
-	for _, p := range keys {
-		var err error
-		if e := s.fetched[p]; e == nil {
-			f.deadlines.forget(p)
-			err = f.target.remove(p)
-		} else {
+	var batch []sentUnit
+	size := 0
+	for i, p := range keys {
+		e := s.fetched[p]
+		words, err := storeRequest(p, e)
+		if err != nil {
+			return err
+		}
+		f.deadlines.forget(p)
+		if e != nil {
 			f.deadlines.learn(e)
-			err = f.storeAgain(e)
+		}
+		const memberCost = 32
+		if e != nil && e.Size(memberCost) >= f.target.layout.MaxRequest/2 {
+			err = f.storeLarge(p, e)
+		} else {
+			batch = append(batch, sentUnit{writes: []sentWrite{{streamWrite: &streamWrite{p.database, words[0], words}, keys: []dbKey{p}}}})
+			for _, word := range words {
+				size += len(word)
+			}
+		}
+		if err == nil && (size >= batchBytes || i == len(keys)-1) {
+			err = f.storeBatch(batch)
+			batch, size = nil, 0
 		}
 		if err != nil {
 			return err
@@ -155,19 +171,48 @@ func (f *streamApplier) storeRepairs() error {
 	}
 	f.result.Recopied += len(s.fetched)
 	s.fetched, s.stored = nil, s.taken
-	if err := f.target.awaitReplies(); err != nil {
-		return err
-	}
-	return f.noteStored(keys)
+	return f.target.pollEvictions()
 }
 
-// storeAgain writes a repaired key to the target. A key that is too large for one request is
-// uploaded as an RDB file, which the service loads in parts while its clients wait.
-func (f *streamApplier) storeAgain(e *rdb.Entry) error {
-	const memberCost = 32
-	t := f.target
-	if e.Size(memberCost) < t.layout.MaxRequest/2 {
-		return t.store(e)
+// storeRequest returns the request that replaces a key by e, or removes the key if e is nil.
+func storeRequest(p dbKey, e *rdb.Entry) ([]string, error) {
+	if e == nil {
+		return []string{"DEL", p.key}, nil
+	}
+	deadline := strconv.FormatInt(e.Expires, 10)
+	switch {
+	case e.Kind == rdb.String && e.Expires == 0:
+		return []string{"SET", p.key, e.Text}, nil
+	case e.Kind == rdb.String:
+		return []string{"SET", p.key, e.Text, "PXAT", deadline}, nil
+	}
+	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
+	return []string{"RESTORE", p.key, deadline, string(payload), "REPLACE", "ABSTTL"}, err
+}
+
+// storeBatch sends the requests of storeRequest, and fails if the target refuses one.
+func (f *streamApplier) storeBatch(batch []sentUnit) error {
+	if err := f.send(batch); err != nil {
+		return err
+	}
+	for _, u := range batch {
+		if w := &u.writes[0]; w.refusal != nil {
+			return refusedKey(w.keys[0], w.refusal)
+		}
+	}
+	return nil
+}
+
+// storeLarge writes a repaired key that is too large for one request. It is uploaded as an RDB file,
+// which the service loads in parts while its clients wait.
+func (f *streamApplier) storeLarge(p dbKey, e *rdb.Entry) error {
+	o := restore.Options{Merge: true, Evict: f.config.Evict, Incidental: true}
+	if f.sparing != nil {
+		keep, err := f.keepIfWritten(p)
+		if err != nil || f.sparing.spared[p] {
+			return err
+		}
+		o.KeepAfter = keep
 	}
 	file, err := f.newTempFile()
 	if err != nil {
@@ -175,13 +220,16 @@ func (f *streamApplier) storeAgain(e *rdb.Entry) error {
 	}
 	defer file.discard()
 	w := rdb.NewWriter(file, rdb.Redis74, 0)
-	if err := cmp.Or(t.awaitReplies(), w.Write(e), w.Close()); err != nil {
+	if err := cmp.Or(w.Write(e), w.Close()); err != nil {
 		return err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return err
 	}
-	_, err = f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), restore.Options{Merge: true, Evict: f.config.Evict, Incidental: true}, 1)
+	status, err := f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), o, 1)
+	if err == nil && f.sparing != nil {
+		f.noteLargeKey(p, &status)
+	}
 	return err
 }

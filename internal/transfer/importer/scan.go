@@ -20,9 +20,16 @@ import (
 // copyOnce imports one snapshot of the source. If the source does not allow replicas, it builds the
 // snapshot with SCAN and DUMP.
 func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
+	from, err := j.locate(ctx, from)
+	if err != nil {
+		return err
+	}
 	c := &controlConn{source: from}
 	defer c.close()
 	if err := j.inspect(ctx, c); err != nil {
+		return err
+	}
+	if err := j.compareServer(ctx, c); err != nil {
 		return err
 	}
 	f, err := j.newTempFile()

@@ -57,7 +57,7 @@ func (j *importJob) compareFile(file io.Reader) error {
 
 func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
-	source.Partial = source.Partial || j.keepsOtherKeys()
+	source.Partial = source.Partial || j.config.keepsOtherKeys()
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
 	// A service that refuses the comparison can still load the keys.
 	if _, refused := errors.AsType[respclient.Error](err); refused && !take {

@@ -5,48 +5,38 @@ package importer
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strconv"
 	"strings"
 	"time"
 
+	"lateral/internal/transfer/passthrough"
 	"lateral/internal/transfer/respclient"
 )
 
 // A Source describes how to connect to the Redis or Valkey server to import from.
 type Source struct {
-	Address        string
-	TLS            *tls.Config // nil for a plain connection
-	User, Password string      // may be empty
+	passthrough.Source
+	Master string // if the address is a Sentinel's, the name of its master; may be empty if it has only one
 }
 
-const (
-	dialTimeout = 10 * time.Second
-	// sourceTimeout matches Redis's default repl-timeout. A primary sends a PING every ten seconds.
-	sourceTimeout = time.Minute
-)
+// sourceTimeout matches Redis's default repl-timeout. A primary sends a PING every ten seconds.
+const sourceTimeout = time.Minute
 
 func (s *Source) failed(err error) error { return fmt.Errorf("%s: %w", s.Address, err) }
 
 // dial connects and authenticates. Canceling ctx closes the connection, until the caller calls the
 // returned function keep.
 func (s *Source) dial(ctx context.Context, timeout time.Duration) (_ *respclient.Conn, keep func() bool, err error) {
-	dialer := &net.Dialer{Timeout: dialTimeout}
-	dial := dialer.DialContext
-	if s.TLS != nil {
-		dial = (&tls.Dialer{NetDialer: dialer, Config: s.TLS}).DialContext
-	}
-	raw, err := dial(ctx, "tcp", s.Address)
+	raw, err := s.Connect(ctx)
 	if err != nil {
 		return nil, nil, s.failed(err)
 	}
 	conn := respclient.New(raw, timeout)
 	keep = context.AfterFunc(ctx, conn.Close)
-	_, err = conn.Do(s.greeting()...)
+	_, err = conn.Do(s.Greeting()...)
 	if err == nil {
 		return conn, keep, nil
 	}
@@ -56,16 +46,6 @@ func (s *Source) dial(ctx context.Context, timeout time.Duration) (_ *respclient
 		return nil, nil, &Error{s.failed(err), "name the user in the URL, and give the password by --password-file or $REDISCLI_AUTH"}
 	}
 	return nil, nil, s.failed(err)
-}
-
-func (s *Source) greeting() []string {
-	switch {
-	case s.User != "":
-		return []string{"AUTH", s.User, s.Password}
-	case s.Password != "":
-		return []string{"AUTH", s.Password}
-	}
-	return []string{"PING"}
 }
 
 // A replicationLink is a connection on which the source sends its replication stream.
@@ -246,24 +226,20 @@ func timeOf(r respclient.Reply) (ms int64, ok bool) {
 	return 1000*r.Items[0].Int() + r.Items[1].Int()/1000, true
 }
 
-// inspect checks what kind of server the source is, warns if its clock is off, records the clock
-// difference, and compares its settings with the cluster's.
+// inspect checks what kind of server the source is, and warns if its clock is off.
 func (j *importJob) inspect(ctx context.Context, c *controlConn) error {
 	before := time.Now().UnixMilli()
 	replies, err := c.pipeline(ctx, []string{"INFO"}, []string{"TIME"})
 	if err != nil {
 		return err
 	}
-	if err := j.checkRole(ctx, c, replies[0]); err != nil {
+	if err := j.checkRole(c.source.Address, replies[0]); err != nil {
 		return err
 	}
 	const tolerance = 1000
 	theirs, known := timeOf(replies[1])
-	if known {
-		j.source.ahead = max(theirs-before, 0)
-	}
 	if known && (theirs < before-tolerance || theirs > time.Now().UnixMilli()+tolerance) {
 		j.note("the clocks of the source and this host differ by %v, and so will TTLs", time.Duration(theirs-before)*time.Millisecond)
 	}
-	return j.compareServer(ctx, c)
+	return nil
 }

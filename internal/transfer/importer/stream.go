@@ -119,8 +119,7 @@ func (s *replicationStream) receive(ctx context.Context, l *replicationLink) err
 			return resync{next}
 		case next.full:
 			next.conn.Close()
-			return errorWithRemedy(startOverRemedy,
-				"%s has restarted, or has dropped its backlog; the service has its writes up to the loss of the connection", s.source.Address)
+			return fmt.Errorf("%s has restarted, or has dropped its backlog; the service has its writes up to the loss of the connection", s.source.Address)
 		}
 		l = next
 		s.replID.Store(l.replID)

@@ -12,7 +12,6 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/transfer/backup"
-	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -31,11 +30,6 @@ type target struct {
 	layoutReadAt time.Time
 	lost         map[string]uint64 // each region's eviction count (Region.Lost) when it was first seen
 	hasDisk      bool
-
-	// unanswered lists the keys of the requests whose replies have not been read. bytes is the
-	// total size of these requests.
-	unanswered []dbKey
-	bytes      int
 }
 
 // A dbKey is a key together with its database number.
@@ -71,6 +65,8 @@ func (t *target) do(words ...string) (respclient.Reply, error) {
 	return reply, nil
 }
 
+var errServiceTooOld = errorWithRemedy("restart it", "the service runs a release that is too old for this command")
+
 func (t *target) readLayout() error {
 	reply, err := t.do("LATERAL.LAYOUT")
 	if err != nil {
@@ -82,7 +78,7 @@ func (t *target) readLayout() error {
 	}
 	// An upgraded package may not have been restarted yet. Its service would ignore options of a load.
 	if !t.layout.KeysOnly {
-		return errorWithRemedy("restart it", "the service runs a release that is too old for this command")
+		return errServiceTooOld
 	}
 	for name, r := range t.layout.Regions {
 		if _, seen := t.lost[name]; !seen {
@@ -132,71 +128,14 @@ func (t *target) regionOf(p dbKey) (region, prefix string) {
 	return t.layout.Databases[p.database], ""
 }
 
-// store queues a request that writes e, replacing any existing key. An error may be reported only
-// by a later call, or by awaitReplies.
-func (t *target) store(e *rdb.Entry) error {
-	deadline := strconv.FormatInt(e.Expires, 10)
-	p := dbKey{e.Database, e.Key}
-	switch {
-	case e.Kind == rdb.String && e.Expires == 0:
-		return t.send(p, "SET", e.Key, e.Text)
-	case e.Kind == rdb.String:
-		return t.send(p, "SET", e.Key, e.Text, "PXAT", deadline)
-	}
-	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
-	if err != nil {
-		return err
-	}
-	return t.send(p, "RESTORE", e.Key, deadline, string(payload), "REPLACE", "ABSTTL")
-}
-
-// remove queues a request that deletes a key. An error may be reported only by a later call, or by
-// awaitReplies.
-func (t *target) remove(p dbKey) error { return t.send(p, "DEL", p.key) }
-
-func (t *target) send(p dbKey, words ...string) error {
-	if p.database != t.selected || len(t.unanswered) >= batchCommands || t.bytes >= batchBytes {
-		if err := t.awaitReplies(); err != nil {
-			return err
-		}
-		if err := t.selectDB(p.database); err != nil {
-			return err
-		}
-	}
-	t.changed = true
-	t.conn.Send(words...)
-	t.unanswered = append(t.unanswered, p)
-	for _, word := range words {
-		t.bytes += len(word)
-	}
-	return nil
-}
-
 const raiseLimitsRemedy = "raise the region's MaxObjects or MaxBytes, or the service's --maxmemory"
 
-// awaitReplies sends the queued requests, and checks their replies.
-func (t *target) awaitReplies() error {
-	if len(t.unanswered) == 0 {
-		return nil
+// refusedKey returns the error for a key that the target has refused to store or remove.
+func refusedKey(p dbKey, refusal error) error {
+	if respclient.Is(refusal, "OOM") {
+		return errorWithRemedy(raiseLimitsRemedy, "the service has no free memory for %v: %w", p, refusal)
 	}
-	if err := t.conn.Flush(); err != nil {
-		return serviceError(err)
-	}
-	for _, p := range t.unanswered {
-		reply, err := t.conn.Reply()
-		if err != nil {
-			return serviceError(err)
-		}
-		refusal := reply.Err()
-		if respclient.Is(refusal, "OOM") {
-			return errorWithRemedy(raiseLimitsRemedy, "the service has no free memory for %v: %w", p, refusal)
-		}
-		if refusal != nil {
-			return fmt.Errorf("the service refuses %v: %w", p, refusal)
-		}
-	}
-	t.unanswered, t.bytes = t.unanswered[:0], 0
-	return t.pollEvictions()
+	return fmt.Errorf("the service refuses %v: %w", p, refusal)
 }
 
 // pollEvictions calls checkEvictions at most once per lossInterval, or on every call if a region
@@ -248,17 +187,18 @@ func (t *target) removeWhere(chosen func(dbKey) bool) error {
 		if err != nil {
 			return err
 		}
+		line := pipeline{target: t}
 		for _, key := range page.Items[1].Texts() {
-			p := dbKey{t.selected, key}
-			if !chosen(p) {
-				continue
-			}
-			if err := t.remove(p); err != nil {
-				return err
+			if chosen(dbKey{t.selected, key}) {
+				line.add("DEL", key)
 			}
 		}
+		t.changed = true
+		replies, err := line.run()
+		if err == nil {
+			err = respclient.Reply{Items: replies}.Err()
+		}
 		cursor = page.Items[0].Text
-		err = t.awaitReplies()
 		if err != nil || cursor == "0" {
 			return err
 		}

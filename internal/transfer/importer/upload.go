@@ -25,7 +25,8 @@ func (j *importJob) upload(ctx context.Context, file *io.SectionReader, o restor
 	}
 	j.result.Keys, j.result.Expired = status.Keys, status.Expired
 	j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
-	j.versions = newVersions(status.Versions)
+	j.result.Skipped += status.Kept
+	j.sparing.noteLoad(&status)
 	if j.deadlines == nil {
 		return nil
 	}

@@ -59,6 +59,9 @@ type Options struct {
 
 	Scope *Scope `json:"scope,omitempty"`
 
+	// KeepAfter, unless it is nil, keeps the cluster's keys whose version is higher than their region's entry.
+	KeepAfter map[string]uint64 `json:"keep_after,omitzero"`
+
 	// The last two fields only describe the job for the dashboard's events. Restores is the name of
 	// the restore point or file, and is empty for an import. Incidental marks a job that gets no
 	// event, such as the repair of one key during an import.
@@ -84,16 +87,19 @@ type Status struct {
 	Phase   Phase    `json:"phase"`
 	Keys    int      `json:"keys"`    // keys handled in this phase; at the end, keys stored
 	Expired int      `json:"expired"` // keys skipped because they had expired
-	Kept    int      `json:"kept"`    // keys skipped because the cluster has them; see Scope.Missing
+	Kept    int      `json:"kept"`    // keys skipped because the cluster has them; see Scope.Missing and Options.KeepAfter
 	Notes   []string `json:"notes,omitempty"`
 
 	Changed bool `json:"changed"` // the cluster no longer has the old data
 	// by region: a version timestamp between the import's writes and any later write; see
 	// bulk.Node.Settle
 	Versions map[string]uint64 `json:"versions,omitempty"`
-	Undo     string            `json:"undo,omitempty"` // the restore point that has the old data
-	Error    string            `json:"error,omitempty"`
-	Remedy   string            `json:"remedy,omitempty"`
+	// by region: a version timestamp between all earlier writes and the import's; only with Options.KeepAfter
+	VersionsBefore map[string]uint64 `json:"versions_before,omitempty"`
+
+	Undo   string `json:"undo,omitempty"` // the restore point that has the old data
+	Error  string `json:"error,omitempty"`
+	Remedy string `json:"remedy,omitempty"`
 }
 
 // A Job is one import.
@@ -178,6 +184,13 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	}
 	if err := j.save(ctx); err != nil {
 		return fmt.Errorf("the existing keys cannot be saved: %w", err)
+	}
+	if j.options.KeepAfter != nil {
+		before, err := j.config.Node.Settle(ctx, j.plan.Regions())
+		if err != nil {
+			return err
+		}
+		j.update(func(s *Status) { s.VersionsBefore = before })
 	}
 	return j.replace(ctx, file)
 }
@@ -336,7 +349,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	err = j.load(ctx, file, &j.plan, j.verify)
 	if err == nil {
 		j.noteEvictions()
-		if kept := j.Status().Kept; kept > 0 {
+		if kept := j.Status().Kept; kept > 0 && j.options.KeepAfter == nil {
 			j.note("not restored, because the databases have keys of the same names: %s; --merge overwrites those", textfmt.Count(kept, "key"))
 		}
 		return nil

@@ -39,7 +39,7 @@ type fileRecord struct {
 	put    bulk.Put
 	next   bulk.Part // the template for the key's next part
 
-	isPresent bool // the cluster had the key before its first part; set only for Scope.Missing
+	isPresent bool // the cluster had the key before its first part; see keepsPresentKey
 }
 
 // each calls f for every record of the file, and counts the keys in the Status.

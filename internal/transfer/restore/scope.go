@@ -51,15 +51,15 @@ func (s *Scope) Selects(key string) bool {
 	return s == nil || strings.HasPrefix(key, borrow.String(s.Prefix))
 }
 
-// keepsPresentKey reports whether a record must be skipped, because the restore is limited to missing
-// keys and the cluster has this one. It must be called for each part of a key in turn.
+// keepsPresentKey reports whether a record must be skipped, because the cluster has its key, and
+// Scope.Missing or Options.KeepAfter protects that key. It must be called for each part of a key in turn.
 func (j *Job) keepsPresentKey(ctx context.Context, r *fileRecord) (_ bool, err error) {
-	if j.options.Scope == nil || !j.options.Scope.Missing {
-		return false, nil
-	}
-	// Check only before the first part, which creates the key.
-	if !r.entry.Later {
+	switch {
+	case r.entry.Later: // only the first part, which creates the key, is checked
+	case j.options.Scope != nil && j.options.Scope.Missing:
 		r.isPresent, err = j.config.Node.Has(ctx, r.put.Region, r.put.Key)
+	case j.options.KeepAfter != nil:
+		r.isPresent = j.config.Node.Version(r.put.Region, r.put.Key) > j.options.KeepAfter[r.put.Region]
 	}
 	return r.isPresent, err
 }

@@ -145,6 +145,14 @@ func (w *Writer) Has(ctx context.Context, name, key string) (bool, error) {
 	return reply.Found, err
 }
 
+func (w *Writer) Version(name, key string) uint64 {
+	e, found := w.Region(name).Peek(w.Process.Now(), key)
+	if !found {
+		return 0
+	}
+	return max(e.Stamp.Time, e.Attr.LifeFrom)
+}
+
 func (w *Writer) isOrdered(name string) bool {
 	return w.Region(name).Mode() == coherence.Ordered
 }
