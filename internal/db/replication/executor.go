@@ -47,7 +47,7 @@ const (
 	barrier     Service = iota // changes nothing, but is committed like a write
 	Commands                   // the payload is one cache.Command
 	RESP                       // commands of a Redis client
-	_                          // a retired service
+	retired                    // unused; it keeps the numbers of the later services
 	Batches                    // writes of an import
 	emptyWrites                // a group without changes; see Calls.Barrier
 	comparison                 // compares the hosts' data; the payload is the name of a region

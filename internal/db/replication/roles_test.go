@@ -11,7 +11,7 @@ import (
 func TestAccessToEveryService(t *testing.T) {
 	for s := range services {
 		changesNoKey := s == barrier || s == emptyWrites || s == Settings || s == Guard
-		if !s.permits(role.Full) {
+		if !s.permits(role.Full) && s != retired {
 			t.Errorf("service %d has no rule in serviceNeeds", s)
 		}
 		if s.permits(role.Witness) != changesNoKey || s.permits(role.Removed) {

@@ -5,7 +5,6 @@ package witnessadmin_test
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"

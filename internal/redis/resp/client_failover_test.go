@@ -459,7 +459,8 @@ func TestProxyCheckReportsOnlyItsOwnHost(t *testing.T) {
 		expect("PAUSED", 2, 3)
 		time.Sleep(8 * time.Second)
 		expect("UNAVAILABLE", 2, 3)
-		time.Sleep(30 * time.Second)
+		takeOver(c, 2)
+		time.Sleep(time.Second)
 		expect("SERVING", 2, 3)
 	})
 }

@@ -214,14 +214,18 @@ func TestBlockedPopWaitsForTheWholeImport(t *testing.T) {
 func TestImportOutlastsItsCommand(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*cluster.Cluster, *importRun){
-		"Ctrl-C":               func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
-		"kill -9":              func(_ *cluster.Cluster, r *importRun) { r.conn.Close() },
-		"stop of its host":     func(c *cluster.Cluster, _ *importRun) { c.Stop(2) },
-		"crash of the other":   func(c *cluster.Cluster, _ *importRun) { c.Kill(1) },
+		"Ctrl-C":           func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
+		"kill -9":          func(_ *cluster.Cluster, r *importRun) { r.conn.Close() },
+		"stop of its host": func(c *cluster.Cluster, _ *importRun) { c.Stop(2) },
+		"takeover from the other": func(c *cluster.Cluster, _ *importRun) {
+			crash(c, 1)
+			time.Sleep(5 * time.Second)
+			takeOver(c, 2)
+		},
 		"restart of the other": func(c *cluster.Cluster, _ *importRun) { c.Kill(1); c.Start(1) },
 		"cut": func(c *cluster.Cluster, _ *importRun) {
 			c.Isolate(1)
-			time.Sleep(3 * bulk.LeaseTime)
+			time.Sleep(bulk.LeaseTime / 3)
 			c.Heal()
 		},
 	} {

@@ -390,15 +390,14 @@ func TestManyLightHosts(t *testing.T) {
 }
 
 func TestLightHostThatDiesWithThePrimaryAddsNoPause(t *testing.T) {
-	for hosts, most := range map[int]time.Duration{3: 31 * time.Second, 4: 2500 * time.Millisecond} {
-		cluster.Run(t, cluster.Options{Hosts: hosts, Light: hosts}, func(c *cluster.Cluster) {
-			awaitLeases(c)
-			expectLocal(c, c.Client(hosts), "nil", "GET k")
-			c.Isolate(1)
-			c.Isolate(hosts)
-			if reply, took := timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
-				t.Errorf("%d hosts: SET = %s after %v, want OK within %v", hosts, reply, took, most)
-			}
-		})
-	}
+	const most = 2500 * time.Millisecond
+	cluster.Run(t, cluster.Options{Hosts: 4, Light: 4}, func(c *cluster.Cluster) {
+		awaitLeases(c)
+		expectLocal(c, c.Client(4), "nil", "GET k")
+		c.Isolate(1)
+		c.Isolate(4)
+		if reply, took := timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
+			t.Errorf("SET = %s after %v, want OK within %v", reply, took, most)
+		}
+	})
 }

@@ -168,11 +168,13 @@ func TestOrderedHostStopsResponding(t *testing.T) {
 				r.excuse(silent)
 				c.Isolate(silent)
 				c.Kill(silent)
-				r.awaitProgress()
 				limit := 3 * time.Second
 				if n == 2 && silent == 1 {
-					limit = 31 * time.Second
+					time.Sleep(limit)
+					takeOver(c, 2)
+					limit += time.Second
 				}
+				r.awaitProgress()
 				r.end(limit)
 			})
 		})

@@ -239,7 +239,7 @@ func TestFormerPrimaryServesWhileItLoads(t *testing.T) {
 		"power": func(c *cluster.Cluster) { c.Isolate(1); c.PowerFail(1); time.Sleep(time.Minute); c.Heal() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 				c.Client(1).Expect("#1", "INCR", "n")
 				time.Sleep(2 * time.Second)
 				end(c)

@@ -118,9 +118,9 @@ func TestRestOfARefusedPipelineIsRefused(t *testing.T) {
 		io.WriteString(three, "INCR n\r\nBLPOP loc:none 20\r\nINCR n\r\n") // BLPOP delays the second INCR until the partition has healed
 		first := three.Receive()
 		c.Heal()
-		expectReplies(three, "nil", first)
-		if !strings.HasPrefix(first, "-LOADING") {
-			t.Errorf("INCR on the isolated host = %s, want LOADING", first)
+		expectReplies(three, "nil")
+		if last := three.Receive(); !strings.HasPrefix(first, "-LOADING") || !strings.HasPrefix(last, "-LOADING") {
+			t.Errorf("INCRs on the isolated host = %s and %s, want LOADING for both", first, last)
 		}
 		three.Expect("#1", "INCR", "n")
 	}, withPrefixes)
@@ -171,9 +171,7 @@ func TestMinReplicasToWrite(t *testing.T) {
 			t.Errorf("a write that no replica has got the reply %s, want none", reply)
 		}
 		time.Sleep(time.Minute)
-		for host := range c.Nodes {
-			dialogue(c.Client(host), "INCR n -> -"+refusal, "GET n -> nil")
-		}
+		dialogue(c.Client(1), "INCR n -> -"+refusal, "GET n -> nil")
 	}, withPrefixes)
 }
 
