@@ -30,6 +30,7 @@ func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err err
 		risk += ". A refused host is still running, and may be serving clients: " + refusal
 	}
 	if confirm {
+		n.dropBacklog() // the operator has accepted that the files lack the backlog's writes
 		n.RecordAction("takeover", "an operator made "+textfmt.Host(n.local.Host+"/"+n.local.Service)+" the primary with lateral takeover", "")
 	}
 	return risk, nil

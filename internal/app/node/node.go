@@ -215,7 +215,7 @@ func (n *Node) connectParts() {
 		n.tier.Compact = n.persistence.store.Compact
 	}
 	n.connectExact()
-	n.importer = ingest.Writer{Process: &n.local, Replicator: n.Replicator(), Held: n.holds, Prepare: n.prepareBatch,
+	n.importer = ingest.Writer{Process: &n.local, Replicator: n.Replicator(), Held: n.holds, Prepare: n.prepareBatch, Damaged: damagedFiles{n},
 		Region: func(name string) ingest.Region { return n.regions.lookup(name) }}
 }
 

@@ -34,9 +34,10 @@ type persistence struct {
 	afterMark     bool
 	newestOrdered uint64 // the time part of the newest stamp of a database in the files
 	unused        bool   // the files contain regions that were not restored
-	damaged       bool
+	damaged       bool   // the databases lack data because of damaged or missing files
 
-	outdated atomic.Pointer[diskWarning] // the warning set by SetFilesAside, or nil
+	hasBacklog atomic.Bool                 // the backlog file of the last shutdown has not been deleted yet
+	outdated   atomic.Pointer[diskWarning] // the warning set by SetFilesAside, or nil
 }
 
 // The queue of changes waiting for the disk holds a sixteenth of the memory limit, within these
@@ -56,7 +57,7 @@ func (n *Node) openPersistence(maxMemory int64) {
 	}
 	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Owner: n.local.Clock.Node, MaxQueue: int(queue), Now: n.local.Wall, Log: n.local.Log,
 		Spare: n.local.Limiter.BacklogLimit, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes(),
-		FaultChanged: n.noteDiskFault})
+		FaultChanged: n.noteDiskFault, RepairDir: n.repairDataDir, Deleted: n.local.NoteDeleted})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
@@ -281,7 +282,10 @@ func (n *Node) closePersistence() error {
 	if o := n.Replicator(); o != nil {
 		o.Views.FilesClosed()
 	}
-	n.dbs.SaveBacklog()
+	// After an unfinished full sync, the files hold an earlier position than the log.
+	if !store.InFullSync() {
+		n.dbs.SaveBacklog()
+	}
 	return nil
 }
 
@@ -306,6 +310,10 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	}
 	if warning := p.outdated.Load(); warning != nil {
 		warning.addTo(st)
+	}
+	if n.local.HasLostFiles() {
+		text := "files in " + n.local.DataDir() + " were deleted or replaced while Lateral was running"
+		diskWarning{text: text, cause: cache.Cause{Code: health.FilesDeleted, Subject: n.local.DataDir()}}.addTo(st)
 	}
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)

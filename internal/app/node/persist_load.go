@@ -4,7 +4,9 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/local"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/regions/repair"
@@ -72,6 +75,9 @@ func (n *Node) loadFiles() error {
 		}
 		return nil
 	})
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
@@ -84,10 +90,10 @@ func (n *Node) loadFiles() error {
 			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
-	p.damaged = len(loaded.Damage) > 0
+	p.damaged = loaded.Incomplete
 	// Replayed flushes matter only after a crash, which may have interrupted saving their data for
 	// recovery. Discard them after a clean stop, or if the files are damaged.
-	if n.flushes != nil && (loaded.Clean || p.damaged) {
+	if n.flushes != nil && (loaded.Clean || len(loaded.Damage) > 0) {
 		n.flushes.DropReplayed()
 	}
 	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
@@ -166,9 +172,12 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
 	aside := &asideDir{fs: n.local.FS, path: loaded.AsideDir}
-	if len(loaded.Damage) > 0 {
-		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); the missing data is fetched from peers, or is lost if there are none",
-			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).untilRemoved(aside))
+	switch damage := strings.Join(loaded.Damage, "; "); {
+	case damage == "":
+	case loaded.AsideDir == "":
+		p.warnings = append(p.warnings, unrestored("the data files in "+n.local.DataDir()+" were missing at the start"))
+	default:
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s)", loaded.AsideDir, damage)).untilRemoved(aside))
 	}
 	if len(loaded.Unused) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
@@ -242,7 +251,10 @@ func (n *Node) setFilesAside() {
 	}
 	defer lock.Close()
 	n.registry.DropFlushes(n.local.DataDir())
-	dir, err := store.SetAside()
+	dir, err := "", n.registry.DropViewIfAlone()
+	if err == nil {
+		dir, err = store.SetAside()
+	}
 	if err != nil {
 		n.local.Log.Warn("cannot move unused data to a backup directory; remove the data before you switch Persist on again", "dir", n.local.DataDir(), "error", err)
 		return

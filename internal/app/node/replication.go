@@ -24,7 +24,6 @@ import (
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/persist"
-	"lateral/internal/storage/vfs"
 )
 
 // orderedConfigs yields the settings of the databases that the endpoint has or may create.
@@ -96,7 +95,7 @@ func (n *Node) openReplicator() error {
 	// A host with data files saves its view next to them. A host without files is ephemeral.
 	if store := e.orderedFiles(); store != nil {
 		path := filepath.Join(n.local.DataDir(), membership.ViewFile)
-		record, err := vfs.ReadFile(n.local.FS, path)
+		record, err := n.local.ReadDataFile(membership.ViewFile)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 		}
@@ -115,7 +114,7 @@ func (n *Node) openReplicator() error {
 			// The same holds for settings and function libraries. A full disk must not prevent a
 			// vote, so an error is left to runSharedSettings, which reports it and retries.
 			n.shared.SaveMissed()
-			return membership.WriteRecord(n.local.FS, path, text)
+			return n.local.WriteDataFile(membership.ViewFile, text, membership.WriteRecord)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.Disk = func() replication.DiskStatus {
@@ -169,7 +168,7 @@ func (n *Node) downAfter() time.Duration {
 
 // startReplicator tells the replicator what was restored from the data files, and starts it. It
 // must run after loadFiles.
-func (n *Node) startReplicator() {
+func (n *Node) startReplicator(backlog string) {
 	e, p := n.orderedEndpoint(), &n.persistence
 	if e == nil {
 		return
@@ -177,15 +176,16 @@ func (n *Node) startReplicator() {
 	var r replication.Restored
 	if e.orderedFiles() != nil {
 		r = replication.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
-			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
+			Newest: p.newestOrdered, Backlog: backlog}
 	}
 	// Setting LostView needs no lock here. A node without a view does not connect before it has
 	// read its files, so the endpoint is not running yet.
 	if e.orderedFiles() != nil && !e.replicator.HasView() {
-		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
+		e.hosts.LostView = (e.hadRecord || p.mark != "" || p.damaged) && len(e.hosts.StartMembership().Peers) > 0
 	}
 	e.relink()
 	e.replicator.Start(r)
+	n.dropBacklog()
 }
 
 // lostAtRestart reports whether the databases may have had keys before the restart that the data

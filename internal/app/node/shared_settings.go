@@ -7,12 +7,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/cluster/local"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
@@ -33,10 +35,14 @@ func (n *Node) openShared() error {
 		path := filepath.Join(n.local.DataDir(), membership.SharedFile)
 		var err error
 		c.Entries, err = membership.ReadShared(n.local.FS, n.local.DataDir())
+		if errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host uses the settings of the other hosts, or else its flags", path, err)
 		}
-		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.FS, path, file) }
+		n.local.ReadDataFile(membership.SharedFile) // the file may never change, and must still be repaired
+		c.Save = func(file []byte) error { return n.local.WriteDataFile(membership.SharedFile, file, vfs.ReplaceFile) }
 	}
 	n.shared = shared.New(c)
 	n.eviction = evictionflags.Eviction{Process: &n.local, Shared: n.shared, Changed: n.applyRules}

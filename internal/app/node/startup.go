@@ -39,9 +39,10 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	s := &n.local.Startup
 	go func() {
 		defer close(s.Done)
+		backlog := n.expectDatabases()
 		s.Err = n.loadFiles()
 		if s.Err == nil {
-			n.startReplicator()
+			n.startReplicator(backlog)
 		}
 		if linksFirst {
 			filesRead()

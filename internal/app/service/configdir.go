@@ -80,10 +80,12 @@ func (o *Options) joinedFiles() []string {
 }
 
 // keepsStateDir reports whether to ignore the dir directive of a redis.conf that was found
-// automatically, because it would move the service away from its existing data.
+// automatically, because it would move the service away from its existing data. A directory that
+// cannot be read may hold newer data, so it is not ignored.
 func (o *Options) keepsStateDir() bool {
 	dir, err := o.dirForData()
-	return o.foundRedisFile && !o.redis.HasFlag("dir") && err == nil && o.hasDataIn(dir) && !o.hasDataIn(o.redis.Dir)
+	_, unreadable := os.ReadDir(o.redis.Dir)
+	return o.foundRedisFile && !o.redis.HasFlag("dir") && err == nil && unreadable == nil && o.hasDataIn(dir) && !o.hasDataIn(o.redis.Dir)
 }
 
 // noteIgnoredFiles adds a finding for each file in a configuration directory that is not read. In a

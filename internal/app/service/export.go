@@ -20,6 +20,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/app/regionstore"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/invitation"
@@ -80,6 +81,12 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 		return summary, err
 	}
 	defer n.Close()
+	// Export what is intact in damaged files. The notes below report the damage.
+	if order := n.Status().Order; order != nil && order.Obstacle == cache.ObstacleDamaged {
+		if _, err := n.Takeover(ctx, true); err != nil {
+			return summary, err
+		}
+	}
 	// The libraries are in the settings file. The temporary node must not get that file, whose
 	// memory limits and tier would then apply.
 	entries, unreadable := membership.ReadShared(vfs.OS{}, x.Dir)

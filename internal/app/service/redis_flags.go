@@ -6,11 +6,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +56,7 @@ type redisFlags struct {
 	httpAddresses  []address           // parsed from HTTP
 	searched       []string            // the directories that were searched for a redis.conf
 	joined         []string            // see joinedFiles
+	hasUnusableDir bool                // the dir directive names a directory that is missing, or not writable
 	foundRedisFile bool                // the redis.conf was found automatically, rather than named by the user
 	redisData      string              // the Redis data file that this start loads, or ""
 	activated      []net.Addr          // addresses of the sockets passed by systemd
@@ -186,18 +187,16 @@ func (o *Options) applyStorage() error {
 		maps.Copy(define, o.Define)
 		o.Define = define
 	}
-	// Use dir as the state directory, unless the service already has data elsewhere, or the
-	// directory is not usable.
+	// Use dir as the state directory, unless the service already has data elsewhere. A directory in
+	// a redis.conf must exist, as for Redis, because a missing directory may be an unmounted volume.
 	switch {
 	case s.Dir == "":
 	case o.keepsStateDir():
 		o.addFinding(ccf.Warning, "dir", "the service already has data in its default state directory, and keeps using that directory", "to use this directory instead, give --dir")
-	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
+	case s.HasFlag("dir"), writable(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
-	// This happens, for example, with the directory of a packaged Redis, which belongs to the redis
-	// user.
 	default:
-		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "choose another directory with --dir")
+		o.hasUnusableDir = true
 	}
 	if s.Has("dir") || len(o.RedisFiles) > 0 {
 		o.findRedisData()
@@ -214,13 +213,19 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// mayCreateIn reports whether this user may create files in a directory. If the directory does not
-// exist, it checks the nearest parent that does.
-func mayCreateIn(dir string) bool {
-	for !exists(dir) && filepath.Dir(dir) != dir {
-		dir = filepath.Dir(dir)
+// checkDir refuses a dir directive that names an unusable directory. Any other directory would lack
+// the service's keys and its password. A service that keeps no data needs no directory.
+func (o *Options) checkDir(p *Plan) error {
+	if !o.hasUnusableDir || !local.Persists(p.Config) {
+		return nil
 	}
-	return writable(dir)
+	dir := o.redis.Dir
+	saw, repair := "this user cannot write to "+dir, "give the directory to this user"
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		saw, repair = dir+" does not exist", "create the directory"
+	}
+	return o.directiveError("dir", saw, "the service keeps its keys and settings there",
+		"mount its volume, or "+repair+". If Lateral has never kept data there, remove the line to use the default state directory")
 }
 
 // addFinding records a warning or note about a Redis directive.
@@ -276,7 +281,7 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 			p.Config.Findings = append(p.Config.Findings, f)
 		}
 	}
-	err := o.checkAgainstCCF(p)
+	err := cmp.Or(o.checkAgainstCCF(p), o.checkDir(p))
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)
 	return err

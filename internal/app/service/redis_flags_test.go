@@ -164,14 +164,34 @@ func TestWrongRedisFlagsFailInResolve(t *testing.T) {
 }
 
 func TestFlagsOverrideRedisConf(t *testing.T) {
-	inScratch(t, "r", "requirepass a\nloglevel debug\nmaxmemory 64mb\ntimeout 9\ndir data\n")
+	inScratch(t, "r", "requirepass a\nloglevel debug\nmaxmemory 64mb\ntimeout 9\ndir .\n")
 	o, p := resolved(t, "config=r")
-	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", "data") {
+	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", ".") {
 		t.Errorf("settings = %s, want the file's values", got)
 	}
 	o, p = resolved(t, "config=r log-level=info maxmemory=0 dir=mine requirepass=b")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.StateDir); got != fmt.Sprint("info", 0, "mine") || *o.password != sha256.Sum256([]byte("b")) {
 		t.Errorf("settings = %s, want the flags' values and password", got)
+	}
+}
+
+// A service does not start in another directory if the dir of its redis.conf is missing.
+func TestMissingDirIsRefused(t *testing.T) {
+	inScratch(t, "r", "dir unmounted\n")
+	if _, err := optionsOf("config=r").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
+		t.Errorf("Resolve = %v, want a refusal of the missing directory", err)
+	}
+	resolved(t, "config=r save=") // a service without files needs no directory
+}
+
+func TestAdviceForFilesOfAnotherUser(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("lateral.data", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	denied := &os.PathError{Op: "open", Path: "lateral.data/view.json", Err: os.ErrPermission}
+	if do := console.ProblemOf(stateDirProblem(denied)).Do; !strings.Contains(do, "chown") || strings.Contains(do, "--dir") {
+		t.Errorf("advice = %q, want chown, and no other directory", do)
 	}
 }
 

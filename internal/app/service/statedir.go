@@ -5,6 +5,8 @@ package service
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -17,6 +19,7 @@ import (
 	"lateral/internal/app/web"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/ops/sysinfo"
 )
@@ -84,9 +87,17 @@ func (o Options) dirForData() (string, error) {
 	return o.userStateDir(homeOfAccount)
 }
 
+// stateDirProblem adds advice to an error about the state directory. If the service has data there,
+// the advice is to repair the directory, because the service would start empty in any other.
 func stateDirProblem(err error) error {
-	return &console.Problem{Saw: err.Error(), Why: "data with Persist=true is kept in the state directory", Err: err,
-		Do: "give --dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
+	do := "if the service has data there, mount its volume or correct its owner. " +
+		"Otherwise give --dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"
+	if denied, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(denied, fs.ErrPermission) {
+		if dir := filepath.Dir(denied.Path); filepath.Ext(dir) == ".data" && exists(dir) {
+			do = fmt.Sprintf("give the files back to this user, as after a start by root:\n    sudo chown -R %d:%d %s", os.Getuid(), os.Getgid(), textfmt.ShellQuote(dir))
+		}
+	}
+	return &console.Problem{Saw: err.Error(), Why: "data with Persist=true is kept in the state directory", Err: err, Do: do}
 }
 
 // dirForMembers returns the directory in which exact regions record their members. If there is no

@@ -53,6 +53,9 @@ const (
 	// ObstacleLacksWrites means that the host's files were outdated, and missing hosts may have the
 	// newer writes.
 	ObstacleLacksWrites = "lacks-writes"
+	// ObstacleDamaged means that the files with the latest writes were damaged or missing, and no
+	// running host has those writes.
+	ObstacleDamaged = "damaged"
 
 	// ObstacleFounding means that the host is one of several that are to start a new cluster
 	// together, and is waiting for the others.

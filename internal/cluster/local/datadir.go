@@ -5,6 +5,7 @@ package local
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 
@@ -38,7 +40,7 @@ func DataDir(stateDir, service string) string {
 
 // LockDataDir creates the data directory and locks it until UnlockDataDir is called. It does
 // nothing if no region has Persist.
-func (n *Process) LockDataDir() (err error) {
+func (n *Process) LockDataDir() error {
 	if !Persists(n.CCF) {
 		return nil
 	}
@@ -46,12 +48,40 @@ func (n *Process) LockDataDir() (err error) {
 		return errors.New("a region has Persist=true, but the node has no state directory: " +
 			"set lateral.Config.StateDir, or Persist=false in the ccf to keep the data in memory only")
 	}
-	err = n.FS.MkdirAll(n.DataDir())
+	n.DataLock = new(dirLock)
+	return n.relockDataDir()
+}
+
+// lockFile is the name of the file whose lock keeps other services out of the data directory.
+const lockFile = "lock"
+
+// A dirLock is a node's lock on its data directory.
+type dirLock struct {
+	mu   sync.Mutex // guards file
+	file io.Closer  // nil while the lock is not held
+}
+
+// replace releases the lock that is held, if any, and keeps next, which may be nil.
+func (l *dirLock) replace(next io.Closer) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.file != nil {
+		l.file.Close()
+	}
+	l.file = next
+}
+
+// relockDataDir releases any earlier lock, creates the data directory if necessary, and locks it.
+func (n *Process) relockDataDir() error {
+	n.UnlockDataDir()
+	err := n.FS.MkdirAll(n.DataDir())
 	if err == nil {
 		err = n.makePrivate(n.DataDir())
 	}
 	if err == nil {
-		n.DataLock, err = n.FS.Lock(filepath.Join(n.DataDir(), "lock"))
+		var file io.Closer
+		file, err = n.FS.Lock(filepath.Join(n.DataDir(), lockFile))
+		n.DataLock.replace(file)
 	}
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%s is in use by another service: give each its own name or state directory", n.DataDir())
@@ -82,7 +112,7 @@ func (n *Process) makePrivate(dir string) error {
 
 func (n *Process) UnlockDataDir() {
 	if n.DataLock != nil {
-		n.DataLock.Close()
+		n.DataLock.replace(nil)
 	}
 }
 

@@ -7,7 +7,6 @@ package local
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"strconv"
 	"strings"
@@ -38,7 +37,8 @@ type Process struct {
 	Limiter       limits.Limiter
 	StateDir      string
 	FS            vfs.FS
-	DataLock      io.Closer // nil unless a region has Persist
+	DataLock      *dirLock // nil unless a region has Persist
+	dataFiles     dataFiles
 	Startup       startup
 	TLS           tlsfiles.Registry // the sets of certificate files in use
 	Stopping      atomic.Bool       // set while the node shuts down and hands its data over to its peers

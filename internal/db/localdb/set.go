@@ -12,6 +12,7 @@ package localdb
 import (
 	"context"
 	"fmt"
+	"io"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -128,26 +129,32 @@ func (c *Set) ObserveStamp(e *cache.Element) {
 // across a restart.
 func (c *Set) backlogPath() string { return filepath.Join(c.Process.DataDir(), "backlog") }
 
-// SaveBacklog saves the tail of the replication log at shutdown if another host may be missing part
-// of it. That host can then catch up after the restart without a full sync.
+// SaveBacklog saves the final position of the replication log at shutdown, against which the next
+// start checks the data files. If another host may be missing part of the log, SaveBacklog adds the
+// last records. That host can then catch up after the restart without a full sync.
 func (c *Set) SaveBacklog() {
-	if c.Files == nil || !c.Replicator.Lead.HasAbsent() {
+	if c.Files == nil || !c.Replicator.HasView() || c.Replicator.IsDamaged() {
 		return
 	}
-	if err := vfs.WriteFile(c.Process.FS, c.backlogPath(), c.Replicator.WriteBacklog); err != nil {
+	hasAbsent := c.Replicator.Lead.HasAbsent()
+	write := func(to io.Writer) error { return c.Replicator.WriteBacklog(to, hasAbsent) }
+	if err := vfs.WriteFile(c.Process.FS, c.backlogPath(), write); err != nil && hasAbsent {
 		c.Process.Log.Warn("the end of the log cannot be saved, so a host that is down will need a full sync", "error", err)
 	}
 }
 
-// TakeBacklog returns the content of the backlog file and deletes the file. It returns "" if the
-// file cannot be read.
-func (c *Set) TakeBacklog() string {
+// ReadBacklog returns the content of the backlog file, or "" if the file cannot be read.
+func (c *Set) ReadBacklog() string {
 	backlog, err := vfs.ReadFile(c.Process.FS, c.backlogPath())
 	if err != nil {
 		return ""
 	}
-	c.Process.FS.Remove(c.backlogPath()) // If the removal fails, the stale file is ignored after the next write.
 	return borrow.String(backlog)
+}
+
+// RemoveBacklog durably deletes the backlog file, and reports whether the file is gone.
+func (c *Set) RemoveBacklog() bool {
+	return vfs.RemoveAll(c.Process.FS, c.backlogPath()) == nil && c.Process.FS.SyncDir(c.Process.DataDir()) == nil
 }
 
 // LeaveReplication hands the databases over to another host before this node stops. It returns an

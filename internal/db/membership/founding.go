@@ -93,6 +93,16 @@ func (reg *Registry) dropOwnView() error {
 	return nil
 }
 
+// DropViewIfAlone deletes the view file of a host without peers, whose data files are about to be
+// moved away on purpose. With the view, a later start would report those files as missing.
+func (reg *Registry) DropViewIfAlone() error {
+	m, err := readMembership(reg.Process.FS, filepath.Join(reg.Process.DataDir(), membershipFile))
+	if err != nil || len(m.Peers) > 0 {
+		return nil
+	}
+	return reg.dropOwnView()
+}
+
 // NoteForeignDial revokes this host's right to found a cluster when a node with a different secret
 // dials it. Such a dial suggests that an existing cluster is missing a host at this address. Anyone
 // can make such a connection, so it has no effect once this host has a view.

@@ -312,6 +312,8 @@ func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err er
 	return risk, nil
 }
 
+const damageRisk = "the writes that only the damaged or missing files had are lost, and deleted keys may come back"
+
 // takeoverRisk describes which writes a takeover by this host may lose. It returns an error if a
 // takeover is impossible, unnecessary, or better done on another host.
 func (hl *List) takeoverRisk() (string, error) {
@@ -329,6 +331,8 @@ func (hl *List) takeoverRisk() (string, error) {
 		return "", hostsUnchangedError("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
 	case hl.Replicator.Loading():
 		return "", hostsUnchangedError("this host is still reading its files")
+	case len(hosts) == 0 && st.Obstacle == cache.ObstacleDamaged:
+		return damageRisk, nil
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
 	}
@@ -336,6 +340,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	// cannot be asked.
 	self := hosts[slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self })]
 	var missing, removed []string
+	hasDamage := false
 	for _, h := range hosts {
 		if h.Listed && !isPresent(h) {
 			removed = append(removed, textfmt.Host(h.Name))
@@ -346,9 +351,16 @@ func (hl *List) takeoverRisk() (string, error) {
 			return "", hostsUnchangedError("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
 		case !isPresent(h):
 			missing = append(missing, textfmt.Host(h.Name))
+		case h.Damaged:
+			hasDamage = true
+		case self.Damaged && h.Position.Index > 0:
+			return "", hostsUnchangedError("%s has intact files; run this there", textfmt.Host(h.Name))
 		case h.Position.Writes > self.Position.Writes:
 			return "", hostsUnchangedError("%s has later writes; run this there", textfmt.Host(h.Name))
 		}
+	}
+	if len(missing) == 0 && hasDamage {
+		return damageRisk + removalText(removed), nil
 	}
 	if len(missing) == 0 {
 		return "no write is lost, as no other host has more" + removalText(removed), nil
@@ -357,6 +369,9 @@ func (hl *List) takeoverRisk() (string, error) {
 	loss := "what " + others + " may have written without this host is lost"
 	if !self.Current {
 		loss = "this host is outdated, so all that " + others + " wrote without it is lost"
+	}
+	if hasDamage {
+		loss = damageRisk + "; " + loss
 	}
 	if self.Position.Time != 0 {
 		loss += "; this host's data is from " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")

@@ -172,6 +172,8 @@ func (reg *Registry) ClaimDataDir() error {
 		if err := reg.takeProposals(); err != nil {
 			return err
 		}
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 	case err != nil:
 		reg.Process.Log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
 	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
@@ -187,6 +189,7 @@ func (reg *Registry) ClaimDataDir() error {
 		}
 	case was.Cluster == reg.membership.Cluster:
 		reg.membership, reg.Recorder.latest = was, was
+		reg.Process.ReadDataFile(membershipFile) // the file may never change, and must still be repaired
 		reg.recordClaim()
 		return nil
 	case c.Standalone && len(was.Peers) > 0:
@@ -255,7 +258,7 @@ func (reg *Registry) updateMembership(change func(*membership)) error {
 		return nil
 	}
 	text, _ := json.Marshal(r.latest)
-	err := vfs.ReplaceFile(reg.Process.FS, filepath.Join(reg.Process.DataDir(), membershipFile), append(text, '\n'))
+	err := reg.Process.WriteDataFile(membershipFile, append(text, '\n'), vfs.ReplaceFile)
 	if err != nil && !r.failed {
 		reg.Process.Log.Warn("the cluster and its addresses cannot be recorded; it is tried again", "dir", reg.Process.DataDir(), "error", err)
 	}

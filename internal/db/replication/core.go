@@ -187,7 +187,9 @@ func (c *core) appendMark(mark string) {
 
 // WriteBacklog writes the most recent log records, and is called after Run has returned. With these
 // records, an absent host can resume without a full sync after this host has restarted.
-func (c *core) WriteBacklog(to io.Writer) error { return c.log.WriteBacklog(to) }
+func (c *core) WriteBacklog(to io.Writer, withRecords bool) error {
+	return c.log.WriteBacklog(to, withRecords)
+}
 
 // Transferred returns a counter that increases while a full sync makes progress.
 func (c *core) Transferred() uint64 { return c.transferred.Load() }

@@ -165,6 +165,8 @@ func (v *Views) FilesClosed() {
 // A restart reads its position from the last mark.
 type fileMarker struct {
 	files Files // may be nil
+	// damaged is true from a start with damaged files until core.IsDamaged sees the end of the damage.
+	damaged atomic.Bool
 
 	mu   sync.Mutex // guards the fields below
 	last view.Position
@@ -180,7 +182,8 @@ func (m *fileMarker) mark(log *replica.Log, exact bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p, partial := log.Position()
-	if partial || (!exact && p == m.last) {
+	// Damaged data has no position. Its files keep the mark that says so.
+	if partial || (!exact && p == m.last) || (p.Lacking && m.damaged.Load()) {
 		return
 	}
 	p.Inexact = p.Inexact || !exact

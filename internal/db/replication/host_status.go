@@ -32,6 +32,7 @@ type HostState struct {
 	// Linked, because a link between two replicas takes longer to time out.
 	Silent     bool
 	Restarted  bool          // the view lists an earlier process of the host
+	Damaged    bool          // its files were damaged or missing, and it has no other data yet
 	CannotVote bool          // its disk has failed to store its vote
 	Slow       bool          // it reports itself as slow, or the primary excludes it for its delays
 	Refused    string        // why it cannot hold the data, or ""
@@ -81,7 +82,7 @@ func (v *Views) Hosts() (list []HostState) {
 			// The host is up. A light host assumes that of every linked host, because the
 			// heartbeats that it receives carry no time, so all senders would appear to be loading.
 			h := linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
-			h.CannotVote, h.Stopping = m.received.CannotVote, m.received.Stopping
+			h.CannotVote, h.Stopping, h.Damaged = m.received.CannotVote, m.received.Stopping, m.received.Damaged
 			h.Silent = h.Silent || (m.suspect == m.process && !h.Current)
 		case i >= 0:
 			// The view state machine ignores a loading host, so only the link shows that it is
@@ -95,6 +96,7 @@ func (v *Views) Hosts() (list []HostState) {
 	position, _ := v.core.log.Position()
 	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
 	own.Self, own.CannotVote, own.Loading, own.Stopping = true, v.out.CannotVote, v.core.Loading(), v.stopping
+	own.Damaged = v.core.IsDamaged()
 	return list
 }
 
@@ -248,7 +250,10 @@ func (h *HostState) Status() cache.HostStatus {
 func (o *Replicator) Status() cache.OrderStatus {
 	st := o.primaryStatus()
 	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
-	hosts := o.Views.Hosts()
+	hosts, damage := o.Views.Hosts(), o.Views.damageProblem()
+	if hosts == nil && damage != "" {
+		st.Obstacle, st.Problem = cache.ObstacleDamaged, damage
+	}
 	if hosts == nil {
 		return st
 	}
@@ -284,6 +289,8 @@ func (o *Replicator) Status() cache.OrderStatus {
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
 	case o.Reads.HasLease(), st.Primary != "" && !st.IsPrimary:
+	case damage != "":
+		st.Obstacle, st.Problem = cache.ObstacleDamaged, damage
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
 		st.Obstacle = cache.ObstacleLacksWrites
 	case !votersMissing:
@@ -355,6 +362,8 @@ func (o *Replicator) unreadyLocked() string {
 		return divergedText
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal
+	case o.Views.damageText() != "" && !v.HasRemoved(o.self):
+		return o.Views.damageText()
 	case v == nil:
 		return cmp.Or(o.Views.bootstrapBlocker(), "this host has not reached its cluster yet")
 	case o.IsLight():

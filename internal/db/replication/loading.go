@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"lateral/internal/db/replication/replica"
 	"lateral/internal/db/replication/view"
 )
 
@@ -20,7 +21,7 @@ type Restored struct {
 	Mark    string // the last log position recorded in the files, in encoded form
 	Inexact bool   // the files have changes after that mark
 	Lacking bool   // some keys in the files were not restored
-	Damaged bool
+	Damaged bool   // the files were damaged or missing, at this start or before
 	// Newest is the timestamp of the last change. Before the first view, it decides which host has
 	// the newest data.
 	Newest  uint64
@@ -43,16 +44,23 @@ func (o *Replicator) Start(r Restored) {
 	// Restore the log position from the files. A position that is inexact cannot be resumed, and
 	// leads to a full sync.
 	position := decodeMark(r.Mark)
+	if r.Damaged {
+		position = view.Position{}
+	}
 	position.Lacking = r.Lacking || r.Damaged
 	position.Inexact = position.Inexact || r.Inexact || position.Lacking
 	position.Writes = cmp.Or(position.Writes, uint64(o.host.Copy.Keys()))
 	o.log.Reset(position, false)
 	o.log.ReadBacklog(r.Backlog)
+	o.marker.damaged.Store(r.Damaged)
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := &o.Views
-	v.damaged, v.newest, v.restored = r.Damaged, r.Newest, o.host.Copy.Keys() > 0
+	v.newest, v.restored = r.Newest, o.host.Copy.Keys() > 0
+	if r.Damaged {
+		v.finalWrites, v.knowsFinalWrites = replica.BacklogWrites(r.Backlog)
+	}
 	v.newMachine()
 	if stored := v.machine.View; stored.Epoch() != o.View().Epoch() {
 		o.log.UseEarliestEpoch(stored)

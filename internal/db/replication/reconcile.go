@@ -151,9 +151,10 @@ func (o *Replicator) stepViews() view.Output {
 // input collects this host's state for a step of the view state machine.
 func (o *Replicator) input() view.Input {
 	v := &o.Views
-	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in := view.Input{Damaged: o.IsDamaged(), Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover, in.Arbiter = o.Failovers.due(), v.arbiterInput()
 	in.Moved, in.Vacated = v.reconcileAddresses()
+	in.FinalWrites, in.KnowsFinalWrites = v.finalWrites, v.knowsFinalWrites
 	in.Behind = o.diskStatus().Lagging
 	in.Lossy = o.MemberList.lossyLinks(time.Now())
 	// The data files have just begun to lag, so the disk may have failed. Rewrite the view record

@@ -36,12 +36,14 @@ type Views struct {
 	// loaded is true if the mesh has finished looking for other members, and has loaded their data.
 	loaded   atomic.Bool
 	restored bool        // the host started with keys from its files
-	damaged  bool        // the files were found damaged at startup
 	newest   uint64      // the timestamp of the last change in the files at startup
 	stored   view.Record // the record that was read at startup
 	stopping bool
 	removals []view.HostID
 	takeover bool
+	// finalWrites and knowsFinalWrites are passed on as the fields of view.Input with those names.
+	finalWrites      uint64
+	knowsFinalWrites bool
 	// loggedOutage is the MemberList.noPrimarySince of the last outage that has been logged.
 	loggedOutage     time.Time
 	clusterDownAfter time.Duration    // the cluster's setting down-after, or 0
@@ -283,7 +285,7 @@ func (v *Views) addBootstrapInput(in *view.Input) {
 	// has a view then also has what this host wrote in the old mode. So this host joins that view
 	// instead of founding a cluster.
 	joins := v.core.host.Merged && v.memberList.find(func(m *member) bool { return m.received.View != nil }) != nil
-	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
+	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins && !in.Damaged
 }
 
 // bootstrapBlocker returns why this host may not create the first view yet. It returns "" if

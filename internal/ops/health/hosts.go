@@ -112,6 +112,14 @@ var hostConditions = []*Condition{
 		Find:     obstacleIs(cache.ObstacleLacksWrites), obstacle: true,
 	},
 	{
+		Code: "files-damaged", Level: Failure, Topic: TopicLoss, Headline: "Files damaged", Fault: true, Delay: time.Minute,
+		Sentence: "{node} waits, because the data files with the latest writes were damaged or missing",
+		Why:      obstacleWhy,
+		Remedy: "start the other hosts, if there are any. If no host has the data, bring back a backup that lateral restore lists, " +
+			"or continue without the lost writes:\n    lateral takeover",
+		Find: obstacleIs(cache.ObstacleDamaged), obstacle: true,
+	},
+	{
 		Code: "host-unrelated", Level: Failure, Topic: TopicMesh, Headline: "Two clusters", Fault: true, Delay: time.Minute,
 		Sentence: "{node} belongs to a second cluster of the same name, with different data",
 		Why:      obstacleWhy,

@@ -11,9 +11,10 @@ import (
 
 // Codes of the warnings in cache.PersistenceStatus.
 const (
-	Unrestored  = "unrestored"
-	Volatile    = "volatile"
-	DataMissing = "data-missing"
+	Unrestored   = "unrestored"
+	Volatile     = "volatile"
+	DataMissing  = "data-missing"
+	FilesDeleted = "files-deleted"
 )
 
 var persistenceConditions = []*Condition{
@@ -73,6 +74,13 @@ var persistenceConditions = []*Condition{
 		Find:     warningsWithCode(Unrestored),
 	},
 	{
+		Code: FilesDeleted, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files deleted", Check: "persistence",
+		Sentence: "{node}: {value}",
+		Why:      "Lateral writes the keys and settings again from memory, but a crash just before that would lose them, and deleted backups are gone",
+		Remedy:   "find out what has deleted the files, such as a cleanup job, and keep it out of {arg}; the next restart clears this warning",
+		Find:     warningsWithCode(FilesDeleted),
+	},
+	{
 		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "the data survives a restart of Lateral, but not a reboot of the machine",
@@ -108,7 +116,7 @@ func warningsWithCode(code string) Finder {
 // treated as Unrestored, so that the warning is still reported.
 func warningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
 	cause := p.Causes[warning]
-	if cause.Code != Volatile && cause.Code != DataMissing {
+	if cause.Code != Volatile && cause.Code != DataMissing && cause.Code != FilesDeleted {
 		cause.Code = Unrestored
 	}
 	return cause

@@ -323,7 +323,8 @@ func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
 				c.Disks[1].Corrupt(path, 90)
 			}
 		}
-		c.Boot(1)
+		c.Start(1)
+		takeOver(c, 1)
 		expectContents(c.Client(1), "job:b=1; jobs=[b]")
 	})
 }

@@ -56,7 +56,9 @@
 // block. A bad block at the very end is therefore a torn write, and is truncated. Any other bad
 // block is damage. Logs are read up to the first damage, whereas all intact blocks of a snapshot
 // are read. Once a new snapshot holds what could be read, the damaged files are moved to a separate
-// directory (load.go).
+// directory (load.go). The new files record that their databases are incomplete (expected.go).
+//
+// Files that are deleted while the node runs are replaced by a new log and snapshot (deleted.go).
 //
 // # Failed syncs
 //
@@ -113,14 +115,14 @@
 //	uvarint  records and marks so far
 //	uvarint  bytes of those records
 //	byte     1: an ordered region has changed after the mark; 2: the mark is provisional
-//	text     the mark
+//	text     the mark; the single byte 0x80 if the databases are incomplete after damage
 //
 // # Absent hosts
 //
 //   - A host that is stopped while another host is absent saves the end of the replication log in
 //     the file named backlog, so that the absent host later fetches only what it missed. After a
 //     crash, the absent host needs a full sync instead. Its old files stay valid until the new ones
-//     are complete.
+//     are complete. If no host is absent, the backlog holds only the log's final position.
 //   - With replicated regions, a host that was away for over 90 days normally gets a full sync. Its
 //     data is merged instead if it has writes that the cluster never had, starts without reaching
 //     the cluster, has two endpoints, or was running but partitioned. Keys that either side has

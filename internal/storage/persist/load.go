@@ -52,10 +52,13 @@ type Loaded struct {
 
 	TornBytes int64    // bytes of an incomplete last block that were truncated
 	Damage    []string // descriptions of the first few damaged places, with file names
+	// Incomplete is true if the databases lack data because of damage, which this start or an
+	// earlier start has found. It is set only after ExpectDatabases.
+	Incomplete bool
 	// true if parts of the snapshot were lost, so Notes may describe data that was not loaded
 	SnapshotDamaged bool
 	Unused          []string // regions that have records and no Target
-	// the directory to which the files will be moved if Damage or Unused is not empty
+	// the directory to which the files will be moved if Damage or Unused is not empty; "" if there are no files
 	AsideDir string
 }
 
@@ -122,13 +125,7 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	s.status.Bytes = l.otherBytes
 	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
-	// After damage, discard the replication position. If it were written to the new files, the next
-	// start would find no damage, and would trust a position whose data is incomplete.
-	if len(l.Damage) == 0 {
-		s.queue.continueFrom(markState{l.Mark, l.AfterMark})
-	} else {
-		s.queue.continueFrom(markState{after: true})
-	}
+	l.continueMark()
 	// Prepare for appending: keep files that could not be loaded in full, create the first log, or
 	// make sure that the existing log is durable.
 	switch {
@@ -192,6 +189,10 @@ func (l *loader) load(files []numberedFile) error {
 	if err != nil {
 		return err
 	}
+	l.checkExpected()
+	if len(l.Damage) > 0 {
+		unused = nil // these logs are moved to the backup directory with the other files
+	}
 	for _, f := range slices.Concat(leftovers, unused) {
 		l.writeFailure = cmp.Or(l.writeFailure, l.c.FS.Remove(f.path))
 	}
@@ -231,7 +232,7 @@ func (l *loader) loadSnapshot(path string) error {
 		return err
 	}
 	defer f.Close()
-	l.otherBytes = f.size
+	l.otherBytes, l.needed = f.size, []string{path}
 	if damage != nil {
 		l.damaged(path, "%v", damage)
 		l.SnapshotDamaged = true
@@ -320,6 +321,7 @@ func (l *loader) checkFollows(f *file, adjacent bool) error {
 func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	if l.log != nil {
 		l.otherBytes += l.log.size
+		l.needed = append(l.needed, l.log.path)
 		l.log.Close()
 	}
 	l.log, l.logNumber, l.TornBytes = f, number, 0
@@ -460,13 +462,12 @@ func (l *loader) setAside() {
 	if len(l.Damage) > 0 {
 		reason = "damaged"
 	}
-	l.AsideDir = l.newAsideDir(reason)
-	l.keptIn = l.AsideDir
-	l.asideDir, l.Clean = l.AsideDir, l.Clean && len(l.Damage) == 0
+	l.asideDir = l.newAsideDir(reason)
+	l.keptIn, l.Clean = l.asideDir, l.Clean && len(l.Damage) == 0
 	l.NotesClean = l.NotesClean && len(l.Damage) == 0
 	files, _ := l.list()
 	for _, f := range files {
-		l.aside, l.number = append(l.aside, f.path), f.number
+		l.aside, l.number, l.AsideDir = append(l.aside, f.path), f.number, l.asideDir
 	}
 	l.orphanLog()
 }

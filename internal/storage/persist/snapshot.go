@@ -229,7 +229,7 @@ func (w *writer) commitSnapshot() {
 	// A restart would load this snapshot and its log from here on, even if earlier records were
 	// dropped.
 	w.rotated, w.orphaned, w.requested = false, false, false
-	w.otherBytes, w.lastAt = f.size, time.Now()
+	w.otherBytes, w.lastAt, w.needed = f.size, time.Now(), []string{w.path(w.number, snapshotSuffix)}
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
 	w.queue.anchor()
 	w.queue.endSaving()

@@ -36,6 +36,10 @@ type Config struct {
 	Keeper Keeper // may be nil
 	// FaultChanged is called when Status.Failing has changed. It must not block, and may be nil.
 	FaultChanged func()
+	// RepairDir creates Dir and the node's other files in it again, if they have been deleted. While
+	// it fails, no log is created. Deleted reports a deleted log or snapshot. Both may be nil.
+	RepairDir func() error
+	Deleted   func(name string)
 
 	// Notes returns named strings to store with the records. They must not describe changes whose
 	// records have not been appended yet.
@@ -51,9 +55,10 @@ type Config struct {
 // A Store manages the snapshot and log files of one node. Load, Start and Close must be called in
 // this order. The other methods may be called at any time, and concurrently.
 type Store struct {
-	c       Config
-	queue   queue
-	compact atomic.Bool // a snapshot is wanted
+	c        Config
+	expected *Expected // nil unless the files hold databases
+	queue    queue
+	compact  atomic.Bool // a snapshot is wanted
 	// counts the blocks that the log and snapshot goroutines have written or tried to write
 	progress atomic.Uint64
 	writer   writer

@@ -55,12 +55,13 @@ type tail struct {
 	resumeAt  time.Time // the earliest time at which stalled may be cleared
 
 	// The remaining fields belong to the goroutine that is inside useFiles.
-	files    [2]tailFile
-	current  int
-	written  streamPoint
-	failedAt time.Time
-	buf      []byte
-	trimmer  burst.Trimmer[byte]
+	files     [2]tailFile
+	current   int
+	written   streamPoint
+	failedAt  time.Time
+	checkedAt time.Time // when closeDeleted last looked for the files
+	buf       []byte
+	trimmer   burst.Trimmer[byte]
 }
 
 type tailFile struct {
@@ -210,6 +211,7 @@ func (t *tail) write() (events uint64) {
 }
 
 func (t *tail) append(x *tailExcerpt) (err error) {
+	t.closeDeleted()
 	f, other := &t.files[t.current], &t.files[1-t.current]
 	if f.file != nil && f.size >= tailSwitch && other.events <= x.synced {
 		f, t.current = other, 1-t.current

@@ -31,6 +31,11 @@ type writer struct {
 	orphaned   bool
 	otherBytes int64 // total size of the files other than the current log
 
+	// needed lists the paths of the snapshot and the earlier logs that the current log continues.
+	needed     []string
+	checkedAt  time.Time // when noticeDeletion last ran
+	dirFailure error     // the last result of Config.RepairDir
+
 	pending *pendingBlock // the block that has yet to be written and synced successfully, or nil
 	// true if the log is empty or ends with an empty block, which proves that the earlier blocks
 	// were synced
@@ -84,6 +89,9 @@ func (w *writer) checkFreeSpace() {
 }
 
 func (w *writer) step() {
+	if time.Since(w.checkedAt) >= deletionCheckEvery {
+		w.noticeDeletion()
+	}
 	w.noticeOverflow()
 	all := w.writeAndKeep(false)
 	w.noticeFullSync()
@@ -217,12 +225,15 @@ func (w *writer) rotate() error {
 	if invariant.Enabled {
 		w.checkSynced()
 	}
+	if w.dirFailure != nil {
+		return w.dirFailure
+	}
 	// The header records the previous log's length, so that Load can detect a log whose end is
 	// missing.
 	follows := int64(followsNoData)
 	switch {
 	case w.orphaned:
-		follows = followsBreak
+		follows, w.needed = followsBreak, nil
 	case w.log != nil:
 		follows = w.log.size
 	}
@@ -239,6 +250,7 @@ func (w *writer) rotate() error {
 	if w.log != nil {
 		w.log.Close()
 		w.otherBytes += w.log.size
+		w.needed = append(w.needed, w.log.path)
 	}
 	// Forget which notes have been written, so that the new log gets all of them. The older logs
 	// may be deleted.
@@ -266,6 +278,7 @@ func (w *writer) report() {
 
 // finish writes the remaining records during Close, when the regions have stopped changing.
 func (w *writer) finish() error {
+	w.noticeDeletion()
 	w.noticeOverflow()
 	w.noticeFullSync()
 	// Abort a snapshot that would only save space, but start and await one that is required.

@@ -340,6 +340,8 @@ func (m mount) OpenFile(path string, flag int) (f vfs.File, err error) {
 		case n != nil && flag&os.O_TRUNC != 0:
 			n.change(write{truncates: true})
 		case n != nil:
+		case m.locks[path] && m.names[filepath.Dir(path)] != nil:
+			n = new(inode) // a lock file exists while it is locked
 		case flag&os.O_CREATE == 0, m.names[filepath.Dir(path)] == nil:
 			return fs.ErrNotExist
 		default:

@@ -26,6 +26,7 @@ import (
 // even while the import keeps clients out of the regions.
 type Node interface {
 	Holds() *Holds
+	Damage() Damage
 	// Marked reports whether a region contains the marker key, which shows that an import is
 	// unfinished.
 	Marked(region string) bool
@@ -51,6 +52,16 @@ type Node interface {
 	Settle(ctx context.Context, regions []string) (map[string]uint64, error)
 	// Unmark removes the marker key from the regions, to show that the import is complete.
 	Unmark(ctx context.Context, regions []string) error
+}
+
+// Damage lets a restore end the wait of a node whose data files were damaged.
+type Damage interface {
+	// Waits reports whether the node serves nothing because of such damage. In that case it fails,
+	// unless the caller replaces all keys and no other host can have the data.
+	Waits(replacesAll bool) (bool, error)
+	// TakeOver makes a waiting node writable. The caller must hold all regions, so that no client
+	// sees the damaged data.
+	TakeOver(ctx context.Context) error
 }
 
 // A Put writes one element, replacing any existing one.

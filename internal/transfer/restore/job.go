@@ -110,6 +110,8 @@ type Job struct {
 	plan      bulk.Plan
 	hold      *bulk.Hold
 	libraries libraryPlan
+	// endsDamage is true if the node waits because of damaged files, whose data this Job replaces.
+	endsDamage bool
 
 	mu     sync.Mutex // guards status
 	status Status
@@ -181,6 +183,11 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	// Check again, now that clients can no longer change the regions.
 	if err := j.check(j.hold.First.Reports); err != nil {
 		return err
+	}
+	if j.endsDamage {
+		if err := j.config.Node.Damage().TakeOver(ctx); err != nil {
+			return err
+		}
 	}
 	if err := j.save(ctx); err != nil {
 		return fmt.Errorf("the existing keys cannot be saved: %w", err)

@@ -208,7 +208,10 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 // completePlan adds to the plan the regions that receive no keys, but will be cleared, or are still
 // marked by an interrupted import. It waits until every region of the plan has loaded its data, and
 // checks that it is writable.
-func (j *Job) completePlan(ctx context.Context) error {
+func (j *Job) completePlan(ctx context.Context) (err error) {
+	if j.endsDamage, err = j.config.Node.Damage().Waits(j.replacesAll()); err != nil {
+		return err
+	}
 	j.config.Space.OpenUsed()
 	clearsAll := j.plan.Clears && (j.options.Scope == nil || !j.options.Scope.SparesOthers)
 	for _, r := range j.config.Space.Regions() {
@@ -220,6 +223,9 @@ func (j *Job) completePlan(ctx context.Context) error {
 			continue
 		}
 		j.plan.Growth[r.Name()] = growth
+		if j.endsDamage {
+			continue
+		}
 		if err := r.AwaitLoaded(ctx); err != nil {
 			return err
 		}

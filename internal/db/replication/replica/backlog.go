@@ -30,9 +30,9 @@ func positionKey(p view.Position) (b []byte) {
 	return b
 }
 
-// WriteBacklog writes the latest records, up to the size limit of the log. It writes nothing in the
-// middle of a group or a full sync.
-func (l *Log) WriteBacklog(to io.Writer) error {
+// WriteBacklog writes the position of the log. If withRecords is true, it adds the latest records, up
+// to the size limit of the log. It writes nothing in the middle of a group or a full sync.
+func (l *Log) WriteBacklog(to io.Writer, withRecords bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open || l.partial {
@@ -53,6 +53,9 @@ func (l *Log) WriteBacklog(to io.Writer) error {
 		if _, err := to.Write(b); err != nil {
 			return err
 		}
+		if !withRecords {
+			break
+		}
 		b, _, _, err = cursor.Read()
 	}
 	if err != nil {
@@ -62,17 +65,31 @@ func (l *Log) WriteBacklog(to io.Writer) error {
 	return err
 }
 
+// verifyBacklog returns a backlog without its checksum, or "" if the backlog is damaged.
+func verifyBacklog(backlog string) string {
+	end := len(backlog) - 8
+	if end < 0 || xxh3.HashString(backlog[:end]) != binary.BigEndian.Uint64([]byte(backlog[end:])) {
+		return ""
+	}
+	return backlog[:end]
+}
+
+// BacklogWrites returns Position.Writes at the end of a backlog. ok is false if the backlog is
+// missing or damaged.
+func BacklogWrites(backlog string) (writes uint64, ok bool) {
+	in := valuecodec.Reader{Rest: verifyBacklog(backlog)}
+	in.Uint64() // the index
+	writes = in.Uint64()
+	return writes, in.Bad == ""
+}
+
 // ReadBacklog restores the records that WriteBacklog wrote. It must be called after Reset. It
 // ignores a backlog that is damaged or ends at a different position; an absent host then needs a
 // full sync.
 func (l *Log) ReadBacklog(backlog string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	end := len(backlog) - 8
-	if end < 0 || xxh3.HashString(backlog[:end]) != binary.BigEndian.Uint64([]byte(backlog[end:])) {
-		return
-	}
-	rest, fits := strings.CutPrefix(backlog[:end], string(positionKey(l.end)))
+	rest, fits := strings.CutPrefix(verifyBacklog(backlog), string(positionKey(l.end)))
 	if !fits || l.end.Inexact {
 		return
 	}

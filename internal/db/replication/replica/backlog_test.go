@@ -29,7 +29,7 @@ func FuzzBacklog(f *testing.F) {
 			return err == nil
 		}
 		var file bytes.Buffer
-		old.WriteBacklog(&file)
+		old.WriteBacklog(&file, true)
 		if !resumes(file.Bytes()) {
 			t.Error("the record is missing")
 		}

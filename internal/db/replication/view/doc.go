@@ -106,6 +106,8 @@
 // it has not stored. It then waits for the permanent hosts indefinitely, and for an ephemeral
 // in-sync host until that host counts as lost.
 //
+// A host whose files are damaged never becomes the primary by itself (damage.go).
+//
 // A host that appears later with more writes still becomes the primary, unless a new write has been
 // made without them (restart.go). A restarted host with bad links counts as missing, because the
 // others could not fetch its data (bad_links.go).

@@ -105,7 +105,7 @@ func (m *Machine) isFree(h Host) bool {
 // hasData reports whether this host holds usable data, and the view lists it as in sync, possibly
 // with an earlier process.
 func (m *Machine) hasData() bool {
-	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.Discard == nil
+	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && !m.in.Damaged && m.Discard == nil
 }
 
 // isCandidate reports whether this host could propose a primary. A primary that has resigned
@@ -134,7 +134,7 @@ func (m *Machine) nominee() (found *peer) {
 			found = cmp.Or(found, p)
 		}
 	}
-	return found
+	return cmp.Or(found, m.heirOfDamagedHost())
 }
 
 // hasFinalLog reports whether a voter that is not listed as in sync has the entire log of a primary

@@ -59,12 +59,17 @@ type Input struct {
 	Idle     bool
 	Partial  bool // a full sync is in progress
 	Moved    bool // the files were written under another name or address
-	Damaged  bool // the files were found damaged at startup
+	Damaged  bool // the data comes from damaged or missing files; see damage.go
 	Behind   bool // the files have stopped keeping up with the writes
 	Unsaved  bool // the Record of the last step is not on disk yet
 	Stopping bool
 	// Preferred favors the host as the primary, for example because it serves Redis clients.
 	Preferred bool
+
+	// FinalWrites is Position.Writes as of the shutdown before the files were damaged. It is valid only
+	// if KnowsFinalWrites is true, which requires a clean shutdown.
+	FinalWrites      uint64
+	KnowsFinalWrites bool
 
 	Ballot  ballot.Progress // the host's progress in the ballot of the current view
 	Vacated []HostID        // hosts whose addresses have disappeared from the cluster's DNS name

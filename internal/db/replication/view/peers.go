@@ -74,8 +74,9 @@ type Status struct {
 	Spared     bool `json:"spared,omitempty"`  // from the primary to a stopping receiver: it may exit
 	Storing    bool `json:"storing,omitempty"` // the sender's vote is not on disk yet
 	CannotVote bool `json:"cannot_vote,omitempty"`
-	Behind     bool `json:"behind,omitempty"` // the sender is listed as in sync, but its files lack some writes
-	Apart      bool `json:"apart,omitempty"`  // the sender has met a larger, unrelated cluster, and serves nothing
+	Behind     bool `json:"behind,omitempty"`  // the sender is listed as in sync, but its files lack some writes
+	Apart      bool `json:"apart,omitempty"`   // the sender has met a larger, unrelated cluster, and serves nothing
+	Damaged    bool `json:"damaged,omitempty"` // the sender's data comes from damaged or missing files
 	// BadLinks means that the sender has restarted, and its links to most voters are late or lossy.
 	BadLinks bool `json:"bad_links,omitempty"`
 	Diverged bool `json:"diverged,omitempty"` // see Record.Diverged
@@ -286,7 +287,7 @@ func (m *Machine) OwnStatus() Status {
 	return Status{
 		Identity: m.self, View: m.View, Grants: m.supportsPrimary(), Leased: m.now < m.lease, Over: m.epochEnded, Sealed: m.sealed, Free: m.free,
 		Able: m.candidacy == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
-		Storing: m.Abstains(), CannotVote: m.cannotVote(),
+		Storing: m.Abstains(), CannotVote: m.cannotVote(), Damaged: m.in.Damaged,
 		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
 		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), Diverged: m.Diverged,
 		ArbiterToken: m.in.Arbiter.Token, AsksWaiver: m.asksWaiver, Waived: m.waived, DownAfter: m.downAfter,

@@ -12,7 +12,7 @@ func (m *Machine) takesOver() bool {
 		return false
 	case m.in.Takeover:
 		return true
-	case !m.free, m.awaitsPeerWithMoreWrites():
+	case !m.free, m.awaitsPeerWithMoreWrites(), m.in.Damaged && m.nominee() == nil:
 		return false
 	case m.isStranded():
 		return true

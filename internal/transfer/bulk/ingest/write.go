@@ -28,6 +28,7 @@ type Writer struct {
 	Process    *local.Process
 	Replicator *replication.Replicator // nil if the node has no databases
 	Held       *bulk.Holds
+	Damaged    bulk.Damage
 	Region     func(name string) Region
 
 	// Prepare opens a region for a batch that has reached the primary. ok is false if the region is
@@ -96,6 +97,9 @@ func (w *Writer) CheckWritable(name string) error {
 	}
 	return r.Validate(cache.Command{Op: cache.RemoveAll})
 }
+
+// Damage implements bulk.Node.
+func (w *Writer) Damage() bulk.Damage { return w.Damaged }
 
 // paceAllocations reports the garbage from decoding p to the memory budget, and waits if the
 // garbage collector needs to catch up.

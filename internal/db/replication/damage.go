@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"lateral/internal/db/replication/replica"
+)
+
+// A host whose files were damaged or missing has loaded what was intact. It never serves that data
+// by itself (view/damage.go). The damage ends with a full sync, or with an operator's takeover.
+
+// ReachesEndOf returns a function that reports whether files that end with a mark have all writes up
+// to the end of a backlog, which the host wrote when it last closed those files.
+func ReachesEndOf(backlog string) func(mark string) bool {
+	writes, known := replica.BacklogWrites(backlog)
+	return func(mark string) bool { return !known || decodeMark(mark).Writes >= writes }
+}
+
+// IsDamaged reports whether this host's files were damaged or missing, and nothing has replaced or
+// accepted their data since.
+func (c *core) IsDamaged() bool {
+	if !c.marker.damaged.Load() {
+		return false
+	}
+	// A completed full sync and a new epoch of this host both clear Position.Lacking.
+	position, partial := c.log.Position()
+	if !partial && !position.Lacking {
+		c.marker.damaged.Store(false)
+	}
+	return partial || position.Lacking
+}
+
+// damageText returns why this host has no primary if damaged files are the reason, and otherwise "".
+// The caller holds core.mu.
+func (v *Views) damageText() string {
+	if v.core.Loading() || v.memberList.primaryName() != "" {
+		return ""
+	}
+	if v.core.IsDamaged() {
+		return "this host's data files were damaged or missing, and no other host has replaced them; " +
+			"lateral restore brings back a backup, and lateral takeover continues without the lost writes"
+	}
+	inForce := v.core.View()
+	m := v.memberList.find(func(m *member) bool {
+		return m.link != nil && m.received.Damaged && inForce.Host(m.received.ID).Current
+	})
+	if m == nil || inForce.Host(v.core.self).Current || inForce.HasSuccessor(m.received.ID) {
+		return ""
+	}
+	return "the data files of " + v.nameOf(inForce.Host(m.received.ID)) + ", which had the latest writes, were damaged or missing; " +
+		"lateral takeover continues without those writes"
+}
+
+func (v *Views) damageProblem() string {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	return v.damageText()
+}
