@@ -166,8 +166,7 @@ func (r *sqlTrial) restartHostsWithoutServer(first *process.Host) {
 
 // crashServerThenHost does not wait for the hosts to notice the crash, so the claim usually finds a dead connection.
 func (r *sqlTrial) crashServerThenHost(h *process.Host) {
-	r.server.Crash()
-	r.server.Boot()
+	r.server.Interrupt()
 	h.PowerOff()
 }
 

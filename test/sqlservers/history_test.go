@@ -40,10 +40,11 @@ func testRestarts(f fixture) {
 		end()
 		f.readFails(s, "")
 		f.server.Boot()
-		row.Value = value
-		if got := f.read(s, value); got != row {
-			f.Fatalf("the row after a restart = %+v, want %+v", got, row)
+		got := f.read(s, value)
+		if isNewBoot := got.Boot != row.Boot; got.Server != row.Server || isNewBoot != (f.server.Kind == sqltest.PostgreSQL) {
+			f.Fatalf("the row after a restart = %+v, want the server of %+v, and another boot only in PostgreSQL", got, row)
 		}
+		row = got
 	}
 }
 
@@ -134,4 +135,45 @@ func TestPromotedReplica(t *testing.T) {
 		replica.Promote()
 		f.expectNewHistory(onReplica, replicated)
 	})
+}
+
+// A standby that becomes writable by a restart has the old primary's identity, but a token from there cannot be won.
+func TestRestartedStandby(t *testing.T) {
+	f := start(t, sqltest.PostgreSQL)
+	replicated := f.replace(f.open(), "", "replicated")
+	standby := f.server.StartReplica()
+	standby.AwaitSQL("SELECT value FROM lateral_witness;", "replicated")
+	standby.RestartAsPrimary()
+	onStandby := f.openURL(standby.URL(), "cluster")
+	if row := f.read(onStandby, "replicated"); row.Boot == replicated.Boot {
+		t.Fatalf("Row.Boot on the former standby is still %q, want another", row.Boot)
+	}
+	f.swap(onStandby, replicated, "stale", false)
+	f.replace(onStandby, "replicated", "fresh")
+}
+
+// A server that logs statements is refused, and its replica keeps running when the format changes. That holds even
+// if the replica lacks the row, as after release 5c49f551 has used such a server.
+func TestStatementBasedLogging(t *testing.T) {
+	for _, kind := range []sqltest.Kind{sqltest.MariaDB, sqltest.MySQL} {
+		t.Run(string(kind), func(t *testing.T) {
+			f := start(t, kind)
+			connected := f.open()
+			empty := f.read(connected, "")
+			replica := f.server.StartReplica()
+			f.server.SQL("SET sql_log_bin = 0; INSERT INTO lateral_witness VALUES ('cluster', 'not replicated');")
+			f.server.SQL("SET GLOBAL binlog_format = 'STATEMENT';")
+			f.readFails(connected, "binlog_format")
+			f.readFails(f.open(), "binlog_format")
+			f.swap(f.open(), empty, "logged as a statement", false)
+
+			old := ""
+			for _, format := range []string{"MIXED", "ROW"} {
+				f.server.SQL("SET GLOBAL binlog_format = '" + format + "';")
+				f.replace(f.open(), old, format)
+				replica.AwaitSQL("SELECT value FROM lateral_witness;", format)
+				old = format
+			}
+		})
+	}
 }

@@ -13,7 +13,7 @@ import (
 const tableName = "lateral_witness"
 
 // A dialect holds what differs between the kinds of server. In its statements, {table} stands for the table's name,
-// {server} for an expression that yields arbiter.Row.Server, and {place} for dialect.place.
+// {server} for an expression that yields arbiter.Row.Server, and {boot}, {logging} and {place} for the fields of those names.
 type dialect struct {
 	defaultPort string
 	connector   func(Target, *tls.Config, dialFunc) (driver.Connector, error)
@@ -26,20 +26,33 @@ type dialect struct {
 
 	create  string
 	account string // selects the user's name, quoted for GRANT
-	read    string // takes the name; selects the value or NULL, {server}, whether the server is read-only, the session's ID and {place}
-	update  string // takes the new value, the name, the old value and the server
-	insert  string // takes the name, the value and the server
+	read    string // takes the name; selects the value or NULL, {server}, {boot}, {logging}, whether the server is read-only, the session's ID and {place}
+	update  string // takes the new value, the name, the old value, the server and the boot
+	insert  string // takes the name, the value, the server and the boot
 	remove  string // takes the name
 	// instance selects a value that differs between any two servers that replicate to each other. It needs no table.
 	instance string
 	// publishesAll selects whether a new table would be sent to replicas that do not have it. It is "" if that cannot happen.
 	publishesAll string
 
-	place  string // the server's own idea of its address or host name
-	server string
+	place   string // the server's own idea of its address or host name
+	boot    string // yields arbiter.Row.Boot
+	logging string // yields a loggingMode
+	server  string
 	// basicServer replaces server where the user may not evaluate that expression. Its result begins with basicPrefix.
 	basicServer string
 }
+
+// A loggingMode says whether the server sends the text of statements to its replicas. A replica evaluates {server}
+// with its own variables, so it would skip every write of the row. Its replication would then stop at the first
+// update that the server sends as a row.
+type loggingMode int
+
+const (
+	safeLogging loggingMode = iota
+	newSessionsLogStatements
+	sessionLogsStatements
+)
 
 // basicPrefix is not a hexadecimal digit, so no result of dialect.server begins with it.
 const basicPrefix = "z"

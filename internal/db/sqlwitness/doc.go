@@ -27,12 +27,19 @@
 //	a restored dump              the table's filenode [2]       the table's creation time [5]
 //	a crash with unsafe settings start time, if fsync is off    start time [6], unless commits are durable [7]
 //
+// A PostgreSQL standby that is restarted without its file standby.signal keeps all these values, and its start looks
+// like a recovery from a crash. So arbiter.Row.Boot is the server's start time. It is separate from the identity,
+// which the hosts compare with each other, and which hosts of release 5c49f551 must compute in the same way.
+//
 // A needless change is safe: connected hosts agree on a new token, and only hosts that are partitioned at that moment
 // have to wait. So PostgreSQL's start time replaces the timeline where the user cannot read the timeline. With
 // synchronous_commit=off, each swap turns the setting on for its own transaction [3].
 //
 // The identity does not show that the same server has been set back with a snapshot of its disk, or that an old value
 // has been written into the row. Package arbiter notices most of those cases by its marks.
+//
+// A swap depends on the server's own variables, so MySQL and MariaDB must replicate it as a row [9]. A Store refuses a
+// server that logs statements (loggingMode).
 //
 // # What the servers' manuals promise
 //
@@ -49,4 +56,5 @@
 //  7. InnoDB commits are durable if innodb_flush_log_at_trx_commit is 1 or 3, and sync_binlog is 1 where there is a
 //     binary log. https://mariadb.com/kb/en/group-commit-for-the-binary-log
 //  8. An UPDATE that has waited for a concurrent UPDATE evaluates its WHERE clause again. PostgreSQL 15, "Transaction Isolation".
+//  9. With binlog_format=STATEMENT, a replica evaluates system variables by itself. MySQL, "Replication and Variables".
 package sqlwitness

@@ -13,6 +13,9 @@ import (
 
 var errReadOnly = errors.New("the SQL server is read-only; the URL must lead to the primary server")
 
+var errStatementLogging = refusal{errors.New("the SQL server has binlog_format=STATEMENT, with which the witness could stop its replicas; " +
+	"set binlog_format to ROW or MIXED")}
+
 // A refusal is an error that matches arbiter.ErrRefused, and keeps its own text.
 type refusal struct{ error }
 
@@ -36,6 +39,9 @@ func (s *Store) explainLogin(err error) error {
 		return nil
 	case strings.Contains(err.Error(), "server_login_retry"): // PgBouncer does not say whether the server is down or refuses it
 		return fmt.Errorf("%w; the pooler cannot log in to the server, and its log says why", s.oneLine(err))
+	// A server can offer TLS and then fail the handshake, as MySQL 5.7 does. The MySQL driver then tries nothing else.
+	case s.target.tls.mode == tlsPrefer && s.target.dialect == &mysqlDialect && strings.Contains(err.Error(), "tls: "):
+		return fmt.Errorf("%w; if the server's TLS is too old, as in MySQL 5.7, add ?sslmode=disable to the URL", s.oneLine(err))
 	case s.isKind(err, loginRefused):
 		return refusal{s.oneLine(err)}
 	}

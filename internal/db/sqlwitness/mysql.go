@@ -25,14 +25,17 @@ var mysqlDialect = dialect{
 	create:  `CREATE TABLE IF NOT EXISTS {table} (name VARBINARY(255) PRIMARY KEY, value VARBINARY(1000) NOT NULL) ENGINE=InnoDB`,
 	account: `SELECT CONCAT(QUOTE(LEFT(a, CHAR_LENGTH(a) - CHAR_LENGTH(h) - 1)), '@', QUOTE(h)) FROM (SELECT CURRENT_USER() a, SUBSTRING_INDEX(CURRENT_USER(), '@', -1) h) u`,
 	// FOR UPDATE makes a proxy that splits reads from writes choose the primary server.
-	read:   `SELECT (SELECT value FROM {table} WHERE name = ?), {server}, CONCAT(@@global.read_only) NOT IN ('0', 'OFF'), CONNECTION_ID(), {place} FOR UPDATE`,
-	update: `UPDATE {table} SET value = ? WHERE name = ? AND value = CAST(? AS BINARY) AND {server} = ?`,
-	insert: `INSERT INTO {table} (name, value) SELECT ?, ? FROM DUAL WHERE {server} = ?`,
+	read:   `SELECT (SELECT value FROM {table} WHERE name = ?), {server}, {boot}, {logging}, CONCAT(@@global.read_only) NOT IN ('0', 'OFF'), CONNECTION_ID(), {place} FOR UPDATE`,
+	update: `UPDATE {table} SET value = ? WHERE name = ? AND value = CAST(? AS BINARY) AND {server} = ? AND {boot} = ? AND {logging} = 0`,
+	insert: `INSERT INTO {table} (name, value) SELECT ?, ? FROM DUAL WHERE {server} = ? AND {boot} = ? AND {logging} = 0`,
 	remove: `DELETE FROM {table} WHERE name = ?`,
 
 	instance: `SELECT SHA2(CONCAT_WS(',', /*!50700 @@global.server_uuid, */ @@global.server_id, @@global.hostname, @@global.port, @@global.datadir), 256) FOR UPDATE`,
 
 	place: `@@global.hostname`,
+	boot:  `''`, // a replica has its own server_id
+	logging: `(CASE WHEN @@global.log_bin = 0 THEN 0 WHEN @@session.binlog_format = 'STATEMENT' THEN 2
+		WHEN @@global.binlog_format = 'STATEMENT' THEN 1 ELSE 0 END)`,
 	// MariaDB has no server_uuid, and skips comments for MySQL 5.7 and later. UUID_SHORT() >> 24 contains the time at
 	// which the server started.
 	server: `(SELECT SHA2(CONCAT_WS(',', /*!50700 @@global.server_uuid, */ @@global.server_id, @@global.hostname, @@global.port,

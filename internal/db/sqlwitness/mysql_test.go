@@ -5,8 +5,21 @@ package sqlwitness
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"strings"
 	"testing"
 )
+
+// Only a URL that does not demand TLS gets the advice to turn TLS off.
+func TestFailedHandshakeSuggestsPlainText(t *testing.T) {
+	failure := errors.New("tls: first record does not look like a TLS handshake")
+	for query, want := range map[string]bool{"": true, "?sslmode=require": false} {
+		s := &Store{target: mustParse(t, "mysql://app@db/shop"+query)}
+		if got := s.explainLogin(failure).Error(); strings.Contains(got, "sslmode=disable") != want {
+			t.Errorf("error with %q = %s, want the advice: %v", query, got, want)
+		}
+	}
+}
 
 // The ID is found after any version string, and a greeting that is cut off before the end of the ID yields none.
 func FuzzMySQLConnectionID(f *testing.F) {

@@ -38,16 +38,18 @@ var postgresDialect = dialect{
 
 	create:  `CREATE TABLE IF NOT EXISTS {table} (name text COLLATE "C" PRIMARY KEY, value text COLLATE "C" NOT NULL)`,
 	account: `SELECT quote_ident(current_user)`,
-	read:    `SELECT (SELECT value FROM {table} WHERE name = $1), {server}, current_setting('transaction_read_only')::boolean, pg_backend_pid(), {place}`,
-	update:  `UPDATE {table} SET value = $1 WHERE name = $2 AND value = $3 COLLATE "C" AND {server} = $4 AND ` + postgresDurable,
+	read:    `SELECT (SELECT value FROM {table} WHERE name = $1), {server}, {boot}, {logging}, current_setting('transaction_read_only')::boolean, pg_backend_pid(), {place}`,
+	update:  `UPDATE {table} SET value = $1 WHERE name = $2 AND value = $3 COLLATE "C" AND {server} = $4 AND {boot} = $5 AND ` + postgresDurable,
 	// ON CONFLICT (name) fails while the table has no primary key, as in the middle of a restore.
-	insert: `INSERT INTO {table} (name, value) SELECT $1, $2 WHERE {server} = $3 AND ` + postgresDurable + ` ON CONFLICT (name) DO NOTHING`,
+	insert: `INSERT INTO {table} (name, value) SELECT $1, $2 WHERE {server} = $3 AND {boot} = $4 AND ` + postgresDurable + ` ON CONFLICT (name) DO NOTHING`,
 	remove: `DELETE FROM {table} WHERE name = $1`,
 
 	instance:     `SELECT ` + postgresStartTime,
 	publishesAll: `SELECT EXISTS (SELECT FROM pg_publication WHERE puballtables)`,
 
-	place: `coalesce(host(inet_server_addr()), '127.0.0.1')`, // NULL stands for a Unix socket
+	place:   `coalesce(host(inet_server_addr()), '127.0.0.1')`, // NULL stands for a Unix socket
+	boot:    postgresStartTime,
+	logging: `0`,
 	// A WAL file's name begins with the current timeline. The timeline in pg_control_checkpoint() would stay unchanged
 	// until the first checkpoint after a promotion.
 	server: `((SELECT to_hex(system_identifier) FROM pg_control_system())

@@ -107,7 +107,7 @@ func (s *Store) Read(ctx context.Context) (arbiter.Row, error) {
 	return row, err
 }
 
-// Swap replaces the value of the cluster's row, provided that both the value and the server are still as in old.
+// Swap replaces the value of the cluster's row, provided that the value, the server and its run are still as in old.
 func (s *Store) Swap(ctx context.Context, old arbiter.Row, value string) (swapped bool, err error) {
 	return run(ctx, s, func(c session) (bool, error) { return s.swap(c, s.rowName(), old, value) })
 }
@@ -173,7 +173,8 @@ func (s *Store) expand(statement string, basic bool) string {
 	if s.target.schema != "" {
 		table = `"` + s.target.schema + `".` + tableName
 	}
-	return strings.ReplaceAll(strings.NewReplacer("{server}", server, "{place}", place).Replace(statement), "{table}", table)
+	expressions := strings.NewReplacer("{server}", server, "{place}", place, "{boot}", s.target.dialect.boot, "{logging}", s.target.dialect.logging)
+	return strings.ReplaceAll(expressions.Replace(statement), "{table}", table)
 }
 
 func (s *Store) readOrCreate(c session, name string) (arbiter.Row, error) {
@@ -223,21 +224,29 @@ func (s *Store) read(c session, name string) (arbiter.Row, error) {
 }
 
 func (s *Store) selectRow(c session, name string, basic bool) (arbiter.Row, error) {
-	var value, server, place sql.NullString
+	var value, server, boot, place sql.NullString
+	var logging loggingMode
 	var isReadOnly bool
 	var sessionID uint64
-	err := c.query([]any{&value, &server, &isReadOnly, &sessionID, &place}, s.expand(s.target.dialect.read, basic), name)
+	err := c.query([]any{&value, &server, &boot, &logging, &isReadOnly, &sessionID, &place}, s.expand(s.target.dialect.read, basic), name)
 	switch {
 	case err != nil:
 		return arbiter.Row{}, err
 	case isReadOnly:
 		// An administrator's account could write to a read-only MySQL replica, so do not wait for a write to fail.
 		return arbiter.Row{}, errReadOnly
+	case logging != safeLogging:
+		// The replicas lack a row that was inserted in this mode. Delete the row while the deletion is still logged
+		// as a statement, which cannot fail on a replica. The next check repeats a deletion that has failed.
+		if logging == sessionLogsStatements && value.Valid {
+			_, _ = c.exec(s.expand(s.target.dialect.remove, false), name)
+		}
+		return arbiter.Row{}, errStatementLogging
 	case server.String == "":
 		return arbiter.Row{}, errors.New("the SQL server does not describe the table " + tableName + "; it must be an ordinary table")
 	}
 	s.noteRoute(c.connection, uint32(sessionID), place.String) // a login shows only 32 bits of the ID
-	return arbiter.Row{Value: value.String, Server: server.String}, nil
+	return arbiter.Row{Value: value.String, Server: server.String, Boot: boot.String}, nil
 }
 
 // noteRoute records what a read has shown about its connection.
@@ -256,9 +265,9 @@ func (s *Store) swap(c session, name string, old arbiter.Row, value string) (boo
 		return rows == 1, s.ignore(err, writeConflict, tableMissing)
 	}
 	// An empty old value normally means that there is no row, but somebody may also have emptied the row.
-	swapped, err := write(s.target.dialect.update, value, name, old.Value, old.Server)
+	swapped, err := write(s.target.dialect.update, value, name, old.Value, old.Server, old.Boot)
 	if swapped || err != nil || old.Value != "" {
 		return swapped, err
 	}
-	return write(s.target.dialect.insert, name, value, old.Server)
+	return write(s.target.dialect.insert, name, value, old.Server, old.Boot)
 }

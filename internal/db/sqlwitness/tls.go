@@ -31,9 +31,11 @@ var tlsModes = map[string]map[string]tlsMode{
 		"disable": tlsDisable, "allow": tlsPrefer, "prefer": tlsPrefer, "require": tlsRequire, "verify-ca": tlsVerifyCA, "verify-full": tlsVerifyFull,
 		"disabled": tlsDisable, "preferred": tlsPrefer, "required": tlsRequire, "verify-identity": tlsVerifyFull,
 	},
-	"tls":       {"false": tlsDisable, "preferred": tlsPrefer, "skip-verify": tlsRequire, "true": tlsVerifyFull},
-	"ssl":       {"false": tlsDisable, "true": tlsVerifyFull},
-	"sslaccept": {"accept-invalid-certs": tlsRequire, "strict": tlsVerifyFull},
+	"tls":        {"false": tlsDisable, "preferred": tlsPrefer, "skip-verify": tlsRequire, "true": tlsVerifyFull},
+	"ssl":        {"false": tlsDisable, "true": tlsVerifyFull},
+	"usessl":     {"false": tlsDisable, "true": tlsRequire},
+	"requiressl": {"true": tlsRequire},
+	"sslaccept":  {"accept-invalid-certs": tlsRequire, "strict": tlsVerifyFull},
 }
 
 // systemRoots is the value of sslrootcert that selects the operating system's certificate authorities.
@@ -54,6 +56,10 @@ func (o *tlsOptions) set(key, value string, isPostgres bool) error {
 	case "sslkey":
 		o.keyFile = value
 	default:
+		// These values of two JDBC options only repeat the default.
+		if (key == "requiressl" || key == "verifyservercertificate") && strings.EqualFold(value, "false") {
+			return nil
+		}
 		modes := tlsModes[key]
 		mode := modes[strings.ReplaceAll(strings.ToLower(value), "_", "-")]
 		if isPostgres && key == "ssl" && mode == tlsVerifyFull {

@@ -45,10 +45,12 @@ func TestParseURL(t *testing.T) {
 
 func TestTLSModes(t *testing.T) {
 	for query, want := range map[string]tlsMode{
-		"":                                   tlsPrefer,
-		"sslmode=disable&sslrootcert=/ca":    tlsDisable,
-		"tls=false":                          tlsDisable,
-		"ssl-mode=REQUIRED":                  tlsRequire,
+		"":                                tlsPrefer,
+		"sslmode=disable&sslrootcert=/ca": tlsDisable,
+		"tls=false":                       tlsDisable,
+		"ssl-mode=REQUIRED":               tlsRequire,
+		"useSSL=false&requireSSL=false":   tlsDisable,
+		"useSSL=true&requireSSL=true&verifyServerCertificate=false": tlsRequire,
 		"tls=skip-verify":                    tlsRequire,
 		"ssl-ca=/ca":                         tlsVerifyCA,
 		"sslmode=require&sslrootcert=/ca":    tlsVerifyCA,
@@ -82,6 +84,7 @@ func TestInvalidURLs(t *testing.T) {
 		"postgres://app:SECRET@db/shop?sslcert=/c":                  "sslkey",
 		"postgres://app:SECRET@db/shop?schema=a%22b":                `"schema" must`,
 		"mysql://app:SECRET@db/shop?tls=true&ssl-mode=DISABLED":     "contradicts",
+		"mysql://app:SECRET@db/shop?verifyServerCertificate=true":   "is not supported",
 		"mysql://app:SECRET@db/shop?ssl-ca=/a@b/c":                  "ambiguous",
 		"postgres://db?password=SECRET@x/y":                         "ambiguous",
 		"postgres://app@db/shop?password=a&SECRET":                  "after the password",

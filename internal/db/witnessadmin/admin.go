@@ -235,15 +235,15 @@ func (a *Admin) testedHosts() (hosts []replication.HostState, _ error) {
 	return hosts, nil
 }
 
-// readyTimeout limits the wait for the hosts to agree on the first token.
-const readyTimeout = 5 * time.Second
+// readyTimeout limits the wait for the hosts to agree on the first token, which can take a periodic check.
+const readyTimeout = arbiter.CheckInterval + 3*time.Second
 
 func (a *Admin) awaitReady(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		sleep.For(ctx, 50*time.Millisecond)
-		if st := a.config.Replicator.Views.ArbiterStatus(); st.Ready || !st.Used {
+		if st := a.config.Replicator.Views.ArbiterStatus(); st.Ready || (st.Enabled && !st.Used) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"os/exec"
 	"sync"
 )
@@ -133,4 +134,24 @@ func (s *Server) Promote() {
 	} else {
 		s.SQL("STOP REPLICA; SET GLOBAL read_only = 0;")
 	}
+}
+
+// RestartAsPrimary makes a PostgreSQL replica writable without a promotion, so that it keeps its timeline.
+func (s *Server) RestartAsPrimary() {
+	s.t.Helper()
+	s.Stop()
+	s.check(os.Remove(s.file("data/standby.signal")))
+	s.Boot()
+}
+
+// Interrupt breaks the connections of all ordinary users, in the harshest way after which the SQL witness can still choose a host
+// at once. That is a crash of MySQL or MariaDB. Any restart of PostgreSQL could have been a failover.
+func (s *Server) Interrupt() {
+	s.t.Helper()
+	if s.Kind == PostgreSQL {
+		s.SQL("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename <> 'root';")
+		return
+	}
+	s.Crash()
+	s.Boot()
 }

@@ -67,7 +67,7 @@ func (c *Client) Update(store Store, r Request) {
 	switch {
 	case store != c.store:
 		// Keep the mark, because the new store may be the same server under another URL.
-		c.store, c.state.Report = store, Report{Mark: c.state.Mark}
+		c.store, c.state.Report, c.earlyChecks = store, Report{Mark: c.state.Mark}, 0
 		c.interrupt()
 	case r.Claim != was.Claim && (c.isOpen(r.Claim) || c.isOpen(was.Claim)):
 		c.interrupt() // a check or a withdrawn claim may be waiting on a dead connection

@@ -17,6 +17,7 @@
 //
 //   - The row is missing or unreadable.
 //   - The row was written on another server than the one that returns it (Row.Server).
+//   - The row was written before the server's last start, and that start may have been a standby's (Row.Boot).
 //   - The row lacks a write of this host. Each host has a counter in the row, its mark, and increments the mark
 //     with every check.
 //   - The row lacks a mark that the other host has announced, as when each host reaches its own copy of the store.

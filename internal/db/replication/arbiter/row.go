@@ -3,6 +3,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,8 +17,8 @@ import (
 // Their errors appear in the status, and so must not contain a password.
 type Store interface {
 	Read(ctx context.Context) (Row, error)
-	// Swap durably replaces the value, provided that both the value and the server are still as in old. After an
-	// error, the swap may have happened, or may still happen.
+	// Swap durably replaces the value, provided that the value, the server and its run are still as in old. After
+	// an error, the swap may have happened, or may still happen.
 	Swap(ctx context.Context, old Row, value string) (swapped bool, err error)
 }
 
@@ -48,6 +49,9 @@ type Row struct {
 	// Server identifies the server's history, in at most 64 letters and digits. It should change whenever committed
 	// writes may have been lost, as in a failover, and should stay the same through a restart that loses nothing.
 	Server string
+	// Boot identifies one run of the server. It is set only if a standby that is restarted as the primary can have the
+	// same Server, so that every restart may have lost writes.
+	Boot string
 }
 
 // serverHash returns a short form of Row.Server for heartbeats.
@@ -61,6 +65,7 @@ func (r Row) serverHash() uint64 {
 type content struct {
 	Token  string            `json:"token"`
 	Server string            `json:"server"`
+	Boot   string            `json:"boot,omitempty"`   // hosts of release 5c49f551 drop this field when they write
 	Marks  map[uint64]uint64 `json:"marks"`            // by host ID
 	Spent  string            `json:"spent,omitempty"`  // the last token that was won
 	Winner uint64            `json:"winner,omitempty"` // the process that has won it
@@ -112,6 +117,7 @@ type State struct {
 	Report
 	Claimed string // the token of the last claim that was answered
 	Outcome Outcome
+	boot    string // Row.Boot at this process's last write
 }
 
 // OutcomeOf returns the answer to this process's claim of a token.
@@ -160,9 +166,10 @@ func (s State) abstain(row Row, r Request) (next State, abstains bool) {
 func (s State) advance(row Row, r Request, attempt uint64) (value string, next State) {
 	c := parseContent(row)
 	newToken := fmt.Sprintf("%x-%d", r.Process, attempt)
-	if !s.trusts(c, row.Server, r) {
+	if !s.trusts(c, row, r) {
 		c.Token, c.Server = newToken, row.Server
 	}
+	c.Boot, s.boot = row.Boot, row.Boot
 	if r.Claim == c.Token {
 		c.Token, c.Spent, c.Winner = newToken, r.Claim, r.Process
 	}
@@ -180,11 +187,12 @@ func (s State) advance(row Row, r Request, attempt uint64) (value string, next S
 }
 
 // trusts reports whether the row has kept every write that this host knows of.
-func (s State) trusts(c content, server string, r Request) bool {
-	sameServer := c.Server == server
+func (s State) trusts(c content, row Row, r Request) bool {
+	sameServer := c.Server == row.Server
+	sameBoot := cmp.Or(c.Boot, s.boot) == row.Boot
 	hasOwnMark := c.Marks[r.Host] >= s.Mark
 	hasPeersMark := r.Peer.Token != c.Token || c.Marks[r.PeerHost] >= r.Peer.Mark
-	return c.Token != "" && sameServer && hasOwnMark && hasPeersMark
+	return c.Token != "" && sameServer && sameBoot && hasOwnMark && hasPeersMark
 }
 
 func (c content) outcome(r Request) Outcome {

@@ -31,7 +31,7 @@ type rowProcess struct {
 
 // newRowModel returns two processes that have both found the same token.
 func newRowModel() rowModel {
-	m := rowModel{row: Row{Server: "a"}}
+	m := rowModel{row: Row{Server: "a", Boot: "1"}}
 	for i := range m.processes {
 		m.prepare(i, "")
 		m.swap(i, true)
@@ -71,7 +71,8 @@ func (m rowModel) successors(mayFail bool) (next []rowModel, failures int) {
 	if mayFail {
 		add("the table is dropped", func(m *rowModel) { m.row.Value = "" })
 		for age, value := range m.history {
-			add(fmt.Sprint("failover to a replica with write ", age), func(m *rowModel) { m.row = Row{value, "b"} })
+			add(fmt.Sprint("failover to a replica with write ", age), func(m *rowModel) { m.row = Row{value, "b", "1"} })
+			add(fmt.Sprint("restart of a standby with write ", age), func(m *rowModel) { m.row = Row{value, "a", "2"} })
 			// The package comment describes the restore that cannot be detected: one that keeps a host's last write.
 			if age+1 < min(m.processes[0].lastWrite, m.processes[1].lastWrite) {
 				add(fmt.Sprint("restore of write ", age), func(m *rowModel) { m.row.Value = value })
@@ -118,6 +119,19 @@ func TestOnlyOneProcessWinsAToken(t *testing.T) {
 	explore(newRowModel(), 7, true)
 	if wins == 0 {
 		t.Error("no process has won in any order, want some")
+	}
+}
+
+// A host of release 5c49f551 drops the field boot from the row. The token stays valid, but not across a restart.
+func TestRowWithoutBoot(t *testing.T) {
+	for boot, want := range map[string]Outcome{"1": Won, "2": Void} {
+		m := newRowModel()
+		m.row.Value, m.row.Boot = strings.Replace(m.row.Value, `"boot":"1",`, "", 1), boot
+		m.prepare(0, m.claimed)
+		m.swap(0, true)
+		if got := m.processes[0].state.OutcomeOf(m.claimed); got != want {
+			t.Errorf("outcome of a claim in run %s of the server = %v, want %v", boot, got, want)
+		}
 	}
 }
 
