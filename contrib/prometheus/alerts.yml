@@ -183,6 +183,21 @@ groups:
           summary: "{{ $labels.instance }}: Host pauses"
           description: "lateral status has the details. Why it matters: each time, clients wait for a moment, and the cluster has one in-sync host less until that host has caught up. What to do: check the CPU load and quota, swap and network of NAME. If its pauses are normal, raise down-after above the longest."
 
+      - alert: LateralFilesDamaged
+        expr: lateral_health_problems{code="files-damaged"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Files damaged"
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, if there are any. If no host has the data, bring back a backup that lateral restore lists, or continue without the lost writes: lateral takeover."
+
+      - alert: LateralFilesDeleted
+        expr: lateral_health_problems{code="files-deleted"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Files deleted"
+          description: "lateral status has the details. Why it matters: Lateral writes the keys and settings again from memory, but a crash just before that would lose them, and deleted backups are gone. What to do: find out what has deleted the files, such as a cleanup job, and keep it out of NAME; the next restart clears this warning."
+
       - alert: LateralFoundersMissing
         expr: lateral_health_problems{code="founders-missing"} > 0
         for: 10m
