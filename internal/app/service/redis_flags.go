@@ -216,7 +216,7 @@ func exists(path string) bool {
 // checkDir refuses a dir directive that names an unusable directory. Any other directory would lack
 // the service's keys and its password. A service that keeps no data needs no directory.
 func (o *Options) checkDir(p *Plan) error {
-	if !o.hasUnusableDir || !local.Persists(p.Config) {
+	if persists := o.redis.Persist || local.Persists(p.Config); !o.hasUnusableDir || !persists {
 		return nil
 	}
 	dir := o.redis.Dir
