@@ -67,6 +67,14 @@ func TestChartClaimsVolumes(t *testing.T) {
 	}
 }
 
+// A dollar sign in config, as in a password, survives the expansion of variables by Kubernetes.
+func TestChartEscapesDollarSigns(t *testing.T) {
+	text, err := render("three", "--set", "config={user shop on >a$$b$(c)}")
+	if want := "user shop on >a$$$$b$$(c)"; err != nil || !strings.Contains(string(text), want) {
+		t.Errorf("helm template = %v, want a variable with %q:\n%s", err, want, text)
+	}
+}
+
 // Only the clients' Service prefers nearby pods, and only on request.
 func TestChartPrefersNearbyPods(t *testing.T) {
 	for values, want := range map[string]int{"three": 0, "placed": 1} {

@@ -103,7 +103,8 @@ spec:
             - {name: LATERAL_WITNESS, value: "true"}
             {{- end }}
             {{- with $config }}
-            - {name: LATERAL_REDIS_LINE, value: {{ join "\n" . | quote }}}
+            # Kubernetes expands $(NAME) in a value, and turns $$ into $.
+            - {name: LATERAL_REDIS_LINE, value: {{ join "\n" . | replace "$" "$$" | quote }}}
             {{- end }}
             {{- with $values.extraEnv }}
             {{- toYaml . | nindent 12 }}
