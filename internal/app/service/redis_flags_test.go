@@ -177,11 +177,11 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 
 // A service does not start in another directory if the dir of its redis.conf is missing.
 func TestMissingDirIsRefused(t *testing.T) {
-	inScratch(t, "r", "dir unmounted\n")
+	inScratch(t, "r", "dir unmounted\nappendonly yes\n")
 	if _, err := optionsOf("config=r").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
 		t.Errorf("Resolve = %v, want a refusal of the missing directory", err)
 	}
-	resolved(t, "config=r save=") // a service without files needs no directory
+	resolved(t, "config=r save= appendonly=no") // a service without files needs no directory
 }
 
 func TestAdviceForFilesOfAnotherUser(t *testing.T) {
