@@ -4,6 +4,9 @@
 # One service, a minute a sample; what happens is said before each.
 rule_files:
   - alerts.yml
+  - alerts-details.yml
+  - alerts-regions.yml
+  - alerts-tiers.yml
 evaluation_interval: 1m
 tests:
   - name: all is well, and nobody is disturbed; a restart sets counters back
@@ -291,3 +294,43 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="LateralUnhealthy",instance="a"}', value: 1}
+
+  - name: backups are old on a, missing on b, recent on c and off on d; e serves no clients
+    interval: 1m
+    input_series:
+      - {series: 'lateral_backup_age_seconds{instance="a"}', values: '7000+60x30'}
+      - {series: 'lateral_backup_interval_seconds{instance="a"}', values: '3600x30'}
+      - {series: 'lateral_backup_age_seconds{instance="b"}', values: 'Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf'}
+      - {series: 'lateral_backup_interval_seconds{instance="b"}', values: '3600x30'}
+      - {series: 'lateral_backup_age_seconds{instance="c"}', values: '3000+60x30'}
+      - {series: 'lateral_backup_interval_seconds{instance="c"}', values: '3600x30'}
+      - {series: 'lateral_backup_age_seconds{instance="d"}', values: '900000x30'}
+      - {series: 'lateral_backup_interval_seconds{instance="d"}', values: '0x30'}
+      - {series: 'lateral_serving{instance="e"}', values: '0x30'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LateralBackupOld",instance="a"}', value: 1}
+          - {labels: '{alertname="LateralBackupOld",instance="b"}', value: 1}
+          - {labels: '{alertname="LateralNotServing",instance="e"}', value: 1}
+
+  - name: host a is dead and b misses it; c is in another cluster, and unhealthy for another reason
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lateral",instance="a"}', values: '0x20 1x20'}
+      - {series: 'lateral_healthy{job="lateral",instance="b"}', values: '0x40'}
+      - {series: 'lateral_health_problems{job="lateral",instance="b",code="host-missing"}', values: '1x40'}
+      - {series: 'lateral_healthy{job="lateral",instance="c"}', values: '0x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertname=~"LateralDown|LateralUnhealthy"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LateralDown",instance="a"}', value: 1}
+          - {labels: '{alertname="LateralUnhealthy",instance="c"}', value: 1}
+      # Host a answers again, but b still misses it, as in a partition.
+      - expr: 'count by (alertname, instance) (ALERTS{alertname=~"LateralDown|LateralUnhealthy",alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="LateralUnhealthy",instance="b"}', value: 1}
+          - {labels: '{alertname="LateralUnhealthy",instance="c"}', value: 1}

@@ -22,6 +22,12 @@ var backupConditions = []*Condition{
 		}),
 	},
 	{
+		Code: "backup-old", Level: Warning, Only: InAlerts,
+		Delay: 15 * time.Minute, Alert: Alert{"LateralBackupOld", "lateral_backup_age_seconds > 2 * (lateral_backup_interval_seconds > 0)",
+			"{{ $labels.instance }} has no recent backup",
+			"Its latest backup is older than twice the interval of backup-every. lateral status on that host says why."},
+	},
+	{
 		Code: "backup-overdue", Level: Warning, Topic: TopicLoss, Headline: "Backup overdue", Unsettled: true, Delay: 5 * time.Minute,
 		Sentence: "the regular backup of {node} is overdue",
 		Why:      "the backup is waiting for the disk, for a client that is reading another backup, or for the host to load its data",

@@ -125,7 +125,7 @@ const (
 	InMesh     Outputs = 1 << iota // the faults and notes of lateral mesh and of the dashboard
 	InDoctor                       // lateral doctor
 	InOverview                     // the tiles and findings of the dashboard and of lateral top
-	InAlerts                       // alerts.yml
+	InAlerts                       // the rules in contrib/prometheus
 )
 
 // ShownIn reports whether an output shows the condition.

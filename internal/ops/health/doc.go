@@ -14,7 +14,7 @@
 //     I/O. A node and a command that queries several nodes therefore agree.
 //   - From samples. Package history measures what shows only over time, and raises the condition by
 //     its code.
-//   - From Prometheus series. contrib/prometheus/alerts.yml is generated from the table.
+//   - From Prometheus series. The rules in contrib/prometheus are generated from the table.
 //
 // Each host collects its own problems in a [Report], and [Evaluate] merges the reports of all hosts
 // into one [Status]. That status is the verdict shown by lateral status, mesh and top, by the

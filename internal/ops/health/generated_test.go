@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 
@@ -21,20 +22,45 @@ var update = flag.Bool("update", false, "write the alerts and the manual's table
 
 const rulesHead = `# SPDX-License-Identifier: Apache-2.0
 #
-# Alerts for Lateral. How to set them up: docs/reference/metrics.md.
+# %s
+# How to set them up: docs/reference/metrics.md.
 # Generated from internal/ops/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for
 # the day, info is for a dashboard.
 groups:
-  - name: lateral
+  - name: %s
     rules:
 `
 
-// rules returns the Prometheus alerting rules for the given conditions, as YAML.
-func rules(conditions []*Condition) string {
+// mainAlerts lists the codes of the alerts that every installation needs. LateralUnhealthy covers all other
+// problems that make lateral status fail. One dead host must raise only one of these alerts.
+var mainAlerts = []string{NoAnswer, "not-serving", "unhealthy", cache.FaultDisk, MemoryRefusing, MemoryFull, "clients-full", "certificate", "backup-old", NoWitness}
+
+// An alertFile is a file of rules. It has the alerts of those conditions that no earlier file has.
+type alertFile struct {
+	suffix, purpose string
+	conditions      []*Condition
+}
+
+func alertFiles() []alertFile {
+	var main []*Condition
+	for _, code := range mainAlerts {
+		main = append(main, Lookup(code))
+	}
+	return []alertFile{
+		{"", "The alerts that every installation of Lateral needs.", main},
+		{"-tiers", "Optional alerts for disk tiers and for data in Valkey.", tierConditions},
+		{"-regions", "Optional alerts for cache regions, exact regions, multicast and Java nodes.",
+			slices.Concat(regionConditions, exactConditions, discoveryConditions, javaConditions)},
+		{"-details", "Optional alerts, one for each problem. A single fault can raise several of them.", Conditions},
+	}
+}
+
+// rules returns the Prometheus alerting rules of a file, as YAML.
+func rules(f alertFile) string {
 	var all []string
-	for _, c := range conditions {
+	for _, c := range f.conditions {
 		if !c.ShownIn(InAlerts) {
 			continue
 		}
@@ -47,7 +73,7 @@ func rules(conditions []*Condition) string {
 		all = append(all, text+fmt.Sprintf("        annotations:\n          summary: %q\n          description: %q\n", a.Summary, a.Description))
 	}
 	slices.Sort(all)
-	return rulesHead + strings.Join(all, "\n")
+	return fmt.Sprintf(rulesHead, f.purpose, "lateral"+f.suffix) + strings.Join(all, "\n")
 }
 
 func write(t *testing.T, path, text string) {
@@ -74,7 +100,15 @@ func generated(t *testing.T, path, pattern, want string) {
 }
 
 func TestAlertsFile(t *testing.T) {
-	generated(t, "../../../contrib/prometheus/alerts.yml", `(?s).+`, rules(Conditions))
+	var earlier []*Condition
+	for _, f := range alertFiles() {
+		if slices.Contains(f.conditions, &unknownCondition) {
+			t.Errorf("alerts%s.yml lists an unknown code, want only codes of Conditions", f.suffix)
+		}
+		f.conditions = slices.DeleteFunc(slices.Clone(f.conditions), func(c *Condition) bool { return slices.Contains(earlier, c) })
+		earlier = append(earlier, f.conditions...)
+		generated(t, "../../../contrib/prometheus/alerts"+f.suffix+".yml", `(?s).+`, rules(f))
+	}
 }
 
 func TestCodesInManual(t *testing.T) {
@@ -97,8 +131,8 @@ func TestNewConditionHasAlert(t *testing.T) {
 		lab.Missing(t, "needs promtool (Debian: package prometheus)")
 	}
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "alerts.yml"), rules([]*Condition{{Code: "stray-key", Level: Failure, Delay: 2 * time.Minute,
-		Headline: "Stray key", Why: "it is a test", Remedy: "empty {subject}"}}))
+	write(t, filepath.Join(dir, "alerts.yml"), rules(alertFile{conditions: []*Condition{{Code: "stray-key", Level: Failure, Delay: 2 * time.Minute,
+		Headline: "Stray key", Why: "it is a test", Remedy: "empty {subject}"}}}))
 	write(t, filepath.Join(dir, "test.yml"), `
 rule_files: [alerts.yml]
 tests:

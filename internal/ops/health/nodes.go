@@ -21,6 +21,10 @@ const (
 
 const unreadyWhy = "the host is not ready, so a load balancer sends it no clients"
 
+// missesDownHost selects the hosts that miss a peer while LateralDown applies to some host. That alert
+// already reports the dead host, so the surviving hosts need not report it again.
+const missesDownHost = `lateral_health_problems{code=~"host-missing|peer-missing|down"} > 0 and on (job) up{job="lateral"} == 0`
+
 var nodeConditions = []*Condition{
 	{
 		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
@@ -52,9 +56,15 @@ var nodeConditions = []*Condition{
 	},
 	{
 		Code: "unhealthy", Level: Warning, Only: InAlerts,
-		Delay: 5 * time.Minute, Alert: Alert{"LateralUnhealthy", "lateral_healthy == 0",
+		Delay: 5 * time.Minute, Alert: Alert{"LateralUnhealthy", "lateral_healthy == 0 unless on (instance) (" + missesDownHost + ")",
 			"{{ $labels.instance }} sees a problem in its cluster",
 			"lateral status shows the problem, and how to fix it."},
+	},
+	{
+		Code: "not-serving", Level: Failure, Only: InAlerts,
+		Delay: time.Minute, Alert: Alert{"LateralNotServing", "lateral_serving == 0",
+			"{{ $labels.instance }} runs, but serves no clients",
+			"lateral status on that host says what it waits for, and how to end the wait."},
 	},
 	{
 		Code: "unready", Level: Failure, Only: InAlerts,

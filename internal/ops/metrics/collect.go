@@ -43,12 +43,13 @@ var (
 	memoryLevel   = newMetricSet(nil, nil, memoryFamilies)
 	shareLevel    = newMetricSet([]string{"region"}, nil, regionMemoryFamilies)
 	persistLevel  = newMetricSet(nil, nil, persistenceFamilies)
+	backupLevel   = newMetricSet(nil, nil, backupFamilies)
 )
 
 // listNode returns the metrics of a node as a whole.
 func listNode() []Family {
 	return slices.Concat(nodeLevel.list(), reasonLevel.list(), healthLevel.list(), memoryLevel.list(), shareLevel.list(), persistLevel.list(),
-		tlsLevel.list(), certificateLevel.list())
+		backupLevel.list(), tlsLevel.list(), certificateLevel.list())
 }
 
 // listParts returns the metrics of a node's regions, tiers, replication, endpoints and links.
@@ -109,6 +110,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	memoryLevel.collect(out, single(&st.Memory))
 	shareLevel.collect(out, groupByLabels(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
 	persistLevel.collect(out, single(st.Persistence))
+	backupLevel.collect(out, single(backupsOf(&st)))
 	collectTLS(out, &st)
 	linkLevel.collect(out, peers)
 	collectPropagation(out, peers)

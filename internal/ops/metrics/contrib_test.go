@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	alarms     = "../../../contrib/prometheus/alerts.yml"
 	alarmsTest = "../../../contrib/prometheus/alerts_test.yml"
 	dashboard  = "../../../contrib/grafana/lateral.json"
 )
@@ -30,6 +29,23 @@ func read(t testing.TB, path string) string {
 		t.Fatal(err)
 	}
 	return string(b)
+}
+
+// ruleFiles returns the absolute paths of the main file of rules and of the optional files.
+func ruleFiles(t testing.TB) []string {
+	dir, err := filepath.Abs(filepath.Dir(alarmsTest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	optional, _ := filepath.Glob(filepath.Join(dir, "alerts-*.yml"))
+	return append(optional, filepath.Join(dir, "alerts.yml"))
+}
+
+func allRules(t testing.TB) (text string) {
+	for _, path := range ruleFiles(t) {
+		text += read(t, path)
+	}
+	return text
 }
 
 // promtool runs promtool with args, and fails the test on a non-zero exit status. lab.Missing handles a
@@ -57,7 +73,7 @@ func TestNamesExist(t *testing.T) {
 			names[f.Name+"_bucket"], names[f.Name+"_sum"], names[f.Name+"_count"] = true, true, true
 		}
 	}
-	for _, path := range []string{alarms, alarmsTest, dashboard, "../../../docs/reference/metrics.md"} {
+	for _, path := range append(ruleFiles(t), alarmsTest, dashboard, "../../../docs/reference/metrics.md") {
 		text := read(t, path)
 		for _, name := range regexp.MustCompile(`\blateral_[a-z_]+\b`).FindAllString(text, -1) {
 			if !names[name] {
@@ -96,7 +112,7 @@ func TestAlarms(t *testing.T) {
 			t.Errorf("alert %s has no case in alerts_test.yml", name)
 		}
 	}
-	promtool(t, "check", "rules", alarms)
+	promtool(t, append([]string{"check", "rules"}, ruleFiles(t)...)...)
 	promtool(t, "test", "rules", alarmsTest)
 }
 

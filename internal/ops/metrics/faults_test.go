@@ -36,6 +36,7 @@ type watch struct {
 	disks      map[byte]*memfs.Disk // by host
 	gone       map[int]bool         // indexes of the nodes that have stopped
 	observes   bool                 // if set, watch.pass sends no background traffic
+	backup     *cache.BackupStatus  // reported by all nodes, which have no Redis server that would make backups
 	each       func()               // called between two scrapes
 	scrapes    int
 	series     map[string][]string
@@ -62,7 +63,12 @@ func emptyWatch(t *testing.T) *watch {
 
 func (w *watch) add(n *lateral.Node) {
 	w.nodes = append(w.nodes, n)
-	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
+	status := func() cache.Status {
+		st := n.Status()
+		st.Backup = w.backup
+		return st
+	}
+	w.collectors = append(w.collectors, New(Config{Status: status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
 }
 
 // pass advances time by d. In each scrape interval, it sends traffic to the nodes and records their
@@ -138,18 +144,14 @@ func (w *watch) alarms(names ...string) {
 
 // checkAlerts runs promtool on the recorded series and expectations.
 func (w *watch) checkAlerts(t *testing.T) {
-	rules, err := filepath.Abs(alarms)
-	if err != nil {
-		t.Fatal(err)
-	}
-	used := read(t, alarms)
+	used := allRules(t)
 	var input []any
 	for _, name := range slices.Sorted(maps.Keys(w.series)) {
 		if base, _, _ := strings.Cut(name, "{"); strings.Contains(used, base) {
 			input = append(input, map[string]any{"series": name, "values": strings.Join(w.series[name], " ")})
 		}
 	}
-	b, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": scrapeEvery.String(),
+	b, err := json.Marshal(map[string]any{"rule_files": ruleFiles(t), "evaluation_interval": scrapeEvery.String(),
 		"tests": []any{map[string]any{"interval": scrapeEvery.String(), "input_series": input, "promql_expr_test": w.expect}}})
 	if err != nil {
 		t.Fatal(err)
@@ -216,7 +218,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 		}},
 		"a clock is wrong": {[]time.Duration{time.Second}, func(w *watch) {
 			w.pass(5 * time.Minute)
-			w.alarms("LateralMeshIncomplete", "LateralClockRefused", "LateralBypassed")
+			w.alarms("LateralMeshIncomplete", "LateralClockRefused", "LateralBypassed", "LateralNotServing")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -40,6 +40,7 @@ func full() cache.Status {
 				Exact:   &cache.ExactStatus{Members: []cache.ExactMember{{Role: "leader", Reachable: true}, {Role: "voter", Lag: 9}, {Role: "learner", Reachable: true, Lag: 4}}},
 				Remotes: []cache.RemoteStatus{{Name: "VC", Works: true, Tracked: []string{"a", "b"}, Lag: 2 * time.Second, Kept: 4}}}}}
 	st.Memory = cache.MemoryStatus{Limit: 100 << 20, Regions: []cache.RegionMemory{{Region: "User", Data: 500, Tombstones: 40}}}
+	st.Backup = &cache.BackupStatus{Every: time.Hour, Last: st.Now.Add(-time.Minute)}
 	st.Persistence = &cache.PersistenceStatus{Bytes: 4096, Behind: 1500 * time.Millisecond, Problems: []string{"full"}, Missing: []string{"a", "b"}}
 	st.TLS = []cache.TLSStatus{{Use: cache.TLSForClients, FailedHandshakes: 3, LoadError: "mismatch",
 		Certificates: []cache.CertificateStatus{{Role: cache.CertificateOwn, NotAfter: st.Now.Add(time.Hour)}}}}

@@ -171,7 +171,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		time.Sleep(2 * time.Second) // about a fifth of the data arrives
 		delay(10 * time.Second)
 		w.pass(7 * time.Minute)
-		w.alarms("LateralNotReady", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
+		w.alarms("LateralNotReady", "LateralNotServing", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
 	},
 	"no replica for Acks": func(w *watch, _ string) {
 		acks := []string{"jcs.region.Held=A", "jcs.region.Held.cacheattributes.Acks=1"}
@@ -232,6 +232,14 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.disks[1].SetCapacity(0)
 		w.pass(2 * time.Minute)
 		w.alarms()
+	},
+	"backups stop": func(w *watch, _ string) {
+		w.start(1, sessions+".Persist=true")
+		w.backup = &cache.BackupStatus{Every: 10 * time.Minute, Last: time.Now()}
+		w.pass(20 * time.Minute)
+		w.alarms()
+		w.pass(17 * time.Minute)
+		w.alarms("LateralBackupOld")
 	},
 	"a host stays off": func(w *watch, _ string) {
 		for host := range byte(2) {
@@ -365,7 +373,7 @@ func TestEachAlarmIsRaised(t *testing.T) {
 		}
 	}
 	// The rules also have alerts that are generated from a health code, which alertNames omits.
-	rules := read(t, alarms)
+	rules := allRules(t)
 	for name := range raised {
 		if !strings.Contains(rules, "- alert: "+name+"\n") {
 			t.Errorf("a scenario expects the unknown alert %s", name)
