@@ -396,6 +396,14 @@ groups:
           summary: "{{ $labels.instance }}: Settings not saved"
           description: "lateral status has the details. Why it matters: the host's disk lacks the latest settings, users or function libraries, and a restart without the other hosts would undo them. What to do: free disk space in the host's state directory, or repair the disk; Lateral saves them by itself."
 
+      - alert: LateralSlowDisk
+        expr: lateral_health_problems{code="slow-disk"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Slow disk"
+          description: "lateral status has the details. Why it matters: with appendfsync always, a write is acknowledged only when the disks have it. What to do: use a faster disk. Or accept that a power failure can lose the last second of writes, in one database (appendfsync-dbN) or in all: lateral config set appendfsync everysec."
+
       - alert: LateralSqlWitnessDiffers
         expr: lateral_health_problems{code="sql-witness-differs"} > 0
         for: 2m
@@ -498,3 +506,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Variable without effect"
           description: "lateral status has the details. Why it matters: the variable has no effect, so a password or a limit may be missing. What to do: correct or remove the variable, and restart that host; lateral run --help lists the variables."
+
+      - alert: LateralWritesUnstorable
+        expr: lateral_health_problems{code="writes-unstorable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Writes refused"
+          description: "lateral status has the details. Why it matters: clients get MISCONF, and can only read. What to do: free disk space in the state directory of one host, or repair its disk; writes then resume by themselves."
