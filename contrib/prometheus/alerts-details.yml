@@ -118,7 +118,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Files damaged"
-          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, if there are any. If no host has the data, bring back a backup that lateral restore lists, or continue without the lost writes: lateral takeover."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: start the other hosts, if there are any. If no host has the data, bring back a backup with lateral restore NAME --replace, or continue without the lost writes: lateral takeover."
 
       - alert: LateralFilesDeleted
         expr: lateral_health_problems{code="files-deleted"} > 0
@@ -294,14 +294,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Peers need no secret"
           description: "lateral status has the details. Why it matters: whoever reaches its port for peers can read and change all keys. What to do: follow \"Adding a secret to a running cluster\" in docs/jcs/security.md."
-
-      - alert: LateralOpenHttp
-        expr: lateral_health_problems{code="open-http"} > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: Password bypassed"
-          description: "lateral status has the details. Why it matters: every user of that host can read and change all keys there. What to do: on that host, replace --http with --metrics if it is for metrics and probes, or else add --http-token-file; then restart it."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10

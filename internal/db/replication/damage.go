@@ -38,7 +38,7 @@ func (v *Views) damageText() string {
 	}
 	if v.core.IsDamaged() {
 		return "this host's data files were damaged or missing, and no other host has replaced them; " +
-			"lateral restore brings back a backup, and lateral takeover continues without the lost writes"
+			"lateral restore --replace brings back a backup, and lateral takeover continues without the lost writes"
 	}
 	inForce := v.core.View()
 	m := v.memberList.find(func(m *member) bool {

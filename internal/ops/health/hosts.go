@@ -115,7 +115,7 @@ var hostConditions = []*Condition{
 		Code: "files-damaged", Level: Failure, Topic: TopicLoss, Headline: "Files damaged", Fault: true, Delay: time.Minute,
 		Sentence: "{node} waits, because the data files with the latest writes were damaged or missing",
 		Why:      obstacleWhy,
-		Remedy: "start the other hosts, if there are any. If no host has the data, bring back a backup that lateral restore lists, " +
+		Remedy: "start the other hosts, if there are any. If no host has the data, bring back a backup with lateral restore NAME --replace, " +
 			"or continue without the lost writes:\n    lateral takeover",
 		Find: obstacleIs(cache.ObstacleDamaged), obstacle: true,
 	},

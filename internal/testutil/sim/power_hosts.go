@@ -5,6 +5,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -145,7 +146,24 @@ func (c *cluster) boot(n int) error {
 	}
 	c.power.lacking[n] = false
 	c.mu.Unlock()
-	return c.start(n)
+	if err := c.start(n); err != nil {
+		return err
+	}
+	return c.acceptDamage(n)
+}
+
+// acceptDamage simulates the operator of a single host, who takes over if the host waits because
+// its files were damaged. In a cluster, the other hosts must replace those files.
+func (c *cluster) acceptDamage(n int) error {
+	l := c.at(n)
+	if c.p.Nodes > 1 || l == nil || l.replicator() == nil || !l.replicator().IsDamaged() {
+		return nil
+	}
+	if !slices.ContainsFunc(c.lives, func(earlier *incarnation) bool { return earlier.power.damaged }) {
+		return errors.New("the host reports damage, but its files are intact")
+	}
+	_, err := l.node.Takeover(c.ctx(), true)
+	return err
 }
 
 // invite adds an invitation to the configuration of a database host that starts after the founders.

@@ -82,7 +82,7 @@ func (j *Job) resolveScope() error {
 // replacesAll reports whether the Job is a restore that leaves none of the present keys.
 func (j *Job) replacesAll() bool {
 	scope := j.options.Scope
-	return scope != nil && j.options.Flush && len(scope.Regions)+len(scope.Databases) == 0
+	return scope != nil && j.options.Flush && !scope.SparesOthers && !scope.IsPartial() && len(scope.Regions)+len(scope.Databases) == 0
 }
 
 func (j *Job) affects(r *keyspace.Region) bool {
