@@ -255,6 +255,14 @@ groups:
           summary: "{{ $labels.instance }}: No local reads"
           description: "lateral status has the details. Why it matters: a light host caches no keys while it is slow, while the cluster has a node that merges writes, or while the primary cannot write the list of hosts. What to do: unless the host is slow, give the databases Mode=ordered on all nodes, and check the primary's disk."
 
+      - alert: LateralMemoryLow
+        expr: lateral_health_problems{code="memory-low"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Memory is low"
+          description: "lateral status has the details. Why it matters: when the limit is reached, writes that need memory are refused. What to do: delete keys, give them shorter TTLs, or give every host more memory: raise LATERAL_MAXMEMORY, or the memory limit of the container or pod, and restart the hosts one at a time."
+
       - alert: LateralMeshIncomplete
         expr: lateral_mesh_complete == 0
         for: 1m

@@ -15,7 +15,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
-          description: "A link has been down for longer than StaleMax: every get goes to the source."
+          description: "A link is down or slow, so every get goes to the source."
 
       - alert: LateralExactUnavailable
         expr: lateral_exact_available == 0 unless on (instance, region) lateral_region_ready == 0
@@ -110,7 +110,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Peer missing"
-          description: "lateral status has the details. Why it matters: it may be running behind a partition, so invalidated regions keep their values for at most StaleMax. What to do: restore its links. If it is gone for good: lateral forget NAME."
+          description: "lateral status has the details. Why it matters: it may be running behind a partition, so invalidated regions keep their values only for LinkTimeout, or for StaleMax if that is set. What to do: restore its links. If it is gone for good: lateral forget NAME."
 
       - alert: LateralPeersUnreadable
         expr: lateral_health_problems{code="peers-unreadable"} > 0

@@ -47,7 +47,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at its memory limit"
-          description: "Keys with a TTL are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
+          description: "Caches evict keys, and writes are refused once nothing is left to evict. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
 
       - alert: LateralMemoryRefusing
         expr: lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0
