@@ -239,6 +239,22 @@ groups:
           summary: "{{ $labels.instance }}: Hosts not saved"
           description: "lateral status has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: free disk space in the host's state directory, or repair the disk."
 
+      - alert: LateralImportSourceDown
+        expr: lateral_health_problems{code="import-source-down"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Source unreachable"
+          description: "lateral status has the details. Why it matters: its clients get errors. What to do: start the source, or run lateral import again after a failover. To serve the keys that have been copied so far: lateral import --cancel."
+
+      - alert: LateralImportUnfinished
+        expr: lateral_health_problems{code="import-unfinished"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Import unfinished"
+          description: "lateral status has the details. Why it matters: the applications still depend on that server. What to do: when all applications have moved, press Ctrl-C in lateral import. If that command has ended, run it again to resume the import, or end the import: lateral import --cancel."
+
       - alert: LateralLateLogins
         expr: lateral_health_problems{code="late-logins"} > 0
         for: 5m
