@@ -27,10 +27,13 @@ func (n *Node) Leave(ctx context.Context) error { return n.n.Hosts().Leave(ctx) 
 // nothing until it has reached the cluster.
 func (n *Node) Reset(rejoin bool) error { return n.n.Reset(rejoin) }
 
-// Takeover makes this host the primary without the votes of the missing hosts. It returns a
-// description of what may be lost, and changes nothing unless confirm is true. First make sure that
-// the missing hosts have stopped. Takeover fails with cache.ErrHostsUnchanged if there is a
-// primary, or if a reachable host has newer writes.
+// Takeover makes this host the primary without the votes of the missing hosts, and removes those
+// hosts. It returns a description of what may be lost, and changes nothing unless confirm is true.
+// First make sure that the missing hosts have stopped. If one returns with writes that the cluster
+// lacks, it serves no ordered region until [Node.Reset] is called on it.
+//
+// Takeover fails with cache.ErrHostsUnchanged if there is a primary, or if a reachable host has
+// newer writes.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	return n.n.Takeover(ctx, confirm)
 }

@@ -96,6 +96,14 @@ groups:
           summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
           description: "These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."
 
+      - alert: LateralDivergedHostRuns
+        expr: lateral_health_problems{code="diverged-host-runs"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host diverged"
+          description: "lateral status has the details. Why it matters: the cluster has continued without those writes, and that host serves no clients. What to do: join that host again. Its data is moved to a backup directory, which lateral restore lists as before-join. On that host: lateral join --again."
+
       - alert: LateralFailoverUnreachable
         expr: lateral_health_problems{code="failover-unreachable"} > 0
         for: 15m
@@ -150,6 +158,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Host syncing"
           description: "lateral status has the details. Why it matters: the host does not have the latest writes, so it cannot become the primary until it has caught up. What to do: wait; if the host does not catch up, run lateral doctor on NAME, and check its CPU, memory and network; lateral doctor --cluster finds an MTU that drops large packets."
+
+      - alert: LateralHostDiverged
+        expr: lateral_health_problems{code="host-diverged"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host diverged"
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: join that host again. Its data is moved to a backup directory, which lateral restore lists as before-join. On that host: lateral join --again."
 
       - alert: LateralHostLacksWrites
         expr: lateral_health_problems{code="host-lacks-writes"} > 0
@@ -379,6 +395,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Removed host runs"
           description: "lateral status has the details. Why it matters: applications that still use that host get errors. What to do: on that host, run lateral join --again to bring it back, or lateral leave to use it for something else."
+
+      - alert: LateralRivalCluster
+        expr: lateral_health_problems{code="rival-cluster"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Two clusters"
+          description: "lateral status has the details. Why it matters: the clients of the two sides see different data, and can both get the same lock. What to do: choose the side whose data to give up, and run lateral leave on all but one of its hosts. This moves the last host's data to a backup directory, and joins it to the other side: lateral join --again."
 
       - alert: LateralRotationWaits
         expr: lateral_health_problems{code="rotation-waits"} > 0

@@ -84,13 +84,8 @@ func TestMissingHost(t *testing.T) {
 	a.Lateral("takeover", "--yes")
 	a.AwaitReady()
 	a.expectSessions(orderedDB, 0, 10)
-	a.AwaitOutput("mesh", 1, "lateral forget "+name)
-	a.AwaitOutput("ready", 0, "lateral forget "+name)
-	a.AwaitReport("doctor", 2, "data-missing", name)
-	a.AwaitOutput("forget", 1, name)
-	a.Lateral("forget", name)
 	if out := a.Lateral("mesh"); strings.Contains(out, name) {
-		t.Errorf("lateral mesh still lists the forgotten host:\n%s", out)
+		t.Errorf("lateral mesh still lists the host that the takeover has removed:\n%s", out)
 	}
 }
 

@@ -95,7 +95,7 @@ func TestRedisDemo(t *testing.T) {
 	p.wait(healthy + `&& document.querySelector("#notes").hidden && !document.querySelector("#problems .bad")`)
 	p.wait(shows("#figures", `Hosts 2 of 2 ready Memory for keys .* of \S+ MiB Keys [1-9]\S* in 2 databases Clients 3 `))
 	p.wait(shows("#status-hosts", `web1 \(this\) primary ready .* of \S+ MiB, \d+ % \S+ 1 \d+ ms yes .* web2 replica ready .* 2 \d+ ms yes`))
-	p.wait(shows("#status-databases", ` 3 2 \S+ \S*B 0 noeviction`) + "&&" + shows("#survives", "It survives the loss of either host"))
+	p.wait(shows("#status-databases", ` 3 2 \S+ \S*B 0 noeviction`) + "&&" + shows("#survives", "The data survives the loss of a host"))
 	p.wait(`document.querySelector("#status").getBoundingClientRect().bottom < innerHeight`)
 	speaksRedis(t, p)
 	p.run(`location.hash = "#memory"`)

@@ -24,7 +24,7 @@ type joinCmd struct {
 	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster when the server stops."`
 	Full       bool   `xor:"role" help:"Hold all keys, and vote. This is the default for a host that is new to the cluster."`
 	Force      bool   `help:"Join even if this host has keys and the cluster has none; lateral restore can bring the keys back. On a host of the cluster: accept a changed secret."`
-	Again      bool   `help:"Rejoin as a new host, without an invitation, after this host was removed or its data is unrelated to the cluster's."`
+	Again      bool   `help:"Rejoin as a new host, without an invitation, after this host was removed, or if it has writes that the cluster lacks."`
 	confirmation
 	memberFlags
 
@@ -241,11 +241,13 @@ func (c *joinCmd) roleChange(m *localMember) (added []invitation.Setting, remove
 func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	settings, removed := c.roleChange(m)
 	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeyCount(ctx) > 0
+	// Configuration management repeats a join on all hosts. It must not choose between two sides that both serve.
+	resets := needsReset(&m.status) && (obstacleOf(&m.status) != "" || c.Again)
 	// Check whether the role may change. A host that rejoins as a new host can take any role.
 	// Otherwise a role such as --witness can only be added, and only while the server is stopped
 	// and no keys would be lost.
 	switch {
-	case needsReset(&m.status):
+	case resets:
 	case len(removed) > 0:
 		flag := "--" + strings.ToLower(removed[0])
 		return false, &console.Problem{Saw: "this host belongs to cluster " + v.Cluster + " in another role: it joined with " + flag, Why: "nothing was changed",
@@ -276,7 +278,7 @@ func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *localMember
 		m.change.addMessage("Wrote %s=%s.", setting.Key, setting.Value)
 	}
 	m.reportRemovedRoles(removed)
-	if needsReset(&m.status) {
+	if resets {
 		err = c.rejoinAsNew(ctx, s, m)
 	}
 	return m.change.reset || len(answering) > 0, err
@@ -317,20 +319,29 @@ func (m *localMember) withoutOwnAddresses(v invitation.Invitation) invitation.In
 	return v
 }
 
-// needsReset reports whether the node can return to its cluster only as a new host, because it was
-// removed or its data is unrelated to the cluster's.
-func needsReset(st *cache.Status) bool {
-	return obstacleOf(st) == cache.ObstacleRemoved || obstacleOf(st) == cache.ObstacleUnrelated
+// needsReset reports whether the node can return to its cluster only as a new host.
+func needsReset(st *cache.Status) bool { return whyReset(st) != "" }
+
+// whyReset returns a sentence that says why the node can return to its cluster only as a new host, or "".
+func whyReset(st *cache.Status) string {
+	switch obstacle := obstacleOf(st); {
+	case obstacle == cache.ObstacleRemoved:
+		return "This host was removed."
+	case obstacle == cache.ObstacleUnrelated:
+		return "The data of this host is unrelated to the cluster's."
+	case obstacle == cache.ObstacleDiverged, st.Order != nil && len(st.Order.RivalHosts) > 0:
+		return "This host has writes that the cluster lacks."
+	}
+	return ""
 }
 
 // rejoinAsNew makes the host start again without its data. The keys of a removed host are only an
 // outdated replica, so that case needs no confirmation.
 func (c *joinCmd) rejoinAsNew(ctx context.Context, s *console.Streams, m *localMember) error {
-	why := "This host was removed."
-	if obstacleOf(&m.status) == cache.ObstacleUnrelated {
-		why = "The data of this host is unrelated to the cluster's."
+	why := whyReset(&m.status)
+	if obstacleOf(&m.status) != cache.ObstacleRemoved {
 		keys := m.keyCount()
-		if err := c.confirmReplacement(ctx, s, keys, "this host has "+console.Count(keys, "key")+" from an unrelated history"); err != nil {
+		if err := c.confirmReplacement(ctx, s, keys, "this host has "+console.Count(keys, "key")+" from a different history"); err != nil {
 			return err
 		}
 	}
@@ -351,7 +362,7 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	}
 	removed := slices.DeleteFunc(inspect.Ask(ctx, running), func(a inspect.Answer) bool { return !needsReset(&a.Status) })
 	if len(removed) == 0 {
-		return &console.Problem{Saw: "as far as this host knows, it has not been removed, and has no unrelated data", Do: "lateral status shows its state"}
+		return &console.Problem{Saw: "as far as this host knows, it has not been removed, and has no writes that the cluster lacks", Do: "lateral status shows its state"}
 	}
 	m := &localMember{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
 	if err := c.rejoinAsNew(ctx, s, m); err != nil {

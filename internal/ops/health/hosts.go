@@ -24,7 +24,8 @@ const (
 )
 
 const (
-	obstacleWhy = "the host is not ready, and serves no data"
+	obstacleWhy          = "the host is not ready, and serves no data"
+	rejoinDivergedRemedy = "join that host again. Its data is moved to a backup directory, which lateral restore lists as before-join. On that host:\n    lateral join --again"
 	// removeRemedy must be followed by the host's name or ID.
 	removeRemedy = "If it is gone for good, on a ready host:\n    lateral remove "
 )
@@ -88,14 +89,29 @@ var hostConditions = []*Condition{
 		Sentence: "host {subject} was removed from the cluster, but is still running",
 		Why:      "applications that still use that host get errors",
 		Remedy:   "on that host, run lateral join --again to bring it back, or lateral leave to use it for something else",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
-			if n.Order == nil {
-				return
-			}
-			for _, name := range n.Order.RemovedHosts {
-				report(Problem{Subject: name})
-			}
-		}),
+		Find:     eachHostName(func(o *cache.OrderStatus) []string { return o.RemovedHosts }),
+	},
+	{
+		Code: "host-diverged", Level: Failure, Topic: TopicLoss, Headline: "Host diverged", Fault: true, Delay: time.Minute,
+		Sentence: "{node} has writes that its cluster lacks, and keeps them in its data directory",
+		Why:      obstacleWhy,
+		Remedy:   rejoinDivergedRemedy,
+		Find:     obstacleIs(cache.ObstacleDiverged), obstacle: true,
+	},
+	{
+		Code: "diverged-host-runs", Level: Failure, Relative: true, Topic: TopicLoss, Headline: "Host diverged", Delay: time.Minute,
+		Sentence: "host {subject} has returned with writes that the cluster lacks",
+		Why:      "the cluster has continued without those writes, and that host serves no clients",
+		Remedy:   rejoinDivergedRemedy,
+		Find:     eachHostName(func(o *cache.OrderStatus) []string { return o.DivergedHosts }),
+	},
+	{
+		Code: "rival-cluster", Level: Failure, Relative: true, Topic: TopicLoss, Headline: "Two clusters", Fault: true, Delay: time.Minute,
+		Sentence: "host {subject} serves a second cluster, because both sides of a partition have taken over",
+		Why:      "the clients of the two sides see different data, and can both get the same lock",
+		Remedy: "choose the side whose data to give up, and run lateral leave on all but one of its hosts. This moves the last host's data " +
+			"to a backup directory, and joins it to the other side:\n    lateral join --again",
+		Find: eachHostName(func(o *cache.OrderStatus) []string { return o.RivalHosts }),
 	},
 	{
 		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
@@ -191,6 +207,18 @@ func findMissingHosts(c *Cluster, report func(Problem)) {
 			p.Remedy = strings.TrimSuffix(start, ". ")
 		}
 		report(p)
+	})
+}
+
+// eachHostName returns a Finder that reports each host name in one of the lists of a node's OrderStatus.
+func eachHostName(list func(*cache.OrderStatus) []string) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		if n.Order == nil {
+			return
+		}
+		for _, name := range list(n.Order) {
+			report(Problem{Subject: name})
+		}
 	})
 }
 

@@ -5,6 +5,7 @@
 package history_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +48,15 @@ func TestWaitingReplicaGivesTheCommand(t *testing.T) {
 			s.T.Fatal("h2 has taken over by itself")
 		}
 		s.expectPrinted(2, "on one host with data: lateral takeover")
+		for place, text := range map[string]string{
+			"error reply": s.Client(2).Do("GET", "k"),
+			"log":         s.Nodes[2].Log(),
+			"dashboard":   fmt.Sprint(s.Nodes[2].History().Health(s.T.Context()).Findings),
+		} {
+			if !strings.Contains(text, "lateral takeover") {
+				s.T.Errorf("%s = %s, want the command lateral takeover", place, text)
+			}
+		}
 	})
 }
 

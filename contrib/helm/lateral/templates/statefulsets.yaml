@@ -2,7 +2,7 @@
 {{- $values := .Values }}
 {{- $two := eq (int $values.replicas) 2 }}
 {{- if and $two (not $values.witness.enabled) }}
-{{- fail "two pods would both take writes while the network between them is cut: set witness.enabled=true, or replicas=3" }}
+{{- fail "two pods cannot fail over when the node of the primary dies: set witness.enabled=true, or replicas=3" }}
 {{- end }}
 {{- if and $values.witness.enabled (not $two) }}
 {{- fail "the witness is the third voter of a cluster with two data pods: set replicas=2" }}
