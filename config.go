@@ -37,8 +37,9 @@ type Config struct {
 	// Cluster is the cluster's name. Nodes connect only if their names match. The default is
 	// "default".
 	Cluster string
-	// Secret is the content of a file created by lateral keygen. Without a secret, any host that
-	// can reach the port can join.
+	// Secret is the content of a file created by lateral keygen. If it is empty, the node uses the file
+	// in LATERAL_SECRET_FILE, or else cluster.secret in the directory of Files or in /etc/lateral.
+	// Without any secret, the node links only with the nodes of this machine.
 	Secret string
 	// Peers lists other nodes as host or host:port. One is enough, because it reports the rest. If
 	// the list is empty, peers are found by multicast.

@@ -420,6 +420,14 @@ groups:
           summary: "{{ $labels.instance }}: Cloned host"
           description: "lateral status has the details. Why it matters: the value identifies a host, so commands, peers or clients may take one machine for the other. What to do: give each machine its own value, and restart it. The name of a host is its hostname, unless --host sets another."
 
+      - alert: LateralSecretNeeded
+        expr: lateral_health_problems{code="secret-needed"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Secret needed"
+          description: "lateral status has the details. Why it matters: the hosts do not see each other's changes. What to do: if those nodes belong to another installation, set a ClusterName. For Java nodes, or a cluster that is running without a secret, start the service with LATERAL_ALLOW_UNAUTHENTICATED=true. Otherwise make a secret on one host, unless it has one, copy it to the other hosts, and restart the services (without the package, use the directory of cache.ccf): lateral keygen /etc/lateral/cluster.secret tar -C /etc/lateral -c cluster.secret | ssh HOST tar -C /etc/lateral -x."
+
       - alert: LateralSettingsDiffer
         expr: lateral_mesh_settings_differing > 0
         for: 15m

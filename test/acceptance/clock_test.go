@@ -27,7 +27,7 @@ const clockOff = lab.Child
 // startShifted starts a service whose wall clock is offset by off.
 func (f *faults) startShifted(h *lab.Host, off time.Duration) (*lab.Proc, error) {
 	cmd := exec.Command(os.Args[0], faultService, f.runtimeDir(h), f.config(h))
-	cmd.Env = append(os.Environ(), clockOff+"="+off.String())
+	cmd.Env = append(os.Environ(), clockOff+"="+off.String(), lab.AllowUnauthenticated)
 	return h.StartCmd(cmd)
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
 )
 
 // The tests of this file follow the manual's steps for changing a running cluster.
@@ -116,17 +118,12 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 func TestAddingASecretByTheManual(t *testing.T) {
 	c := replicatedCluster(t, 2)
 	answers(c, 0, "SET session anna -> OK")
-	lines, key := manualLines(t, "jcs/security.md", "Adding a secret to a running cluster"), secret.New()
-	optional := func(i int) string {
-		return replicatedX + strings.ReplaceAll(lines, "/etc/lateral/cluster.secret", c.Hosts[i].Path("secret"))
-	}
-	required := func(i int) string {
-		return regexp.MustCompile(".*AllowUnauthenticatedPeers.*").ReplaceAllString(optional(i), "")
-	}
+	key := secret.New()
 	// The first host's report lists the peer that has no secret yet.
 	for i, value := range []string{"oxgw02/s", "AllowUnauthenticatedPeers"} {
-		c.Hosts[i].Write("secret", key.Text())
-		restartWith(c, i, optional(i))
+		c.Hosts[i].Write("cluster.secret", key.Text())
+		c.Hosts[i].Env = append(c.Hosts[i].Env, lab.AllowUnauthenticated)
+		restartWith(c, i, replicatedX)
 		gate(c, i)
 		c.Hosts[i].AwaitReport("mesh", 0, "open", value)
 		c.Hosts[i].Proc.WaitLine(`level=WARN msg="AllowUnauthenticatedPeers=true`, time.Minute)
@@ -136,7 +133,8 @@ func TestAddingASecretByTheManual(t *testing.T) {
 	}
 	c.Hosts[0].AwaitOutput("doctor", 1, "(AllowUnauthenticatedPeers)")
 	for i := range c.Hosts {
-		restartWith(c, i, required(i))
+		c.Hosts[i].Env = slices.DeleteFunc(c.Hosts[i].Env, func(entry string) bool { return entry == lab.AllowUnauthenticated })
+		restartWith(c, i, replicatedX)
 		gate(c, i)
 		answers(c, i, "GET session -> anna")
 	}

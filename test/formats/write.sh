@@ -211,7 +211,7 @@ mesh() {
   begin
   local persist=$(since c582e3b && echo Persist=true)
   for host in h1 h2; do
-    { echo "$endpoint"; echo "$patient"; region Exact 0 LTCP Mode=exact $persist; region Replicated 1 LTCP $persist; } >/mnt/$host/cache.ccf
+    { echo "$endpoint"; echo "$patient"; echo jcs.auxiliary.LTCP.attributes.AllowUnauthenticatedPeers=true; region Exact 0 LTCP Mode=exact $persist; region Replicated 1 LTCP $persist; } >/mnt/$host/cache.ccf
   done
   boot h1 h2
   await grep -q h2 /mnt/h1/state/lateral.members

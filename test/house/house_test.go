@@ -352,7 +352,8 @@ func TestSwitches(t *testing.T) {
 	}
 	variable := regexp.MustCompile(`LATERAL_[A-Z_]+`)
 	ofProduct := []string{"LATERAL_RUNTIME_DIR", "LATERAL_FLAGS", "LATERAL_STAGE", "LATERAL_ARCH", "LATERAL_VERSION",
-		"LATERAL_JOIN", "LATERAL_LIGHT", "LATERAL_BIND", "LATERAL_REQUIREPASS", "LATERAL_PORT", "LATERAL_HTTP", "LATERAL_MAXMEMORY"}
+		"LATERAL_JOIN", "LATERAL_LIGHT", "LATERAL_BIND", "LATERAL_REQUIREPASS", "LATERAL_PORT", "LATERAL_HTTP", "LATERAL_MAXMEMORY",
+		"LATERAL_SECRET_FILE", "LATERAL_ALLOW_UNAUTHENTICATED"}
 	known := slices.Concat(ofProduct, variable.FindAllString(string(guide), -1), []string{lab.Child})
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
 		isTest := strings.HasSuffix(path, "_test.go") || within(filepath.ToSlash(path), "internal/testutil", "test")

@@ -3,21 +3,17 @@
 package ccffiles
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+
+	"lateral/internal/base/ccf"
 )
 
-// SystemDir returns the configuration directory of the packaged service and the container image. It
-// is /etc/lateral, unless systemd sets CONFIGURATION_DIRECTORY.
-func SystemDir() string {
-	ofSystemd, _, _ := strings.Cut(os.Getenv("CONFIGURATION_DIRECTORY"), ":")
-	return cmp.Or(ofSystemd, "/etc/lateral")
-}
+// SystemDir returns the configuration directory of the packaged service and the container image.
+func SystemDir() string { return ccf.MachineDir() }
 
 // UserDir returns the user's configuration directory, normally ~/.config/lateral. It returns "" if
 // the user has no home directory.

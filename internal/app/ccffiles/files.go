@@ -5,6 +5,7 @@
 package ccffiles
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -154,9 +155,11 @@ type Properties struct {
 	Define map[string]string `short:"D" mapsep:"none" placeholder:"NAME=VALUE" help:"Define a variable of the ccf, or override a jcs.* key, as java -D does. May be repeated."`
 }
 
-// Load reads the files of one service, and applies the -D overrides.
+// Load reads the files of one service, and applies the -D overrides and the machine's security settings.
 func (p Properties) Load(files ...string) (*ccf.Config, error) {
-	return ccf.Options{Overrides: p.Define}.Load(files...)
+	c, err := ccf.Options{Overrides: p.Define}.Load(files...)
+	c, machineErr := ccf.OnMachine(c)
+	return c, cmp.Or(machineErr, err)
 }
 
 // Position returns the file position where an attribute of an auxiliary is set. If the attribute is

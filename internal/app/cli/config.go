@@ -67,6 +67,7 @@ this machine has the directories and the memory that they ask for. It also finds
 conflicts between the services of a host. Without arguments, it checks that no
 other program uses their ports. For a packaged service, it reads /etc/lateral/flags,
 and checks the permissions of the user lateral.
+It fails if a running service would refuse its current peers after a restart.
 Exit status: 0 no problems, 1 warnings, 2 errors.
 
 Examples:
@@ -92,7 +93,7 @@ type lintService struct {
 	Flags   string   `json:"flags,omitempty"` // the flags file of a packaged service
 }
 
-func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
+func (c *checkCmd) Run(ctx context.Context, s *console.Streams) error {
 	list, err := c.services()
 	if err != nil {
 		return err
@@ -102,6 +103,8 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 		lint = lintServices
 	}
 	l := lint(list)
+	cutOff := preflight.Finder{Parse: RunOptions, Properties: c.Properties}.CheckLinks(ctx, list)
+	l.Findings, l.Errors = append(l.Findings, cutOff...), l.Errors+len(cutOff)
 	switch err := s.Out.Result(c.JSON, l, func() { printLint(s.Out, l) }); {
 	case err != nil:
 		return err

@@ -17,6 +17,7 @@ import (
 
 type forgetCmd struct {
 	Member  string `arg:"" optional:"" name:"peer" help:"HOST, HOST/SERVICE, HOST/SERVICE.ENDPOINT or an ID from the list."`
+	All     bool   `help:"Forget all unreachable peers, except hosts with Redis databases or other ordered regions."`
 	Service string `placeholder:"NAME" help:"Ask only this service. The default is all services on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
@@ -41,6 +42,7 @@ Examples:
 
   lateral forget
   lateral forget app3/groupware
+  lateral forget --all
   lateral forget 3aecd3ef91dad6d3 --json`
 }
 
@@ -51,9 +53,15 @@ type unreachablePeer struct {
 }
 
 func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
-	list, err := c.listOrForget(ctx)
+	if c.All && c.Member != "" {
+		return &console.Problem{Saw: "--all together with the peer " + c.Member, Do: "give only one of the two"}
+	}
+	list, err := c.listOrForget(ctx, c.Member)
 	if err != nil {
 		return err
+	}
+	if c.All {
+		return c.forgetAll(ctx, s, list)
 	}
 	err = s.Out.Result(c.JSON, list, func() { c.show(s.Out, list) })
 	for _, peer := range list {
@@ -64,9 +72,41 @@ func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.Member != "" || len(list) == 0))
 }
 
-// listOrForget asks each selected service to list its unreachable peers, or to forget c.Member if
+// forgetAll forgets the given peers. It leaves the hosts of databases alone, because a removed host does not
+// rejoin by itself, and may only be restarting.
+func (c *forgetCmd) forgetAll(ctx context.Context, s *console.Streams, unreachable []unreachablePeer) error {
+	var hosts []string
+	for _, peer := range unreachable {
+		if peer.Listed {
+			hosts = append(hosts, peer.Name)
+		}
+	}
+	forgotten := []unreachablePeer{}
+	for _, peer := range unreachable {
+		if slices.Contains(hosts, peer.Name) {
+			continue
+		}
+		// The peer is unknown if it was listed by several services, and the first request has removed it.
+		gone, err := c.listOrForget(ctx, cmp.Or(peer.Name, peer.ID))
+		if err != nil && !errors.Is(err, cache.ErrNoMember) {
+			return err
+		}
+		forgotten = append(forgotten, gone...)
+	}
+	err := s.Out.Result(c.JSON, forgotten, func() {
+		if len(forgotten) > 0 || len(hosts) == 0 {
+			c.show(s.Out, forgotten)
+		}
+	})
+	for _, name := range hosts {
+		s.Err.Printf("Kept the host %[1]s. If it is gone for good: lateral remove %[1]s\n", console.Escape(textfmt.Host(name)))
+	}
+	return cmp.Or(err, console.NoUnless(len(hosts) == 0))
+}
+
+// listOrForget asks each selected service to list its unreachable peers, or to forget member if
 // that is set. An unknown peer is an error only if no service knows it.
-func (c *forgetCmd) listOrForget(ctx context.Context) ([]unreachablePeer, error) {
+func (c *forgetCmd) listOrForget(ctx context.Context, member string) ([]unreachablePeer, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
 		return nil, err
@@ -78,10 +118,10 @@ func (c *forgetCmd) listOrForget(ctx context.Context) ([]unreachablePeer, error)
 	for _, client := range cs {
 		defer client.Close()
 		var found []cache.SilentMember
-		if c.Member == "" {
+		if member == "" {
 			found, err = client.Silent(ctx)
 		} else {
-			found, err = client.Forget(ctx, c.Member)
+			found, err = client.Forget(ctx, member)
 		}
 		if errors.Is(err, cache.ErrNoMember) {
 			unknown, err = err, nil
@@ -104,8 +144,9 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		out.Printf("no unreachable peers\n")
 		return
 	}
+	forgets := c.Member != "" || c.All
 	t := &console.Table{Head: []string{"service", "endpoint", "peer", "id", "effect"}}
-	if c.Member != "" {
+	if forgets {
 		t.Head[4] = "forgotten"
 	}
 	for _, x := range list {
@@ -113,15 +154,15 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		// peer.
 		text := "tombstones are kept"
 		switch {
-		case x.Listed && c.Member != "":
+		case x.Listed && forgets:
 			text = "removed from the list of hosts"
 		case x.Listed:
 			text = "the host is missing"
-		case x.Remembered && c.Member != "":
+		case x.Remembered && forgets:
 			text = "no longer dialled"
 		case x.Remembered:
 			text = "cached values expire within seconds"
-		case c.Member != "":
+		case forgets:
 			text = fmt.Sprintf("%d keys dropped", x.Dropped)
 		case x.ID == "":
 			text = "the data on its disk is missing"
@@ -137,7 +178,7 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		t.Drop(1)
 	}
 	out.Table("", t)
-	if c.Member == "" {
-		out.Printf("once its machine is gone for good: lateral forget PEER\n")
+	if !forgets {
+		out.Printf("once its machine is gone for good: lateral forget PEER, or --all\n")
 	}
 }

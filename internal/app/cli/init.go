@@ -11,18 +11,20 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 
+	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
 )
 
 //go:embed init.ccf
 var initialConfig string
 
-const initAdvice = `wrote %[1]s; with this file on each host, run:
-  lateral run%[2]s
-Any host on this network that has such a file joins, even a staging host, and can read and flush everything.
-To keep other hosts out, first give the cluster a name and a secret:
-  lateral invite%[2]s
+const initAdvice = `wrote %[1]s, which uses the secret in %[2]s
+Copy both files to each host of this cluster, keep the secret private, and run:
+  lateral run%[3]s
 `
 
 type initCmd struct {
@@ -30,10 +32,10 @@ type initCmd struct {
 }
 
 func (*initCmd) Help() string {
-	return `Writes an example configuration, which works unchanged on two or more hosts in one
-network. It has no secret, so every host that runs it joins; lateral invite adds
-a secret. An existing file is never overwritten. You do not need this file to
-use Lateral as a Redis server.
+	return `Writes an example configuration, and a new secret to cluster.secret in the same
+directory, unless the service would already find a secret. Hosts in one network
+that have copies of both files form a cluster. An existing file is never
+overwritten. You do not need these files to use Lateral as a Redis server.
 
 Examples:
 
@@ -56,12 +58,33 @@ func (c *initCmd) Run(_ context.Context, s *console.Streams) error {
 	case err != nil:
 		return &console.Problem{Saw: err.Error(), Do: "choose a file in a directory that you can write to", Err: err}
 	}
+	secretPath, err := provideSecret(path)
+	if err != nil {
+		return &console.Problem{Saw: "wrote " + path + ", but no secret: " + err.Error(), Do: "make one with lateral keygen", Err: err}
+	}
 	config := " --config " + shellWord(path)
 	if path == "cache.ccf" {
 		config = ""
 	}
-	s.Out.Printf(initAdvice, path, config)
+	s.Out.Printf(initAdvice, path, secretPath, config)
 	return nil
+}
+
+// provideSecret returns the secret file that a service with the given cache.ccf uses. If the service would
+// find none, provideSecret creates one in the same directory.
+func provideSecret(ccfPath string) (string, error) {
+	c, err := ccffiles.Properties{}.Load(ccfPath)
+	if err != nil {
+		return "", err
+	}
+	if found := ccffiles.Endpoints(c)[0].Lateral.ClusterSecretFile; found != "" {
+		return found, nil
+	}
+	path := filepath.Join(filepath.Dir(ccfPath), ccf.SecretFileName)
+	if _, err := secret.Create(path, time.Now()); err != nil {
+		return "", err
+	}
+	return path, chownToServiceUser(path)
 }
 
 // createFile writes a new file, and fails if the file exists. If the write fails, the partial file

@@ -66,8 +66,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	// A server that was started with --join is in a cluster already, so no files need to be
-	// written.
+	// If the server is in a cluster that its files do not name, no files need to be written.
 	if invited {
 		printInvitation(s, m, v)
 		return nil
@@ -109,14 +108,15 @@ func (c *inviteCmd) printNew(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// useInvitedEndpoint reports whether the server gets its cluster from --join or LATERAL_JOIN. If
-// so, it replaces m.endpoint, which came from the files, with the server's endpoint.
+// useInvitedEndpoint reports whether the server gets its cluster from --join or LATERAL_JOIN, or is
+// already linked with peers through a secret that its files do not name. If so, it replaces m.endpoint,
+// which came from the files, with the server's endpoint.
 func (m *localMember) useInvitedEndpoint() bool {
 	if m.explicitConfig && m.node == nil {
 		return false
 	}
 	server, found := preflight.Finder{Parse: RunOptions, Locator: m.Locator}.AtSocket(m.node)
-	if !found || !server.Invited {
+	if !found || !server.Invited && (foundSecret(server.Config) == "" || len(peersOf(&m.status)) == 0) {
 		return false
 	}
 	endpoints := ccffiles.Endpoints(server.Config)

@@ -70,10 +70,11 @@ func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 		return isUnfounded(&m.status) && m.keyCount() == 0
 	}
 	// The server is not running, so check its files. invite and join write a grant file, which the
-	// first start deletes or empties. If it still has content, the server has not started since.
+	// first start deletes or empties. If it still has content, the server has not started since. Files
+	// that name no cluster, as those of lateral init, have no grant file.
 	grant, _ := os.ReadFile(invitation.GrantFile(m.path))
 	dir := m.defaultDataDir()
-	isNew := len(grant) > 0 || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))
+	isNew := len(grant) > 0 || m.clusterName() == "" || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))
 	return isNew && m.storedKeyCount(ctx) == 0
 }
 
@@ -142,6 +143,9 @@ func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.
 // writeSecret replaces the secret file with the invitation's secret. No restart is needed, because
 // the server reloads the file.
 func (m *localMember) writeSecret(v invitation.Invitation) error {
+	if err := m.checkSecretUnshared(); err != nil {
+		return err
+	}
 	if err := m.change.saveOriginal(m.secretPath()); err != nil {
 		return err
 	}

@@ -29,13 +29,12 @@ func (*keygenCmd) Help() string {
 
 keygen writes a new 256-bit secret to FILE, readable by its owner only; in
 /etc/lateral, root makes the user lateral its owner. An existing file is not
-overwritten. Running nodes reload the file when it changes. Copy it to every host,
-and set it in cache.ccf:
-
-  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=FILE
+overwritten. Running nodes reload the file when it changes. Copy it to every host.
+A service uses the file in LATERAL_SECRET_FILE, else cluster.secret in the directory
+of its cache.ccf, else /etc/lateral/cluster.secret.
 
 To add a secret to a running cluster without losing its data, restart host by
-host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
+host twice: first with LATERAL_ALLOW_UNAUTHENTICATED=true, then without it.
 
 lateral rotate replaces the secret of a cluster with Redis databases. In any other
 cluster, run three steps (--add, --turn, --drop), and copy the file to all nodes after
@@ -49,11 +48,11 @@ Examples:
   lateral keygen --drop /etc/lateral/cluster.secret`
 }
 
-const addingSteps = `Copy it to every host and set it in cache.ccf:
-  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s
+const addingSteps = `Copy it to every host, with its owner and mode. A service finds cluster.secret in the directory
+of its cache.ccf and in /etc/lateral; for another place, set LATERAL_SECRET_FILE=%s.
 If the cluster is running, keep its data this way (docs/jcs/security.md):
-  1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
-  2. remove that line, and restart host by host again.
+  1. set LATERAL_ALLOW_UNAUTHENTICATED=true, and restart host by host;
+  2. remove that variable, and restart host by host again.
 `
 
 func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/web"
@@ -187,7 +188,7 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 		return nil, err
 	}
 	m.node, m.status = node.Client, node.Status
-	if hasSecret(&m.status) && !m.endpoint.Lateral.Secured() {
+	if hasSecret(&m.status) && !m.endpoint.Lateral.Secured() && !m.serverFindsSecret() {
 		return nil, errors.New("its cluster is set by a flag or a variable")
 	}
 	return m, m.makeStandalone()
@@ -205,7 +206,12 @@ func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *local
 	if err := writeConfig(m.path, m.sources[0].Data); err != nil {
 		return err
 	}
-	private := []string{m.secretPath(), invitation.GrantFile(m.path), m.joinedPath()}
+	private := []string{invitation.GrantFile(m.path), m.joinedPath()}
+	if names := m.secretSharers(); len(names) > 0 {
+		s.Err.Printf("Kept %s, which is also the secret of %s.\n", m.secretPath(), strings.Join(names, ", "))
+	} else {
+		private = append(private, m.secretPath())
+	}
 	if r := rotationOf(&m.status); r != nil && r.File != "" {
 		private = append(private, r.File)
 	}

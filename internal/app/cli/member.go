@@ -69,7 +69,7 @@ const clusterComment = invitation.EnteredComment + "\n"
 
 const grantText = "The next start of the server may begin a new cluster. It then removes or empties this file.\n"
 
-const secretFile = "cluster.secret"
+const secretFile = ccf.SecretFileName
 
 // openMember reads this host's configuration files, and finds the running node that uses them.
 func (f *memberFlags) openMember(ctx context.Context) (*localMember, error) {
@@ -261,6 +261,10 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	// a secret, and the new one would disconnect it.
 	neverSecured := !l.Secured() && !m.clusterRemoved
 	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
+		if m.serverFindsSecret() {
+			return false, &console.Problem{Saw: "the server is already linked with " + strings.Join(peersOf(&m.status), ", "),
+				Why: "new cluster settings could disconnect it from those hosts", Do: "to move it to another cluster, run lateral leave first"}
+		}
 		return false, &console.Problem{Saw: "the server gets its cluster settings from flags or environment variables, and not from " + m.path,
 			Why: "those settings would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
 	}
@@ -284,6 +288,11 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	secrets, err := m.secrets()
 	if err != nil {
 		return false, err
+	}
+	if len(secrets) == 0 {
+		if err := m.checkSecretUnshared(); err != nil {
+			return false, err
+		}
 	}
 	if lines != "" {
 		if err := m.setText(m.text(), "\n"+clusterComment+lines); err != nil {

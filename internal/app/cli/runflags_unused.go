@@ -40,9 +40,9 @@ func databaseDirectives(env map[string]string) (names []string) {
 // They look like Lateral's variables if the name of the Service or link begins with lateral.
 var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(ADDR|PORT|PROTO))?$|_ENV_`)
 
-// readElsewhere lists, by flag name, the variables that the systemd units and other commands read.
+// readElsewhere lists, by flag name, the variables that the systemd units, other commands and package ccf read.
 // They are not reported as unused.
-var readElsewhere = []string{"flags", "runtime-dir"}
+var readElsewhere = []string{"flags", "runtime-dir", "secret-file", "allow-unauthenticated"}
 
 // refusedVariables maps the variables of removed flags to their replacements. A host that ignored one
 // of them could start without its data, or serve clients without TLS.
@@ -86,7 +86,7 @@ func unusedVariableFinding(run *kong.Node, name, flag string) ccf.Finding {
 	f := ccf.Finding{File: name, Code: ccf.CodeUnknownVariable, Severity: ccf.Warning, Saw: "Lateral has no such variable", Why: "it has no effect",
 		Do: "correct or remove it; lateral run --help lists the variables"}
 	number := flag[len(strings.TrimRight(flag, "0123456789")):]
-	var known []string
+	known := []string{"--secret-file", "--allow-unauthenticated"}
 	for _, name := range redisconf.Names() {
 		known = append(known, "--"+name)
 	}

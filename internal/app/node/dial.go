@@ -21,12 +21,16 @@ const announcementValidity = 300 * time.Millisecond
 // MayDial returns nil if it is safe to start the mesh's handshake with an address. The handshake
 // bytes would kill the listener of a Java node. An address from the configuration or from DNS may
 // belong to a Java node, and a Java node may have taken over a member's address, so MayDial probes
-// the address unless it was just announced.
+// the address unless it was just announced. It also keeps a host that has moved away from its former peers.
 func (e *endpoint) MayDial(ctx context.Context, addr string) error {
 	if time.Since(e.Net.Discoverer.HeardAt(addr)) < announcementValidity {
 		return nil
 	}
-	if e.Java != nil && slices.Contains(e.c.TcpServers, addr) {
+	listed := slices.Contains(e.c.TcpServers, addr)
+	if err := e.remembered.MayDial(addr); err != nil && !listed {
+		return err
+	}
+	if e.Java != nil && listed {
 		if err := e.Java.Links.Probe(ctx, addr); !errors.Is(err, link.ErrJavaNotEnabled) {
 			return err
 		}

@@ -49,7 +49,7 @@ type endpoint struct {
 	log            *changelog.Log
 	replicationLog *changelog.Log // the log of the databases; nil unless isOrdered
 	prober         link.Prober
-	remembered     *remembered.Keeper // nil unless the endpoint finds the peers of cache regions by multicast
+	remembered     *remembered.Keeper // nil unless the endpoint may have peers and cache regions
 	rotator        *rotation.Rotator  // replaces the cluster secret; nil unless Net.Rotates
 
 	hadRecord bool // the file membership.ViewFile existed at startup
@@ -87,7 +87,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 	// Set up discovery, which finds peers by multicast, from the configured list, and through DNS.
 	dc := discovery.Config{Self: self, Conn: e.Net.Conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
 		Ring: e.Net.Auth.Ring, Refuse: e.Net.Auth.Refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.local.Log.With("endpoint", e.name)}
-	dc.Rejected, dc.AllowPlain = e.Net.Reject, e.Net.Auth.Optional()
+	dc.Rejected, dc.AllowPlain, dc.Admit = e.Net.Reject, e.Net.Auth.Optional(), e.Net.Admit
 	dc.Resolver, _ = n.local.Network.(discovery.Resolver) // a simulated network has its own DNS
 	if e.Java != nil {
 		dc.JCSMessages, dc.Alien = e.Java.Datagrams, e.Java.HandleDatagram
@@ -180,6 +180,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Rejected, mc.Refused, mc.MemoryChanged = e.Net.Reject, e.RefusedAt, n.local.Limiter.Wake
 	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.ProbeFrame
+	mc.Admit = e.Net.Admit
 	mc.Keys, mc.Rotates = e.keyCount, e.Net.Rotates()
 	settings := e.Settings()
 	settings.Profile = n.ownProfile()
@@ -239,6 +240,7 @@ func (e *endpoint) run(ctx context.Context) error {
 	g.Go(func() error { e.hosts.KeepMembership(ctx); return nil })
 	g.Go(func() error { e.hosts.SeekHosts(ctx); return nil })
 	g.Go(func() error { e.hosts.ForgetDeparted(ctx); return nil })
+	g.Go(func() error { e.forgetMissing(ctx); return nil })
 	e.Net.Auth.LogStart()
 	if e.Java != nil {
 		g.Go(func() error { return e.Java.Run(ctx) })

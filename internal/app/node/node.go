@@ -219,8 +219,8 @@ func (n *Node) connectParts() {
 		Region: func(name string) ingest.Region { return n.regions.lookup(name) }}
 }
 
-// configure fills in the host name, loads the configuration files if necessary, and logs their
-// findings.
+// configure fills in the host name, loads the configuration files if necessary, adds the machine's
+// security settings, and logs the findings.
 func (n *Node) configure() (err error) {
 	if n.local.Host == "" {
 		n.local.Host, err = os.Hostname()
@@ -233,6 +233,11 @@ func (n *Node) configure() (err error) {
 		if err != nil {
 			return err
 		}
+	}
+	if network, ok := n.local.Network.(local.PrivateNetwork); ok && network.IsPrivate() {
+		n.local.CCF = ccf.OnPrivateNetwork(n.local.CCF)
+	} else if n.local.CCF, err = ccf.OnMachine(n.local.CCF); err != nil {
+		return err
 	}
 	if n.files == nil {
 		n.files = n.local.CCF.Files

@@ -7,10 +7,12 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/remembered"
 )
 
@@ -22,14 +24,15 @@ func WithPeersDir(ctx context.Context, dir string) context.Context {
 	return context.WithValue(ctx, peersDirKey{}, dir)
 }
 
-// rememberPeers makes the endpoint remember the peers that it finds by multicast. The hosts of databases
-// have their own list, so an endpoint that can have only databases needs no other.
+// rememberPeers makes the endpoint remember the peers that it finds by multicast, and its own earlier
+// processes. The hosts of databases have their own list, so an endpoint that can have only databases needs
+// no other.
 func (e *endpoint) rememberPeers(ctx context.Context) {
-	if e.Net.Conn == nil || e.c.ListenOnly || !e.mayHaveCacheRegions() {
+	if e.c.Standalone || e.c.ListenOnly || !e.mayHaveCacheRegions() {
 		return
 	}
 	var java remembered.Java
-	if e.Java != nil {
+	if e.Java != nil && e.Net.Conn != nil {
 		java = e.Java
 		e.Java.Links.KeepPartitioned()
 	}
@@ -55,6 +58,30 @@ func (e *endpoint) missingPeers() []cache.MissingPeer {
 	}
 	slices.SortStableFunc(list, func(a, b cache.MissingPeer) int { return strings.Compare(a.Name, b.Name) })
 	return slices.CompactFunc(list, func(a, b cache.MissingPeer) bool { return a.Name == b.Name })
+}
+
+// forgetMissing forgets each peer that has been missing for ForgetAfter, until ctx ends. Ordered, exact and
+// strict regions promise more than a guess from a timeout can keep, so only an operator may forget their peers.
+func (e *endpoint) forgetMissing(ctx context.Context) {
+	if e.c.ForgetAfter <= 0 {
+		return
+	}
+	if e.isOrdered() || len(e.exactNames()) > 0 {
+		e.n.local.Log.Warn("ForgetAfter has no effect on an endpoint with ordered or exact regions", "endpoint", e.name)
+		return
+	}
+	sleep.Every(ctx, e.c.HeartbeatInterval, func() {
+		for _, p := range e.missingPeers() {
+			if time.Since(p.Since) < e.c.ForgetAfter || e.Leases.Strict() {
+				continue
+			}
+			e.n.local.Log.Warn("forgetting a peer that has been missing for ForgetAfter", "member", p.Name, "endpoint", e.name)
+			e.mesh.Forget(p.Name)
+			e.Repairer.ForgetStored(p.Name)
+			e.remembered.Forget(p.Name)
+			e.mesh.SpreadForget(p.Name)
+		}
+	})
 }
 
 func (e *endpoint) hasCacheRegions() bool {

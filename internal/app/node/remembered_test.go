@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"lateral"
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/memfs"
 )
@@ -49,6 +51,11 @@ func (c *machines) boot(host int, more ...string) { c.bootAs(fmt.Sprint("h", hos
 
 func (c *machines) bootAs(name string, host int, more ...string) {
 	c.T.Helper()
+	c.bootAt(hostAddr(host), name, host, more...)
+}
+
+func (c *machines) bootAt(addr netip.Addr, name string, host int, more ...string) {
+	c.T.Helper()
 	if _, known := c.disks[host]; !known {
 		c.disks[host] = memfs.New()
 	}
@@ -56,7 +63,7 @@ func (c *machines) bootAs(name string, host int, more ...string) {
 	if c.disks[host] != nil {
 		config.StateDir = "/state"
 	}
-	c.open(fmt.Sprint(host), cluster.Machine{Addr: hostAddr(host), Disk: c.disks[host]}, config)
+	c.open(fmt.Sprint(host), cluster.Machine{Addr: addr, Disk: c.disks[host]}, config)
 }
 
 // dropMulticast makes the network lose all datagrams between different hosts.
@@ -108,6 +115,7 @@ func (c *machines) dials(host int, period time.Duration, reply string) (n int) {
 		if err != nil {
 			return n
 		}
+		conn.SetDeadline(time.Now().Add(time.Second))
 		io.WriteString(conn, reply)
 		conn.Read(make([]byte, 4096))
 		conn.Close()
@@ -223,6 +231,120 @@ func TestCopiedStateDirectoryJoinsNothing(t *testing.T) {
 			c.expectAlone("3")
 		})
 	}
+}
+
+// peersOfRelease is host 2's file as 5c49f551 wrote it.
+const peersOfRelease = `{"cluster": "default", "group": "224.0.0.1:6780", "host": "h2", "ips": ["10.0.0.2"], "peers": [
+	{"name": "h1/s.LTCP", "id": "3aecd3ef91dad6d3", "addrs": ["10.0.0.1:57462"], "state": "linked", "since": "2000-01-01T00:00:00Z", "heard": true}]}`
+
+// A host that is moved or cloned into another network joins the cluster there, and does not connect it with its
+// former cluster. Back in its own network, it finds its former peers again.
+func TestMovedHostJoinsNoTwoClusters(t *testing.T) {
+	staging := []netip.Addr{netip.MustParseAddr("10.0.1.2"), netip.MustParseAddr("10.0.1.3")}
+	for _, ofRelease := range []bool{false, true} {
+		onMachines(t, 2, func(c *machines) {
+			for _, addr := range staging {
+				c.Net.SetLoss(addr, hostAddr(1), 1)
+				c.Net.SetLoss(hostAddr(1), addr, 1)
+			}
+			c.stop("2")
+			if ofRelease {
+				if err := vfs.ReplaceFile(c.disks[2].Mount(), "/state/s.LTCP.peers", []byte(peersOfRelease)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.bootAt(staging[1], "h3", 3)
+			c.bootAt(staging[0], "h2", 2)
+			time.Sleep(time.Minute)
+			c.expectAlone("1")
+			if st := c.nodes["2"].Mesh(); st.Nodes != 2 {
+				t.Errorf("the moved host counts %d nodes, want 2", st.Nodes)
+			}
+			c.expectProblems("2")
+			c.stop("2")
+			c.stop("1")
+			delete(c.disks, 1) // only host 2 can bring the two together now
+			c.dropMulticast(1)
+			c.Net.SetLoss(hostAddr(2), staging[1], 1)
+			c.Net.SetLoss(staging[1], hostAddr(2), 1)
+			c.boot(1)
+			c.boot(2)
+			time.Sleep(time.Minute)
+			c.expectAlone("3")
+			c.stop("3")
+			c.within(time.Second, 2)
+		})
+	}
+}
+
+// Two clusters that only a line of TcpServers has connected are apart again once the line is gone.
+func TestListedPeerIsNotRecalled(t *testing.T) {
+	onMachines(t, 1, func(c *machines) {
+		c.dropMulticast(1)
+		c.boot(2, "TcpServers=10.0.0.1:57462")
+		c.within(5*time.Second, 2)
+		time.Sleep(time.Second)
+		c.stop("2")
+		c.boot(2)
+		time.Sleep(time.Minute)
+		c.expectAlone("1")
+		c.expectAlone("2")
+	})
+}
+
+// A host that returns from a crash replaces its predecessor, whatever its name and address are.
+func TestReturningHostReplacesItsPredecessor(t *testing.T) {
+	for _, next := range []struct {
+		name     string
+		host     int
+		settings []string
+	}{{"h2", 3, nil}, {"renamed", 2, nil}, {"renamed", 3, nil}, {"renamed", 3, []string{"UdpDiscoveryEnabled=false", "TcpServers=10.0.0.1:57462"}}} {
+		t.Run(fmt.Sprint(next), func(t *testing.T) {
+			onMachines(t, 2, func(c *machines) {
+				c.Net.Partition(hostAddr(1), hostAddr(2))
+				c.kill("2")
+				time.Sleep(20 * time.Second)
+				if next.host == 2 {
+					c.Net.HealAll()
+				}
+				c.disks[next.host] = c.disks[2]
+				c.bootAs(next.name, next.host, next.settings...)
+				time.Sleep(15 * time.Second)
+				if silent := c.nodes["1"].Silent(); len(silent) > 0 {
+					t.Errorf("unreachable peers = %v, want none", silent)
+				}
+				time.Sleep(4 * time.Minute)
+				c.expectNoExpiry("1")
+				c.expectProblems("1")
+			}, next.settings...)
+		})
+	}
+}
+
+// A clone has the original's state directory, but does not replace an original that outlives the clone's start.
+func TestCloneReplacesNoRunningHost(t *testing.T) {
+	onMachines(t, 2, func(c *machines) {
+		c.disks[3] = c.disks[2].Clone()
+		c.boot(3)
+		time.Sleep(time.Minute)
+		c.Net.Partition(hostAddr(1), hostAddr(2))
+		c.Net.Partition(hostAddr(3), hostAddr(2))
+		time.Sleep(4 * time.Minute)
+		c.expectAdviceToForget("1", "h2/s")
+	})
+}
+
+func TestMissingPeerIsForgottenAfterATime(t *testing.T) {
+	onMachines(t, 3, func(c *machines) {
+		c.kill("3")
+		time.Sleep(9 * time.Minute)
+		c.expectProblems("1", "peer-missing")
+		time.Sleep(2 * time.Minute)
+		for _, name := range []string{"1", "2"} {
+			c.expectNoExpiry(name)
+			c.expectProblems(name)
+		}
+	}, "ForgetAfter=10m")
 }
 
 // A renamed host, or one with a new address, still finds its peers.

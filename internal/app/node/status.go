@@ -116,8 +116,8 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 		return false
 	}
 	// The host that invited the others needs no multicast either. It has no InvitedBy setting, so
-	// it is recognized by having databases and a secret.
-	if e.replicator != nil && e.c.Secured() {
+	// it is recognized by having databases, and files that name a secret.
+	if e.replicator != nil && e.c.NamesSecret() {
 		return false
 	}
 	return e.replicator == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.replicator == nil })

@@ -92,7 +92,7 @@ func (o *Options) keepsStateDir() bool {
 // directory that is not one of Lateral's own, it reports only Redis configuration files.
 func (o *Options) noteIgnoredFiles(p *Plan) {
 	// Collect the files that are in use. The value of any ccf setting may be a file name.
-	used := slices.Concat(p.Files, o.redis.Files, []string{"flags", o.Join, o.LogLevel, o.RespPasswordFile, o.RespReadPasswordFile,
+	used := slices.Concat(p.Files, o.redis.Files, []string{"flags", ccf.SecretFileName, o.Join, o.LogLevel, o.RespPasswordFile, o.RespReadPasswordFile,
 		o.redis.TLS.CertFile, o.redis.TLS.KeyFile, o.redis.TLS.CAFile, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey})
 	for _, s := range p.Config.Effective() {
 		used = append(used, s.Value)

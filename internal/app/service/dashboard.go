@@ -120,7 +120,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			case s.Open != "":
 				seen[r.Nouns.Endpoint(e.Endpoint)+": "+s.Open] = true
 				out = append(out, web.Warning{Kind: web.WarnSecret, Text: where + s.Open})
-			case len(s.Secrets) == 0 && s.CertFile == "":
+			case len(s.Secrets) == 0 && s.CertFile == "" && s.Java == "":
 				out = append(out, web.Warning{Kind: web.WarnLoopback, Text: where + "no cluster secret; only this machine can connect"})
 			}
 		}

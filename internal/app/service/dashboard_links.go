@@ -68,7 +68,7 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 		ip, _, _ := net.SplitHostPort(e.Addr)
 		for _, s := range refused {
 			if at, _, err := net.SplitHostPort(s.Addr); ip != "" && (s.Addr == ip || err == nil && at == ip) {
-				return fmt.Sprintf("%s was refused here: %s. Give both hosts the same file with ClusterSecretFile; lateral doctor compares fingerprints", e.host(), s.Why)
+				return fmt.Sprintf("%s was refused here: %s. Give both hosts the same cluster.secret; lateral doctor compares fingerprints", e.host(), s.Why)
 			}
 		}
 	}

@@ -91,7 +91,12 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Config == nil {
 		return nil, err
 	}
-	err = cmp.Or(o.finishRedisFlags(p), err, o.checkShadowing(p))
+	var machineErr error
+	p.Config, machineErr = ccf.OnMachine(p.Config)
+	if o.Beside {
+		p.Config = ccf.AdmitJava(p.Config, "--beside")
+	}
+	err = cmp.Or(o.finishRedisFlags(p), machineErr, err, o.checkShadowing(p))
 	if err != nil {
 		return p, err
 	}

@@ -111,7 +111,7 @@ func inviters(c *ccf.Config) (addresses []string) {
 }
 
 func isAuthenticated(c *ccf.Config) bool {
-	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
+	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.NamesSecret() })
 }
 
 // whyNoRestart returns the reason why the service must not restart within this process, or "" if it

@@ -25,7 +25,7 @@ type Options struct {
 	File      string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
 	Service   string         `placeholder:"NAME" help:"Name of this service, which also names its sockets and its data; default lateral."`
 	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory, which stands for all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
-	Beside    bool           `help:"Join the cluster of a Java process that runs on this host with the same files: listen 100 ports above each TcpListenerPort. The default service name is then beside."`
+	Beside    bool           `help:"Join the cluster of a Java process that runs on this host with the same files: listen 100 ports above each TcpListenerPort, and admit nodes that cannot authenticate. The default service name is then beside."`
 	Join      string         `placeholder:"INVITATION" help:"Join the cluster of this invitation (from lateral invite --print) without writing configuration files. @FILE reads the invitation from a file."`
 	JoinForce bool           `help:"With --join: join even if this host has keys and the cluster has none. lateral restore can bring the keys back."`
 	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; by default its hostname."`

@@ -131,11 +131,16 @@ type Security struct {
 	CertFile  string     `json:"cert_file,omitempty"` // set if links are authenticated with the operator's own certificates
 	Ends      string     `json:"ends,omitempty"`      // a warning that the certificate has expired or will expire soon
 	Expired   bool       `json:"expired,omitempty"`   // the certificate has expired
-	Java      string     `json:"java,omitempty"`      // a warning that Java nodes are admitted although there is a secret
+	Java      string     `json:"java,omitempty"`      // a warning that Java nodes are admitted without authentication
 	Open      string     `json:"open,omitempty"`      // a warning that any host that reaches the endpoint may join
 	Strangers []Stranger `json:"strangers,omitempty"` // peers that were rejected in the last few minutes
 	// Optional is set while peers without the secret are accepted too (AllowUnauthenticatedPeers).
 	Optional bool `json:"optional,omitempty"`
+	// Plain lists the linked peers that do not use the secret while Optional is set, as host/service.
+	Plain []string `json:"plain,omitempty"`
+	// Outsiders lists the addresses of the other machines that run nodes of this cluster, and that this
+	// endpoint does not link with because it has no secret.
+	Outsiders []string `json:"outsiders,omitempty"`
 	// Rotation describes the latest secret rotation by lateral rotate. It is nil if there has been
 	// none.
 	Rotation *Rotation `json:"rotation,omitempty"`

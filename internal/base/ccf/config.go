@@ -63,8 +63,9 @@ type Config struct {
 	// Parse leaves the field empty.
 	Directives map[string]cache.Setting `json:"-"`
 
-	errs   Errors
-	blocks []*block // every group of attributes, with its effective values
+	errs      Errors
+	blocks    []*block // every group of attributes, with its effective values
+	onMachine bool     // the Config is a result of OnMachine
 }
 
 // DatabasePrefix followed by a number, as in RespDB0, is the name of the region for a Redis
@@ -281,6 +282,7 @@ type Lateral struct {
 	MaxClockSkew      time.Duration `json:"max_clock_skew_ns"`
 	AnnounceInterval  time.Duration `json:"announce_interval_ns"` // period of discovery announcements in the steady state
 	MemberTimeout     time.Duration `json:"member_timeout_ns"`
+	ForgetAfter       time.Duration `json:"forget_after_ns"` // how long a peer may be missing before it is forgotten; 0 is never
 	// DrainTimeout is how long a stopping node waits for a handover that makes no progress.
 	DrainTimeout time.Duration `json:"drain_timeout_ns"`
 
@@ -298,8 +300,10 @@ type Lateral struct {
 	CertFile          string `json:"cert_file"`
 	KeyFile           string `json:"key_file"`
 	CAFile            string `json:"ca_file"`
-	// AllowUnauthenticatedPeers admits peers without the secret. It is for use while a secret is
-	// being added to a running cluster.
+	// SecretFound is set if no file names ClusterSecretFile, and the machine has supplied it.
+	SecretFound bool `json:"secret_found,omitempty"`
+	// AllowUnauthenticatedPeers admits Lateral nodes that have no secret. On an endpoint that has no
+	// secret itself, it admits Java nodes too.
 	AllowUnauthenticatedPeers bool           `json:"allow_unauthenticated_peers,omitempty"`
 	AllowUnauthenticatedJCS   bool           `json:"allow_unauthenticated_jcs"`
 	AllowJCSFrom              []netip.Prefix `json:"allow_jcs_from"` // if empty, any address is allowed

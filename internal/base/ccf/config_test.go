@@ -90,7 +90,7 @@ func TestFindings(t *testing.T) {
 		{g13, a + "DnsPeers=peers.example.org", "error: |neither name:port"},
 		{g13, a + "CertFile=a\n" + a + "KeyFile=b", "error: |CertFile and KeyFile without CAFile"},
 		{g13, a + "AllowJCSFrom=10.0.0.1", "warning: |AllowJCSFrom without AllowUnauthenticatedJCS"},
-		{g13, a + "AllowUnauthenticatedJCS=true", "note: |AllowUnauthenticatedJCS without a secret"},
+		{g13, a + "AllowUnauthenticatedJCS=true", ""},
 		{g13, a + "AllowJCSFrom=10.0.0.0/24,::1,localhost\n" + a + "ClusterSecretFile=s\n" + a + "AllowUnauthenticatedJCS=true", "error: |\"localhost\" is neither an address nor a network"},
 		{g13, a + "ListenOnly=true", ""},
 		{g13, a + "ListenOnly=true\n" + a + "Bridge=true", "error: |ListenOnly=true with Bridge=true"},

@@ -39,7 +39,8 @@
 // # Security
 //
 // A user with write access to the file controls the service. Secrets in the file (Password,
-// PreSharedKey) are masked in findings and in Effective, but not in Auxiliary.Other.
+// PreSharedKey) are masked in findings and in Effective, but not in Auxiliary.Other. [OnMachine] adds
+// the security settings that come from outside the files.
 //
 // # Reading the source
 //

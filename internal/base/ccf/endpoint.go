@@ -46,6 +46,7 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 		MaxClockSkew:           b.time(s, "MaxClockSkew"),
 		AnnounceInterval:       b.time(s, "AnnounceInterval"),
 		MemberTimeout:          b.time(s, "MemberTimeout"),
+		ForgetAfter:            b.time(s, "ForgetAfter"),
 		DrainTimeout:           b.time(s, "DrainTimeout"),
 		Witness:                b.bool(s, "Witness"),
 		Light:                  b.bool(s, "Light"),

@@ -5,6 +5,7 @@ package ccf
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"lateral/internal/cluster/secret"
@@ -34,12 +35,9 @@ func (r *reader) readSecurity(b *block, l *Lateral) {
 	}
 	r.readSecret(b, l)
 	l.AllowUnauthenticatedPeers = b.bool(s, "AllowUnauthenticatedPeers")
-	switch {
-	case l.AllowUnauthenticatedPeers && l.Secured():
-		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers=true", "anyone can still join without the secret",
+	if l.AllowUnauthenticatedPeers {
+		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers=true", "anyone can join without a secret",
 			"remove the line when all nodes run with the secret")
-	case l.AllowUnauthenticatedPeers:
-		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
 	// Java nodes cannot authenticate, so admitting them takes separate keys.
 	l.AllowUnauthenticatedJCS = b.bool(s, "AllowUnauthenticatedJCS")
@@ -56,17 +54,38 @@ func (r *reader) readSecurity(b *block, l *Lateral) {
 		l.AllowJCSFrom = append(l.AllowJCSFrom, p.Masked())
 	}
 	if len(l.AllowJCSFrom) > 0 && !l.AllowUnauthenticatedJCS {
-		r.reportKey(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "with a cluster secret all Java nodes are refused",
+		r.reportKey(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "the list does not admit Java nodes by itself",
 			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the line")
-	}
-	if l.AllowUnauthenticatedJCS && !l.Secured() {
-		r.reportKey(b, Note, "AllowUnauthenticatedJCS", "AllowUnauthenticatedJCS without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
 }
 
 // Secured reports whether links are authenticated, by a secret or certificates.
 func (l *Lateral) Secured() bool {
 	return l.ClusterSecretFile != "" || l.ClusterSecret != "" || l.CertFile != ""
+}
+
+// NamesSecret reports whether the files or flags themselves name a secret or certificates, as they do
+// after lateral invite and lateral join.
+func (l *Lateral) NamesSecret() bool { return l.Secured() && !l.SecretFound }
+
+// Confined reports whether the endpoint links only with the Lateral nodes of its own machine. That is so
+// if it has no secret, and nobody has chosen to do without one.
+func (l *Lateral) Confined() bool { return !l.Secured() && !l.AllowUnauthenticatedPeers }
+
+// AdmitsJava reports whether the endpoint may link with the Java node at an address. isOwn says whether
+// the address is this machine's.
+func (l *Lateral) AdmitsJava(a netip.Addr, isOwn func(ip string) bool) bool {
+	a = a.Unmap().WithZone("")
+	if l.AllowUnauthenticatedJCS {
+		return len(l.AllowJCSFrom) == 0 || slices.ContainsFunc(l.AllowJCSFrom, func(p netip.Prefix) bool { return p.Contains(a) })
+	}
+	return !l.Secured() && (!l.ConfinesJava() || isOwn(a.String()))
+}
+
+// ConfinesJava reports whether the endpoint links only with the Java nodes of its own machine, because
+// nobody has chosen to admit others. ListenOnly is such a choice.
+func (l *Lateral) ConfinesJava() bool {
+	return l.Confined() && !l.AllowUnauthenticatedJCS && !l.ListenOnly
 }
 
 // readSecret reads and validates a ClusterSecret, which is given inline rather than in a separate

@@ -92,6 +92,8 @@ type Config struct {
 	// Rejected is called when a packet fails authentication and its sender claims to be a receiving
 	// member of this cluster. why is nil if that packet is a withdrawal. Rejected may be nil.
 	Rejected func(addr netip.Addr, why error)
+	// Admit returns an error if unsealed packets from an address must be rejected. It may be nil.
+	Admit func(from netip.Addr) error
 	// AllowPlain makes an endpoint with a secret also send an unencrypted copy of each packet, and
 	// accept unencrypted packets.
 	AllowPlain bool

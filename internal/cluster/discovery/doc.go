@@ -95,7 +95,7 @@
 //
 // # Security limits
 //
-// Without a cluster secret (Config.Ring), any host on the network segment can announce members, and
-// withdraw members that have no link. Memory use is bounded (MaxMembers) regardless of what is
+// Without a cluster secret (Config.Ring), any host that Config.Admit lets through can announce members,
+// and withdraw members that have no link. Memory use is bounded (MaxMembers) regardless of what is
 // received.
 package discovery

@@ -31,7 +31,7 @@ type authError struct {
 func (u authError) Unwrap() error { return u.error }
 
 // errPlain rejects an unsealed packet when this node has a secret.
-var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")
+var errPlain = errors.New("it announces itself without the cluster's secret: copy cluster.secret to it")
 
 // errTwin marks a packet that its sender sent both encrypted and unencrypted, and that arrived in
 // the form that this node does not use. Such a packet is ignored.
@@ -99,9 +99,12 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 		err = claim.decode(section)
 		return p, authError{error: errPlain, ours: err == nil && claim.Cluster == d.cfg.Self.Cluster, kind: claim.Kind, receive: claim.Receive}
 	case !sealed, !secured && len(section) < sealedHead+secret.Overhead:
-		return p, p.decode(section)
+		if err := p.decode(section); err != nil {
+			return p, err
+		}
+		return p, d.admitPlain(from, p)
 	case !secured:
-		return p, d.unsealError(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
+		return p, d.unsealError(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: copy its cluster.secret to this host",
 			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
 	// The packet is encrypted and this node has a secret. A wrong timestamp or a different secret
@@ -118,6 +121,18 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 		return p, authError{error: err}
 	}
 	return p, p.decode(plain)
+}
+
+// admitPlain returns an error if Config.Admit keeps out the sender of an unsealed packet. The packets of
+// other clusters pass, because the member table ignores them anyway.
+func (d *Discoverer) admitPlain(from beacon.Source, p Packet) error {
+	if d.cfg.Admit == nil || p.Cluster != d.cfg.Self.Cluster || p.ID == d.cfg.Self.ID {
+		return nil
+	}
+	if err := d.cfg.Admit(from.Addr.Addr()); err != nil {
+		return authError{error: err, ours: true, kind: p.Kind, receive: p.Receive}
+	}
+	return nil
 }
 
 // hintOf returns the listening address of the sender of an authentic packet whose timestamp is out

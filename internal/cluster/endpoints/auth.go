@@ -102,7 +102,7 @@ func (s *authenticator) LogStart() {
 	switch {
 	// Log a fixed text, because st.Open describes the linked peers and there are none yet.
 	case st.Optional:
-		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the line when all hosts run with the secret",
+		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the setting when all hosts run with the secret",
 			"at", s.e.Config.Where["AllowUnauthenticatedPeers"].String(), "fingerprints", st.Secrets)
 	case st.Open != "":
 		log.Warn(st.Open)
@@ -112,6 +112,8 @@ func (s *authenticator) LogStart() {
 		log.Info("links are authenticated by certificates (TLS 1.3)", "cert", st.CertFile, "announcements_sealed_with", st.Secrets)
 	case len(st.Secrets) > 0:
 		log.Info("links are authenticated (TLS 1.3) and announcements sealed with the cluster secret", "fingerprints", st.Secrets)
+	case s.e.Config.Confined() && !s.e.Config.Standalone && !s.e.Config.ListenOnly:
+		log.Info("no cluster secret, so only the nodes of this machine can link")
 	}
 	if st.Java != "" {
 		log.Warn(st.Java)
@@ -129,18 +131,18 @@ func (s *authenticator) status() (st cache.Security) {
 		own, now := p.Status().Certificates[0], s.e.Process.Wall()
 		st.Ends, st.Expired = own.Warning(now), !own.IsValid(now)
 	}
-	st.Strangers = s.strangers.List(time.Now())
+	st.Strangers, st.Outsiders = s.strangers.List(time.Now()), s.e.recentOutsiders()
 	switch a, ok := s.listens(); {
 	// a listen-only endpoint gives no access to the cluster's data, so it needs no warning
 	case c.ListenOnly:
-	case s.Guard == nil && ok && !a.IP.IsLoopback():
+	case s.Guard == nil && !c.Confined() && ok && !a.IP.IsLoopback():
 		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove all keys; "+
-			"traffic is not encrypted. Create a secret, copy its file to all hosts and set ClusterSecretFile; %s", a, addingAdvice)
-	case s.Guard != nil && c.AllowUnauthenticatedJCS:
+			"traffic is not encrypted. Create a secret with lateral keygen, and %s", a, addingAdvice)
+	case c.AllowUnauthenticatedJCS:
 		st.Java = "Java nodes are accepted without authentication or encryption (AllowUnauthenticatedJCS), from " + s.javaFrom()
 	}
 	if s.Optional() && !c.ListenOnly {
-		st.Optional, st.Open = true, s.optionalText()
+		st.Optional, st.Open, st.Plain = true, s.optionalText(), s.e.Mesh.MemberList().PlainLinks()
 	}
 	return st
 }
@@ -203,7 +205,7 @@ func (s *authenticator) optionalText() string {
 	if plain := s.e.Mesh.MemberList().PlainLinks(); len(plain) > 0 {
 		return text + "these peers do not use it yet: " + strings.Join(plain, ", ")
 	}
-	return text + "all linked peers use it, so remove the line and restart, host by host"
+	return text + "all linked peers use it, so remove the setting and restart, host by host"
 }
 
 // remindEvery is how often the log repeats that the secret is optional.
@@ -227,10 +229,9 @@ func (s *authenticator) log(addr netip.Addr, why error, fresh bool) {
 }
 
 // client runs the TLS handshake on a connection that this node has dialed. raw and err are the
-// results of the dial, and are returned unchanged if the dial failed or links are not
-// authenticated.
+// results of the dial, and are returned unchanged if the dial failed.
 func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (net.Conn, error) {
-	if err != nil || s.Guard == nil {
+	if err != nil {
 		return raw, err
 	}
 	safe, err := s.Guard.Client(ctx, rawsock.UnderTLS(raw))

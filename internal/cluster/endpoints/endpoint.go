@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package endpoints implements the network side of a lateral auxiliary: its sockets (endpoint.go),
-// authentication of peers (auth.go), diagnosis of why it may be separated from its cluster
-// (rejected.go), and its part in a network survey (survey.go).
+// authentication of peers (auth.go), its confinement to one machine without a secret (confinement.go),
+// diagnosis of why it may be separated from its cluster (rejected.go), and its part in a network survey (survey.go).
 package endpoints
 
 import (
@@ -45,6 +45,7 @@ type Endpoint struct {
 	Auth       *authenticator
 	survey     sharedSurvey
 	Rejections rejections
+	outsiders  outsiders
 	Linkings   atomic.Uint64 // counts the links that have started to come up
 }
 
@@ -130,6 +131,9 @@ func (e *Endpoint) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err := e.Owner.MayDial(ctx, addr); err != nil {
 		return nil, err
 	}
+	if e.Auth.Guard == nil {
+		return e.dialPlain(ctx, addr)
+	}
 	conn, err := e.Process.Network.Dial(ctx, addr)
 	conn, err = e.Auth.client(ctx, conn, err)
 	if e.Auth.mayGoPlain(err) {
@@ -139,12 +143,15 @@ func (e *Endpoint) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // DialQuietly connects to an address that is known to have a Lateral node, and authenticates the connection
-// if that is configured. If the node does not share the secret, it records nothing, and returns
-// mesh.ErrStranger.
+// if that is configured. If this endpoint has a secret that the node does not share, it records nothing, and
+// returns mesh.ErrStranger.
 func (e *Endpoint) DialQuietly(ctx context.Context, addr string) (net.Conn, error) {
+	if e.Auth.Guard == nil {
+		return e.dialPlain(ctx, addr)
+	}
 	raw, err := e.Process.Network.Dial(ctx, addr)
-	if err != nil || e.Auth.Guard == nil {
-		return raw, err
+	if err != nil {
+		return nil, err
 	}
 	safe, err := e.Auth.Guard.Client(ctx, rawsock.UnderTLS(raw))
 	if err == nil {

@@ -49,6 +49,7 @@ type rejection struct {
 // Reject records an authentication failure with the member at addr, in either direction. A nil
 // error means that the member has left, and clears the record.
 func (e *Endpoint) Reject(addr netip.Addr, why error) {
+	e.NoteOutsider(addr, why != nil)
 	r := &e.Rejections
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -116,8 +117,8 @@ const rejoiningAdvice = "if one of the two hosts was reinstalled or has missed a
 
 // addingAdvice accompanies every recommendation to set a secret, because restarting one node with
 // only the secret added would separate it from the others.
-const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
-	`and remove that when all hosts have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`
+const addingAdvice = "give all hosts the same cluster.secret; a cluster that is running without one also needs " + ccf.AllowVariable + "=true " +
+	`until all hosts have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`
 
 // UnresolvedPeersWait is how long a node without links stays unready while the DNS names of its peers do not
 // resolve. The wait must be limited. DNS may list a member only once it is ready, as a Kubernetes

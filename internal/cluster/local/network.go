@@ -36,6 +36,10 @@ type Network interface {
 // A FastDiscoveryNetwork is a Network on which discovery takes less than the usual second.
 type FastDiscoveryNetwork interface{ DiscoveryTime() time.Duration }
 
+// A PrivateNetwork is a Network that may exist only inside this process. If IsPrivate returns true, no
+// other machine can reach it, so its nodes need no secret.
+type PrivateNetwork interface{ IsPrivate() bool }
+
 // A TierNetwork is a Network that can also connect to the servers of the cluster's backing tier.
 // TierDialer returns nil if the network has no such servers.
 type TierNetwork interface {
@@ -167,6 +171,21 @@ func (n *Process) HasIP(ip string) bool {
 	}
 	own, _ := net.InterfaceAddrs()
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) || net.ParseIP(ip).IsLoopback()
+}
+
+// InNetworkOf reports whether this machine has an address in the subnet of ip. A simulated host's subnet
+// has 256 addresses.
+func (n *Process) InNetworkOf(ip string) bool {
+	other := net.ParseIP(ip)
+	if host, ok := n.Network.(interface{ Addr() netip.Addr }); ok {
+		mask := net.CIDRMask(host.Addr().BitLen()-8, host.Addr().BitLen())
+		return net.IP(host.Addr().AsSlice()).Mask(mask).Equal(other.Mask(mask))
+	}
+	own, _ := net.InterfaceAddrs()
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		subnet, ok := a.(*net.IPNet)
+		return ok && subnet.Contains(other)
+	})
 }
 
 // SuspensionOf returns the function to use as clock.Shared.Suspended: the simulated host's, if

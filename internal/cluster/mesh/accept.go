@@ -31,7 +31,7 @@ func (u authError) Unwrap() error { return u.error }
 // These errors refuse a connection if only one side uses TLS.
 var (
 	errNoTLS = errors.New("it does not authenticate as a member: this cluster has a secret; give the node the same ClusterSecretFile")
-	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: set ClusterSecretFile")
+	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: copy its cluster.secret to this host")
 )
 
 // refusesTLS reports whether the reason of a goaway says that this node does not use TLS. The text of
@@ -48,6 +48,12 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 		// The dialler expects TLS, and recognizes that this reply is not TLS.
 		m.writeRefusal(conn, goaway{Reason: "refused: " + errTLS.Error()})
 		return nil, authError{errTLS}
+	case m.c.Admit != nil && string(head[:]) == Magic && m.c.Guard == nil:
+		if err := m.c.Admit(netconn.RemoteIP(conn)); err != nil {
+			m.writeRefusal(conn, goaway{Reason: "refused: " + err.Error()})
+			return nil, authError{err}
+		}
+		return nil, nil
 	case m.c.Guard == nil, m.c.AllowPlain && !isTLS:
 		return nil, nil
 	case string(head[:]) == Magic:

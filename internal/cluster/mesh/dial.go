@@ -133,7 +133,7 @@ func (m *Mesh) dialWith(ctx context.Context, addr string, id cache.NodeID, t *di
 		return nil, ErrStranger
 	}
 	if m.c.Rejected != nil && wantsSecret(err) {
-		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this host has none: set ClusterSecretFile"))
+		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this host has none: copy its cluster.secret to this host"))
 	}
 	if m.c.Refused != nil && isRefusal(err) {
 		m.c.Refused(conn.RemoteAddr().String())

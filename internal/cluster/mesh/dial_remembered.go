@@ -28,6 +28,8 @@ import (
 type FormerPeers struct {
 	// FormerHost is the name under which former peers may know this host, or "".
 	FormerHost string
+	// Predecessors holds the IDs of the earlier processes that had this endpoint's state directory.
+	Predecessors []Word
 	// Reaches reports whether discovery could find a peer that is connected to the given local address.
 	// A nil function means false.
 	Reaches func(local net.Addr) bool
@@ -148,15 +150,16 @@ const belongsElsewhere = "it belongs to "
 
 // A LastingIdentity holds what is needed to find a linked peer again.
 type LastingIdentity struct {
-	ID          cache.NodeID
-	Name, Group string
-	Addrs       []string // empty if the peer is never dialled
+	ID           cache.NodeID
+	Name, Group  string
+	Addrs        []string // empty if the peer is never dialled
+	Predecessors []Word   // see FormerPeers
 }
 
 // LastingIdentity returns what package remembered records about the link's peer.
 func (l *Link) LastingIdentity() LastingIdentity {
 	h := &l.peerHello
-	p := LastingIdentity{ID: cache.NodeID(h.ID), Name: h.name(), Group: h.Group}
+	p := LastingIdentity{ID: cache.NodeID(h.ID), Name: h.name(), Group: h.Group, Predecessors: h.Predecessors}
 	if h.isDialled() {
 		p.Addrs = l.Addrs()
 	}

@@ -76,6 +76,7 @@
 //	             persists (it stores regions in files), rotates (see package rotation), dial (sequence number of the dial, 0 from a listener),
 //	             now (its clock, ms), synced (that clock shows a primary's time), age (ms since the process started),
 //	             settings (database map, modes, limits and Acks with their source lines, for comparison; see hello_settings.go), in_force (see exact_mode_switch.go),
+//	             follows (IDs of earlier processes with the same state directory),
 //	             silent (member ID → time in ms since which the sender has had no link with that member),
 //	             order (the replication state, if the sender may have databases; a database is listed with the mode replicate and the flag ordered)
 //	 2 resume    byte (1: the sender has read the receiver's log before), uint64 number of the last change applied from that log
@@ -191,9 +192,9 @@
 // again every 10 s, in case they lead to further members.
 //
 // A member leaves by a clean shutdown, by lateral forget, or when its successor connects. A
-// successor either listens on the same port in the same network namespace, or has the same host and
-// service name while the old addresses refuse connections or lead elsewhere. A crashed node without
-// a listener (Receive=false) has no recognizable successor.
+// successor listens on the same port in the same network namespace, or has the member's state
+// directory, or has the same host and service name while the old addresses refuse connections or
+// lead elsewhere.
 //
 // A light host whose regions are all databases is a light peer. It links with all members except
 // other light peers, and is a member only while it has a link (member_light_peer.go).

@@ -3,6 +3,7 @@
 package mesh
 
 import (
+	"slices"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -11,7 +12,7 @@ import (
 // An address says where to dial a member, but does not identify the member. So another process at
 // the address of an unreachable member proves nothing: the address may float between hosts, may
 // have been reassigned, or may belong to a load balancer or a NAT gateway. findSuccessor describes
-// the two ways in which a successor proves that a process has exited.
+// the ways in which a successor proves that a process has exited.
 
 // A dialResult is the outcome of the last dial to an address.
 type dialResult struct {
@@ -135,13 +136,18 @@ func (m *Mesh) successors() (byListenerID map[string]successor, byName map[strin
 	own.ID = id(m.ID())
 	note(successor{identity: own, began: m.c.Started})
 	for _, l := range m.memberList.Links() {
-		s := successor{identity: l.peerHello.identity, at: l.dialable(), heard: time.Now().Add(-l.Silence())}
-		if l.peerHello.Age > 0 {
-			s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
-		}
-		note(s)
+		note(successorAt(l))
 	}
 	return byListenerID, byName
+}
+
+// successorAt describes the peer of a link as a possible successor.
+func successorAt(l *Link) successor {
+	s := successor{identity: l.peerHello.identity, at: l.dialable(), heard: time.Now().Add(-l.Silence())}
+	if l.peerHello.Age > 0 {
+		s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
+	}
+	return s
 }
 
 // silentPeers returns the members that were linked, have lost their link, and are not known to have
@@ -157,7 +163,7 @@ func (m *Mesh) silentPeers() (out []Peer) {
 }
 
 // dropReplaced removes those of the given members that have exited without a goodbye. The proof is
-// that a new process has taken the member's place; see findSuccessor.
+// that a new process has taken the member's place; see findSuccessor and findHeir.
 func (m *Mesh) dropReplaced(known []Peer) {
 	var byListenerID map[string]successor
 	var byName map[string][]successor
@@ -186,6 +192,9 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		ok := seated
 		if !ok {
 			by, ok = m.findSuccessor(&t, byName[t.name()])
+		}
+		if !ok {
+			by, ok = m.findHeir(&t)
 		}
 		if ok {
 			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // the member's dial loop and manageDialLoops may both get here
@@ -223,6 +232,23 @@ func (m *Mesh) findSuccessor(t *memberTrace, candidates []successor) (by success
 	}
 	for _, s := range candidates {
 		if s.ID != t.ID && !s.mayPrecede(t) && (s.began.IsZero() || s.began.After(t.heard.Add(-m.detectionDelay()))) && m.dialer.isGoneFromAddrs(t, s.at) {
+			return s, true
+		}
+	}
+	return by, false
+}
+
+// findHeir returns the linked peer that has the state directory of member t, whatever its name and address.
+//
+// A clone has that directory too, while the original may still be running. So this node must have lost its
+// own link with t before the heir started, and no peer may still have a link with t.
+func (m *Mesh) findHeir(t *memberTrace) (by successor, ok bool) {
+	if !t.linked || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
+		return by, false
+	}
+	for _, l := range m.memberList.Links() {
+		s := successorAt(l)
+		if slices.Contains(l.peerHello.Predecessors, t.ID) && s.began.After(t.heard.Add(-m.detectionDelay())) {
 			return s, true
 		}
 	}

@@ -148,6 +148,8 @@ type hello struct {
 	// Silent maps each unlinked member to the Unix time, in ms, since which the sender has had no
 	// link with it.
 	Silent map[id]int64 `json:"silent,omitempty"`
+	// Predecessors lists the IDs of earlier processes that had the sender's state directory.
+	Predecessors []id `json:"follows,omitempty"`
 	// Repeats means that the dialler sends its hello a second time if the listener replies with
 	// Again. Such a reply has no other content; see readTimedHello.
 	Repeats bool `json:"repeats,omitempty"`
@@ -225,7 +227,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
-	h.Rotates = m.c.Rotates
+	h.Rotates, h.Predecessors = m.c.Rotates, m.dialer.former.Predecessors
 	h.Silent = m.reconcileSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2

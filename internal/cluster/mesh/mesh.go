@@ -206,8 +206,10 @@ type Config struct {
 	Rejoined func(id cache.NodeID, was Absence)
 
 	// Guard authenticates accepted connections, whereas Dial authenticates dialled connections. If
-	// Guard is nil, connections are not encrypted, and every client is accepted.
+	// Guard is nil, connections are not encrypted, and only Admit limits the clients.
 	Guard Guard
+	// Admit returns an error if the node at an address may not open a link without TLS. It may be nil.
+	Admit func(from netip.Addr) error
 	// AllowPlain accepts connections without TLS although there is a Guard.
 	AllowPlain bool
 	// Rejected is called when a member refuses this node because this node has no cluster secret.

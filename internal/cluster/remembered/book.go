@@ -39,9 +39,12 @@ const (
 
 // A record is the part of a remembered peer that is stored in the file.
 type record struct {
-	Name    string    `json:"name"`         // host/service.endpoint, or the address of a Java node
-	ID      mesh.Word `json:"id,omitempty"` // the member ID of its last link
-	Addrs   []string  `json:"addrs"`
+	Name  string    `json:"name"`         // host/service.endpoint, or the address of a Java node
+	ID    mesh.Word `json:"id,omitempty"` // the member ID of its last link
+	Addrs []string  `json:"addrs"`
+	// Via holds this host's own IP address on the last link. If a file lacks it, it holds all the
+	// addresses that the host had then. It is empty for a link over loopback.
+	Via     []string  `json:"via,omitempty"`
 	Java    string    `json:"java,omitempty"`    // the JCS version of a Java node
 	Regions []string  `json:"regions,omitempty"` // the regions that a Java node has announced
 	State   state     `json:"state"`
@@ -116,6 +119,16 @@ func (b *book) link(now time.Time, r record) *peer {
 	b.peers, b.dirty = append(b.peers, p), true
 	b.trim()
 	return p
+}
+
+// replace records that the processes with the given IDs have exited, because a later process of their state
+// directory has been linked. The mesh draws that conclusion itself for the peers of the current process.
+func (b *book) replace(now time.Time, predecessors []mesh.Word) {
+	for _, p := range b.peers {
+		if p.inherited && slices.Contains(predecessors, p.ID) {
+			b.setState(now, p, left)
+		}
+	}
 }
 
 // shareHost reports whether two lists of addresses have a host in common, or are both empty.

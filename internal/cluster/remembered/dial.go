@@ -52,6 +52,8 @@ func (k *Keeper) dial(ctx context.Context, r record) outcome {
 	switch {
 	case len(r.Addrs) == 0:
 		return absent
+	case k.isElsewhere(&r):
+		return unanswered
 	case r.Java != "":
 		return k.dialJava(ctx, r)
 	case slices.ContainsFunc(k.e.Discoverer.Members(), r.describes):
@@ -77,13 +79,14 @@ func (r record) describes(m discovery.Member) bool {
 var errOtherNode = errors.New("a node that is no former peer listens there")
 
 // dialAddr links with the node at a remembered address, if that is any of the remembered peers. Two
-// hosts may have swapped their addresses.
+// hosts may have swapped their addresses. A peer whose multicast has never arrived does not count, because
+// only a line such as TcpServers has made it a peer, and that line may be gone.
 func (k *Keeper) dialAddr(ctx context.Context, addr string) error {
 	found, err := k.askWho(ctx, addr)
 	if err != nil {
 		return err
 	}
-	if !k.remembers(func(p *peer) bool { return found.Matches(k.scope.Cluster, k.scope.Group, p.Name) }) {
+	if !k.remembers(func(p *peer) bool { return p.Heard && found.Matches(k.scope.Cluster, k.scope.Group, p.Name) }) {
 		return errOtherNode
 	}
 	return k.e.Mesh.Dialer().Recall(ctx, addr, mesh.Recall{Dial: k.e.DialQuietly})
@@ -118,6 +121,9 @@ func (k *Keeper) askWho(ctx context.Context, addr string) (mesh.Fingerprint, err
 // not if the setting Interface confines it to another network. An endpoint that advertises an address uses
 // different networks for discovery and for links on purpose.
 func (k *Keeper) reaches(local net.Addr) bool {
+	if k.e.Conn == nil {
+		return false
+	}
 	names, ip := k.e.Config.Interface, netconn.IP(local.String())
 	if len(names) == 0 || slices.Contains(names, "*") || k.e.Advertise() != "" {
 		return true

@@ -7,6 +7,7 @@
 //   - book.go: the remembered peers and their states. It has no clock and no I/O.
 //   - keeper.go: the Keeper, which follows an endpoint's links and maintains the book.
 //   - dial.go: how a remembered address is dialled.
+//   - move.go: why a host that has moved to another network does not dial its former peers.
 //   - java.go: the same for Java nodes.
 //   - multicast.go: the detection of lost multicast.
 //   - file.go: the file in the state directory.
@@ -27,5 +28,11 @@
 // Only peers in the endpoint's own discovery group are remembered. The file is ignored if the cluster's
 // name or the group has changed, or if it was written on another machine. The dialled node must still
 // have a remembered name, and the same cluster and group. The setting Interface of neither node may
-// exclude the network between them.
+// exclude the network between them. This host must still be in the subnet in which it was linked with the
+// peer, and the peer's multicast must have arrived at some time.
+//
+// # Predecessors
+//
+// The file also holds the endpoint's own member IDs. The next process lists them in its hello, so that its
+// peers stop waiting for a crashed process even if the host has another name or address by then.
 package remembered

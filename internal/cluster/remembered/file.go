@@ -24,6 +24,7 @@ import (
 const (
 	maxFileBytes = 16 << 20           // enough for maxPeers Java nodes with a thousand regions each
 	maxAddrs     = 8                  // as many as discovery keeps for one member
+	maxIDs       = 8                  // as many processes in a row may crash before all peers have linked with one
 	maxText      = 3*mesh.MaxName + 2 // host/service.endpoint
 )
 
@@ -32,9 +33,12 @@ const (
 type file struct {
 	scope
 	// Host and IPs identify the machine. IPs holds its own addresses on its links.
-	Host  string   `json:"host"`
-	IPs   []string `json:"ips"`
-	Peers []record `json:"peers"`
+	Host string   `json:"host"`
+	IPs  []string `json:"ips"`
+	// IDs holds the endpoint's latest member IDs, the newest last. A process that crashes soon after its
+	// start may not have told every peer about its predecessor, so one ID is not enough.
+	IDs   []mesh.Word `json:"ids,omitempty"`
+	Peers []record    `json:"peers"`
 }
 
 // A scope holds the settings that decide which nodes discovery finds.
@@ -70,7 +74,7 @@ func (r *record) isValid() bool {
 		return err != nil || host == "" || mesh.Clean(addr, maxText) != addr
 	}
 	return r.Name != "" && mesh.Clean(r.Name, maxText) == r.Name && slices.Contains([]state{linked, lost, left}, r.State) &&
-		len(r.Addrs) <= maxAddrs && !slices.ContainsFunc(r.Addrs, badAddr)
+		len(r.Addrs) <= maxAddrs && len(r.Via) <= maxAddrs && !slices.ContainsFunc(r.Addrs, badAddr)
 }
 
 // load reads the peers of the previous process. An unusable file is no reason not to start, because
@@ -80,6 +84,9 @@ func (k *Keeper) load() []record {
 		return nil
 	}
 	f, err := readFile(k.e.Process.FS, k.path)
+	if f.scope == k.scope {
+		k.ownIDs = latestIDs(f.IDs) // whatever the machine is called now, it has the directory of those processes
+	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -96,11 +103,21 @@ func (k *Keeper) load() []record {
 		k.formerHost, k.formerIPs = f.Host, f.IPs
 		k.ownIPs = slices.DeleteFunc(slices.Clone(f.IPs), func(ip string) bool { return !k.e.Process.HasIP(ip) })
 		for i := range f.Peers {
-			f.Peers[i].followSwap(f.IPs, k.e.Process.HasIP)
+			r := &f.Peers[i]
+			r.followSwap(f.IPs, k.e.Process.HasIP)
+			if len(r.Via) == 0 && !r.isOnLoopback() {
+				r.Via = f.IPs
+			}
 		}
 		return f.Peers
 	}
 	return nil
+}
+
+func latestIDs(ids []mesh.Word) []mesh.Word { return ids[max(0, len(ids)-maxIDs):] }
+
+func (r *record) isOnLoopback() bool {
+	return len(r.Addrs) > 0 && netconn.IP(r.Addrs[0]).IsLoopback()
 }
 
 // disownIfClone drops the inherited peers if the node that wrote the file is still running at its old address.
@@ -110,6 +127,9 @@ func (k *Keeper) disownIfClone(ctx context.Context) {
 		return
 	}
 	for _, ip := range k.formerIPs {
+		if !k.e.Process.InNetworkOf(ip) {
+			continue // the peers of that network are not dialled anyway
+		}
 		addr := net.JoinHostPort(ip, strconv.Itoa(k.e.Discoverer.Port()))
 		if found, _ := k.askWho(ctx, addr); found.Matches(k.scope.Cluster, k.scope.Group, k.e.Mesh.Name()) {
 			k.log.Info("ignoring the remembered peers, because the node that stored them is running elsewhere", "file", k.path, "addr", addr)
@@ -162,7 +182,7 @@ func (k *Keeper) save() (ok bool) {
 		k.mu.Unlock()
 		return true
 	}
-	text, err := json.MarshalIndent(file{k.scope, k.e.Process.Host, k.ownIPs, k.book.records()}, "", "\t")
+	text, err := json.MarshalIndent(file{k.scope, k.e.Process.Host, k.ownIPs, k.ownIDs, k.book.records()}, "", "\t")
 	k.book.dirty = false
 	k.mu.Unlock()
 	// A directory that only holds peers is created on demand. The node's own state directory is not: if it

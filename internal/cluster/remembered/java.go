@@ -50,21 +50,21 @@ func (k *Keeper) reviewJava(now time.Time) {
 			}
 		}
 		for _, n := range nodes {
-			k.book.followJava(now, n)
-			if n.Local != nil {
-				k.noteOwnIPLocked(n.Local)
+			if p := k.book.followJava(now, n); n.Local != nil {
+				k.noteOwnIPLocked(p, n.Local)
 			}
 		}
 	})
 }
 
-func (b *book) followJava(now time.Time, n JavaNode) {
+// followJava returns the entry of the node, which is nil if the node has never been connected.
+func (b *book) followJava(now time.Time, n JavaNode) *peer {
 	p := b.find(func(p *peer) bool { return p.Java != "" && p.Name == n.Addr })
 	switch connected := n.Local != nil; {
 	case connected && (p == nil || !p.up):
 		p = b.link(now, record{Name: n.Addr, Addrs: []string{n.Addr}})
 	case p == nil:
-		return
+		return nil
 	case !connected && p.up:
 		b.unlink(now, p, linked)
 	case !connected && n.Err != nil:
@@ -74,6 +74,7 @@ func (b *book) followJava(now time.Time, n JavaNode) {
 		p.Java, p.Regions, b.dirty = n.Generation, n.Regions, true
 	}
 	b.hear(p, n.Heard)
+	return p
 }
 
 func (k *Keeper) dialJava(ctx context.Context, r record) outcome {

@@ -27,8 +27,8 @@ const (
 	retrySavePause = time.Minute
 )
 
-// A Keeper maintains the book of one endpoint that uses multicast discovery. All methods of a nil Keeper
-// do nothing.
+// A Keeper maintains the book of one endpoint. The book of an endpoint without multicast discovery stays
+// empty. All methods of a nil Keeper do nothing.
 type Keeper struct {
 	e     *endpoints.Endpoint
 	java  Java // nil if the endpoint has no Java peers
@@ -47,8 +47,9 @@ type Keeper struct {
 	mu       sync.Mutex // guards what follows; taken after the locks of the mesh
 	book     book
 	ownIPs   []string
-	unsaved  bool // the last write of the file has failed
-	leaving  bool // this node is closing its own links, so their end says nothing about the peers
+	ownIDs   []mesh.Word // see file.IDs
+	unsaved  bool        // the last write of the file has failed
+	leaving  bool        // this node is closing its own links, so their end says nothing about the peers
 	listener multicastListener
 }
 
@@ -69,7 +70,8 @@ func Open(e *endpoints.Endpoint, stateDir string, java Java) *Keeper {
 	}
 	m := e.Mesh
 	e.Outages.OthersMissing = k.anyMissing.Load
-	m.Dialer().SetFormerPeers(mesh.FormerPeers{FormerHost: k.formerHost, Reaches: k.reaches, Forget: func(name string) { k.Forget(name) }})
+	m.Dialer().SetFormerPeers(mesh.FormerPeers{FormerHost: k.formerHost, Predecessors: slices.Clone(k.ownIDs), Reaches: k.reaches,
+		Forget: func(name string) { k.Forget(name) }})
 	m.On.LinkUp.Add(k.linkUp)
 	m.On.Unlinked.Add(k.linkDown)
 	m.On.Leaving.Add(func() { k.update(func() { k.leaving = true }) })
@@ -91,29 +93,43 @@ func (k *Keeper) update(change func()) {
 }
 
 func (k *Keeper) linkUp(l *mesh.Link) {
-	p := l.LastingIdentity()
-	// A peer outside the group is linked only because a file lists it, and that may change.
-	if p.Group != k.scope.Group || l.IsLightPeer() {
-		return
-	}
+	p, ownID := l.LastingIdentity(), mesh.Word(k.e.Mesh.ID())
 	k.update(func() {
-		peer := k.book.link(time.Now(), record{Name: p.Name, ID: mesh.Word(p.ID), Addrs: p.Addrs})
+		now := time.Now()
+		if !slices.Contains(k.ownIDs, ownID) {
+			k.ownIDs, k.book.dirty = latestIDs(append(k.ownIDs, ownID)), true
+		}
+		// A peer outside the group is linked only because a file lists it, and that may change.
+		if p.Group != k.scope.Group || l.IsLightPeer() {
+			return
+		}
+		k.book.replace(now, p.Predecessors)
+		peer := k.book.link(now, record{Name: p.Name, ID: mesh.Word(p.ID), Addrs: p.Addrs})
 		k.book.hear(peer, k.e.Discoverer.AnnouncedAt(p.ID))
-		k.noteOwnIPLocked(l.LocalAddr())
+		k.noteOwnIPLocked(peer, l.LocalAddr())
 	})
 }
 
-func (k *Keeper) noteOwnIPLocked(local net.Addr) {
+// noteOwnIPLocked records this host's address on its link with a peer.
+func (k *Keeper) noteOwnIPLocked(p *peer, local net.Addr) {
 	ip := netconn.IP(local.String())
-	if ip.IsValid() && !ip.IsLoopback() && len(k.ownIPs) < maxAddrs && !slices.Contains(k.ownIPs, ip.String()) {
+	if !ip.IsValid() || ip.IsLoopback() || slices.Equal(p.Via, []string{ip.String()}) {
+		return
+	}
+	p.Via, k.book.dirty = []string{ip.String()}, true
+	if len(k.ownIPs) < maxAddrs && !slices.Contains(k.ownIPs, ip.String()) {
 		k.ownIPs = append(k.ownIPs, ip.String())
 	}
 }
 
 func (k *Keeper) linkDown(u mesh.Unlinking) {
 	k.update(func() {
-		switch p := k.book.find(func(p *peer) bool { return p.ID == mesh.Word(u.Member.ID()) }); {
-		case p == nil:
+		p := k.book.find(func(p *peer) bool { return p.ID == mesh.Word(u.Member.ID()) })
+		if p == nil {
+			return
+		}
+		k.book.hear(p, k.e.Discoverer.AnnouncedAt(u.Member.ID())) // a short link may end before the first review
+		switch {
 		// Hosts that stop together expect each other back. If both recorded the other's goodbye, neither
 		// would report a partition at their next start.
 		case k.isStopping() && u.Left, !u.Left && (k.leaving || k.e.Process.Life.Err() != nil):
@@ -153,6 +169,7 @@ func (k *Keeper) keepReviewing(ctx context.Context) error {
 		now := time.Now()
 		k.reviewJava(now)
 		k.reviewExits(now)
+		k.reviewMove(now)
 		k.reviewMulticast(now)
 		sleep.Until(ctx, k.wake, time.Until(k.startDials(now)))
 	}

@@ -177,7 +177,7 @@ var ErrOverloaded = errors.New("it takes no handshakes for now: too many from th
 // explainTLSError converts a TLS error into a message that an operator can act on.
 func explainTLSError(err error) error {
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
-		return fmt.Errorf("it answers without TLS: that host has no cluster secret; give it this cluster's with ClusterSecretFile (%w)", err)
+		return fmt.Errorf("it answers without TLS: that host has no cluster secret; copy cluster.secret to it (%w)", err)
 	}
 	if op := (*net.OpError)(nil); isRemote(err) && errors.As(err, &op) {
 		if op.Err.Error() == "tls: access denied" { // sent by package mesh before any cryptography

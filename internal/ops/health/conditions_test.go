@@ -84,6 +84,8 @@ var examples = map[string]struct {
 	"certificate-unfit":      {cache.Status{TLS: []cache.TLSStatus{{Use: cache.TLSForClients, Defect: "x"}}}, "a/s: TLS for Redis clients: x"},
 	"tls-handshakes":         {cache.Status{TLS: []cache.TLSStatus{{RecentFailure: "b: x"}}}, "a/s has had a failed TLS handshake in the last minute, from b: x"},
 	"strangers":              {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Strangers: []cache.Stranger{{Addr: "b", Why: "x", Count: 2}}}}), "refused: neighbour b: x (2 times)"},
+	"secret-needed": {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Outsiders: []string{"10.0.0.2"}}}),
+		"a/s has no cluster secret, so it does not link with the nodes at 10.0.0.2"},
 	"no-multicast-route": {ofEndpoint(cache.EndpointStatus{Group: "224.0.0.1:6780", MissingRoute: "ip route add 224.0.0.0/8 dev eth0"}),
 		"a/s has no multicast route to 224.0.0.1:6780"},
 	"no-multicast-interface": {ofEndpoint(cache.EndpointStatus{NoInterface: "eth9: x"}), "discovery on a/s has no usable interface: eth9: x"},

@@ -18,10 +18,21 @@ const Strangers = "strangers"
 
 var securityConditions = []*Condition{
 	{
+		Code: "secret-needed", Level: Failure, Topic: TopicMesh, Headline: "Secret needed", Check: "security", Delay: time.Minute,
+		Sentence: "{node} has no cluster secret, so it does not link with the nodes at {value}",
+		Why:      "the hosts do not see each other's changes",
+		Remedy: "if those nodes belong to another installation, set a ClusterName. For Java nodes, or a cluster that is running without a secret, " +
+			"start the service with LATERAL_ALLOW_UNAUTHENTICATED=true. Otherwise make a secret on one host, unless it has one, copy it to the other hosts, and restart the services " +
+			"(without the package, use the directory of cache.ccf):\n" +
+			"    lateral keygen /etc/lateral/cluster.secret\n" +
+			"    tar -C /etc/lateral -c cluster.secret | ssh HOST tar -C /etc/lateral -x",
+		Find: EachNode(findOutsiders),
+	},
+	{
 		Code: "open", Level: OK, Topic: TopicMesh, Headline: "No cluster secret", Only: InMesh | InAlerts,
 		Sentence: "endpoint {subject}: {value}",
 		Why:      "any host that reaches the port may join",
-		Remedy:   "make a secret with lateral keygen, and remove AllowUnauthenticatedPeers once all hosts have it",
+		Remedy:   "make a secret with lateral keygen, and remove LATERAL_ALLOW_UNAUTHENTICATED or AllowUnauthenticatedPeers once all hosts have it",
 		Find:     findOpen,
 		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
@@ -54,7 +65,7 @@ var securityConditions = []*Condition{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "refused: {subject} ({value} times)",
 		Why:      "either a misconfigured peer or an unauthorized host",
-		Remedy: "if it is a peer: give the host without data the invitation or ClusterSecretFile of the other host (lateral keygen --show prints fingerprints), " +
+		Remedy: "if it is a peer: give the host without data the invitation or cluster.secret of the other host (lateral keygen --show prints fingerprints), " +
 			"or a valid certificate of the same CA, and check the clocks",
 		Find:  EachNode(findStrangers),
 		Delay: 10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
@@ -104,9 +115,22 @@ func findOpen(c *Cluster, report func(Problem)) {
 	})(c, report)
 }
 
+func findOutsiders(n *cache.Status, report func(Problem)) {
+	var addrs []string
+	for _, e := range n.Endpoints {
+		addrs = append(addrs, e.Security.Outsiders...)
+	}
+	if slices.Sort(addrs); len(addrs) > 0 {
+		report(Problem{Value: strings.Join(slices.Compact(addrs), ", ")})
+	}
+}
+
 func findStrangers(n *cache.Status, report func(Problem)) {
 	for _, e := range n.Endpoints {
 		for _, s := range e.Security.Strangers {
+			if slices.Contains(e.Security.Outsiders, s.Addr) {
+				continue // findOutsiders reports it
+			}
 			report(Problem{Subject: s.String(), Value: fmt.Sprint(s.Count),
 				LocalText: fmt.Sprintf("%s was refused by %s, %d times", s, NounsOf(*n).Name(n.Service+" "+e.Endpoint), s.Count)})
 		}

@@ -51,11 +51,13 @@ func (h *Host) Start(name string, args ...string) *Proc {
 }
 
 // StartCmd starts a prepared command on the host, or returns an error if it cannot be started. When
-// the test ends, the process is killed, and its output is logged if the test failed.
+// the test ends, the process is killed, and its output is logged if the test failed. A service whose files
+// have no secret is allowed to link without one.
 func (h *Host) StartCmd(cmd *exec.Cmd) (*Proc, error) {
 	if cmd.Dir == "" {
 		cmd.Dir = h.Dir
 	}
+	admitPeers(cmd)
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}

@@ -66,3 +66,6 @@ func (e *Edge) Dead() bool { return e.dead.Load() }
 
 // Addr returns the IP address of the process's host.
 func (e *Edge) Addr() netip.Addr { return e.h.Addr() }
+
+// IsPrivate implements local.PrivateNetwork.
+func (e *Edge) IsPrivate() bool { return !e.h.n.Public }

@@ -24,6 +24,10 @@ const (
 
 // A Net is a set of hosts and the routes between them. Its methods are safe for concurrent use.
 type Net struct {
+	// Public makes nodes treat the hosts as real machines, which do not link without a secret. Set it
+	// before the first node starts.
+	Public bool
+
 	mu          sync.Mutex // guards all state in this package, unless noted otherwise
 	seed        uint64
 	machines    map[netip.Addr]*machine

@@ -30,6 +30,9 @@ type outlet struct {
 // Addr returns the host's address, which lets a node distinguish its own disk from a clone.
 func (o *outlet) Addr() netip.Addr { return o.host.Addr() }
 
+// IsPrivate implements local.PrivateNetwork.
+func (*outlet) IsPrivate() bool { return true }
+
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {
 	l, err := o.host.Listen(port)
 	if err != nil {

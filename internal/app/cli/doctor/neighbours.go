@@ -238,7 +238,7 @@ func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor
 	x.refused.mu.Lock()
 	defer x.refused.mu.Unlock()
 	for addr, why := range x.refused.why {
-		fix := "if it is a peer: give it ClusterSecretFile, the file that this host has"
+		fix := "if it is a peer: give it the cluster.secret that this host has"
 		if f := x.l.ClusterSecretFile; f != "" {
 			fix = fmt.Sprintf("if it is a peer, give both the same file; if that of %s is right:\n    scp %s:%s %s", addr, addr, f, f)
 		}

@@ -34,7 +34,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 				continue
 			}
 			for _, a := range ccffiles.LinkingEndpoints(v.Config) {
-				f := checkEndpoint(a, fileUser(v, running))
+				f := checkEndpoint(a, fileUser(v, running), runsOpen(running, v.Name, a.Name))
 				if f == nil {
 					proven++
 					continue
@@ -58,6 +58,13 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 		}
 		return out
 	}}
+}
+
+// runsOpen reports whether an endpoint of a running service admits peers without a secret. Its files do not
+// show that if a flag or variable is the cause.
+func runsOpen(running []cache.Status, service, endpoint string) bool {
+	isOpen := func(e cache.EndpointStatus) bool { return e.Endpoint == endpoint && e.Security.Open != "" }
+	return slices.ContainsFunc(running, func(st cache.Status) bool { return st.Service == service && slices.ContainsFunc(st.Endpoints, isOpen) })
 }
 
 // filesAllowUnauthenticated reports whether the files of a service set AllowUnauthenticatedPeers
@@ -97,8 +104,8 @@ func fileUser(v preflight.Service, running []cache.Status) secret.User {
 }
 
 // checkEndpoint checks the secret, the certificate and the authentication settings of an endpoint.
-// It returns the first problem, or nil.
-func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
+// It returns the first finding, or nil.
+func checkEndpoint(a ccf.Auxiliary, user secret.User, runsOpen bool) *doctor.Finding {
 	l := a.Lateral
 	at := ccffiles.Position(a, "ClusterSecretFile").String() + ": "
 	if l.ClusterSecretFile != "" {
@@ -122,16 +129,17 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	if l.Secured() && l.AllowUnauthenticatedPeers {
 		return &doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
 			Why: "anyone who reaches the port can join, and read, change and remove all its keys",
-			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
+			Do:  "when lateral mesh says that all linked peers use the secret, remove the setting and restart, host by host"}
 	}
 	// An endpoint without a secret is a risk only if other machines can connect to it.
 	host, err := netip.ParseAddr(l.TcpListenerHost)
 	if l.Secured() || !l.Receive || err == nil && host.IsLoopback() {
 		return nil
 	}
+	if l.Confined() && !runsOpen {
+		return &doctor.Finding{Saw: a.Name + " has no cluster secret, and links only with the nodes of this machine"}
+	}
 	return &doctor.Finding{Severity: doctor.Warning, Incidental: true, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
 		Why: "anyone who reaches the port can join, and read, change and remove all its keys",
-		Do: "run lateral keygen, copy the file to all hosts, and add it to their cache.ccf:\n" +
-			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
-			"a running cluster needs AllowUnauthenticatedPeers=true until all hosts have it (docs/jcs/security.md)"}
+		Do:  `unless Java nodes take part, follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
 }

@@ -64,7 +64,7 @@ func TestCertificateExpiryAndKeyMode(t *testing.T) {
 		dir := t.TempDir()
 		cert, key := selfSigned(t, dir, x.long)
 		noError(t, os.Chmod(key, x.mode))
-		f := checkEndpoint(ccf.Auxiliary{Name: "A", Lateral: &ccf.Lateral{CertFile: cert, KeyFile: key, CAFile: cert, Receive: true}}, secret.Me())
+		f := checkEndpoint(ccf.Auxiliary{Name: "A", Lateral: &ccf.Lateral{CertFile: cert, KeyFile: key, CAFile: cert, Receive: true}}, secret.Me(), false)
 		switch {
 		case f == nil && x.worst != doctor.Ok:
 			t.Errorf("valid for %v, mode %o: no finding, want %v", x.long, x.mode, x.worst)

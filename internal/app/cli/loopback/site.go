@@ -13,10 +13,12 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"lateral/ccf/stock"
 	"lateral/internal/app/console"
 	"lateral/internal/app/web"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/inspect"
 )
 
@@ -37,7 +39,7 @@ type Site struct {
 	detach context.CancelFunc // stops the cable
 }
 
-// New creates a site with two Open-Xchange hosts, and writes their files to a temporary directory.
+// New creates a site with two Open-Xchange hosts, and writes their files and a secret to a temporary directory.
 // If keep is set, Close does not remove the files.
 func New(keep bool) (s *Site, err error) {
 	s = &Site{keep: keep, Cluster: "demo-" + strconv.Itoa(os.Getpid())}
@@ -54,11 +56,15 @@ func New(keep bool) (s *Site, err error) {
 	if err := s.choosePorts(); err != nil {
 		return nil, err
 	}
+	key := secret.Text([]secret.Secret{secret.New()}, time.Now())
 	for _, h := range s.Hosts {
 		h.Dir = filepath.Join(s.Dir, h.Name)
 		h.Runtime = h.Dir
 		for _, service := range stock.Services {
 			if err := s.Write(h, service); err != nil {
+				return nil, err
+			}
+			if err := os.WriteFile(filepath.Join(h.Dir, service, "cluster.secret"), []byte(key), 0o600); err != nil {
 				return nil, err
 			}
 			s.Procs = append(s.Procs, &Proc{Host: h, Service: service})

@@ -113,12 +113,7 @@ func (f Finder) OfHost() []Service {
 		if !ok {
 			continue
 		}
-		for name, value := range Variables(os.Environ()) {
-			if strings.HasPrefix(name, "LATERAL_") {
-				s.env[name] = value
-			}
-		}
-		list = append(list, f.resolve(s))
+		list = append(list, f.resolve(s.withOwnVariables()))
 		files = append(files, list[len(list)-1].Files...)
 	}
 	// A cache.ccf in the working directory that no running service uses takes precedence.
@@ -127,6 +122,16 @@ func (f Finder) OfHost() []Service {
 		return f.Default()
 	}
 	return addListenerConflicts(list)
+}
+
+// withOwnVariables returns s with the LATERAL_* variables of this process added.
+func (s launchSpec) withOwnVariables() launchSpec {
+	for name, value := range Variables(os.Environ()) {
+		if strings.HasPrefix(name, "LATERAL_") {
+			s.env[name] = value
+		}
+	}
+	return s
 }
 
 // AtSocket returns the service behind the control socket of c. If c is nil, it returns the service

@@ -101,7 +101,7 @@ packaged() {
   mkdir -p /run/oxgw01 /run/own-etc/lateral
   cp -a /etc/alternatives /etc/hosts /etc/protocols /run/own-etc/ 2> /dev/null || true
   mount --bind /run/own-etc /etc
-  export SSH_HOST=oxgw01 UNIT_FILES=/etc/lateral
+  export SSH_HOST=oxgw01 UNIT_FILES=/etc/lateral CONFIGURATION_DIRECTORY=/etc/lateral
 }
 
 # redis HOST sends the command on standard input.

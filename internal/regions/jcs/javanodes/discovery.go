@@ -42,6 +42,10 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	j.mu.Lock()
 	gens := slices.Clone(j.gens)
 	port, extraPort := j.port, j.extraJCS13Port
+	// The Java nodes of other machines would dial an announced port in vain, and some versions then stop
+	// trying for good. A confined endpoint therefore announces itself only after a Java node of its own
+	// machine has spoken.
+	announces := j.e.Config.Receive && k != solicitOnly && (!j.e.Config.ConfinesJava() || len(j.seen) > 0)
 	j.mu.Unlock()
 	for _, g := range gens {
 		p := jcs.Packet{Gen: g, Kind: jcs.Passive, Host: j.host(), Port: port, Requester: j.Requester.Load(), Regions: names}
@@ -54,7 +58,7 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 		switch {
 		case k == discovery.Withdraw:
 			kinds = []jcs.Kind{jcs.Withdrawal}
-		case j.e.Config.Receive && k != solicitOnly:
+		case announces:
 			kinds = []jcs.Kind{jcs.Passive}
 		}
 		if k == discovery.Solicit || k == solicitOnly {
@@ -114,7 +118,8 @@ func (j *Side) host() string {
 
 // HandleDatagram handles a datagram that is not in Lateral's format, and so may come from a Java node.
 func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
-	if !javaAllowedFrom(j.e.Config, from.Addr.Addr()) {
+	if !j.admits(from.Addr.Addr()) {
+		j.noteOutsider(from.Addr.Addr(), b)
 		return
 	}
 	p, _, err := jcs.DecodePacket(b, &j.ser)
@@ -131,7 +136,7 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 	}
 	j.recordSender(from, p, addr)
 	j.createAnnouncedRegions(p)
-	if err == nil && !javaAllowedFrom(j.e.Config, ip) {
+	if err == nil && !j.admits(ip) {
 		return // a JCS 1.3 datagram can specify any host, so check it too
 	}
 	switch {
@@ -146,6 +151,17 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 		if j.Links.Announced(addr, p) {
 			j.e.Discoverer.Announce()
 		}
+	}
+}
+
+// noteOutsider records the sender of a datagram that was not admitted, if it is a Java node that shares a
+// region with this endpoint, and the operator has made no choice about Java nodes.
+func (j *Side) noteOutsider(from netip.Addr, datagram []byte) {
+	if !j.e.Config.ConfinesJava() {
+		return
+	}
+	if p, _, err := jcs.DecodePacket(datagram, &j.ser); err == nil && !jcs.IsLateral(p.Requester) && j.shares(p) {
+		j.e.NoteOutsider(from, p.Kind != jcs.Withdrawal)
 	}
 }
 

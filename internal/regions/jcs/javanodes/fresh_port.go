@@ -164,7 +164,7 @@ func (j *Side) renew(ctx context.Context, g *errgroup.Group, p *freshPort, uncon
 		p.listener.Close()
 	}
 	p.listener = ln
-	g.Go(func() error { return j.Links.Accept(ctx, filteredListener{ln, j.e}) })
+	g.Go(func() error { return j.Links.Accept(ctx, filteredListener{ln, j}) })
 	if a, ok := ln.Addr().(*net.TCPAddr); ok {
 		port = a.Port
 	}

@@ -6,7 +6,7 @@ package javanodes
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -21,6 +21,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/netconn"
 	"lateral/internal/regions/jcs/link"
 )
 
@@ -122,7 +123,7 @@ func (j *Side) Run(ctx context.Context) error {
 	g.Go(func() error { return j.Links.Run(ctx) })
 	g.Go(func() error { j.watch(ctx, g); return nil })
 	if j.e.Config.ListenOnly {
-		g.Go(func() error { return j.Links.Accept(ctx, filteredListener{j.e.Listener, j.e}) })
+		g.Go(func() error { return j.Links.Accept(ctx, filteredListener{j.e.Listener, j}) })
 	}
 	return g.Wait()
 }
@@ -195,29 +196,25 @@ func Enabled(c *ccf.Lateral) bool {
 	return !c.Standalone && (!c.Secured() || c.AllowUnauthenticatedJCS)
 }
 
-// javaAllowedFrom reports whether the configuration allows a Java node at address a.
-func javaAllowedFrom(c *ccf.Lateral, a netip.Addr) bool {
-	a = a.Unmap().WithZone("")
-	return !c.Secured() || len(c.AllowJCSFrom) == 0 || slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return p.Contains(a) })
-}
+// admits reports whether the configuration allows a Java node at an address.
+func (j *Side) admits(a netip.Addr) bool { return j.e.Config.AdmitsJava(a, j.e.Process.HasIP) }
 
 // javaLoopbackOnly reports whether Java nodes are allowed only on this host. In that case no JCS
 // announcements are sent, because multicast would reveal the region names to the whole network
 // segment.
 func javaLoopbackOnly(c *ccf.Lateral) bool {
-	return c.Secured() && len(c.AllowJCSFrom) > 0 && !slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
+	return c.AllowUnauthenticatedJCS && len(c.AllowJCSFrom) > 0 && !slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
 }
 
-// Serve handles an incoming connection that does not use the mesh protocol. On a secured endpoint
-// it rejects addresses that AllowJCSFrom does not allow.
+// errNotAdmitted is the reason for refusing a connection from a Java node.
+var errNotAdmitted = errors.New("it speaks as a Java node, which is not admitted from there; see AllowJCSFrom and " + ccf.AllowVariable)
+
+// Serve handles an incoming connection that does not use the mesh protocol. It rejects the addresses at
+// which Java nodes are not allowed.
 func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
-	e := j.e
-	a, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	if e.Config.Secured() && (err != nil || !javaAllowedFrom(e.Config, a.Addr())) {
+	if from := netconn.RemoteIP(conn); !j.admits(from) {
 		conn.Close()
-		if err == nil {
-			e.Auth.Refuse(a.Addr(), fmt.Errorf("it speaks as a Java node, which AllowJCSFrom does not allow from there"))
-		}
+		j.e.Auth.Refuse(from, errNotAdmitted)
 		return
 	}
 	j.Links.Serve(ctx, conn, head)
@@ -226,33 +223,27 @@ func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
 // A filteredListener accepts connections only from addresses at which Java nodes are allowed.
 type filteredListener struct {
 	net.Listener
-	e *endpoints.Endpoint
+	j *Side
 }
 
 func (l filteredListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
-		if err != nil || !l.e.Config.Secured() {
+		if err != nil || l.j.admits(netconn.RemoteIP(conn)) {
 			return conn, err
-		}
-		if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && javaAllowedFrom(l.e.Config, a.Addr()) {
-			return conn, nil
 		}
 		conn.Close()
 	}
 }
 
-// dialJava connects to a Java node. On a secured endpoint it checks the resolved address against
-// AllowJCSFrom, and returns link.ErrJavaNotEnabled if it is not allowed.
+// dialJava connects to a Java node. It returns link.ErrJavaNotEnabled if Java nodes are not allowed at the
+// resolved address.
 func (j *Side) dialJava(ctx context.Context, addr string) (net.Conn, error) {
-	e := j.e
-	conn, err := e.Process.Network.Dial(ctx, addr)
-	if err != nil || !e.Config.Secured() {
+	conn, err := j.e.Process.Network.Dial(ctx, addr)
+	if err != nil || j.admits(netconn.RemoteIP(conn)) {
 		return conn, err
 	}
-	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaAllowedFrom(e.Config, a.Addr()) {
-		conn.Close()
-		return nil, link.ErrJavaNotEnabled
-	}
-	return conn, nil
+	conn.Close()
+	j.e.NoteOutsider(netconn.RemoteIP(conn), true)
+	return nil, link.ErrJavaNotEnabled
 }

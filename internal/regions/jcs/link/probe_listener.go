@@ -70,7 +70,7 @@ var ErrJava = errors.New("a Java node listens there: it uses the JCS protocol, w
 // ErrJavaNotEnabled reports that a Java node may listen at an address, and that this endpoint is
 // not configured to talk to it. It is returned by Prober.Probe, and may be returned by Config.Dial.
 var ErrJavaNotEnabled = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
-	"Java nodes are dialled where TcpServers lists them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
+	"Java nodes are dialled where TcpServers lists them or discovery finds them, if LATERAL_ALLOW_UNAUTHENTICATED=true or AllowUnauthenticatedJCS=true admits them")
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
