@@ -18,7 +18,8 @@ import (
 type Pipeline func(requests ...[]string) ([]respclient.Reply, error)
 
 // serverSettings lists the settings that are copied, because they affect what applications see.
-var serverSettings = []string{"maxmemory-policy", "lfu-log-factor", "lfu-decay-time", notifications, "timeout", "lua-time-limit", "appendfsync"}
+// appendfsync is not among them, because Redis's default would weaken Lateral's.
+var serverSettings = []string{"maxmemory-policy", "lfu-log-factor", "lfu-decay-time", notifications, "timeout", "lua-time-limit"}
 
 // otherSettings lists the settings that are only reported. They concern the server's machine,
 // replicas or diagnostics, and a value that suits Redis may not suit a cluster.
@@ -46,9 +47,6 @@ func ReadServer(send Pipeline) (Profile, error) {
 	p.addLimit(info)
 	if err := p.addUsers(replies[1]); err != nil {
 		p.Unread = append(p.Unread, "its users, since it answers ACL LIST with: "+err.Error())
-	}
-	if info.Field("aof_enabled") != "1" { // appendfsync has no effect without an append-only file
-		delete(p.Settings, "appendfsync")
 	}
 	// Do not report acl-pubsub-default for Redis 6. Its default differs from Lateral's, but the
 	// users' rules already reflect it.
