@@ -44,6 +44,23 @@ func TestDatabaseKeysMayEndInAColon(t *testing.T) {
 	})
 }
 
+// An ordered region that is mapped for Redis clients is a Redis database too.
+func TestMappedDatabaseTakesKeysThatEndInAColon(t *testing.T) {
+	for mode, want := range map[string]error{ccf.ModeOrdered: nil, ccf.ModeReplicate: cache.ErrKey} {
+		synctest.Test(t, func(t *testing.T) {
+			text := "jcs.region.R.cacheattributes.RespMap=0\njcs.region.R.cacheattributes.Mode=" + mode
+			settings, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(text)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r := in(openOn(t, memnet.New(), "10.0.0.1", lateral.Config{CCF: settings}), "R", lateral.Text)
+			if err := r.Remove(t.Context(), "session:"); !errors.Is(err, want) {
+				t.Errorf("%s: Remove = %v, want %v", mode, err, want)
+			}
+		})
+	}
+}
+
 // Outside Redis databases, every removal with a trailing colon fails and gives the new form, so that a program
 // that means a prefix does not stop invalidating silently.
 func TestTrailingColonIsRefusedInOtherRegions(t *testing.T) {

@@ -19,11 +19,10 @@ import (
 // when memory is full. The disk tier of a cache region drops its oldest elements instead, as in JCS.
 
 // isRedisDatabase reports whether Redis clients use a region, and it is not a cache region that has
-// merely been mapped for them.
-func (n *Node) isRedisDatabase(name string) bool {
+// merely been mapped for them. ordersWrites says whether all nodes see the region's writes in one order.
+func (n *Node) isRedisDatabase(name string, ordersWrites bool) bool {
 	_, used := n.local.DatabasesOf(name)
-	settings, _ := n.local.CCF.Region(name)
-	return used && (settings.Mode == ccf.ModeOrdered || settings.Mode == ccf.ModeExact || strings.HasPrefix(name, ccf.DatabasePrefix))
+	return used && (ordersWrites || strings.HasPrefix(name, ccf.DatabasePrefix))
 }
 
 // diskProtection returns which keys the disk tier must not drop. It implements
@@ -35,7 +34,7 @@ func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection
 func (m *memoryEngine) reconcileProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
-	case len(m.cached.Disks) == 0, !m.n.isRedisDatabase(m.Region.Name()), m.localDB.Backing() != nil, policy.Takes(false):
+	case len(m.cached.Disks) == 0, !m.n.isRedisDatabase(m.Region.Name(), m.replicator != nil), m.localDB.Backing() != nil, policy.Takes(false):
 		protection = disk.ProtectNone
 	case policy.Takes(true):
 		protection = disk.ProtectPermanent

@@ -9,7 +9,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/merge"
-	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
@@ -209,7 +208,7 @@ func (r *Region) Status() cache.RegionStatus {
 		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),
 		MaxObjects: r.settings.MaxObjects, Auxiliaries: []string{},
 	}
-	if rule := r.mem.ChosenRule(); !rule.Default && rule != (eviction.Rule{}) {
+	if rule := r.mem.ChosenRule(); rule.IsConfigured() {
 		st.Policy = rule.Policy.String()
 	}
 	for _, b := range r.aux.bindings() {

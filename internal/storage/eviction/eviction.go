@@ -152,6 +152,9 @@ type Rule struct {
 	DecayMinutes int64
 }
 
+// IsConfigured reports whether a setting has named the rule's policy.
+func (r Rule) IsConfigured() bool { return !r.Default && r != Rule{} }
+
 // Rule returns the rule for the region that holds the given databases. Without arguments it returns
 // the rule for a region that serves a key prefix. If several of the databases have their own
 // setting, the first one wins.
