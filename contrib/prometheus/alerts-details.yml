@@ -261,7 +261,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Source unreachable"
-          description: "lateral status has the details. Why it matters: its clients get errors. What to do: start the source, or run lateral import again after a failover. To serve the keys that have been copied so far: lateral import --cancel."
+          description: "lateral status has the details. Why it matters: the clients that are passed through to an import's source get errors. What to do: start the source, or run lateral import again after a failover. To serve the keys that have been copied so far: lateral import --cancel."
 
       - alert: LateralImportUnfinished
         expr: lateral_health_problems{code="import-unfinished"} > 0

@@ -6,11 +6,13 @@ package transfer
 
 import (
 	"crypto/tls"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"lateral/internal/testutil/lab"
@@ -58,7 +60,7 @@ func (m *move) finish(crashed bool, old ...*redistest.Server) {
 }
 
 func (m *move) killImport() {
-	m.importing.cmd.Process.Kill()
+	m.importing.cmd.Process.Signal(syscall.SIGTERM)
 	<-m.importing.ended
 }
 
@@ -67,6 +69,7 @@ func (m *move) expectSourceInCharge() {
 	m.awaitProgress()
 	m.hosts[1].run("status").expect(1, "passed through", "--cancel")
 	m.hosts[1].run("import", "--once", "--merge", m.command[1]).expect(2, "not finished")
+	m.hosts[1].run("backup", filepath.Join(m.t.TempDir(), "stale.rdb")).expect(2, "not finished")
 	m.startImport()
 }
 
@@ -166,6 +169,13 @@ func TestImportWithoutSentinelReportsAFailover(t *testing.T) {
 	host, port, _ := net.SplitHostPort(next.Addr())
 	f.source.do("REPLICAOF", host, port)
 	f.expect(2, next.Addr(), "stays in charge")
+	lab.Eventually(t, maxWait, func() error {
+		ready := f.node.run("ready", "--serving")
+		if <-ready.ended; ready.cmd.ProcessState.Success() || !strings.Contains(ready.String(), "has become a replica") {
+			return fmt.Errorf("ready --serving prints %q, want a failure that reports the replica", ready)
+		}
+		return nil
+	})
 }
 
 func TestDirectClientsAreListedBeforeTheSwitch(t *testing.T) {

@@ -129,7 +129,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
 	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
 	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note,
-		Confirm: view.confirmer(ctx, s, &c.confirmation), ConfirmSwitch: view.switchConfirmer(s, &c.confirmation)}
+		Confirm: view.confirmer(ctx, s, &c.confirmation), ConfirmSwitch: view.switchConfirmer(s, &c.confirmation), NextStop: view.nextStop}
 	config.Databases, err = importer.ParseDatabaseMap(c.MapDB)
 	if err != nil {
 		return r, fmt.Errorf("--map-db: %w", err)
@@ -168,6 +168,10 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		return importer.File(ctx, config, file)
 	case c.Once:
 		return importer.Copy(ctx, config, server)
+	}
+	// Only the operator may switch the clients. SIGTERM, which a reboot sends too, exits and leaves the source in charge.
+	if config.PassesThrough() {
+		signal.Reset(syscall.SIGTERM)
 	}
 	return importer.Follow(ctx, config, server)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"syscall"
 	"time"
 
 	"lateral/internal/app/console"
@@ -44,25 +43,21 @@ func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confi
 }
 
 // switchConfirmer returns the function for importer.Config.ConfirmSwitch.
-func (v *importView) switchConfirmer(s *console.Streams, c *confirmation) func(findings []string) context.Context {
-	return func(findings []string) context.Context {
-		asking, stop := nextInterrupt()
+func (v *importView) switchConfirmer(s *console.Streams, c *confirmation) func(context.Context, []string) bool {
+	return func(ctx context.Context, findings []string) bool {
+		ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 		defer stop()
 		findings = append(findings, "After the switch, these clients and Lateral's clients see different data.")
-		if v.confirmer(asking, s, c)(false, findings...) == nil {
-			return nil
-		}
-		v.phase = importer.Draining // announce the next phase again
-		next, _ := nextInterrupt()
-		return next
+		return v.confirmer(ctx, s, c)(false, findings...) == nil
 	}
 }
 
-// nextInterrupt returns a context that the next Ctrl-C cancels. A further Ctrl-C exits at once.
-func nextInterrupt() (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+// nextStop returns a context that the next Ctrl-C cancels. A further Ctrl-C exits at once.
+func (v *importView) nextStop() context.Context {
+	v.phase = importer.Draining // announce the next phase again
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	context.AfterFunc(ctx, stop)
-	return ctx, stop
+	return ctx
 }
 
 func (v *importView) show(p importer.Progress) {

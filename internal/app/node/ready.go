@@ -33,6 +33,9 @@ func (n *Node) readinessStatus() (st cache.Status) {
 		st.Regions = slices.DeleteFunc(st.Regions, func(r cache.RegionStatus) bool { return !r.Ready && n.loadsInBackground(r.Region) })
 		return st
 	}
+	if access := n.access.Load(); access != nil {
+		st.Access = (*access)()
+	}
 	for _, why := range n.partitionReasons() {
 		st.Endpoints = append(st.Endpoints, cache.EndpointStatus{Apart: why})
 	}

@@ -17,11 +17,12 @@ const (
 	ReasonRegion   = "region"   // a region is missing data that peers hold
 	// ReasonMesh means that the node may be partitioned from others, or that a complete mesh is
 	// required and has not been reached yet.
-	ReasonMesh = "mesh"
+	ReasonMesh   = "mesh"
+	ReasonImport = "import" // the source of a live import cannot serve this host's clients
 )
 
 // ReasonNames lists all values of Reason.Name.
-var ReasonNames = []string{ReasonStopping, ReasonRegion, ReasonMesh}
+var ReasonNames = []string{ReasonStopping, ReasonRegion, ReasonMesh, ReasonImport}
 
 // String returns the reason in words.
 func (r Reason) String() string {
@@ -35,6 +36,9 @@ func (r Reason) String() string {
 func (s *Status) Reasons() (why []Reason) {
 	if s.Stopping {
 		why = append(why, Reason{Name: ReasonStopping, Why: "it is stopping, and is handing over its sessions"})
+	}
+	if s.Access.ImportFailure != "" {
+		why = append(why, Reason{Name: ReasonImport, Why: s.Access.ImportFailure})
 	}
 	for _, e := range s.Endpoints {
 		if e.Apart != "" && !e.Served {

@@ -53,7 +53,7 @@ type ClientAccess struct {
 	PathFailures []PathFailure `json:"path_failures,omitempty"`
 	BlockedPeers []BlockedPeer `json:"blocked_peers,omitempty"`
 	// ImportSource is the address of the server that clients are passed through to during a live import, or "".
-	// ImportFailure says why this host cannot connect to that server, or is "".
+	// ImportFailure says why that server cannot serve this host's clients, or is "".
 	ImportSource  string `json:"import_source,omitempty"`
 	ImportFailure string `json:"import_failure,omitempty"`
 }

@@ -54,8 +54,9 @@ var clientConditions = []*Condition{
 	},
 	{
 		Code: "import-source-down", Level: Failure, Topic: TopicLoss, Headline: "Source unreachable", Delay: time.Minute,
-		Sentence: "{node} cannot pass its clients through to the source of an import: {value}",
-		Why:      "its clients get errors",
+		Unready: cache.ReasonImport, brief: true,
+		Sentence: "{node}: {value}",
+		Why:      "the clients that are passed through to an import's source get errors",
 		Remedy:   "start the source, or run lateral import again after a failover. To serve the keys that have been copied so far:\n    lateral import --cancel",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if n.Access.ImportFailure != "" {

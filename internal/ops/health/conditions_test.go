@@ -78,7 +78,7 @@ var examples = map[string]struct {
 }{
 	"open":                   {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Open: "x"}}), "endpoint E: x"},
 	"import-unfinished":      {cache.Status{Access: cache.ClientAccess{ImportSource: "b:1"}}, "clients are passed through to b:1, because its import is not finished"},
-	"import-source-down":     {cache.Status{Access: cache.ClientAccess{ImportFailure: "x"}}, "a/s cannot pass its clients through to the source of an import: x"},
+	"import-source-down":     {cache.Status{Access: cache.ClientAccess{ImportFailure: "x"}}, "a/s: x"},
 	"certificate":            {ofCertificateUntil(time.Hour), "a/s: TLS for peers: the certificate x expires at 2030-01-01T13:00:00Z"},
 	"certificate-not-loaded": {cache.Status{TLS: []cache.TLSStatus{{Use: cache.TLSForTier, LoadError: "x"}}}, "a/s cannot load its TLS files for the tier: x"},
 	"certificate-unfit":      {cache.Status{TLS: []cache.TLSStatus{{Use: cache.TLSForClients, Defect: "x"}}}, "a/s: TLS for Redis clients: x"},

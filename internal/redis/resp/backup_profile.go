@@ -14,6 +14,9 @@ import (
 // backupSnapshot returns a snapshot that includes the cluster's settings and users. It contains all
 // password hashes, so it is only for the service's own files and for trusted clients.
 func (s *Server) backupSnapshot(ctx context.Context) (*backup.Snapshot, error) {
+	if err := s.checkOwnsKeys(); err != nil {
+		return nil, err
+	}
 	snapshot, err := s.Snapshot(ctx)
 	if err == nil {
 		snapshot.Aux = s.profile().Fields()

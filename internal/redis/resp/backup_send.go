@@ -115,6 +115,9 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	if s.config.Snapshot == nil {
 		return errNoBackups
 	}
+	if err := s.checkOwnsKeys(); err != nil {
+		return err
+	}
 	defer beginLongCommand(c)()
 	ctx := s.stopped
 	select {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"net"
 
 	"lateral/internal/cluster/netconn"
@@ -86,6 +87,14 @@ func controlGate(c *client, request []byte) error {
 	return nil
 }
 
-// ImportSource returns the address of the server that this host passes its clients through to, or "". If the
-// host cannot connect to that server, failure says why.
+// checkOwnsKeys refuses a backup while Lateral's keys are only a copy, which may be outdated.
+func (s *Server) checkOwnsKeys() error {
+	if source, _ := s.gate.Status(); source != "" {
+		return errors.New("the import from " + source + " is not finished, so back up that server instead")
+	}
+	return nil
+}
+
+// ImportSource returns the address of the server that this host passes its clients through to, or "". If that
+// server cannot serve them, failure says why.
 func (s *Server) ImportSource() (address, failure string) { return s.gate.Status() }

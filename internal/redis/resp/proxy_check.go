@@ -51,7 +51,10 @@ func writeHostID(c *client, args [][]byte) error {
 // noteIfServing reports whether this host can answer commands for keys, itself or through the primary.
 // If so, it updates s.lastServing.
 func (s *Server) noteIfServing() bool {
-	serves := !s.isWitness() && s.checkRole() == nil && (s.loadingReason() == nil || (s.gate.IsOn() && s.hasCurrentSettings()))
+	serves := !s.isWitness() && s.checkRole() == nil && s.loadingReason() == nil
+	if source, failure := s.gate.Status(); source != "" {
+		serves = s.checkRole() == nil && s.hasCurrentSettings() && failure == ""
+	}
 	if serves {
 		s.lastServing.Store(s.uptimeSeconds.Load())
 	}

@@ -43,7 +43,7 @@ func (f *streamApplier) findDirectClients() (findings []string) {
 		return []string{"The source has not answered, so some applications may still use it directly."}
 	}
 	relays := map[string]bool{}
-	for _, address := range slices.Concat(relaysBefore.Relays, relaysAfter.Relays) {
+	for _, address := range slices.Concat(relaysBefore.Relays, relaysBefore.Monitors, relaysAfter.Relays, relaysAfter.Monitors) {
 		relays[address] = true
 	}
 	brief := after.accepted - before.accepted - (relaysAfter.Dials - relaysBefore.Dials)

@@ -43,7 +43,7 @@ const startOverRemedy = "import again with --merge, which overwrites the keys th
 	"or with --flush, if Lateral has no keys of its own"
 
 func (j *importJob) follow(ctx context.Context, from *Source) error {
-	if !j.config.keepsOtherKeys() {
+	if j.config.PassesThrough() {
 		if err := j.openGate(strings.TrimSuffix(from.Address+"/"+from.Master, "/")); err != nil {
 			return err
 		}
@@ -85,10 +85,14 @@ func (j *importJob) followMasters(ctx context.Context, from *Source) error {
 		}
 		// The old master may have broken the import before the Sentinel was asked again.
 		moved, ok := errors.AsType[failover](errors.Join(j.sentinels.check(from.Address), err))
-		if !ok || j.stop.Err() != nil {
+		if !ok {
 			return err
 		}
-		j.note("%v, whose keys are copied again", moved)
+		if j.stop.Err() != nil {
+			j.config.Note("the hosts have not switched; press Ctrl-C again when the import has caught up")
+			j.stop = j.config.NextStop()
+		}
+		j.config.Note(moved.Error() + ", whose keys are copied again")
 		from = &Source{Source: from.Source}
 		from.Address = moved.to
 		j.config.Existing, j.resumes = Flush, true
@@ -203,16 +207,17 @@ func (f *streamApplier) keepUp() error {
 			}
 			f.report(f.phase(), f.applied, f.goalOffset)
 		}
-		next := f.awaitConsent()
-		if next == nil {
-			break
+		if f.gate == nil {
+			return f.drain(Draining, ticker.C)
 		}
-		f.stop = next
+		switch agreed, err := f.awaitConsent(ticker.C); {
+		case err != nil:
+			return err
+		case agreed:
+			return f.switchOver(ticker.C)
+		}
+		f.stop = f.config.NextStop()
 	}
-	if f.gate != nil {
-		return f.switchOver(ticker.C)
-	}
-	return f.drain(Draining, ticker.C)
 }
 
 func (f *streamApplier) phase() Phase {

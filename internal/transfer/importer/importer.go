@@ -48,10 +48,15 @@ type Config struct {
 	// the import. Confirm may be nil.
 	Confirm func(irreversible bool, effects ...string) error
 	// ConfirmSwitch is called before Follow gives the clients to Lateral, if some still use the source
-	// directly. It gets a sentence for each finding. To postpone the switch, it returns a context that is
-	// canceled for the next attempt, and otherwise nil. ConfirmSwitch may be nil.
-	ConfirmSwitch func(findings []string) context.Context
+	// directly. It gets a sentence for each finding, and must return false if ctx is canceled. NextStop
+	// returns the context that is canceled for the next attempt, after a switch was declined or has been
+	// prevented by a failover. Follow requires both functions.
+	ConfirmSwitch func(ctx context.Context, findings []string) bool
+	NextStop      func() context.Context
 }
+
+// PassesThrough reports whether Follow passes the cluster's clients through to the source.
+func (c *Config) PassesThrough() bool { return !c.keepsOtherKeys() }
 
 // A Phase is what an import is doing.
 type Phase uint8
@@ -178,7 +183,7 @@ func Copy(ctx context.Context, c Config, from *Source) (Result, error) {
 // Before returning, it applies all writes that the server had accepted by that moment. Unless the
 // import keeps other keys, the cluster's clients are passed through to the server until then.
 func Follow(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, !c.keepsOtherKeys(), func(j *importJob) error { return j.follow(ctx, from) })
+	return run(c, c.PassesThrough(), func(j *importJob) error { return j.follow(ctx, from) })
 }
 
 const progressInterval = 200 * time.Millisecond

@@ -196,14 +196,31 @@ func Cancel(target net.Conn, confirm func(effects ...string) error) (source stri
 	return reply.Name, err
 }
 
-// awaitConsent returns nil if the switch may begin. If the operator postpones it, awaitConsent returns the context
-// that is canceled for the next attempt.
-func (f *streamApplier) awaitConsent() context.Context {
-	if f.gate == nil || f.config.ConfirmSwitch == nil {
-		return nil
+// awaitConsent reports whether the switch may begin. It keeps following the source while the operator is asked.
+func (f *streamApplier) awaitConsent(ticks <-chan time.Time) (agreed bool, err error) {
+	findings := f.findDirectClients()
+	if len(findings) == 0 {
+		return true, nil
 	}
-	if findings := f.findDirectClients(); len(findings) > 0 {
-		return f.config.ConfirmSwitch(findings)
+	// Hold back the notes, which would be printed into the question.
+	var held []string
+	note := f.config.Note
+	f.config.Note = func(text string) { held = append(held, text) }
+	asking, endQuestion := context.WithCancel(context.Background())
+	answer := make(chan bool)
+	go func() {
+		agreed := f.config.ConfirmSwitch(asking, findings)
+		endQuestion()
+		answer <- agreed
+	}()
+	for asking.Err() == nil && err == nil {
+		err = f.step(asking, ticks)
 	}
-	return nil
+	endQuestion()
+	agreed = <-answer
+	f.config.Note = note
+	for _, text := range held {
+		note(text)
+	}
+	return agreed, err
 }

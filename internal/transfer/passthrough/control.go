@@ -47,9 +47,10 @@ type Reply struct {
 	Name string `json:"name,omitempty"`
 	// List returns the addresses from which hosts are connected to the source, and how many connections they
 	// have opened since they started.
-	Relays []string `json:"relays,omitempty"`
-	Dials  int64    `json:"dials,omitempty"`
-	Error  string   `json:"error,omitempty"`
+	Relays   []string `json:"relays,omitempty"`
+	Monitors []string `json:"monitors,omitempty"`
+	Dials    int64    `json:"dials,omitempty"`
+	Error    string   `json:"error,omitempty"`
 }
 
 // Verb is the verb of the requests that hosts send each other over the bus.
@@ -190,6 +191,7 @@ func (g *Gate) askAll(ctx context.Context, q Request) (Reply, error) {
 			return all, errors.New(answer.Host + ": " + reply.Error)
 		}
 		all.Relays, all.Dials = append(all.Relays, reply.Relays...), all.Dials+reply.Dials
+		all.Monitors = append(all.Monitors, reply.Monitors...)
 	}
 	return all, nil
 }
@@ -214,6 +216,9 @@ func (g *Gate) answer(ctx context.Context, q Request) (reply Reply) {
 	switch q.Step {
 	case List:
 		reply.Relays, reply.Dials = g.listRelays(), g.dials.Load()
+		if address := g.period.Load().monitorAddress.Load(); address != nil {
+			reply.Monitors = []string{*address}
+		}
 	case Probe:
 		if err := g.probe(ctx, q); err != nil {
 			reply.Error = err.Error()

@@ -59,7 +59,6 @@ type Gate struct {
 	running sync.WaitGroup         // the goroutines of connections and pauses
 	taken   atomic.Int64           // the connections that are held or relayed
 	dials   atomic.Int64           // the connections that relays have opened
-	dialErr atomic.Pointer[error]  // why the latest connection to the source has failed, or nil
 	// unanswered is set when a relay stops waiting for the source, which may then still run its requests.
 	unanswered atomic.Bool
 	stopped    atomic.Bool
@@ -78,6 +77,10 @@ type period struct {
 	// when they must not wait any longer for the source to answer.
 	over, hungUp context.Context
 	end, hangUp  context.CancelFunc
+
+	// Gate.monitor sets these fields. failure says why the source cannot serve this host's clients, or is nil.
+	failure        atomic.Pointer[error]
+	monitorAddress atomic.Pointer[string]
 }
 
 // New returns a Gate that is open until Start is called.
@@ -122,12 +125,12 @@ func (g *Gate) follow(ctx context.Context, next state) {
 	p := newPeriod(next)
 	g.period.Store(p)
 	old.end()
-	g.dialErr.Store(nil)
 	g.unanswered.Store(false)
 	switch {
 	case next.Pause != "":
 		g.running.Go(func() { g.limitPause(ctx, p) })
 	case next.isOn():
+		g.running.Go(func() { g.monitor(p) })
 		g.config.Logger.Info("clients are passed through to the source of an import", "source", next.Source.Address)
 	default:
 		g.config.Logger.Info("Lateral serves its clients itself", "former_source", old.Source.Address)
@@ -171,13 +174,14 @@ func (g *Gate) limitPause(ctx context.Context, p *period) {
 // IsOn reports whether the source of an import is in charge.
 func (g *Gate) IsOn() bool { return g.period.Load().isOn() }
 
-// Status returns the address of the source that is in charge, or "". If this host cannot connect to that
-// source, failure says why.
+// Status returns the address of the source that is in charge, or "". If that source cannot serve this host's
+// clients, failure says why.
 func (g *Gate) Status() (source, failure string) {
-	if err := g.dialErr.Load(); err != nil {
-		failure = (*err).Error()
+	p := g.period.Load()
+	if err := p.failure.Load(); err != nil {
+		failure = "the source of an import cannot serve its clients: " + (*err).Error()
 	}
-	return g.period.Load().Source.Address, failure
+	return p.Source.Address, failure
 }
 
 // Take relays a connection to the source. During a switch, it holds the connection until the outcome is

@@ -30,6 +30,7 @@ type rig struct {
 
 	counter     atomic.Int64
 	partitioned atomic.Bool
+	demoted     atomic.Bool // the source is a replica
 	dismissed   atomic.Int64
 	password    string // Lateral's; the source accepts only "old" for the user default
 }
@@ -104,6 +105,12 @@ func (r *rig) serveAsSource(conn net.Conn) {
 			return
 		case "AUTH old", "AUTH default old", "HELLO 3 AUTH default old", "SET":
 			io.WriteString(conn, "+OK\r\n")
+		case "INFO replication":
+			if r.demoted.Load() {
+				io.WriteString(conn, "$15\r\nmaster_host:new\r\n")
+			} else {
+				io.WriteString(conn, "$0\r\n\r\n")
+			}
 		case "INFO server":
 			io.WriteString(conn, "$15\r\nrun_id:source\r\n\r\n")
 		default:
@@ -240,6 +247,18 @@ func TestProbeRefusesAnotherServer(t *testing.T) {
 		for runID, want := range map[string]string{"source": "", "other": "another server", "own": "source itself"} {
 			if got := r.try(Request{Step: Probe, RunID: runID}); !strings.Contains(got, want) || (want == "") != (got == "") {
 				t.Errorf("Probe for run_id %s = %q, want %q", runID, got, want)
+			}
+		}
+	})
+}
+
+func TestFailureOfTheSourceIsNoticedWithoutClients(t *testing.T) {
+	inRig(t, "", func(r *rig) {
+		for _, demoted := range []bool{false, true, false} {
+			r.demoted.Store(demoted)
+			time.Sleep(3 * monitorInterval)
+			if _, failure := r.gate.Status(); strings.Contains(failure, "replica of new") != demoted {
+				t.Errorf("the source is a replica: %v; Status reports the failure %q", demoted, failure)
 			}
 		}
 	})

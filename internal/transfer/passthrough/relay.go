@@ -108,14 +108,12 @@ func (r *relay) connect() (source net.Conn, replies *bufio.Reader, err error) {
 		return nil, nil, err
 	}
 	if err != nil {
-		r.gate.dialErr.Store(&err)
 		client.SetDeadline(time.Now().Add(closeTimeout))
 		io.WriteString(client, "-LOADING an import is not finished, and its source cannot be reached: "+textfmt.Escape(err.Error())+"\r\n")
 		closeWrite(client)
 		io.Copy(io.Discard, r.in)
 		return nil, nil, err
 	}
-	r.gate.dialErr.Store(nil)
 	r.source.Store(&source)
 	r.out, replies = bufio.NewWriterSize(source, bufferSize), bufio.NewReaderSize(source, bufferSize)
 	if login != nil {
