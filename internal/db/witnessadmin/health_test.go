@@ -101,7 +101,9 @@ func TestAdviceDuringAnOutageWorks(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Client(survivor).Expect("OK", "SET", "k", "v")
-		expectAdvice("keeps serving")
+		if s := r.health(survivor); len(s.Problems) > 0 {
+			t.Errorf("problems after the takeover = %+v, want none, since a single host needs no witness", s.Problems)
+		}
 	})
 }
 

@@ -76,7 +76,7 @@ func (s *survivalRun) tryTakeover(h *survivalHost, how string, after time.Durati
 	for _, o := range s.shuffle(s.off()) {
 		s.up(o, "own", "same")
 	}
-	s.checkReturn(h, others, writes)
+	s.checkReturn(h, others, writes || s.p.Set.FullMemory) // an eviction is a write too
 }
 
 // takeOverOn runs lateral takeover on a host, and excuses the loss of the writes that this host lacks. It
@@ -107,7 +107,8 @@ func (s *survivalRun) takeOverOn(h *survivalHost, others []*survivalHost) bool {
 func (s *survivalRun) checkReturn(primary *survivalHost, returning []*survivalHost, hadWrites bool) {
 	why := s.await(progressTime+maxProbation, func() string {
 		for _, h := range returning {
-			isBack := h.life.replicator().Unready() == "" && primary.life.replicator().View().Host(h.life.replicator().Self()).ID != 0
+			o, v := h.life.replicator(), primary.life.replicator().View()
+			isBack := o.Unready() == "" && o.View().ID() == v.ID() && (o.IsLight() || v.Host(o.Self()).ID != 0)
 			if !isBack && !h.hasDiverged() {
 				return h.String()
 			}
@@ -121,7 +122,10 @@ func (s *survivalRun) checkReturn(primary *survivalHost, returning []*survivalHo
 	s.demandService("return after a takeover", []*survivalHost{primary}, recovered)
 	diverged := s.where((*survivalHost).hasDiverged)
 	if len(diverged) > 0 && !hadWrites {
-		s.reportViolation("takeover: %v have no extra writes, but do not rejoin", diverged)
+		o := diverged[0].life.replicator()
+		hosts := o.Views.Hosts()
+		s.reportViolation("takeover: %v have no extra writes, but do not rejoin; %v is at %+v, and the cluster has the epochs %+v",
+			diverged, diverged[0], hosts[len(hosts)-1].Position, o.View().Epochs)
 	}
 	s.observe()
 	s.change(func() {
