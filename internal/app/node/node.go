@@ -109,33 +109,7 @@ func (n *Node) Bus() *bus.Bus { return n.bus }
 // Open reads the configuration, opens the listeners and joins the cluster. See package
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n := &Node{files: c.Files, version: c.Version, loaderFailed: c.LoaderFailed}
-	n.local = local.Process{Service: cmp.Or(c.Service, "lateral"), Host: c.Host, PID: os.Getpid(), StateDir: c.StateDir, Started: time.Now(),
-		CCF: c.CCF, Network: c.Network, Log: c.Logger, Done: make(chan struct{})}
-	n.dbs.Process, n.dbs.Creating = &n.local, &n.regions.mu
-	n.local.Clock.Node = cache.NodeID(rand.Uint64() | 1)
-	n.regions.n, n.registry.Process, n.servers = n, &n.local, map[string]*cached.RemoteServer{}
-	n.local.Startup.Done = make(chan struct{})
-	n.bus = bus.New(bus.Config{Hub: n.hub, DownAfter: n.downAfter, CanReceive: func(bytes int64) bool { return n.local.Limiter.Budget.CanReceive(bytes) }})
-	n.local.Disks.Life, n.local.Disks.Stop = context.WithCancel(context.WithoutCancel(ctx))
-	n.local.Remotes.Life, n.local.Remotes.Stop = context.WithCancel(context.WithoutCancel(ctx))
-	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
-	n.local.Time.Steady.Wall, n.local.Time.Suspended = c.Now, local.SuspensionOf(c.Network)
-	n.local.Wall = n.local.Time.Now
-	n.local.Limiter.Open(n.local.Now)
-	n.dbs.Copies.Dataset = n.copySource
-	n.local.Limiter.AdoptHeap(ctx)
-	n.registry.Founding.Open(ctx)
-	n.openHolds()
-	n.local.Awake.Store(n.local.Now())
-	n.regions.expiryWake, n.regions.sweepWake = make(chan struct{}, 1), make(chan struct{}, 1)
-	if n.local.Log == nil {
-		n.local.Log = slog.Default()
-	}
-	if n.local.Network == nil {
-		n.local.Network = local.Machine{}
-	}
-	n.local.FS = cmp.Or[vfs.FS](c.FS, local.FileSystemOf(n.local.Network))
+	n := newNode(ctx, c)
 	if err := n.configure(); err != nil {
 		return nil, err
 	}
@@ -204,6 +178,38 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.start(ctx)
 	return n, nil
+}
+
+// newNode returns a node that has opened no file or socket yet.
+func newNode(ctx context.Context, c Config) *Node {
+	n := &Node{files: c.Files, version: c.Version, loaderFailed: c.LoaderFailed}
+	n.local = local.Process{Service: cmp.Or(c.Service, "lateral"), Host: c.Host, PID: os.Getpid(), StateDir: c.StateDir, Started: time.Now(),
+		CCF: c.CCF, Network: c.Network, Log: c.Logger, Done: make(chan struct{})}
+	n.dbs.Process, n.dbs.Creating = &n.local, &n.regions.mu
+	n.local.Clock.Node = cache.NodeID(rand.Uint64() | 1)
+	n.regions.n, n.registry.Process, n.servers = n, &n.local, map[string]*cached.RemoteServer{}
+	n.local.Startup.Done = make(chan struct{})
+	n.bus = bus.New(bus.Config{Hub: n.hub, DownAfter: n.downAfter, CanReceive: func(bytes int64) bool { return n.local.Limiter.Budget.CanReceive(bytes) }})
+	n.local.Disks.Life, n.local.Disks.Stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.local.Remotes.Life, n.local.Remotes.Stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
+	n.local.Time.Steady.Wall, n.local.Time.Suspended = c.Now, local.SuspensionOf(c.Network)
+	n.local.Wall = n.local.Time.Now
+	n.local.Limiter.Open(n.local.Now)
+	n.dbs.Copies.Dataset = n.copySource
+	n.local.Limiter.AdoptHeap(ctx)
+	n.registry.Founding.Open(ctx)
+	n.openHolds()
+	n.local.Awake.Store(n.local.Now())
+	n.regions.expiryWake, n.regions.sweepWake = make(chan struct{}, 1), make(chan struct{}, 1)
+	if n.local.Log == nil {
+		n.local.Log = slog.Default()
+	}
+	if n.local.Network == nil {
+		n.local.Network = local.Machine{}
+	}
+	n.local.FS = cmp.Or[vfs.FS](c.FS, local.FileSystemOf(n.local.Network))
+	return n
 }
 
 // connectParts connects the tier administration, the exact regions and the importer. It must run

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/internal/db/replication/view"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
 )
@@ -26,8 +25,8 @@ const hostPasswordSetting = "host-password"
 
 // A hostPassword is the login of the default user in one host's flags and files.
 type hostPassword struct {
-	Host view.HostID `json:"host"`
-	Name string      `json:"name"` // the name of the host, for the operator
+	Host uint64 `json:"host"`
+	Name string `json:"name"` // the name of the host, for the operator
 	// Rules holds the encoded ACL rules that set the passwords. They set none if the host has
 	// disabled the default user.
 	Rules string `json:"rules"`
@@ -62,7 +61,7 @@ func (t *userTable) droppedPassword() string {
 	if text == "" || o == nil || !o.HasView() || t.ownLogin() != "" {
 		return ""
 	}
-	if len(o.View().Hosts) > 1 || decodeHostPassword(text).Host != o.Self() {
+	if len(o.View().Hosts) > 1 || decodeHostPassword(text).Host != uint64(o.Self()) {
 		return ""
 	}
 	return text
@@ -81,11 +80,11 @@ func (t *userTable) passwordToPublish() []shared.Entry {
 		return nil
 	}
 	self, published := o.View().Host(o.Self()), decodeHostPassword(text)
-	counts := o.IsActivePrimary() || published.Host == self.ID || (!exists && !self.Ephemeral)
+	counts := o.IsActivePrimary() || published.Host == uint64(self.ID) || (!exists && !self.Ephemeral)
 	if !counts || published.Rules == rules {
 		return nil
 	}
-	value, _ := json.Marshal(hostPassword{self.ID, self.Name, rules}) // strings and numbers cannot fail
+	value, _ := json.Marshal(hostPassword{uint64(self.ID), self.Name, rules}) // strings and numbers cannot fail
 	return []shared.Entry{{Name: hostPasswordSetting, Value: string(value)}}
 }
 
