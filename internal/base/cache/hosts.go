@@ -20,6 +20,8 @@ type HostStatus struct {
 	// CannotVote is set while the host's vote does not count, because the host cannot write it to
 	// disk.
 	CannotVote bool `json:"cannot_vote,omitempty"`
+	// CannotStore is set while the host's disk is full, has failed, or is far behind the writes.
+	CannotStore bool `json:"cannot_store,omitempty"`
 	// Slow is set if the host was short of CPU or delayed writes for seconds. It is cleared after
 	// the host has responded promptly for long enough.
 	Slow bool `json:"slow,omitempty"`

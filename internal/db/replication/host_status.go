@@ -30,13 +30,14 @@ type HostState struct {
 	Stopping bool // it has announced its shutdown, and may have exited since
 	// Silent means that the host has stopped responding (view.Machine.Misses). It may still be
 	// Linked, because a link between two replicas takes longer to time out.
-	Silent     bool
-	Restarted  bool          // the view lists an earlier process of the host
-	Damaged    bool          // its files were damaged or missing, and it has no other data yet
-	CannotVote bool          // its disk has failed to store its vote
-	Slow       bool          // it reports itself as slow, or the primary excludes it for its delays
-	Refused    string        // why it cannot hold the data, or ""
-	Position   view.Position // the last position that it announced
+	Silent      bool
+	Restarted   bool          // the view lists an earlier process of the host
+	Damaged     bool          // its files were damaged or missing, and it has no other data yet
+	CannotVote  bool          // its disk has failed to store its vote
+	CannotStore bool          // its disk has failed, or its files lack writes
+	Slow        bool          // it reports itself as slow, or the primary excludes it for its delays
+	Refused     string        // why it cannot hold the data, or ""
+	Position    view.Position // the last position that it announced
 }
 
 // Hosts returns the hosts of the current view, followed by the linked hosts that are not listed
@@ -83,6 +84,7 @@ func (v *Views) Hosts() (list []HostState) {
 			// heartbeats that it receives carry no time, so all senders would appear to be loading.
 			h := linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
 			h.CannotVote, h.Stopping, h.Damaged = m.received.CannotVote, m.received.Stopping, m.received.Damaged
+			h.CannotStore = m.state.Disk.Failed || m.received.Behind
 			h.Silent = h.Silent || (m.suspect == m.process && !h.Current)
 		case i >= 0:
 			// The view state machine ignores a loading host, so only the link shows that it is
@@ -96,7 +98,7 @@ func (v *Views) Hosts() (list []HostState) {
 	position, _ := v.core.log.Position()
 	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
 	own.Self, own.CannotVote, own.Loading, own.Stopping = true, v.out.CannotVote, v.core.Loading(), v.stopping
-	own.Damaged = v.core.IsDamaged()
+	own.Damaged, own.CannotStore = v.core.IsDamaged(), v.core.state.Disk.Failed || v.machine.Behind
 	return list
 }
 
@@ -232,7 +234,7 @@ func (v *Views) ReplacedMembers() (list []cache.NodeID) {
 func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
 		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent,
-		Loading: h.Loading, Stopping: h.Stopping}
+		CannotStore: h.CannotStore, Loading: h.Loading, Stopping: h.Stopping}
 	switch {
 	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:

@@ -30,6 +30,18 @@ func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 	}
 }
 
+// If the only host with a working disk is lost, writes are refused.
+func TestSurvivalNeedsAWorkingDisk(t *testing.T) {
+	primary := cache.HostStatus{Name: "a", State: cache.HostCurrent, Votes: true, Primary: true}
+	fullDisk := cache.HostStatus{State: cache.HostCurrent, Votes: true, CannotStore: true}
+	for isWitness, want := range map[bool]int{true: 0, false: 1} {
+		third := cache.HostStatus{State: cache.HostCurrent, Votes: true, Witness: isWitness}
+		if s := databaseSurvival(&cache.OrderStatus{Hosts: []cache.HostStatus{primary, fullDisk, third}}); s.Hosts != want {
+			t.Errorf("the third host is a witness: %v; survival = %+v, want %d hosts", isWitness, s, want)
+		}
+	}
+}
+
 func TestHostWithoutAClusterPromisesNothing(t *testing.T) {
 	s := survivalOf(new(ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft})), []Host{{OnDisk: true}})
 	if s.Restart || s.Hosts != 0 || len(s.Text) != 1 {

@@ -152,11 +152,14 @@ func primaryOf(o *cache.OrderStatus) string {
 func databaseSurvival(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
 	// copies counts the in-sync replicas including the primary, and heirs the replicas that could
-	// become primary.
-	copies, heirs, primary := 0, 0, primaryOf(o)
+	// become primary. badDisks counts the copies whose disks cannot store writes.
+	copies, heirs, badDisks, primary := 0, 0, 0, primaryOf(o)
 	for _, h := range o.Hosts {
 		if h.State == cache.HostCurrent && !h.Witness {
 			copies++
+			if h.CannotStore {
+				badDisks++
+			}
 			if !h.Primary && (h.Votes || !h.Ephemeral) {
 				heirs++
 			}
@@ -180,6 +183,11 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 		s.Hosts, text = survivalWithSQLWitness(o.SQLWitness)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " stops responding, clients wait for lateral takeover."
+	}
+	// Writes need an in-sync host with a working disk.
+	if writable := max(heirs-badDisks, 0); writable < s.Hosts {
+		text = "The data survives the loss of " + textfmt.Count(s.Hosts, "host") + ", but writes may then be refused, because a disk cannot store them."
+		s.Hosts = writable
 	}
 	// min-replicas-to-write can stop writes before the data itself is at risk.
 	if writable := max(copies-1-o.MinReplicas, 0); writable < s.Hosts {

@@ -74,6 +74,26 @@ func TestOneBadDiskDoesNotStopWrites(t *testing.T) {
 	}
 }
 
+// A primary whose disk hangs cannot record that its replica has returned. It must not hand over to that
+// replica, because it would serve alone after a restart, without the replica's writes.
+func TestUnrecordedReplicaDoesNotBecomeThePrimary(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		time.Sleep(time.Second)
+		c.Disks[1].Hang()
+		c.Start(2)
+		time.Sleep(5 * time.Second)
+		acknowledged := c.Client(2).Try("SET k v") == "OK"
+		c.PowerFail(1, 2)
+		c.Disks[1].Repair()
+		c.Start(1)
+		time.Sleep(5 * time.Second)
+		if acknowledged && c.Nodes[1].Ready() == nil {
+			c.Client(1).Expect("v", "GET", "k")
+		}
+	})
+}
+
 // Disks that are equally slow change no role, and the status reports them.
 func TestEquallySlowDisksAreWaitedFor(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

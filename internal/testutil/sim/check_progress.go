@@ -13,7 +13,7 @@ import (
 )
 
 // This file checks that a connected majority of the hosts starts serving without an operator, if it
-// includes an in-sync replica. The checker takes the member list and the in-sync set from the view.
+// includes an in-sync replica and a working disk. The checker takes the member list and the in-sync set from the view.
 // It computes the majority from all listed hosts, because the assignment of votes is what is being
 // tested.
 
@@ -85,7 +85,9 @@ func (s *survivalRun) canGoOn(v *view.View) bool {
 	if s.handedOver && slices.ContainsFunc(v.Voters(), isAway) {
 		return false
 	}
-	return 2*len(able) > len(v.Hosts) && slices.ContainsFunc(able, hasData)
+	// A host with a full disk can still vote, but writes need a disk with free space.
+	storesWrites := func(h *survivalHost) bool { return h.trouble == "" && !s.p.isWitness(h.number) }
+	return 2*len(able) > len(v.Hosts) && slices.ContainsFunc(able, hasData) && slices.ContainsFunc(able, storesWrites)
 }
 
 func (s *survivalRun) awaitStops() {

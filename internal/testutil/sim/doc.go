@@ -219,11 +219,11 @@
 //     watched keys: "During a failure, a `WATCH` may fail, and a blocking pop may time out although an item is available."
 //   - The writes that a host lacks are lost when the operator takes over on it (tryTakeover), since the operator has
 //     confirmed that: "on a host that lacks the latest writes".
-//   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all hosts lose power at once, at most the last second of writes is lost." The same holds if "The disks of all hosts with the latest writes
-//     are lost or damaged".
+//   - No host has a write any more (excuseUnheld, losses), since no copy is left: "The disks of all hosts with the latest writes
+//     are destroyed". Only with appendfsync everysec does the same hold if "all hosts with the latest writes lose power, or fail
+//     while their disks are faulty".
 //   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever:
-//     "A write can be lost if, at the moment of the power loss, all other hosts with the latest writes crash or lose their network",
-//     and each crashed host "stays down or has failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
+//     "After a restore from an old image, or a power failure with a weaker `appendfsync`, a host may not know that its files are outdated."
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host is away that may have served alone (canGoOn,

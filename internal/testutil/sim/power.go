@@ -282,7 +282,7 @@ func (p *powerMaker) endVictim() {
 		p.startAll()
 		p.span += recovered
 		p.end(p.victim, p.how())
-		p.pass(0, 4*time.Second)
+		p.pass(pauseForExit, 4*time.Second)
 	}
 	if p.chance(50) {
 		p.endAll()

@@ -55,16 +55,16 @@ func (m *Machine) stepPrimary(out *Output) {
 
 // decideAlone installs a view for which the primary's own vote is enough.
 func (m *Machine) decideAlone(next *View) {
-	if len(m.View.Voters()) == 1 && (len(next.Voters()) > 2 || m.usesArbiter(next)) {
+	if len(m.View.Voters()) == 1 && len(next.Voters()) > 1 {
 		m.shareVotes(next)
 		return
 	}
 	m.install(next)
 }
 
-// shareVotes moves from a single voter to a view in which the other hosts have a majority, or can
-// ask the arbiter. That view is stored before it is announced. Otherwise this host could restart with
-// the old view and serve alone, while the others elect a primary.
+// shareVotes moves from a single voter to a view in which another host can become the primary. That
+// view is stored before it is announced. Otherwise this host could restart with the old view and serve
+// alone, without the writes of its successor.
 func (m *Machine) shareVotes(next *View) {
 	// Writes do not wait for the replicas of a view that is still being stored, so that view must
 	// not add an in-sync replica.
