@@ -74,7 +74,8 @@ func (s span) checkSnippet(app *kong.Node) error {
 }
 
 // foreign lists flags that the manual mentions but that belong to other programs.
-var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true, "--set": true} // of redis-cli and helm
+var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true, "--set": true,
+	"--standalone": true, "--webroot": true} // of redis-cli, helm and certbot
 
 // call checks that words start with an existing subcommand of node, and use only that subcommand's flags.
 func (s span) call(node *kong.Node, words []string) error {

@@ -113,3 +113,10 @@ func TestPartitionBypassesInvalidatedRegions(t *testing.T) {
 		c.expect("1/groupware", "SessionCache", "s", "anna")
 	})
 }
+
+// slow sets the one-way network delay from one host to others.
+func (c *services) slow(d time.Duration, from int, to ...int) {
+	for _, n := range to {
+		c.Net.SetDelay(hostAddr(from), hostAddr(n), d)
+	}
+}

@@ -15,13 +15,6 @@ import (
 // sessionRegion makes Rep a session region, whose writes need an acknowledgement.
 var sessionRegion = attribute("Rep", "Acks=1")
 
-// slow sets the one-way network delay from one host to others.
-func (c *services) slow(d time.Duration, from int, to ...int) {
-	for _, n := range to {
-		c.Net.SetDelay(hostAddr(from), hostAddr(n), d)
-	}
-}
-
 // unseen kills node 1 partway through replicating two writes of k in Rep: node 2 has neither, node 3
 // has "old", and node 4 has applied second. It returns when the crash is detected. Network delays keep
 // the survivors from syncing immediately.

@@ -13,12 +13,12 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-// StoredKeys must also read the log's .tail file, which holds the only copy of a killed node's last writes.
+// StoredKeys must also read the log's .tail file, which with everysec holds the only copy of a killed node's last writes.
 func TestStoredKeysIncludeTheTail(t *testing.T) {
 	const data = "/state/lateral.data/"
 	whole, withoutTail := t.TempDir(), t.TempDir()
 	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
-		c.Client(1).Run("SET early 1")
+		c.Client(1).Run("CONFIG SET appendfsync everysec", "SET early 1")
 		time.Sleep(5 * time.Second)
 		c.Client(1).Run("SET late 1", "SET last 1")
 		c.Kill(1)

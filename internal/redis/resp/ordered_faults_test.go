@@ -378,3 +378,11 @@ func TestCommandOfAClientThatHasGoneDoesNotRun(t *testing.T) {
 		patient.Expect("[a]", "LRANGE", "waiting", "0", "-1")
 	})
 }
+
+func takeOver(c *cluster.Cluster, host int) {
+	c.T.Helper()
+	_, err := c.Nodes[host].Takeover(c.T.Context(), true)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+}

@@ -41,14 +41,6 @@ func expectObstacle(c *cluster.Cluster, host int, obstacle, named string) {
 	}
 }
 
-func takeOver(c *cluster.Cluster, host int) {
-	c.T.Helper()
-	_, err := c.Nodes[host].Takeover(c.T.Context(), true)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-}
-
 func TestMajorityOutlastsAFailingPrimary(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
 		"links fail in turn": func(c *cluster.Cluster) {
