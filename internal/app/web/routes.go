@@ -5,6 +5,7 @@ package web
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"net/http/pprof"
 	"slices"
 
@@ -120,7 +121,14 @@ func (t routeTable) grant(granted access, refuse http.HandlerFunc) http.Handler 
 		}
 	}
 	m.Handle("/", refuse)
-	return m
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// The ServeMux would redirect to the shortened path. The removal of the key "." would then clear its region.
+		if escaped := r.URL.EscapedPath(); strings.Contains(escaped+"/", "/./") || strings.Contains(escaped+"/", "/../") || strings.Contains(escaped, "//") {
+			writeError(w, fmt.Errorf("%w: the path %.100q has an empty segment or one of dots; in a key, write %%2F for a slash and %%2E for a dot", ErrRequest, escaped))
+			return
+		}
+		m.ServeHTTP(w, r)
+	})
 }
 
 func notFound(w http.ResponseWriter, r *http.Request) {
