@@ -209,7 +209,7 @@ func (c *unsetCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	err := c.change(ctx, s, "unset", c.Name)
 	if err == nil && strings.EqualFold(c.Name, setting.RequirePass.Name) {
-		s.Err.Printf("The cluster's password is removed. A host without one in its own flags or files needs no login.\n")
+		s.Err.Printf("The cluster's password is removed. A password in a host's own flags or files still protects all hosts; remove it there, and repeat this command.\n")
 	}
 	return err
 }

@@ -57,7 +57,7 @@ var memoryConditions = []*Condition{
 		Why:         "writes that need memory are refused",
 		Remedy:      memoryRemedy,
 		RedisRemedy: makeCacheRemedy,
-		Find:        findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) }),
+		Find:        findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) && !echoesPeer(n) }),
 		Delay:       time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats shows what fills the memory. Delete keys, or raise maxmemory on all nodes."},
@@ -98,8 +98,9 @@ func evictableBytes(m *cache.MemoryStatus) (bytes int64) {
 }
 
 // largestUnevictable returns the region with the most data that may not be evicted, or "" if there is none.
+// It also returns "" if caches hold more, so that nobody is advised to evict a few sessions next to a large cache.
 func largestUnevictable(m *cache.MemoryStatus) (region string) {
-	var most int64
+	most := evictableBytes(m)
 	for _, r := range m.Regions {
 		if kept := r.Data - r.Evictable; kept > most {
 			region, most = r.Region, kept
@@ -114,13 +115,13 @@ func largestUnevictable(m *cache.MemoryStatus) (region string) {
 func isUnexpectedlyFull(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
-	if lacksReplica(n) && m.Used() < m.DataLimit/2 {
-		// This witness or light host is far below its own limit, so m.Full is set because a peer is
-		// full. Leave the report to the hosts with a replica, which can tell whether there are keys
-		// to evict.
-		return false
-	}
-	return m.Full && !refusesWrites(m) && unevictablePercent(m) < lowMemoryPercent && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+	return m.Full && !echoesPeer(n) && !refusesWrites(m) && unevictablePercent(m) < lowMemoryPercent && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+}
+
+// echoesPeer reports whether a node is a witness or light host that is far below its own limit. If it counts as full,
+// a peer is full. The report is left to the hosts with a replica, which can tell whether there are keys to evict.
+func echoesPeer(n *cache.Status) bool {
+	return lacksReplica(n) && n.Memory.Used() < n.Memory.DataLimit/2
 }
 
 func findMemoryProblems(troubled func(*cache.Status) bool) Finder {
@@ -169,6 +170,8 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 		return "memory is full at " + textfmt.Escape(textfmt.Host(m.Peer)) + ", so writes are refused"
 	case m.RefusedLately && !m.Refusing && !m.Full:
 		return "memory is full here or on another host, so writes are refused"
+	case m.RefusedLately && !m.Refusing && evictableBytes(m) > m.Used()/2:
+		return "writes were refused a few seconds ago, because memory was full"
 	case refusesWrites(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
 	case m.Full && m.SessionEvictions > 0 && !isCache(m):

@@ -81,3 +81,15 @@ func TestLowMemoryIsReportedBeforeWritesFail(t *testing.T) {
 		}
 	}
 }
+
+// Right after a large database has become a cache, the advice must not be to evict the sessions too.
+func TestSmallDatabaseIsNotBlamedNextToACache(t *testing.T) {
+	m := cache.MemoryStatus{Regions: []cache.RegionMemory{{Region: "RespDB1", Data: 1000}, {Region: "RespDB0", Data: 10}}}
+	if got := largestUnevictable(&m); got != "RespDB1" {
+		t.Errorf("without a cache, the region to blame = %q, want RespDB1", got)
+	}
+	m.Regions[0].Evictable = 1000
+	if got := largestUnevictable(&m); got != "" {
+		t.Errorf("with a cache, the region to blame = %q, want none", got)
+	}
+}
