@@ -104,6 +104,7 @@ var wrongKeys = map[string]wrongValue{
 	sessionEndpoint + "MaxClockSkew":              {"0", harmless},
 	sessionEndpoint + "LinkTimeout":               {"50s", harmless},
 	sessionEndpoint + "AnnounceInterval":          {"100s", harmless},
+	sessionEndpoint + "ForgetAfter":               {"1h", harmless},
 	sessionEndpoint + "MemberTimeout":             {"18s", harmless},
 	sessionEndpoint + "ReconnectPorts":            {"57460-57469", reported("ReconnectPorts")},
 	sessionEndpoint + "Bridge":                    {"true", harmless},

@@ -60,6 +60,7 @@ func TestConfigCheckRejectsABadValueOfEachSetting(t *testing.T) {
 	// unchecked lists the settings for which config check accepts the bad value, each with the reason.
 	unchecked := map[string]string{
 		"host":                 "any name is valid",
+		"requirepass":          "any text is a valid password",
 		"runtime-dir":          "lateral doctor checks the directory",
 		"sentinel-master-name": "the value is two valid names",
 	}

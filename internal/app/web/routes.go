@@ -5,9 +5,9 @@ package web
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"net/http/pprof"
 	"slices"
+	"strings"
 
 	"lateral/internal/base/cache"
 )

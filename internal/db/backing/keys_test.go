@@ -129,7 +129,7 @@ func TestLimitCoversTheTier(t *testing.T) {
 	const fitting = 64 // the number of pageSize values that fit within the limit
 	run(t, cluster.Options{}, func(r rig) {
 		conn := r.Client(2)
-		conn.Run(fmt.Sprint("CONFIG SET maxmemory-db0 ", fitting*pageSize), "SET kept v")
+		conn.Run(fmt.Sprint("CONFIG SET maxmemory-db0 ", fitting*pageSize), "CONFIG SET maxmemory-policy-db0 volatile-lru", "SET kept v")
 		r.turnOn()
 		expectKeys := func(least, most int) {
 			t.Helper()

@@ -160,7 +160,7 @@ func TestHostWithAWrongClockNamesItself(t *testing.T) {
 }
 
 func TestStatusFollowsTheSettings(t *testing.T) {
-	runSite(t, testcluster.Options{}, func(s site) {
+	runSite(t, testcluster.Options{Hosts: 3, File: with(3, "Witness=true")}, func(s site) {
 		s.Client(2).Run("SELECT 1", "SET k v", "CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 volatile-lru min-replicas-to-write 1")
 		st := s.status(2)
 		if last := st.Databases[len(st.Databases)-1]; last.Policy != "volatile-lru" {
@@ -265,14 +265,6 @@ func TestCacheThatEvictsIsHealthy(t *testing.T) {
 // TestSurvivalHolds checks that the cluster survives a power failure of the primary exactly when its status says that
 // it will.
 func TestSurvivalHolds(t *testing.T) {
-	with := func(first int, key string) func(int) string {
-		return func(host int) string {
-			if host < first {
-				return invitation.Regions
-			}
-			return invitation.Regions + invitation.Endpoint + key + "\n"
-		}
-	}
 	for name, x := range map[string]struct {
 		options testcluster.Options
 		claims  []int // the number of tolerated host losses reported before each failure
@@ -298,5 +290,15 @@ func TestSurvivalHolds(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// with returns the hosts' files, with a key for the hosts from number first on.
+func with(first int, key string) func(int) string {
+	return func(host int) string {
+		if host < first {
+			return invitation.Regions
+		}
+		return invitation.Regions + invitation.Endpoint + key + "\n"
 	}
 }

@@ -217,10 +217,13 @@ func TestImportOutlastsItsCommand(t *testing.T) {
 		"Ctrl-C":           func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
 		"kill -9":          func(_ *cluster.Cluster, r *importRun) { r.conn.Close() },
 		"stop of its host": func(c *cluster.Cluster, _ *importRun) { c.Stop(2) },
-		"takeover from the other": func(c *cluster.Cluster, _ *importRun) {
+		"loss of the other": func(c *cluster.Cluster, _ *importRun) {
+			wasPrimary := c.AwaitPrimary() == 1
 			crash(c, 1)
 			time.Sleep(5 * time.Second)
-			takeOver(c, 2)
+			if wasPrimary {
+				takeOver(c, 2)
+			}
 		},
 		"restart of the other": func(c *cluster.Cluster, _ *importRun) { c.Kill(1); c.Start(1) },
 		"cut": func(c *cluster.Cluster, _ *importRun) {

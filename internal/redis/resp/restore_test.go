@@ -55,6 +55,10 @@ func (r *importRun) restore(c *cluster.Cluster, name string, databases ...int) (
 	}
 	defer f.Close()
 	r.existing, r.scope = importer.Flush, &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
+	// As with lateral restore, these kinds of point keep the other keys.
+	if e.Kind.IsPartial() || e.Kind == archive.BeforeLimit {
+		r.existing = importer.Merge
+	}
 	return r.loadFile(c, f)
 }
 
