@@ -88,6 +88,14 @@ groups:
           summary: "{{ $labels.instance }}: Flag without effect"
           description: "lateral status has the details. Why it matters: the cluster's value applies, so the host does not do what its configuration says. What to do: remove the setting from the flags or redis.conf of that host, and restart the host. Or let each host use its own value again: lateral config unset NAME."
 
+      - alert: LateralDataLost
+        expr: lateral_health_problems{code="data-lost"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Data lost"
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: if the lost state directory still exists, as on a disk that is not mounted, stop Lateral on its host, put the directory back, and start Lateral. Otherwise start all hosts, and continue without the lost writes. On the host with the newest data: lateral takeover."
+
       - alert: LateralDataMissing
         expr: lateral_persist_missing_nodes > 0
         for: 5m

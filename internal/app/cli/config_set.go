@@ -91,6 +91,7 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 	// The database may have been full under its old limit too, so the restore must be allowed to evict.
 	if outcome.Point != "" {
 		printRestore(s.Err, c.selector(), outcome, undo, "--evict")
+		s.Err.Printf("That restore overwrites no key, but also brings back keys that clients have deleted in the meantime.\n")
 		return nil
 	}
 	printUndo(s.Err, undo...)

@@ -108,6 +108,13 @@ func printUndo(out *console.Screen, steps ...string) {
 	out.Printf("to undo this: %s\n", console.Escape(strings.Join(steps, " && ")))
 }
 
+// printRollback prints how to undo a restore or an import, with the command that restores the state
+// from before it. The operator may find the command hours later, so the message says what it costs.
+func printRollback(out *console.Screen, command string) {
+	printUndo(out, command)
+	out.Printf("That command also discards all later writes to the same databases.\n")
+}
+
 // printRejoin prints how to bring back a host that has been removed from the cluster.
 func printRejoin(out *console.Screen, host string) {
 	out.Printf("to undo this, on %s: lateral join --again\n", console.Escape(host))

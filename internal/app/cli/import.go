@@ -95,7 +95,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	view.End()
 	// Explain the undo last, and also after an error, because the keys may have been loaded by then.
 	if result.Undo != "" {
-		defer printUndo(s.Err, commandLine(&c.Selector, "restore", result.Undo))
+		defer printRollback(s.Err, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	if err != nil {
 		return importProblem(err, result)

@@ -93,7 +93,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	defer c.printRestore(ctx, s, m)
+	defer c.printSavedKeys(ctx, s, m)
 	if !runs {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *localMember, 
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keyCount(); keys > 0 {
-		m.change.addMessage("The server moves its previous data (%s) to a backup directory; lateral restore brings it back.", console.Count(keys, "key"))
+		m.change.addMessage("The server moves its previous data (%s) to a backup directory, which lateral restore lists.", console.Count(keys, "key"))
 	}
 	if c.Light && len(before.StoredNames) > 0 {
 		m.change.addMessage("A light host stores no settings, so only the cluster's settings apply. These local settings are discarded: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
@@ -345,7 +345,7 @@ func (c *joinCmd) rejoinAsNew(ctx context.Context, s *console.Streams, m *localM
 			return err
 		}
 	}
-	m.change.addMessage("%s It joins as a new host, and moves its data to a backup directory; lateral restore brings the data back.", why)
+	m.change.addMessage("%s It joins as a new host, and moves its data to a backup directory, which lateral restore lists.", why)
 	m.change.reset, m.change.rejoin = true, true
 	return nil
 }
@@ -375,6 +375,6 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if err != nil || !runs {
 		return err
 	}
-	defer c.printRestore(ctx, s, m)
+	defer c.printSavedKeys(ctx, s, m)
 	return c.awaitPeers(ctx, s, m, true, func(*cache.Status) bool { return false })
 }

@@ -40,8 +40,9 @@ func (c *joinCmd) confirmReplacement(ctx context.Context, s *console.Streams, ow
 	return err
 }
 
-// printRestore prints the command that loads the host's previous keys into the cluster.
-func (c *joinCmd) printRestore(ctx context.Context, s *console.Streams, m *localMember) {
+// printSavedKeys prints where the host's previous keys are, and how to use them safely. It offers no
+// undo: loading all of those keys would overwrite the cluster's newer writes, and bring back deleted keys.
+func (c *joinCmd) printSavedKeys(ctx context.Context, s *console.Streams, m *localMember) {
 	// A witness or a light host cannot restore anything.
 	if c.confirmedAt.IsZero() || c.Witness || c.Light {
 		return
@@ -50,7 +51,11 @@ func (c *joinCmd) printRestore(ctx context.Context, s *console.Streams, m *local
 	if m.status.Service != service.DefaultName {
 		local.Service = m.status.Service
 	}
-	printUndo(s.Err, commandLine(local, "restore", c.savedStateName(ctx, local, m.status.Host), "--merge"))
+	name := c.savedStateName(ctx, local, m.status.Host)
+	s.Err.Printf("This host's previous keys are saved as %s. To look at them, write them to a file, and load that file into a spare server:\n    %s\n",
+		console.Escape(name), console.Escape(commandLine(local, "restore", name, "--to", name+".rdb")))
+	s.Err.Printf("To add those with a prefix to the cluster, which overwrites no key, but also brings back the ones that the cluster has deleted:\n    %s\n",
+		console.Escape(commandLine(local, "restore", name, "--missing", "--prefix", "PREFIX")))
 }
 
 // savedStateName returns the name of the restore point that this join has made on the host. If the

@@ -267,6 +267,8 @@ func loadAdvice(e *archiveclient.Entry) string {
 		return "; restore it with --missing, or newer keys are removed"
 	case e.Kind.IsPartial():
 		return "; restore it with --merge, or all other keys are removed"
+	case e.Kind.IsDataDirectory():
+		return "; load it into a spare server, because here it would replace the cluster's keys"
 	}
 	return ""
 }
@@ -356,15 +358,17 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		s.Out.Printf(" (%d more had expired)", result.Expired)
 	}
 	s.Out.Printf("\n")
+	switch {
 	// A restore of missing keys has overwritten nothing, whereas its undo would discard newer writes.
-	if result.Undo != "" && !scope.Missing {
-		undo := []string{"restore", result.Undo}
-		if c.Prefix != nil {
-			undo = append(undo, "--prefix="+*c.Prefix)
-		} else if c.KeysOnly {
-			undo = append(undo, "--keys-only")
-		}
-		printUndo(s.Out, commandLine(&c.Selector, undo...))
+	case result.Undo == "", scope.Missing:
+	// A restore with --prefix removes no keys, so a second one cannot undo the first one completely.
+	case c.Prefix != nil:
+		s.Out.Printf("to bring back the previous values: %s\n", console.Escape(commandLine(&c.Selector, "restore", result.Undo, "--prefix="+*c.Prefix)))
+		s.Out.Printf("That command also discards later writes to those keys. It does not remove the keys that this restore has created.\n")
+	case c.KeysOnly:
+		printRollback(s.Out, commandLine(&c.Selector, "restore", result.Undo, "--keys-only"))
+	default:
+		printRollback(s.Out, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	return nil
 }

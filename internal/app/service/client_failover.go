@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"lateral/internal/app/node"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/script"
 	"lateral/internal/redis/sentinel"
@@ -160,11 +161,11 @@ func (v *service) failoverObstacle() string {
 	case server == nil || o.failoverDirective() == "":
 		return ""
 	case !o.listensBeyondLoopback():
-		return "its Redis port listens only on loopback"
+		return cache.FailoverLoopback
 	case v.linkIPNotServed.Load():
-		return "it links with the other hosts over one IP version, but its Redis port listens only on the other; set --announce-ip"
+		return cache.FailoverIPVersion
 	case !server.HasPassword() && !o.redis.Unprotected:
-		return "it has no password, and so refuses clients on other hosts"
+		return cache.FailoverNoPassword
 	}
 	return ""
 }

@@ -30,6 +30,9 @@ type HostStatus struct {
 	// Stopping is set once the host has announced its shutdown. A missing host with Stopping has
 	// shut down cleanly.
 	Stopping bool `json:"stopping,omitempty"`
+	// DataLost is set for a missing host if a new host runs under its name and at its address, as
+	// after the loss of its state directory.
+	DataLost bool `json:"data_lost,omitempty"`
 }
 
 // The values of HostStatus.State. They are a stable interface.
@@ -58,6 +61,8 @@ const (
 	// ObstacleDamaged means that the files with the latest writes were damaged or missing, and no
 	// running host has those writes.
 	ObstacleDamaged = "damaged"
+	// ObstacleDataLost means that the cluster waits only for hosts that have HostStatus.DataLost.
+	ObstacleDataLost = "data-lost"
 
 	// ObstacleFounding means that the host is one of several that are to start a new cluster
 	// together, and is waiting for the others.

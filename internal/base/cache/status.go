@@ -43,6 +43,13 @@ type Status struct {
 	Profiles []*Profile `json:"profiles,omitempty"`
 }
 
+// The values of ClientAccess.FailoverObstacle.
+const (
+	FailoverLoopback   = "its Redis port listens only on loopback"
+	FailoverIPVersion  = "it links with the other hosts over one IP version, but its Redis port listens only on the other; set --announce-ip"
+	FailoverNoPassword = "it has no password, and so refuses clients on other hosts"
+)
+
 // ClientAccess says which credentials a service asks of its clients.
 type ClientAccess struct {
 	Password bool `json:"password,omitempty"` // Redis clients must log in

@@ -3,7 +3,12 @@
 package replication
 
 import (
+	"slices"
+	"strings"
+
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication/replica"
+	"lateral/internal/db/replication/view"
 )
 
 // A host whose files were damaged or missing has loaded what was intact. It never serves that data
@@ -55,4 +60,37 @@ func (v *Views) damageProblem() string {
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
 	return v.damageText()
+}
+
+// dataLossText returns why this host has no primary if the reason is that hosts have restarted without
+// their state directories, and otherwise "". The caller holds core.mu.
+func (v *Views) dataLossText() string {
+	inForce := v.core.View()
+	if inForce == nil || !v.core.runsRules() || v.memberList.primaryName() != "" {
+		return ""
+	}
+	var lost []string
+	voters, remainingVoters := 0, 0
+	for _, h := range inForce.Hosts {
+		hasLostData := v.machine.HasLostData(h)
+		if hasLostData && !h.Witness {
+			lost = append(lost, textfmt.Host(h.Name))
+		}
+		voters += int(bit(h.Votes))
+		remainingVoters += int(bit(h.Votes && !hasLostData))
+	}
+	// The remaining hosts need no operator if one of them is in sync, and they can elect it once they run.
+	isCandidate := func(h view.Host) bool { return h.Current && !v.machine.HasLostData(h) }
+	mayElect := remainingVoters > voters/2 || v.arbiterWaitText() != ""
+	if len(lost) == 0 || (mayElect && slices.ContainsFunc(inForce.Hosts, isCandidate)) {
+		return ""
+	}
+	return strings.Join(lost, " and ") + " lost the state directory, which may have had the latest writes; " +
+		"lateral takeover on the host with the newest data continues without those writes"
+}
+
+func (v *Views) dataLossProblem() string {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	return v.dataLossText()
 }

@@ -33,6 +33,7 @@ type HostState struct {
 	Silent      bool
 	Restarted   bool          // the view lists an earlier process of the host
 	Damaged     bool          // its files were damaged or missing, and it has no other data yet
+	DataLost    bool          // see view.Machine.HasLostData
 	CannotVote  bool          // its disk has failed to store its vote
 	CannotStore bool          // its disk has failed, or its files lack writes
 	Slow        bool          // it reports itself as slow, or the primary excludes it for its delays
@@ -53,6 +54,7 @@ func (v *Views) Hosts() (list []HostState) {
 		state := HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary}
 		if v.core.runsRules() {
 			state.Silent, state.Stopping = v.machine.Misses(h.ID), v.machine.HasAnnouncedStop(h.ID)
+			state.DataLost = v.machine.HasLostData(h)
 		}
 		list = append(list, state)
 	}
@@ -234,7 +236,7 @@ func (v *Views) ReplacedMembers() (list []cache.NodeID) {
 func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
 		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent,
-		CannotStore: h.CannotStore, Loading: h.Loading, Stopping: h.Stopping}
+		CannotStore: h.CannotStore, Loading: h.Loading, Stopping: h.Stopping, DataLost: h.DataLost && !h.Linked}
 	switch {
 	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:
@@ -272,7 +274,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
 		self = hosts[i]
 	}
-	out := o.Views.output()
+	out, dataLoss := o.Views.output(), o.Views.dataLossProblem()
 	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
 	// Report the most specific reason why this host cannot serve. The empty cases have nothing to
 	// report.
@@ -293,6 +295,8 @@ func (o *Replicator) Status() cache.OrderStatus {
 	case o.Reads.HasLease(), st.Primary != "" && !st.IsPrimary:
 	case damage != "":
 		st.Obstacle, st.Problem = cache.ObstacleDamaged, damage
+	case dataLoss != "":
+		st.Obstacle, st.Problem = cache.ObstacleDataLost, dataLoss
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
 		st.Obstacle = cache.ObstacleLacksWrites
 	case !votersMissing:
@@ -391,6 +395,8 @@ func (o *Replicator) unreadyLocked() string {
 		return "this host is slow, and relays its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs():
 		return "catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
+	case o.Views.dataLossText() != "":
+		return o.Views.dataLossText()
 	}
 	// No primary is active. Name the hosts that the election is waiting for.
 	var missing []string

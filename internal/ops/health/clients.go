@@ -68,12 +68,12 @@ var clientConditions = []*Condition{
 		Code: "failover-unreachable", Level: Warning, Topic: TopicMesh, Headline: "No client failover", Delay: 15 * time.Minute,
 		Sentence: "clients cannot fail over to {node}, because {value}",
 		Why:      "Sentinel and Cluster clients lose Redis while their own host is down",
-		Remedy:   "on that host, add --bind 0.0.0.0 or LATERAL_BIND=0.0.0.0 and restart it; the cluster also needs a password:\n    lateral config set requirepass -",
+		Remedy:   bindRemedy + "; the cluster also needs a password:" + setPasswordCommand,
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			// A single host has no other host whose clients could come.
 			hasPeers := n.Order != nil && len(n.Order.Hosts) > 1 && n.Order.Light == nil
 			if n.Access.FailoverObstacle != "" && hasPeers {
-				report(Problem{Value: n.Access.FailoverObstacle})
+				report(Problem{Value: n.Access.FailoverObstacle, Remedy: failoverRemedy(n.Access)})
 			}
 		}),
 	},
@@ -112,3 +112,22 @@ func findPathFailures(behindNAT bool) Finder {
 // RefusalCodes are the Redis error prefixes that indicate a problem with the cluster, as opposed to
 // a bad request.
 var RefusalCodes = []string{"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"}
+
+const (
+	bindRemedy         = "on that host, add --bind 0.0.0.0 or LATERAL_BIND=0.0.0.0 and restart it"
+	setPasswordCommand = "\n    lateral config set requirepass -"
+)
+
+// failoverRemedy returns only the steps that a host still needs before clients can fail over to it. It
+// returns "" if the host needs all steps of the condition's remedy.
+func failoverRemedy(a cache.ClientAccess) string {
+	switch {
+	case a.FailoverObstacle == cache.FailoverNoPassword:
+		return "give the cluster a password:" + setPasswordCommand
+	case a.FailoverObstacle == cache.FailoverIPVersion:
+		return "on that host, set --announce-ip to an address on which its Redis port listens, and restart it"
+	case a.Password:
+		return bindRemedy
+	}
+	return ""
+}

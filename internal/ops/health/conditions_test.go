@@ -152,6 +152,7 @@ var examples = map[string]struct {
 	"host-missing":        {ofHost(cache.HostMissing), "host b/s is unreachable"},
 	"false-suspicions":    {ofOrder(cache.OrderStatus{FalseSuspicions: []cache.FalseSuspicions{{Host: "b/s", Count: 3, Longest: time.Second}}}), "host b/s was taken for dead 3 times within an hour, but was only silent for up to 1s"},
 	"host-slow":           {slowHost(), "host b/s is slow"},
+	"data-lost":           {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleDataLost}), "a/s waits, because a host that may have had the latest writes has lost its data"},
 	"host-behind":         {ofHost(cache.HostBehind), "host b/s is syncing"},
 	"host-unadmitted":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},
 	"host-refused":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRefused, Problem: "x"}), "a/s is refused: x"},
@@ -316,5 +317,41 @@ func TestMissingTwinIsRemovedByItsID(t *testing.T) {
 	st.Order.Hosts[0].Name = "b/s"
 	if got := Of(st).Problems(); len(got) != 1 || !strings.HasSuffix(got[0].Remedy, "lateral remove 2") {
 		t.Errorf("problems = %+v, want one with the remedy lateral remove 2", got)
+	}
+}
+
+// A remedy lists only steps that are possible and still needed, also in the report that the other hosts get.
+func TestAdviceFitsTheState(t *testing.T) {
+	withHost := func(obstacle string, h cache.HostStatus) cache.Status {
+		h.ID, h.Name = "3", "c/s"
+		st := ofHost(cache.HostCurrent)
+		st.Order.Obstacle, st.Order.Hosts = obstacle, append(st.Order.Hosts, h)
+		return st
+	}
+	withAccess := func(obstacle string, password bool) cache.Status {
+		st := ofHost(cache.HostCurrent)
+		st.Access = cache.ClientAccess{FailoverObstacle: obstacle, Password: password}
+		return st
+	}
+	for _, c := range []struct {
+		status         cache.Status
+		want, unwanted string
+	}{
+		{withHost("", cache.HostStatus{State: cache.HostMissing}), "lateral remove", "takeover"},
+		{withHost(cache.ObstacleOutdated, cache.HostStatus{State: cache.HostMissing}), "start the host", "lateral remove"},
+		{withHost(cache.ObstacleDataLost, cache.HostStatus{State: cache.HostMissing, DataLost: true}), "c/s has lost its data", "start the host"},
+		{withHost(cache.ObstacleOutdated, cache.HostStatus{State: cache.HostBehind}), "is outdated", "is syncing"},
+		{withHost("", cache.HostStatus{State: cache.HostBehind, Witness: true}), "is joining", "is syncing"},
+		{withAccess(cache.FailoverNoPassword, false), "requirepass", "--bind"},
+		{withAccess(cache.FailoverLoopback, true), "--bind", "requirepass"},
+		{withAccess(cache.FailoverIPVersion, true), "--announce-ip", "--bind"},
+	} {
+		s, got := Evaluate(&c.status, ReportOf(&c.status, nil)), ""
+		for _, p := range slices.Concat(s.Problems, s.Warnings) {
+			got += p.Text + ": " + p.Remedy + "\n"
+		}
+		if !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
+			t.Errorf("advice = %q, want %q and no %q", got, c.want, c.unwanted)
+		}
 	}
 }

@@ -26,6 +26,7 @@ const (
 const (
 	obstacleWhy          = "the host is not ready, and serves no data"
 	rejoinDivergedRemedy = "join that host again. Its data is moved to a backup directory, which lateral restore lists as before-join. On that host:\n    lateral join --again"
+	putBackRemedy        = "if the lost state directory still exists, as on a disk that is not mounted, stop Lateral on its host, put the directory back, and start Lateral. "
 	// removeRemedy must be followed by the host's name or ID.
 	removeRemedy = "If it is gone for good, on a ready host:\n    lateral remove "
 )
@@ -43,7 +44,7 @@ var hostConditions = []*Condition{
 		Sentence: "host {subject} is {value}",
 		Why:      "the host does not have the latest writes, so it cannot become the primary until it has caught up",
 		Remedy:   "wait; if the host does not catch up, run lateral doctor on {subject}, and check its CPU, memory and network; lateral doctor --cluster finds an MTU that drops large packets",
-		Find:     hostsMatching(func(h cache.HostStatus) bool { return h.State == cache.HostBehind }),
+		Find:     findSyncingHosts,
 	},
 	{
 		Code: HostSlow, Level: Warning, Relative: true, Topic: TopicSpeed, Headline: "Host slow", Delay: 2 * time.Minute,
@@ -136,6 +137,13 @@ var hostConditions = []*Condition{
 		Find: obstacleIs(cache.ObstacleDamaged), obstacle: true,
 	},
 	{
+		Code: "data-lost", Level: Failure, Topic: TopicLoss, Headline: "Data lost", Fault: true, Delay: time.Minute,
+		Sentence: "{node} waits, because a host that may have had the latest writes has lost its data",
+		Why:      obstacleWhy,
+		Remedy:   putBackRemedy + "Otherwise start all hosts, and continue without the lost writes. On the host with the newest data:\n    lateral takeover",
+		Find:     obstacleIs(cache.ObstacleDataLost), obstacle: true,
+	},
+	{
 		Code: "host-unrelated", Level: Failure, Topic: TopicMesh, Headline: "Two clusters", Fault: true, Delay: time.Minute,
 		Sentence: "{node} belongs to a second cluster of the same name, with different data",
 		Why:      obstacleWhy,
@@ -193,20 +201,45 @@ func findMissingHosts(c *Cluster, report func(Problem)) {
 	isMissing := func(h cache.HostStatus) bool { return h.State == cache.HostMissing }
 	eachHost(c, isMissing, func(h cache.HostStatus, all []cache.HostStatus) {
 		start, name := "start the host, or restore its network. ", textfmt.ShellQuote(textfmt.Host(h.Name))
-		if h.Stopping {
+		p := problemOfHost(h)
+		switch {
+		case h.DataLost:
+			p.Text, start = "host "+textfmt.Host(h.Name)+" has lost its data, and has restarted as a new host", putBackRemedy
+		case h.Stopping:
 			start = "start Lateral on that host. "
 		}
 		// lateral remove refuses a name that two hosts share.
 		if slices.ContainsFunc(all, func(other cache.HostStatus) bool { return other.Name == h.Name && other.ID != h.ID }) {
 			name = h.ID
 		}
-		p := problemOfHost(h)
 		p.Remedy = start + removeRemedy + name
-		// Of two hosts, the remaining host cannot remove the other host until it has taken over.
-		if len(all) == 2 && slices.ContainsFunc(c.Nodes, func(n cache.Status) bool { return n.Order != nil && n.Order.Obstacle == cache.ObstacleNoMajority }) {
+		// Only a primary with a quorum can remove a host.
+		if waitsForPrimary(c) {
 			p.Remedy = strings.TrimSuffix(start, ". ")
 		}
 		report(p)
+	})
+}
+
+// findSyncingHosts reports the hosts that are linked, but not in sync. Without a primary, no host can
+// catch up, and another condition reports what the hosts wait for.
+func findSyncingHosts(c *Cluster, report func(Problem)) {
+	isSyncing := func(h cache.HostStatus) bool { return h.State == cache.HostBehind && !waitsForPrimary(c) }
+	eachHost(c, isSyncing, func(h cache.HostStatus, _ []cache.HostStatus) {
+		p := problemOfHost(h)
+		if h.Witness {
+			p.Text, p.Why = "the witness "+textfmt.Host(h.Name)+" is joining", "the cluster may not survive a failure until the primary has admitted the witness"
+			p.Remedy = "wait; if this lasts, run lateral doctor on " + textfmt.Host(h.Name)
+		}
+		report(p)
+	})
+}
+
+// waitsForPrimary reports whether an obstacle keeps a node from having a primary with a quorum.
+func waitsForPrimary(c *Cluster) bool {
+	return slices.ContainsFunc(c.Nodes, func(n cache.Status) bool {
+		o := n.Order
+		return o != nil && (o.Obstacle == cache.ObstacleNoMajority || (o.Obstacle != "" && o.Primary == ""))
 	})
 }
 

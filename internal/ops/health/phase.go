@@ -20,8 +20,9 @@ const (
 	PhaseStopping    = "stopping"
 	PhaseStopped     = "stopped" // the host has shut down cleanly
 	PhaseUnreachable = "unreachable"
-	PhaseRemoved     = "removed" // the host runs, but was removed from the cluster
-	PhaseRefused     = "refused" // the host was not admitted, because it cannot hold the data
+	PhaseRemoved     = "removed"  // the host runs, but was removed from the cluster
+	PhaseRefused     = "refused"  // the host was not admitted, because it cannot hold the data
+	PhaseDiverged    = "diverged" // the host runs, and has writes that the cluster lacks
 )
 
 // PhaseOf returns the phase of a host in the member list.
@@ -57,6 +58,8 @@ func ownPhase(n *cache.Status) string {
 		return PhaseRemoved
 	case n.Order.Obstacle == cache.ObstacleRefused:
 		return PhaseRefused
+	case n.Order.Obstacle == cache.ObstacleDiverged:
+		return PhaseDiverged
 	}
 	return PhaseLoading
 }

@@ -26,6 +26,9 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 		for _, name := range n.Order.RemovedHosts {
 			add(Host{Name: name, Address: linkedAddress(n, name), Role: "peer", State: StateLinked, Phase: PhaseRemoved})
 		}
+		for _, name := range slices.Concat(n.Order.DivergedHosts, n.Order.RivalHosts) {
+			add(Host{Name: name, Address: linkedAddress(n, name), Role: "peer", State: StateLinked, Phase: PhaseDiverged})
+		}
 	}
 	// Add the peers that are not in the member list. Linked peers come first, so that any member
 	// added afterwards is one without a link.

@@ -263,3 +263,35 @@ func TestDeletedFilesAreWrittenAgain(t *testing.T) {
 		}
 	}
 }
+
+// If the host with the latest writes restarts without its state directory, all hosts report that loss, instead
+// of waiting for a host that is already running.
+func TestLostStateDirectoryIsReported(t *testing.T) {
+	for name, options := range map[string]cluster.Options{
+		"with a witness":    withSettings(3, map[int]string{3: "Witness=true"}),
+		"without a witness": withSettings(2, nil),
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, options, func(c *cluster.Cluster) {
+				c.Client(1).Expect("#1", "INCR", "orders")
+				c.Kill(2)
+				c.Client(1).Expect("#2", "INCR", "orders")
+				c.Kill(1)
+				c.Reinstall(1)
+				c.Start(2)
+				c.Start(1)
+				time.Sleep(time.Minute)
+				for host := range c.Nodes {
+					expectObstacle(c, host, cache.ObstacleDataLost, "h1 lost the state directory")
+					if hosts := c.Nodes[host].Status().Order.Hosts; !hosts[0].DataLost {
+						t.Errorf("hosts of h%d = %+v, want DataLost for h1", host, hosts)
+					}
+				}
+				expectLoadingHint(c, 1, "h1 lost the state directory")
+				takeOver(c, 2)
+				c.AwaitReady(1)
+				c.Client(1).Expect("1", "GET", "orders")
+			})
+		})
+	}
+}

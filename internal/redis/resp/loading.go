@@ -177,7 +177,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions, source dataSource) bool {
 		c.out.Error("LOADING " + why)
 	// Only an operator may be able to end this wait, and the application's log is where that person looks
 	// first. The reply still begins with Redis's text, which clients recognize.
-	case strings.Contains(why, "lateral takeover"):
+	case strings.Contains(why, "lateral takeover"), strings.Contains(why, "lateral join"):
 		c.out.Error(string(keyspace.ErrLoading) + " (lateral: " + strings.TrimPrefix(why, cache.ErrLoading.Error()+": ") + ")")
 	default:
 		c.fail(keyspace.ErrLoading)

@@ -39,6 +39,16 @@ func expectHostCount(c *cluster.Cluster, host, want int) {
 	}
 }
 
+// expectLoadingHint checks that a host refuses reads and writes, and tells its clients why.
+func expectLoadingHint(c *cluster.Cluster, host int, hint string) {
+	c.T.Helper()
+	for _, command := range [][]string{{"GET", "k"}, {"SET", "k", "v"}} {
+		if got := c.Client(host).Do(command...); !strings.HasPrefix(got, "-LOADING") || !strings.Contains(got, hint) {
+			c.T.Errorf("%v on h%d = %q, want -LOADING with %q", command, host, got, hint)
+		}
+	}
+}
+
 func TestReplicaWaitsOutALongPartition(t *testing.T) {
 	for name, line := range map[string]string{"with disks": "", "ephemeral": "Ephemeral=true"} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +98,7 @@ func TestHostWithExtraWritesKeepsThemAfterATakeover(t *testing.T) {
 		for range 2 {
 			time.Sleep(5 * time.Second)
 			expectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
-			dialogue(c.Client(1), "GET extra -> -LOADING", "SET k v -> -LOADING")
+			expectLoadingHint(c, 1, "lateral join --again")
 			dialogue(c.Client(2), "MGET order extra -> [1 nil]")
 			if o := c.Nodes[2].Status().Order; fmt.Sprint(o.DivergedHosts, o.RemovedHosts) != "[h1/lateral] []" {
 				t.Errorf("diverged hosts = %v, removed hosts = %v; want only h1 as diverged", o.DivergedHosts, o.RemovedHosts)
@@ -121,6 +131,7 @@ func TestRemovalAfterATakeover(t *testing.T) {
 		c.Start(1)
 		time.Sleep(10 * time.Second)
 		expectObstacle(c, 1, cache.ObstacleRemoved, "join --again")
+		expectLoadingHint(c, 1, "lateral join --again")
 	})
 }
 

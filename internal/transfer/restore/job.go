@@ -266,7 +266,7 @@ func (j *Job) check(reports []bulk.Report) error {
 		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush && !j.options.Scope.IsPartial() {
 			refusal := NotEmpty(region, keys)
 			if j.options.Scope != nil {
-				refusal.Remedy = "add --merge to keep the existing keys, or --replace to remove them; both can be undone"
+				refusal.Remedy = "add --missing to load only the keys that do not exist now, --merge to also overwrite existing keys, or --replace to remove all existing keys"
 			}
 			return refusal
 		}

@@ -26,3 +26,10 @@ func (m *Machine) heirOfDamagedHost() *peer {
 	}
 	return nil
 }
+
+// HasLostData reports whether a permanent host is missing, and a new host runs under its name and at its
+// address. The host has then restarted without its state directory. This is only reported to the operator,
+// and decides nothing, because the directory may come back.
+func (m *Machine) HasLostData(h Host) bool {
+	return !h.Ephemeral && !m.isPresent(h) && m.hasSuccessorAtAddress(h)
+}
