@@ -134,6 +134,17 @@ func TestTornLastBlockIsNoDamage(t *testing.T) {
 	})
 }
 
+// After a crash, a log that has lost acknowledged writes at its end does not pass for a torn write.
+func TestLogTruncatedAfterACrashIsDamage(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		writeOrders(c, 1)
+		c.Kill(1)
+		damages["truncated"](c, 1)
+		c.Start(1)
+		expectToWaitForDamage(c, 1)
+	})
+}
+
 // A peer with all writes replaces the damaged files, whether the hosts have crashed together or stopped in turn.
 func TestIntactPeerReplacesDamagedFiles(t *testing.T) {
 	for name, damage := range damages {

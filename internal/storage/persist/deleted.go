@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/storage/vfs"
 )
 
@@ -27,6 +28,9 @@ func (w *writer) noticeDeletion() {
 	}
 	if w.log == nil {
 		return
+	}
+	if w.isMissing(w.boundPath()) {
+		sleep.Wake(w.boundChanged)
 	}
 	lost := ""
 	if i := slices.IndexFunc(w.needed, w.isMissing); i >= 0 {

@@ -54,9 +54,12 @@
 //
 // Each block is synced before the next is written, and the last changes are followed by an empty
 // block. A bad block at the very end is therefore a torn write, and is truncated. Any other bad
-// block is damage. Logs are read up to the first damage, whereas all intact blocks of a snapshot
-// are read. Once a new snapshot holds what could be read, the damaged files are moved to a separate
-// directory (load.go). The new files record that their databases are incomplete (expected.go).
+// block is damage. So is a log that ends before the bound in 0.synced, which records how much of
+// the log has been synced (bound.go).
+//
+// Logs are read up to the first damage, whereas all intact blocks of a snapshot are read. Once a
+// new snapshot holds what could be read, the damaged files are moved to a separate directory
+// (load.go). The new files record that their databases are incomplete (expected.go).
 //
 // Files that are deleted while the node runs are replaced by a new log and snapshot (deleted.go).
 //
@@ -116,6 +119,14 @@
 //	uvarint  bytes of those records
 //	byte     1: an ordered region has changed after the mark; 2: the mark is provisional
 //	text     the mark; the single byte 0x80 if the databases are incomplete after damage
+//
+// The file 0.synced is optional, and holds a syncedBound:
+//
+//	uint32   salt of the newest log
+//	uint32   salt of the log that it continues, or 0
+//	int64    synced length of the newest log
+//	int64    the latest time of any block so far
+//	uint32   checksum of the above
 //
 // # Absent hosts
 //

@@ -3,7 +3,7 @@
 package persist
 
 // Expected is what the node knows about the files from other sources. Checksums cannot show that
-// all files are gone, or that the last log has lost whole blocks at its end.
+// all files are gone, or that they have been replaced by earlier ones.
 type Expected struct {
 	// Files is true if an earlier process has created files in the directory.
 	Files bool

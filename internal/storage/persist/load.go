@@ -293,6 +293,9 @@ func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFi
 			return nil, nil
 		}
 	}
+	if err := l.checkBound(); err != nil {
+		l.damaged(l.log.path, "%v", err)
+	}
 	if len(l.Damage) > 0 {
 		return nil, nil
 	}
@@ -322,6 +325,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	if l.log != nil {
 		l.otherBytes += l.log.size
 		l.needed = append(l.needed, l.log.path)
+		l.bound.previousSalt = l.log.salt
 		l.log.Close()
 	}
 	l.log, l.logNumber, l.TornBytes = f, number, 0
@@ -331,11 +335,12 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		next, err := l.loadBlock(f, offset)
 		if err == nil {
 			suspect.noteBlock(byteRange{offset, next}, l.Owner == owner && l.end.stream == stream)
+			l.bound.time = max(l.bound.time, l.End.UnixMilli())
 			offset = next
 			continue
 		}
 		// A bad block is a torn write only if no intact block header follows it. Anything else is
-		// damage.
+		// damage. checkBound decides later whether the block had been synced.
 		incomplete := errors.Is(err, errChecksum) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if !incomplete || f.nextBlock(offset) < f.size {
 			return fmt.Errorf("at byte %d: %w", offset, err)
@@ -343,6 +348,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		l.TornBytes, f.size = f.size-offset, offset
 	}
 	l.suspects = append(l.suspects, suspect)
+	l.bound.salt, l.bound.size = f.salt, f.size // saved only after this process has synced the log
 	return nil
 }
 

@@ -231,6 +231,7 @@ func (w *writer) commitSnapshot() {
 	w.rotated, w.orphaned, w.requested = false, false, false
 	w.otherBytes, w.lastAt, w.needed = f.size, time.Now(), []string{w.path(w.number, snapshotSuffix)}
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
+	w.publishBound()
 	w.queue.anchor()
 	w.queue.endSaving()
 	err = w.removeBefore(w.number)

@@ -65,6 +65,8 @@ type Store struct {
 	tail     tail
 	stop     chan struct{}
 	done     chan struct{} // closed when the writer has ended
+	// wakes saveBounds; has capacity 1
+	boundChanged chan struct{}
 
 	mu      sync.Mutex // guards what follows
 	regions []string   // region names, indexed by the numbers that records use
@@ -81,6 +83,8 @@ type Store struct {
 	seenProgressAt time.Time
 	// backup directory for the files that Load has read; "" if they need not be kept
 	keptIn string
+	// the bound that saveBounds stores; zero until this process has synced a log that a restart would load
+	latestBound syncedBound
 }
 
 // Status is the state of a Store.
@@ -109,7 +113,7 @@ const (
 
 // New returns a Store that ignores records until Start.
 func New(c Config) *Store {
-	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{})}
+	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{}), boundChanged: make(chan struct{}, 1)}
 	s.queue.extraLimit = c.Spare
 	s.queue.owner, s.queue.limit, s.queue.wake = c.Owner, c.MaxQueue, make(chan struct{}, 1)
 	s.writer.Store = s

@@ -325,8 +325,8 @@ func TestFileSizeStaysProportionalToData(t *testing.T) {
 		if data := g.bytes(); largest > 3*data {
 			t.Errorf("the files took %d bytes, want at most three times the %d bytes of data", largest, data)
 		}
-		if st := g.Status(); st.Bytes != g.disk.Used() || st.Snapshots > 30 {
-			t.Errorf("status = %+v, want Bytes = %d and at most 30 snapshots", st, g.disk.Used())
+		if st := g.Status(); st.Bytes != g.disk.Used()-boundSize || st.Snapshots > 30 {
+			t.Errorf("status = %+v, want Bytes = %d and at most 30 snapshots", st, g.disk.Used()-boundSize)
 		}
 		time.Sleep(time.Minute)
 		syncs := g.disk.Syncs()

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"sync"
 	"time"
 
 	"lateral/internal/base/invariant"
@@ -36,6 +37,8 @@ type writer struct {
 	checkedAt  time.Time // when noticeDeletion last ran
 	dirFailure error     // the last result of Config.RepairDir
 
+	bound syncedBound // of the current log
+
 	pending *pendingBlock // the block that has yet to be written and synced successfully, or nil
 	// true if the log is empty or ends with an empty block, which proves that the earlier blocks
 	// were synced
@@ -62,6 +65,11 @@ type pendingBlock struct {
 
 func (w *writer) run() {
 	defer close(w.done)
+	var saver sync.WaitGroup
+	stopSaver := make(chan struct{})
+	saver.Go(func() { w.saveBounds(stopSaver) })
+	defer saver.Wait()
+	defer close(stopSaver)
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	for {
@@ -196,6 +204,7 @@ func (w *writer) syncPending() (ok bool) {
 	w.progress.Add(1)
 	if err == nil {
 		w.log.size, w.pending = end, nil
+		w.advanceBound(b)
 		w.sealed, w.logEnd = b.records.bytes == 0, b.head.end
 		maps.Copy(w.notes, b.head.notes)
 		w.queue.recycle(b.records)
@@ -230,12 +239,12 @@ func (w *writer) rotate() error {
 	}
 	// The header records the previous log's length, so that Load can detect a log whose end is
 	// missing.
-	follows := int64(followsNoData)
+	follows, previousSalt := int64(followsNoData), uint32(0)
 	switch {
 	case w.orphaned:
 		follows, w.needed = followsBreak, nil
 	case w.log != nil:
-		follows = w.log.size
+		follows, previousSalt = w.log.size, w.log.salt
 	}
 	next, err := createFile(w.c.FS, w.path(w.number+1, logSuffix), follows)
 	if err != nil {
@@ -252,6 +261,7 @@ func (w *writer) rotate() error {
 		w.otherBytes += w.log.size
 		w.needed = append(w.needed, w.log.path)
 	}
+	w.bound.salt, w.bound.previousSalt, w.bound.size = next.salt, previousSalt, next.size
 	// Forget which notes have been written, so that the new log gets all of them. The older logs
 	// may be deleted.
 	w.log, w.number, w.sealed = next, w.number+1, true
