@@ -24,9 +24,11 @@ import (
 
 var later = flag.Duration("later", 0, "how long TestDashboardFaults waits before it looks for the faults in the plots")
 
+// With Acks=0, a slow peer stays linked.
 const shop = `jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780
 jcs.default.cacheattributes.MaxObjects=1000
+jcs.default.cacheattributes.Acks=0
 jcs.region.Sessions=LTCP
 jcs.region.Catalog=LTCP
 jcs.region.Carts=LTCP
