@@ -5,11 +5,13 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/persist"
 )
 
@@ -72,7 +74,7 @@ func (s *survivalRun) probeOnce(p *prober, writes bool) {
 	}
 	s.observe()
 	s.change(func() {
-		if s.isGivenUp(known) {
+		if s.isGivenUp(p.viewOfCall(known)) {
 			return
 		}
 		s.checkLog(o)
@@ -102,7 +104,7 @@ func (s *survivalRun) write(p *prober) (answered bool) {
 	o := p.send(&call{object: "log", kind: push, arg: id}, "RPUSH log "+id)
 	s.observe()
 	s.change(func() {
-		if s.isGivenUp(known) {
+		if s.isGivenUp(p.viewOfCall(known)) {
 			s.takeover.writes = append(s.takeover.writes, o)
 		} else {
 			s.writes = append(s.writes, o)
@@ -112,6 +114,12 @@ func (s *survivalRun) write(p *prober) (answered bool) {
 		p.send(&call{kind: update}, filler(id))
 	}
 	return o.answered()
+}
+
+// viewOfCall returns the view in which a call ran, given the host's view when the call was sent. A light host
+// that has just started has no view then, and the call waits until it has one.
+func (p *prober) viewOfCall(known *view.View) *view.View {
+	return cmp.Or(known, p.life.replicator().View())
 }
 
 func filler(key string) string {
