@@ -59,6 +59,7 @@ func TestQueuesOfClientsThatRetry(t *testing.T) {
 			results <- result
 		}()
 	}
+	// The outage must outlast the timeouts of the client libraries, so that they repeat their commands.
 	time.Sleep(25 * time.Second)
 	other.Lateral("takeover", "--yes")
 	if got := []any{<-results, <-results}; !slices.Contains(got, any("first")) || !slices.Contains(got, any(int64(1))) {

@@ -71,7 +71,7 @@ func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 	}
 	// The server is not running, so check its files. invite and join write a grant file, which the
 	// first start deletes or empties. If it still has content, the server has not started since. Files
-	// that name no cluster, as those of lateral init, have no grant file.
+	// that name no cluster, such as the files from lateral init, come without a grant file.
 	grant, _ := os.ReadFile(invitation.GrantFile(m.path))
 	dir := m.defaultDataDir()
 	isNew := len(grant) > 0 || m.clusterName() == "" || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))

@@ -16,7 +16,7 @@ import (
 //
 //   - A replica whose disk is clearly worse than the primary's is dropped from the in-sync replicas.
 //   - A primary whose disk is clearly worse than a replica's hands over to that replica. Its pending
-//     commits then end like those of any deposed primary.
+//     commits then fail with ErrDeposed, as after any other failover.
 //   - If the primary's disk has failed and no other disk can take over, writes are refused. The
 //     writes that were already running keep waiting.
 //

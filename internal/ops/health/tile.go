@@ -34,7 +34,7 @@ type Summary struct {
 	Causes       []cache.Fault
 }
 
-// Causes returns those of the problems that make a mesh incomplete although all its links are up.
+// Causes returns the problems that make a mesh incomplete although all its links are up.
 func Causes(problems []Problem) (causes []cache.Fault) {
 	for _, p := range problems {
 		if c := p.Condition(); c.Fault || c.Unsettled {

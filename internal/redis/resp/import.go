@@ -28,7 +28,7 @@ import (
 //	LOAD options   starts the job, with restore.Options as JSON
 //	STATUS         returns the restore.Status as JSON, when the job ends or after a moment
 //	CANCEL         cancels the job unless it has changed data; so does disconnecting
-//	VERSIONS       returns a version for each region that is below those of all later writes, as JSON
+//	VERSIONS       returns a version for each region, as JSON; every later write gets a higher version
 //	GATE request   carries out a passthrough.Request, and returns the passthrough.Reply; both are JSON
 //	ABANDON        lets clients use the data that an interrupted import has left
 

@@ -64,7 +64,7 @@ func (s *Server) passThrough(ctx context.Context, conn net.Conn, from connection
 			return guest.out.B
 		},
 		Serve: func() {
-			// A client that has given up during the switch may have repeated its requests on another connection.
+			// A client that has disconnected during the switch may have repeated its requests on another connection.
 			if hasHungUp(conn) {
 				closeConnection(conn)
 				return

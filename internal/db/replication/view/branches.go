@@ -90,7 +90,7 @@ func (r *Record) continuesIn(later *View) bool {
 }
 
 // Excludes reports whether v has removed a host that the other view still lists. The other view is
-// then either older, or from a branch that an operator has given up.
+// then either older, or from a history that a takeover has replaced.
 func (v *View) Excludes(other *View) bool {
 	return slices.ContainsFunc(other.hosts(), func(h Host) bool { return v.HasRemoved(h.ID) })
 }
