@@ -128,7 +128,7 @@ func (t *target) regionOf(p dbKey) (region, prefix string) {
 	return t.layout.Databases[p.database], ""
 }
 
-const raiseLimitsRemedy = "raise the region's MaxObjects or MaxBytes, or the service's --maxmemory"
+const raiseLimitsRemedy = "raise the limit: maxmemory, maxmemory-dbN, or a region's MaxObjects or MaxBytes"
 
 // refusedKey returns the error for a key that the target has refused to store or remove.
 func refusedKey(p dbKey, refusal error) error {
@@ -164,7 +164,7 @@ func (t *target) checkEvictions() error {
 			case t.written != nil && !t.written[name]:
 				t.note("%s evicts keys, but holds none from this import", textfmt.Region(name))
 			default:
-				return errorWithRemedy(raiseLimitsRemedy, "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
+				return errorWithRemedy(raiseLimitsRemedy+"; for a cache, add --evict", "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
 			}
 			queued = max(queued, r.Queued)
 		}

@@ -24,7 +24,10 @@ func (j *importJob) upload(ctx context.Context, file *io.SectionReader, o restor
 		return err
 	}
 	j.result.Keys, j.result.Expired = status.Keys, status.Expired
-	j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
+	// The keys that a resumed import replaces are only an outdated copy, so restoring them would undo nothing.
+	if !j.resumes {
+		j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
+	}
 	j.result.Skipped += status.Kept
 	j.sparing.noteLoad(&status)
 	if j.deadlines == nil {
