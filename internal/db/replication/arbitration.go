@@ -175,7 +175,7 @@ type takeoverClaim struct {
 
 // noteTakeover is called when a new epoch has begun, before its view is adopted.
 func (v *Views) noteTakeover() {
-	v.takeoverClaim = takeoverClaim{isDue: v.takeover && v.core.View().SuitsArbiter()}
+	v.takeoverClaim = takeoverClaim{isDue: v.machine.TookOver() && v.core.View().SuitsArbiter()}
 }
 
 // claimAfterTakeover returns the token to claim after an operator's takeover, or "". The claim ends when the store

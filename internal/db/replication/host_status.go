@@ -129,6 +129,7 @@ func (v *Views) addOutsiders(st *cache.OrderStatus) {
 var (
 	ErrLastInSyncHost = errors.New("no other host has the latest writes")
 	ErrNoPrimary      = errors.New("this host cannot reach a primary that has a quorum")
+	ErrElected        = errors.New("no takeover is needed, as the hosts have just elected a primary")
 	ErrHasPrimary     = errors.New("this host has a primary")
 	ErrNoCopy         = errors.New("this host has no complete data in memory; if a full sync was interrupted, a restart brings back the previous data")
 )
@@ -151,7 +152,7 @@ func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 }
 
 // Takeover makes this host the primary without a vote, with whatever data it has, and removes the
-// missing hosts.
+// missing hosts. It returns ErrElected if the hosts have chosen a primary by themselves in the meantime.
 func (v *Views) Takeover(ctx context.Context) error {
 	_, partial := v.core.log.Position()
 	switch {
@@ -160,9 +161,18 @@ func (v *Views) Takeover(ctx context.Context) error {
 	case v.core.host.Witness || v.core.IsLight() || (partial && !v.core.host.Ephemeral):
 		return ErrNoCopy
 	}
-	v.core.update(func() { v.takeover = true })
+	var earlierTakeovers int
+	v.core.update(func() { v.takeover, v.takeoverEpoch, earlierTakeovers = true, v.core.View().Epoch(), v.takeovers })
 	defer v.core.update(func() { v.takeover = false })
-	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.HasLease() })
+	hasLapsed := false
+	err := v.core.awaitView(ctx, v.fixedConfig().TakeoverPatience()+v.core.config.LinkTimeout, func() bool {
+		hasLapsed = !v.takeover && v.takeovers == earlierTakeovers
+		return hasLapsed || (!v.takeover && v.reads.HasLease())
+	})
+	if hasLapsed {
+		return ErrElected
+	}
+	return err
 }
 
 // AwaitSuccessor waits while this host is the primary, no in-sync replica could replace it, and

@@ -109,6 +109,8 @@ func (o *Replicator) stepViews() view.Output {
 	v := &o.Views
 	for {
 		epoch := v.machine.View.Epoch()
+		// A heartbeat or a ballot may have brought a new primary since the last step, which ends a waiting takeover.
+		v.takeover = v.takeover && epoch == v.takeoverEpoch
 		in := o.input()
 		now := v.now()
 		v.machine.SetDownAfter(v.neededDownAfter())
@@ -116,7 +118,7 @@ func (o *Replicator) stepViews() view.Output {
 		out := v.machine.Step(now, in)
 		if v.machine.View.Epoch() != epoch {
 			v.noteTakeover()
-			v.takeover = false
+			v.takeover, v.takeovers = false, v.takeovers+int(bit(v.machine.TookOver()))
 		}
 		if out.Campaign {
 			v.campaign(out.After, out.Proposal)

@@ -41,7 +41,10 @@ type Views struct {
 	stored   view.Record // the record that was read at startup
 	stopping bool
 	removals []view.HostID
-	takeover bool
+	// takeover is the operator's request to replace takeoverEpoch. takeovers counts the requests that were carried out.
+	takeover      bool
+	takeoverEpoch view.EpochID
+	takeovers     int
 	// finalWrites and knowsFinalWrites are passed on as the fields of view.Input with those names.
 	finalWrites      uint64
 	knowsFinalWrites bool
@@ -98,10 +101,14 @@ func (v *Views) now() view.Time {
 	return v.core.clock.last
 }
 
+// fixedConfig returns the settings of the view state machine that never change.
+func (v *Views) fixedConfig() view.Config {
+	return view.Config{Lease: v.core.config.Silence, MaxRestartWait: v.core.host.MaxRestartWait, Discovery: v.core.host.Discovery}
+}
+
 // newMachine creates the view state machine from the record that was read at startup.
 func (v *Views) newMachine() {
-	h := &v.core.host
-	c := view.Config{Lease: v.core.config.Silence, MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
+	c := v.fixedConfig()
 	c.Prompt, c.DownAfter = v.core.maxGoodRoundTrip(), v.ownDownAfter()
 	v.core.clock.last = max(time.Since(v.core.clock.began), v.core.clock.last+1)
 	v.machine = view.New(v.core.clock.last, c, v.identity(view.HostID(v.core.config.Node)&view.MaxHostID), v.stored)

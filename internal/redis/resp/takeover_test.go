@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 )
 
 // takeOverInPartition takes over on host 2 of two hosts, while host 1 keeps serving behind a partition.
@@ -112,6 +113,34 @@ func TestHostWithExtraWritesKeepsThemAfterATakeover(t *testing.T) {
 		}
 		joinAgain(c, 1)
 		dialogue(c.Client(1), "MGET order extra -> [1 nil]")
+	})
+}
+
+// The operator confirms a takeover just as the missing primary returns. Only that host becomes the primary.
+func TestTakeoverLapsesWhenTheMissingHostReturns(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(1).Expect("OK", "SET", "shared", "1")
+		c.Partition(1, 2)
+		time.Sleep(5 * time.Second)
+		c.Kill(1)
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		c.Start(1)
+		lab.Eventually(t, lab.MaxWait, func() error {
+			if h := orderOf(c.Nodes[2]).Views.Hosts()[0]; !h.Linked || h.Silent {
+				return fmt.Errorf("h2 does not hear h1 yet: %+v", h)
+			}
+			return nil
+		})
+		if _, err := c.Nodes[2].Takeover(c.T.Context(), true); !strings.Contains(fmt.Sprint(err), "the hosts have just elected a primary") {
+			t.Errorf("takeover = %v, want a refusal because of the election", err)
+		}
+		time.Sleep(10 * time.Second)
+		if primary := c.Nodes[2].Status().Order.Primary; !strings.HasPrefix(primary, "h1/") {
+			t.Errorf("primary = %q, want h1", primary)
+		}
+		expectHostCount(c, 2, 2)
+		dialogue(c.Client(2), "INCR shared -> #2")
 	})
 }
 

@@ -30,7 +30,7 @@ func (m *Machine) bootstrap() {
 	}
 	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, unaware) && !slices.ContainsFunc(m.peers, better)
 	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {
-		m.install(m.firstView())
+		m.installOwn(m.firstView())
 	}
 }
 

@@ -91,7 +91,8 @@
 //
 //   - The missing hosts are ephemeral, and there is evidence that their processes are gone. A witness passes
 //     its evidence on, because new hosts have never seen those processes.
-//   - The operator requests it. That view also removes the missing hosts.
+//   - The operator requests it. That view also removes the missing hosts. If no host is missing, the
+//     request first waits a few seconds for an election, and lapses if that succeeds.
 //
 // A removed host never displaces the cluster. If the cluster has all its writes, it rejoins under a new
 // ID. Otherwise it keeps its data, and serves nothing until the operator decides. If two

@@ -90,7 +90,7 @@ func (m *Machine) stepElection(out *Output) {
 	switch {
 	case m.takesOver():
 		*out = Output{}
-		m.install(m.electionView(true))
+		m.installOwn(m.electionView(true))
 		if m.leads() {
 			m.Discard, m.onlyHandsOver = nil, false
 		}

@@ -162,6 +162,10 @@ type Machine struct {
 	// abandoned is the last epoch that this process led and then left. A peer may bring a view of
 	// that epoch back, but this process must not lead it again.
 	abandoned EpochID
+	// takeoverSince is since when Input.Takeover has been true, or 0. takeoverEnded means that an epoch has begun since
+	// then. The request is then ignored, because the operator has not agreed to replace that epoch's primary.
+	takeoverSince Time
+	takeoverEnded bool
 
 	downAfter time.Duration // see reconcileDownAfter
 	// promisedUntil is the time until which this host has promised not to elect another primary. It outlasts views,
@@ -196,6 +200,7 @@ type epochState struct {
 	// onlyHandsOver means that this ephemeral host was elected only to pass its writes on to a permanent host. It
 	// accepts no new writes, because it would have their only copy.
 	onlyHandsOver bool
+	tookOver      bool // see Machine.TookOver
 }
 
 // viewState is the part of a Machine that is reset with each new view.
@@ -294,6 +299,11 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if !in.Unsaved {
 		m.savedAt = now
 	}
+	if in.Takeover {
+		m.takeoverSince, m.in.Takeover = cmp.Or(m.takeoverSince, now), !m.takeoverEnded
+	} else {
+		m.takeoverSince, m.takeoverEnded = 0, false
+	}
 	if in.LightLease > 0 {
 		m.lightLeasesEnd = max(m.lightLeasesEnd, now+in.LightLease)
 	}
@@ -383,6 +393,7 @@ func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
 		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v), leasesAge: m.minLeaseAge(v)}
 		m.onlyHandsOver = v.Epoch().Process == m.self.Process && !v.MayLead(m.self)
+		m.takeoverEnded, m.in.Takeover = m.takeoverSince != 0, false
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}

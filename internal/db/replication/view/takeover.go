@@ -5,6 +5,7 @@ package view
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // takesOver reports whether this host should become the primary without a ballot. That takes either
@@ -13,7 +14,7 @@ func (m *Machine) takesOver() bool {
 	switch {
 	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.runningPeer(m.Host) != nil:
 		return false
-	case m.in.Takeover:
+	case m.in.Takeover && !m.awaitsElection():
 		return true
 	case !m.free, m.awaitsPeerWithMoreWrites(), m.in.Damaged && m.nominee() == nil:
 		return false
@@ -35,6 +36,34 @@ func (m *Machine) takesOver() bool {
 	// its writes.
 	return m.mayTakeOver && !m.Voted && m.View.IsInSync(m.self.Process)
 }
+
+// TakeoverPatience returns how long an operator's takeover waits for an election; see awaitsElection. A host that
+// has just started needs Discovery and one lease period to become the primary.
+func (c Config) TakeoverPatience() time.Duration { return c.Discovery + c.Lease*3/2 }
+
+// awaitsElection reports whether an operator's takeover has to wait, because no host is missing, and a peer
+// may become the primary at any moment. The takeover would remove no host, so nothing would keep that peer's
+// branch from replacing this one. The wait is limited, in case the hosts cannot elect a primary.
+func (m *Machine) awaitsElection() bool {
+	isMissing := func(h Host) bool { return !m.isPresent(h) }
+	if m.leads() || m.followsLivePrimary() || slices.ContainsFunc(m.View.Hosts, isMissing) {
+		return false
+	}
+	return slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
+		p := m.runningPeer(h.ID)
+		return h.Current && p != nil && !p.Damaged && m.now-max(m.takeoverSince, p.firstSeenAt) < m.config.TakeoverPatience()
+	})
+}
+
+// installOwn installs a view that this host has decided without a ballot, and notes whether the operator has asked for it.
+func (m *Machine) installOwn(v *View) {
+	isRequested := m.in.Takeover
+	m.install(v)
+	m.tookOver = isRequested
+}
+
+// TookOver reports whether this host has begun the current epoch at the operator's request.
+func (m *Machine) TookOver() bool { return m.tookOver }
 
 // dismissMissingHosts removes the missing hosts from the view of an operator's takeover. They may be
 // serving behind a partition, or may restart and serve, and their removal keeps that branch from ever

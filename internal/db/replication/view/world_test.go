@@ -455,7 +455,7 @@ func (w *world) beginEpoch(i int) {
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	v := h.machine.View
 	switch {
-	case h.takeover && v.Epoch().Forced:
+	case h.takeover && h.machine.TookOver():
 		w.confirmLoss(h, v)
 	case !w.isGivenUp(h.record.View) && w.isGivenUp(v) && !w.lossAllowed:
 		w.fail("host %d has returned to the branch that a takeover has given up", i)
