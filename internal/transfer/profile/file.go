@@ -39,7 +39,7 @@ func ReadFile(file io.Reader) (Profile, error) {
 		if size > maxFileBytes {
 			return fmt.Errorf("the file has more than %d MiB of settings and users", maxFileBytes>>20)
 		}
-		if name, isSetting := strings.CutPrefix(field, settingPrefix); isSetting && name != shared.RetiredSetting {
+		if name, isSetting := strings.CutPrefix(field, settingPrefix); isSetting {
 			p.Settings[name] = value
 		}
 		if name, isUser := strings.CutPrefix(field, userPrefix); isUser {
@@ -47,5 +47,26 @@ func ReadFile(file io.Reader) (Profile, error) {
 		}
 		return nil
 	})
+	p.convertEarlierBackup()
 	return p, err
+}
+
+// formerDefaults are the defaults of release 5c49f551 and earlier that can lose acknowledged writes.
+var formerDefaults = map[string]string{"appendfsync": "everysec", "maxmemory-policy": "volatile-lru"}
+
+// convertEarlierBackup adapts the settings of a backup of release 5c49f551 or earlier, which always
+// has shared.RetiredSetting. A backup does not say whether the operator has chosen a value, so a
+// former default is only reported. Restoring it would silently weaken the cluster's guarantees.
+func (p *Profile) convertEarlierBackup() {
+	if _, isEarlier := p.Settings[shared.RetiredSetting]; !isEarlier {
+		return
+	}
+	delete(p.Settings, shared.RetiredSetting)
+	p.Others = map[string]string{}
+	for name, value := range formerDefaults {
+		if p.Settings[name] == value {
+			p.Others[name] = value
+			delete(p.Settings, name)
+		}
+	}
 }

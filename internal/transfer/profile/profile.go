@@ -20,8 +20,8 @@ package profile
 type Profile struct {
 	Settings map[string]string
 	Users    map[string][]string // ACL rules by user name
-	// Others holds further settings of a running server that differ from the defaults. They are
-	// reported but never copied.
+	// Others holds settings that are reported but never copied: further settings of a running server
+	// that differ from the defaults, and the former defaults in a backup of an earlier release.
 	Others map[string]string
 	// MaxMemory is a running server's maxmemory in bytes, or 0. Databases lists the numbers of its
 	// non-empty databases, or just "0" if all are empty.

@@ -4,6 +4,7 @@ package profile
 
 import (
 	"bytes"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -38,6 +39,25 @@ func TestRetiredSettingIsDroppedFromABackup(t *testing.T) {
 	got, err := ReadFile(bytes.NewReader(fileOf(Profile{Settings: map[string]string{"takeover-after": "30s", "timeout": "30"}})))
 	if want := map[string]string{"timeout": "30"}; err != nil || !reflect.DeepEqual(got.Settings, want) {
 		t.Errorf("settings = %v, %v; want %v", got.Settings, err, want)
+	}
+}
+
+// A backup of an earlier release must not bring back that release's defaults, which can lose writes.
+// Any other value was chosen by the operator, and is restored.
+func TestFormerDefaultsOfABackupAreOnlyReported(t *testing.T) {
+	type settings = map[string]string
+	for _, c := range []struct{ stored, copied, reported settings }{
+		{settings{"takeover-after": "30s", "appendfsync": "everysec", "maxmemory-policy": "volatile-lru", "timeout": "30"},
+			settings{"timeout": "30"}, settings{"appendfsync": "everysec", "maxmemory-policy": "volatile-lru"}},
+		{settings{"takeover-after": "30s", "appendfsync": "always", "maxmemory-policy": "allkeys-lru"},
+			settings{"appendfsync": "always", "maxmemory-policy": "allkeys-lru"}, nil},
+		{settings{"appendfsync": "everysec", "maxmemory-policy": "volatile-lru"},
+			settings{"appendfsync": "everysec", "maxmemory-policy": "volatile-lru"}, nil},
+	} {
+		got, err := ReadFile(bytes.NewReader(fileOf(Profile{Settings: c.stored})))
+		if err != nil || !maps.Equal(got.Settings, c.copied) || !maps.Equal(got.Others, c.reported) {
+			t.Errorf("of %v, %v is copied and %v is reported (error %v); want %v and %v", c.stored, got.Settings, got.Others, err, c.copied, c.reported)
+		}
 	}
 }
 
