@@ -172,16 +172,14 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache
 		r.findings = append(r.findings, sampledFinding(code, name, value, cause))
 	}
 	// Evictions are a problem only if the operator has not chosen an evicting policy, such as
-	// allkeys-lru, for the region. The charts add up all hosts, so a replica must not count the
-	// evictions that it repeats for the primary.
-	unexpected := is.evicted > was.evicted && !health.HasEvictingPolicy(st)
-	if !followsPrimary(st, order) {
+	// allkeys-lru, for the region. A replica only repeats the primary's evictions. It must not count
+	// them, because the charts add up all hosts, nor judge them, because its own policy may differ.
+	evictsItself := !followsPrimary(st, order)
+	if evictsItself {
 		r.rate(seriesKey{metricEvicted, name}, is.evicted, was.evicted)
-		if unexpected {
-			r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted)
-		}
 	}
-	if unexpected {
+	if evictsItself && is.evicted > was.evicted && !health.HasEvictingPolicy(st) {
+		r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted)
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
