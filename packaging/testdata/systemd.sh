@@ -187,6 +187,11 @@ printf 'jcs.region.R.cacheattributes.Mode=NOTHERE\n' >>/etc/lateral/b/cache.ccf
 systemctl restart lateral@b && say started with a broken file
 wait_for logged b NOTHERE
 say "broken: $(journalctl -u lateral@b -p err -o cat --no-pager | grep -c 'cache.ccf:.*NOTHERE.*do=')"
+echo LATERAL_FLAGS=--bogus >/etc/lateral/b/flags
+systemctl reset-failed lateral@b
+systemctl restart lateral@b && say started with a broken file
+wait_for logged b 'unknown flag --bogus'
+say "bad flag: $(journalctl -u lateral@b -p err -o cat --no-pager | grep -c -m1 'unknown flag --bogus')"
 dpkg -r lateral
 say removed, and "$(prop a ActiveState)", "$(ls /etc/lateral/a)" is kept
 kill $far

@@ -59,5 +59,5 @@ func testInstances(t *testing.T, packages []string) {
 		"warnings: some, 0 that are none, 0 with a number", "killed, and back with v", "watched, and left alone", "stuck, and started again",
 		"restarted behind its socket, and ready", "each command counted once, 0 errors",
 		"upgraded 1.1.0, runs 1.0.0", "restarted 1.1.0", "stopped success 0 and the other one active, sockets a.resp a.sock a.view", "goodbye",
-		"broken: 1", "removed, and inactive, cache.ccf is kept", "end")
+		"broken: 1", "bad flag: 1", "removed, and inactive, cache.ccf is kept", "end")
 }

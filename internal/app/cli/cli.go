@@ -164,7 +164,12 @@ func Main(now func() time.Time) int {
 	}
 	line, err := parseLine(parser, args, preflight.Variables(os.Environ()))
 	if err != nil {
-		s.Err.Problem(usageProblem(line, err))
+		// A service logs the error like any other failure to start, so that journalctl -p err shows it.
+		if command := line.Selected(); command != nil && command.Name == "run" {
+			cli.Run.Report(s.Err, usageProblem(line, err))
+		} else {
+			s.Err.Problem(usageProblem(line, err))
+		}
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

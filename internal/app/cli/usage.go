@@ -32,11 +32,13 @@ func normalize(args []string) []string {
 	return args
 }
 
-// foreignSynonyms maps commands and flags of other programs to Lateral's equivalents. An equivalent
-// is suggested only if it is valid for the current command.
+// foreignSynonyms maps commands and flags of other programs, and removed flags, to Lateral's equivalents.
+// An equivalent is suggested only if it is valid for the current command.
 var foreignSynonyms = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
 	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
+	"--state-dir": {"--dir"}, "--persist": {"--appendonly"}, "--resp-cert": {"--tls-cert-file"}, "--resp-key": {"--tls-key-file"},
+	"--resp-max-clients": {"--maxclients"}, "--resp-idle": {"--timeout"}, "--resp-notify": {"--notify-keyspace-events"},
 	"server": {"run"}, "shutdown": {"stop"},
 	"serve": {"run"}, "hosts": {"status"}, "info": {"status"}, "health": {"status"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
 }

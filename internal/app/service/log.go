@@ -111,9 +111,9 @@ func (r Reported) Unwrap() error { return r.error }
 // the log, including systemd's journal, expect nothing but log lines.
 func (o *Options) logsForHumans() bool { return o.Log != "json" && !inJournal() }
 
-// report writes an error to standard error: as formatted text for a person, and otherwise as log
+// Report writes an error to standard error: as formatted text for a person, and otherwise as log
 // lines.
-func (o *Options) report(stderr *console.Screen, err error) {
+func (o *Options) Report(stderr *console.Screen, err error) {
 	if o.logsForHumans() {
 		stderr.Problem(err)
 		return

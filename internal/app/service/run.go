@@ -66,7 +66,7 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	if r := (Reported{}); err == nil || errors.As(err, &r) {
 		return err
 	}
-	o.report(&screen, err)
+	o.Report(&screen, err)
 	return Reported{err}
 }
 
@@ -127,11 +127,11 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	case err != nil:
 		return errors.Join(err, closed)
 	case errors.Is(closed, cache.ErrNotPersisted):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files lack the last changes, which are lost unless a peer has them; with appendfsync always, these include no acknowledged write of a database",
+		o.Report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files lack the last changes, which are lost unless a peer has them; with appendfsync always, these include no acknowledged write of a database",
 			Do: "free disk space in the state directory or repair its disk, and start this service again while its peers are still running"})
 		return Reported{closed}
 	case errors.Is(closed, cache.ErrNotReplicated):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so data that only this host held is lost",
+		o.Report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so data that only this host held is lost",
 			Do: "stop one service at a time, and run lateral ready on the others before you stop the next; or raise DrainTimeout to give a peer more time"})
 		return Reported{closed}
 	case closed != nil:
