@@ -69,20 +69,27 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 	})
 }
 
+// A write that occupies the link for seconds drops no host. With everysec, it also occupies the primary's disk.
+// With always, such a disk would delay the write, which is a reason to demote its host.
 func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 	lab.Heavy(t)
-	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
-		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(replica), 20<<20)
-		c.Net.SetRate(cluster.Addr(replica), cluster.Addr(primary), 20<<20)
-		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // applies to each chunk of the value
-		client, value := c.Client(replica), strings.Repeat("v", 60<<20)
-		client.Expect("OK", "SET", "k", value)
-		if got := client.Do("GETDEL", "k"); got != value {
-			t.Errorf("GETDEL = %.100q, want the stored value", got)
-		}
-		expectNoLine(c, "without a host")
-	})
+	for appendfsync, chunkDelay := range map[string]time.Duration{"always": 0, "everysec": 15 * time.Millisecond} {
+		t.Run(appendfsync, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+				client, value := c.Client(replica), strings.Repeat("v", 60<<20)
+				client.Expect("OK", "CONFIG", "SET", "appendfsync", appendfsync)
+				c.Net.SetRate(cluster.Addr(primary), cluster.Addr(replica), 20<<20)
+				c.Net.SetRate(cluster.Addr(replica), cluster.Addr(primary), 20<<20)
+				c.Disks[primary].SetWriteDelay(chunkDelay) // applies to each chunk of the value
+				client.Expect("OK", "SET", "k", value)
+				if got := client.Do("GETDEL", "k"); got != value {
+					t.Errorf("GETDEL = %.100q, want the stored value", got)
+				}
+				expectNoLine(c, "without a host")
+			})
+		})
+	}
 }
 
 func TestAbsentHostResumesAfterRestartOfBoth(t *testing.T) {
