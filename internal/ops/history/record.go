@@ -45,6 +45,8 @@ type linkID struct {
 
 type regionTotals struct {
 	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, collisions, tierErrors uint64
+	// expectsEvictions means that the region had an evicting policy, or repeated the primary's evictions.
+	expectsEvictions bool
 }
 
 func newRecorder() recorder {
@@ -161,6 +163,7 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache.OrderStatus) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
+	is.expectsEvictions = health.HasEvictingPolicy(st) || followsPrimary(st, order)
 	r.regions[name] = is
 	r.values[seriesKey{metricSize, name}] = float32(size)
 	r.rate(seriesKey{metricGets, name}, is.gets, was.gets)
@@ -174,11 +177,11 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache
 	// Evictions are a problem only if the operator has not chosen an evicting policy, such as
 	// allkeys-lru, for the region. A replica only repeats the primary's evictions. It must not count
 	// them, because the charts add up all hosts, nor judge them, because its own policy may differ.
-	evictsItself := !followsPrimary(st, order)
-	if evictsItself {
+	// If the role or the policy has changed since the last sample, the evictions may precede that change.
+	if !followsPrimary(st, order) {
 		r.rate(seriesKey{metricEvicted, name}, is.evicted, was.evicted)
 	}
-	if evictsItself && is.evicted > was.evicted && !health.HasEvictingPolicy(st) {
+	if is.evicted > was.evicted && !is.expectsEvictions && !was.expectsEvictions {
 		r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted)
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
 		if st.MaxObjects >= 0 {
