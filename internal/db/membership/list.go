@@ -336,7 +336,8 @@ func (hl *List) takeoverRisk() (string, error) {
 	case len(hosts) == 0 && st.Obstacle == cache.ObstacleDamaged:
 		return damageRisk, nil
 	case len(hosts) == 0:
-		return "it has never had the cluster's data, and serves without all of that", nil
+		return "it has never had the cluster's data, and serves without all of that as a second cluster; " +
+			"if the first cluster returns, only one of them keeps serving", nil
 	}
 	// Refuse if another host is known or likely to have later writes, and collect the hosts that
 	// cannot be asked.
@@ -344,15 +345,19 @@ func (hl *List) takeoverRisk() (string, error) {
 	var missing, removed []string
 	hasDamage := false
 	for _, h := range hosts {
+		name := textfmt.Host(h.Name)
+		if !h.Self && h.Name == self.Name {
+			name = "the former " + name
+		}
 		if h.Listed && !isPresent(h) {
-			removed = append(removed, textfmt.Host(h.Name))
+			removed = append(removed, name)
 		}
 		switch {
 		case h.Witness:
 		case h.Loading && !h.Linked:
 			return "", hostsUnchangedError("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
 		case !isPresent(h):
-			missing = append(missing, textfmt.Host(h.Name))
+			missing = append(missing, name)
 		case h.Damaged:
 			hasDamage = true
 		case self.Damaged && h.Position.Index > 0:
@@ -369,7 +374,10 @@ func (hl *List) takeoverRisk() (string, error) {
 	}
 	others := strings.Join(missing, ", ")
 	loss := "what " + others + " may have written without this host is lost"
-	if !self.Current {
+	switch {
+	case !self.Current && self.Position.Writes == 0:
+		loss = "this host has no data, so all keys of " + others + " are lost"
+	case !self.Current:
 		loss = "this host is outdated, so all that " + others + " wrote without it is lost"
 	}
 	if hasDamage {

@@ -144,6 +144,22 @@ func TestTakeoverLapsesWhenTheMissingHostReturns(t *testing.T) {
 	})
 }
 
+// A host that has lost its disk learns the list of hosts from the witness. The operator must be told that it has no keys.
+func TestTakeoverOnAnEmptyHostAnnouncesTheLossOfAllKeys(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		c.Client(1).Expect("OK", "SET", "k", "v")
+		c.Stop(1)
+		c.Reinstall(1)
+		crash(c, 2)
+		c.Start(1)
+		time.Sleep(10 * time.Second)
+		risk, err := c.Nodes[1].Takeover(c.T.Context(), false)
+		if err != nil || !strings.Contains(risk, "this host has no data, so all keys of") || !strings.Contains(risk, "the former h1") {
+			t.Errorf("preview = %q, %v; want it to announce the loss of all keys, and to distinguish the former h1", risk, err)
+		}
+	})
+}
+
 // Scripts that remove the missing host after a takeover keep working, and that removal is permanent.
 func TestRemovalAfterATakeover(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
