@@ -78,7 +78,7 @@ func runPages(t *testing.T, setups int, flags ...string) {
 
 func TestModelPageRunsWithoutWordPress(t *testing.T) {
 	lab.Long(t)
-	runPages(t, 6, "-wordpress", t.TempDir())
+	runPages(t, 8, "-wordpress", t.TempDir())
 }
 
 func TestWordPressRuns(t *testing.T) {
