@@ -103,36 +103,42 @@ func del(c valkey.Client, key string) error {
 }
 
 // measure writes one key after another that the reader keeps, and waits for
-// each invalidation.
+// each invalidation. A host that stalls is left out of the region: it clears its
+// clients' caches, and refuses commands until it has caught up.
 func measure(db int, readerAddr, writerAddr string, n int) {
 	const keys = 100
 	type news struct {
-		key string
+		key string // "" if the whole cache is cleared
 		at  time.Time
 	}
 	told := make(chan news, 16*keys)
 	reader := open(readerAddr, db, func(keys []string) {
 		at := time.Now()
+		if keys == nil {
+			keys = []string{""}
+		}
 		for _, k := range keys {
 			told <- news{k, at}
 		}
 	})
 	writer := open(writerAddr, db, nil)
 	took := make([]time.Duration, 0, n)
+	flushes := 0
 	for i := range n {
 		key, value := "measured:"+strconv.Itoa(i%keys), strconv.Itoa(i)
 		before, hit := "", false
 		for end := time.Now().Add(20 * time.Second); !hit || before == "" && *source; { // held by the client
+			// Discard old invalidations before the read, so that none is discarded that follows a hit.
+			for len(told) > 0 {
+				<-told
+			}
 			var err error
 			if before, hit, err = get(reader, key); err == nil && before == "" && *source {
 				err = set(reader, key, "loaded")
 			}
-			if err != nil || time.Now().After(end) {
+			if hit = hit && err == nil; time.Now().After(end) {
 				log.Fatalf("%s is not kept: %v", key, err)
 			}
-		}
-		for len(told) > 0 {
-			<-told
 		}
 		began := time.Now()
 		var err error
@@ -147,7 +153,9 @@ func measure(db int, readerAddr, writerAddr string, n int) {
 		for late := time.After(20 * time.Second); ; {
 			select {
 			case m := <-told:
-				if m.key != key {
+				if m.key == "" {
+					flushes++
+				} else if m.key != key {
 					continue
 				}
 				took = append(took, m.at.Sub(began))
@@ -157,9 +165,12 @@ func measure(db int, readerAddr, writerAddr string, n int) {
 			break
 		}
 	}
+	if flushes > n/10 {
+		log.Fatalf("%d of %d writes were reported by clearing the cache, want an invalidation of their keys", flushes, n)
+	}
 	slices.Sort(took)
 	at := func(share float64) float64 {
 		return float64(took[min(int(share*float64(len(took))), len(took)-1)].Microseconds()) / 1000
 	}
-	fmt.Printf("%d invalidations: p50 %.2f ms, p99 %.2f ms, longest %.2f ms\n", n, at(0.5), at(0.99), at(1))
+	fmt.Printf("%d invalidations: p50 %.2f ms, p99 %.2f ms, longest %.2f ms; %d cleared the cache\n", n, at(0.5), at(0.99), at(1), flushes)
 }
