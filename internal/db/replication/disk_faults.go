@@ -119,9 +119,14 @@ func (c *core) CheckDisks() error {
 }
 
 // hasBadDisk reports whether writes should continue without a replica because of its disk.
-func (l *Lead) hasBadDisk(process cache.NodeID, f *replicaState) bool {
+func (l *Lead) hasBadDisk(process cache.NodeID, f *replicaState, now time.Time) bool {
 	m := l.memberList.linkedProcess(process)
 	if m == nil || !m.state.Syncs {
+		return false
+	}
+	// A large write delays every disk, but the replica's only after the primary's, so the delays cannot be compared
+	// until the replica has stopped announcing its own. The limit on its acknowledgements still applies.
+	if f.listed && !m.state.Disk.Failed && now.Sub(f.largeWriteAt) < 2*diskDelayMemory {
 		return false
 	}
 	// If all disks have failed, an in-sync replica stays, because its disk may be the first to recover.

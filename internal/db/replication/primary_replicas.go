@@ -85,6 +85,8 @@ type replicaState struct {
 	transfer  time.Duration // extra time that is allowed for the bytes up to sample
 	late      bool          // the last timed acknowledgement was overdue
 	badDisk   bool          // the result of Lead.hasBadDisk in the last reconcile pass
+	// largeWriteAt is the last time at which the replica had extra time for a large write.
+	largeWriteAt time.Time
 	// idleSampledAt is when a sample last counted although the replica had nothing to acknowledge.
 	idleSampledAt time.Time
 }
@@ -192,7 +194,10 @@ func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
-		f.badDisk = l.hasBadDisk(process, f)
+		if f.transfer > 0 {
+			f.largeWriteAt = now
+		}
+		f.badDisk = l.hasBadDisk(process, f, now)
 		l.evaluateSample(f, now)
 		if f.late || f.needsFullSync || f.badDisk || f.isLeftOut() {
 			late = append(late, process)

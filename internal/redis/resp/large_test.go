@@ -92,6 +92,26 @@ func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 	}
 }
 
+// A replica stores a large write later than the primary, because it first has to receive it. Its disk then
+// reports a delay when the primary's no longer does, which must not count as a slower disk.
+func TestLargeWriteDropsNoReplicaWithAnEqualDisk(t *testing.T) {
+	lab.Heavy(t)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(replica), 26<<20)
+		for _, disk := range c.Disks {
+			disk.SetWriteDelay(4 * time.Millisecond) // about a second for the whole value
+		}
+		client := c.Client(primary)
+		client.Expect("OK", "SET", "k", strings.Repeat("v", 70<<20))
+		for range 50 {
+			client.Expect("OK", "SET", "small", "v")
+			time.Sleep(100 * time.Millisecond)
+		}
+		expectNoLine(c, "without a host")
+	})
+}
+
 func TestAbsentHostResumesAfterRestartOfBoth(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
