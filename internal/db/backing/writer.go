@@ -367,6 +367,9 @@ func (w *writer) await(ctx context.Context, since int64) {
 	if len(waits) == 0 {
 		return
 	}
+	// The changes are sent only after their commit. If a sync began between two of the caller's writes,
+	// the disk waits for the log position that the next flush records.
+	w.tier.c.Replicator.Calls.Flush()
 	limit := time.NewTimer(w.Timeout)
 	defer limit.Stop()
 	for _, done := range waits {
