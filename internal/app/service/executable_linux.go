@@ -16,7 +16,9 @@ import (
 // them. Pages that are still needed are faulted back in from the page cache. If any call in this
 // file fails, the only cost is memory.
 
-const stripeBytes = 16 << 10
+// stripeBytes is the most that one page fault makes resident. With twice as much, a full host uses
+// 15 MiB of the executable instead of 11, which a limit of 64 MiB has no room for.
+const stripeBytes = 8 << 10
 
 func residentBytes() (all, ofFiles int64) {
 	statm, _ := os.ReadFile("/proc/self/statm")
