@@ -112,6 +112,9 @@ func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 			return err
 		}
 	}
+	if err := w.checkMaster(b.addr); err != nil {
+		return err
+	}
 	watermarkFrom := len(commands)
 	commands, next := w.appendWatermark(commands, l, b)
 	watermarkTo := len(commands)
@@ -235,8 +238,9 @@ func (w *writer) finishBatch(l *lane, b *writeBatch, began time.Time, err error)
 		w.resendLocked(l)
 	}
 	l.outdated = l.outdated || err != nil
-	if !b.sent.IsZero() {
-		l.full = b.full && l.addr == b.addr
+	// The outcome says nothing about a master that has taken over meanwhile.
+	if !b.sent.IsZero() && l.addr == b.addr {
+		l.full = b.full
 		if l.full && (err == nil || masters.IsFull(err)) {
 			l.fullAt = b.sent
 		}

@@ -6,6 +6,7 @@ package backing_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/valkeytest"
 )
@@ -120,6 +122,37 @@ func TestRetryIsPromptAfterASlowCommit(t *testing.T) {
 			t.Errorf("the reply is %q after %v, want OK within %v after the commit at %v", reply, took, retry, commit)
 		}
 	})
+}
+
+// A write waits for a slow host while Valkey replaces a master that hangs. The write must go to the new master as soon
+// as it is committed, and the old master's silence must not count against the new one.
+func TestReplacedMasterThatHangsDelaysNoWrite(t *testing.T) {
+	const delay = 1500 * time.Millisecond // longer than it takes to find the new master
+	for name, value := range map[string]string{"small": "new", "large": strings.Repeat("x", 2*masters.LargeBytes)} {
+		t.Run(name, func(t *testing.T) {
+			runUnderSentinel(t, func(r rig) {
+				conn := r.Client(1)
+				conn.Run("SET k old", "CONFIG SET down-after 4s")
+				time.Sleep(time.Second)
+				r.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), delay)
+				began := time.Now()
+				conn.Send("SET", "k", value)
+				time.Sleep(10 * time.Millisecond)
+				r.valkey.Crash(0).Hang()
+				if reply, took := conn.Receive(), time.Since(began); reply != "OK" || took > 2*delay {
+					t.Errorf("the reply is %q after %v, want OK within %v", reply, took, 2*delay)
+				}
+				if !slices.Contains(r.valkey.Values(inValkey+"k"), value) {
+					t.Error("the new master lacks the value")
+				}
+				r.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), cluster.Hop)
+				for range 100 {
+					r.expectNoTierProblem()
+					time.Sleep(100 * time.Millisecond)
+				}
+			})
+		})
+	}
 }
 
 // A new primary stops using a replaced Valkey master that still responds, even if it hears from the Sentinels late.

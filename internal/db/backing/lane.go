@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -236,6 +237,16 @@ func (w *writer) changeMaster(l *lane) {
 	w.resendLocked(l)
 }
 
+// checkMaster fails if a lane's server has been replaced, which the lane learns only from the next
+// reroute. Call it just before sending: a former master may hang, and the lane would wait for it.
+func (w *writer) checkMaster(addr string) error {
+	if slices.Contains(w.Layout().Masters, addr) {
+		return nil
+	}
+	sleep.Wake(w.rerouteDue)
+	return fmt.Errorf("%w: %s is no longer a master", remote.ErrDown, addr)
+}
+
 // idleLane waits for work, or until the next INFO is due. Pending deletions of superseded versions
 // normally go with the next batch, but are sent alone if no batch follows soon.
 func (w *writer) idleLane(ctx context.Context, l *lane, addr string, untilProbe time.Duration) {
@@ -249,7 +260,9 @@ func (w *writer) idleLane(ctx context.Context, l *lane, addr string, untilProbe 
 		select {
 		case <-l.wake:
 		case <-time.After(garbageDelay):
-			w.Send(ctx, addr, l.garbage...) // on failure, the next write or sweep deletes these fields
+			if w.checkMaster(addr) == nil {
+				w.Send(ctx, addr, l.garbage...) // on failure, the next write or sweep deletes these fields
+			}
 			l.garbage = nil
 		}
 	}
@@ -325,6 +338,9 @@ func (w *writer) upload(ctx context.Context, l *lane, b *writeBatch) error {
 		commands = append(commands, persistCommand(b.items[i].change.name), store)
 	}
 	if err := w.awaitCommit(ctx); err != nil {
+		return err
+	}
+	if err := w.checkMaster(b.addr); err != nil {
 		return err
 	}
 	b.sent = time.Now()

@@ -14,6 +14,7 @@ type isolation struct {
 	active       bool
 	began        time.Time
 	off          bool
+	hangs        bool
 	sentinelPort int // the Sentinel on that machine; no port of a Cluster matches it
 }
 
@@ -96,6 +97,9 @@ func (m *OldMachine) Replace() { m.v.locked(func() { m.shard.announced = true })
 func (m *OldMachine) Reinstate() {
 	m.v.locked(func() { m.shard.announced, m.shard.promotion.previousEpoch = false, 0 })
 }
+
+// Hang makes the old master accept connections and answer nothing.
+func (m *OldMachine) Hang() { m.v.locked(func() { m.shard.isolation.hangs = true }) }
 
 // Boot starts a crashed machine with the keys and the configuration that it had.
 func (m *OldMachine) Boot() { m.v.locked(func() { m.shard.isolation.off = false }) }

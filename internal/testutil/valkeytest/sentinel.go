@@ -37,12 +37,6 @@ func (v *Valkey) SetSentinels(state SentinelState, numbers ...int) {
 
 func (v *Valkey) isSentinel(port int) bool { return !v.isCluster && port >= v.sentinelPort }
 
-func (v *Valkey) isFrozen(port int) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.isSentinel(port) && v.sentinels[port-v.sentinelPort] == SentinelFrozen
-}
-
 func (v *Valkey) runOnSentinel(c *client, command []string) string {
 	switch strings.ToLower(strings.Join(command[:min(len(command), 2)], " ")) {
 	case "ping":

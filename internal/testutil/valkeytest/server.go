@@ -156,7 +156,7 @@ func (v *Valkey) serve(conn net.Conn, c *client) {
 		if err != nil {
 			return
 		}
-		for v.isFrozen(c.port) && v.life.Err() == nil {
+		for v.isFrozen(c) && v.life.Err() == nil {
 			sleep.For(v.life, 100*time.Millisecond)
 		}
 		replies := v.answer(c, pipeline)
@@ -191,6 +191,16 @@ func readPipeline(in *bufio.Reader) (pipeline [][]string, err error) {
 
 func isWrite(command []string) bool {
 	return command[0] == "hset" || command[0] == "hdel" || isReplacement(command)
+}
+
+// isFrozen reports whether the server or Sentinel of a connection hangs.
+func (v *Valkey) isFrozen(c *client) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.isSentinel(c.port) {
+		return v.sentinels[c.port-v.sentinelPort] == SentinelFrozen
+	}
+	return c.shard.isolation.hangs && c.port == c.shard.ports[1]
 }
 
 // isDown reports whether the server or Sentinel of a connection has stopped.
