@@ -43,10 +43,10 @@ var engines = []*engine{
 	{short: "jcs3", name: "JCS 3.2.1", java: true, replicates: true, root: "org.apache.commons.jcs3", says: "put returned: JCS has no acknowledgements",
 		about: "as JCS 1.3, with TcpListenerHost"},
 	{short: "hz-replicated", name: "Hazelcast ReplicatedMap", java: true, replicates: true, says: "put returned: replication is asynchronous, no setting for it",
-		about: "5.5.0: TCP-IP member list, in-memory-format OBJECT (reads without deserialising), LatestUpdateMergePolicy; heartbeat 1 s, max.no.heartbeat 10 s, merge.first/next.run.delay 5 s " +
+		about: "5.7.0: TCP-IP member list, in-memory-format OBJECT (reads without deserialising), LatestUpdateMergePolicy; heartbeat 1 s, max.no.heartbeat 10 s, merge.first/next.run.delay 5 s " +
 			"(defaults of 60 s, 5 and 2 minutes would sit out the partition); Jet, metrics, phone home off"},
 	{short: "ispn-replicated", name: "Infinispan replicated", java: true, replicates: true, says: "REPL_SYNC: put returns when B has it",
-		about: "15.0.13: REPL_SYNC, media type application/x-java-object (reads without unmarshalling), IGNORE_RETURN_VALUES, ALLOW_READ_WRITES with PREFERRED_NON_NULL after a split; " +
+		about: "16.3.3: REPL_SYNC, media type application/x-java-object (reads without unmarshalling), IGNORE_RETURN_VALUES, ALLOW_READ_WRITES with PREFERRED_NON_NULL after a split; " +
 			"JGroups' TCP stack with TCPPING, FD_ALL3 10 s (default 40 s), MERGE3 1 to 3 s (default 10 to 30 s)"},
 	{short: "lateral-default", name: "Lateral, replicated, default", replicates: true, waits: true, says: "PutAcks 1: put returns when B has it",
 		about: "TcpServers, MaxObjects=2000000; all else default, so each put waits for the peer"},

@@ -19,6 +19,7 @@
     <sourceDirectory>src</sourceDirectory>
   </build>
 
+  <!-- ../engines.go names these versions in the results. -->
   <dependencies>
     <dependency>
       <groupId>org.apache.jcs</groupId>
