@@ -29,7 +29,7 @@ import (
 
 // memberFlags holds the flags shared by lateral invite and lateral join.
 type memberFlags struct {
-	Config   string `placeholder:"FILE" help:"The cache.ccf to write or extend, or its directory; default the file that lateral run reads."`
+	Config   string `placeholder:"FILE" help:"The cache.ccf to write or extend, or its directory. Default: the file that lateral run reads if neither --config nor LATERAL_CONFIG is set."`
 	MeshPort int    `placeholder:"PORT" help:"The TCP port on which this host accepts peers. Default: the invitation's port, or 7462 in a new cluster."`
 	inspect.Locator
 }

@@ -336,7 +336,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	case len(hosts) == 0 && st.Obstacle == cache.ObstacleDamaged:
 		return damageRisk, nil
 	case len(hosts) == 0:
-		return "it has never had the cluster's data, and serves without all of that as a second cluster; " +
+		return "it has none of the cluster's keys, and serves without them as a second cluster; " +
 			"if the first cluster returns, only one of them keeps serving", nil
 	}
 	// Refuse if another host is known or likely to have later writes, and collect the hosts that
