@@ -232,13 +232,16 @@ func (r *failoverRun) awaitLocalReads(own *process.Host, traits trait) {
 	})
 }
 
+// subscriberLine matches a client in CLIENT LIST that has subscriptions, or is between two of them.
+var subscriberLine = regexp.MustCompile(` flags=\w*P| cmd=\w*unsubscribe `)
+
 // awaitNoSentinelSubscriber waits until h has no Pub/Sub client on port 6379 of its network address, where
 // Sentinel sends clients.
 func (r *failoverRun) awaitNoSentinelSubscriber(h *process.Host) {
 	conn := login(h)
 	eventually(r.t, func() error {
-		for line := range strings.Lines(conn.Words("CLIENT LIST TYPE pubsub")) {
-			if strings.Contains(line, "laddr="+h.Addr.String()+":6379") {
+		for line := range strings.Lines(conn.Words("CLIENT LIST")) {
+			if strings.Contains(line, "laddr="+h.Addr.String()+":6379") && subscriberLine.MatchString(line) {
 				return fmt.Errorf("a subscriber has not returned to its own host: %s", line)
 			}
 		}

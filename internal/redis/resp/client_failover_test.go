@@ -421,7 +421,10 @@ func TestSubscriberReturnsToItsOwnHost(t *testing.T) {
 			c.Kill(2)
 			staying["a client without subscriptions"] = c.ClientFrom(2, 1, port)
 			staying["a local subscriber"], staying["a subscriber without a host"] = subscribe(1), subscribe(outsiders[0])
-			displaced := subscribe(2)
+			displaced, between, reused := subscribe(2), subscribe(2), subscribe(2)
+			between.Run("UNSUBSCRIBE news")
+			reused.Run("UNSUBSCRIBE news", "GET k")
+			staying["a former subscriber that runs other commands"] = reused
 
 			c.Boot(2)
 			time.Sleep(2 * time.Second)
@@ -431,6 +434,9 @@ func TestSubscriberReturnsToItsOwnHost(t *testing.T) {
 			time.Sleep(6 * time.Second)
 			if displaced.Try("PING") != "" {
 				t.Errorf("port %d: the subscriber is still on the other host", port)
+			}
+			if between.Try("PING") != "" {
+				t.Errorf("port %d: the client between two subscriptions is still on the other host", port)
 			}
 			staying["a subscriber that came again"] = subscribe(2)
 			for who, conn := range staying {

@@ -4,6 +4,7 @@ package resp
 
 import (
 	"net"
+	"strings"
 
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/clustermode"
@@ -164,7 +165,7 @@ func returnSubscribers(s *Server, clients []*client) {
 	}
 	returned := 0
 	for _, c := range clients {
-		mayReturn := c.placement == placedForLackOfHome && c.pubsub.IsSubscribed()
+		mayReturn := c.placement == placedForLackOfHome && isListener(c)
 		if c.placement != placementUnknown && !mayReturn {
 			continue
 		}
@@ -185,6 +186,16 @@ func returnSubscribers(s *Server, clients []*client) {
 	if returned > 0 {
 		s.log.Info("subscribers are disconnected, so that they return to their own host", "subscribers", returned)
 	}
+}
+
+// isListener reports whether a connection is used for subscriptions, although it may have none at the
+// moment. Celery, for example, subscribes only while it waits for the result of a task.
+func isListener(c *client) bool {
+	if c.pubsub.IsSubscribed() {
+		return true
+	}
+	last := c.published.load().command
+	return last != nil && strings.HasSuffix(last.Name, "UNSUBSCRIBE")
 }
 
 // maxPauseSeconds is how long a host that cannot serve reports PAUSED. It is longer than an election,
