@@ -61,9 +61,10 @@ func (s *Sender) HasPop() bool { return s != nil && s.pop != nil }
 // result, the caller passes it to TryAnswer or Answer. To refuse the result, offer returns false,
 // and the caller must call AwaitPop.
 func (s *Sender) SubmitPop(offer func(raw []byte, err error) (taken bool)) {
-	request := s.encode(s.target, s.units, newBuffer)
-	s.pop.sentAt = time.Now()
-	s.pop.result = s.target.SubmitParked(request, s.pop.disconnect, offer)
+	// Once the request is queued, another goroutine may answer it and reset the Sender.
+	pop, request := s.pop, s.encode(s.target, s.units, newBuffer)
+	pop.sentAt = time.Now()
+	pop.result = s.target.SubmitParked(request, pop.disconnect, offer)
 }
 
 // AwaitPop blocks until a submitted pop has a result or its wait is cancelled, and answers it.

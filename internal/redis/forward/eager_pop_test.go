@@ -72,3 +72,24 @@ func TestLateEagerPopOfAWorkerThatHungUpIsPutBack(t *testing.T) {
 		})
 	}
 }
+
+// Another event loop may send the request, and its reply may be answered before SubmitPop returns.
+func TestEagerPopIsAnsweredWhileItIsSubmitted(t *testing.T) {
+	n := resptest.NewNode(t)
+	c := resptest.NewClient(resptest.Keyspace(t, "0=R", func(name string) keyspace.Backend { return n.Backend(name, false) }))
+	sender, pop := forward.NewSender(waitingWorker{}, &c.Runner, &c.Out), resptest.Words("BRPOP jobs 0")
+	if !sender.AddPop(new(promptTarget), c.Table.LookupValid(pop), pop, false) {
+		t.Fatal("AddPop refused the pop")
+	}
+	sender.SubmitPop(func(raw []byte, err error) bool {
+		sender.Answer(raw, err)
+		return true
+	})
+	if got, want := string(c.Out.B), "*2\r\n$4\r\njobs\r\n$1\r\nb\r\n"; got != want || sender.Pending() {
+		t.Errorf("reply = %q, pending = %t; want %q and nothing pending", got, sender.Pending(), want)
+	}
+}
+
+type waitingWorker struct{ goneWorker }
+
+func (waitingWorker) Abandoned() bool { return false }
