@@ -124,6 +124,7 @@ const (
 	NoPause          // not delayed by CLIENT PAUSE, so that a pause can be ended
 	Subscriber       // allowed while a RESP2 client is subscribed
 	IgnoresReplyMode // its replies are sent despite CLIENT REPLY, as in Redis
+	Unsubscribes     // ends subscriptions
 	Queues           // begins a transaction
 	Executes         // runs the queued commands
 	Selects          // selects the database given by its first argument

@@ -4,7 +4,6 @@ package resp
 
 import (
 	"net"
-	"strings"
 
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/clustermode"
@@ -195,7 +194,7 @@ func isListener(c *client) bool {
 		return true
 	}
 	last := c.published.load().command
-	return last != nil && strings.HasSuffix(last.Name, "UNSUBSCRIBE")
+	return last != nil && last.Has(command.Unsubscribes)
 }
 
 // maxPauseSeconds is how long a host that cannot serve reports PAUSED. It is longer than an election,
