@@ -23,7 +23,8 @@ func TestDiscoveryWithTLSAndNAT(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	c := process.New(t, process.Options{Program: binary, Flags: []string{"--requirepass", failoverPassword, "--sentinel-port", viaSentinel,
-		"--cluster-enabled", "yes", "--cluster-client-port", viaCluster, "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"}})
+		"--cluster-enabled", "yes", "--cluster-client-port", viaCluster, "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no",
+		"--announce-check", "no"}}) // web2.example does not resolve, so a check would soon send clients elsewhere
 	asked, behindNAT := c.Hosts[0], c.Hosts[1]
 	asked.Run(openssl, "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=lateral", "-keyout", key, "-out", cert)
 	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-tls-port", "16380", "--announce-sentinel-port", "36379",

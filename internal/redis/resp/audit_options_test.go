@@ -51,6 +51,7 @@ func formsWith(name string, arguments []argumentDoc, token string) (forms []stri
 var optionForms = map[string]string{
 	"copy DB":                  "k j DB 0",
 	"failover TO":              "TO host x", // There is no replica, so only the error for the port can be equal.
+	"failover TIMEOUT":         "TIMEOUT 0", // A real failover could miss a short timeout.
 	"geosearch BYPOLYGON":      "k BYPOLYGON 3 0 0 0 2 2 2",
 	"geosearchstore BYPOLYGON": "j k BYPOLYGON 3 0 0 0 2 2 2",
 }
