@@ -69,12 +69,12 @@ func TestHAProxyKeepsConnections(t *testing.T) {
 	expectServed("a long script")
 
 	other.PowerOff()
-	haproxy.WaitLine("Server local/local is DOWN", time.Minute)
+	// A check that waited for its timeout would miss the takeover, and HAProxy would close the connection.
+	haproxy.WaitLine("Server local/local is DOWN, reason: Layer7 invalid response", time.Minute)
 	own.Lateral("takeover", "--yes")
 	expectServed("a takeover")
 
-	// A check that began before the takeover must time out before HAProxy notices that the local host is back.
-	// If the other host served earlier than that, HAProxy would move the connection there.
+	// If the other host served before HAProxy has noticed that the local host is back, the connection would move there.
 	haproxy.WaitLine("Server local/local is UP", time.Minute)
 	c.Lab.Heal()
 	other.Boot()
