@@ -71,10 +71,12 @@ type parkedRead struct {
 	args         [][]byte
 	timeout      time.Duration
 	sentAt       time.Time
+	awaitsItem   bool // the command is a pop that is expected to block
 	disconnected atomic.Bool
 }
 
-func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > PromptReply }
+// isLate reports whether the reply must be put back if the client has hung up.
+func (r *parkedRead) isLate() bool { return r.awaitsItem || time.Since(r.sentAt) > PromptReply }
 
 // disconnect closes the client's connection, because the outcome of its command is overdue.
 func (r *parkedRead) disconnect() {
@@ -91,7 +93,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
-	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now()}
+	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now(), awaitsItem: s.mayPutBack(cmd)}
 	s.awaitParked(target, units, read, func(ctx, wait context.Context) ([]byte, error) {
 		return call(ctx, wait, request, read.disconnect)
 	})
@@ -155,8 +157,8 @@ func (s *Sender) confirmTimeout(target Target, u Unit) (reply []byte, err error)
 	return ReplyOf([]byte(result), 0), nil
 }
 
-// answerParked writes the reply to a read, which is the only unit. If the client hung up while a
-// slow reply was on its way, it puts the popped item back instead; see putback.go.
+// answerParked writes the reply to a read, which is the only unit. If the client hung up while it
+// waited for an item or for a slow reply, the popped item is put back instead; see putback.go.
 func (s *Sender) answerParked(target Target, units []Unit, read *parkedRead, reply []byte, err error) {
 	if err == nil && read.isLate() && (s.client.Abandoned() || read.disconnected.Load()) {
 		s.putBack(target, units, reply)

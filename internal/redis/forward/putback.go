@@ -22,15 +22,21 @@ import (
 
 // PromptReply is the time within which a reply is delivered even if the client seems to have hung
 // up, because it may have closed only its sending side. It is shorter than a failover, which is
-// enough to make some clients time out.
+// enough to make some clients time out. It does not apply to a pop that has blocked, because a
+// worker may hang up at any time during that wait.
 const PromptReply = 100 * time.Millisecond
 
 // notePop records when the first of the pending pops was added. Other commands need no clock.
 func (s *Sender) notePop(cmd *command.Command) {
-	// A client that has turned replies off uses a pop only to remove the item.
-	if cmd.PutBack != nil && s.firstPopAt.IsZero() && !s.client.Muted() {
+	if s.firstPopAt.IsZero() && s.mayPutBack(cmd) {
 		s.firstPopAt = time.Now()
 	}
+}
+
+// mayPutBack reports whether cmd is a pop whose items the client wants. A client that has turned
+// replies off uses a pop only to remove the item.
+func (s *Sender) mayPutBack(cmd *command.Command) bool {
+	return cmd.PutBack != nil && !s.client.Muted()
 }
 
 // hasLatePop reports whether a pending pop has waited for so long that its client may have gone.

@@ -161,6 +161,31 @@ func TestPopWithALateCommitIsPutBack(t *testing.T) {
 	}
 }
 
+// A worker that has waited for a job may hang up before its host notices. The job stays in the queue, however
+// short the wait was.
+func TestJobOfAWorkerThatHasJustHungUpIsPutBack(t *testing.T) {
+	// The worker hangs up after its pop has run, and before the reply. The primary first confirms that a replica's
+	// worker is reachable, which takes one more round trip.
+	for host, hangUpAfter := range map[int]time.Duration{1: 5 * time.Millisecond, 2: 15 * time.Millisecond} {
+		t.Run(fmt.Sprint("h", host), func(t *testing.T) {
+			cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+				afterStartup()
+				producer, worker := c.Client(1), c.Client(host)
+				worker.Run("LPUSH jobs done", "RPOP jobs")
+				c.Net.SetDelay(cluster.Addr(1), cluster.Addr(2), 10*time.Millisecond)
+				worker.Send("BRPOP", "jobs", "0")
+				time.Sleep(20 * time.Millisecond)
+				producer.Send("LPUSH", "jobs", "kept")
+				time.Sleep(hangUpAfter)
+				worker.Close()
+				expectReplies(producer, "#1")
+				time.Sleep(time.Second)
+				producer.Expect("[kept]", "LRANGE", "jobs", "0", "-1")
+			})
+		})
+	}
+}
+
 // A late pop is not undone if its client is still there, or has turned replies off to discard the item.
 func TestLatePopOfAWaitingOrMutedClientStays(t *testing.T) {
 	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {

@@ -125,6 +125,7 @@ type heldRequest struct {
 	tx      *transaction     // the transaction of an EXEC
 	// deadline is when a read that has blocked would have timed out. It is zero for other requests.
 	deadline time.Duration
+	blocked  bool // the request has waited for an item
 
 	first, count int32 // the arguments in heldRequests.args
 	from, to     int   // the reply in client.out; empty if replies were turned off
@@ -218,7 +219,7 @@ func (c commitWait) hold(r *heldRequest, from int, args [][]byte, series [][][]b
 	}
 	held := c.requests()
 	if r.to > r.from { // A client that has turned replies off uses a pop only to remove the item.
-		held.notePop(cmd)
+		held.notePop(r)
 	}
 	if tx := r.tx; tx != nil {
 		// If a watched key changes before the transaction runs again, its commands must have no effect. A
@@ -437,8 +438,13 @@ func (c commitWait) forwardOne(r *heldRequest, args [][]byte) {
 // for the clients of other hosts.
 
 // notePop records when the first pop was held. Other commands need no clock.
-func (h *heldRequests) notePop(cmd *command.Command) {
-	if cmd.PutBack != nil && h.firstPopAt.IsZero() {
+// A pop that has blocked is always late, because its client may have hung up just before the item arrived.
+func (h *heldRequests) notePop(r *heldRequest) {
+	switch {
+	case r.command.PutBack == nil:
+	case r.blocked:
+		h.firstPopAt = longAgo
+	case h.firstPopAt.IsZero():
 		h.firstPopAt = time.Now()
 	}
 }
