@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"lateral/benchmarks/internal/harness"
+	"lateral/internal/base/cache"
 )
 
 // A member is a node of what is driven from Go.
@@ -214,6 +215,10 @@ func (d *driver) settle(q []string) (string, error) {
 		total++
 		name, head := keyAt(k), run+":"+strconv.Itoa(want)+" "
 		v, ok, err := d.m.get(name)
+		// A node that joins refuses reads until it has loaded its peer's data.
+		for errors.Is(err, cache.ErrLoading) && time.Now().Before(end) {
+			v, ok, err = d.m.get(name)
+		}
 		for err == nil && !fresh(v, ok, head, drops) && time.Now().Before(end) && time.Since(progress) < ms(q, 4) {
 			time.Sleep(200 * time.Microsecond)
 			before := v

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"lateral/benchmarks/internal/harness"
+	"lateral/internal/base/cache"
 )
 
 // startTestDriver runs a benchmark driver, which operates one cache node, in this process. The returned function
@@ -93,6 +94,29 @@ func TestDriverProtocol(t *testing.T) {
 		if got := step.ask(step.question); !regexp.MustCompile("^" + step.want + "$").MatchString(got) {
 			t.Errorf("%s: %q, want %s", step.question, got, step.want)
 		}
+	}
+}
+
+// A loadingMember refuses its first reads, and then has the first put of the run "bulk".
+type loadingMember struct {
+	member
+	refusals int
+}
+
+func (m *loadingMember) get(string) (string, bool, error) {
+	if m.refusals > 0 {
+		m.refusals--
+		return "", false, cache.ErrLoading
+	}
+	return "bulk:0 ", true, nil
+}
+
+// Filling a new node is measured even if it takes longer than one read may wait.
+func TestSettleWaitsForALoadingNode(t *testing.T) {
+	d := driver{m: &loadingMember{refusals: 3}}
+	got, err := d.settle(strings.Fields("settle bulk 1 1 60000 60000 0 1"))
+	if err != nil || !strings.HasPrefix(got, "1 1 ") {
+		t.Errorf("settle = %q, %v; want 1 of 1 keys", got, err)
 	}
 }
 
