@@ -70,13 +70,16 @@ type parkedRead struct {
 	client       Client
 	args         [][]byte
 	timeout      time.Duration
-	sentAt       time.Time
-	awaitsItem   bool // the command is a pop that is expected to block
+	mayPutBack   bool // see Sender.mayPutBack
 	disconnected atomic.Bool
 }
 
-// isLate reports whether the reply must be put back if the client has hung up.
-func (r *parkedRead) isLate() bool { return r.awaitsItem || time.Since(r.sentAt) > PromptReply }
+// isAbandonedPop reports whether the command is a pop whose client has gone, so that its items must be
+// put back. It checks the connection even after a prompt reply, because this host cannot tell whether the
+// pop has blocked on the primary, and an item may have arrived just after the client hung up.
+func (r *parkedRead) isAbandonedPop() bool {
+	return r.mayPutBack && (r.client.Abandoned() || r.disconnected.Load())
+}
 
 // disconnect closes the client's connection, because the outcome of its command is overdue.
 func (r *parkedRead) disconnect() {
@@ -93,7 +96,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
-	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now(), awaitsItem: s.mayPutBack(cmd)}
+	read := &parkedRead{client: s.client, args: args, timeout: timeout, mayPutBack: s.mayPutBack(cmd)}
 	s.awaitParked(target, units, read, func(ctx, wait context.Context) ([]byte, error) {
 		return call(ctx, wait, request, read.disconnect)
 	})
@@ -157,10 +160,10 @@ func (s *Sender) confirmTimeout(target Target, u Unit) (reply []byte, err error)
 	return ReplyOf([]byte(result), 0), nil
 }
 
-// answerParked writes the reply to a read, which is the only unit. If the client hung up while it
-// waited for an item or for a slow reply, the popped item is put back instead; see putback.go.
+// answerParked writes the reply to a read, which is the only unit. If the client has hung up,
+// the popped item is put back instead; see putback.go.
 func (s *Sender) answerParked(target Target, units []Unit, read *parkedRead, reply []byte, err error) {
-	if err == nil && read.isLate() && (s.client.Abandoned() || read.disconnected.Load()) {
+	if err == nil && read.isAbandonedPop() {
 		s.putBack(target, units, reply)
 		return
 	}

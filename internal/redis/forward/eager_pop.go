@@ -21,6 +21,7 @@ import (
 type eagerPop struct {
 	parkedRead
 	cmd    *command.Command
+	sentAt time.Time    // set by SubmitPop
 	result ParkedResult // set by SubmitPop
 }
 
@@ -37,7 +38,7 @@ func (s *Sender) AddPop(target Target, cmd *command.Command, args [][]byte, hasK
 	if !blocks || (hasKeys && !s.seesItem(&read)) {
 		return false
 	}
-	s.pop = &eagerPop{parkedRead: parkedRead{client: s.client, args: args, timeout: read.Timeout}, cmd: cmd}
+	s.pop = &eagerPop{parkedRead: parkedRead{client: s.client, args: args, timeout: read.Timeout, mayPutBack: s.mayPutBack(cmd)}, cmd: cmd}
 	s.singles = append(s.singles, s.prepare(cmd, args))
 	s.addUnit(target, Unit{Commands: s.singles[:1:1]}, 0)
 	return true

@@ -8,8 +8,6 @@ import (
 	"bytes"
 	"context"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
@@ -46,30 +44,27 @@ func (goneWorker) Muted() bool                            { return false }
 func (goneWorker) Closing() bool                          { return false }
 func (goneWorker) Abandoned() bool                        { return true }
 
-// A host that was paused may find the reply to a pop before it notices that the worker has given up.
-// The job then goes back into its queue.
-func TestLateEagerPopOfAWorkerThatHungUpIsPutBack(t *testing.T) {
-	for pause, want := range map[time.Duration]bool{0: false, time.Minute: true} {
-		synctest.Test(t, func(t *testing.T) {
-			n, target := resptest.NewNode(t), new(promptTarget)
-			c := resptest.NewClient(resptest.Keyspace(t, "0=R", func(name string) keyspace.Backend { return n.Backend(name, false) }))
-			sender, pop := forward.NewSender(goneWorker{}, &c.Runner, &c.Out), resptest.Words("BRPOP jobs 0")
-			if !sender.AddPop(target, c.Table.LookupValid(pop), pop, false) {
-				t.Fatal("AddPop refused the pop")
-			}
-			var reply []byte
-			sender.SubmitPop(func(raw []byte, _ error) bool {
-				reply = raw
-				return true
-			})
-			time.Sleep(pause)
-			if !sender.TryAnswer(reply) {
-				sender.Answer(reply, nil)
-			}
-			if got := bytes.HasSuffix(target.putBack, []byte("\x05RPUSH\x04jobs\x01b")); got != want {
-				t.Errorf("after a pause of %v, the job was put back = %t (%q), want %t", pause, got, target.putBack, want)
-			}
+// A host may find the reply to a pop before it notices that the worker has hung up. The job then goes back
+// into its queue, however prompt the reply was.
+func TestEagerPopOfAWorkerThatHungUpIsPutBack(t *testing.T) {
+	for worker, want := range map[forward.Client]bool{waitingWorker{}: false, goneWorker{}: true} {
+		n, target := resptest.NewNode(t), new(promptTarget)
+		c := resptest.NewClient(resptest.Keyspace(t, "0=R", func(name string) keyspace.Backend { return n.Backend(name, false) }))
+		sender, pop := forward.NewSender(worker, &c.Runner, &c.Out), resptest.Words("BRPOP jobs 0")
+		if !sender.AddPop(target, c.Table.LookupValid(pop), pop, false) {
+			t.Fatal("AddPop refused the pop")
+		}
+		var reply []byte
+		sender.SubmitPop(func(raw []byte, _ error) bool {
+			reply = raw
+			return true
 		})
+		if !sender.TryAnswer(reply) {
+			sender.Answer(reply, nil)
+		}
+		if got := bytes.HasSuffix(target.putBack, []byte("\x05RPUSH\x04jobs\x01b")); got != want {
+			t.Errorf("the job of a %T was put back = %t (%q), want %t", worker, got, target.putBack, want)
+		}
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 
 // PromptReply is the time within which a reply is delivered even if the client seems to have hung
 // up, because it may have closed only its sending side. It is shorter than a failover, which is
-// enough to make some clients time out. It does not apply to a pop that has blocked, because a
+// enough to make some clients time out. It does not apply to a pop that may have blocked, because a
 // worker may hang up at any time during that wait.
 const PromptReply = 100 * time.Millisecond
 
