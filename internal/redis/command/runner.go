@@ -66,7 +66,7 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	writes := cmd.Flags&(Write|Script) == Write
 	r.Session.Writing = writes
 	if !r.Session.InScript() {
-		r.Session.AllowOOM = !cmd.Has(DenyOOM)
+		r.Session.AllowOOM = !cmd.Has(DenyOOM) || r.Session.PuttingBack
 	}
 	r.Session.Transaction().NextCommand()
 	if r.Session.WritePermit.Held() && !cmd.Has(Queues|Executes|Selects) {

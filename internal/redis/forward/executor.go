@@ -206,7 +206,7 @@ func (x *Executor) record() (more bool) {
 func (x *Executor) configure(settings string) error {
 	c, r := x.caller, valuecodec.Reader{Rest: settings}
 	c.Out.RESP3 = readFlag(&r)
-	readFlag(&r) // always false
+	c.Runner.Session.PuttingBack = readFlag(&r)
 	c.Out.Limit = min(x.answerLimit(), cache.MaxValue)
 	return x.scope.Configure(r.Rest)
 }

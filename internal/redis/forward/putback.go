@@ -83,7 +83,9 @@ func (s *Sender) sendUndo(target Target, pushes [][][]byte) {
 	}
 	s.runner.Session.MayWait()
 	ctx := s.runner.Session.Context()
+	s.puttingBack = true
 	request := s.encode(target, []Unit{{Multi: true, Commands: pushes}}, newBuffer)
+	s.puttingBack = false
 	reply, err := target.Repeat(ctx, ctx, request)
 	for err == ErrImporting { // giving up would lose the items
 		reply, err = target.Repeat(ctx, ctx, request)

@@ -99,6 +99,7 @@ type Sender struct {
 	// the last reply was an array, which for EXEC means that the transaction ran
 	executed bool
 
+	puttingBack bool           // the request that is being encoded puts items back; see keyspace.Session.PuttingBack
 	firstPopAt  time.Time      // when the first pending pop was added, or zero; see notePop
 	submittedAt time.Duration  // when Submit was called, as a keyspace.Monotonic
 	lap         command.Lap    // the delivered units whose time comes with a later outcome
@@ -320,7 +321,7 @@ func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byt
 
 func (s *Sender) encodeSettings(target Target) {
 	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
-	s.settings = appendFlag(s.settings, false) // the obsolete read-only flag; see Executor.configure
+	s.settings = appendFlag(s.settings, s.puttingBack)
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 }
 

@@ -5,6 +5,7 @@ package keyspace
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -84,6 +85,8 @@ type Waiter struct {
 	// Span is the part of the log that holds the read's changes, once it has been served.
 	Span replication.Span
 
+	hungUp func() bool // Session.HungUp of the blocked client
+
 	regions Regions // the regions that the read uses
 	pins    []Pin   // pins on keys and Destination, in regions with a backing tier
 
@@ -120,7 +123,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	if s.readErr != nil {
 		return false, s.readErr
 	}
-	waiter := &Waiter{Read: r}
+	waiter := &Waiter{Read: r, hungUp: s.HungUp}
 	// Copy the keys, and make sure that writes by peers and other APIs wake the read.
 	keys := make([]Key, 0, len(r.Keys))
 	for _, key := range r.Keys {
@@ -281,6 +284,12 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 // Missed reports whether the read ended because a key was not in memory, and must be sent to the
 // primary again.
 func (w *Waiter) Missed() bool { return w.err == ErrMissed }
+
+var errClientGone = errors.New("the blocked client has disconnected")
+
+// ClientGone reports whether the read has ended without taking an item, because its client has
+// disconnected.
+func (w *Waiter) ClientGone() bool { return w.err == errClientGone }
 
 // Wanted returns the size of the reply for which there was not enough memory.
 func (w *Waiter) Wanted() int { return w.reply.Wanted }

@@ -108,6 +108,10 @@ func (k *Keyspace) tryWaiter(now int64, place *waiterPlace, alive signsOfLife) (
 	case v.found && !alive.cover(place):
 		k.callRoll(q)
 		return true
+	// The goroutine that watches the client's connection may not have seen its end yet.
+	case w.consumes() && w.hungUp != nil && w.hungUp():
+		w.finish(errClientGone)
+		return false
 	}
 	// A read that consumes nothing can be repeated, so its reply may be refused for its size.
 	w.reply.BeginReply(!w.consumes())

@@ -42,6 +42,12 @@ type Session struct {
 	RetriesMisses bool
 	// SelectsVacant makes Select leave a vacant database unopened; see SelectVacant.
 	SelectsVacant bool
+	// PuttingBack is true while the session returns popped items to their keys, because their client
+	// has gone. The memory limit does not refuse these writes, which would lose the items.
+	PuttingBack bool
+	// HungUp, if set, reports whether the session's client has disconnected. It is called on any
+	// goroutine, just before a blocked read takes an item, and must not block.
+	HungUp func() bool
 
 	space    *Keyspace
 	ctx      context.Context
@@ -245,6 +251,9 @@ func (u *unmappedDatabases) add(number int64) (added bool) {
 // CheckMemory returns an error if a command that needs memory must be refused, because this host or
 // the client's host has none left.
 func (s *Session) CheckMemory() error {
+	if s.PuttingBack {
+		return nil
+	}
 	if s.attempt.active {
 		return s.Attempt().checkMemory()
 	}

@@ -173,6 +173,9 @@ func (c *client) awaitLocalRead(w *keyspace.Waiter, args [][]byte) (moved bool) 
 	switch {
 	case served && w.Missed():
 		return true
+	case served && w.ClientGone():
+		c.hungUp = true
+		c.answerUnblocked(errHungUp)
 	case served:
 		c.answerServed(w)
 	case cause == errTermEnded:

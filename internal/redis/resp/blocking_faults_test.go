@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 )
@@ -181,6 +182,57 @@ func TestJobOfAWorkerThatHasJustHungUpIsPutBack(t *testing.T) {
 				expectReplies(producer, "#1")
 				time.Sleep(time.Second)
 				producer.Expect("[kept]", "LRANGE", "jobs", "0", "-1")
+			})
+		})
+	}
+}
+
+// A worker on the primary that has hung up takes no job, even if its host has not read the end of the connection.
+func TestWorkerThatHasHungUpIsNotServed(t *testing.T) {
+	for _, pop := range []string{"BRPOP jobs 0", "BLMOVE jobs working LEFT LEFT 0"} {
+		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+			producer, gone, next := c.Client(1), c.Client(1), c.Client(1)
+			sendRaw(gone, pop+"\r\n")
+			settle()
+			// The host stops reading from a blocked client after a megabyte of further requests.
+			sendRaw(gone, strings.Repeat("INCR behind\r\n", 1<<20/13+10))
+			next.Send("BRPOP", "jobs", "0")
+			settle()
+			gone.Close()
+			settle()
+			producer.Run("LPUSH jobs a b")
+			expectReplies(next, "[jobs a]")
+			dialogue(producer, "LRANGE jobs 0 -1 -> [b]", "EXISTS working behind -> #0")
+		})
+	}
+}
+
+// An item is put back although the memory is full, and later writes are still refused.
+func TestLatePopIsPutBackIntoFullMemory(t *testing.T) {
+	for limit, configure := range map[string]func(int, *lateral.Config){
+		"maxmemory":     withTwoMegabytes,
+		"maxmemory-db0": withFlag(1, "maxmemory-db0", "1200000"),
+	} {
+		t.Run(limit, func(t *testing.T) {
+			options := witnessed()
+			options.ConfigureNode = configure
+			cluster.Run(t, options, func(c *cluster.Cluster) {
+				afterStartup()
+				primary, worker := c.Client(1), c.Client(2)
+				primary.Run("RPUSH l a b")
+				fillKeys(primary, "filler", 300)
+				deafen(c, 2)
+				worker.Send("RPOP", "l")
+				time.Sleep(700 * time.Millisecond)
+				primary.Expect("[a]", "LRANGE", "l", "0", "-1")
+				worker.Close()
+				settle()
+				c.Heal()
+				time.Sleep(2 * time.Second)
+				primary.Expect("[a b]", "LRANGE", "l", "0", "-1")
+				if got := c.Client(2).Do("RPUSH", "l", "c"); !strings.HasPrefix(got, "-OOM") {
+					t.Errorf("RPUSH after the item was put back = %s, want -OOM", got)
+				}
 			})
 		})
 	}
