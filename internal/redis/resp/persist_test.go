@@ -418,9 +418,14 @@ func TestFullDiskIsAFault(t *testing.T) {
 	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		disk, n := c.Disks[1], c.Nodes[1].Node
+		// The write must be the first to find the disk full, so let the host's periodic writes finish.
+		writeToFullDisk := func(command string) {
+			settle()
+			disk.SetCapacity(disk.Used() + 10)
+			c.Client(1).Run(command)
+		}
 		time.Sleep(time.Second)
-		disk.SetCapacity(disk.Used() + 10)
-		c.Client(1).Run("SET first 1")
+		writeToFullDisk("SET first 1")
 		time.Sleep(2 * time.Second)
 		if faults := n.Mesh().Faults; len(faults) != 2 || !strings.Contains(faults[0].Text, "no space left") {
 			t.Errorf("faults = %v, want one for the full disk and one for the refused writes", faults)
@@ -430,8 +435,7 @@ func TestFullDiskIsAFault(t *testing.T) {
 		if faults := n.Mesh().Faults; len(faults) > 0 {
 			t.Errorf("faults after freeing disk space = %v, want none", faults)
 		}
-		disk.SetCapacity(disk.Used() + 10)
-		c.Client(1).Run("SET second 1")
+		writeToFullDisk("SET second 1")
 		n.AwaitSuccessors(context.Background())
 		if err := n.Close(); !errors.Is(err, cache.ErrNotPersisted) {
 			t.Errorf("Close = %v, want ErrNotPersisted", err)
