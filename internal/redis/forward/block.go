@@ -70,15 +70,19 @@ type parkedRead struct {
 	client       Client
 	args         [][]byte
 	timeout      time.Duration
+	sentAt       time.Time
 	mayPutBack   bool // see Sender.mayPutBack
 	disconnected atomic.Bool
 }
 
-// isAbandonedPop reports whether the command is a pop whose client has gone, so that its items must be
-// put back. It checks the connection even after a prompt reply, because this host cannot tell whether the
-// pop has blocked on the primary, and an item may have arrived just after the client hung up.
-func (r *parkedRead) isAbandonedPop() bool {
-	return r.mayPutBack && (r.client.Abandoned() || r.disconnected.Load())
+// isAbandoned reports whether the client has gone. Its popped items must then be put back, and its further
+// requests must not run.
+//
+// A pop checks the connection even after a prompt reply, because this host cannot tell whether the pop has
+// blocked on the primary, and an item may have arrived just after the client hung up.
+func (r *parkedRead) isAbandoned() bool {
+	mustCheck := r.mayPutBack || time.Since(r.sentAt) > PromptReply
+	return mustCheck && (r.client.Abandoned() || r.disconnected.Load())
 }
 
 // disconnect closes the client's connection, because the outcome of its command is overdue.
@@ -96,7 +100,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
-	read := &parkedRead{client: s.client, args: args, timeout: timeout, mayPutBack: s.mayPutBack(cmd)}
+	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now(), mayPutBack: s.mayPutBack(cmd)}
 	s.awaitParked(target, units, read, func(ctx, wait context.Context) ([]byte, error) {
 		return call(ctx, wait, request, read.disconnect)
 	})
@@ -163,7 +167,7 @@ func (s *Sender) confirmTimeout(target Target, u Unit) (reply []byte, err error)
 // answerParked writes the reply to a read, which is the only unit. If the client has hung up,
 // the popped item is put back instead; see putback.go.
 func (s *Sender) answerParked(target Target, units []Unit, read *parkedRead, reply []byte, err error) {
-	if err == nil && read.isAbandonedPop() {
+	if err == nil && read.isAbandoned() {
 		s.putBack(target, units, reply)
 		return
 	}

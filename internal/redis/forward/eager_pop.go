@@ -21,7 +21,6 @@ import (
 type eagerPop struct {
 	parkedRead
 	cmd    *command.Command
-	sentAt time.Time    // set by SubmitPop
 	result ParkedResult // set by SubmitPop
 }
 

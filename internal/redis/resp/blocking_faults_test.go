@@ -238,6 +238,28 @@ func TestLatePopIsPutBackIntoFullMemory(t *testing.T) {
 	}
 }
 
+// If the reply to a blocking command reaches its host after the client has timed out, the requests behind the command do
+// not run. The client may since have written a newer value through another host.
+func TestWriteBehindALateBlockingCommandDoesNotRun(t *testing.T) {
+	for _, command := range []string{"BRPOP l 0", "BLMOVE l working LEFT LEFT 0"} {
+		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+			afterStartup()
+			primary, worker := c.Client(1), c.Client(2)
+			primary.Run("RPUSH l a")
+			deafen(c, 2)
+			sendRaw(worker, command+"\r\nSET k old\r\n")
+			time.Sleep(700 * time.Millisecond)
+			worker.Close()
+			primary.Run("SET k new")
+			c.Heal()
+			time.Sleep(2 * time.Second)
+			if got := primary.Do("GET", "k"); got != "new" {
+				t.Errorf("GET after the abandoned %s = %s, want new", command, got)
+			}
+		})
+	}
+}
+
 // A late pop is not undone if its client is still there, or has turned replies off to discard the item.
 func TestLatePopOfAWaitingOrMutedClientStays(t *testing.T) {
 	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
