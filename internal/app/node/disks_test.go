@@ -227,7 +227,8 @@ func TestLastIsDoubted(t *testing.T) {
 			}
 			c.stop("1") // node 3 must report the purge without node 1
 			c.own(2, onDisk(dir)...)
-			if n := c.region("2", "BothAll").Elements; n != 2 {
+			// Count what the disk restored, because a link to node 3 may already have changed the region.
+			if n := c.disk("2", "BothAll").Restored; n != 2 {
 				t.Errorf("restored %d elements, want 2", n)
 			}
 			c.wait(2)
@@ -238,6 +239,9 @@ func TestLastIsDoubted(t *testing.T) {
 				c.expect(n, "BothAll", "k", want)
 				c.expect(n, "BothAll", "other", want)
 				c.expect(n, "BothAll", "later", "v")
+			}
+			if discarded := c.disk("2", "BothAll").Unproven > 0; discarded != removes {
+				t.Errorf("node 2 discarded its disk = %v, want %v", discarded, removes)
 			}
 			c.close()
 		}
