@@ -34,7 +34,7 @@ func (c *services) limited(n int, limit int64) {
 	}
 	cfg, name := c.configuration(append(lines, attribute("Logins", "Acks=linked"))...), fmt.Sprint(n)
 	cfg.Directives = map[string]cache.Setting{"maxmemory-policy": {Value: "volatile-lru"}}
-	c.open(name, onHost(n), lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg}).SetMaxMemory(limit)
+	c.open(name, onHost(n), lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, MaxMemory: limit})
 }
 
 func (c *services) store(name, region, key string, attr *cache.Attributes) error {
