@@ -23,7 +23,12 @@ func (n *Node) RecordAction(kind, text, by string) {
 // Takeover forces this host to become the primary, and records that an operator did so. See
 // package lateral.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
-	risk, err = n.Hosts().Takeover(ctx, confirm)
+	risk, err = n.Hosts().Takeover(ctx, false)
+	if err == nil && confirm {
+		endAttempt := n.orderedEndpoint().gossip.BeginBranch()
+		risk, err = n.Hosts().Takeover(ctx, true)
+		endAttempt()
+	}
 	if err != nil {
 		return "", err
 	}

@@ -111,9 +111,7 @@ func (n *Node) openReplicator() error {
 			// Write out pending changes first, because the new view may make this host the only
 			// in-sync replica.
 			store.WriteOut()
-			// The same holds for settings and function libraries. A full disk must not prevent a
-			// vote, so an error is left to runSharedSettings, which reports it and retries.
-			n.shared.SaveMissed()
+			n.shared.BeforeNewView()
 			return n.local.WriteDataFile(membership.ViewFile, text, membership.WriteRecord)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral

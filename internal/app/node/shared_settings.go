@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -30,7 +31,10 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 // openShared loads the shared settings from the data directory. It fails if the file cannot be
 // read, because the node might otherwise serve clients without its password.
 func (n *Node) openShared() error {
-	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared, Replicate: n.replicateShared}
+	c := shared.Config{
+		Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Primary: n.primaryProcess,
+		Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared, Replicate: n.replicateShared,
+	}
 	if n.local.DataLock != nil {
 		path := filepath.Join(n.local.DataDir(), membership.SharedFile)
 		var err error
@@ -62,8 +66,12 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	case !e.replicator.HasView():
 		return nil
 	}
-	return e.replicator.Calls.Barrier(ctx)
+	err := e.replicator.Calls.Barrier(ctx)
+	e.gossip.JoinPrimarysBranch()
+	return err
 }
+
+func (n *Node) primaryProcess() cache.NodeID { return n.Replicator().View().Epoch().Process }
 
 // askForLock sends a request about the shared settings to the primary, and returns the reply. It
 // returns nil, nil if the cluster has no view yet.
@@ -103,6 +111,12 @@ func (n *Node) replicateShared(ctx context.Context) error {
 // joining are kept (see settleProposals), and saves the changes that no caller is waiting for. A
 // failed save is retried every second.
 func (n *Node) runSharedSettings(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { n.shared.FinishAbandoned(ctx) })
+	if e := n.orderedEndpoint(); e != nil {
+		tasks.Go(func() { e.gossip.FollowViews(ctx, e.replicator.Changed) })
+	}
 	changed, stop := n.shared.Changes()
 	defer stop()
 	var retry <-chan time.Time

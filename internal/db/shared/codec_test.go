@@ -33,10 +33,10 @@ func FuzzEntries(f *testing.F) {
 func TestFullStoreRefusesOnlyGrowth(t *testing.T) {
 	s, half := New(Config{}), strings.Repeat("x", MaxBytes/2)
 	s.Merge(Change{Entries: []Entry{{"a", half, false, 1 << 60}, {"b", half, false, 1}}})
-	if err := s.put(new(Lock), []Entry{{Name: "c"}}); err != ErrFull || len(s.All("")) != 2 {
+	if _, err := s.put(new(Lock), []Entry{{Name: "c"}}, false); err != ErrFull || len(s.All("")) != 2 {
 		t.Errorf("adding to a full store = %v, want ErrFull", err)
 	}
-	if err := s.put(new(Lock), []Entry{{Name: "a", Unset: true}}); err != nil || s.Entries()[0].Version <= 1<<60 {
+	if _, err := s.put(new(Lock), []Entry{{Name: "a", Unset: true}}, false); err != nil || s.Entries()[0].Version <= 1<<60 {
 		t.Errorf("unsetting an entry of a host whose clock is ahead: %v", err)
 	}
 }

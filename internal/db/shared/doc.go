@@ -18,6 +18,9 @@
 // A client's change first sends a reservation to the in-sync replicas (lock.go). A change that
 // was stranded on a failed host therefore loses against every later change.
 //
+// A change takes effect only after the hosts have stored it (prepared.go). The settings of the hosts that a
+// takeover has dismissed never reach the cluster (branches.go).
+//
 // # Proposals
 //
 // A host that joins a cluster discards its keys, but keeps its settings and users as proposals. A
@@ -37,5 +40,6 @@
 // 1", the entries, and the big-endian CRC-32 of both.
 //
 // The entry "reservation" is always unset. Its value lists the unsettled names as length-prefixed
-// texts.
+// texts. The entries "prepared" and "branch" are always unset too. Their values are the encoded entries of
+// the prepared change, and the name of the branch.
 package shared

@@ -33,6 +33,7 @@ const (
 	entriesAreNew       = 0
 	entriesWereMissed   = 1
 	senderAwaitsCluster = 2 // no entries follow
+	senderChangedBranch = 3 // all entries follow, and replace those that were sent before
 )
 
 // A Gossip replicates the shared settings between the mesh members that run a replicator.
@@ -50,6 +51,10 @@ type Gossip struct {
 	// one.
 	awaiting sync.Map
 
+	branching      sync.Mutex    // guards takeovers and linkState.entries; lock it before Store.mu
+	takeovers      int           // the number of takeovers that this host is attempting
+	branchesDiffer chan struct{} // wakes FollowViews; capacity 1
+
 	reporting sync.Mutex // guards Gossip.own, linkState.up and linkState.reported
 	// own holds the settings in force on this host, as last passed to Report.
 	own map[string]cache.Setting
@@ -57,6 +62,7 @@ type Gossip struct {
 
 // linkState is the Gossip's state for one link.
 type linkState struct {
+	entries  map[string]Entry // what the peer has sent; nil before its first frame
 	up       bool
 	reported map[string]cache.Setting
 	unwatch  func()
@@ -68,7 +74,7 @@ type linkState struct {
 
 // NewGossip registers the protocol with a mesh that is not running yet.
 func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
-	g := &Gossip{store: store, mesh: m, requests: mesh.NewRequests[string](m)}
+	g := &Gossip{store: store, mesh: m, requests: mesh.NewRequests[string](m), branchesDiffer: make(chan struct{}, 1)}
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
 		// The limit exceeds MaxBytes because partitioned hosts may each have filled their store.
@@ -98,16 +104,21 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answerConfirms(ctx, l) })
 	// Watch first delivers all entries, and then each change. Proposals, which apply only on this
-	// host, are never sent.
+	// host, are never sent. The first frame is sent even if it is empty, because it shows the branch.
+	isFirst := true
 	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
 		kind := []byte{entriesAreNew}
 		if c.Missed {
 			kind[0] = entriesWereMissed
 		}
+		if c.isNewBranch {
+			kind[0], c.Entries = senderChangedBranch, g.store.Entries()
+		}
 		entries := slices.DeleteFunc(slices.Clone(c.Entries), Entry.isProposed)
-		if len(entries) > 0 {
+		if len(entries) > 0 || isFirst || c.isNewBranch {
 			send(l, frameSettings, AppendEntries(kind, g.store.entriesFor(l, entries)))
 		}
+		isFirst = false
 	})
 }
 
@@ -124,8 +135,11 @@ func (g *Gossip) WaitedWith(process cache.NodeID) bool {
 
 func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	kind := p.Byte()
-	if kind == senderAwaitsCluster && g.awaitsCluster() {
-		g.awaiting.Store(l.Member().Node(), struct{}{})
+	if kind == senderAwaitsCluster {
+		if g.awaitsCluster() {
+			g.awaiting.Store(l.Member().Node(), struct{}{})
+		}
+		return nil
 	}
 	entries, err := DecodeEntries(p.Rest)
 	if err != nil {
@@ -133,7 +147,7 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	}
 	// Ignore proposals, which apply only on their own host. That host's password must not become the cluster's.
 	entries = slices.DeleteFunc(entries, Entry.isProposed)
-	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
+	g.receiveEntries(l, Change{Entries: entries, Missed: kind != entriesAreNew, isNewBranch: kind == senderChangedBranch})
 	return nil
 }
 

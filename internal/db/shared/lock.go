@@ -44,6 +44,7 @@ type Lock struct {
 	store    *Store
 	ticket   uint64
 	version  uint64 // version for the next entry; 0 if no primary granted the lock
+	branch   string // the branch on which the lock was granted
 	used     bool
 	proposes bool // the cluster is not founded yet, so changes apply only on this host
 
@@ -59,7 +60,7 @@ func (s *Store) Change(ctx context.Context, edit func() ([]Entry, error)) error 
 		if err != nil {
 			return err
 		}
-		return l.Put(entries...)
+		return l.Put(ctx, entries...)
 	})
 }
 
@@ -96,6 +97,12 @@ func (s *Store) withLock(ctx context.Context, change func(*Lock) error, confirm 
 func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 	l := &Lock{store: s, ticket: rand.Uint64() | 1, proposes: s.config.Proposes != nil && s.config.Proposes()}
 	if err := l.acquire(ctx); err != nil {
+		return nil, nothingChanged(err)
+	}
+	l.branch = s.branch()
+	// The holder must see the change of an earlier holder that has failed.
+	if err := s.finishPrepared(ctx); err != nil {
+		l.Unlock(ctx)
 		return nil, nothingChanged(err)
 	}
 	return l, nil
@@ -157,21 +164,43 @@ func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bo
 	return min(answer, maxVersion), len(reply) > 0, err
 }
 
-// Put assigns a version to the entries and applies them atomically. It does not wait: the file and
-// the other hosts are updated in the background.
-func (l *Lock) Put(entries ...Entry) error {
-	if len(entries) == 0 {
-		return nil
-	}
-	if err := l.store.put(l, entries); err != nil {
+// Put assigns a version to the entries, waits until the hosts have stored them, and then applies them
+// atomically. The other hosts apply them in the background. After ErrUnconfirmed the entries may still take
+// effect, and after any other error they do not. The caller must not hold the command lock.
+func (l *Lock) Put(ctx context.Context, entries ...Entry) error {
+	// A prepared change goes to every host, so it must not contain secrets.
+	prepares := !l.proposes && !slices.ContainsFunc(entries, l.store.hasSecret)
+	prepared, err := l.put(entries, prepares)
+	if err != nil || prepared.Value == "" {
 		return err
+	}
+	return l.store.commit(ctx, prepared, l.branch)
+}
+
+// PutAtOnce assigns a version to the entries and applies them atomically, without waiting until they are
+// stored. It is meant for a transaction, which cannot wait and must see its own changes. The caller must
+// call Store.Replicate before it acknowledges the change.
+func (l *Lock) PutAtOnce(entries ...Entry) error {
+	_, err := l.put(entries, false)
+	return err
+}
+
+// IsUsed reports whether entries have been put.
+func (l *Lock) IsUsed() bool { return l.used }
+
+func (l *Lock) put(entries []Entry, prepares bool) (prepared Entry, err error) {
+	if len(entries) == 0 {
+		return Entry{}, nil
+	}
+	if prepared, err = l.store.put(l, entries, prepares); err != nil {
+		return Entry{}, err
 	}
 	l.used = true
 	l.reservation.noteWritten(entries)
 	if l.version != 0 {
-		l.version++
+		l.version += 2 // the end of a prepared change takes the version in between
 	}
-	return nil
+	return prepared, nil
 }
 
 // Unlock releases the lock. It returns an error if entries were put and the lock may have been lost
@@ -228,7 +257,7 @@ func (s *Store) grantLocked(ticket, leastVersion uint64) (version uint64) {
 	return version
 }
 
-// A holder of the Lock applies its entries on its own host first. If that host then crashes or is
+// A holder of the Lock prepares its entries on its own host first. If that host then crashes or is
 // partitioned, the entries arrive only when it returns, possibly long after newer changes. A
 // reservation tells the in-sync replicas about such entries in advance, so that every newer change
 // wins against them.
@@ -236,8 +265,8 @@ func (s *Store) grantLocked(ticket, leastVersion uint64) (version uint64) {
 const (
 	// reservationName is the name of the entry that holds the latest reservation.
 	reservationName = "reservation"
-	// reservedVersions is how many calls of Put a reservation covers.
-	reservedVersions = 2000
+	// reservedVersions is how many versions a reservation covers. A call of Put uses two.
+	reservedVersions = 4000
 )
 
 // ErrReservationLost is returned by Reserve if another host has taken the lock in the meantime. The

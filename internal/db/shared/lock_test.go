@@ -24,14 +24,14 @@ func TestLateHolderLoses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := late.Put(Entry{Name: "b"}, Entry{Name: "a", Value: "stale"}); err != nil {
+		if err := late.Put(t.Context(), Entry{Name: "b"}, Entry{Name: "a", Value: "stale"}); err != nil {
 			t.Fatal(err)
 		}
 		paused.Merge(Change{Entries: prompt.Entries()})
 		if got, _ := paused.Get("a"); got != "new" {
 			t.Errorf("the value is %q, want new", got)
 		}
-		if err := late.Put(Entry{Name: "a", Value: "stale"}); err != errConcurrentChange {
+		if err := late.Put(t.Context(), Entry{Name: "a", Value: "stale"}); err != errConcurrentChange {
 			t.Errorf("overwriting a newer change = %v, want errConcurrentChange", err)
 		}
 		if err := late.Unlock(t.Context()); !errors.Is(err, errLockLost) {

@@ -17,6 +17,8 @@ const (
 
 func (e Entry) isProposed() bool { return e.Version == proposedVersion }
 
+func (e Entry) isPassword() bool { return e.Name == Password && !e.Unset && e.Value != NoPassword }
+
 // isSetByOperator reports whether the entry is a setting or a user that an operator has set.
 func (e Entry) isSetByOperator() bool {
 	return !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix))
@@ -83,8 +85,7 @@ func (s *Store) WithdrawProposals() {
 	next := maps.Clone(*s.entries.Load())
 	withdrawn := Change{Missed: true}
 	for _, e := range s.Entries() {
-		isPassword := e.Name == Password && e.Value != NoPassword
-		if e.isProposed() && !isPassword {
+		if e.isProposed() && !e.isPassword() {
 			delete(next, e.Name)
 			withdrawn.Entries = append(withdrawn.Entries, Entry{Name: e.Name, Unset: true})
 		}

@@ -30,7 +30,7 @@ func TestNameStaysUnsettledUntilItIsWritten(t *testing.T) {
 			if err := l.Reserve(t.Context(), step.announced); err != nil || step.written == "" {
 				return err
 			}
-			return l.Put(Entry{Name: step.written})
+			return l.Put(t.Context(), Entry{Name: step.written})
 		})
 		if got := s.Unsettled(); err != nil || !slices.Equal(got, step.want) {
 			t.Errorf("after announcing %q and writing %q: unsettled = %q, %v; want %q", step.announced, step.written, got, err, step.want)

@@ -28,6 +28,8 @@ func (s *Store) Rewrite() error {
 	return s.Save()
 }
 
+func (s *Store) hasSecret(e Entry) bool { return s.secrets != nil && s.secrets.Strip(e) != e }
+
 // entriesToSave returns the content of this host's file.
 func (s *Store) entriesToSave() []Entry {
 	if s.secrets == nil || s.secrets.AreNeeded() {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 
@@ -55,6 +56,9 @@ type Config struct {
 	Proposes func() bool
 	// AwaitsCluster reports whether this host has an invitation but has not joined its cluster yet.
 	AwaitsCluster func() bool
+	// Primary returns the process of the primary in this host's view, or 0 if there is no view. It must
+	// not block. Only a Gossip needs it.
+	Primary func() cache.NodeID
 	// Admit fails if this host may not change a setting now. Otherwise it waits until all in-sync
 	// replicas have received this host's entries.
 	Admit func(context.Context) error
@@ -93,7 +97,10 @@ type Store struct {
 	// savingSince is when the write of the file began, or nil if none is in progress.
 	savingSince atomic.Pointer[time.Time]
 
-	hasMissed atomic.Bool // a Change with Missed was applied since the last successful SaveMissed
+	// hasMissed is set if a Change with Missed was applied since the last BeforeNewView. Its entries may have
+	// been acknowledged while this host was away, so no other host has waited for this host's disk.
+	hasMissed    atomic.Bool
+	lastPrepared atomic.Uint64 // the version of the last change that this process has prepared
 }
 
 // A Change holds entries that were applied together.
@@ -102,6 +109,8 @@ type Change struct {
 	// Missed is true if this host is catching up on the entries, as when a link comes up, rather
 	// than learning of them as they are made. Other hosts may have had them for an unknown time.
 	Missed bool
+
+	isNewBranch bool // the store has moved to another branch
 }
 
 // New returns a store with the entries of c.
@@ -112,6 +121,11 @@ func New(c Config) *Store {
 	s.noteProposals(c.Entries)
 	s.saved = s.entries.Load()
 	s.onDisk.Store(s.saved)
+	// Clients may have seen a prepared change before the restart.
+	if prepared, exists := s.prepared(); exists {
+		s.apply(prepared, s.branch())
+		s.hasMissed.Store(true)
+	}
 	return s
 }
 
@@ -162,11 +176,14 @@ func (s *Store) nextVersion() uint64 {
 	return version
 }
 
-// put assigns a version to entries and applies them. The version is the one that the primary granted
-// with l, or nextVersion if there was no grant.
-func (s *Store) put(l *Lock, entries []Entry) error {
+// put assigns a version to entries, and either applies them or returns them as a prepared change. The
+// version is the one that the primary granted with l, or nextVersion if there was no grant.
+func (s *Store) put(l *Lock, entries []Entry, prepares bool) (prepared Entry, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.branch() != l.branch {
+		return Entry{}, errOtherBranch
+	}
 	next := maps.Clone(*s.entries.Load())
 	before, version := sizeOf(next), cmp.Or(l.version, s.nextVersion())
 	entries = slices.Clone(entries)
@@ -177,16 +194,25 @@ func (s *Store) put(l *Lock, entries []Entry) error {
 			e.Version = proposedVersion
 		}
 		if next[e.Name].Version > e.Version {
-			return errConcurrentChange
+			return Entry{}, errConcurrentChange
 		}
 		next[e.Name] = *e
 	}
 	if sizeOf(next) > max(MaxBytes, before) {
-		return ErrFull
+		return Entry{}, ErrFull
+	}
+	if prepares {
+		prepared = prepare(entries)
+		if next[preparedName].Version > prepared.Version {
+			return Entry{}, ErrReservationLost
+		}
+		s.lastPrepared.Store(prepared.Version)
+		s.mergeLocked(Change{Entries: []Entry{prepared}})
+		return prepared, nil
 	}
 	s.noteProposals(entries)
 	s.publish(next, Change{Entries: entries})
-	return nil
+	return Entry{}, nil
 }
 
 func sizeOf(entries map[string]Entry) (bytes int) {
@@ -240,7 +266,7 @@ func (s *Store) AwaitCurrent(ctx context.Context) error {
 // confirm writes the file, and waits until the other hosts have confirmed this host's entries.
 func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	if err := s.Save(); err != nil {
-		return fmt.Errorf("the change is in effect, but is not on disk yet: %w", err)
+		return fmt.Errorf("the change is in effect, but is not on this host's disk yet: %w", err)
 	}
 	if s.config.Confirm == nil || l.proposes {
 		return nil
@@ -311,20 +337,6 @@ func (s *Store) Unsaved() string {
 		return (*err).Error()
 	}
 	return ""
-}
-
-// SaveMissed writes the settings file if this host has caught up on entries. Such entries may have
-// been acknowledged while this host was away, so no other host has waited for this host's disk.
-// SaveMissed also repeats a write that has failed, because the other hosts do not wait for that either.
-func (s *Store) SaveMissed() error {
-	if !s.hasMissed.Swap(false) && s.unsaved.Load() == nil {
-		return nil
-	}
-	err := s.Save()
-	if err != nil {
-		s.hasMissed.Store(true)
-	}
-	return err
 }
 
 // IsPersisted reports whether the store is persisted in a file.

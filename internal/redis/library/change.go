@@ -80,11 +80,14 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 			return shared.ErrReservationLost
 		}
 		if after, err = edit(before); err == nil {
-			err = Put(l, before, after)
+			err = Put(ctx, l, before, after)
 		}
 		applied = err == nil
 		return err
 	})
+	if errors.Is(err, shared.ErrUnconfirmed) {
+		return inDoubt(err)
+	}
 	if err == nil || !applied {
 		return err
 	}
@@ -128,9 +131,9 @@ func (r *Registry) Reserve(ctx context.Context, l *shared.Lock, added []string) 
 	return l.Reserve(ctx, names...)
 }
 
-// Put stores the difference between two sets. It does not wait for the disk or for other hosts.
-func Put(l *shared.Lock, before, after *Set) error {
-	return l.Put(entriesFor(before, after, l.Unsettled())...)
+// Put stores the difference between two sets, and applies it on this host.
+func Put(ctx context.Context, l *shared.Lock, before, after *Set) error {
+	return l.Put(ctx, entriesFor(before, after, l.Unsettled())...)
 }
 
 // entriesFor returns the shared entries that turn one set into another.

@@ -259,7 +259,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 		c.fail(command.Aborted(keyspace.ErrLoading))
 	case c.access.recheckACL(cmd, args):
 		c.route(cmd, args, nil)
-		if err := c.admin.StoreLibraries(); err != nil {
+		if err := c.admin.StoreChanges(); err != nil {
 			forwardClient{c}.CloseInDoubt(err)
 			closeAtOnce(c.conn)
 		}

@@ -144,7 +144,7 @@ func mostHeld(hosts []*survivalHost) (most time.Duration) {
 // excuseUnheld allows the loss of the acknowledged writes that no host holds any more.
 func (s *survivalRun) excuseUnheld() {
 	held := mostHeld(s.whereLocked(func(h *survivalHost) bool { return !h.left && !s.isRemoved(h) }))
-	if slices.ContainsFunc(s.writes, func(o *call) bool { return o.answered() && o.ended > held }) {
+	if s.lastChange > held || slices.ContainsFunc(s.writes, func(o *call) bool { return o.answered() && o.ended > held }) {
 		s.excuse(allowedLoss{period: period{held, s.now()}}, "no host has them")
 	}
 }
@@ -217,9 +217,12 @@ func (l *incarnation) mustSyncBeforeAck() bool {
 // allowed.
 func (s *survivalRun) kept(before time.Duration) []*call {
 	return slices.DeleteFunc(slices.Clone(s.writes), func(o *call) bool {
-		excused := slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.from < o.ended && o.began <= e.to })
-		return !o.answered() || o.ended >= before || excused
+		return !o.answered() || o.ended >= before || s.isExcused(o)
 	})
+}
+
+func (s *survivalRun) isExcused(o *call) bool {
+	return slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.from < o.ended && o.began <= e.to })
 }
 
 // checkLog checks a read of the list "log". The reply must contain every write that has to be kept,

@@ -50,6 +50,7 @@ func (s *survivalRun) tryTakeover(h *survivalHost, how string, after time.Durati
 	time.Sleep(usualWrite) // let the last probes finish
 	others := s.where(func(o *survivalHost) bool { return o.runs() && o != h })
 	s.rewire(func() { h.side = h.number })
+	partitioned := s.now()
 	s.probe(others, writes)
 	time.Sleep(after)
 	for _, o := range others {
@@ -72,11 +73,13 @@ func (s *survivalRun) tryTakeover(h *survivalHost, how string, after time.Durati
 		s.probe(others, writes)
 		time.Sleep(after / 4)
 	}
+	healed := s.now()
 	s.heal()
 	for _, o := range s.shuffle(s.off()) {
 		s.up(o, "own", "same")
 	}
 	s.checkReturn(h, others, writes || s.p.Set.FullMemory) // an eviction is a write too
+	s.change(func() { s.dismissals = append(s.dismissals, dismissal{period{partitioned, s.now()}, h.number, healed}) })
 }
 
 // takeOverOn runs lateral takeover on a host, and excuses the loss of the writes that this host lacks. It

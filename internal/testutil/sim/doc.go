@@ -143,6 +143,8 @@
 //     keeps the writes that the cluster lacks (check_takeover.go).
 //   - An acknowledged write survives, unless no protocol could have prevented its loss
 //     (check_kept.go). No client is served without the password.
+//   - The same holds for a change of a library, a setting, a user or a password that was acknowledged or seen. No
+//     change of a dismissed host reaches the cluster (survival_changes.go).
 //
 // Flavour arbiter (arbiter.go) gives two permanent hosts an arbiter, and sometimes a light or an
 // ephemeral host. It has the database checkers, the faults of flavour ordered, bad disks, partitions

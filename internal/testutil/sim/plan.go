@@ -92,6 +92,7 @@ type Settings struct {
 	FullMemory bool          `json:",omitempty"` // keys with a TTL are evicted for each write
 	Functions  bool          `json:",omitempty"` // clients load and call functions
 	Redis88    bool          `json:",omitempty"` // clients use INCREX, XNACK and the other additions of Redis 8.8
+	Changes    bool          `json:",omitempty"` // probes also change libraries, settings, users and passwords
 	Abandons   bool          `json:",omitempty"` // clients abandon changes of libraries, settings and users
 }
 

@@ -43,6 +43,7 @@ func (m *maker) survival() {
 		Load:       m.loadTime(),
 		Password:   m.chance(30),
 		FullMemory: m.chance(12),
+		Changes:    m.chance(70),
 	}
 	m.p.Steps, m.p.Nodes = nil, []int{2, 3, 3, 5}[shape]
 	m.warm, m.span = 0, 0

@@ -29,6 +29,7 @@ const (
 type prober struct {
 	application
 	requests chan bool // each value requests a probe, true with a write; capacity 1
+	changes  chan bool // requests for the client of startChanger; nil if there is none
 	// served is the start time of the last probe that both wrote and read. survivalRun.state guards
 	// it.
 	served time.Duration
@@ -40,6 +41,9 @@ func (s *survivalRun) startProber(l *incarnation) *prober {
 		return nil
 	}
 	p := &prober{application: application{c: s.cluster, life: l, name: l.String()}, requests: make(chan bool, 1)}
+	if s.p.Set.Changes {
+		p.changes = s.startChanger(l)
+	}
 	s.acting.Go(func() {
 		for {
 			select {
@@ -59,6 +63,9 @@ func (s *survivalRun) probe(hosts []*survivalHost, writes bool) {
 	for _, h := range hosts {
 		if h.client != nil && len(h.client.requests) == 0 {
 			h.client.requests <- writes
+		}
+		if h.client != nil && h.client.changes != nil && len(h.client.changes) == 0 {
+			h.client.changes <- writes
 		}
 	}
 }

@@ -36,7 +36,9 @@ type survivalRun struct {
 	promised   []*call // writes that status claimed would survive, regardless of excuses
 	wasSetBack bool    // some host has started from a backup of its disk
 	takeover   takeoverState
-	locked     bool // the password is set
+	dismissals []dismissal
+	lastChange time.Duration // when a change of a register was last acknowledged
+	locked     bool          // the password is set
 }
 
 // play carries out the steps, and then has the cluster recover.
@@ -56,12 +58,18 @@ func (s *survivalRun) play() {
 	if !s.hasBroken() {
 		s.checkRecovery()
 	}
+	if !s.hasBroken() && s.p.Set.Changes {
+		s.readChanges()
+	}
 	s.ordered.over.Store(true)
 	for _, h := range s.running() {
 		s.down(h, "exit")
 	}
 	s.awaitStops()
 	s.acting.Wait()
+	if !s.hasBroken() {
+		s.checkChanges()
+	}
 }
 
 func newSurvivalRun(c *cluster) *survivalRun {

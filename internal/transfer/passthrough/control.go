@@ -109,7 +109,7 @@ func (g *Gate) change(ctx context.Context, edit func(state) (state, error)) erro
 		if err != nil {
 			return err
 		}
-		return l.Put(next.entry())
+		return l.Put(ctx, next.entry())
 	})
 }
 

@@ -112,11 +112,11 @@ func namesInEither[V any](a, b map[string]V) []string {
 	return slices.Compact(names)
 }
 
-// putRecorded stores entries under the lock l, and records the settings and users that they change.
-func putRecorded(c *Client, l *shared.Lock, entries []shared.Entry) error {
+// putRecorded stores entries with put, and records the settings and users that they change.
+func putRecorded(c *Client, put func(...shared.Entry) error, entries []shared.Entry) error {
 	s, record := c.server, actionsOf(c)
 	settings, users := s.host.Shared.All(shared.ConfigPrefix), s.host.Users.All()
-	if err := l.Put(entries...); err != nil {
+	if err := put(entries...); err != nil {
 		return err
 	}
 	record.settingChanges(settings, s.host.Shared.All(shared.ConfigPrefix))

@@ -37,7 +37,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 		if c.execLock == nil {
 			return keyspace.ErrLoading
 		}
-		return c.applyEdit(c.execLock, change)
+		return c.applyEdit(change, c.execLock.PutAtOnce)
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
@@ -54,7 +54,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 		// The client may have lost its permission while it waited for the lock.
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 		if !c.conn.IsRevoked() && c.conn.User().Permissions() == before.Permissions() {
-			refusal = c.applyEdit(l, change)
+			refusal = c.applyEdit(change, func(entries ...shared.Entry) error { return l.Put(ctx, entries...) })
 		}
 		return refusal
 	})
@@ -64,13 +64,13 @@ func (c *Client) editUsers(change settingsEdit) error {
 	return err
 }
 
-// applyEdit computes a change and stores it under the lock l.
-func (c *Client) applyEdit(l *shared.Lock, change settingsEdit) error {
+// applyEdit computes a change and stores it with put.
+func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error) error {
 	entries, err := change(c.server.host.Users)
 	if err != nil {
 		return err
 	}
-	return c.conn.ChangeUsers(func() error { return putRecorded(c, l, entries) })
+	return c.conn.ChangeUsers(func() error { return putRecorded(c, put, entries) })
 }
 
 // EditsSettings reports whether a request may change the cluster's settings or users. A transaction with such
@@ -216,16 +216,19 @@ func (c *Client) RemoteCall() (call *library.Call) {
 	return call
 }
 
-// StoreLibraries stores the changes that a transaction has made to the libraries, and waits until all
-// hosts have them. If that fails, the reply of EXEC is false and must not be sent.
-func (c *Client) StoreLibraries() error {
+// StoreChanges stores the changes that a transaction has made to the libraries, and waits until all hosts have
+// those and its changes of settings and users. If that fails, the reply of EXEC must not be sent.
+func (c *Client) StoreChanges() error {
 	draft := c.runner.TakeDraft()
-	if !draft.Committed {
+	if !draft.Committed && (c.execLock == nil || !c.execLock.IsUsed()) {
 		return nil
 	}
-	err := library.Put(c.execLock, draft.Before, draft.After)
-	if err == nil {
-		err = c.wait(library.ChangeTimeout, c.server.host.Shared.Replicate)
-	}
-	return err
+	return c.wait(library.ChangeTimeout, func(ctx context.Context) error {
+		if draft.Committed {
+			if err := library.Put(ctx, c.execLock, draft.Before, draft.After); err != nil {
+				return err
+			}
+		}
+		return c.server.host.Shared.Replicate(ctx)
+	})
 }
