@@ -15,6 +15,7 @@
 //	ac8f50ed  crash notes
 //	a7161a0a  function libraries, the SQL witness's setting and table
 //	5c49f551  peer files, released stream entries
+//	e2c1e59c  exact regions as databases; the last release whose databases have disk tiers
 //
 // 5c49f551-raft.zip holds exact regions on three hosts whose files differ, for raft_test.go.
 //

@@ -61,8 +61,12 @@ func TestMembersOfExactRegion(t *testing.T) {
 	eachRelease(t, "513e499", "mesh", func(s *scenario) {
 		s.Start(1)
 		time.Sleep(time.Minute)
-		if reply := s.Client(1).Do("SET", "k", "v"); !strings.Contains(reply, "h2/lateral") {
-			s.T.Errorf("SET on h1 alone = %s, want an error that names h2/lateral", reply)
+		want := "h2/lateral"
+		if s.since("e2c1e59c") { // the region is a database, whose members are hosts
+			want = "waiting for h2"
+		}
+		if reply := s.Client(1).Do("SET", "k", "v"); !strings.Contains(reply, want) {
+			s.T.Errorf("SET on h1 alone = %s, want an error with %q", reply, want)
 		}
 		s.Boot(2)
 		s.Client(1).Until("OK", "SET", "k", "v")

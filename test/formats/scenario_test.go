@@ -22,7 +22,7 @@ import (
 )
 
 // releases lists the archives in testdata, oldest first.
-var releases = []string{"282077b", "513e499", "c582e3b", "7ef80dee", "173fc03f", "86bf055d", "ac8f50ed", "a7161a0a", "5c49f551"}
+var releases = []string{"282077b", "513e499", "c582e3b", "7ef80dee", "173fc03f", "86bf055d", "ac8f50ed", "a7161a0a", "5c49f551", "e2c1e59c"}
 
 // A scenario is a cluster whose hosts have the files that a release wrote in one scenario of write.sh.
 type scenario struct {

@@ -20,9 +20,9 @@ func TestSQLWitness(t *testing.T) {
 	const url = "postgres://postgres:sql-password@198.51.100.9/postgres"
 	eachRelease(t, "a7161a0a", "sql", func(s *scenario) {
 		name, value, _ := strings.Cut(strings.TrimSpace(s.read(9, "lateral_witness")), "|")
-		var stored struct{ Token, Server string }
+		var stored struct{ Token, Server, Boot string }
 		s.check(json.Unmarshal([]byte(value), &stored))
-		row := &sqlRow{row: arbiter.Row{Value: value, Server: stored.Server}}
+		row := &sqlRow{row: arbiter.Row{Value: value, Server: stored.Server, Boot: stored.Boot}}
 		s.OpenWitness = func(host int) witnessadmin.Opener {
 			return func(gotURL, gotName string) (witnessadmin.Store, string, error) {
 				if gotURL != url || gotName != name {

@@ -14,7 +14,7 @@ release=$1 program=$(realpath "$2") archive=$(realpath "$(dirname "$0")")/testda
 [ ! -e "$archive" ] || { echo "$archive exists, and the files of a release never change" >&2; exit 1; }
 
 # since COMMIT succeeds unless the release is older than COMMIT.
-since() { [[ " 282077b 513e499 c582e3b 7ef80dee 173fc03f 86bf055d ac8f50ed a7161a0a 5c49f551 " != *" $release "*"$1 "* ]]; }
+since() { [[ " 282077b 513e499 c582e3b 7ef80dee 173fc03f 86bf055d ac8f50ed a7161a0a 5c49f551 e2c1e59c " != *" $release "*"$1 "* ]]; }
 
 # Host hN has the address 198.51.100.N and the directory /mnt/hN. Host h9 runs the other servers.
 mount -t tmpfs none /run
@@ -217,8 +217,12 @@ mesh() {
     { echo "$endpoint"; echo "$patient"; echo jcs.auxiliary.LTCP.attributes.AllowUnauthenticatedPeers=true; region Exact 0 LTCP Mode=exact $persist; region Replicated 1 LTCP $persist; } >/mnt/$host/cache.ccf
   done
   boot h1 h2
-  await grep -q h2 /mnt/h1/state/lateral.members
-  await grep -q h1 /mnt/h2/state/lateral.members
+  if since e2c1e59c; then
+    await lateral h1 mesh --nodes 2
+  else
+    await grep -q h2 /mnt/h1/state/lateral.members
+    await grep -q h1 /mnt/h2/state/lateral.members
+  fi
   { create groups; change groups; } | send h1 0
   { create; change; } | send h1 1
   sleep 3
@@ -337,6 +341,73 @@ sql() {
   save sql
 }
 
+# crowd_out HOST DB writes 30 keys, which push all others out of a memory of up to 20 keys.
+crowd_out() { seq 30 | sed 's/.*/SET filler& &/' | send $1 $2; }
+
+# spool HOST leaves most keys of three databases only in the disk tiers. Database 0 is complete.
+spool() {
+  { create groups; change groups; } | send $1 0
+  { create groups; echo RPUSH original a b; echo SET former v; echo SET gone v; echo SET brief v EX 50; } | send $1 1
+  send $1 2 <<<'SET flushed v'
+  for db in 0 1 2; do crowd_out $1 $db; done
+}
+
+# change_spooled HOST changes, copies and removes keys that spool has left on disk.
+change_spooled() {
+  { change groups; echo COPY original copy; echo RENAME former renamed; echo DEL gone; } | send $1 1
+  crowd_out $1 1
+  send $1 2 <<<FLUSHDB
+}
+
+# disk_single NAME END CCF_LINE...: the databases of one host have a disk tier. END is stop or crash.
+disk_single() {
+  begin
+  printf '%s\n' "${@:3}" >/mnt/h1/cache.ccf
+  boot h1
+  spool h1
+  if [ -e /mnt/h1/state/lateral.data ]; then snapshot h1 0; fi
+  change_spooled h1
+  sleep 2
+  $2 h1
+  save $1
+}
+
+# disk_cluster NAME END: the databases of two hosts with a witness have disk tiers, which differ.
+disk_cluster() {
+  begin
+  invitation=$(enter h1 invite | grep -o 'lateral://[^ ]*')
+  for host in h1 h2 h3; do
+    [ $host = h1 ] || enter $host join $invitation $([ $host = h2 ] || echo --witness) >/dev/null
+    echo jcs.auxiliary.DC.attributes.DiskPath=/mnt/$host/disk >>/mnt/$host/cache.ccf
+    echo jcs.default.cacheattributes.MaxObjects=$([ $host = h1 ] && echo 8 || echo 20) >>/mnt/$host/cache.ccf
+    boot $host
+  done
+  await lateral h1 mesh --nodes 3
+  spool h2
+  snapshot h1 0
+  sleep 3
+  cp -a /mnt/h1/disk /run/$1.disk
+  change_spooled h2
+  sleep 2
+  $2 h2 h1 h3
+  # A crash loses the tier's write queue. The earlier copy stands for a queue with all later changes.
+  if [ $2 = crash ]; then cp -a /run/$1.disk/. /mnt/h1/disk; fi
+  save $1
+}
+
+# Databases had disk tiers up to e2c1e59c. With the manual's line alone, they were local regions.
+disk_tiers() {
+  local line=jcs.auxiliary.DC.attributes.DiskPath=/mnt/h1/disk
+  disk_single disk-only stop $line
+  disk_single disk-local-stopped stop DiskPath=/mnt/h1/disk Mode=local MaxObjects=8 Persist=true
+  disk_single disk-local-crashed crash DiskPath=/mnt/h1/disk Mode=local MaxObjects=8 Persist=true
+  disk_single disk-listed crash $line jcs.auxiliary.LTCP.attributes.Standalone=true \
+    jcs.default=DC,LTCP jcs.default.cacheattributes.{Mode=ordered,Persist=true,MaxObjects=8} \
+    jcs.region.Orders=DC,LTCP jcs.region.Orders.cacheattributes.RespMap=1
+  disk_cluster disk-cluster-stopped stop
+  disk_cluster disk-cluster-crashed crash
+}
+
 has_compacted() { [ ! -e /mnt/$1/state/lateral.data/exact/Exact/$2 ]; }
 has_voters() { [ "$(lateral h1 mesh | grep -oE '(leader|voter) h./lateral' | wc -l)" = 3 ]; }
 leader() { lateral h2 mesh | grep -oP 'leader \Kh\d'; }
@@ -430,6 +501,7 @@ else
   if since c582e3b; then cluster crashed; cluster stopped; fi
   if since 7ef80dee; then tier; fi
   if since a7161a0a; then sql; fi
+  if [ $release = e2c1e59c ]; then disk_tiers; fi
 fi
 cd /mnt/saved
 find . -type f | sort | zip -q9 "$archive" -@
