@@ -44,7 +44,13 @@ func apiBaseline(t *testing.T) (dir string) {
 	lab.DependOnSource(t)
 	latest := release.Latest()
 	dir = latest.Source(t) // skips the test if the clone lacks the release
-	commit := strings.TrimSpace(outputOf(t, lab.Root(t), "git", "rev-list", "-1", latest.Commit+"..HEAD", "--", breaksPath))
+	// Look for the last commit that added a line, because a release only empties the list.
+	var commit string
+	for entry := range strings.SplitSeq(outputOf(t, lab.Root(t), "git", "log", "--format=%x00%H", "--numstat", latest.Commit+"..HEAD", "--", breaksPath), "\x00") {
+		if words := strings.Fields(entry); commit == "" && len(words) > 1 && words[1] != "0" {
+			commit = words[0]
+		}
+	}
 	if commit == "" {
 		return dir
 	}

@@ -7,8 +7,6 @@ package released
 import (
 	"fmt"
 	"os"
-	"slices"
-	"strings"
 	"testing"
 
 	"lateral/internal/testutil/cluster/process"
@@ -39,8 +37,8 @@ jcs.region.Exact.cacheattributes.Persist=true
 jcs.region.Exact.cacheattributes.RespMap=6
 `
 
-// An exact region keeps its keys and locks through an upgrade, even if the operator goes host by host.
-// The release finds its files again after a rollback, and the next upgrade imports what it has written.
+// An exact region keeps its keys and locks, and its fencing tokens keep growing, while its hosts are
+// upgraded and rolled back one at a time.
 func TestUpgradeOfExactRegion(t *testing.T) {
 	lab.Long(t)
 	old := build{release.Latest().Name, release.Latest().Program(t)}
@@ -54,83 +52,50 @@ func TestUpgradeOfExactRegion(t *testing.T) {
 	invitation := first.enter("", "invite")
 	second.enter("", "join", invitation)
 	first.awaitOutput("", "config", "set", "requirepass", password)
-	restart := func(b build) {
-		t.Helper()
-		for _, n := range hosts {
-			n.Stop()
-		}
-		for _, n := range hosts {
-			n.start(b)
-		}
-		for _, n := range hosts {
-			n.AwaitReady()
-		}
-	}
 	for _, n := range hosts {
 		written, err := os.ReadFile(n.Path("cache.ccf"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		n.Write("cache.ccf", string(written)+exactRegion)
+		n.Stop()
 	}
-	restart(old)
+	for _, n := range hosts {
+		n.start(old)
+	}
+	awaitBoth := func() {
+		for _, n := range hosts {
+			n.AwaitReady()
+			n.awaitOutput("", "mesh", "--wait", "5s", "--nodes", "2")
+		}
+	}
+	awaitBoth()
 	ledgers := []*ledger{newLedger(t, database0, samples), newLedger(t, exact, samples)}
 	for _, l := range ledgers {
 		l.write(second)
 	}
-	expectHeld := func(key string) {
-		t.Helper()
+	locks, fence := []string{"lock"}, takeLock(t, second, "lock")
+	for i, step := range []struct {
+		host  *node
+		build build
+	}{{second, current}, {first, current}, {first, old}, {second, old}} {
+		step.host.checkNothingRefused()
+		step.host.Stop()
+		step.host.start(step.build)
+		awaitBoth()
 		for _, n := range hosts {
-			awaitAnswer(t, target{n, exact, key}, "0 | owner", command("SETNX", "rival"), command("GET"))
+			for _, key := range locks {
+				awaitAnswer(t, target{n, exact, key}, "0 | owner", command("SETNX", "rival"), command("GET"))
+			}
 			for _, l := range ledgers {
 				l.check(n)
 			}
 		}
-	}
-
-	// The upgraded host grants no lock while the release still does.
-	first.Stop()
-	first.start(current)
-	fence := takeLock(t, second, "lock")
-	if granted, err := first.resp[exact].SetNX(t.Context(), "lock", "rival", day).Result(); err == nil {
-		t.Errorf("SETNX on %s, while %s serves the region = %v, want an error", first, second, granted)
-	}
-	if out, err := first.run(current, "recover", exact, "--force", "--yes"); err == nil {
-		t.Errorf("recover on %s, while %s serves the region = %q, want a refusal", first, second, out)
-	}
-	second.Stop()
-	second.start(current)
-	expectHeld("lock")
-	if next := takeLock(t, first, "upgraded"); next <= fence {
-		t.Errorf("the token after the upgrade = %d, want more than %d", next, fence)
-	}
-
-	// A rollback is abandoned after it has emptied the region on the host with the latest writes. The region waits for the
-	// operator, who gets the keys back from that host's saved state.
-	first.Stop()
-	takeLock(t, second, "alone")
-	second.Stop()
-	second.start(old)
-	second.Stop()
-	first.start(current)
-	second.start(current)
-	lab.Eventually(t, lab.MaxWait, func() error {
-		if _, err := first.resp[exact].Get(t.Context(), "upgraded").Result(); err == nil || !strings.Contains(err.Error(), "saved state unused-") {
-			return fmt.Errorf("GET after the abandoned rollback = %v, want an error that mentions the saved state", err)
+		locks = append(locks, fmt.Sprint("lock", i))
+		next := takeLock(t, step.host, locks[i+1])
+		if next <= fence {
+			t.Errorf("the token after the restart of %s = %d, want more than %d", step.host, next, fence)
 		}
-		return nil
-	})
-	if _, err := first.run(current, "recover", exact, "--force", "--yes"); err != nil { // only the host with the newest files accepts
-		second.awaitOutput("", "recover", exact, "--force", "--yes")
+		fence = next
 	}
-	expectHeld("lock")
-	second.awaitOutput("", "restore", "unused", "--db", fmt.Sprint(slices.Index(regions, exact)), "--prefix", "upgraded", "--yes") // a backup would turn the Java values into strings
-	expectHeld("upgraded")
-
-	restart(old)
-	expectHeld("lock")
-	takeLock(t, first, "rolled back")
-	restart(current)
-	expectHeld("rolled back")
-	first.awaitOutput("", "mesh", "--wait", "5s", "--nodes", "2")
 }

@@ -11,7 +11,7 @@ import (
 // The message reaches the status as the reason why a link is missing.
 const TooOld = "runs a release that is too old: " + upgradeRemedy
 
-const upgradeRemedy = "upgrade all hosts to 5c49f551 first, or stop all hosts and upgrade them together"
+const upgradeRemedy = "upgrade all hosts through each release up to e2c1e59c first, or stop all hosts and upgrade them together"
 
 // OldExact replaces TooOld for a peer that keeps exact regions in the format of an earlier release.
 const OldExact = "runs exact regions of an earlier release: " + exactUpgradeRemedy

@@ -12,5 +12,5 @@ type Release struct {
 
 // Latest returns the newest release.
 func Latest() Release {
-	return Release{Name: "5c49f551", Commit: "5c49f55141c6a093ceb48cef1285cff1403dd5a3"}
+	return Release{Name: "e2c1e59c", Commit: "e2c1e59c90d77f1155be6c52b719cc13bde2a114"}
 }
