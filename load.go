@@ -7,7 +7,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/loads"
 )
 
 // GetOrLoad returns the value of a key from memory or from the region's auxiliaries. If neither has
@@ -98,5 +98,5 @@ func (r *Region[V]) UpdatePrefix(ctx context.Context, prefix string, fn func(ctx
 // even if a lagging replica returns it later. See [Region.GetOrLoadVersion] for how long versions
 // are remembered.
 func (r *Region[V]) RemoveVersion(ctx context.Context, key string, version uint64) error {
-	return r.apply(ctx, cache.Command{Op: cache.Remove, Key: key, Value: region.VersionValue(version)})
+	return r.apply(ctx, cache.Command{Op: cache.Remove, Key: key, Value: loads.VersionValue(version)})
 }

@@ -38,7 +38,7 @@ const watchBufferSize = 4096
 // the node stops.
 func (r *Region[V]) Watch(ctx context.Context) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
-		w := r.b.Core.Watchers().Watch(watchBufferSize)
+		w := r.b.Keys.Table.Watchers().Watch(watchBufferSize)
 		defer w.Close()
 		// Cancel the wait for events when the node stops. The deferred call below waits for this
 		// goroutine to exit.

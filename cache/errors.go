@@ -15,7 +15,7 @@ var (
 	ErrStopping   = cache.ErrStopping   // the node is handing its data over to peers before it stops
 	ErrNotReady   = cache.ErrNotReady   // the node may still be missing data that its peers hold
 	ErrLoading    = cache.ErrLoading    // the region did not get the cluster's data in time; wraps ErrNotReady
-	ErrModeChange = cache.ErrModeChange // the region has Mode=exact on some nodes only, or is being upgraded; wraps ErrLoading
+	ErrModeChange = cache.ErrModeChange // the region is ordered or exact on some nodes only, or is being upgraded; wraps ErrLoading
 	ErrObserved   = cache.ErrObserved   // this node only observes the region's cluster (ListenOnly)
 	ErrNotCurrent = cache.ErrNotCurrent // no reachable node has the write that a read must see
 	ErrFull       = cache.ErrFull       // a limit is reached, and nothing may be evicted

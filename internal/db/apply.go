@@ -14,7 +14,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Apply executes a put, a removal or a TTL change. It fails only if Check fails, and has changed
+// Apply executes a put, a removal, a take or a TTL change. It fails only if Check fails, and has changed
 // nothing in that case.
 func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 	if err := d.Check(c); err != nil {
@@ -37,9 +37,6 @@ func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 // apply executes a single-key command on the locked key, after checking its conditions.
 func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 	rep.Found = w.at.Live()
-	if c.Op == cache.PutIfAbsent && w.at.Absent() && w.db.tiered.Load() {
-		rep.Element, rep.Found = w.db.keys.History.OnDisk(w.key)
-	}
 	exists := c.Op == cache.PutIfAbsent && rep.Found
 	if exists || w.conflicts(c) {
 		if !w.at.Absent() {
@@ -53,7 +50,14 @@ func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 		if w.removesNothing() {
 			return rep
 		}
-		return cache.Reply{Found: rep.Found, Stamp: w.remove()}
+		return cache.Reply{Found: rep.Found, Stamp: w.removeAtVersion(c.Value)}
+	case cache.Take:
+		if rep.Found {
+			rep.Element = w.at.Entry.Record().Element
+			rep.Stamp = rep.Element.Stamp
+			w.remove()
+		}
+		return rep
 	case cache.Expire:
 		return w.setTTL(c)
 	}
@@ -68,7 +72,7 @@ func (w *Write) conflicts(c *cache.Command) bool {
 	case c.Seen == nil:
 		return false
 	case c.SeenGeneration != 0:
-		return w.db.config.Reader.Generation(w.key) != c.SeenGeneration
+		return w.db.Generation(w.key) != c.SeenGeneration
 	}
 	return !c.Seen.IsZero()
 }
@@ -77,6 +81,11 @@ func (w *Write) conflicts(c *cache.Command) bool {
 // shorter than the value: the operations on a collection, a reference to the source of a copied
 // key, or the changed bytes of a string.
 func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
+	// A flat hash cannot express the TTLs of fields, so the put becomes an edit if the key has any.
+	if c.Value.Form == cache.FormHash && w.at.Live() && w.at.Entry.Form() == cache.FormCollection {
+		old := w.at.Entry.Record()
+		c.Value = old.Collection().KeepingTTLs(c.Value)
+	}
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return w.putEdit(edit, c.Attr)
 	}
@@ -224,7 +233,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	defer d.sweeps.Add(-1)
 	keys, bytes := d.table.Len(), d.keys.Bytes(false)
 	op, name, stamp := c.Op, c.Element.Key, c.Element.Stamp
-	d.config.Reader.Removing(by.Now, op, name, stamp)
+	d.invalidations.AddAll(d.table, by.Now)
 	d.table.Forgot().Raise(stamp.Time)
 	if by.InTx {
 		d.config.Tx.touchAll()
@@ -236,7 +245,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	var count int
 	var dropped iter.Seq[store.Record]
 	if op == cache.RemoveAll {
-		count, dropped = d.table.Reset(stamp.Time, d.config.Reader.Cleared)
+		count, dropped = d.table.Reset(stamp.Time, d.cleared)
 	}
 	if dropped == nil {
 		count, dropped = d.sweep(op, name, stamp, by.InTx)
@@ -244,7 +253,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	// Publish the removal. A transaction publishes it only at the commit, and keeps the removed
 	// entries for a rollback.
 	c.Region, c.found, c.caller, c.origin, c.extent = d.keys.Name, count > 0, by.Caller, origin, by.Extent
-	d.config.Reader.Changed(by.Now, cache.Removed, origin, &c.Change, nil)
+	d.tellTier(cache.Removed, origin, &c.Change, nil)
 	if by.InTx {
 		d.config.Tx.addRemoval(heldChange{change: *c, db: d, keys: keys, bytes: bytes}, dropped)
 	} else {
@@ -258,7 +267,9 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (count int, _ iter.Seq[store.Record]) {
 	var dropped []store.Record
 	inRange := func(e *store.Entry) bool {
-		return e.OrderStamp().Before(stamp) && store.InRange(op, name, e.Key(), e.AttrIn(new(cache.Attributes)))
+		// A loaded value has a stamp from this host's clock, which says nothing about its order.
+		isOlder := e.OrderStamp().Before(stamp) || e.IsShared() != d.keys.Shared
+		return isOlder && store.InRange(op, name, e.Key(), e.AttrIn(new(cache.Attributes)))
 	}
 	d.table.SweepSome(inRange, func(rec *store.Record) store.Verdict {
 		if rec.State == cache.Live {

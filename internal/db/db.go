@@ -12,17 +12,24 @@ import (
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
-// A Config configures a DB. Dataset, Reader and Flushing are required.
+// A Config configures a DB. Name, Clock and Flushing are required.
 type Config struct {
-	Dataset *journal.Dataset
-	Reader  Reader
-	Log     Log   // nil for a local (unreplicated) database
-	Files   Files // nil unless the database is persisted
-	Tx      *Tx   // shared by all databases with the same command lock; nil without a Log
-	Tiered  bool  // a key that is not in memory may be in a tier
+	Name string
+	// Table configures the database's table. New adds the hooks for expiry and eviction.
+	Table  store.Config
+	Clock  *cache.Clock
+	Copies *journal.Copies // shared by the regions of a node; may be nil
+	Fenced bool            // see journal.Dataset.Fenced
+
+	Log   Log   // nil for a local (unreplicated) database
+	Files Files // nil unless the database is persisted
+	Tx    *Tx   // shared by all databases with the same command lock; nil without a Log
+	// ReleaseGrant is set on a light host, and is called when a key has expired or been evicted there.
+	ReleaseGrant func(key string)
 	// Flushing is called before all keys are removed, with their number and size. The function it
 	// returns is called afterwards, with the stamp of the removal's record.
 	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
@@ -62,23 +69,6 @@ type Files interface {
 	AppendEncoded(kind byte, c *cache.Change, head string)
 }
 
-// A Reader is told of every change, and maintains the state other than the log that depends on the
-// keys: tiers, loads in progress, and the digest used to compare keys with peers.
-type Reader interface {
-	// NeedsChanges reports whether Changed and journal.History.Replaced currently have to be called.
-	NeedsChanges() bool
-	// Changed is called after a change, under the lock of its key if it concerns a single key. For
-	// a put, e is the entry that was written.
-	Changed(now int64, kind cache.EventKind, origin cache.Origin, c *cache.Change, e *store.Entry)
-	// Removing is called before a removal of many keys. Cleared is called after the table has been
-	// emptied, under the table's locks.
-	Removing(now int64, op cache.Op, name string, stamp cache.Stamp)
-	Cleared()
-	// Generation returns a counter that changes when the key is written, to compare with
-	// cache.Command.SeenGeneration.
-	Generation(key string) uint64
-}
-
 // A DB is one database. Its methods may be called concurrently.
 type DB struct {
 	config   Config
@@ -96,23 +86,56 @@ type DB struct {
 	sweeps  atomic.Int32 // the number of multi-key removals in progress
 	partial partialState
 
-	tiered atomic.Bool // the database has a tier
+	tier atomic.Pointer[Tier] // nil without a backing tier
 	// wholeUpTo is a stamp time. Other replicas may have evicted the keys last changed at or before
 	// it, so their next change is logged as a whole value.
 	wholeUpTo   store.HighWater
 	lostEffects func(*journal.Put) // receives partial updates of keys that this replica lacks; may be nil
+
+	invalidations loads.Invalidations
+	versions      loads.SourceVersions
+	borrower      atomic.Pointer[Borrower] // nil unless the table is lent; see Lend
+	// evictedAlone is the stamp time of the newest replicated key that was evicted outside the log.
+	evictedAlone store.HighWater
+
+	tierHits, shrunk, fills, rejectedFills atomic.Uint64
 }
 
-// New returns a DB that works on the table of c.Dataset.
+// New returns an empty DB.
 func New(c Config) *DB {
-	t := c.Dataset.Table
-	d := &DB{config: c, keys: c.Dataset, table: t, attrs: t.Attributes(), watchers: t.Watchers()}
-	d.SetTiered(c.Tiered)
+	d := &DB{config: c}
+	d.versions.Seed, d.versions.Retention = c.Table.Seed, sourceVersionRetention
+	c.Table.Marker = store.ImportMarker
+	hooks := &c.Table.Hooks
+	hooks.Expire, hooks.Evicted = d.Expire, d.evictedUnlogged
+	if tellOtherHosts := hooks.Touched; tellOtherHosts != nil {
+		hooks.Touched = func(key string, at int64) {
+			d.persistAccess(key, at)
+			tellOtherHosts(key, at)
+		}
+	}
+	switch {
+	case c.ReleaseGrant != nil:
+		d.configureLightTable(&c.Table)
+	case c.Log != nil:
+		hooks.Lost = d.Evicted
+	}
+	d.table = store.New(c.Table)
+	d.attrs, d.watchers = d.table.Attributes(), d.table.Watchers()
+	d.keys = &journal.Dataset{Name: c.Name, Table: d.table, Clock: c.Clock, Shared: c.Log != nil, SplitLongValues: true,
+		HasJournal: c.Files != nil, Fenced: c.Fenced, Copies: c.Copies, History: history{d}}
 	if c.Log != nil {
-		t.RememberRemovals() // A client of any host may watch a missing key.
+		d.table.RememberRemovals() // A client of any host may watch a missing key.
 		d.watchers.SetTickets(c.Log.TicketOfChange)
 	}
 	return d
+}
+
+// Stats returns the database's counters.
+func (d *DB) Stats() cache.Stats {
+	s := cache.Stats{AuxHits: d.tierHits.Load(), Shrunk: d.shrunk.Load(), Fills: d.fills.Load(), RejectedFills: d.rejectedFills.Load()}
+	d.table.AddStats(&s)
+	return s
 }
 
 // Dataset returns the database's keys, for exporting them.
@@ -121,7 +144,7 @@ func (d *DB) Dataset() *journal.Dataset { return d.keys }
 // Tx returns Config.Tx. It returns nil while the database has a tier, because a write to a tier
 // cannot be undone.
 func (d *DB) Tx() *Tx {
-	if d.tiered.Load() {
+	if !d.HasAllKeys() {
 		return nil
 	}
 	return d.config.Tx
@@ -129,7 +152,7 @@ func (d *DB) Tx() *Tx {
 
 // HasAllKeys reports whether memory holds all keys, that is, there is no tier. A collection is then
 // limited only by memory, and a string by changelog.MaxString.
-func (d *DB) HasAllKeys() bool { return !d.tiered.Load() }
+func (d *DB) HasAllKeys() bool { return d.tier.Load() == nil }
 
 // Sweeping reports whether a removal of many keys is in progress. The log shows such a removal only
 // after it has finished.
@@ -165,11 +188,11 @@ func (d *DB) check(c *cache.Command) error {
 		return store.TooLarge("value", size, limit)
 	}
 	// A tier cannot store such large values, so with a tier the store's general limit applies.
-	if !d.tiered.Load() {
+	if d.HasAllKeys() {
 		return nil
 	}
 	if err := store.Check(c); err != nil {
-		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
+		return fmt.Errorf("%w; a key has at most 64 MiB with a Valkey tier", err)
 	}
 	return nil
 }

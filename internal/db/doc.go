@@ -7,12 +7,13 @@
 //
 // # Reading order
 //
-//   - db.go: the DB type, and the interfaces to the log, the files and the tiers.
+//   - db.go: the DB type, and the interfaces to the log and the files.
 //   - write.go: how one key is locked and changed, and how the change reaches the log, the files and
 //     the watchers.
 //   - follow.go: how a replica applies the primary's log.
 //   - tx.go: transactions.
 //   - stage.go: how an import builds its keys aside, and switches to them.
+//   - tier.go and loads.go: values from the backing tier, and from an application's data source.
 //
 // # One write path
 //
@@ -21,12 +22,12 @@
 // for both the log and the files, and notifies the watchers:
 //
 //	Redis command ──▶ SetText, Rewrite, Patch, Edit ─┐
-//	cache.Command ──▶ Apply ─────────────────────────┼──▶ store ──▶ log, files, watchers, Reader
+//	cache.Command ──▶ Apply ─────────────────────────┼──▶ store ──▶ log, files, watchers
 //	primary's log ──▶ Follow ────────────────────────┘
 //
 // The log contains no commands. It contains results: whole values, or effects, which are changes to
 // part of a value (package changelog). Collections are plain, meaning that their members have no
-// versions. A removal leaves no tombstone unless the database has a tier.
+// versions. A removal leaves no tombstone unless the database has a backing tier.
 //
 // # Transactions
 //
@@ -42,12 +43,11 @@
 // key's TTL (expire.go). With a tier, each replica evicts independently, because eviction then
 // loses no data. A local database has no log, and its owner decides on expiry and eviction.
 //
-// # The Reader
+// # Entries that did not come from the log
 //
-// This package does not deal with tiers, or with peers that merge writes as cache regions do. It
-// reports changes to a Reader, which handles both. The Reader may also write to the same table,
-// bypassing the log. An entry may therefore be a tombstone, a collection with member versions, or a
-// value that only this host has. A write replaces or converts such entries.
+// An entry may be a value that a Go program has loaded on this host only (loads.go). After a change of
+// the region's mode, it may also be a tombstone or a collection with member versions (restore.go,
+// borrower.go). A write replaces or converts such entries.
 //
 // # Memory
 //

@@ -24,7 +24,7 @@ const maxEdits = 16 << 10
 // make the edit there and use Apply. That is necessary if the key has another type or encoding, if
 // it may be in a tier, or if the edit is too large to make under the shard lock or to undo.
 func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done, changed bool) {
-	if w.db.tiered.Load() {
+	if !w.db.HasAllKeys() {
 		return false, false
 	}
 	if !w.at.Live() {
@@ -191,7 +191,7 @@ func (w *Write) baseOf(edit *collection.Edit) (onto *collection.Collection, held
 			return members, true
 		}
 	}
-	if w.db.tiered.Load() && !w.at.Live() { // The edit may be based on a value read from a tier.
+	if !w.db.HasAllKeys() && !w.at.Live() { // The edit may be based on a value read from a tier.
 		return edit.Base(), false
 	}
 	return collection.Empty(edit.Kind()), false

@@ -4,6 +4,7 @@ package db
 
 import (
 	"sync"
+	"time"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
@@ -111,7 +112,7 @@ func (w *Write) expireFields(now int64, maxFields int) {
 	w.db.watchers.SendUpTo(offers, &event)
 }
 
-// dropUnlogged removes the key's value without writing a log record, and notifies the Reader, light
+// dropUnlogged removes the key's value without writing a log record, and notifies the observers, light
 // hosts and watchers. op is cache.Expire if the value was a hash whose last fields expired, and 0
 // otherwise.
 func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
@@ -128,7 +129,7 @@ func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 		w.at.Drop()
 	}
 	w.change.Change = journal.Removal("", cache.Remove, key, stamp)
-	w.callReader(kind)
+	w.notifyObservers(kind)
 	w.db.notifyLightHosts(key, "")
 	if op == cache.Expire {
 		w.db.watchers.NotifyLastFieldExpired(key, stamp)
@@ -179,5 +180,66 @@ func (d *DB) EvictOutdated(now int64, key string, version cache.Stamp) {
 	w.by.Now = now
 	if w.at.Live() && w.at.Entry.Stamp() == version {
 		w.evict(cache.Evicted, w.at.Entry.LastAccess())
+	}
+}
+
+// evictedUnlogged records an eviction that this host has decided on its own, as in a local database or
+// with a backing tier. It implements store.Hooks.Evicted.
+func (d *DB) evictedUnlogged(rec store.Record) (leavesMarker bool) {
+	d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+	if rec.State != cache.Live {
+		return false
+	}
+	if rec.Shared {
+		d.evictedAlone.Raise(rec.Stamp.Time)
+		d.table.Forgot().Raise(rec.Stamp.Time)
+		if tier := d.tier.Load(); tier != nil {
+			(*tier).Evicting(rec.Element)
+		}
+	}
+	if d.config.Files != nil {
+		d.config.Files.Append(journal.Dropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: rec.Key, Stamp: rec.Stamp}})
+	}
+	// Once the key is only in the tier, it would expire without notice to the light hosts that cache it.
+	d.notifyLightHosts(rec.Key, "")
+	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
+	return false
+}
+
+// EvictedAlone returns the stamp time of the newest key that this host has evicted although other hosts
+// may hold it, or 0.
+func (d *DB) EvictedAlone() uint64 { return d.evictedAlone.Load() }
+
+// ExpireDue removes the expired hash fields and keys. It calls pause between steps.
+func (d *DB) ExpireDue(now int64, pause func()) {
+	d.shrunk.Add(uint64(d.table.ExpireAll(now, pause)))
+	d.versions.Expire(now)
+}
+
+// EvictIdle evicts the keys of a local database that have not been used for maxIdle, as JCS's shrinker
+// does. It evicts at most limit keys, unless that is negative.
+func (d *DB) EvictIdle(now int64, maxIdle time.Duration, limit int) {
+	now = d.table.Horizon(now)
+	isIdle := func(e *store.Entry) bool { return limit != 0 && now-e.LastAccess() > maxIdle.Milliseconds() }
+	d.shrunk.Add(uint64(d.table.SweepSome(isIdle, func(rec *store.Record) store.Verdict {
+		limit--
+		d.evictedUnlogged(*rec)
+		return store.Drop
+	})))
+}
+
+// Touched records that another host has read a key at time at, and reports whether that is later than the
+// last known access. It can extend the key's idle timeout.
+func (d *DB) Touched(now int64, key string, at int64) (later bool) {
+	later = d.table.RecordAccess(now, key, at)
+	if later {
+		d.persistAccess(key, at)
+	}
+	return later
+}
+
+func (d *DB) persistAccess(key string, at int64) {
+	if d.config.Files != nil {
+		d.config.Files.Append(journal.Touched, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: cache.StampAt(at, d.keys.Clock.Node)}})
 	}
 }

@@ -3,6 +3,7 @@
 package db
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -16,12 +17,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Follow applies a change from the primary's log on a replica. The change's value must not be a
-// collection delta (see AdmitsDelta). head is the encoded header of its record, or "". Follow never
-// refuses a change because of the clock or the memory limit. After an error, this replica differs
-// from the primary.
+var errVersionedMembers = errors.New("the log has a collection with a version for each member, which only a cache region can merge")
+
+// Follow applies a change from the primary's log on a replica. head is the encoded header of its record,
+// or "". Follow never refuses a change because of the clock or the memory limit. After an error, this
+// replica differs from the primary.
 func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err error) {
 	e := &c.Element
+	if store.IsCollection(&e.Value) {
+		return errVersionedMembers
+	}
 	d.keys.Observe(e)
 	by := Writer{Now: now, Caller: caller}
 	if !changelog.IsEffect(c) {
@@ -89,8 +94,6 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		}
 		w.expire(at, math.MaxInt)
 	}
-	// With a tier, the value that the change builds on may have been evicted to disk.
-	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Reload(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
 	// During a full sync the key may not have arrived yet. Report it to watchers as existing,
 	// because the primary had it.
@@ -101,25 +104,22 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		w.finishRemoval()
 		return nil
 	}
-	replacedHere := !w.at.Absent() && !w.heldByAllReplicas() && w.at.Entry.State() != cache.Tombstone
 	err := d.keys.Replay(&w.at, p, w.by.Now)
 	// ErrNoBase means that the change is a partial update, and this replica does not have the value
-	// that it builds on. There are three legitimate reasons for that.
+	// that it builds on. There are two legitimate reasons for that.
 	switch {
 	case err == nil:
-		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.HasJournal)
+		w.change.standalone = p.Source != nil && !p.Source.From.HasJournal
 		w.finishChange(cache.Written)
 		return nil
 	case err != journal.ErrNoBase:
-	case replacedHere: // The application has replaced the value on this host only.
-		err = nil
 	case d.partial.awaits(w.key): // The key will arrive later in the full sync, unless only a tier has it.
 		d.passLostEffect(p)
 		w.at.Drop()
 		w.notifyUnappliedWrite()
 		err = nil
-	case d.tiered.Load():
-		// This replica has evicted the key. Any older version that it has on disk is obsolete.
+	case !d.HasAllKeys():
+		// This replica has evicted the key.
 		d.passLostEffect(p)
 		w.dropPartial(p.Element.Stamp)
 		err = nil
@@ -159,13 +159,8 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 	}
 }
 
-// partialState keeps a replica from mistaking part of a collection for the whole, when it has
-// evicted the rest to a tier.
+// partialState says why a replica may lack keys that the primary has.
 type partialState struct {
-	// last identifies the most recent collection update, by its key and stamp. A large update
-	// arrives in parts with the same stamp.
-	last       atomic.Uint64
-	dropped    atomic.Bool
 	inFullSync atomic.Bool // a missing key may still arrive in the full sync
 	// resent holds the keys that a rewind is going to bring. The map is never modified, and is nil at other times.
 	resent atomic.Pointer[map[string]bool]
@@ -177,52 +172,27 @@ func (p *partialState) awaits(key string) bool {
 	return p.inFullSync.Load() || (resent != nil && (*resent)[key])
 }
 
-// dropPartial removes the key from this replica's memory and disks, which may hold an outdated
-// version no newer than stamp.
+// dropPartial removes a key whose partial update this replica cannot apply. stamp is that of the update.
 func (w *Write) dropPartial(stamp cache.Stamp) {
 	d, key := w.db, strings.Clone(w.key)
-	d.partial.dropped.Store(true)
 	w.at.Drop()
 	w.change.Change = journal.Removal(d.keys.Name, cache.Remove, key, stamp)
-	w.callReader(cache.Evicted)
+	w.notifyObservers(cache.Evicted)
 	d.recordPart(&w.change.Change, journal.Dropped, false)
 	d.watchers.NotifyKey(key)
 	d.watchers.NotifyGone(cache.Evicted, key, stamp)
-}
-
-// DroppedPartial reports whether this replica has dropped a key since the last Reset, so that some
-// keys exist only on the primary.
-func (d *DB) DroppedPartial() bool { return d.partial.dropped.Load() }
-
-// AdmitsDelta reports whether a replica with tiers may merge a delta (the changed members of a
-// collection) from the log. It refuses a delta for a collection that is neither in memory nor on
-// disk, because the delta alone would pass for the whole collection. The caller holds the lock of
-// the key.
-func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
-	hash := d.table.Hash(c.Key)
-	id := hash ^ c.Stamp.Time
-	laterPart := d.partial.last.Swap(id) == id
-	if found || (!laterPart && c.Replaced.IsZero()) {
-		return true
-	}
-	if !d.partial.awaits(c.Key) {
-		w := d.open(c.Key, hash, cache.FromLateral)
-		defer w.close()
-		w.by.Now = now
-		w.dropPartial(c.Stamp)
-	}
-	return false
 }
 
 // Reset empties the table in preparation for a full sync. Nothing is written to the log or the
 // files.
 func (d *DB) Reset() {
 	d.config.Stages.discard()
-	d.table.Reset(math.MaxUint64, d.config.Reader.Cleared)
+	d.table.Reset(math.MaxUint64, d.cleared)
 	d.table.ForgetRemovals()
 	d.keys.ForgetFence()
 	d.keys.DropParts()
-	d.partial.dropped.Store(false)
+	d.table.Forgot().Store(0)
+	d.evictedAlone.Store(0)
 	d.partial.inFullSync.Store(true)
 	d.watchers.SendMissed()
 }
@@ -249,14 +219,14 @@ func (d *DB) BeginImport() { d.watchers.SendMissed() }
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 	d.table.SetLoading(true)
 	// Evict only before the start of a value, not between the parts of a collection.
-	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) {
+	if !d.HasAllKeys() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) {
 		d.table.Evict()
 	}
 	if d.table.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}
 	err := d.keys.Restore(now, kind, c, journal.FullSync)
-	if err != journal.ErrNoBase || !d.tiered.Load() {
+	if err != journal.ErrNoBase || d.HasAllKeys() {
 		return err
 	}
 	w := d.lock(c.Element.Key, cache.FromLateral)
@@ -271,7 +241,7 @@ func (d *DB) EndImport() {
 	d.partial.inFullSync.Store(false)
 	d.partial.resent.Store(nil)
 	d.table.SetLoading(false)
-	if d.tiered.Load() {
+	if !d.HasAllKeys() {
 		d.table.Evict()
 	}
 }

@@ -72,7 +72,7 @@ func TestEffectsGiveEqualReplicas(t *testing.T) {
 		p.mustMatch("a follower", replica, replica.follow(p.log), !hasMerged)
 		for name, records := range map[string]tape{"the files": p.files, "the follower's files": replica.files, "the snapshot": append(snapshot, p.files[began:]...)} {
 			restored := p.newCopy()
-			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // skip the digests, which differ because a restored host remembers bulk removals
+			p.mustMatch(name, restored, restored.restore(records, journal.Files), false)
 			if !hasMerged {
 				p.mustEqual(name, restored.counts(), p.counts())
 			}
@@ -210,45 +210,29 @@ func TestFilesGrowByTheChange(t *testing.T) {
 	}
 }
 
+// With a backing tier, a replica that has evicted a collection must not take a change for the whole collection.
 func TestReplicaKeepsNoPartOfACollection(t *testing.T) {
-	for name, x := range map[string]struct {
-		evicts, onDisk, laterPart bool
-		want                      string
-	}{
-		"in memory":             {want: "x y"},
-		"on a disk":             {evicts: true, onDisk: true, want: "x y"},
-		"evicted":               {evicts: true},
-		"evicted between parts": {evicts: true, laterPart: true},
-	} {
-		for _, deltas := range []bool{true, false} {
-			if x.laterPart && !deltas {
-				continue // every part of an effect identifies its base version
+	for evicts, want := range map[bool]string{false: "x y", true: ""} {
+		p, replica := newPlayer(t, 0, setup{}), newHost(t, setup{replica: true, tiered: true, maxKeys: 1})
+		p.key = "set"
+		p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("x", "") })
+		p.now++
+		if evicts {
+			p.d.put("other", "v")
+		}
+		p.now++
+		p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("y", "") })
+		replica.now = p.now
+		p.must(replica.follow(p.log))
+		var members []string
+		replica.dbs[0].table.View(p.now, "set", collection.Set, func(c *collection.Collection) {
+			for m := range c.All() {
+				members = append(members, strings.Clone(m.Name))
 			}
-			p, replica := newPlayer(t, 0, setup{}), newHost(t, setup{replica: true, tiered: true, maxKeys: 1})
-			p.merges, p.key = deltas, "set"
-			replica.dbs[0].disk.serves = x.onDisk
-			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("x", "") })
-			p.now++
-			if x.evicts {
-				p.d.put("other", "v")
-			}
-			p.now++
-			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("y", "") })
-			if x.laterPart { // a later part has the stamp of the first part, and replaces no version
-				p.log[len(p.log)-1] = p.log[0]
-			}
-			replica.now = p.now
-			p.must(replica.follow(p.log))
-			var members []string
-			replica.dbs[0].table.View(p.now, "set", collection.Set, func(c *collection.Collection) {
-				for m := range c.All() {
-					members = append(members, strings.Clone(m.Name))
-				}
-			})
-			slices.Sort(members)
-			if got, dropped := strings.Join(members, " "), replica.dbs[0].DroppedPartial(); got != x.want || dropped != (x.want == "") {
-				t.Errorf("%s, deltas %v: the replica has %q, want %q; dropped: %v", name, deltas, got, x.want, dropped)
-			}
+		})
+		slices.Sort(members)
+		if got := strings.Join(members, " "); got != want {
+			t.Errorf("evicted %t: the replica has %q, want %q", evicts, got, want)
 		}
 	}
 }
@@ -263,7 +247,7 @@ func TestOnlyThePrimaryRemovesAnIdleKey(t *testing.T) {
 	replica.settle()
 	h.must(restored.replay(h.files, journal.Files))
 	restored.lagging = false
-	restored.dbs[0].mirror.EndRestore(h.now)
+	restored.dbs[0].EndRestore(h.now)
 	h.mustEqual("a follower", replica.contents(), h.contents())
 	h.mustEqual("a restart", restored.contents(), h.contents())
 	h.settle()
@@ -287,14 +271,7 @@ func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
 			}
 			kept.mustEqual("a digest on demand", late.accounts(), kept.accounts())
 			for _, d := range late.dbs {
-				d.mirror.Merge().DropIdleDigest(late.now + 1000)
-				if !d.mirror.Merge().MaintainsDigest() {
-					t.Fatal("a recently used digest was dropped")
-				}
-				d.mirror.Merge().DropIdleDigest(late.now + time.Hour.Milliseconds())
-				if d.mirror.Merge().MaintainsDigest() || d.digest.Load() != 0 {
-					t.Fatal("the digest was not dropped after an idle hour")
-				}
+				d.borrow()
 			}
 		}
 		kept.audit()
@@ -307,12 +284,12 @@ func TestDigestIsComputedDuringWrites(t *testing.T) {
 		p.dbs[i%2].put(fmt.Sprint("filler", i), "v") // so that computing the digest overlaps with the writes
 	}
 	for range lab.Count(30, 1000) {
+		for _, d := range p.dbs {
+			d.borrow()
+		}
 		var writer sync.WaitGroup
 		writer.Go(func() { p.play(40) })
-		for _, d := range p.dbs {
-			d.mirror.Merge().DropIdleDigest(base + time.Hour.Milliseconds())
-			d.mirror.Merge().EnsureDigest(base)
-		}
+		p.countDigests()
 		writer.Wait()
 		p.audit()
 	}
@@ -341,7 +318,7 @@ func FuzzRestore(f *testing.F) {
 			h.dbs[0].Dataset().Restore(h.now, files[0], &c, journal.Origin(from%3))
 			files = rest
 		}
-		h.dbs[0].mirror.EndRestore(h.now)
+		h.dbs[0].EndRestore(h.now)
 		h.audit()
 	})
 }

@@ -92,12 +92,12 @@ func (d *DB) DropGranted(key string) {
 	hash := d.table.Hash(key)
 	d.table.Lock(hash)
 	defer d.table.Unlock(hash)
-	d.ExpireGranted(key, hash)
+	d.expireGranted(key, hash)
 }
 
-// ExpireGranted removes a key from the memory of a light host. The caller holds the lock of the
+// expireGranted removes a key from the memory of a light host. The caller holds the lock of the
 // key's shard.
-func (d *DB) ExpireGranted(key string, hash uint64) {
+func (d *DB) expireGranted(key string, hash uint64) {
 	var at store.Cursor
 	at.Seek(d.table, key, hash)
 	if !at.Absent() {
@@ -108,6 +108,21 @@ func (d *DB) ExpireGranted(key string, hash uint64) {
 
 // ClearGranted removes all keys from the memory of a light host.
 func (d *DB) ClearGranted() {
-	d.table.Reset(math.MaxUint64, d.config.Reader.Cleared)
+	d.table.Reset(math.MaxUint64, d.cleared)
 	d.keys.DropParts()
+}
+
+// configureLightTable configures the table of a light host to release its grant whenever a key
+// expires or is evicted.
+func (d *DB) configureLightTable(c *store.Config) {
+	c.HasCopies, c.Marker = true, ""
+	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
+		d.config.ReleaseGrant(key)
+		d.expireGranted(key, hash)
+	}
+	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
+		d.config.ReleaseGrant(rec.Key)
+		d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+		return false
+	}
 }

@@ -3,6 +3,7 @@
 package db_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -40,8 +41,8 @@ type setup struct {
 	discards bool // the log and the files keep nothing
 }
 
-// A host is a test node with two databases. Each shares its table with a region.Region, its mirror, which
-// handles merged writes.
+// A host is a test node with two databases. Each lends its table to a region.Region, its mirror, which
+// makes the merged writes of a change of modes.
 type host struct {
 	setup
 	t       testing.TB
@@ -63,12 +64,12 @@ type host struct {
 
 type database struct {
 	*db.DB
-	host   *host
-	number int
-	mirror *region.Region
-	table  *store.Table
-	digest sum
-	disk   disk
+	host    *host
+	number  int
+	mirror  *region.Region
+	table   *store.Table
+	digest  *sum
+	counted bool // the digest covers the table
 }
 
 func newHost(t testing.TB, s setup) *host {
@@ -87,53 +88,42 @@ func newHost(t testing.TB, s setup) *host {
 
 func (h *host) open(number int) *database {
 	d := &database{host: h, number: number}
-	files := sink{h, &h.files, number}
-	s := region.Settings{Name: strconv.Itoa(number), MaxObjects: -1, Attr: cache.DefaultAttributes, Budget: h.budget,
-		Journal: files, Copies: &h.copies, Join: fields.Merge, RegionAdapter: d.completeTable, Admits: d.admits}
-	if h.maxKeys > 0 {
-		s.MaxObjects = h.maxKeys
-	}
-	gates := region.Filters{UseLateral: true, UseDisk: true, AllowPut: true}
-	c := db.Config{Files: files, Tiered: h.tiered, Flushing: h.flushing}
+	c := db.Config{Name: strconv.Itoa(number), Clock: &h.clock, Copies: &h.copies, Files: sink{h, &h.files, number}, Flushing: h.flushing,
+		Table: store.Config{Policy: store.ByFrequency, MaxObjects: cmp.Or(h.maxKeys, -1), Attr: cache.DefaultAttributes, Budget: h.budget, Seed: 1}}
 	if !h.local {
-		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, number}}, Filters: gates}}
 		c.Log, c.Tx = logOf{h, number}, &h.tx
+		c.Table.Policy, c.Table.Order, c.Table.Hooks.LogTime = store.ByStamp, h, h.logTime
 	}
+	d.DB = db.New(c)
+	d.table = d.Dataset().Table
 	if h.tiered {
-		s.Auxiliaries = append(s.Auxiliaries, region.Binding{Kind: cache.Disk, Aux: &d.disk, Filters: gates})
+		d.SetTier(h.now, silentTier{}, true)
 	}
-	var err error
-	d.mirror, err = region.New(s, &h.clock, &d.digest)
-	h.must(err)
-	c.Dataset, c.Reader = d.mirror.Dataset(), region.RegionAdapter{Region: d.mirror}
-	d.DB, d.table = db.New(c), d.mirror.Table()
+	d.borrow()
 	return d
 }
 
-func (d *database) completeTable(c *store.Config) {
-	h, ofMirror := d.host, c.Hooks
-	c.Seed = 1
-	if h.local {
-		return
+// borrow replaces the mirror with a new one, whose digest is empty.
+func (d *database) borrow() {
+	h := d.host
+	s := region.Settings{Name: strconv.Itoa(d.number), MaxObjects: -1, Attr: cache.DefaultAttributes, Borrowed: d.table,
+		Journal: sink{h, &h.files, d.number}, Copies: &h.copies, Join: fields.Merge}
+	if !h.local {
+		gates := region.Filters{UseLateral: true, AllowPut: true}
+		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, d.number}}, Filters: gates}}
 	}
-	c.Hooks.LogTime, c.Hooks.Chosen = h.logTime, nil
-	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
-		if h.merges {
-			ofMirror.Expire(now, key, hash, fields)
-		} else {
-			d.Expire(now, key, hash, fields)
-		}
-	}
-	if !h.tiered {
-		c.Order = h
-		c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { d.Evicted(rec, version) }
-	}
+	var err error
+	d.digest, d.counted = new(sum), false
+	d.mirror, err = region.New(s, &h.clock, d.digest)
+	h.must(err)
+	d.Lend(nil)
 }
 
-func (d *database) admits(c *cache.Command, found bool) bool {
-	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
-	return !isDelta || d.AdmitsDelta(d.host.now, c, found)
-}
+// silentTier is a backing tier that stores nothing.
+type silentTier struct{}
+
+func (silentTier) Observe(cache.Op, cache.Element, cache.Origin) {}
+func (silentTier) Evicting(cache.Element)                        {}
 
 func (h *host) Role() store.Role {
 	if h.replica {
@@ -238,29 +228,6 @@ type peers struct {
 }
 
 func (p peers) Note(c cache.Change) { p.log.Append(0, c) }
-
-// A disk is a fake disk cache that stores the latest value of each key. Lookups miss unless serves is set.
-type disk struct {
-	writeOnly
-	serves bool
-	values sync.Map
-}
-
-func (d *disk) Note(c cache.Change) {
-	if e := c.Element; c.Op == cache.Put && e.State == cache.Live {
-		e.Value = e.Value.Encoded()
-		d.values.Store(e.Key, e)
-	} else {
-		d.values.Delete(e.Key)
-	}
-}
-
-func (d *disk) Look(key string) (cache.Element, cache.KnownState) {
-	if e, found := d.values.Load(key); found && d.serves {
-		return e.(cache.Element), cache.KnownLive
-	}
-	return cache.Element{}, cache.KnownAbsent
-}
 
 // sum is the simplest digest: the sum of a hash over key and stamp.
 type sum struct{ atomic.Uint64 }
@@ -367,7 +334,9 @@ func (h *host) settle() {
 func (h *host) countDigests() {
 	for _, d := range h.dbs {
 		if !h.local {
-			d.mirror.Merge().EnsureDigest(h.now)
+			d.Lend(d.mirror.Merge())
+			d.mirror.Merge().EnsureDigest()
+			d.counted = true
 		}
 	}
 }
@@ -457,7 +426,7 @@ func (h *host) audit() {
 		if violation := invariant.Catch(d.table.Check); violation != "" {
 			h.t.Fatal(violation)
 		}
-		if !d.mirror.Merge().MaintainsDigest() {
+		if !d.counted {
 			continue
 		}
 		var digest uint64

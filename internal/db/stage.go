@@ -193,7 +193,7 @@ func (d *DB) switchToStage(now int64, step *journal.Step, c *change) (kept int) 
 	// light hosts drop their keys.
 	d.record(c)
 	kept = d.keys.Switch(now, step, stamp, switchObserver{d, c.origin, stamp})
-	d.config.Reader.Removing(now, cache.RemoveAll, "", stamp)
+	d.invalidations.AddAll(d.table, now)
 	d.table.Evict()
 	return kept
 }
@@ -205,7 +205,7 @@ type switchObserver struct {
 	stamp  cache.Stamp
 }
 
-func (o switchObserver) NeedsChanges() bool { return o.db.config.Reader.NeedsChanges() }
+func (o switchObserver) NeedsChanges() bool { return o.db.borrower.Load() != nil }
 
 func (o switchObserver) RemovedAll(keys int) {
 	o.db.watchers.NotifyRemoved(&cache.Command{Origin: o.origin}, cache.RemoveAll, "", o.stamp, keys > 0)

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
@@ -52,18 +53,19 @@ type Extent struct{ First, Last uint64 }
 // A Write changes one key, and holds the lock of the key's shard until End. The shard reuses the
 // Write, so it must not be used after End.
 type Write struct {
-	db           *DB
-	at           store.Cursor
-	key          string
-	hash         uint64
-	by           Writer
-	origin       cache.Origin
-	notifyReader bool              // result of Reader.NeedsChanges when the key was locked
-	version      cache.Stamp       // the entry's replicated version, as last reported to Dataset.History
-	attr         *cache.Attributes // cache of the entry's attributes, or nil; see entryAttributes
+	db       *DB
+	at       store.Cursor
+	key      string
+	hash     uint64
+	by       Writer
+	origin   cache.Origin
+	observed bool              // result of DB.isObserved when the key was locked
+	version  cache.Stamp       // the entry's replicated version, as last reported to Dataset.History
+	attr     *cache.Attributes // cache of the entry's attributes, or nil; see entryAttributes
 
 	change change // the current or most recent change
 	quiet  bool   // do not notify watchers
+	loaded bool   // the change only caches a value from the application's data source
 	// logsWhole makes the change log the whole value, because some replica could not apply a
 	// partial update.
 	logsWhole  bool
@@ -103,8 +105,8 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 	w := *kept
 	w.key, w.hash, w.origin = key, hash, origin
 	w.at.Seek(d.table, key, hash)
-	w.notifyReader = d.config.Reader.NeedsChanges()
-	if w.notifyReader {
+	w.observed = d.isObserved()
+	if w.observed {
 		w.version = w.at.Entry.SharedVersion()
 	}
 	return w
@@ -114,7 +116,7 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 // garbage collected.
 func (w *Write) close() {
 	w.key, w.by, w.at, w.change = "", Writer{}, store.Cursor{}, change{}
-	w.gathers, w.attr = false, nil
+	w.gathers, w.loaded, w.attr = false, false, nil
 	if cap(w.operations)+cap(w.scratch) > maxScratch {
 		w.operations, w.scratch = nil, nil
 	}
@@ -301,12 +303,16 @@ func (w *Write) finishPut(recorded cache.Value) {
 // bypassed the log.
 func (w *Write) removesNothing() bool {
 	log := w.db.config.Log
-	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.HasAllKeys() && log != nil && log.ReplicasAreEqual()
+	return w.by.SkipsAbsent && w.at.Absent() && !w.observed && w.db.HasAllKeys() && log != nil && log.ReplicasAreEqual()
 }
 
 // remove removes the key, as a change that originates on this host, and returns the removal's
 // stamp.
-func (w *Write) remove() (stamp cache.Stamp) {
+func (w *Write) remove() (stamp cache.Stamp) { return w.removeAtVersion(cache.Value{}) }
+
+// removeAtVersion removes the key, and returns the removal's stamp. sourceVersion is empty, or a
+// loads.VersionValue that all hosts record for the key.
+func (w *Write) removeAtVersion(sourceVersion cache.Value) (stamp cache.Stamp) {
 	undo := saveWhole
 	if w.by.InTx {
 		undo = w.db.config.Tx.prepareRemoval(w)
@@ -314,6 +320,7 @@ func (w *Write) remove() (stamp cache.Stamp) {
 	stamp = w.beginChange(undo)
 	w.db.table.CountRemoval(w.key)
 	w.change.Change = journal.Removal("", cache.Remove, w.key, stamp)
+	w.change.Element.Value = sourceVersion
 	w.finishRemoval()
 	return stamp
 }
@@ -321,9 +328,12 @@ func (w *Write) remove() (stamp cache.Stamp) {
 // finishRemoval applies the removal in w.change to the entry, and publishes it.
 func (w *Write) finishRemoval() {
 	d, stamp := w.db, w.change.Element.Stamp
+	if version := loads.VersionOf(&w.change.Element.Value); version != 0 {
+		d.versions.Raise(w.by.Now, w.key, version)
+	}
 	// Leave a tombstone, so that the tier's value is not taken as current before the removal
 	// reaches the tier.
-	if d.tiered.Load() {
+	if !d.HasAllKeys() {
 		tombstone := cache.Element{Key: w.key, Attr: d.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
 		w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 	} else {
@@ -388,7 +398,7 @@ func (w *Write) finishChange(kind cache.EventKind) {
 	if size := len(c.Element.Value.Bytes); size > changelog.MaxCopied && size <= changelog.PartSize && !w.by.InTx {
 		w.makeValueImmutable()
 	}
-	w.callReader(kind)
+	w.notifyObservers(kind)
 	// Attach to the watchers' event only as much of the value as they need: all of it, or an empty
 	// collection that shows its type.
 	c.maxInterest = store.Keys
@@ -418,19 +428,34 @@ func (w *Write) makeValueImmutable() {
 	}
 }
 
-// callReader reports w.change to the Reader, which maintains the tiers and other derived state. It
-// must be called after every change of the entry.
-func (w *Write) callReader(kind cache.EventKind) {
-	if w.notifyReader {
-		w.noteVersion()
-		w.db.config.Reader.Changed(w.by.Now, kind, w.origin, &w.change.Change, w.at.Entry)
+// isObserved reports whether anything besides the log, the files and the watchers depends on the keys: a
+// load in progress, the backing tier or a Borrower.
+func (d *DB) isObserved() bool {
+	return d.invalidations.Used() || !d.HasAllKeys() || d.borrower.Load() != nil
+}
+
+// notifyObservers reports w.change to the loads in progress, the backing tier and the Borrower. It must
+// be called after every change of the entry.
+func (w *Write) notifyObservers(kind cache.EventKind) {
+	if !w.observed {
+		return
 	}
+	w.noteVersion()
+	switch {
+	case kind == cache.Expired, w.loaded:
+		return
+	case kind == cache.Removed:
+		w.db.invalidations.AddRemoval(w.hash, w.by.Now)
+	default:
+		w.db.invalidations.Add(w.hash, w.by.Now)
+	}
+	w.db.tellTier(kind, w.origin, &w.change.Change, w.at.Entry)
 }
 
 // noteVersion reports the entry's old and new version to the dataset's history. It does nothing
-// unless Reader.NeedsChanges was true when the key was locked.
+// unless DB.isObserved was true when the key was locked.
 func (w *Write) noteVersion() {
-	if w.notifyReader {
+	if w.observed {
 		before := w.version
 		w.version = w.at.Entry.SharedVersion()
 		w.db.keys.History.Replaced(w.key, before, w.version)
@@ -563,7 +588,7 @@ func (d *DB) kindOf(c *cache.Change) byte {
 		return journal.Stored
 	case removesMany(c.Op, c.Element.Key):
 		return journal.Range
-	case d.tiered.Load() && changelog.HeatOf(c.Hash) == 0:
+	case !d.HasAllKeys() && changelog.HeatOf(c.Hash) == 0:
 		return journal.Stored // a tombstone
 	}
 	return journal.Dropped

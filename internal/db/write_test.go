@@ -76,7 +76,7 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 	for _, meanwhile := range []cache.Command{{Op: cache.Get}, {Op: cache.Put, Key: "k"}, {Op: cache.Remove, Key: "k"},
 		{Op: cache.RemoveAll}, {Op: cache.Expire, Key: "k", Attr: lasting(time.Second)}} {
 		d := newHost(t, setup{tiered: true, maxKeys: 1}).dbs[0]
-		seen, generation := d.put("k", "1").Stamp, d.mirror.Generation("k")
+		seen, generation := d.put("k", "1").Stamp, d.Generation("k")
 		changed := meanwhile.Op != cache.Get
 		if changed {
 			d.do(meanwhile)

@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/regions/cached"
 	"lateral/internal/storage/store"
 )
 
@@ -26,44 +27,34 @@ func removes(op cache.Op) bool {
 // to hold the write. began is a lower bound for the time of the write, in ms (see
 // supervisor.Write.Began).
 func (r *Region) Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
+	switch {
+	case !store.Writes(op) || want == cache.NoAcks:
+		return nil
+	case r.Replicator != nil:
+		if b := r.Local.Backing(); b != nil {
+			b.Await(ctx, began)
+		}
+		return r.awaitReplicas(ctx, leastReplicas(want))
+	case r.Cache == nil:
+		return cached.CheckAcks(r.Name(), r.Mode(), want)
 	// A strict region allows no stale reads, so a removal is complete only when no peer serves the
 	// old value any more.
-	if r.Cache.Strict != nil && removes(op) && want != cache.NoAcks {
+	case r.Cache.Strict != nil && removes(op):
 		return r.Cache.Strict.Settle(ctx)
-	}
-	// Wait for the backing tier, and then for the remote tiers that write through.
-	if b := r.Hybrid.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
-		b.Await(ctx, began)
-	}
-	if r.Cache.HasWriteThrough() && want != cache.NoAcks && store.Writes(op) {
+	case r.Cache.HasWriteThrough():
 		if err := r.Cache.AwaitWriteThrough(ctx); err != nil {
 			return err
 		}
 	}
-	if !store.Writes(op) {
-		return nil
-	}
 	// A region without a digest is not replicated, so a write can only wait for the linked peers to drop
 	// their copies.
 	if r.Cache.Digest == nil && r.Cache.AcksOf(want) != cache.LinkedAcks {
-		return r.Cache.CheckAcks(want)
+		return cached.CheckAcks(r.Name(), r.Mode(), want)
 	}
-	want = r.Cache.AcksOf(want)
-	if want == cache.NoAcks {
+	if want = r.Cache.AcksOf(want); want == cache.NoAcks {
 		return nil
 	}
-	if least := leastReplicas(want); r.ackedByReplicas(least) {
-		return r.awaitReplicas(ctx, least)
-	}
 	return r.Cache.AwaitAcks(ctx, want, began)
-}
-
-// ackedByReplicas reports whether the database's replicator, rather than the mesh, should wait for
-// the given number of acknowledgements. The mesh is used for a database only if there are too few
-// replicas, and there are also peers outside the primary's log, which only the
-// mesh can count.
-func (r *Region) ackedByReplicas(want int) bool {
-	return r.Replicator != nil && (want <= r.Replicator.Replicas() || !r.Local.HasMergingPeer())
 }
 
 // leastReplicas converts an Acks setting into the minimum number of replicas that must hold a
@@ -81,7 +72,7 @@ func (r *Region) awaitReplicas(ctx context.Context, want int) error {
 	if want <= r.Replicator.Replicas() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.Cache.AckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.Settings.AckTimeout)
 	defer cancel()
 	if have := r.Replicator.AwaitReplicas(ctx, want); have < want {
 		return fmt.Errorf("%w: %s: %d of %d other hosts have the write", cache.ErrNotReplicated, textfmt.Region(r.Name()), have, want)
@@ -92,14 +83,17 @@ func (r *Region) awaitReplicas(ctx context.Context, want int) error {
 // Awaits reports whether a write may have to wait after it is applied: for peers or a remote tier
 // to acknowledge it or, in a strict region, until no node serves the value that it replaced.
 func (r *Region) Awaits() bool {
-	return r.Cache.Strict != nil || r.Cache.HasWriteThrough() || r.Cache.Session || r.Cache.AwaitsInvalidations || r.Hybrid.Backing() != nil
+	if r.Cache == nil {
+		return r.HasTiers()
+	}
+	return r.Cache.Strict != nil || r.Cache.HasWriteThrough() || r.Cache.Session || r.Cache.AwaitsInvalidations
 }
 
 // AwaitSince waits until the caller's writes have the acknowledgements that the region's settings
 // require. began is the node's time from just before the first of those writes. AwaitSince does not wait
 // for large values that other callers wrote before that time.
 func (r *Region) AwaitSince(ctx context.Context, began int64) error {
-	if r.Cache.Strict != nil {
+	if r.isStrict() {
 		return r.Cache.Strict.Settle(ctx)
 	}
 	return r.Await(ctx, cache.Put, cache.RegionAcks, began)
@@ -109,9 +103,9 @@ func (r *Region) AwaitSince(ctx context.Context, began int64) error {
 // returns how many peers hold them. Only peers that store the region's values count.
 func (r *Region) Acked(ctx context.Context, want int) int {
 	switch {
-	case r.Cache.Digest == nil:
+	case !r.Mode().Replicated():
 		return 0
-	case r.ackedByReplicas(want):
+	case r.Replicator != nil:
 		return r.Replicator.AwaitReplicas(ctx, want)
 	}
 	return r.Cache.Acked(ctx, want)
@@ -120,7 +114,7 @@ func (r *Region) Acked(ctx context.Context, want int) int {
 // AckingPeers returns the number of peers that Acked can count at present.
 func (r *Region) AckingPeers() int {
 	switch {
-	case r.Cache.Digest == nil:
+	case !r.Mode().Replicated():
 		return 0
 	case r.Replicator != nil:
 		return r.Replicator.Replicas()

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/commands"
-	"lateral/internal/regions/cached"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
@@ -27,15 +27,13 @@ func (r *Region) writeAtPrimary(ctx context.Context, c cache.Command) (rep cache
 	if err := r.admit(ctx, &c); err != nil {
 		return rep, err
 	}
-	began := r.Process.Now()
-	if r.Local.HasTiers() {
-		rep, err = r.Hybrid.Write(ctx, r.Local.Commands, &c)
-	} else {
-		rep, err = commands.Write(ctx, r.Replicator, r.Local.Commands, &c)
-		if err == commands.ErrUnfetched { // The backing tier was turned on meanwhile.
-			rep, err = r.Hybrid.Write(ctx, r.Local.Commands, &c)
-		}
+	// Every value of a database is replicated, whatever its attributes say.
+	if c.Attr != nil && !c.Attr.Lateral {
+		c.Attr = new(*c.Attr)
+		c.Attr.Lateral = true
 	}
+	began := r.Process.Now()
+	rep, err = r.Local.Write(ctx, r.Local.Commands, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(r.Name()), err)
 	}
@@ -63,20 +61,19 @@ func (r *Region) admit(ctx context.Context, c *cache.Command) error {
 	return nil
 }
 
-// A primaryRegion is a Region as the primary runs commands on it. During a change of modes, the region
-// may have Mode=replicate here.
+// A primaryRegion is a Region as the primary runs commands on it.
 type primaryRegion struct{ *Region }
 
 func (r primaryRegion) Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error) {
-	if !r.Local.HasTiers() {
+	if !r.HasTiers() {
 		return false, nil
 	}
-	return r.Hybrid.Prepare(request, c)
+	return r.Local.Prepare(request, c)
 }
 
 func (r primaryRegion) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	if c.Op == cache.Get && r.Local.HasTiers() {
-		if err := r.Hybrid.CheckPinned(c.Key); err != nil {
+	if c.Op == cache.Get {
+		if err := r.Local.CheckPinned(c.Key); err != nil {
 			return cache.Reply{}, err
 		}
 	}
@@ -95,22 +92,10 @@ func (r primaryRegion) Read(ctx context.Context, c cache.Command) (cache.Reply, 
 	return r.Execute(ctx, c, c.Origin == cache.Application)
 }
 
-func (r primaryRegion) Awaits() bool { return r.Replicator == nil || r.Cache.HasWriteThrough() }
-
 func (r primaryRegion) IsRelaxed() bool { return r.Local.DB.IsRelaxed() }
 
-// barrierTime bounds the wait for peers when the primary has the region with Mode=replicate.
-const barrierTime = time.Second
-
-func (r primaryRegion) AwaitWrites(ctx context.Context) error {
-	if r.Replicator == nil { // the host that forwarded the write must be able to read it back
-		r.Cache.AwaitPeers(ctx, barrierTime)
-	}
-	return r.Cache.AwaitWriteThrough(ctx)
-}
-
 func (r primaryRegion) Delay() func() {
-	b := r.Hybrid.Backing()
+	b := r.Local.Backing()
 	if b == nil {
 		return nil
 	}
@@ -156,9 +141,9 @@ func (r *Region) readCommitted(ctx context.Context, c cache.Command, await bool)
 // partly applied atomic group of changes from the log.
 func (r *Region) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	r.Replicator.Executor.AwaitGroupBoundary()
-	// readIsolated may take the command lock. Do not use it for a write that stays on this node, or
-	// for a command that may wait for the region to load, which must not happen under that lock.
-	if store.Writes(c.Op) || await {
+	// ReadIsolated may take the command lock. Do not use it for a command that may wait for the region
+	// to load, which must not happen under that lock.
+	if await {
 		return r.executeHere(ctx, &c, await)
 	}
 	key := c.Key
@@ -181,7 +166,7 @@ func (r *Region) ticketOf(read *cache.Command) uint64 {
 // loadCommitted returns a key's value, and loads it from its source after a miss. It waits at most
 // LoadTimeout for the region, even during a failover, because asking the source is better than a
 // long wait.
-func (r *Region) loadCommitted(ctx context.Context, key string, from cached.Source) (cache.Element, error) {
+func (r *Region) loadCommitted(ctx context.Context, key string, from loads.Source) (cache.Element, error) {
 	brief, cancel := context.WithTimeoutCause(ctx, LoadTimeout, cache.ErrLoading)
 	defer cancel()
 	rep, err := r.readCommitted(brief, cache.Command{Op: cache.Get, Key: key}, true)
@@ -226,7 +211,7 @@ func (r *Region) Changes(key string) (changed <-chan struct{}, stop func(), err 
 	go func() {
 		for ctx.Err() == nil {
 			sleep.For(ctx, lockPollInterval)
-			if _, held := r.Core.Peek(r.Process.Now(), key); held {
+			if _, held := r.Peek(r.Process.Now(), key); held {
 				continue
 			}
 			select {
@@ -236,4 +221,14 @@ func (r *Region) Changes(key string) (changed <-chan struct{}, stop func(), err 
 		}
 	}()
 	return free, stop, nil
+}
+
+func (r *Region) readAtPrimary(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if r.Process.Closed.Load() {
+		return cache.Reply{}, cache.ErrClosed
+	}
+	if err := r.AwaitLoaded(replication.WithRelay(ctx)); err != nil {
+		return cache.Reply{}, err
+	}
+	return commands.Forward(ctx, r.Replicator, r.Name(), &c)
 }

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/loads"
 )
 
 // Within a node, between peers and in files, the removal of a key that ends in ":" removes a prefix, as
@@ -105,11 +105,13 @@ func (r *Region) Change(ctx context.Context, op cache.Op, key string, fn func(co
 	if err := r.AwaitLoaded(replication.WithRelay(ctx)); err != nil {
 		return err
 	}
-	release, err := r.Cache.HoldKey(ctx, removal.Key)
-	if err != nil {
-		return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
+	if r.isStrict() {
+		release, err := r.Cache.HoldKey(ctx, removal.Key)
+		if err != nil {
+			return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
+		}
+		defer release()
 	}
-	defer release()
 	changed := true // stays true if fn panics
 	// Invalidate in a deferred call, so that it also happens after a panic.
 	defer func() {
@@ -127,8 +129,19 @@ func (r *Region) Change(ctx context.Context, op cache.Op, key string, fn func(co
 	}()
 	version, err := fn(ctx)
 	if err == nil && version != 0 {
-		removal.Value = region.VersionValue(version)
+		removal.Value = loads.VersionValue(version)
 	}
 	changed = err == nil || uncertain(err)
+	return err
+}
+
+// invalidate removes a key after it was changed at its source. In a strict region it does not wait
+// for peers, because HoldKey has already removed the key from their memory.
+func (r *Region) invalidate(ctx context.Context, removal cache.Command) (err error) {
+	if !r.isStrict() || r.Process.Closed.Load() {
+		_, err = r.Execute(ctx, removal, r.Replicator != nil)
+	} else {
+		_, err = r.Cache.Region.ApplyOwned(r.Process.Now(), &removal)
+	}
 	return err
 }

@@ -34,7 +34,9 @@ func (r *Region) Loaded(now int64) bool { return now < r.loadedUntil() }
 
 // LoadedNow reports whether the region may answer clients. It reads the clock only if necessary.
 func (r *Region) LoadedNow() bool {
-	r.Cache.TryToStart()
+	if !r.passedGate.Load() {
+		r.Gate.TryToStart()
+	}
 	until := r.loadedUntil()
 	return until == supervisor.Always || r.Process.Now() < until
 }
@@ -42,13 +44,39 @@ func (r *Region) LoadedNow() bool {
 // loadedUntil returns the time, in ms, until which the region may answer clients. It is 0 if the
 // region may not answer, and supervisor.Always if there is no deadline.
 func (r *Region) loadedUntil() int64 {
-	if r.heldByImport.Load() || r.Core.Table().Marked() || (r.Replicator != nil && !r.Replicator.Reads.HasLease()) {
+	if r.heldByImport.Load() || r.Keys.Table.Marked() || (r.Replicator != nil && !r.Replicator.Reads.HasLease()) {
 		return 0
 	}
-	if r.Exact && r.ModeRefusal() != "" {
+	if r.ModeRefusal() != "" {
 		return 0
 	}
-	return r.Cache.ServingUntil()
+	if r.passedGate.Load() {
+		return supervisor.Always
+	}
+	until := r.Gate.ServingUntil()
+	// From its first lease on, only the primary's log decides when a database may serve.
+	if r.Cache == nil && until == supervisor.Always {
+		r.passedGate.Store(true)
+	}
+	return until
+}
+
+// ModeRefusal returns why a database refuses commands although it may have a primary, or "". It refuses
+// while another node may be granting the same locks on its own.
+func (r *Region) ModeRefusal() string {
+	if r.Replicator == nil {
+		return ""
+	}
+	if why := r.whyUpgrading(); why != "" {
+		return why
+	}
+	if peer := r.Local.OtherMode.Load(); peer != nil {
+		return "it has Mode=" + r.WrittenMode().String() + " here, but another mode on " + *peer + "; give all nodes the same mode"
+	}
+	if r.Exact {
+		return r.Local.Net.Mesh.TooOldPeer()
+	}
+	return ""
 }
 
 // AwaitLoaded waits until the region may answer clients or, if ctx allows relaying, until commands can
@@ -75,7 +103,7 @@ func (r *Region) AwaitLoaded(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		// Get the channel before the check, so that no signal is missed.
-		signal := r.Cache.ServingStarted()
+		signal := r.Gate.ServingStarted()
 		if signal == nil && o != nil {
 			signal = o.Changed()
 		}
@@ -117,24 +145,30 @@ func (r *Region) WhyLoading() string {
 	if why := r.Unready(); why != "" {
 		return why
 	}
-	return cmp.Or(r.ModeRefusal(), r.Cache.WhyStarting())
+	return cmp.Or(r.ModeRefusal(), r.Gate.WhyStarting())
 }
 
 // Unready returns the reason why the region keeps the node from being ready, or "".
 func (r *Region) Unready() string {
-	why := cmp.Or(r.whyUpgrading(), r.Cache.Unready())
+	why := cmp.Or(r.whyUpgrading(), r.Gate.Unready(&r.Replica))
 	if why == "" && r.Replicator != nil {
 		why = r.Hosts.WhyDatabasesUnready()
 	}
-	return cmp.Or(why, r.Cache.StalledDisk())
+	if why == "" && r.Cache != nil {
+		why = r.Cache.StalledDisk()
+	}
+	return why
 }
 
 // Unwritable returns the reason why every write currently fails, or "". It does not cover ModeRefusal.
 // For a database it also omits problems that keep the whole host from serving, such as not being
 // admitted to the cluster. The health checks report those once, rather than for each region.
 func (r *Region) Unwritable() string {
-	if r.Replicator == nil {
+	if r.Cache != nil {
 		return r.Cache.Unwritable()
+	}
+	if r.Replicator == nil {
+		return ""
 	}
 	st := r.Replicator.Status()
 	if st.Obstacle != "" || r.Hosts.IsUnadmitted() {
@@ -152,7 +186,7 @@ func (r *Region) WhyImporting() string {
 	switch {
 	case r.heldByImport.Load():
 		return bulk.WhyHeld
-	case r.Core.Table().Marked():
+	case r.Keys.Table.Marked():
 		return bulk.WhyMarked
 	}
 	return ""

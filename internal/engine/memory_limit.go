@@ -18,15 +18,10 @@ func (r *Region) CheckMemory() error {
 	if r.Local.IsRestoring() || r.Local.IsLight() { // the write goes to the primary, which checks it
 		return nil
 	}
-	l, tiered := &r.Process.Limiter, r.Local.HasTiers()
-	if tiered {
-		if err := r.Hybrid.CheckDisks(); err != nil {
-			return err
-		}
-	}
+	l := &r.Process.Limiter
 	// Check the database's own limit first. A host that relays its commands to the primary may have
 	// outdated data, so it does not refuse on that basis.
-	full := !r.Core.Table().Admit() || (tiered && r.Hybrid.IsTierFull())
+	full := !r.Keys.Table.Admit() || r.Local.IsTierFull()
 	if full && (r.Replicator == nil || !r.Replicator.Reads.Relays()) {
 		l.Refusals.Add(1)
 		if r.Exact {
@@ -34,7 +29,7 @@ func (r *Region) CheckMemory() error {
 		}
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
-	if tiered && r.Hybrid.IsFullyBacked() && !l.Budget.OverCeiling(false) {
+	if r.Local.IsFullyBacked() && !l.Budget.OverCeiling(false) {
 		// With an active backing tier, evict what can be evicted, but do not refuse the write. The
 		// remaining keys become evictable as soon as they have been written to the tier.
 		l.Budget.Admit()
@@ -42,9 +37,9 @@ func (r *Region) CheckMemory() error {
 	}
 	// Then check the memory limit of the whole node.
 	if r.Replicator != nil {
-		return l.CheckDatabaseWrite(r.Core.Table().Role())
+		return l.CheckDatabaseWrite(r.Keys.Table.Role())
 	}
-	return l.Check(r.Cache.Digest != nil)
+	return l.Check(r.Mode().Replicated())
 }
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)
@@ -59,7 +54,7 @@ func (r *Region) checkCapacity(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return r.CheckMemory()
 	}
-	if c.Origin == cache.Application && r.Core.Table().NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
+	if c.Origin == cache.Application && r.Keys.Table.NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
 		return errOnlyPermanent
 	}
 	return nil
@@ -80,9 +75,8 @@ func (r *Region) SetEviction(settings eviction.Settings) {
 	case r.Mode().Replicated() && settings.Rule().Order == eviction.Never:
 		rule = eviction.Settings{}.Rule()
 	}
-	r.Core.Table().SetRule(rule)
-	r.Hybrid.ReconcileProtection()
-	if b := r.Hybrid.Backing(); b != nil {
+	r.Keys.Table.SetRule(rule)
+	if b := r.Local.Backing(); b != nil {
 		b.RuleChanged()
 	}
 }

@@ -3,6 +3,7 @@
 package engine
 
 import (
+	"cmp"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -10,27 +11,33 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/fetch"
 	"lateral/internal/regions/lease"
+	"lateral/internal/regions/merge"
 	"lateral/internal/regions/repair"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
 // A Replica is a region as the mesh, Java nodes and remote tiers see it. They apply their changes to
 // this node's memory directly, without waiting for the region to be loaded.
+//
+// Java nodes and remote tiers never see a database. The mesh changes one only during a change of modes;
+// see loan.go.
 type Replica struct {
 	*Region
-	mergeView
-	peerView
 
 	// OnOutdatedFiles implements SetFilesAside. It is set if the region persists.
 	OnOutdatedFiles func(end time.Time)
+	Loan            Loan
 }
 
 // The mesh's protocols look for these methods with type assertions, and silently skip a region that
 // lacks one. This declaration turns a missing method into a compile error.
 var _ interface {
 	mesh.SessionRegion
+	mesh.Lender
 	repair.PersistentRegion
 	survey.KeyInspector
 	lease.Holder
@@ -43,61 +50,118 @@ var _ interface {
 	Covering(key, tags string, s cache.Stamp) []cache.Element
 } = (*Replica)(nil)
 
-// mergeView lists the methods of region.Region that a Replica exposes unchanged, by embedding.
-type mergeView interface {
-	lease.Holder
-	fetch.Toucher
-	Expire(now int64, key string)
-	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
-	DropChanges(gone func(cache.Stamp) bool) int
+// merging returns the cache region that merges versions. For a database, it begins or extends a loan.
+func (r *Replica) merging() *cached.Region {
+	if r.Cache != nil {
+		return r.Cache
+	}
+	return r.Loan.borrower(r.Local)
 }
 
-// peerView lists the methods of cached.Region that a Replica exposes unchanged, by embedding.
-type peerView interface {
-	lease.Elector
-	Known(now int64, key string) cache.Known
-	Gap() int
+// Layer returns the region's merge layer, or nil. It does not begin a loan, so it suits the methods that
+// are called for every region.
+func (r *Replica) Layer() *merge.Layer {
+	if c := cmp.Or(r.Cache, r.Loan.current.Load()); c != nil {
+		return c.Region.Merge()
+	}
+	return nil
 }
 
 // Apply runs a command against this node's memory.
-func (r *Replica) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.apply(now, &c) }
+func (r *Replica) Apply(now int64, c cache.Command) (cache.Reply, error) {
+	if r.Replicator != nil {
+		r.Replicator.NoteOwnValue()
+	}
+	return r.merging().Region.ApplyOwned(now, &c)
+}
 
 // ApplyForJava runs a command of a Java node. Its queries cover memory and disk, as in JCS (localGet,
 // and getMatching and getKeySet of LateralTCPListener).
 func (r *Replica) ApplyForJava(now int64, c cache.Command) (cache.Reply, error) {
-	return r.perform(now, &c)
+	return r.applyToCache(now, &c)
 }
 
 // Get answers a get from a Lateral or Java peer.
 func (r *Replica) Get(now int64, key string) (cache.Element, bool) {
-	return r.Cache.GetForPeer(now, key)
+	return r.merging().GetForPeer(now, key)
 }
 
 // SessionAcks implements mesh.SessionRegion.
 func (r *Replica) SessionAcks() cache.Acks {
-	if !r.Cache.Session && !r.Cache.AwaitsInvalidations {
+	if r.Cache == nil || (!r.Cache.Session && !r.Cache.AwaitsInvalidations) {
 		return cache.NoAcks
 	}
 	return r.Cache.Acks
 }
 
 // AckTimeout implements mesh.SessionRegion.
-func (r *Replica) AckTimeout() time.Duration { return r.Cache.AckTimeout }
+func (r *Replica) AckTimeout() time.Duration { return r.Settings.AckTimeout }
+
+// CanLend implements mesh.Lender. With a backing tier, memory has only some of the keys.
+func (r *Replica) CanLend() bool { return r.Local.Backing() == nil }
 
 // Digest implements mesh.Region.
 func (r *Replica) Digest() *converge.Digest {
-	if r.Cache.Digest != nil {
-		r.Core.Merge().EnsureDigest(r.Process.Now())
+	if !r.Mode().Replicated() {
+		return nil
 	}
-	return r.Cache.Digest
+	c := r.merging()
+	c.Region.Merge().EnsureDigest()
+	return c.Digest
 }
 
 // Empty implements mesh.Region.
 func (r *Replica) Empty() bool {
-	if r.Replicator == nil {
+	if r.Cache != nil {
 		return r.Cache.Digest.Root().IsZero()
 	}
-	return r.Core.Table().Size() == 0 && len(r.Core.Dataset().History.Ranges()) == 0
+	return r.Size() == 0 && len(r.Layer().Ranges()) == 0
+}
+
+// Gap implements mesh.Region. A database receives its removals through the primary's log.
+func (r *Replica) Gap() int {
+	if r.Cache == nil {
+		return 0
+	}
+	return r.Cache.Gap()
+}
+
+// Known returns diagnostic information about a key on this node.
+func (r *Replica) Known(now int64, key string) cache.Known {
+	if r.Cache != nil || r.Local.OtherMode.Load() != nil {
+		return r.merging().Known(now, key)
+	}
+	k := cache.Known{State: cache.KnownAbsent, Mode: r.Mode().String(), Stable: r.Local.Stable(), Clock: now, Room: !r.Keys.Table.WouldEvict(0)}
+	switch rec, found := r.Keys.Table.Lookup(key); {
+	case !found:
+	case rec.Shared != r.Keys.Shared:
+		k.Hidden = rec.Stamp
+	default:
+		store.Describe(&k, now, &rec.Element)
+	}
+	return k
+}
+
+// Hold and Release implement lease.Holder, for strict regions.
+
+func (r *Replica) Hold(now int64, key string) {
+	if r.Cache != nil {
+		r.Cache.Region.Hold(now, key)
+	}
+}
+
+func (r *Replica) Release(now int64, key string) {
+	if r.Cache != nil {
+		r.Cache.Region.Release(now, key)
+	}
+}
+
+// Touched implements fetch.Toucher.
+func (r *Replica) Touched(now int64, key string, at int64) bool {
+	if r.Cache != nil {
+		return r.Cache.Region.Touched(now, key, at)
+	}
+	return r.Local.DB.Touched(now, key, at)
 }
 
 // AddOrdered adds the writes of the replication log to the given version vector, and reports
@@ -107,45 +171,78 @@ func (r *Replica) AddOrdered(coverage *converge.Coverage) (whole bool) {
 }
 
 // Lookup returns the stored element of a key, in any state.
-func (r *Replica) Lookup(key string) (e cache.Element, shared bool) { return r.Core.Lookup(key) }
+func (r *Replica) Lookup(key string) (e cache.Element, shared bool) {
+	return r.merging().Region.Lookup(key)
+}
 
-func (r *Replica) Size() int            { return r.Core.Table().Size() }
-func (r *Replica) MayKeepFetched() bool { return r.Hybrid.MayKeepFetched() }
+func (r *Replica) Size() int                      { return r.Keys.Table.Size() }
+func (r *Replica) Expire(now int64, key string)   { r.Keys.Table.Expire(now, key) }
+func (r *Replica) Vote(b lease.Ballot) lease.Vote { return r.merging().Vote(b) }
+func (r *Replica) Unvote(b lease.Ballot)          { r.merging().Unvote(b) }
 func (r *Replica) MergeUse(now int64, key string, frequency uint8) {
-	r.Core.Table().MergeUse(now, key, frequency)
+	r.Keys.Table.MergeUse(now, key, frequency)
 }
 
 // These methods implement repair.PersistentRegion.
 
-func (r *Replica) CanFullSync() bool           { return r.Persists() && len(r.Cache.Endpoints) == 1 }
+func (r *Replica) CanFullSync() bool           { return r.Persists() && len(r.Gate.Endpoints) == 1 }
 func (r *Replica) SetFilesAside(end time.Time) { r.OnOutdatedFiles(end) }
 func (r *Replica) CompactFiles()               { r.Files.Compact() }
 
+func (r *Replica) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
+	return r.merging().Region.Deny(now, e, had, known)
+}
+
+func (r *Replica) DropChanges(gone func(cache.Stamp) bool) int {
+	return r.merging().Region.DropChanges(gone)
+}
+
+func (r *Replica) Evicted() uint64 {
+	if r.Cache == nil {
+		return max(r.Local.DB.EvictedAlone(), r.Layer().Evicted())
+	}
+	return r.Layer().Evicted()
+}
+
 // These methods give the mesh access to the region's merge layer, which resolves conflicts between
-// replicas and is created on first use. The methods that the mesh calls for every region use
-// MergeIfBuilt, so that they do not create the layer.
+// replicas.
 
-func (r *Replica) Each(yield func(cache.Element) bool) { r.Core.Merge().Each(yield) }
+func (r *Replica) Each(yield func(cache.Element) bool) { r.merging().Region.Merge().Each(yield) }
 
-func (r *Replica) Shared(key string) (cache.Element, bool) { return r.Core.Merge().Shared(key) }
+func (r *Replica) Shared(key string) (cache.Element, bool) {
+	return r.merging().Region.Merge().Shared(key)
+}
 
 func (r *Replica) Common(now int64, key string) (cache.Element, bool) {
-	return r.Core.Merge().Common(now, key)
+	return r.merging().Region.Merge().Common(now, key)
 }
 
 func (r *Replica) Covering(key, tags string, s cache.Stamp) []cache.Element {
-	return r.Core.MergeIfBuilt().Covering(key, tags, s)
+	return r.Layer().Covering(key, tags, s)
 }
 
-func (r *Replica) Evicted() uint64 { return r.Core.MergeIfBuilt().Evicted() }
-
-func (r *Replica) Unseen() uint64 { return r.Core.MergeIfBuilt().Unseen() }
+func (r *Replica) Unseen() uint64 { return r.Layer().Unseen() }
 
 func (r *Replica) Forgot() uint64 {
-	if r.Cache.Digest == nil {
+	if !r.Mode().Replicated() {
 		return 0
 	}
-	return max(r.Core.MergeIfBuilt().Forgot(), r.Core.Table().Forgot().Load())
+	return max(r.Layer().Forgot(), r.Keys.Table.Forgot().Load())
+}
+
+// Linking must be called before a new link is used; see cached.Region.Linking. Once its host has a view,
+// only the primary's log may drop the keys of a database.
+func (r *Replica) Linking(f mesh.Forgotten, meeting mesh.LinkHistory) {
+	if r.Cache != nil {
+		r.Cache.Linking(f, meeting)
+	} else if !r.Replicator.HasView() {
+		r.Keys.Table.Forgot().Raise(f.Removed)
+	}
+}
+
+// TakeAfter removes and returns the elements whose stamps are later than cutoff, for Restamp.
+func (r *Replica) TakeAfter(cutoff uint64) []cache.Element {
+	return r.merging().Region.TakeAfter(cutoff)
 }
 
 // Restamp stores elements again that were taken out of the region because their stamps were in the
@@ -179,6 +276,6 @@ func (r *Replica) Restamp(els []cache.Element, now int64, at *cache.Stamp) {
 		r.Files.Compact() // the log files contain range tombstones with future stamps
 	}
 	if len(els) > 0 {
-		r.Cache.WipeDisks() // the disk tiers would keep the future stamps
+		r.merging().WipeDisks() // the disk tiers would keep the future stamps
 	}
 }

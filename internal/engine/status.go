@@ -14,6 +14,7 @@ import (
 	"lateral/internal/db/backing"
 	"lateral/internal/regions/cached"
 	"lateral/internal/storage/snapshots"
+	"lateral/internal/storage/store"
 )
 
 // This file reports on a region to operators, to package history and to backups.
@@ -22,19 +23,14 @@ import (
 // readiness.
 func (r *Region) Status() cache.RegionStatus {
 	st := r.Counters()
-	if (r.Core.Table().Refuses() && !r.Local.IsLight()) || r.Hybrid.IsTierFull() {
+	if (r.Keys.Table.Refuses() && !r.Local.IsLight()) || r.Local.IsTierFull() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
 		if r.Exact {
 			st.Full = r.whyExactFull()
 		}
 	}
-	if peer := r.Local.MergingPeer.Load(); peer != nil {
-		st.MergesWith = *peer
-	} else if r.Replicator != nil && len(r.Cache.Disks)+len(r.Cache.Tiers) > 0 {
-		st.MergesWith = "its disk or remote cache"
-	}
-	if r.Hybrid.IsDiskFull() {
-		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
+	if r.Cache == nil {
+		return st
 	}
 	if r.Cache.Outage != nil {
 		st.StaleMost, st.StaleNow = r.Cache.Stale()
@@ -47,9 +43,14 @@ func (r *Region) Status() cache.RegionStatus {
 
 // Counters returns the cheap part of Status, omitting what must be computed from all links.
 func (r *Region) Counters() cache.RegionStatus {
-	st := r.Core.Status()
-	st.Mode = r.WrittenMode().String()
-	st.Disks, st.Remotes = r.Cache.DiskStatus(), r.remoteStatus()
+	if r.Cache == nil {
+		return r.databaseCounters()
+	}
+	st := r.Cache.Region.Status()
+	st.Disks = r.Cache.DiskStatus()
+	for _, t := range r.Cache.Tiers {
+		st.Remotes = append(st.Remotes, t.Status())
+	}
 	if len(st.Collisions) > 0 {
 		st.ModeAt = r.Cache.ModeAt()
 	}
@@ -61,24 +62,28 @@ func (r *Region) Counters() cache.RegionStatus {
 	}
 	return st
 }
-func (r *Region) remoteStatus() (out []cache.RemoteStatus) {
-	for _, t := range r.Cache.Tiers {
-		out = append(out, t.Status())
+
+func (r *Region) databaseCounters() cache.RegionStatus {
+	c := r.Settings
+	st := r.Keys.Table.Status(r.Name(), store.PolicyName(c.Policy, r.Replicator != nil, c.MaxObjects, c.MaxBytes))
+	st.Mode, st.Stats = r.WrittenMode().String(), r.Local.DB.Stats()
+	for _, e := range r.Gate.Endpoints {
+		st.Auxiliaries = append(st.Auxiliaries, e.Net.Name)
 	}
-	if b := r.Hybrid.Backed.Load(); b != nil {
-		st := b.Status()
-		st.Name, st.Stage = b.Name, string(b.Stage)
-		out = append(out, st)
+	if b := r.Local.Backed.Load(); b != nil {
+		tier := b.Status()
+		tier.Name, tier.Stage = b.Name, string(b.Stage)
+		st.Auxiliaries, st.Remotes = append(st.Auxiliaries, b.Name), []cache.RemoteStatus{tier}
 	}
-	return out
+	return st
 }
 
 // DescribeReplica fills in the replica's digest, and whether the replica is known to be incomplete.
 func (r *Region) DescribeReplica(st *cache.RegionStatus) {
-	if r.Cache.Digest != nil {
+	if r.Mode().Replicated() {
 		st.Digest = r.summary().String()
 	}
-	for _, e := range r.Cache.Endpoints {
+	for _, e := range r.Gate.Endpoints {
 		st.Incomplete = cmp.Or(st.Incomplete, e.Repairer.Incomplete(r.Name()))
 	}
 }
@@ -86,44 +91,47 @@ func (r *Region) DescribeReplica(st *cache.RegionStatus) {
 // Checksum returns the first 64 bits of a hash of the region's contents, or "" if the region is not
 // replicated.
 func (r *Region) Checksum() string {
-	if r.Cache.Digest == nil {
+	if !r.Mode().Replicated() {
 		return ""
 	}
 	return strconv.FormatUint(r.summary()[0], 36)
 }
 
 // summary returns a hash that is equal on replicas with equal contents. Normally this is the root
-// of the region's digest. A database maintains a digest only while it has a peer outside the
-// primary's log, and otherwise uses a fingerprint of its table.
+// of the region's digest. A database has a digest only during a change of
+// modes, and otherwise uses a fingerprint of its table.
 func (r *Region) summary() converge.Sum {
-	if r.Replicator == nil || r.Local.HasMergingPeer() {
+	if r.Replicator == nil || r.Local.OtherMode.Load() != nil {
 		return r.Replica.Digest().Root()
 	}
-	return converge.Sum{r.Core.Table().Fingerprint()}
+	return converge.Sum{r.Keys.Table.Fingerprint()}
 }
 
 // Gone returns how many values have expired and how many have been evicted since startup.
-func (r *Region) Gone() (expired, evicted uint64) { return r.Core.Watchers().Gone() }
+func (r *Region) Gone() (expired, evicted uint64) { return r.Keys.Table.Watchers().Gone() }
 
 // SampleReads starts sampling the keys that are read; see store.Sampler.Start.
 func (r *Region) SampleReads() (stop func() (keys []string, weight int)) {
-	return r.Core.Table().Sampler().Start()
+	return r.Keys.Table.Sampler().Start()
 }
 
 // SampleWrites starts sampling the keys that are written; see store.Sampler.Start.
 func (r *Region) SampleWrites() (stop func() (keys []string, weight int)) {
-	return r.Core.Table().WriteSampler().Start()
+	return r.Keys.Table.WriteSampler().Start()
 }
 
 // Explain fills in what this node, its tiers and every connected peer know about a key.
 func (r *Region) Explain(ctx context.Context, key string, out *cache.Explanation) error {
 	out.Mode = r.Mode().String()
-	var backed []cached.QueryableTier
-	if b := r.Hybrid.Backed.Load(); b != nil {
-		backed = []cached.QueryableTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
+	var queryable []cached.QueryableTier
+	var onDisks []string
+	if r.Cache != nil {
+		queryable, onDisks = r.Cache.QueryableTiers(), r.Cache.DiskReasons(key)
+	} else if b := r.Local.Backed.Load(); b != nil {
+		queryable = []cached.QueryableTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
 	}
-	tiers := r.Cache.LookTiers(ctx, key, backed...)
-	for _, e := range r.Cache.Endpoints {
+	tiers := cached.LookTiers(ctx, r.Process.Now(), key, queryable)
+	for _, e := range r.Gate.Endpoints {
 		held := e.Inspector.Explain(ctx, r.Name(), key)
 		if len(out.Held) > 0 {
 			held = held[1:] // the first is this node, which is listed already
@@ -131,10 +139,10 @@ func (r *Region) Explain(ctx context.Context, key string, out *cache.Explanation
 		out.Held = append(out.Held, held...)
 	}
 	if len(out.Held) == 0 {
-		out.Held = []cache.Holding{{Member: r.Process.Host + "/" + r.Process.Service, Own: true, Known: r.Cache.Known(r.Process.Now(), key)}}
+		out.Held = []cache.Holding{{Member: r.Process.Host + "/" + r.Process.Service, Own: true, Known: r.Replica.Known(r.Process.Now(), key)}}
 	}
 	out.Remote = <-tiers
-	out.Why = slices.Concat(cached.Reasons(out), r.Cache.CapacityReasons(&out.Held[0].Known), r.Cache.DiskReasons(key), cached.TierReasons(out.Remote))
+	out.Why = slices.Concat(cached.Reasons(out), cached.CapacityReasons(new(r.Counters()), &out.Held[0].Known), onDisks, cached.TierReasons(out.Remote))
 	return nil
 }
 
@@ -145,35 +153,47 @@ func (r *Region) NewSnapshot(ctx context.Context, prefix string) (_ snapshots.Sn
 	if err := r.AwaitLoaded(ctx); err != nil {
 		return nil, "", err
 	}
-	// Once the keys have been copied to a backing tier, memory is only a cache, so the snapshot is
-	// read from the tier.
-	if b := r.Hybrid.Backed.Load(); b != nil && b.Stage != backing.Copying {
-		snapshot, err := b.NewSnapshot(ctx, r.newTierSpool(), prefix)
-		if err != nil {
-			return nil, "", err
-		}
-		return snapshot, "", nil
-	}
 	status := r.Status()
-	switch {
-	case status.Incomplete != "":
+	if status.Incomplete != "" {
 		caveat = "may lack keys: " + status.Incomplete
+	}
+	if r.Cache == nil {
+		snapshot, err := r.databaseSnapshot(ctx, prefix)
+		return snapshot, caveat, err
+	}
+	switch {
+	case caveat != "":
 	case len(r.Cache.Tiers) > 0:
 		caveat = "has a remote tier; keys that are only there are left out"
 	case r.Mode().Invalidated():
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
-	snapshot := r.Cache.NewSnapshot(prefix)
-	snapshot.Check = r.Hybrid.CheckAllKeysInMemory
+	snapshot := snapshots.OfTable(r.Keys.Table, r.newSpool(), prefix, r.HasTiers())
+	snapshot.Disks = r.Cache.SnapshotDisks
 	return snapshot, caveat, nil
 }
 
-func (r *Region) newTierSpool() *snapshots.Spool {
-	s := snapshots.NewSpool(r.Process.StateDir, r.Process.Limiter.Limit.Load(), r.Process.Limiter.Budget)
-	// Write even the largest values to the spool file. Each value read from the tier is a new copy,
-	// rather than a reference into the cache, and they would not all fit in memory.
-	s.Longest = 2 * cache.MaxValue
-	return s
+func (r *Region) databaseSnapshot(ctx context.Context, prefix string) (snapshots.Snapshot, error) {
+	b := r.Local.Backed.Load()
+	if b == nil || b.Stage == backing.Copying {
+		snapshot := r.Local.MemorySnapshot(prefix)
+		snapshot.Check = r.Local.CheckAllKeysInMemory
+		return snapshot, nil
+	}
+	// Once the keys have been copied to a backing tier, memory is only a cache, so the snapshot is read
+	// from the tier. Write even the largest values to the spool file. Each value read from the tier is a
+	// new copy, rather than a reference into the cache, and they would not all fit in memory.
+	spool := r.newSpool()
+	spool.Longest = 2 * cache.MaxValue
+	snapshot, err := b.NewSnapshot(ctx, spool, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return snapshot, nil
+}
+
+func (r *Region) newSpool() *snapshots.Spool {
+	return snapshots.NewSpool(r.Process.StateDir, r.Process.Limiter.Limit.Load(), r.Process.Limiter.Budget)
 }
 
 // MeanTTL estimates the mean remaining TTL of the elements that have one, from a sample of keys. It

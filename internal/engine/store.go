@@ -22,7 +22,7 @@ type Store struct{ *Region }
 
 func (s Store) Mode() string { return s.WrittenMode().String() }
 func (s Store) Acks() bool   { return s.Awaits() }
-func (s Store) Waits() bool  { return s.Cache.Strict != nil }
+func (s Store) Waits() bool  { return s.isStrict() }
 func (s Store) Now() int64   { return s.Process.Now() }
 func (s Store) Ahead() int64 { return s.Process.Ahead() }
 
@@ -40,7 +40,12 @@ func (s Store) instant() int64 { return s.Process.Limiter.Budget.Instant(s.Now()
 
 // Removals returns a counter that grows when the key is removed on this node or by a peer, even if
 // the key is not in memory. The removal of another key may increase the counter too.
-func (s Store) Removals(key string) uint64 { return s.Core.Removals(key) }
+func (s Store) Removals(key string) uint64 {
+	if s.Cache != nil {
+		return s.Cache.Region.Removals(key)
+	}
+	return s.Local.DB.Removals(key)
+}
 
 // Check returns the error with which Do would reject a write, or nil. It does not check the memory
 // limit; see CheckMemory.

@@ -66,7 +66,7 @@ func (n *Node) rewind() {
 	// The stable time (up to which every member has all changes) may be in the future too, and is
 	// withdrawn below. First let each region save the state that it derives from that time.
 	for _, m := range n.regions.all() {
-		m.Core.MergeIfBuilt().RecordStable()
+		m.Replica.Layer().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)
@@ -78,7 +78,7 @@ func (n *Node) rewind() {
 			if m.followsViewLog() {
 				continue
 			}
-			els := m.Core.TakeAfter(limit)
+			els := m.Replica.TakeAfter(limit)
 			taken[m] = append(taken[m], els...)
 			count += len(els)
 		}

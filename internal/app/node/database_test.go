@@ -5,6 +5,7 @@
 package node_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -134,7 +135,7 @@ func TestWatchersEnd(t *testing.T) {
 		} {
 			client.Run(step.request)
 			time.Sleep(2 * time.Second)
-			watchers := database0(c, replica).DirectMemory().Watchers()
+			watchers := database0(c, replica).Keys.Table.Watchers()
 			if !watchers.Want(step.want) || watchers.Want(step.want+1) {
 				t.Errorf("after %s the interest is not %d", step.request, step.want)
 			}
@@ -150,7 +151,7 @@ func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 		client := c.Client(c.Replicas()[0])
 		counting := func() (hosts int) {
 			for host := range c.Nodes {
-				if database0(c, host).DirectMemory().MergeIfBuilt().MaintainsDigest() {
+				if database0(c, host).Replica.Layer() != nil {
 					hosts++
 				}
 			}
@@ -168,6 +169,32 @@ func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 					t.Errorf("the verdict is %v (%v), and %d hosts have a digest", v.Verdict, err, counting())
 				}
 				client.Run("RPUSH list x", "DEL n")
+			}
+		}
+	})
+}
+
+// No write of a Go program or of the HTTP API can make the hosts of a database differ.
+func TestDatabaseHoldsNoValueOfOneHost(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for _, host := range c.Running() {
+			do := func(command cache.Command) error {
+				command.Region, command.Key = "RespDB0", "k"
+				_, err := c.Nodes[host].Do(c.T.Context(), command)
+				return err
+			}
+			value := fmt.Sprint("of host ", host)
+			if err := do(cache.Command{Op: cache.Put, Value: cache.Value{Bytes: value}, Attr: &cache.Attributes{Eternal: true}}); err != nil {
+				t.Fatal(err)
+			}
+			for _, refused := range []cache.Command{{Op: cache.Put, Origin: cache.LocalOnly}, {Op: cache.Remove, Origin: cache.LocalOnly},
+				{Op: cache.Put, Stamp: cache.StampAt(time.Now().UnixMilli()+1, 7)}} {
+				if err := do(refused); !errors.Is(err, errors.ErrUnsupported) {
+					t.Errorf("%s with origin %v and stamp %v on host %d = %v, want ErrUnsupported", refused.Op, refused.Origin, refused.Stamp, host, err)
+				}
+			}
+			for _, reader := range c.Running() {
+				c.Client(reader).Expect(value, "GET", "k")
 			}
 		}
 	})

@@ -78,14 +78,7 @@ func (n *Node) CreateOrdered(name string) { n.orderedEndpoint().orderedRegion(na
 
 func (e *endpoint) CreateDatabase(name string) *localdb.Database {
 	if m := e.orderedRegion(name); m != nil {
-		return &m.Local
-	}
-	return nil
-}
-
-func (e *endpoint) RegionForCommands(name string) commands.Region {
-	if m := e.regionForRequest(name); m != nil {
-		return m.Local.Commands
+		return m.Local
 	}
 	return nil
 }
@@ -104,27 +97,19 @@ func (e *endpoint) CheckShared(name string) error {
 
 func (e *endpoint) Redact(key string) string { return merge.Redacted(key) }
 
+func (e *endpoint) Clearing(name string) {
+	e.Repairer.WithdrawCoverage(name)
+	if m := e.n.regions.lookup(name); m != nil {
+		m.Replica.EndLoan()
+	}
+}
+
 func (e *endpoint) Cleared() { e.n.rewind() }
 
 func (e *endpoint) FullSyncDone() {
-	if e.n.anyMergingPeer() {
+	if e.n.anyOtherMode() {
 		e.Repairer.Compare()
 	}
-}
-func (n *Node) updateMergingPeers() {
-	// This runs every second, and whenever a link or a region changes. Usually all peers follow the
-	// log, and no database has to be examined.
-	e := n.orderedEndpoint()
-	mayMerge := e == nil || e.Java != nil || len(n.endpoints) > 1 || e.mesh.MayHaveMergingMember()
-	for _, m := range n.regions.all() {
-		if mayMerge || m.Local.HasMergingPeer() {
-			m.Hybrid.UpdateMergingPeer()
-		}
-	}
-}
-
-func (n *Node) anyMergingPeer() bool {
-	return slices.ContainsFunc(n.dbs.Databases(), (*localdb.Database).HasMergingPeer)
 }
 
 // serveRequests registers the handlers for the requests that other hosts forward to this node while
@@ -134,17 +119,4 @@ func (e *endpoint) serveRequests() {
 	e.replicator.Executor.Handle(replication.Batches, func(r *replication.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
 	e.replicator.Executor.Handle(replication.Tiers, e.n.tier.Serve)
 	e.replicator.Executor.Handle(replication.Settings, func(r *replication.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
-}
-
-// regionForRequest returns this node's replica of a region that another host has as a database, or
-// nil. During a change of modes, the region may have Mode=replicate here.
-func (e *endpoint) regionForRequest(name string) *Region {
-	if m := e.orderedRegion(name); m != nil {
-		return m
-	}
-	m := e.replica(name)
-	if m == nil || !m.Mode().Replicated() {
-		return nil
-	}
-	return m
 }

@@ -51,7 +51,9 @@ func (n *Node) drain() []undrainedRegion {
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.replica.Cache.Leftover.Store(l.replica.handoverAcks() != cache.NoAcks)
+		if c := l.replica.Cache; c != nil {
+			c.Leftover.Store(c.Acks != cache.NoAcks)
+		}
 	}
 	return left
 }
@@ -65,7 +67,7 @@ func (n *Node) handoverError(left []undrainedRegion) error {
 		nouns := textfmt.NounsFor(l.Region)
 		log := n.local.Log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
 		switch {
-		case l.replica.Cache.Kept.Load():
+		case l.replica.savedAtExit.Load(), l.replica.Cache != nil && l.replica.Cache.Kept.Load():
 			log.Info("no peer took over the " + nouns.Region() + ": it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
@@ -86,7 +88,7 @@ func (e *endpoint) handoverShares() (out []supervisor.Share) {
 		return nil
 	}
 	for _, m := range e.boundRegions() {
-		if m.Cache.Digest != nil && !m.Replica.Empty() {
+		if m.Mode().Replicated() && !m.Replica.Empty() {
 			out = append(out, supervisor.Share{Region: m.Name(), Want: m.handoverAcks()})
 		}
 	}

@@ -79,7 +79,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isLightPeer()}
 	// Add the JCS protocol, if the settings allow Java nodes as peers.
 	if javanodes.Enabled(e.c) {
-		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.updateMergingPeers}, a, id, port)
+		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion}, a, id, port)
 	}
 	if e.Java == nil && e.c.ListenOnly {
 		e.Net.CloseSockets()
@@ -116,7 +116,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		e.hosts.Replicator = e.replicator
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
-		e.mesh.On.SharesChanged.Add(n.updateMergingPeers)
+		e.mesh.On.SharesChanged.Add(n.noteOtherModes)
 		e.serveRequests()
 	}
 	e.mesh.On.LinkUp.Add(e.Net.Auth.ForgetLinked)

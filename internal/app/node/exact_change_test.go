@@ -23,6 +23,7 @@ import (
 var (
 	replicatedR = regionLines("Mode=replicate Acks=linked")
 	exactR      = regionLines("Mode=exact")
+	orderedR    = regionLines("Mode=ordered")
 )
 
 // startAll starts the given number of hosts with the same ccf text, waits until they are connected, and returns the
@@ -123,7 +124,8 @@ func (c *services) fillR(name string, plain int) (check func(name string)) {
 
 // Changing a region's mode host by host, as docs/jcs/changes.md describes, keeps its values and TTLs.
 func TestModeIsChangedHostByHost(t *testing.T) {
-	for name, files := range map[string][2]string{"to exact": {replicatedR, exactR}, "to replicate": {exactR, replicatedR}} {
+	for name, files := range map[string][2]string{"to exact": {replicatedR, exactR}, "from exact": {exactR, replicatedR},
+		"to ordered": {replicatedR, orderedR}, "from ordered": {orderedR, replicatedR}} {
 		for _, hosts := range []int{2, 3} {
 			t.Run(fmt.Sprint(name, "/", hosts), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -134,7 +136,7 @@ func TestModeIsChangedHostByHost(t *testing.T) {
 						c.restart(name, files[1])
 						// Only the nodes with Mode=replicate serve during the change.
 						serving, refusing := last, name
-						if files[0] == exactR {
+						if files[0] != replicatedR {
 							serving, refusing = name, last
 						}
 						c.refusesFor(refusing, "h"+serving)
@@ -160,7 +162,7 @@ func TestModeIsChangedHostByHost(t *testing.T) {
 	}
 }
 
-// No lock is granted twice while a region changes between replicate and exact mode.
+// No lock is granted twice while a region changes between replicate and the modes of a database.
 func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
@@ -195,7 +197,7 @@ func TestModeChangeGrantsNoLockTwice(t *testing.T) {
 				}
 			})
 		}
-		for _, file := range []string{exactR, replicatedR, exactR} {
+		for _, file := range []string{exactR, replicatedR, orderedR, replicatedR, exactR} {
 			for _, name := range names {
 				n := c.run(name, file)
 				mu.Lock()
@@ -222,7 +224,7 @@ func TestOrderedHostAmongExactOnesIsAFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)
 		check := c.fillR(c.startAll(3, exactR)[0], 10)
-		c.restart("3/web", regionLines("Mode=ordered"))
+		c.restart("3/web", orderedR)
 		time.Sleep(3 * time.Second)
 		check("1/web")
 		check("3/web")

@@ -51,7 +51,7 @@ func (n *Node) keepFlushed() retention.Flushed {
 // reports whether this region's flushed data is saved for recovery (see flushed.Keeper).
 func (m *Region) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Name(), Database: m.n.dbs.DatabaseOf(m.Name()), Replicated: m.Mode().Replicated(),
-		Keys: keys, Bytes: bytes, Tiered: m.Local.HasTiers()}
+		Keys: keys, Bytes: bytes, Tiered: m.HasTiers()}
 	return f, m.n.flushes != nil && m.Persists() && f.Database != localdb.NoDatabase
 }
 
@@ -68,7 +68,7 @@ func (m *Region) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	inFullSync := m.Replicator != nil && m.Persists() && m.n.persistence.store != nil && m.n.persistence.store.InFullSync()
 	replacesData := inFullSync || m.WhyImporting() != ""
 	note := func(recorded cache.Stamp) {
-		if m.Cache.Digest != nil && keys > 0 && !recorded.IsZero() {
+		if m.Mode().Replicated() && keys > 0 && !recorded.IsZero() {
 			m.lastFlush.Store(&flushEvent{!replacesData && m.n.isFlushAction(recorded), keys, recorded})
 		}
 	}

@@ -30,7 +30,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		last = now
 		rs.n.rewind()
 		rs.n.holds.Expire()
-		rs.n.updateMergingPeers() // no event reports that a Java node has left
+		rs.n.noteOtherModes()
 		for _, r := range rs.all() {
 			r.Housekeep(rs.n.local.Wall())
 		}
@@ -44,20 +44,23 @@ func (m *Region) Housekeep(now time.Time) {
 	}
 	// Wake the expiry goroutine if there are hash fields with a TTL, or if expiry must be reported
 	// promptly.
-	if timed, _ := m.Core.Table().FieldStats(); timed > 0 || m.reportsExpiry() {
+	if timed, _ := m.Keys.Table.FieldStats(); timed > 0 || m.reportsExpiry() {
 		sleep.Wake(m.n.regions.expiryWake)
 	}
-	m.Cache.DropLost()
-	m.Cache.ExpireWhilePeerMissing()
-	m.Cache.NotifyIfBypassed()
-	m.Core.Settle(now.UnixMilli())
-	m.Cache.Compare()
-	m.Cache.WatchDisks()
-	m.Hybrid.ReconcileDiskLoss()
-	m.Cache.UpdateDisksAlone()
-	m.Cache.RepopulateDisks()
-	m.Cache.WarnFull()
-	m.Cache.LogCollisions(now)
+	m.finishModeChange()
+	m.Replica.Settle(now.UnixMilli())
+	if c := m.Cache; c != nil {
+		c.DropLost()
+		c.ExpireWhilePeerMissing()
+		c.NotifyIfBypassed()
+		c.WatchDisks()
+		c.UpdateDisksAlone()
+		c.RepopulateDisks()
+		c.LogCollisions(now)
+	}
+	if !m.IsFronted() { // a client listener logs its evictions itself
+		m.warnFull()
+	}
 	m.logFlush()
 	m.shrinkIfDue(now)
 }
@@ -65,7 +68,7 @@ func (m *Region) Housekeep(now time.Time) {
 // reportsExpiry reports whether a watcher, or a client of a light host, may be waiting to be told
 // that a key has expired.
 func (m *Region) reportsExpiry() bool {
-	return m.Core.Watchers().Want(store.PromptExpiry) || (m.Replicator != nil && m.Replicator.Grants.HasGrants())
+	return m.Keys.Table.Watchers().Want(store.PromptExpiry) || (m.Replicator != nil && m.Replicator.Grants.HasGrants())
 }
 
 // logFlush logs the latest flush of the region, so that it appears in the log of every node. For a
@@ -95,13 +98,13 @@ func (m *Region) shrinkIfDue(now time.Time) {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
 	}
-	if m.nextShrink.Load() <= now.UnixMilli() || m.Core.Table().ManyExpired(now.UnixMilli()) {
+	if m.nextShrink.Load() <= now.UnixMilli() || m.Keys.Table.ManyExpired(now.UnixMilli()) {
 		m.shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
 		return
 	}
 	// Applications and their tests expect DBSIZE to drop soon after a key has expired.
-	if t := m.Core.Table(); t.ChosenRule().Database && t.IsCheapToSweep() {
+	if t := m.Keys.Table; t.ChosenRule().Database && t.IsCheapToSweep() {
 		m.sweepPending.Store(true)
 		sleep.Wake(m.n.regions.sweepWake)
 	}
@@ -124,7 +127,7 @@ func (rs *regions) sweepExpired(ctx context.Context) error {
 		pause := cpushare.Resting(ctx, maxUnhurriedSweep)
 		for _, m := range rs.all() {
 			if m.sweepPending.Load() {
-				m.Core.ExpireDue(rs.n.local.Now(), pause)
+				m.expireDue(rs.n.local.Now(), pause)
 				m.sweepPending.Store(false)
 			}
 		}
@@ -154,12 +157,12 @@ func (rs *regions) expire(ctx context.Context) error {
 			// Expire hash fields first. The time that this takes does not lengthen the pause below:
 			// it depends on the number of expired fields, so a longer pause would save nothing.
 			for _, m := range rs.all() {
-				watched = m.Core.Table().ExpireFields(rs.n.local.Now(), -1) || watched
+				watched = m.Keys.Table.ExpireFields(rs.n.local.Now(), -1) || watched
 			}
 			began := time.Now()
 			for _, m := range rs.all() {
 				if m.reportsExpiry() { // in other regions, reads and shrink remove expired keys soon enough
-					m.Core.Table().ExpireDue(rs.n.local.Now(), cpushare.Yield)
+					m.Keys.Table.ExpireDue(rs.n.local.Now(), cpushare.Yield)
 					watched = true
 				}
 			}
@@ -168,15 +171,40 @@ func (rs *regions) expire(ctx context.Context) error {
 	}
 }
 
-// shrink removes expired elements. For a database, it only starts the pass (see sweepExpired).
+// shrink removes expired elements. For a replicated database, it only starts the pass (see sweepExpired).
 func (m *Region) shrink(now int64) {
-	if m.Replicator == nil || m.Local.HasMergingPeer() {
-		m.Core.Shrink(now)
+	switch c := m.Settings; {
+	case m.Cache != nil:
+		m.Cache.Region.Shrink(now)
+	case m.Replicator == nil:
+		m.Local.DB.ExpireDue(now, func() {})
+		if c.UseShrinker && c.MaxMemoryIdle >= 0 {
+			m.Local.DB.EvictIdle(now, c.MaxMemoryIdle, c.MaxSpoolPerRun)
+		}
+	default:
+		m.sweepPending.Store(true)
+		sleep.Wake(m.n.regions.sweepWake)
+		if !m.Local.IsReplica() {
+			m.Keys.DropParts()
+		}
+	}
+}
+
+func (m *Region) expireDue(now int64, pause func()) {
+	if m.Cache != nil {
+		m.Cache.Region.ExpireDue(now, pause)
+	} else {
+		m.Local.DB.ExpireDue(now, pause)
+	}
+}
+
+// warnFull logs a warning the first time a replicated region evicts because it is full. The evicted
+// values may exist nowhere else.
+func (m *Region) warnFull() {
+	if m.loggedFull || !m.Mode().Replicated() || !m.Keys.Table.EvictedForBounds() {
 		return
 	}
-	m.sweepPending.Store(true)
-	sleep.Wake(m.n.regions.sweepWake)
-	if !m.Local.IsReplica() {
-		m.Core.Dataset().DropParts()
-	}
+	m.loggedFull = true
+	m.n.local.Log.Warn("a "+textfmt.NounsFor(m.Name()).Region()+" whose values are replicated is full and evicts keys; if they are sessions, raise its MaxObjects or MaxBytes",
+		"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings.MaxObjects, "max_bytes", m.Settings.MaxBytes)
 }

@@ -24,11 +24,11 @@ func (m *Region) MaxBytes() int64 {
 	return settings.MaxBytes
 }
 
-func (m *Region) OwnLimit() int64 { return m.Core.Table().Rule().Limit }
+func (m *Region) OwnLimit() int64 { return m.Keys.Table.Rule().Limit }
 
 func (m *Region) SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
-	if m.Core.Table().Rule().Takes(volatile) {
+	if m.Keys.Table.Rule().Takes(volatile) {
 		size.Evictable = size.Memory
 	}
 	return size, nil
@@ -36,7 +36,7 @@ func (m *Region) SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk
 
 // Pace slows an import down to the speed of the peers, the tiers and the data files.
 func (m *Region) Pace(ctx context.Context) {
-	if m.Replicator == nil { // in a database, the commit already waits for the replicas
+	if m.Cache != nil { // in a database, the commit already waits for the replicas
 		m.Cache.AwaitPeers(ctx, ingest.Pace)
 	}
 	m.awaitQueues(ctx)
@@ -51,7 +51,9 @@ func (m *Region) SettleImport(ctx context.Context) (version uint64, err error) {
 	if m.Replicator != nil {
 		return m.settleAtPrimary(ctx)
 	}
-	m.Cache.AwaitPeers(ctx, ingest.Settle)
+	if m.Cache != nil {
+		m.Cache.AwaitPeers(ctx, ingest.Settle)
+	}
 	return m.n.local.Clock.Next(m.n.local.Now()).Time, nil
 }
 
@@ -59,12 +61,12 @@ func (m *Region) SettleImport(ctx context.Context) (version uint64, err error) {
 // drops writes.
 func (m *Region) awaitQueues(ctx context.Context) {
 	const shortQueue, pause = 256, 2 * time.Millisecond
-	if !m.Local.HasTiers() {
+	if !m.HasTiers() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ingest.Settle)
 	defer cancel()
-	if t := m.Hybrid.Backing(); t != nil {
+	if t := m.Local.Backing(); t != nil {
 		t.Await(ctx, 0) // a failure can be ignored here, because it makes the next write fail
 	}
 	for ctx.Err() == nil {
@@ -170,11 +172,10 @@ func (n *Node) Bulk() bulk.Node { return &n.importer }
 // stamp. The primary assigns all stamps of a database, so it gets the stamp by sending the primary
 // an empty batch.
 func (m *Region) settleAtPrimary(ctx context.Context) (version uint64, err error) {
-	m.Cache.AwaitPeers(ctx, ingest.Settle) // for the peers that have the region with Mode=replicate
 	receipts := make(chan bulk.Receipt, 1)
 	commands.Batch{}.Start(m.Replicator, m.n.importer.WriteAsPrimary, func(r bulk.Receipt) { receipts <- r })
 	receipt := <-receipts
-	if b := m.Hybrid.Backing(); b != nil && receipt.Err == nil {
+	if b := m.Local.Backing(); b != nil && receipt.Err == nil {
 		return receipt.Time, b.AskSync(ctx)
 	}
 	return receipt.Time, receipt.Err
@@ -182,8 +183,9 @@ func (m *Region) settleAtPrimary(ctx context.Context) (version uint64, err error
 
 // prepareBatch opens a region for an import batch that has reached the primary. ok is false if this
 // node cannot write to the region, and paces reports whether the import must be slowed down for the
-// region's peers or tiers. It implements ingest.Writer.Prepare.
+// region's backing tier. It implements ingest.Writer.Prepare.
 func (n *Node) prepareBatch(region string) (paces, ok bool) {
-	m := n.orderedEndpoint().regionForRequest(region)
-	return m != nil && (m.Replicator == nil || m.Asks()), m != nil
+	m := n.orderedEndpoint().orderedRegion(region)
+	ok = m != nil && m.Local.OtherMode.Load() == nil
+	return ok && m.HasTiers(), ok
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/engine"
@@ -45,8 +46,8 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 		return cache.Resolution{Keys: []string{c.Key}}, nil // Java has no such key
 	}
 	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(openxchange.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
-		Holds: r.HasKey, Database: r.Local.DB != nil}
-	for _, links := range r.Cache.JavaLinks() {
+		Holds: r.HasKey, Database: r.Cache == nil}
+	for _, links := range r.javaLinks() {
 		known.Java = append(known.Java, links)
 	}
 	return known.Resolve(ctx, c)
@@ -68,7 +69,7 @@ func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error)
 		return nil, err
 	}
 	all := []cache.JavaRemoval{}
-	for _, links := range r.Cache.JavaLinks() {
+	for _, links := range r.javaLinks() {
 		all = append(all, links.Removals(region, matches)...)
 	}
 	slices.SortStableFunc(all, func(a, b cache.JavaRemoval) int { return a.At.Compare(b.At) })
@@ -77,26 +78,49 @@ func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error)
 
 func (e *endpoint) javaRegions() (out []link.Region) {
 	for _, m := range e.boundRegions() {
-		if !m.Exact {
+		if m.Cache != nil {
 			out = append(out, javaRegion{&m.Replica})
 		}
 	}
 	return out
 }
 
-// javaRegion returns the region that a Java node refers to. The first use of an undeclared Redis
-// database logs a warning, and turns on sending it to the configured Java nodes.
+// javaRegion returns the cache region that a Java node refers to. Java nodes have no access to databases.
 func (e *endpoint) javaRegion(name string) (link.Region, bool) {
 	m := e.replica(name)
-	if m == nil || m.Exact {
+	if m == nil {
 		return nil, false
 	}
-	if m.Replicator != nil && !m.Hybrid.ForJava.Load() {
-		e.n.local.Log.Warn("a Java node uses a Redis database; declare the region in the cache.ccf, or a node in TcpServers may miss changes after a restart", "region", name)
-		m.Hybrid.ForJava.Store(true)
-		m.Hybrid.UpdateMergingPeer()
+	if m.Cache == nil {
+		m.usedByJavaAt.Store(e.n.local.Now())
+		return nil, false
 	}
 	return javaRegion{&m.Replica}, true
+}
+
+// javaLinks returns the links to the Java nodes that may share the region.
+func (m *Region) javaLinks() []*link.Links {
+	if m.Cache == nil {
+		return nil
+	}
+	return m.Cache.JavaLinks()
+}
+
+// javaUseMemory is how long status reports that a Java node has tried to use a database.
+const javaUseMemory = 10 * time.Minute
+
+// javaNodeWithDatabase describes a Java node that announces or has recently used a database, or returns "".
+func (m *Region) javaNodeWithDatabase() string {
+	if m.Replicator == nil || m.endpoints[0].Java == nil {
+		return ""
+	}
+	if addr := m.endpoints[0].Java.Links.Sharer(m.Name()); addr != "" {
+		return "the Java node " + addr
+	}
+	if at := m.usedByJavaAt.Load(); at != 0 && m.n.local.Now()-at < javaUseMemory.Milliseconds() {
+		return "a Java node"
+	}
+	return ""
 }
 
 // A javaRegion is a region as Java nodes see it.
@@ -122,6 +146,9 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 	r, err := n.regions.get(c.Region)
 	if err != nil {
 		return nil, err
+	}
+	if r.Cache == nil {
+		return []cache.JavaHeld{}, nil
 	}
 	return r.Cache.AskJava(ctx, c)
 }

@@ -38,7 +38,7 @@ func (n *Node) hub() cache.NodeID {
 	return e.replicator.View().Epoch().Process
 }
 
-// mayGrant reports whether light hosts may cache keys. They may not while a peer writes to a
-// database outside the primary's log (a merging peer), because those writes would not
+// mayGrant reports whether light hosts may cache keys. They may not while a peer has a
+// database in another mode, because that peer's writes would not
 // invalidate their caches. It implements replication.Host.MayGrant.
-func (e *endpoint) mayGrant() bool { return !e.n.anyMergingPeer() }
+func (e *endpoint) mayGrant() bool { return !e.n.anyOtherMode() }

@@ -106,7 +106,7 @@ func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Lin
 	e.n.local.Linkings.Add(1)
 	e.Net.Rejections.Linked()
 	for _, m := range e.boundRegions() {
-		m.Cache.Linking(forgot[m.Name()], meeting, m.followsViewLog())
+		m.Replica.Linking(forgot[m.Name()], meeting)
 	}
 }
 
@@ -114,7 +114,7 @@ func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Lin
 // declared it dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	for _, m := range e.boundRegions() {
-		if m.Cache.Digest != nil && !was.All {
+		if m.Cache != nil && m.Cache.Digest != nil && !was.All {
 			m.Cache.Absence.Store(&cached.Absence{Absence: was, Ended: time.Now()})
 		}
 	}
@@ -124,7 +124,7 @@ func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 // followsViewLog reports whether the region is a database whose contents are controlled by the
 // primary's log. This node must then not change the data on its own.
 func (m *Region) followsViewLog() bool {
-	return m.Replicator != nil && m.endpoints[0].mesh.Released(&m.Replica)
+	return m.Replicator != nil && m.endpoints[0].mesh.Catalog().IsReleased(m.Name())
 }
 
 // ListsAllMembers reports whether the databases' list of hosts covers every peer that may have

@@ -152,7 +152,7 @@ func (n *Node) exchangeReports() store.Pressure {
 	// Tell each region whether any peer has run so full that it evicts the region's keys without a
 	// TTL.
 	for _, m := range n.regions.all() {
-		m.Core.Table().ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
+		m.Keys.Table.ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
 	}
 	refusals := l.Refusals.Load()
 	// Record whether writes were refused recently. The pressure alone is not enough, because a
@@ -176,7 +176,7 @@ const maxOverflowed = 8 << 10
 // TTL, one per line (supervisor.Memory.Overflowed).
 func (n *Node) overflowed() (names string) {
 	for _, m := range n.regions.all() {
-		if m.Cache.Digest != nil && m.Core.Table().Overflowed() && len(names) < maxOverflowed {
+		if m.Mode().Replicated() && m.Keys.Table.Overflowed() && len(names) < maxOverflowed {
 			names += m.Name() + "\n"
 		}
 	}
@@ -227,7 +227,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
 	tables := map[string]*store.Table{}
 	for _, m := range n.regions.all() {
-		tables[m.Name()] = m.Core.Table()
+		tables[m.Name()] = m.Keys.Table
 	}
 	// List the regions, largest first.
 	regions := n.regions.all()
@@ -267,7 +267,7 @@ func (n *Node) evictionPolicy() string {
 		return chosen
 	}
 	for _, m := range n.regions.all() {
-		if m.Cache.Fronted.Load() && m.Core.Table().Overflowed() {
+		if m.IsFronted() && m.Keys.Table.Overflowed() {
 			return "allkeys-lru"
 		}
 	}
@@ -315,7 +315,7 @@ func (n *Node) sendUses(ctx context.Context) {
 			sleep.Until(ctx, urgent, lazyUsesDelay)
 		}
 		for _, m := range n.regions.all() {
-			uses = m.Core.Table().TakeUses(uses[:0])
+			uses = m.Keys.Table.TakeUses(uses[:0])
 			if len(uses) == 0 {
 				continue
 			}
@@ -334,7 +334,7 @@ func (n *Node) applyRules() { n.applyEviction(n.regions.all()...) }
 // is true only for in-sync replicas.
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
-	merges := slices.ContainsFunc(regions.all(), func(m *Region) bool { return m.Replicator == nil && m.Cache.Digest != nil })
+	merges := slices.ContainsFunc(regions.all(), func(m *Region) bool { return m.Replicator == nil && m.Mode().Replicated() })
 	return merges || e.countsAsReplica(peer)
 }
 
@@ -356,5 +356,5 @@ func (e *endpoint) countsAsReplica(peer string) bool {
 // (cache.MemoryStatus.Backed).
 func (n *Node) isAllBacked() bool {
 	memories := n.regions.all()
-	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *Region) bool { return !m.Hybrid.IsFullyBacked() })
+	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *Region) bool { return !m.Local.IsFullyBacked() })
 }

@@ -87,6 +87,7 @@ type Node struct {
 	registry        membership.Registry
 	evictionMu      sync.Mutex // held while eviction rules are computed and applied
 	rewinding       sync.Mutex // serializes calls of rewind
+	notingModes     sync.Mutex // serializes calls of noteOtherModes
 	eviction        evictionflags.Eviction
 	persistence     persistence
 	syncPolicy      atomic.Pointer[setting.SyncPolicy] // set by openReplicator, before any database changes

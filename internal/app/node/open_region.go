@@ -3,7 +3,8 @@
 package node
 
 import (
-	"strings"
+	"cmp"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,13 +16,14 @@ import (
 	"lateral/internal/base/fields"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db"
+	"lateral/internal/db/localdb"
 	"lateral/internal/engine"
 	"lateral/internal/redis/setting"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/persist"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
@@ -39,131 +41,167 @@ type Region struct {
 	sweepPending atomic.Bool
 	// expiryDue is set after a database was restored from disk, until the keys that expired during
 	// the downtime can be removed. After the restore, only housekeeping uses it.
-	expiryDue bool
+	expiryDue  bool
+	loggedFull bool // the first eviction has been logged; only housekeeping uses it
+	// modeChangeEnded is set from the departure of the last peer with another mode until finishModeChange.
+	modeChangeEnded atomic.Bool
+	// savedAtExit is set once the data files have been closed with all of the region's keys.
+	savedAtExit atomic.Bool
+	// usedByJavaAt is when a Java node last tried to use this database, in ms of Node.Now, or 0.
+	usedByJavaAt atomic.Int64
 }
 
 // defaultShrink is how often expired elements are removed from a region that configures no
 // shrinker.
 const defaultShrink = 30 * time.Second
 
-// openRegion builds a region from its settings. The region's endpoints determine its
-// mode, and the mode determines which auxiliaries it writes to and reads from (see
-// bindAuxiliaries).
+// openRegion builds a region from its settings. The region's endpoints determine its mode. An ordered
+// region is a database, and so is a local region without tiers. All others are cache regions.
 func (n *Node) openRegion(c *ccf.Region) (*Region, error) {
-	s := n.settingsOf(c)
-	m := &Region{n: n, shrinkEvery: defaultShrink}
-	m.Process, m.Hosts, m.Local.Set, m.Local.Adapter = &n.local, n.Hosts(), &n.dbs, &m.Hybrid
-	m.Hybrid.Database, m.Hybrid.Cache, m.Hybrid.Hosts = &m.Local, &m.Cache, m.Hosts
-	m.Cache = cached.Region{Owner: &m.Replica, Process: &n.local, Attr: &s.Attr, UseRemote: c.UseRemote, Acks: cache.Acks(c.Acks), AckTimeout: c.AckTimeout,
-		Flights: cached.Flights{Failed: n.loaderFailed}, WhyPartitioned: n.whyPartitioned}
-	if c.Acks == 0 {
-		m.Cache.Acks = cache.NoAcks
+	if err := region.CheckName(c.Name); err != nil {
+		return nil, err
 	}
+	m := &Region{n: n, shrinkEvery: defaultShrink}
+	m.Process, m.Settings, m.Hosts = &n.local, c, n.Hosts()
+	m.Gate.Process, m.Gate.WhyPartitioned = &n.local, n.whyPartitioned
 	if c.UseShrinker && c.ShrinkerInterval > 0 {
 		m.shrinkEvery = c.ShrinkerInterval
 	}
 	m.nextShrink.Store(n.local.Wall().Add(m.shrinkEvery).UnixMilli())
 
-	mode := m.chooseEndpoints(c)
+	mode := m.chooseEndpoints()
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
-		m.Replicator, m.Exact, m.LocalReads = m.endpoints[0].replicator, c.Exact, c.LocalReads
-		m.Local.Replicator, m.Local.Net = m.Replicator, &m.endpoints[0].Net
+		m.Replicator, m.Exact = m.endpoints[0].replicator, c.Exact
 	}
+	files := m.openJournal(mode)
+	if m.Replicator != nil || !slices.ContainsFunc(c.Auxiliaries, n.isSupportedAuxiliary) {
+		m.openDatabase(files)
+		return m, nil
+	}
+	return m, m.openCache(mode, files)
+}
 
+func (n *Node) isSupportedAuxiliary(name string) bool {
+	a, _ := n.local.CCF.Auxiliary(name)
+	return n.endpoint(name) != nil || a.Disk != nil || n.servers[name] != nil
+}
+
+// openDatabase opens the region as a database. files is nil unless the region is persistent.
+func (m *Region) openDatabase(files db.Files) {
+	n, c := m.n, m.Settings
+	m.Local = &localdb.Database{Set: &n.dbs, Replicator: m.Replicator, Flights: loads.Flights{Failed: n.loaderFailed}}
+	policy := store.PolicyOf(store.PolicyName(c.Policy, m.Replicator != nil, c.MaxObjects, c.MaxBytes))
+	config := db.Config{Name: c.Name, Fenced: m.Exact, Files: files, Flushing: m.beginFlush, Replaced: m.keepReplaced,
+		Table: store.Config{Policy: policy, MaxObjects: c.MaxObjects, MaxBytes: c.MaxBytes, Attr: c.Attr}}
+	if m.Replicator != nil {
+		e := m.endpoints[0]
+		m.Local.Net, m.Local.OwnBacking = &e.Net, m.ownBacking()
+		config.Table.Hooks.Touched = func(key string, at int64) { e.Fetcher.Touch(c.Name, key, at) }
+	}
+	m.Local.Open(config)
+	m.Replica.Loan.Borrow = func() *cached.Region { return m.borrowTable(files) }
+	m.Connect()
+	n.tier.AttachTier(m.Local)
+	n.applyEviction(m)
+}
+
+// ownBacking returns the name of a backing tier that only this host's cache.ccf gives the database, or "".
+func (m *Region) ownBacking() string {
+	if m.endpoints[0].c.Light || !m.Settings.UseRemote { // a light host leaves the tier to the primary
+		return ""
+	}
+	for _, name := range m.Settings.Auxiliaries {
+		if server := m.n.servers[name]; server != nil && server.Config.Backing && name != m.n.tier.FileSetting.Auxiliary {
+			return name
+		}
+	}
+	return ""
+}
+
+// borrowTable creates a cache region on the table of a database. It implements engine.Loan.Borrow. No
+// client writes to that region, so it only receives changes.
+func (m *Region) borrowTable(files journal.Sink) *cached.Region {
+	c, s := m.newCache(files)
+	s.Borrowed = m.Keys.Table
+	var digest merge.Digest
+	if m.Replicator != nil {
+		c.Digest = m.newDigest()
+		digest, s.Direct = c.Digest, nil
+		e := m.endpoints[0]
+		s.Auxiliaries = []region.Binding{{Name: e.name, Kind: cache.Lateral, Aux: e.Auxiliary(false), Filters: region.Filters{UseLateral: true, AllowPut: true}}}
+	}
+	c.Region, _ = region.New(s, &m.n.local.Clock, digest) // cannot fail, because the database has a valid name
+	return c
+}
+
+// newCache returns a cache region without a memory, and the settings of that memory apart from its
+// auxiliaries.
+func (m *Region) newCache(files journal.Sink) (*cached.Region, region.Settings) {
+	n, c := m.n, m.Settings
+	cacheRegion := &cached.Region{Owner: &m.Replica, Process: &n.local, Endpoints: m.Gate.Endpoints, Attr: &c.Attr, UseRemote: c.UseRemote,
+		Acks: cmp.Or(cache.Acks(c.Acks), cache.NoAcks), AckTimeout: c.AckTimeout, Observed: m.observedEndpoint(),
+		FromFiles: m.Persists() && n.persistence.found, Flights: loads.Flights{Failed: n.loaderFailed}}
+	s := region.Settings{
+		Name: c.Name, MaxObjects: c.MaxObjects, MaxBytes: c.MaxBytes, Policy: c.Policy, Attr: c.Attr,
+		UseShrinker: c.UseShrinker, MaxMemoryIdle: c.MaxMemoryIdle, MaxPerShrink: c.MaxSpoolPerRun,
+		Join: fields.Merge, Copies: &n.dbs.Copies, Budget: n.local.Limiter.Budget, Journal: files, Flushing: m.beginFlush,
+	}
+	cacheRegion.SetPeerCallbacks(&s, cache.Acks(c.Acks))
+	return cacheRegion, s
+}
+
+func (m *Region) newDigest() *converge.Digest {
+	return converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
+}
+
+// openCache opens the region as a cache region. The mode determines which auxiliaries it writes to and
+// reads from (see bindAuxiliaries). files is nil unless the region is persistent.
+func (m *Region) openCache(mode coherence.Mode, files journal.Sink) (err error) {
+	n, c := m.n, m.Settings
+	var s region.Settings
+	m.Cache, s = m.newCache(files)
 	// A replicated region gets a digest for comparing replicas. In other regions, digest must stay a
 	// nil interface.
 	var digest merge.Digest
 	if mode.Replicated() {
 		m.Cache.Session = m.Cache.Acks != cache.NoAcks
 		m.Cache.AsksAllPeers = m.Cache.Session && (c.Mode != "" || n.local.CCF.Position(c.Name, "Acks") != ccf.Pos{})
-		m.Cache.Digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
+		m.Cache.Digest = m.newDigest()
 		digest = m.Cache.Digest
 	}
+	s.Session = m.Cache.Session
 	m.Cache.AwaitsInvalidations = mode.Invalidated() && m.Cache.Acks == cache.LinkedAcks
-	var err error
 	m.Cache.Strict, err = cached.StrictOf(&n.local, c, mode, m.Cache.Endpoints)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	m.Cache.Outage = cached.OutageOf(c, mode, &s, m.Cache.Endpoints, n.servers) // OutageOf also sets s.Quiet
 	if m.Cache.Strict != nil {
 		m.Cache.Outage = nil // leases already protect a strict region during an outage
 	}
-	s.Budget, s.Session = n.local.Limiter.Budget, m.Cache.Session
-	files := m.openJournal(c, mode)
-	if files != nil {
-		s.Journal, m.Hybrid.Files = files, files
-	}
-	s.Flushing = m.beginFlush
-	m.Cache.SetPeerCallbacks(&s, cache.Acks(c.Acks))
-	if m.Replicator != nil {
-		s.Stable, s.Direct = m.Hybrid.Stable, nil
-	}
 	m.bindAuxiliaries(c, &s, mode)
-	// Databases, and regions without any auxiliary, write through a db.DB.
-	if m.Replicator != nil || len(s.Auxiliaries) == 0 {
-		s.RegionAdapter, s.Admits = func(table *store.Config) { m.Local.ConfigureTable(c.Name, table) }, m.Hybrid.AdmitsDelta
-	}
-	m.Hybrid.UpdateTiers()
-	s.Pinned = m.Hybrid.PinnedHook()
-	core, err := region.New(s, &n.local.Clock, digest)
+	m.Cache.Region, err = region.New(s, &n.local.Clock, digest)
 	if err != nil {
 		for _, d := range m.Cache.Disks {
 			d.Close()
 		}
-		return nil, err
+		return err
 	}
-	m.Connect(core)
-	if mode.Replicated() {
-		m.Cache.CloseUntilLoaded()
-	}
-	declared := c.Where != ccf.Pos{} && c.Where != n.local.CCF.Default.Where
-	m.Hybrid.ForJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
-	m.Hybrid.UpdateMergingPeer()
-	if s.RegionAdapter != nil {
-		m.openDB(files)
-	}
-	n.tier.AttachTier(&m.Hybrid)
+	m.Connect()
 	n.applyEviction(m) // must be set before a disk tier can drop any key
 	if err := m.Cache.Restore(); err != nil {
-		return nil, err
+		return err
 	}
-	return m, m.Cache.RunTiers()
-}
-
-// settingsOf returns the settings of a region's memory that do not depend on its auxiliaries.
-func (n *Node) settingsOf(c *ccf.Region) region.Settings {
-	return region.Settings{
-		Name:          c.Name,
-		MaxObjects:    c.MaxObjects,
-		MaxBytes:      c.MaxBytes,
-		Policy:        c.Policy,
-		Attr:          c.Attr,
-		UseShrinker:   c.UseShrinker,
-		MaxMemoryIdle: c.MaxMemoryIdle,
-		MaxPerShrink:  c.MaxSpoolPerRun,
-		Join:          fields.Merge,
-		Copies:        &n.dbs.Copies,
-	}
-}
-
-// openDB creates the db.DB on top of the region's table. files may be nil.
-func (m *Region) openDB(files *persist.Journal) {
-	config := db.Config{Reader: region.RegionAdapter{Region: m.Core}, Flushing: m.beginFlush, Replaced: m.keepReplaced}
-	if files != nil {
-		config.Files = files
-	}
-	m.Local.OpenDB(config)
+	return m.Cache.RunTiers()
 }
 
 // openJournal returns the journal that records the region's changes in the data files, or nil if
 // the region is not persistent.
-func (m *Region) openJournal(c *ccf.Region, mode coherence.Mode) *persist.Journal {
-	n := m.n
-	if c.Persist && !mode.Invalidated() && m.Cache.Observed == "" {
+func (m *Region) openJournal(mode coherence.Mode) db.Files {
+	n, c := m.n, m.Settings
+	if c.Persist && !mode.Invalidated() && m.observedEndpoint() == "" {
 		m.Files, m.Replica.OnOutdatedFiles = n.persistence.store, n.supersedeFiles
 	}
-	m.Cache.FromFiles = m.Persists() && n.persistence.found
 	switch {
 	case m.Persists() && m.Replicator != nil:
 		isDurable := setting.DurabilityOf(&n.syncPolicy, n.dbs.DatabaseOf(c.Name), m.Exact)
@@ -176,7 +214,8 @@ func (m *Region) openJournal(c *ccf.Region, mode coherence.Mode) *persist.Journa
 
 // chooseEndpoints records the endpoints that the region uses, and returns the mode that results
 // from their settings.
-func (m *Region) chooseEndpoints(c *ccf.Region) coherence.Mode {
+func (m *Region) chooseEndpoints() coherence.Mode {
+	c := m.Settings
 	var gates []region.Filters
 	for _, name := range c.Auxiliaries {
 		e := m.n.endpoint(name)
@@ -184,13 +223,21 @@ func (m *Region) chooseEndpoints(c *ccf.Region) coherence.Mode {
 			continue
 		}
 		m.endpoints = append(m.endpoints, e)
-		m.Cache.Endpoints = append(m.Cache.Endpoints, &e.Peers)
+		m.Gate.Endpoints = append(m.Gate.Endpoints, &e.Peers)
 		gates = append(gates, cached.FiltersOf(e.c, c))
-		if e.c.ListenOnly {
-			m.Cache.Observed = e.name
-		}
 	}
 	return region.ModeOf(&c.Attr, gates)
+}
+
+// observedEndpoint returns the name of the endpoint through which the region only listens to a cluster
+// (ListenOnly), or "".
+func (m *Region) observedEndpoint() (name string) {
+	for _, e := range m.endpoints {
+		if e.c.ListenOnly {
+			name = e.name
+		}
+	}
+	return name
 }
 
 // bindAuxiliaries adds the region's auxiliaries to s, in the order of the cache.ccf. The region
@@ -201,18 +248,11 @@ func (m *Region) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode coheren
 		to := region.Binding{Name: name}
 		a, _ := n.local.CCF.Auxiliary(name)
 		switch e, server := n.endpoint(name), n.servers[name]; {
-		case e == nil && m.Local.IsLight(): // a light host leaves the tiers to the primary
-			continue
 		case a.Disk != nil:
-			d := m.Cache.OpenDisk(&a, s, mode, !c.DiskUpdate, m.Hybrid.DiskProtection, m.Hybrid.NoteDiskLoss)
+			d := m.Cache.OpenDisk(&a, s, mode, !c.DiskUpdate)
 			m.Cache.Disks = append(m.Cache.Disks, d)
 			to.Kind, to.Aux = cache.Disk, d
 			to.Filters = region.Filters{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
-		case server != nil && server.Config.Backing && m.Replicator != nil && m.Cache.UseRemote:
-			if name != n.tier.FileSetting.Auxiliary {
-				m.Hybrid.OwnBacking = name
-			}
-			continue // a backing tier is attached later, by AttachTier
 		case server != nil:
 			t := m.Cache.OpenTier(name, server, s, mode)
 			m.Cache.Tiers = append(m.Cache.Tiers, t)
@@ -222,11 +262,6 @@ func (m *Region) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode coheren
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.Cache.AsksAllPeers)
 			to.Filters = cached.FiltersOf(e.c, c)
-			// A database sends its changes through the replication log, and does not query peers
-			// after a miss.
-			if m.Replicator != nil {
-				to.Aux, to.AllowGet = m.Hybrid.LogAuxiliary(&e.Peers, e.replicationLog), false
-			}
 			if m.Cache.AsksAllPeers && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}

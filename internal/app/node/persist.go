@@ -117,14 +117,14 @@ func (n *Node) persistentRegions() []*Region {
 // keepsTombstones reports whether tombstones must be stored, because a backing tier or another node
 // may still hold keys that the region has removed.
 func (m *Region) keepsTombstones() bool {
-	return m.Hybrid.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.IsOnlyMember() || len(e.Repairer.Members()) > 0 })
+	return m.Local.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.IsOnlyMember() || len(e.Repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
 	// The files' writer calls this after every sync, so do not build a list.
 	for _, m := range n.regions.all() {
 		if m.Persists() {
-			sum += m.Core.Dataset().Bytes(m.keepsTombstones())
+			sum += m.Keys.Bytes(m.keepsTombstones())
 		}
 	}
 	return sum
@@ -165,7 +165,11 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if err := s.Region(n.storedName(m.Name(), m.Replicator != nil)); err != nil {
 			return err
 		}
-		if err := m.Hybrid.Export(to, m.keepsTombstones()); err != nil {
+		export := m.Keys.Export
+		if m.Local != nil {
+			export = m.Local.Export
+		}
+		if err := export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}
@@ -260,8 +264,10 @@ func (n *Node) closePersistence() error {
 		return nil
 	}
 	for _, m := range n.persistentRegions() {
-		m.Core.SendAllDeferred()
-		if m.Cache.Digest == nil && !m.Cache.Attr.Eternal && m.Cache.Attr.MaxIdle > 0 {
+		if m.Cache != nil {
+			m.Cache.Region.SendAllDeferred()
+		}
+		if attr := m.Attributes(); !m.Mode().Replicated() && !attr.Eternal && attr.MaxIdle > 0 {
 			// With MaxIdle, expiry depends on access times. The log of a local region does not
 			// record them, but a snapshot does, so write one.
 			store.Compact()
@@ -271,7 +277,7 @@ func (n *Node) closePersistence() error {
 		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
 	}
 	for _, m := range n.persistentRegions() {
-		m.Cache.Kept.Store(true)
+		m.savedAtExit.Store(true)
 	}
 	if o := n.Replicator(); o != nil {
 		o.Views.FilesClosed()

@@ -40,7 +40,7 @@ type restoreTarget struct {
 }
 
 func (r restoreTarget) Restore(kind byte, c *cache.Change) error {
-	if err := r.m.Hybrid.RestoreBacking(kind, c); err != nil {
+	if err := r.m.Local.RestoreBacking(kind, c); err != nil {
 		return err
 	}
 	if r.m.Replicator != nil {
@@ -49,17 +49,30 @@ func (r restoreTarget) Restore(kind byte, c *cache.Change) error {
 		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
 	}
 	if c.Op == cache.RemoveAll || (changelog.IsSwitch(c) && !r.m.Marked()) {
-		r.m.keepReplaced(r.m.Len(), r.m.Core.Dataset().Bytes(false), c.Element.Stamp)
+		r.m.keepReplaced(r.m.Len(), r.m.Keys.Bytes(false), c.Element.Stamp)
 	}
-	return r.m.Core.Dataset().Restore(r.now, kind, c, journal.Files)
+	return r.m.Keys.Restore(r.now, kind, c, journal.Files)
 }
 func (r restoreTarget) Salvage(kind byte, c *cache.Change) error {
-	if err := r.m.Hybrid.RestoreBacking(kind, c); err != nil {
+	if err := r.m.Local.RestoreBacking(kind, c); err != nil {
 		return err
 	}
-	return r.m.Core.Dataset().Restore(r.now, kind, c, journal.Damaged)
+	return r.m.Keys.Restore(r.now, kind, c, journal.Damaged)
 }
-func (r restoreTarget) EndBlock(stable uint64) { r.m.Core.LimitRestore(stable) }
+func (r restoreTarget) EndBlock(stable uint64) { r.m.restorer().LimitRestore(stable) }
+
+// A restorer is the part of a region that the data files are loaded into.
+type restorer interface {
+	LimitRestore(stable uint64)
+	EndRestore(now int64)
+}
+
+func (m *Region) restorer() restorer {
+	if m.Cache != nil {
+		return m.Cache.Region
+	}
+	return m.Local.DB
+}
 
 // loadFiles restores the regions from the data files, and then starts writing to the files. The
 // regions must be open, and must not serve clients yet.
@@ -115,7 +128,7 @@ func (n *Node) loadFiles() error {
 	defer n.dbs.RestoresCopy.Store(false)
 	keys := 0
 	for _, m := range n.persistentRegions() {
-		m.Core.EndRestore(n.local.Now())
+		m.restorer().EndRestore(n.local.Now())
 		m.expiryDue = m.Replicator != nil
 		keys += m.Len()
 		// Keys were evicted during the restore, for example because the limit was lowered. Write a
@@ -123,8 +136,8 @@ func (n *Node) loadFiles() error {
 		if m.Replica.Evicted() != 0 {
 			p.store.Compact()
 		}
-		if len(m.Cache.Disks) > 0 {
-			m.Core.NoteWipedDisks() // the disk tiers may be missing keys that are now in memory
+		if m.Cache != nil && len(m.Cache.Disks) > 0 {
+			m.Cache.Region.NoteWipedDisks() // the disk tiers may be missing keys that are now in memory
 		}
 	}
 	n.local.Log.Info("data restored", "dir", n.local.DataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
@@ -218,7 +231,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 	}
 	for _, m := range e.n.persistentRegions() {
-		if m.Cache.Digest == nil || !slices.Contains(m.endpoints, e) {
+		if !m.Mode().Replicated() || !slices.Contains(m.endpoints, e) {
 			continue
 		}
 		var all converge.Coverage
@@ -266,7 +279,7 @@ func (n *Node) setFilesAside() {
 // were missing from the middle of the files.
 func (n *Node) startFiles(holes bool) {
 	for _, m := range n.persistentRegions() {
-		if b := m.Hybrid.Backing(); b != nil && holes {
+		if b := m.Local.Backing(); b != nil && holes {
 			b.NoteDamage()
 		}
 	}

@@ -24,7 +24,7 @@ func (n *Node) openRaftImport() (err error) {
 			}
 			return n.regions.lookup(region).Len(), true
 		},
-		HasWrites: func(region string) bool { return n.regions.lookup(region).Core.Dataset().HasFence() },
+		HasWrites: func(region string) bool { return n.regions.lookup(region).Keys.HasFence() },
 		Write: func(ctx context.Context, writes []cache.Command) error {
 			batch := make(commands.Batch, len(writes))
 			for i := range writes {

@@ -80,7 +80,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 		return nil, err
 	}
 	if m.Replicator != nil {
-		rs.n.dbs.Add(&m.Local)
+		rs.n.dbs.Add(m.Local)
 	}
 	old := rs.table.Load()
 	i, _ := slices.BinarySearchFunc(old.all, c.Name, func(r *Region, name string) int { return strings.Compare(r.Name(), name) })
@@ -168,7 +168,9 @@ func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 
 func (rs *regions) caches() (list []*cached.Region) {
 	for _, m := range rs.all() {
-		list = append(list, &m.Cache)
+		if m.Cache != nil {
+			list = append(list, m.Cache)
+		}
 	}
 	return list
 }
@@ -176,7 +178,7 @@ func (rs *regions) caches() (list []*cached.Region) {
 // copySource returns the dataset of the named region, or nil. It implements journal.Copies.Dataset.
 func (n *Node) copySource(name string) *journal.Dataset {
 	if m := n.regions.lookup(name); m != nil {
-		return m.Core.Dataset()
+		return m.Keys
 	}
 	return nil
 }

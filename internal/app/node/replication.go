@@ -191,7 +191,7 @@ func (n *Node) startReplicator(backlog string) {
 func (e *endpoint) lostAtRestart() bool {
 	volatile := e.hasOrderedConfig(func(r *ccf.Region) bool { return !r.Persist })
 	return volatile || slices.ContainsFunc(e.n.regions.all(), func(m *Region) bool {
-		return m.Replicator != nil && (m.Replica.Evicted() != 0 || len(m.Cache.Disks) > 0)
+		return m.Replicator != nil && m.Replica.Evicted() != 0
 	})
 }
 

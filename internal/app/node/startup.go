@@ -76,9 +76,9 @@ var errRelink = errors.New("this host has loaded its files, and is reconnecting"
 // relink is called once the data files have been read. It closes all links, so that their
 // handshakes are repeated, in two cases. One is that the clock is not synchronized yet, because
 // hosts that start together agree on the time during the handshake. The other is that there is a
-// peer outside the primary's log, which has not been told about the regions yet.
+// peer with another mode, which has not been told about the regions yet.
 func (e *endpoint) relink() {
-	if e.n.local.Time.Synced() && !e.n.anyMergingPeer() {
+	if e.n.local.Time.Synced() && !e.n.anyOtherMode() {
 		return
 	}
 	for _, l := range e.mesh.MemberList().Links() {

@@ -96,6 +96,11 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 		st.Stats.SyncLastBytes = max(st.Stats.SyncLastBytes, t.Last)
 	}
 	r.DescribeReplica(&st)
+	if st.JavaNode = r.javaNodeWithDatabase(); st.JavaNode != "" {
+		if at := n.local.CCF.Position(r.Name(), "Mode"); at != (ccf.Pos{}) {
+			st.ModeAt = at.String()
+		}
+	}
 	st.Unready = r.Unready()
 	st.Ready = st.Unready == ""
 	return st

@@ -33,7 +33,7 @@ func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.
 
 func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verification) {
 	for _, m := range n.regions.all() {
-		if m.Cache.Digest != nil || m.Cache.Observed != "" {
+		if m.Mode().Replicated() || m.observedEndpoint() != "" {
 			out.Regions = append(out.Regions, m.verdicts(ctx, repair)...)
 		}
 	}
@@ -60,10 +60,10 @@ func (m *Region) verdicts(ctx context.Context, repair bool) (list []cache.Region
 // Verify compares the replicas of a region among the endpoint's members. If repair is set and they
 // differ, it repairs them and compares again.
 func (e *endpoint) Verify(ctx context.Context, m *Region, repair bool) cache.RegionVerdict {
-	if m.Cache.Observed == e.name {
-		return e.VerifyObserved(&m.Cache)
+	if m.observedEndpoint() == e.name {
+		return e.VerifyObserved(m.Cache)
 	}
-	if m.Hybrid.Backing() != nil {
+	if m.Local.Backing() != nil {
 		why := []string{"the remote tier holds its keys, and each host caches a different subset, so there is nothing to compare"}
 		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: why}
 	}
@@ -71,7 +71,7 @@ func (e *endpoint) Verify(ctx context.Context, m *Region, repair bool) cache.Reg
 		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: []string{cache.ErrLight.Error()}}
 	}
 	v := e.Inspector.Verify(ctx, m.Name())
-	if repair && v.Verdict == cache.Different {
+	if repair && v.Verdict == cache.Different && m.Cache != nil {
 		err := e.Repairer.Repair(ctx, m.Name())
 		v = e.Inspector.Verify(ctx, m.Name())
 		v.Repaired = v.Verdict == cache.Equal
@@ -79,14 +79,14 @@ func (e *endpoint) Verify(ctx context.Context, m *Region, repair bool) cache.Reg
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
-	// For a database, also compare the contents.
-	if v.Verdict == cache.Equal && m.Replicator != nil && m.Replicator.Reads.HasLease() {
+	// For a database, also compare the contents. That replaces the replicas that differ.
+	if (v.Verdict == cache.Equal || (repair && v.Verdict == cache.Different)) && m.Replicator != nil && m.Replicator.Reads.HasLease() {
 		e.n.dbs.CompareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
 		v.Settings = e.n.differingSettings(m.Name())
 	}
-	if e.Java == nil || m.Cache.Digest == nil {
+	if e.Java == nil || m.Cache == nil || m.Cache.Digest == nil {
 		return v
 	}
 	// Java nodes have no stamps, so their data cannot be compared. If one is linked, the verdict

@@ -42,8 +42,8 @@ func passesThrough(stack []string, packages ...string) bool {
 	return true
 }
 
-// A write to a plain database reaches the store of each host without passing through the code that
-// assembles the node, or through the code for tiers, merging peers and cache regions.
+// A write to a database reaches the store of each host without passing through the code that
+// assembles the node, or through the code for cache regions.
 func TestPlainWriteGoesStraightToTheStore(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		primary := c.AwaitPrimary()
@@ -51,7 +51,7 @@ func TestPlainWriteGoesStraightToTheStore(t *testing.T) {
 		var mu sync.Mutex
 		stacks := map[int][]string{}
 		for _, host := range []int{primary, replica} {
-			database0(c, host).Core.Watchers().OnWrite(func(string) {
+			database0(c, host).Keys.Table.Watchers().OnWrite(func(string) {
 				mu.Lock()
 				defer mu.Unlock()
 				stacks[host] = packagesOnStack()
@@ -63,7 +63,7 @@ func TestPlainWriteGoesStraightToTheStore(t *testing.T) {
 			for host, want := range map[int][]string{primary: {entry, "db"}, replica: {"db/replication", "db/localdb", "db"}} {
 				stack := stacks[host]
 				detour := slices.ContainsFunc(stack, func(name string) bool {
-					return strings.HasPrefix(name, "app/") || strings.HasPrefix(name, "regions/") || name == "engine/hybrid"
+					return strings.HasPrefix(name, "app/") || strings.HasPrefix(name, "regions/")
 				})
 				if detour || !passesThrough(stack, want...) {
 					c.T.Errorf("%s on host %d reaches the store of host %d through %v, want %v and no detour", write, origin, host, stack, want)

@@ -29,8 +29,12 @@ func Opener(n *node.Node) func(name string) (keyspace.Store, error) {
 // It also returns nil for a wrapper of a store, so that no access bypasses the wrapper.
 func DirectMemory(store keyspace.Store) *keyspace.Memory {
 	s, ok := store.(engine.Store)
-	if !ok || s.DirectMemory() == nil {
+	if !ok || !s.AllowsDirectReads() {
 		return nil
 	}
-	return &keyspace.Memory{Region: s.Core, Database: s.Database, Writable: s.Cache.Writable}
+	m := &keyspace.Memory{Table: s.Keys.Table, Database: s.Database(), Persists: s.Persists(), Writable: s.Writable}
+	if s.Cache != nil {
+		m.Cache = s.Cache.Region
+	}
+	return m
 }

@@ -230,7 +230,7 @@ var (
 	// ErrLoading means that the region did not get the cluster's data in time, so the call had no
 	// effect. It wraps ErrNotReady.
 	ErrLoading = fmt.Errorf("%w: the data is loading", ErrNotReady)
-	// ErrModeChange means that the region has Mode=exact here, and either has another mode on another
+	// ErrModeChange means that the region is ordered or exact here, and either has another mode on another
 	// node, or is being upgraded from an earlier release. The error that wraps it says which. It wraps
 	// ErrLoading.
 	ErrModeChange = fmt.Errorf("%w", ErrLoading)

@@ -209,3 +209,12 @@ func KeyPattern(pattern string) (matches func(key string) bool, err error) {
 	}
 	return func(key string) bool { return re.MatchString(KeyText(key)) }, nil
 }
+
+// IsJavaObjectKey reports whether a key, or its name within its group, is a serialized Java object.
+func IsJavaObjectKey(key string) bool {
+	if _, name, grouped := SplitGroup(key); grouped {
+		key = name
+	}
+	kind, _, _ := SplitJavaKey(key)
+	return kind == javakey.Kind
+}

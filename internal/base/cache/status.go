@@ -397,10 +397,8 @@ type RegionStatus struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
-	// MergesWith is set if an ordered region must keep a version per key, which makes its writes
-	// slower. It names the cause, such as a Java node, a peer that has the region in another mode,
-	// or a disk or remote tier that is used as a cache.
-	MergesWith string `json:"merges_with,omitempty"`
+	// JavaNode describes a Java node that has a region of this database's name. The two share no keys.
+	JavaNode string `json:"java_node,omitempty"`
 	// Full is set while writes that need more space are rejected because of a limit of this region.
 	// It says which limit.
 	Full string `json:"full,omitempty"`

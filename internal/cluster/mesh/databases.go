@@ -4,11 +4,9 @@ package mesh
 
 import (
 	"encoding/json"
-	"slices"
 
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/role"
-	"lateral/internal/base/textfmt"
 )
 
 // A Layer gives the replication protocol of databases the hooks that it needs beyond frames and
@@ -51,9 +49,9 @@ func isLayer(l Layer) bool { return l != noLayer{} }
 
 func isOrderedRegion(r Region) bool { return r != nil && r.Mode() == coherence.Ordered }
 
-// Databases are replicated by the log of package replication. The mesh merges a database only with
-// peers that have the region in another mode, which happens while the mode is being changed host by
-// host.
+// Databases are replicated by the log of package replication, and the mesh never carries their writes.
+// While a region's mode is being changed host by host, its database refuses commands, and the mesh keeps
+// the contents equal to those of the peers that have Mode=replicate.
 //
 // Until the node has a view, the mesh also looks for such peers before it considers a database
 // loaded. Once there is a view, the mesh releases the databases, which from then on serve clients
@@ -66,80 +64,42 @@ func (m *Mesh) ReleaseOrdered() {
 	m.On.Released.emit()
 }
 
-// Released reports whether r is a database that serves clients without waiting for the mesh, which
-// is the case after ReleaseOrdered.
-func (m *Mesh) Released(r Region) bool { return m.catalog.released.Load() && isOrderedRegion(r) }
-
-// MergingMember returns the name of a member that has the given database in another mode, and therefore
-// reads its changes from the mesh's log. It returns "" if there is none. A member without a link
-// counts too, because it will resume the log. Events.SharesChanged fires after the result changes.
-func (m *Mesh) MergingMember(region string) (name string) {
+// UnorderedRegions returns the regions that some member has in a mode other than ordered, each with the name
+// of such a member. A member without a link counts too, because it may still be serving the region.
+// Events.SharesChanged fires after the result changes.
+func (m *Mesh) UnorderedRegions() map[string]string {
+	members := map[string]string{}
 	for _, p := range m.memberList.All() {
-		if p.needsRegionAdapter(region) {
-			name = max(name, p.Name())
+		name := p.Name()
+		p.mu.Lock()
+		for region, mode := range p.shares {
+			if mode != coherence.Ordered && p.mayChangeModeLocked() && !p.left {
+				members[region] = max(members[region], name)
+			}
 		}
+		p.mu.Unlock()
 	}
-	return name
+	return members
 }
 
-// MemberWithOtherMode returns the name of a member that has created the given database in another
-// mode, or "". Unlike MergingMember, it ignores the members that would only create it on demand.
-func (m *Mesh) MemberWithOtherMode(region string) (name string) {
-	for _, p := range m.memberList.All() {
-		if p.Mode(region) != "" && p.needsRegionAdapter(region) {
-			name = max(name, p.Name())
-		}
-	}
-	return name
-}
+// mayChangeModeLocked reports whether the member can take over the contents of a database.
+func (p *Member) mayChangeModeLocked() bool { return p.lastHello.Receive && p.Role() >= role.Full }
 
-// MayHaveMergingMember returns false if MergingMember returns "" for every database. It is much
-// cheaper than asking for each of them.
-func (m *Mesh) MayHaveMergingMember() bool {
-	return slices.ContainsFunc(m.memberList.All(), (*Member).mayMergeOrdered)
-}
+// A Lender is a database that may be unable to pass its contents to the nodes that have another mode.
+type Lender interface{ CanLend() bool }
 
-// mayMergeOrdered reports whether mergesOrderedLocked could be true for some database of this node.
-func (p *Member) mayMergeOrdered() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for region, mode := range p.shares {
-		if mode != coherence.Ordered && p.m.catalog.IsOrdered(region) {
-			return true
-		}
-	}
-	return p.lastHello.Layer == nil
-}
-
-func (p *Member) needsRegionAdapter(region string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !p.left && p.lastHello.Receive && p.mergesOrderedLocked(region)
-}
-
-// Merges reports whether this node applies the member's changes and elements to region r.
+// Merges reports whether this node applies the member's changes and elements to region r. For a database
+// that requires a change of modes, during which the database does not serve.
 func (p *Member) Merges(r Region) bool {
 	if !isOrderedRegion(r) {
 		return true
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.mergesOrderedLocked(r.Name())
-}
-
-func (p *Member) mergesOrderedLocked(region string) bool {
-	if p.Role() < role.Full {
+	if lender, ok := r.(Lender); ok && !lender.CanLend() {
 		return false
 	}
-	if mode := p.shares[region]; mode != "" {
-		return mode != coherence.Ordered
-	}
-	// The member does not have the region yet, so predict whether a change would create it there. A
-	// member without a replicator creates regions on demand, except that it creates a Redis
-	// database only if it serves Redis clients. If the member has just created the region by other
-	// means, it requests a sync and so misses nothing.
-	lacksDatabases := p.lastHello.Settings != nil && len(p.lastHello.Settings.Databases) == 0
-	return p.lastHello.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mayChangeModeLocked() && p.shares[r.Name()] == coherence.Replicate
 }
 
 // Replicates reports whether the member has a replica of the region that the mesh, rather than the

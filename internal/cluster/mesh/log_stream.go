@@ -165,7 +165,6 @@ func (w *Writer) nextRecords() ([]byte, error) {
 		}
 		w.head = AppendFrame(w.head, frameNames, p)
 	}
-	records = l.withholdOrdered(records)
 	records = w.priority.withPlaceholders(records, first)
 	w.head = AppendHeader(w.head, frameChanges, 8+len(records))
 	w.head = binary.BigEndian.AppendUint64(w.head, first)

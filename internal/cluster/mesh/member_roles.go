@@ -5,9 +5,7 @@ package mesh
 import (
 	"cmp"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
-	"lateral/internal/storage/changelog"
 )
 
 // A peer's role determines which frames it may exchange. The Layer sets the role before the first
@@ -59,30 +57,6 @@ func (l *Link) receiver(f *Frame) func(*Link, *Payload) error {
 // Forbids reports whether the peer's role denies it access to the keys of region r, which may be
 // nil.
 func (l *Link) Forbids(r Region) bool { return l.Role() < role.Full && isOrderedRegion(r) }
-
-// withholdOrdered blanks the records of databases if the peer may not access them. Records are
-// numbered by position and cannot be omitted, so each is replaced by a removal that is too old to
-// have any effect.
-//
-// Databases appear in this log only for the sake of Java nodes, and of peers that have the region
-// in another mode.
-func (l *Link) withholdOrdered(records []byte) []byte {
-	log := l.m.c.Log
-	if l.Role() >= role.Full || !l.m.catalog.HasOrdered() {
-		return records
-	}
-	void := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "-", Stamp: cache.Stamp{Time: 1}, State: cache.Tombstone}}
-	names, out := log.Names(0), make([]byte, 0, len(records))
-	for record := range changelog.Records(records) {
-		region := changelog.RegionOf(record)
-		if l.m.catalog.IsOrdered(names[region]) {
-			out = changelog.Append(out, &void, region, log.Owner())
-		} else {
-			out = append(out, record...)
-		}
-	}
-	return out
-}
 
 // IsLight reports whether the peer is a light host.
 func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHello.Settings.Light }

@@ -154,7 +154,7 @@ type Events struct {
 	LinkMissed      Signal // a peer has reported that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed
 	MembersEnded    Signal // an unlinked member's process may have been found to have exited
-	// the linked members, their roles or their regions may have changed, and with them Mesh.MergingMember
+	// the linked members, their roles or their regions may have changed, and with them Mesh.UnorderedRegions
 	SharesChanged Signal
 
 	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends

@@ -31,8 +31,6 @@ type Database struct {
 	db         *db.DB
 	table      *store.Table
 	files      journal.Sink // the journal on this host's disk; may be nil
-	// returns a counter that changes whenever the key does; see cache.Command.SeenGeneration
-	generation func(key string) uint64
 	name       string
 	escaped    string // the name as it appears in Valkey keys
 
@@ -59,9 +57,9 @@ type Database struct {
 // Attach attaches the tier to a database. The argument "stored" is the version time up to which
 // Valkey has the database's changes. Keys that changed later stay in memory until Valkey has them.
 // No write and no other call may run concurrently, and the caller must then start Database.Run.
-func (t *Tier) Attach(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
+func (t *Tier) Attach(of *db.DB, files journal.Sink, stored uint64) *Database {
 	name := of.Dataset().Name
-	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
+	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, name: name, escaped: format.RegionName(name)}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
 	d.table.SetTierPosition(&store.Position{Time: stored})
@@ -104,7 +102,7 @@ func (d *Database) dropReaders() {
 // Tier returns the tier that backs the database.
 func (d *Database) Tier() *Tier { return d.tier }
 
-// Observe implements region.Backing. It passes each change to the pins and running snapshots, and
+// Observe implements db.Tier. It passes each change to the pins and running snapshots, and
 // on the primary queues it for Valkey.
 func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	if e.State == cache.Live {
@@ -130,7 +128,7 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	}
 }
 
-// Evicting implements region.Backing. It queues an element that is about to be evicted if Valkey's
+// Evicting implements db.Tier. It queues an element that is about to be evicted if Valkey's
 // version may be outdated.
 func (d *Database) Evicting(e cache.Element) {
 	if w := d.tier.currentWriter(); w != nil && w.writesBack(d, &e) {
@@ -240,7 +238,7 @@ func (d *Database) ask(ctx context.Context, r Request) error {
 func (d *Database) generations(keys []string) map[string]uint64 {
 	all := make(map[string]uint64, len(keys))
 	for _, key := range keys {
-		all[key] = d.generation(key)
+		all[key] = d.db.Generation(key)
 	}
 	return all
 }

@@ -47,7 +47,7 @@ func (r rig) leaveToValkey(keys ...string) {
 func (r rig) holds(host int, key string) bool {
 	opened, err := r.Nodes[host].Store("RespDB0")
 	r.check(err)
-	rec, held := node.OfStore(opened).DirectMemory().Table().Lookup(key)
+	rec, held := node.OfStore(opened).Keys.Table.Lookup(key)
 	return held && rec.State == cache.Live
 }
 

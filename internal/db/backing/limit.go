@@ -237,7 +237,7 @@ func (d *Database) evict(ctx context.Context, term *replication.Term, c *keyCens
 		}
 		err = d.write(ctx, term, func(by *db.Writer) error {
 			// Spare the keys that have changed since they were read.
-			heads = slices.DeleteFunc(heads, func(h Head) bool { return d.generation(h.Key) != generations[h.Key] })
+			heads = slices.DeleteFunc(heads, func(h Head) bool { return d.db.Generation(h.Key) != generations[h.Key] })
 			for i := 0; i < len(heads) && freed < bytes; i++ {
 				_, err := d.db.Apply(by, &cache.Command{Op: cache.Remove, Key: heads[i].Key})
 				if err != nil {

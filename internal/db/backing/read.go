@@ -17,7 +17,7 @@ import (
 
 // Fetch reads a key that is not in memory. Only the primary may call it, because only the primary
 // tracks the writes that Valkey does not have yet.
-func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
+func (d *Database) Fetch(ctx context.Context, key string) (cache.Element, bool, error) {
 	if e, found, known := d.pins.Pinned(key); known {
 		return e, found, nil
 	}

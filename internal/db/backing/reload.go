@@ -107,7 +107,7 @@ func (r reload) logStored(ctx context.Context, keys []string) (again []string, e
 		return r.step(ctx, func(by *db.Writer) (done int, _ error) {
 			for i := range elements {
 				e := &elements[i]
-				if r.Database.generation(e.Key) != generations[e.Key] {
+				if r.Database.db.Generation(e.Key) != generations[e.Key] {
 					again = append(again, e.Key)
 					continue
 				}

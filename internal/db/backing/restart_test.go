@@ -24,7 +24,7 @@ import (
 func (r rig) evict(host int, keys ...string) {
 	opened, err := r.Nodes[host].Store("RespDB0")
 	r.check(err)
-	table := node.OfStore(opened).DirectMemory().Table()
+	table := node.OfStore(opened).Keys.Table
 	for _, key := range keys {
 		table.EvictOlder(opened.Now(), key, cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
 	}
@@ -163,23 +163,25 @@ func TestFlushBeforeTheTierSparesMergedKeys(t *testing.T) {
 	})
 }
 
-// List changes that have not reached Valkey survive a failover while a peer in replicate mode is linked. Such
-// a peer makes the primary log collection changes in a different, mergeable format.
-func TestUnwrittenCollectionSurvivesWithAMergingPeer(t *testing.T) {
+// A database that the tier backs holds only some of its keys, so it lends none to a peer in replicate mode, and takes
+// no write from it.
+func TestBackedDatabaseIgnoresAPeerInAnotherMode(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
-		r.File = cluster.Same(strings.Replace(invitation.Regions, "ordered", "replicate", 1))
-		r.Start(3)
-		time.Sleep(5 * time.Second)
-		r.Client(3).Run("GET held")
 		r.Client(1).Run("RPUSH held a b", "RPUSH evicted a b")
 		time.Sleep(time.Second)
 		r.evict(2, "evicted")
-		r.sendUnanswered("RPUSH held c", "LPOP held", "RPUSH evicted c", "LPOP evicted")
+		r.File = cluster.Same(strings.Replace(invitation.Regions, "ordered", "replicate", 1))
+		r.Start(3)
+		time.Sleep(5 * time.Second)
+		r.Client(3).Try("DEL held", "RPUSH evicted c")
+		if got := r.Client(2).Do("LPOP", "held"); !strings.HasPrefix(got, "-LOADING") {
+			t.Errorf("LPOP beside a peer in another mode = %s, want a refusal", got)
+		}
 		r.Kill(3)
-		r.losePrimary()
+		time.Sleep(5 * time.Minute) // until the others have dropped the peer
 		for _, key := range []string{"held", "evicted"} {
-			r.Client(2).Expect("[b c]", "LRANGE", key, "0", "-1")
+			r.Client(2).Expect("[a b]", "LRANGE", key, "0", "-1")
 		}
 	})
 }

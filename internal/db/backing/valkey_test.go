@@ -173,7 +173,7 @@ func (r rig) awaitWatermarks() {
 		lab.Eventually(r.T, time.Minute, func() (err error) {
 			for _, n := range r.Nodes { // try each host, because only the primary can run the check
 				opened, _ := n.Store("RespDB0")
-				d := node.OfStore(opened).Hybrid.Backing()
+				d := node.OfStore(opened).Local.Backing()
 				err = errors.Join(d.Tier().Verify(r.T.Context()), d.Confirm(r.T.Context()))
 				if err == nil {
 					break

@@ -25,7 +25,7 @@ func (c *Set) Regions() (names []string) {
 // It is nil if this replica may legitimately differ from the others.
 func (c *Set) Snapshot(region string, now int64, atSnapshot func()) (sum func(pause func()) replication.Sum) {
 	m := c.Database(region)
-	if m == nil || !m.Adapter.HoldsOnlyTheLog() {
+	if m == nil || !m.HoldsOnlyTheLog() {
 		return nil
 	}
 	sink := &sumSink{now: now, sum: replication.Sum{Known: true}}

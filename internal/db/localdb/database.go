@@ -3,6 +3,7 @@
 package localdb
 
 import (
+	"math/rand/v2"
 	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
@@ -15,83 +16,46 @@ import (
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/snapshots"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
-// A Database is one database (ordered region) on this host. A region of another mode also has a
-// Database, which has no Replicator and is not listed in the Set.
+// A Database is one database (ordered region) on this host. Its writes go from its DB straight to the log,
+// and on a replica from the log straight to the DB.
 //
-// A database is plain while it has neither a tier nor a merging peer. The writes of a plain database
-// go from its DB straight to the log, and on a replica from the log straight to the DB.
+// A local region without tiers is a Database too. It has no Replicator, and is not listed in the Set.
 type Database struct {
-	// These fields do not change once the region is open.
+	// These fields do not change once the database is open.
 	Set        *Set
-	Keys       *journal.Dataset
 	Replicator *replication.Replicator
 	Net        *endpoints.Endpoint // the endpoint of Replicator
-	// DB handles the writes of a database, or of a local region without any auxiliary. It is nil in
-	// other regions.
-	DB *db.DB
-	// Tx lets readers detect a transaction that is changing keys in place. It is set only for a
-	// database that was opened without tiers.
+	DB         *db.DB
+	Keys       *journal.Dataset
+	// Tx lets readers detect a transaction that is changing keys in place. It is nil without a Replicator.
 	Tx       *db.Tx
-	Adapter  Adapter
 	Commands commands.Region // runs the commands that other hosts forward to the primary
+	// OwnBacking names a backing tier in this host's configuration file that is not the cluster's.
+	OwnBacking string
+	Flights    loads.Flights
+	files      journal.Sink // nil unless the database is persisted
 
-	// MergingPeer is the name of a peer that merges changes instead of following the primary's log, or
-	// nil. Such a peer is a Java node, or a node that has the region in another mode.
-	MergingPeer atomic.Pointer[string]
-	hasTiers    atomic.Bool
-	reportedTo  atomic.Pointer[func(region string)] // the Set.BeforeFirstChange that has been called
+	// OtherMode is the name of a peer that has the region in another mode, or nil. The database refuses
+	// commands while there is such a peer.
+	OtherMode  atomic.Pointer[string]
+	reportedTo atomic.Pointer[func(region string)] // the Set.BeforeFirstChange that has been called
+
+	Backed       atomic.Pointer[backedRegion] // nil without a backing tier
+	resumed      resumedWrite
+	tierWatchers []func() // guarded by Set.Creating
 }
 
-// An Adapter gives a database its tiers and merging peers. Package hybrid implements it.
-type Adapter interface {
-	// Follow applies a change from the primary's log that the DB cannot apply by itself. Before a batch
-	// of changes, PaceLog lets a disk tier catch up.
-	Follow(now int64, c *replica.Change) error
-	PaceLog()
-	// SendToPeers passes a change that has been logged on to the merging peers.
-	SendToPeers(c *cache.Change)
-	// MergesExpiry reports whether keys expire by the rules of a cache region.
-	MergesExpiry() bool
-	// HoldsOnlyTheLog reports whether the keys in memory are determined by the replication log
-	// alone, so that all replicas should hold the same ones.
-	HoldsOnlyTheLog() bool
-
-	// Export writes the keys in memory to a snapshot or a full sync, with the state of the backing tier.
-	// ExportDisks adds the keys of the disk tiers.
-	Export(to journal.Output, tombstones bool) error
-	ExportDisks(to journal.Output) error
-	// PrepareImport is called before a record of a full sync is stored.
-	PrepareImport(kind byte, c *cache.Change) error
-	// OwnSnapshot returns a snapshot of this host's memory and disks.
-	OwnSnapshot() snapshots.Snapshot
-	// DropKeys removes all keys, in preparation for a full sync.
-	DropKeys()
-}
-
-// IsPlain reports whether the database has neither a tier nor a merging peer.
-func (m *Database) IsPlain() bool { return !m.HasTiers() && !m.HasMergingPeer() }
-
-// HasTiers reports whether a key that is not in memory may be on a disk or a remote server.
-func (m *Database) HasTiers() bool { return m.hasTiers.Load() }
-
-// HasMergingPeer reports whether MergingPeer is set.
-func (m *Database) HasMergingPeer() bool { return m.MergingPeer.Load() != nil }
-
-// SetHasTiers sets the result of HasTiers. It must not run concurrently with a write.
-func (m *Database) SetHasTiers(has bool) {
-	m.hasTiers.Store(has)
-	if m.DB != nil {
-		m.DB.SetTiered(has)
-	}
-}
+// HoldsOnlyTheLog reports whether the keys in memory are determined by the replication log alone, so that
+// all replicas should hold the same ones.
+func (m *Database) HoldsOnlyTheLog() bool { return m.Backing() == nil && m.OtherMode.Load() == nil }
 
 // IsLight reports whether this is a database on a light host. Its table holds only the keys that the
-// primary has allowed the host to cache, and the database never counts as loaded.
-func (m *Database) IsLight() bool { return m.Replicator != nil && m.Net.Config.Light }
+// primary has allowed the host to cache, and the database never counts as loaded. m may be nil.
+func (m *Database) IsLight() bool { return m != nil && m.Replicator != nil && m.Net.Config.Light }
 
 // IsReplica reports whether this is a database whose keys may currently be changed only by the
 // primary's log.
@@ -100,85 +64,42 @@ func (m *Database) IsReplica() bool {
 }
 
 // IsRestoring reports whether the database is still being restored. Until that is done, only the
-// goroutine that reads the files may use the database.
-func (m *Database) IsRestoring() bool { return m.Replicator != nil && m.Replicator.Loading() }
-
-// ConfigureTable adjusts the table configuration of a database so that the primary's log controls
-// expiry and eviction. It leaves other regions unchanged.
-func (m *Database) ConfigureTable(name string, c *store.Config) {
-	if m.Replicator == nil {
-		return
-	}
-	// Use the same hash seed on all hosts, so that a scan cursor is valid on any of them.
-	if !m.Net.Config.Standalone {
-		c.Seed = xxh3.HashString("lateral keys " + m.Net.Cluster() + " " + name)
-	}
-	if m.IsLight() {
-		m.configureLightTable(name, c)
-		return
-	}
-	if !c.HasCopies {
-		c.Order = EvictionOrder{Set: m.Set}
-	}
-	// The table arrives with the hooks of a cache region, which tiers and merging peers still need.
-	ofCacheRegion := c.Hooks
-	c.Hooks.LogTime, c.Hooks.Chosen = m.Replicator.Ticks.LogTime, nil
-	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
-		if m.HasMergingPeer() && m.Adapter.MergesExpiry() {
-			ofCacheRegion.Expire(now, key, hash, fields)
-		} else {
-			m.DB.Expire(now, key, hash, fields)
-		}
-	}
-	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		// Tell the light hosts to drop the evicted key. Once the key is only in a tier, it would
-		// expire without notice to the clients that have cached it.
-		if rec.State == cache.Live {
-			m.Replicator.Grants.Announce(name, rec.Key, "")
-		}
-		return ofCacheRegion.Evicted(rec)
-	}
-	c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { m.DB.Evicted(rec, version) }
+// goroutine that reads the files may use the database. m may be nil.
+func (m *Database) IsRestoring() bool {
+	return m != nil && m.Replicator != nil && m.Replicator.Loading()
 }
 
-// OpenDB creates the DB, and connects it to the replication log if there is one. The caller sets the
-// fields Reader, Files, Flushing and Replaced of c.
-func (m *Database) OpenDB(c db.Config) {
+// Open creates the DB, and connects it to the replication log if there is one. The caller describes the
+// database's own settings and its files in c.
+func (m *Database) Open(c db.Config) {
+	c.Clock, c.Copies, c.Stages = &m.Set.Process.Clock, &m.Set.Copies, &m.Set.Stages
+	c.Table.Budget, c.Table.Seed = m.Set.Process.Limiter.Budget, rand.Uint64()
 	if m.Replicator != nil {
-		c.Log = replicationLog{m}
-		if !m.HasTiers() {
-			m.Tx = &m.Set.Tx
+		m.Tx = &m.Set.Tx
+		c.Log, c.Tx = replicationLog{m}, m.Tx
+		// Use the same hash seed on all hosts, so that a scan cursor is valid on any of them.
+		if !m.Net.Config.Standalone {
+			c.Table.Seed = xxh3.HashString("lateral keys " + m.Net.Cluster() + " " + c.Name)
+		}
+		// The primary's log controls expiry and eviction, except on a light host.
+		if m.IsLight() {
+			c.ReleaseGrant = func(key string) { m.Replicator.Light.ReleaseGrant(c.Name, key) }
+		} else {
+			c.Table.Order, c.Table.Hooks.LogTime = EvictionOrder{Set: m.Set}, m.Replicator.Ticks.LogTime
 		}
 	}
-	c.Dataset, c.Tiered, c.Tx, c.Stages = m.Keys, m.HasTiers(), m.Tx, &m.Set.Stages
 	m.DB = db.New(c)
-}
-
-// Supports reports whether a command is a write that the DB can carry out. Other commands need the
-// code of cache regions, which shares the DB's table.
-func (m *Database) Supports(c *cache.Command) bool {
-	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.Replicator == nil)
-	switch {
-	case m.DB == nil, !own, !store.Writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
-		return false
-	case c.Op == cache.Expire:
-		return true
-	// The DB does not support writes that bring their own stamp, hashes in the form of the Go API,
-	// or removals that carry a version.
-	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
-		return false
-	}
-	// Nor does it support values that stay on this node.
-	return m.Replicator == nil || c.Attr == nil || c.Attr.Lateral
+	m.Keys, m.files = m.DB.Dataset(), c.Files
 }
 
 // A replicationLog implements db.Log by passing a database's changes to the replicator.
 type replicationLog struct{ *Database }
 
 func (l replicationLog) Append(c *cache.Change, record string) (index uint64) {
-	index = l.AppendToLog(c, record)
-	if l.HasMergingPeer() {
-		l.Adapter.SendToPeers(c)
+	l.Set.ObserveStamp(&c.Element)
+	index = l.Replicator.Executor.Append(c, record)
+	if c.Op == cache.Put {
+		l.Set.Coverage.Raise(c.Element.Stamp)
 	}
 	return index
 }
@@ -191,25 +112,14 @@ func (l replicationLog) TicketOfChange(key string) uint64 { return l.Replicator.
 func (l replicationLog) IsSendingFullSync() bool          { return l.Replicator.Lead.IsSendingFullSync() }
 func (l replicationLog) ReplicasAreEqual() bool           { return l.Replicator.CopiesAreEqual() }
 
-// AppendToLog adds a change to the replication log on the primary, and returns the record's index.
-// record is the encoded header of the change, or "".
-func (m *Database) AppendToLog(c *cache.Change, record string) (index uint64) {
-	m.Set.ObserveStamp(&c.Element)
-	index = m.Replicator.Executor.Append(c, record)
-	if c.Op == cache.Put {
-		m.Set.Coverage.Raise(c.Element.Stamp)
-	}
-	return index
-}
-
 // ServeCommand runs a command that a Go program or the HTTP API of another host has forwarded. It is the
 // handler of replication.Commands.
 func (c *Set) ServeCommand(r *replication.Request) {
 	commands.Serve(c.Process.Life, c.Replicator, r, func(name string) commands.Region {
-		if m := c.Existing(name); m != nil {
+		if m := c.Database(name); m != nil {
 			return m.Commands
 		}
-		return c.Owner.RegionForCommands(name)
+		return nil
 	})
 }
 
@@ -240,16 +150,14 @@ func (c *Set) Apply(changes []replica.Change) error {
 // follow applies a batch of changes of this database from the primary's log.
 func (m *Database) follow(now int64, changes []replica.Change) (err error) {
 	m.ReportFirstChange()
-	if m.HasTiers() {
-		m.Adapter.PaceLog()
-	}
 	for i := range changes {
 		c := &changes[i]
 		m.Set.ObserveStamp(&c.Element)
-		if m.IsPlain() && !changelog.IsMark(&c.Change) && !NeedsMerge(&c.Change) {
+		// A mark changes no key. It says how much of the data the backing tier has stored.
+		if !changelog.IsMark(&c.Change) {
 			err = m.DB.Follow(now, &c.Change, c.Head, c.Caller)
-		} else {
-			err = m.Adapter.Follow(now, c)
+		} else if b := m.Backing(); b != nil {
+			err = b.Follow(c.Element.Value.Bytes[1:])
 		}
 		if err != nil {
 			return err
@@ -259,12 +167,6 @@ func (m *Database) follow(now int64, changes []replica.Change) (err error) {
 		}
 	}
 	return nil
-}
-
-// NeedsMerge reports whether a change from the log carries versions that the DB does not keep: those of
-// a collection's members, or the version of a removal.
-func NeedsMerge(c *cache.Change) bool {
-	return store.IsCollection(&c.Element.Value) || (c.Op == cache.Remove && c.Element.Value.Bytes != "")
 }
 
 // ReportFirstChange calls Set.BeforeFirstChange, unless that function has already returned for this
@@ -278,8 +180,12 @@ func (m *Database) ReportFirstChange() {
 
 // ReadIsolated calls read, which reads the given key, or any keys if key is "". If read may have
 // seen a part of a transaction, it is called a second time under the command lock. It must not be
-// called from within that transaction.
+// called from within that transaction. m may be nil.
 func (m *Database) ReadIsolated(key string, read func()) {
+	if m == nil {
+		read()
+		return
+	}
 	mark := m.Tx.Mark()
 	read()
 	if !m.Tx.TouchedAny(mark) || (key != "" && !m.Tx.Touched(mark, key)) {

@@ -42,7 +42,7 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 			return err
 		}
 	}
-	if err := m.Adapter.PrepareImport(kind, change); err != nil {
+	if err := m.RestoreBacking(kind, change); err != nil {
 		return err
 	}
 	c.ObserveStamp(&change.Element)
@@ -50,15 +50,12 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 	return m.DB.Import(c.Process.Now(), kind, change)
 }
 
-// Export writes all databases, including their keys on disk, to a full sync for another replica.
+// Export writes all databases to a full sync for another replica.
 func (c *Set) Export(to *replica.FullSync) error {
 	pass := c.Copies.Begin()
 	defer pass.Close()
 	for _, m := range c.Databases() {
-		if err := m.Adapter.Export(to, true); err != nil {
-			return err
-		}
-		if err := m.Adapter.ExportDisks(to); err != nil {
+		if err := m.Export(to, true); err != nil {
 			return err
 		}
 	}
@@ -79,6 +76,23 @@ func (c *Set) Export(to *replica.FullSync) error {
 	return nil
 }
 
+// Export writes the database to a snapshot or a full sync. It first writes how much of the data the
+// backing tier has stored, if there is a tier, and then the keys.
+func (m *Database) Export(to journal.Output, tombstones bool) error {
+	if b := m.Backing(); b != nil {
+		if err := b.Export(to); err != nil {
+			return err
+		}
+	}
+	return m.Keys.Export(to, tombstones)
+}
+
+// MemorySnapshot prepares a snapshot of the keys in memory that start with prefix.
+func (m *Database) MemorySnapshot(prefix string) *snapshots.Memory {
+	p := m.Set.Process
+	return snapshots.OfTable(m.Keys.Table, snapshots.NewSpool(p.StateDir, p.Limiter.Limit.Load(), p.Limiter.Budget), prefix, false)
+}
+
 // Clear removes all keys from all databases, in preparation for a full sync.
 func (c *Set) Clear() {
 	c.Coverage.setPartial(true)
@@ -87,7 +101,11 @@ func (c *Set) Clear() {
 		store.BeginFullSync()
 	}
 	for _, m := range c.Databases() {
-		m.Adapter.DropKeys()
+		c.Owner.Clearing(m.Keys.Name)
+		m.DB.Reset()
+		if b := m.Backing(); b != nil {
+			b.Reset()
+		}
 	}
 	// The removed keys may have had stamps from the future, which no longer count.
 	c.Newest.Store(0)
@@ -131,10 +149,10 @@ func (c *Set) Keys() (sum int) {
 
 // A rewind is a full sync of only the keys whose latest writes the new primary lacks.
 
-// CanRewind reports whether the log alone determines the keys of all databases. A tier or a peer outside the log may have
+// CanRewind reports whether the log alone determines the keys of all databases. A tier or a peer with another mode may have
 // received the writes that a rewind would discard.
 func (c *Set) CanRewind() bool {
-	return !slices.ContainsFunc(c.Databases(), func(m *Database) bool { return !m.Adapter.HoldsOnlyTheLog() })
+	return !slices.ContainsFunc(c.Databases(), func(m *Database) bool { return !m.HoldsOnlyTheLog() })
 }
 
 // BeginRewind removes the given keys, which the primary is going to send again. The caller holds the command lock.
@@ -152,7 +170,7 @@ func (c *Set) BeginRewind(keys []replica.Key) {
 	}
 }
 
-var errNoRewind = errors.New("a database has a tier, or a peer that writes outside the log")
+var errNoRewind = errors.New("a database has a tier, or a peer with another mode")
 
 // ExportKeys writes the given keys to a full sync. It reads them all at one position of the log, so a copy from one of
 // them to another cannot be missed.
@@ -198,7 +216,7 @@ func (c *Set) SetAside(d view.Discard) error {
 	// Find the regions that have such keys, and group them by the suffix of their file.
 	now, newest, bySuffix := c.Process.Now(), d.Time, map[string][]discardedRegion{}
 	for _, m := range c.Databases() {
-		r, suffix, changed := discardedRegion{m.Adapter.OwnSnapshot(), c.DatabaseOf(m.Keys.Name)}, ".rdb", false
+		r, suffix, changed := discardedRegion{m.MemorySnapshot(""), c.DatabaseOf(m.Keys.Name)}, ".rdb", false
 		r.Take()
 		defer r.Close()
 		if err := r.Detach(); err != nil {

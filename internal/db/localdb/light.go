@@ -5,7 +5,6 @@ package localdb
 import (
 	"errors"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
 )
@@ -17,22 +16,6 @@ func LightRule(cluster eviction.Rule) eviction.Rule {
 	r := cluster
 	r.Policy, r.Limit, r.Chosen, r.Default = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true, false
 	return r
-}
-
-// configureLightTable configures the table of a light host to release its grant whenever a key
-// expires or is evicted.
-func (m *Database) configureLightTable(name string, c *store.Config) {
-	c.HasCopies, c.Marker = true, ""
-	c.Hooks.Chosen = nil
-	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
-		m.Replicator.Light.ReleaseGrant(name, key)
-		m.DB.ExpireGranted(key, hash)
-	}
-	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		m.Replicator.Light.ReleaseGrant(name, rec.Key)
-		m.Keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
-		return false
-	}
 }
 
 // A LightCopy is the key cache of a light host. It implements partial.Store.

@@ -4,8 +4,8 @@
 // needs.
 //
 // It connects each db.DB to the replication log, in both directions (database.go). It also sends and
-// applies full syncs (full_sync.go), compares content with other replicas (compare.go), and reports the
-// host's memory capacity (memory_limit.go).
+// applies full syncs (full_sync.go), compares content with other replicas (compare.go), reports the
+// host's memory capacity (memory_limit.go), and looks for keys that are not in memory (backing.go, miss.go).
 package localdb
 
 import (
@@ -24,7 +24,6 @@ import (
 	"lateral/internal/cluster/local"
 	"lateral/internal/db"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
@@ -58,14 +57,12 @@ type Owner interface {
 	// CreateDatabase creates the database for a region that the log refers to. It returns nil if the
 	// region has another mode on this node.
 	CreateDatabase(name string) *Database
-	// RegionForCommands returns the region in which to run a forwarded command if its database does not
-	// exist here, or nil.
-	RegionForCommands(name string) commands.Region
 	// CheckShared is called for a region in the log that is not a database on this node, because it
 	// has another mode. It returns an error unless that region receives its keys in some other way.
 	CheckShared(name string) error
-	// Cleared is called when the databases have been emptied for a full sync, and FullSyncDone
-	// after the sync.
+	// Clearing is called before a database is emptied for a full sync, Cleared when all have been
+	// emptied, and FullSyncDone after the sync.
+	Clearing(name string)
 	Cleared()
 	FullSyncDone()
 	// Redact returns the part of a key that a report may show.

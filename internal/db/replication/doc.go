@@ -173,9 +173,6 @@
 //   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout
 //     without losing packets, the host stays primary until an operator requests a failover.
 //   - All databases of a node share one endpoint, which must both send and receive.
-//   - A node with Mode=replicate replicates the region but accepts writes independently, and so
-//     does a Java node. For Mode=replicate, lateral mesh reports that the writes have no single
-//     order.
 //
 // # Messages
 //

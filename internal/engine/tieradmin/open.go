@@ -19,7 +19,6 @@ import (
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/engine/hybrid"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/credentials"
 )
@@ -50,9 +49,9 @@ func (t *Cluster) openOwnTier(c *ccf.Remote) *backing.Tier {
 // openBacked returns the tier's handle for a database, or nil if it has no tier. It creates the
 // database if the tier's setting applies to it. It implements backing.Config.Open.
 func (t *Cluster) openBacked(region string) *backing.Database {
-	m := hybrid.Of(t.Databases.Existing(region))
+	m := t.Databases.Existing(region)
 	if m == nil && t.state.Load().Covers(region) {
-		m = hybrid.Of(t.Databases.Database(region))
+		m = t.Databases.Database(region)
 	}
 	if m == nil {
 		return nil
@@ -119,7 +118,7 @@ func (t *Cluster) Drain() {
 	}
 	ctx, cancel := context.WithTimeout(t.Process.Life, limit)
 	defer cancel()
-	for _, m := range hybrid.All(t.Databases) {
+	for _, m := range t.Databases.Databases() {
 		if b := m.Backing(); b != nil && m.Replicator.Replicas() == 0 {
 			b.Await(ctx, 0)
 		}

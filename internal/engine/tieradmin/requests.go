@@ -16,9 +16,9 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/backing/masters"
+	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/engine/hybrid"
 	"lateral/internal/storage/remote"
 )
 
@@ -55,9 +55,9 @@ func (t *Cluster) Serve(request *replication.Request) {
 		request.Decline()
 		return
 	}
-	var m *hybrid.Database
+	var m *localdb.Database
 	if r.Region != "" {
-		m = hybrid.Of(t.Databases.Database(r.Region))
+		m = t.Databases.Database(r.Region)
 	}
 	request.AnswerAfter(func() []byte {
 		var warning string
@@ -75,7 +75,7 @@ func (t *Cluster) Serve(request *replication.Request) {
 	})
 }
 
-func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *hybrid.Database, warning *string) error {
+func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *localdb.Database, warning *string) error {
 	switch r.Action {
 	case backing.Show:
 		return nil
@@ -113,7 +113,7 @@ func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *hybri
 // other hosts follow through the log. If the masters lack keys, the writer reports that as a loss.
 func (t *Cluster) acceptMasters(ctx context.Context) error {
 	accepted := false
-	for _, m := range hybrid.All(t.Databases) {
+	for _, m := range t.Databases.Databases() {
 		b := m.Backing()
 		if b != nil && b.Tier() != t.state.Load().tier {
 			accepted = b.Tier().Client().AcceptReported() || accepted
@@ -133,13 +133,13 @@ func (t *Cluster) acceptMasters(ctx context.Context) error {
 	return nil
 }
 
-func syncTier(ctx context.Context, m *hybrid.Database, sync func(*backing.Database, context.Context) error) error {
+func syncTier(ctx context.Context, m *localdb.Database, sync func(*backing.Database, context.Context) error) error {
 	if m != nil {
 		if b := m.Backing(); b != nil {
 			return sync(b, ctx)
 		}
 	}
-	return hybrid.ErrTierChanged
+	return localdb.ErrTierChanged
 }
 
 // awaitTier waits until this host has applied the current shared setting, and returns the applied
@@ -172,7 +172,7 @@ func (t *Cluster) tierReport() backing.Report {
 		return report
 	}
 	report.Keys, report.Total = 0, 0
-	for _, m := range hybrid.All(t.Databases) {
+	for _, m := range t.Databases.Databases() {
 		if b := m.Backing(); b != nil {
 			report.Keys, report.Total = report.Keys+min(b.Compared(), m.Keys.Table.Len()), report.Total+m.Keys.Table.Len()
 		}
@@ -199,7 +199,7 @@ func (t *Cluster) settingAfterTurnOn(ctx context.Context, state *tierState, r ba
 	// Unless the tier is already on, the keys in memory must first be copied to the server.
 	prepare := moveTier
 	if next.Stage != backing.On {
-		if err := checkKeySizes(hybrid.All(t.Databases)); err != nil {
+		if err := checkKeySizes(t.Databases.Databases()); err != nil {
 			return next, tierRefusal{err, "split or remove that key"}
 		}
 		next.Stage, prepare = backing.Copying, t.claimTier
@@ -364,7 +364,7 @@ func (w tierWork) checkFit(ctx context.Context) error {
 	var total int
 	var needed int64
 	backed := w.databases()
-	for _, m := range hybrid.All(w.t.Databases) {
+	for _, m := range w.t.Databases.Databases() {
 		memory, _ := m.Keys.Table.Memory()
 		if b := m.Backing(); b != nil && slices.Contains(backed, m) {
 			keys, stored, err := b.Size(ctx)
@@ -373,9 +373,7 @@ func (w tierWork) checkFit(ctx context.Context) error {
 			}
 			total, memory = total+keys, stored
 		}
-		if len(m.Cache.Disks) == 0 {
-			needed += memory + memory/16
-		}
+		needed += memory + memory/16
 	}
 	w.report(func(p *backing.Progress) { p.Total = total })
 	room, host := w.t.smallestRoom()

@@ -22,7 +22,6 @@ import (
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/engine/hybrid"
 )
 
 // The backing tier of the databases is configured by a shared setting (backing.Setting), which each
@@ -233,7 +232,7 @@ func (t *Cluster) switchTier(next *tierState) {
 	if next.client != nil && next.client != last.client {
 		t.Databases.Replicator.Grants.RevokeGrants()
 	}
-	for _, m := range hybrid.All(t.Databases) {
+	for _, m := range t.Databases.Databases() {
 		t.AttachTier(m)
 	}
 	t.Changed()
@@ -265,7 +264,7 @@ func newTierOwner() string { return rand.Text() }
 
 // AttachTier attaches the current tier to a database, or detaches it if the setting does not cover the
 // database. The caller holds Databases.Creating, and no write may run concurrently.
-func (t *Cluster) AttachTier(m *hybrid.Database) {
+func (t *Cluster) AttachTier(m *localdb.Database) {
 	state := t.state.Load()
 	switch {
 	case m.Replicator == nil, m.Keys.Fenced: // an exact region evicts nothing, so it has no tier

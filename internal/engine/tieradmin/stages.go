@@ -15,9 +15,9 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/backing/masters"
+	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/engine/hybrid"
 	"lateral/internal/storage/store"
 )
 
@@ -100,7 +100,7 @@ func (w tierWork) step(ctx context.Context) error {
 	return errors.Join(backing.SetOwner(ctx, w.state.client, next.Owner), w.followFile(ctx))
 }
 
-// publishTier stores next as the shared setting. It returns hybrid.ErrTierChanged if the setting
+// publishTier stores next as the shared setting. It returns localdb.ErrTierChanged if the setting
 // has changed since the given state was applied.
 func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing.Setting) error {
 	// Detach from the caller's context. Applying the new setting cancels that context, which would
@@ -110,7 +110,7 @@ func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing
 	defer context.AfterFunc(t.Process.Life, cancel)()
 	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
 		if text, _ := t.Shared.Get(backing.SettingName); text != from.text {
-			return nil, hybrid.ErrTierChanged
+			return nil, localdb.ErrTierChanged
 		}
 		return []shared.Entry{{Name: backing.SettingName, Value: next.Text()}}, nil
 	})
@@ -148,8 +148,8 @@ func (w tierWork) followFile(ctx context.Context) error {
 }
 
 // databases returns the databases that use the cluster's tier.
-func (w tierWork) databases() []*hybrid.Database {
-	return slices.DeleteFunc(hybrid.All(w.t.Databases), func(m *hybrid.Database) bool {
+func (w tierWork) databases() []*localdb.Database {
+	return slices.DeleteFunc(slices.Clone(w.t.Databases.Databases()), func(m *localdb.Database) bool {
 		b := m.Backed.Load()
 		return b == nil || b.Tier() != w.state.tier
 	})
@@ -190,7 +190,7 @@ func (w tierWork) endCopying(ctx context.Context) error {
 	for _, m := range w.databases() {
 		b := m.Backing()
 		if b == nil {
-			return hybrid.ErrTierChanged
+			return localdb.ErrTierChanged
 		}
 		if err := b.Sync(ctx); err != nil {
 			return err
@@ -208,7 +208,7 @@ func (w tierWork) endCopying(ctx context.Context) error {
 }
 
 // checkKeySizes returns an error if a value is too large for the tier.
-func checkKeySizes(databases []*hybrid.Database) (err error) {
+func checkKeySizes(databases []*localdb.Database) (err error) {
 	for _, m := range databases {
 		table := m.Keys.Table
 		visit := func(e *store.Entry) {
@@ -273,7 +273,7 @@ func (w tierWork) reload(ctx context.Context) error {
 	for _, m := range w.databases() {
 		b := m.Backing()
 		if b == nil {
-			return hybrid.ErrTierChanged
+			return localdb.ErrTierChanged
 		}
 		checkRoom := func() error { return w.t.Process.Limiter.CheckDatabaseWrite(m.Keys.Table.Role()) }
 		if err := b.Reload(ctx, w.term, forced, checkRoom, progress); err != nil {

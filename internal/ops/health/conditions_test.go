@@ -171,7 +171,7 @@ var examples = map[string]struct {
 	"writes-unstorable":   {ofOrder(cache.OrderStatus{Unstorable: true}), "writes are refused, because the disk of a/s cannot store them and no other host can take over"},
 	"slow-disk":           {ofOrder(cache.OrderStatus{SlowSync: 35 * time.Millisecond}), "writes wait 35ms for the disk of a/s"},
 	"too-few-copies":      {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer replicas are in sync"},
-	"merging":             {ofRegion(cache.RegionStatus{MergesWith: "x"}), "region R is merged with x"},
+	"java-has-database":   {ofRegion(cache.RegionStatus{JavaNode: "x"}), "region R is a database on a/s, but x uses it too"},
 	"partly-loaded":       {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},
 	"unleased":            {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
 	"evicted":             {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 keys were evicted since the start (MaxObjects=5)"},

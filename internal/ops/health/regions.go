@@ -52,14 +52,19 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "merging", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slower writes", Only: InOverview,
-		Sentence: "{region} is merged with {value}",
-		Why:      "its writes then carry whole values, and a key has at most 64 MiB",
-		Remedy:   "if that is not intended, give it Mode=ordered on all nodes, and no disk or remote cache",
+		Code: "java-has-database", Level: Failure, Topic: TopicAgreement, Headline: "Not shared with Java", Only: InMesh,
+		Sentence: "{region} is a database on {node}, but {value} uses it too",
+		Why:      "a database is never shared with Java nodes, so neither side sees the other's writes and removals",
+		Remedy:   "give it Mode=replicate on all nodes, or remove it from the Java node's cache.ccf",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
-			if r.MergesWith != "" {
-				report(Problem{Value: r.MergesWith})
+			if r.JavaNode == "" {
+				return
 			}
+			remedy := "to share it, set jcs.region." + r.Region + ".cacheattributes.Mode=replicate on all nodes"
+			if r.ModeAt != "" {
+				remedy += " (the present Mode is set at " + r.ModeAt + ")"
+			}
+			report(Problem{Value: r.JavaNode, Remedy: remedy + "; otherwise remove the region from the Java node's cache.ccf"})
 		}),
 	},
 	{

@@ -117,7 +117,7 @@ func TakeAcks(s *Session) (await func() error) {
 // the next request.
 func DeferAcks(s *Session) (crowded bool) {
 	w := &s.writes
-	if len(w.unacked) == 0 || !w.unacked.All(func(r *Region) bool { return r.Backed() && r.backing.IsOnlyAck() }) {
+	if len(w.unacked) == 0 || !w.unacked.All((*Region).Backed) {
 		return false
 	}
 	if len(w.deferred) == 0 {
@@ -173,7 +173,7 @@ const (
 	errSyncUnordered = wire.Error("ERR WAITAOF needs databases with Mode=ordered")
 )
 
-func (r *Region) persists() bool { return r.memory != nil && r.memory.Region.HasJournal() }
+func (r *Region) persists() bool { return r.memory != nil && r.memory.Persists }
 
 // AllSyncable reports whether every region is ordered (written only by the primary) and persisted,
 // so that the replicator can sync its changes to this host's disk.

@@ -103,7 +103,7 @@ func (a Attempt) End() (answered bool) {
 	return true
 }
 
-func (a Attempt) table() *store.Table { return a.s.selected.db.Base.memory.Region.Table() }
+func (a Attempt) table() *store.Table { return a.s.selected.db.Base.memory.Table }
 
 // lookup implements Session.Lookup during an attempt. It abandons the attempt unless the primary is
 // certain to find the same value.

@@ -5,7 +5,6 @@ package keyspace
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -25,8 +24,8 @@ type Backing interface {
 	// State reports whether the region has a backing tier, and whether all keys have been copied to
 	// the tier. Until they have, memory holds all keys.
 	State() (backed, whole bool)
-	// NeedsPrimary reports whether this host is a replica whose tiers, of any kind, may be missing
-	// a key or a write.
+	// NeedsPrimary reports whether this host is a replica of a database with a tier, which may
+	// be missing a key or a write.
 	NeedsPrimary() bool
 	// Pin starts recording changes to a key, so that its state stays known even if it is evicted.
 	// It must be called before the key is read from the tier. It returns nil if there is no tier or
@@ -35,9 +34,6 @@ type Backing interface {
 	// Pinned returns the element that a Pin holds for key. known is false if the key is not pinned,
 	// or its pin has no state yet. The element may have expired.
 	Pinned(key string) (e cache.Element, found, known bool)
-	// IsOnlyAck reports whether the backing tier is the only thing a write has to wait for. That
-	// wait cannot fail.
-	IsOnlyAck() bool
 	// Crowded reports whether a writer has to wait for the tier before its next write.
 	Crowded() bool
 	// Count returns how many keys match.
@@ -103,8 +99,6 @@ func (l keyLister) count(r *Region) int {
 func failRead(s *Session, r *Region, err error) {
 	if r.Backed() {
 		failWithReadError(s, err)
-	} else if errors.Is(err, cache.ErrLoading) { // The region's disk has lost keys that another host still has.
-		failWithReadError(s, ErrLoading)
 	}
 }
 

@@ -185,7 +185,7 @@ func (k *Keyspace) followWrites(r *Region) error {
 		return k.watchForBlockedReads()
 	}
 	r.followed.Do(func() {
-		r.memory.Region.Watchers().OnWrite(func(name string) {
+		r.memory.Table.Watchers().OnWrite(func(name string) {
 			if name == store.AnyKey {
 				k.waiters.markAllReady()
 			}
@@ -204,7 +204,7 @@ func (k *Keyspace) followRemovals(r *Region) {
 		return
 	}
 	r.removalsFollowed.Do(func() {
-		r.memory.Region.Watchers().OnRemoval(func(name string, many bool) {
+		r.memory.Table.Watchers().OnRemoval(func(name string, many bool) {
 			k.waiters.noteRemoval(Key{r, name}, many)
 			k.waiters.wakeIfDue()
 		})

@@ -74,7 +74,7 @@ func (s *Session) thaw() {
 // points in time.
 func (s *Session) ExpiredSinceNow() bool {
 	for _, r := range s.selected.db.Regions {
-		if r.memory != nil && r.memory.Region.Table().ExpiredAfter(s.now) {
+		if r.memory != nil && r.memory.Table.ExpiredAfter(s.now) {
 			return true
 		}
 	}

@@ -41,7 +41,7 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	}
 	// Use the same time as the lock holder, so that a transaction cannot see a key as live after
 	// this read has seen it as expired.
-	s.now, possible = base.memory.Region.Table().Budget().ReaderInstant(s.now)
+	s.now, possible = base.memory.Table.Budget().ReaderInstant(s.now)
 	return Bypass{s, d, s.WritePermit.replicator.Reads.LastGroupBoundary(), d.Tx().Mark()}, possible
 }
 

@@ -35,10 +35,10 @@
 //     write that depends on a read is conditional on the version that was read, and Update retries
 //     if a client, another API or a peer wrote in between. A change of many members is computed
 //     outside the command lock (edit_large.go).
-//   - Tiers (tiers.go). Keys that are not in memory are fetched from disks, remote tiers or peers
+//   - Tiers of a cache region (tiers.go). Keys that are not in memory are fetched from disks, remote tiers or peers
 //     before the command starts. If a key has been evicted or changed since then, it is read from
 //     the tiers again.
-//   - A partial replica (partial.go), whose memory holds only some keys, as with a backing tier. A
+//   - A partial replica (partial.go), whose memory holds only some keys because it has a backing tier. A
 //     command that needs a missing key has no effect. A replica relays the command to the primary.
 //     The primary fetches and pins the keys, and runs the command again (fetch.go).
 //   - A transaction (transaction.go). MULTI and scripts write to an ordered region in place, with

@@ -121,7 +121,7 @@ func planLargePut(k Key, v cache.Value) (end func()) {
 		edit.PlanPlain()
 		return func() {}
 	}
-	return k.Region.memory.Region.Plan(k.Region.Now(), k.Name, edit)
+	return k.Region.memory.Cache.Plan(k.Region.Now(), k.Name, edit)
 }
 
 // A preparedCopy is a copy of a large collection that PrepareCopy has built in advance.
@@ -168,7 +168,7 @@ func largeCollection(k Key, now int64) *collection.Collection {
 	if k.Region.memory == nil {
 		return nil
 	}
-	e, found := k.Region.memory.Region.Peek(now, k.Name)
+	e, found := k.Region.memory.Table.PeekLive(now, k.Name)
 	c, ok := e.Value.Held.(*collection.Collection)
 	if !found || !ok || c.Len() <= collection.ManyChanges || c.IsPlain() {
 		return nil

@@ -4,6 +4,7 @@ package keyspace
 
 import (
 	"lateral/internal/db"
+	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
@@ -28,13 +29,20 @@ func (s *Session) memoryOf(r *Region) *Memory {
 	return r.memory
 }
 
-// database returns the storage engine that currently handles the region's writes, or nil if there
-// is none.
+// database returns the storage engine that handles the region's writes, or nil for a cache region.
 func (r *Region) database() *db.DB {
 	if r.memory == nil {
 		return nil
 	}
-	return r.memory.Database()
+	return r.memory.Database
+}
+
+// cacheRegion returns the memory of a cache region, if the region is one and allows direct access.
+func (r *Region) cacheRegion() *region.Region {
+	if r.memory == nil {
+		return nil
+	}
+	return r.memory.Cache
 }
 
 // databaseOf returns the storage engine that the session uses for writes to r, or nil. Within a
@@ -105,7 +113,7 @@ func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 	if m == nil {
 		return false, false
 	}
-	_, _, result := m.Region.Table().Borrow(s.now, k.Name, use)
+	_, _, result := m.Table.Borrow(s.now, k.Name, use)
 	switch result {
 	case store.Hit:
 		s.Hits++
@@ -127,7 +135,7 @@ func (s *Session) view(k Key, kind collection.Kind, f func(*collection.Collectio
 	if m == nil {
 		return false
 	}
-	done = m.Region.Table().View(s.now, k.Name, kind, f)
+	done = m.Table.View(s.now, k.Name, kind, f)
 	if done {
 		s.Hits++
 	}

@@ -35,8 +35,8 @@ func (s *Session) Key(arg []byte) Key {
 // itself.
 func (r *Region) key(key string) Key {
 	name := nameOf(key)
-	if name[0] == 0 && r.memory != nil {
-		name = r.memory.Region.StoredKey(name)
+	if name[0] == 0 && r.cacheRegion() != nil {
+		name = r.memory.Cache.StoredKey(name)
 	}
 	return Key{r, name}
 }

@@ -130,7 +130,7 @@ func (d *Database) Len() (n int) {
 	const maxExpiredHashes = 256
 	for _, r := range d.Regions {
 		if r.memory != nil {
-			r.memory.Region.Table().ExpireFields(r.Now(), maxExpiredHashes)
+			r.memory.Table.ExpireFields(r.Now(), maxExpiredHashes)
 		}
 		n += r.Len()
 	}

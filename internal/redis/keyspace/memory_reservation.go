@@ -23,7 +23,7 @@ func SharesValue(size int64) bool { return size > changelog.PartSize }
 func (k *Keyspace) Budget() *store.Budget {
 	for _, r := range k.Regions() {
 		if r.memory != nil {
-			return r.memory.Region.Table().Budget()
+			return r.memory.Table.Budget()
 		}
 	}
 	return store.NoBudget

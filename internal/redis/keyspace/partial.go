@@ -10,7 +10,7 @@ import (
 )
 
 // This file handles partial replicas: regions whose memory holds only some of the keys. That is the
-// case with a backing tier, and on a replica whose other tiers may be out of date.
+// case with a backing tier.
 //
 // A command that needs a key that is not in memory ends without any effect, and records a Miss. On
 // a replica, the owner of the session then relays the command to the primary. On the primary, it
@@ -50,12 +50,8 @@ func TakeMiss(s *Session) (miss Miss) {
 
 // NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
 func (r *Region) NeedsPrimary() bool {
-	return r.backing != nil && r.tiered.Load() && r.backing.NeedsPrimary()
+	return r.Backed() && r.backing.NeedsPrimary()
 }
-
-// isPartial reports whether memory may hold only some of the region's keys, so that a command on
-// any other key must be run again after a fetch, or on the primary.
-func (r *Region) isPartial() bool { return r.Backed() || r.NeedsPrimary() }
 
 // readWithoutWaiting reads a key from memory, or from the Pin that an earlier fetch left for it.
 // known is false if the key would have to be fetched from a tier.
@@ -80,7 +76,7 @@ func (k Key) readPinOrTombstone(now int64) (r readResult, known bool) {
 	if k.Region.memory == nil {
 		return r, false
 	}
-	rec, _ := k.Region.memory.Region.Table().Lookup(k.Name)
+	rec, _ := k.Region.memory.Table.Lookup(k.Name)
 	return r, rec.State == cache.Tombstone
 }
 
@@ -102,7 +98,7 @@ func (s *Session) fetchError(k Key) error {
 // request to run again (see Miss). Call it before an operation that does not make this check
 // itself, such as comparing versions.
 func EnsureFetched(s *Session, k Key) {
-	if k.Region.tiered.Load() && k.Region.isPartial() && s.needsFetch(k) {
+	if k.Region.Backed() && s.needsFetch(k) {
 		s.missKey(k)
 	}
 }

@@ -101,11 +101,11 @@ func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done b
 // applyToReplica tries to patch a string of a cache region in place. Peers of such a region accept
 // only whole values, so the region may hold the result back to batch several patches.
 func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
-	if !s.writable(k.Region) {
+	if !s.writable(k.Region) || k.Region.cacheRegion() == nil {
 		return 0, false
 	}
 	m := k.Region.memory
-	result := m.Region.Patch(s.now, k.Name, s.InLoop(), region.Patch{
+	result := m.Cache.Patch(s.now, k.Name, s.InLoop(), region.Patch{
 		Length: func(present int) (n int, ok bool) {
 			length, ok = p.lengthInPlace(present)
 			return length, ok && s.ReserveToStore(length-present, length-present) == nil
@@ -124,7 +124,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	}
 	if result == region.PatchDeferred {
 		name := strings.Clone(k.Name)
-		time.AfterFunc(holdTime(length), func() { m.Region.SendDeferred(name) })
+		time.AfterFunc(holdTime(length), func() { m.Cache.SendDeferred(name) })
 	}
 	return length, true
 }
@@ -133,7 +133,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 // without its bytes, so that the next patch can still change them in place.
 func (s *Session) Inspect(k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
-		if head, ok := m.Region.Table().Head(s.now, k.Name); ok {
+		if head, ok := m.Table.Head(s.now, k.Name); ok {
 			s.Hits++
 			return Value{element: head, region: k.Region, now: s.now, found: true}
 		}
@@ -150,8 +150,8 @@ func holdTime(length int) time.Duration {
 // sendHeld replicates the patched strings that the region has delayed in order to batch further
 // patches.
 func (r *Region) sendHeld() {
-	if r.memory != nil {
-		r.memory.Region.SendAllDeferred()
+	if c := r.cacheRegion(); c != nil {
+		c.SendAllDeferred()
 	}
 }
 

@@ -4,7 +4,6 @@ package keyspace
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -97,7 +96,7 @@ func (r *Region) readTiers() {
 // a miss.
 func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	if r.memory != nil {
-		return r.memory.Region.Table().Probe(now, name)
+		return r.memory.Table.Probe(now, name)
 	}
 	return r.Get(now, name)
 }
@@ -106,7 +105,7 @@ func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 // a hit nor a use of the key.
 func (r *Region) probeWithoutUse(now int64, name string) (cache.Element, bool) {
 	if r.memory != nil {
-		return r.memory.Region.Table().ProbeWithoutUse(now, name)
+		return r.memory.Table.ProbeWithoutUse(now, name)
 	}
 	return r.Get(now, name)
 }
@@ -124,7 +123,7 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 		*e, found = k.Region.probe(s.now, k.Name)
 	// Read the table directly, because the Store would wait for this transaction to end.
 	case s.writeBuffer != nil && k.Region.memory != nil:
-		*e, found = k.Region.memory.Region.Table().Get(s.now, k.Name)
+		*e, found = k.Region.memory.Table.Get(s.now, k.Name)
 	default:
 		*e, found = k.Region.Get(s.now, k.Name)
 	}
@@ -174,12 +173,6 @@ func (r *Region) WhyUnloaded() error {
 		r.wasLoaded.Store(true)
 	}
 	return nil
-}
-
-// RefusesMode reports whether an exact region refuses commands because another node has it in another
-// mode. Its commands must then not be relayed either.
-func (r *Region) RefusesMode() bool {
-	return r.Exact && errors.Is(r.WhyUnloaded(), cache.ErrModeChange)
 }
 
 func (r *Region) unloaded() bool { return r.WhyUnloaded() != nil }

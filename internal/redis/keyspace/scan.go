@@ -90,7 +90,7 @@ func (l keyLister) keys(match func(key string) bool) (keys []string) {
 // table without building a list of all names.
 func (l keyLister) matching(r *Region, match func(name string) bool) (found []string) {
 	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.hasBufferedWrites() {
-		return r.memory.Region.Table().Keys(l.Session.now, match)
+		return r.memory.Table.Keys(l.Session.now, match)
 	}
 	var position uint64
 	for more := true; more; more = position != 0 {
@@ -263,7 +263,7 @@ func (l keyLister) randomKeyOf(r *Region) (key string, found bool) {
 		return "", false
 	}
 	if m := l.Session.memoryOf(r); m != nil {
-		if name, drawn := m.Region.Table().RandomKey(l.Session.now); drawn {
+		if name, drawn := m.Table.RandomKey(l.Session.now); drawn {
 			key, found = l.visible(r, name)
 		}
 		if found {

@@ -8,6 +8,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // A Store is the interface through which this package uses a region. Its methods may be called
@@ -33,6 +34,9 @@ type Store interface {
 	// AwaitLoaded waits until the region is loaded, for a bounded time or until ctx is done. The
 	// error wraps cache.ErrLoading and gives the reason.
 	AwaitLoaded(ctx context.Context) error
+	// ModeRefusal returns why a database refuses commands although it may have a primary, or "". Its
+	// commands must then not be relayed either.
+	ModeRefusal() string
 
 	// Get reads a key from memory. now must be a recent result of Now. Get does not retain key.
 	Get(now int64, key string) (cache.Element, bool)
@@ -79,10 +83,12 @@ type Store interface {
 // A Memory gives commands direct access to a region's memory, bypassing the Store. The Store's
 // layers, and its copying of commands and elements, cost more than the actual work.
 type Memory struct {
-	Region *region.Region
-	// Database returns the storage engine that currently handles the writes, or nil for a cache
-	// region.
-	Database func() *db.DB
+	Table *store.Table
+	// A region is either a database or a cache region, so one of these two is nil.
+	Database *db.DB
+	Cache    *region.Region
+
+	Persists bool // the region is stored in the data files
 	Writable func() bool
 }
 

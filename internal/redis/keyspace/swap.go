@@ -58,7 +58,7 @@ func checkSwappable(s *Session, d *Database) error {
 // checkFits refuses to move keys into a database whose own limit would evict them. A full cache may
 // be slightly above its limit, so it always fits a limit that is at least as high.
 func checkFits(from, to *Database) error {
-	source, limit := from.Base.memory.Region.Table(), to.Base.memory.Region.Table().Rule().Limit
+	source, limit := from.Base.memory.Table, to.Base.memory.Table.Rule().Limit
 	bytes := source.Counted()
 	if own := source.Rule().Limit; own > 0 {
 		bytes = min(bytes, own)
@@ -89,7 +89,7 @@ func swapRegions(s *Session, first, second *Region) error {
 			return err
 		}
 	}
-	if first.memory.Region.Table().Overfull() || second.memory.Region.Table().Overfull() {
+	if first.memory.Table.Overfull() || second.memory.Table.Overfull() {
 		return wire.LimitError("OOM the keys would exceed MaxObjects or MaxBytes of their new region")
 	}
 	return nil

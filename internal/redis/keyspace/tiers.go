@@ -69,20 +69,14 @@ func (s *Session) Fetch(key []byte) error {
 	if k.inMemory(k.Region.Now()) {
 		return nil
 	}
-	if k.Region.isPartial() {
+	if k.Region.Backed() {
 		EnsureFetched(s, k)
 		return nil
 	}
 	s.MayWait()
 	k = k.Clone()
-	origin := cache.Application
-	// Do not wait for peers while holding the write permit, because a new primary would have to
-	// wait for its release.
-	if k.Region.Ordered && s.WritePermit.Held() {
-		origin = withoutPeers
-	}
 	wait := s.Stopwatch.BeginWait(WaitStorage)
-	fetched := search(s.ctx, k, origin)
+	fetched := search(s.ctx, k, cache.Application)
 	wait.End()
 	// With tiers, remember a miss too, so that the command does not search again.
 	if !fetched.found && !k.Region.tiered.Load() {
@@ -146,7 +140,7 @@ func readTiered(s *Session, k Key) (r readResult) {
 	r.found = k.find(s, &r.element)
 	switch {
 	case r.found:
-	case k.Region.isPartial():
+	case k.Region.Backed():
 		var known bool
 		r, known = k.readPinOrTombstone(s.now)
 		if !known {
@@ -178,7 +172,7 @@ func tieredVersionOf(k Key) (v watchedVersion) {
 	}
 	var r readResult
 	known := true
-	if k.Region.isPartial() {
+	if k.Region.Backed() {
 		r, known = k.readWithoutWaiting(k.Region.Now())
 	} else {
 		r = search(context.Background(), k.Clone(), withoutPeers) // The tier applies its own timeout.

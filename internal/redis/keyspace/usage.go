@@ -26,7 +26,7 @@ func glance(s *Session, k Key, withValue bool) (_ Value, found bool) {
 	if m == nil {
 		return Value{}, false
 	}
-	e, ok := m.Region.Table().Glance(s.now, k.Name, withValue)
+	e, ok := m.Table.Glance(s.now, k.Name, withValue)
 	if !ok || !exists(&e) {
 		return Value{}, false
 	}
@@ -44,8 +44,8 @@ type Usage struct {
 // UsageOf returns the eviction policy's data about k. It does not count as a use of the key.
 func UsageOf(s *Session, k Key) (u Usage) {
 	if m := k.Region.memory; m != nil {
-		u.Last, u.Frequency = m.Region.Table().Usage(s.now, k.Name)
-		u.Counted = m.Region.Table().Rule().Order == eviction.LFU
+		u.Last, u.Frequency = m.Table.Usage(s.now, k.Name)
+		u.Counted = m.Table.Rule().Order == eviction.LFU
 	}
 	return u
 }
@@ -55,5 +55,5 @@ func (r *Region) CountedBytes() (bytes int64, ok bool) {
 	if r.memory == nil {
 		return 0, false
 	}
-	return r.memory.Region.Table().Counted(), true
+	return r.memory.Table.Counted(), true
 }

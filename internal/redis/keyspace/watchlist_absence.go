@@ -25,7 +25,7 @@ const (
 
 // absenceMark returns the mark for keys of r that the caller is about to look up.
 func absenceMark(s *Session, r *Region) uint64 {
-	mark := r.memory.Region.Table().AbsenceMark()
+	mark := r.memory.Table.AbsenceMark()
 	// After a restart, this host may lack the stamps of removals that the primary remembers. The
 	// log's time moves past them even if nothing is written.
 	if r.Ordered {
@@ -52,7 +52,7 @@ func (k Key) parseAbsence() (watched Key, mark uint64, ok bool) {
 
 // versionOfAbsence returns the version of the absence key for k and a mark.
 func versionOfAbsence(k Key, mark uint64) watchedVersion {
-	if k.Region.memory != nil && k.Region.memory.Region.Table().ExistedSince(k.Name, mark) {
+	if k.Region.memory != nil && k.Region.memory.Table.ExistedSince(k.Name, mark) {
 		return unknownVersion
 	}
 	return watchedVersion{}

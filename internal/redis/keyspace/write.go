@@ -143,8 +143,8 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		return err
 	}
 	// In a cache region, try to write directly to memory, and fall back to Store.Put.
-	if whole == "" && s.writable(k.Region) && k.Region.memory.Region.InPlace() {
-		stored := k.Region.memory.Region.PutBytes(s.now, k.Name, text, attr, s.InLoop())
+	if c := k.Region.cacheRegion(); whole == "" && s.writable(k.Region) && c != nil && c.InPlace() {
+		stored := c.PutBytes(s.now, k.Name, text, attr, s.InLoop())
 		if stored {
 			s.afterWrite(k.Region)
 			return nil

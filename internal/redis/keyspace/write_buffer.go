@@ -64,7 +64,7 @@ func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	e := regionEngine{r, r.txDatabase()}
 	d.engines = append(d.engines, e)
 	if e.db != nil && d.tx == nil {
-		d.tx, d.budget = e.db.Tx(), r.memory.Region.Table().Budget()
+		d.tx, d.budget = e.db.Tx(), r.memory.Table.Budget()
 		d.used = d.budget.Used()
 	}
 	return e.db

@@ -70,7 +70,7 @@ func (t *WritePermit) NoteCommand(selected *Database, isConfined bool) {
 	t.ranOther = !isConfined || !selected.Regions.All((*Region).isRelaxed)
 }
 
-func (r *Region) isRelaxed() bool { return r.memory != nil && r.memory.Database().IsRelaxed() }
+func (r *Region) isRelaxed() bool { return r.memory != nil && r.memory.Database.IsRelaxed() }
 
 // TakeRelaxed reports whether the session's commands since the last call have used only relaxed
 // databases.

@@ -8,7 +8,6 @@ import (
 	"context"
 	"testing"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -54,17 +53,4 @@ func TestRemovalReachesWhatAnApplicationLoads(t *testing.T) {
 		remove()
 		c.Client(2).Expect("nil", "GET", "k")
 	}, func(o *cluster.Options) { o.Embedded = 2 })
-}
-
-func TestRemovalReachesALocalValue(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		put := cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: "A", Key: "k", Value: cache.Value{Bytes: "local"}}
-		if _, err := c.Nodes[2].Do(c.T.Context(), put); err != nil {
-			c.T.Fatal(err)
-		}
-		client := c.Client(2)
-		client.Expect("local", "GET", "k")
-		client.Run("SET other 1", "DEL k")
-		client.Expect("nil", "GET", "k")
-	})
 }

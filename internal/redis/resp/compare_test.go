@@ -33,7 +33,7 @@ func recordOn(c *cluster.Cluster, host int, key string) store.Record {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	rec, _ := node.OfStore(s).DirectMemory().Table().Lookup(key)
+	rec, _ := node.OfStore(s).Keys.Table.Lookup(key)
 	return rec
 }
 

@@ -174,7 +174,7 @@ func leaveSessionsToTier(c *cluster.Cluster) {
 	time.Sleep(10 * time.Second)
 	for _, n := range c.Nodes {
 		opened, _ := n.Store("RespDB0")
-		table := node.OfStore(opened).DirectMemory().Table()
+		table := node.OfStore(opened).Keys.Table
 		for i := range guardedSessions {
 			table.EvictOlder(opened.Now(), fmt.Sprint("session:", i), cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
 		}

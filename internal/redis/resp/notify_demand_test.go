@@ -25,7 +25,7 @@ func expectNoEventsBuilt(c *cluster.Cluster) {
 		if err != nil {
 			c.T.Fatal(err)
 		}
-		watched := lightOf(c, host) == nil && node.OfStore(db).DirectMemory().Watchers().Want(store.Losses)
+		watched := lightOf(c, host) == nil && node.OfStore(db).Keys.Table.Watchers().Want(store.Losses)
 		if watched || orderOf(c.Nodes[host]).Notes.NotesWanted() {
 			c.T.Errorf("h%d builds events without a subscriber", host)
 		}

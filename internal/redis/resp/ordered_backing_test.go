@@ -5,6 +5,7 @@
 package resp_test
 
 import (
+	"fmt"
 	"math"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 func backedSite(t *testing.T, server *redistest.Server) *site {
@@ -57,7 +59,7 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	for _, n := range s.nodes {
 		server.Until("memory has evicted the first list", func() bool {
 			opened, _ := n.Store("O")
-			table := node.OfStore(opened).DirectMemory().Table()
+			table := node.OfStore(opened).Keys.Table
 			table.EvictOlder(opened.Now(), "l0", cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
 			_, held := table.Lookup("l0")
 			return !held
@@ -94,5 +96,30 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	}
 	for host := range 2 {
 		s.client(host, "0").Until("new", "GET", "k")
+	}
+}
+
+// writeLists appends an item to the lists l0, l1 and so on, in one pipeline. It fails the test if a
+// write is refused, which would otherwise look like a lost write later.
+func writeLists(conn *respconn.Conn, count int, item string) {
+	conn.T.Helper()
+	var requests []byte
+	for i := range count {
+		requests = fmt.Appendf(requests, "RPUSH l%d %s\r\n", i, item)
+	}
+	if _, err := conn.Write(requests); err != nil {
+		conn.T.Fatal(err)
+	}
+	for i := range count {
+		if got := conn.Receive(); !strings.HasPrefix(got, "#") {
+			conn.T.Fatalf("RPUSH l%d %.20s = %s, want the length of the list", i, item, got)
+		}
+	}
+}
+
+func expectLists(conn *respconn.Conn, from, to int, want string) {
+	conn.T.Helper()
+	for i := from; i < to && !conn.T.Failed(); i++ {
+		conn.Expect(want, "LRANGE", fmt.Sprint("l", i), "0", "-1")
 	}
 }

@@ -173,9 +173,9 @@ func TestRegionThatThePrimaryHasInAnotherMode(t *testing.T) {
 			inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 				two := c.Client(2)
 				reply := two.Try("SELECT 1", "INCR n")
-				if mode == "local" {
-					if !strings.Contains(reply, "Mode=local on the primary") {
-						t.Errorf("INCR = %s, want an error about Mode=local on the primary", reply)
+				if want, refused := map[string]string{"local": "Mode=local on the primary", "replicate": "LOADING"}[mode]; refused {
+					if !strings.Contains(reply, want) {
+						t.Errorf("INCR = %s, want an error with %q", reply, want)
 					}
 					return
 				}

@@ -6,6 +6,7 @@ package resp_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // A rolling change from Mode=ordered to Mode=replicate and back loses no write or deletion made between the
-// restarts.
+// restarts. While the modes differ, only the hosts with Mode=replicate serve the region.
 func TestOrderedModeChangesInTurn(t *testing.T) {
 	for _, persist := range []bool{false, true} {
 		for _, turns := range [][]int{{1, 2}, {2, 1}, {1, 2, 3}} {
@@ -30,13 +31,22 @@ func changeModeInTurn(t *testing.T, persist bool, turns []int) {
 		writes := 0
 		for _, mode := range []string{"replicate", "ordered"} {
 			c.File = file(mode)
-			for _, host := range turns {
+			for turn, host := range turns {
 				c.Restart(host)
-				for _, writer := range turns {
+				serving := turns[:turn+1]
+				if mode == "ordered" && turn+1 < len(turns) {
+					serving = turns[turn+1:]
+				}
+				for _, host := range turns {
+					if !slices.Contains(serving, host) {
+						expectPrefix(t, c.Client(host).Words("SET refused 1"), "-LOADING")
+					}
+				}
+				for _, writer := range serving {
 					writes++
 					c.Client(writer).Run(fmt.Sprintf("MSET kept%d 1 last%d 1", writes, writes), fmt.Sprint("DEL last", writes-1))
 					time.Sleep(time.Second)
-					for _, reader := range turns {
+					for _, reader := range serving {
 						c.Client(reader).Expect(fmt.Sprint("#", writes+1), "DBSIZE")
 					}
 				}

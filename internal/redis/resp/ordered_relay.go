@@ -27,7 +27,7 @@ const (
 func (s *Server) available(regions keyspace.Regions, source dataSource) bool {
 	relays := source == localOrPrimary && s.host.Relays()
 	return regions.All(func(r *keyspace.Region) bool {
-		return (relays && r.Ordered && !r.RefusesMode()) || r.WhyUnloaded() == nil
+		return (relays && r.Ordered && r.ModeRefusal() == "") || r.WhyUnloaded() == nil
 	})
 }
 

@@ -152,7 +152,7 @@ func TestBypassingReadSeesNoPartOfATransaction(t *testing.T) {
 		writer.Run("MSET k whole other v")
 		for _, n := range c.Nodes {
 			store, _ := n.Store("RespDB0")
-			node.OfStore(store).DirectMemory().Watchers().OnWrite(func(key string) {
+			node.OfStore(store).Keys.Table.Watchers().OnWrite(func(key string) {
 				if key == "halfway" {
 					passing <- fmt.Sprint(n.Server.Bypasses("k"), n.Server.Bypasses("other"))
 				}

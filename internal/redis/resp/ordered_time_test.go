@@ -148,7 +148,7 @@ func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
 	}
 	c := s.client(0, "2")
 	c.Run("SADD s a", "EXPIRE s 1000")
-	then.Store(new(func() { node.OfStore(store).DirectMemory().Expire(store.Now()+2_000_000, "s") }))
+	then.Store(new(func() { node.OfStore(store).Keys.Table.Expire(store.Now()+2_000_000, "s") }))
 	c.Expect("[]", "SDIFF", "s", "s")
 	c.Expect("#0", "EXISTS", "s")
 }

@@ -48,15 +48,8 @@ func (m *Region) dropForgotten(forgot uint64) {
 }
 
 // Linking must be called before a new link is used. It drops data that may be stale, given the
-// tombstones that the peer reports having purged (f). If released is true, the region is a replica
-// that only its primary's log may modify, so nothing is dropped.
-func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bool) {
-	if released {
-		for _, d := range m.Disks {
-			d.SetAlone(false)
-		}
-		return
-	}
+// tombstones that the peer reports having purged (f).
+func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory) {
 	if meeting == mesh.FirstLink {
 		m.dropForgotten(f.Removed)
 	}

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/cluster/local"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
+	"lateral/internal/storage/snapshots"
 )
 
 // A Disk is a disk tier of one region.
@@ -38,14 +39,14 @@ type Disk struct {
 }
 
 // OpenDisk opens a disk tier for a region that is being created.
-func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool, protection func() disk.Protection, lost func()) *Disk {
+func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool) *Disk {
 	n, c := m.Process, a.Disk
 	return &Disk{name: a.Name, c: c, swap: swap,
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, local.FileName(n.Service), local.FileName(s.Name)), Region: s.Name,
 			Trust: trustLevel(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			CompactAtRemovals: c.OptimizeAtRemoveCount, CompactOnClose: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
-			Protection: protection, Lost: lost, Now: n.Wall, Log: n.Log.With("auxiliary", a.Name)})}
+			Now: n.Wall, Log: n.Log.With("auxiliary", a.Name)})}
 }
 
 // trustLevel returns the condition under which the data on a disk may be used after a restart.
@@ -326,14 +327,10 @@ func (m *Region) DiskStatus() (out []cache.DiskStatus) {
 	return out
 }
 
-// AwaitDisks throttles a writer by waiting up to maxWait for each disk whose bounded queue is at
-// least half full.
-func (m *Region) AwaitDisks(maxWait time.Duration) {
+// SnapshotDisks returns a snapshot of each disk. It implements snapshots.Memory.Disks.
+func (m *Region) SnapshotDisks() (all []snapshots.Disk) {
 	for _, d := range m.Disks {
-		if d.Crowded() {
-			ctx, cancel := context.WithTimeout(m.Process.Life, maxWait)
-			d.Flush(ctx) // The error is ignored, because a failing disk counts its own losses.
-			cancel()
-		}
+		all = append(all, d.Snapshot())
 	}
+	return all
 }

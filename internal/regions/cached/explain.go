@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // Known returns diagnostic information about a key on this node, including whether memory is being
@@ -139,12 +139,11 @@ func retentionText(millis int64) string {
 }
 
 // CapacityReasons points to eviction as a likely cause when a key is absent.
-func (m *Region) CapacityReasons(own *cache.Known) []string {
-	s := m.Region.Status()
+func CapacityReasons(s *cache.RegionStatus, own *cache.Known) []string {
 	if own.State != cache.KnownAbsent || s.Stats.Evictions == 0 {
 		return nil
 	}
-	reason := fmt.Sprintf("the %s has been full: %d evicted since the start", textfmt.NounsFor(m.Region.Name()).Region(), s.Stats.Evictions)
+	reason := fmt.Sprintf("the %s has been full: %d evicted since the start", textfmt.NounsFor(s.Region).Region(), s.Stats.Evictions)
 	if s.MaxObjects >= 0 {
 		reason += fmt.Sprintf(" (MaxObjects=%d)", s.MaxObjects)
 	}
@@ -168,20 +167,22 @@ func (m *Region) DiskReasons(key string) (why []string) {
 	return why
 }
 
-// LookTiers queries the region's remote tiers, and any additional tiers given, for a key in
-// parallel. The results arrive on the returned channel.
-func (m *Region) LookTiers(ctx context.Context, key string, more ...QueryableTier) <-chan []cache.TierHolding {
+// QueryableTiers returns the region's remote tiers.
+func (m *Region) QueryableTiers() (tiers []QueryableTier) {
+	for _, t := range m.Tiers {
+		tiers = append(tiers, QueryableTier{t.name, t.Status().Servers, t.Look})
+	}
+	return tiers
+}
+
+// LookTiers queries tiers for a key in parallel. The results arrive on the returned channel.
+func LookTiers(ctx context.Context, now int64, key string, tiers []QueryableTier) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
-		var tiers []QueryableTier
-		for _, t := range m.Tiers {
-			tiers = append(tiers, QueryableTier{t.name, t.Status().Servers, t.Look})
-		}
-		tiers = append(tiers, more...)
 		held := make([]cache.TierHolding, len(tiers))
 		var all sync.WaitGroup
 		for i, t := range tiers {
-			all.Go(func() { held[i] = t.look(ctx, m.Process.Now(), key) })
+			all.Go(func() { held[i] = t.look(ctx, now, key) })
 		}
 		all.Wait()
 		out <- held
@@ -204,7 +205,7 @@ func (t QueryableTier) look(ctx context.Context, now int64, key string) cache.Ti
 	}
 	h.State, h.Stamp, h.Waiting = state, e.Stamp, waits
 	if state == cache.KnownLive || state == cache.KnownExpired {
-		region.Describe(&h.Known, now, &e)
+		store.Describe(&h.Known, now, &e)
 	}
 	return h
 }

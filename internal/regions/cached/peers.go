@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
@@ -133,16 +134,16 @@ func (m *Region) JavaLinks() (all []*link.Links) {
 
 // CheckAcks returns an error if a caller asks for acknowledgements in a region that does not
 // replicate values. LinkedAcks is allowed in any region, because it requires no peer to hold a value.
-func (m *Region) CheckAcks(want cache.Acks) error {
+func CheckAcks(region string, mode coherence.Mode, want cache.Acks) error {
 	switch {
-	case want == cache.RegionAcks, want == cache.NoAcks, want == cache.LinkedAcks, m.Digest != nil:
+	case want == cache.RegionAcks, want == cache.NoAcks, want == cache.LinkedAcks, mode.Replicated():
 		return nil
-	case len(m.Endpoints) > 0:
+	case mode.Invalidated():
 		return fmt.Errorf("%w: region %s is invalidated, so peers hold no values; use acks linked, Mode=ordered or Mode=replicate",
-			cache.ErrNotReplicated, m.Region.Name())
+			cache.ErrNotReplicated, region)
 	}
 	return fmt.Errorf("%w: region %s is local, so no peer can acknowledge a write; use Mode=ordered or Mode=replicate",
-		cache.ErrNotReplicated, m.Region.Name())
+		cache.ErrNotReplicated, region)
 }
 
 // AwaitPeers waits up to maxWait for the peers to apply this node's changes. A slower peer catches

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/loads"
 )
 
 // Get returns a live element from memory, or reports a miss while memory must be bypassed.
@@ -65,8 +65,8 @@ func (m *Region) findOnce(ctx context.Context, key string, peers bool) (cache.El
 		return m.askWith(ctx, key, m.Region.Ticket(key), false)
 	}
 	k := m.flightKey(key, false)
-	return m.Flights.join(ctx, m.Process.Done, k, m.Peeker(key), func(ctx context.Context) (cache.Element, bool, error) {
-		return m.ask(ctx, key, k.t)
+	return m.Flights.Join(ctx, m.Process.Done, k, m.Peeker(key), func(ctx context.Context) (cache.Element, bool, error) {
+		return m.ask(ctx, key, k.Ticket)
 	})
 }
 
@@ -89,11 +89,11 @@ func (m *Region) Peeker(key string) func() (cache.Element, bool) {
 // ask fetches a key from the auxiliaries in their configured order, and caches the result. While
 // memory is bypassed it asks only the remote tiers, because peers and disks may have missed a
 // removal too.
-func (m *Region) ask(ctx context.Context, key string, t region.Ticket) (cache.Element, bool, error) {
+func (m *Region) ask(ctx context.Context, key string, t loads.Ticket) (cache.Element, bool, error) {
 	return m.askWith(ctx, key, t, true)
 }
 
-func (m *Region) askWith(ctx context.Context, key string, t region.Ticket, peers bool) (cache.Element, bool, error) {
+func (m *Region) askWith(ctx context.Context, key string, t loads.Ticket, peers bool) (cache.Element, bool, error) {
 	e, ok, err := m.fetchAndFill(ctx, key, t, peers)
 	if ok && !collection.DropExpired(&e, m.Process.Now()) {
 		return cache.Element{}, false, err
@@ -101,7 +101,7 @@ func (m *Region) askWith(ctx context.Context, key string, t region.Ticket, peers
 	return e, ok, err
 }
 
-func (m *Region) fetchAndFill(ctx context.Context, key string, t region.Ticket, peers bool) (cache.Element, bool, error) {
+func (m *Region) fetchAndFill(ctx context.Context, key string, t loads.Ticket, peers bool) (cache.Element, bool, error) {
 	if !m.Region.Asks() {
 		return cache.Element{}, false, nil
 	}
@@ -135,13 +135,8 @@ func (m *Region) fetchAndFill(ctx context.Context, key string, t region.Ticket, 
 }
 
 // fill caches a loaded value, unless memory is being bypassed or the region is only observed.
-func (m *Region) fill(c cache.Command, version uint64, t region.Ticket) (kept bool, err error) {
+func (m *Region) fill(c cache.Command, version uint64, t loads.Ticket) (kept bool, err error) {
 	if m.bypass() || m.Observed != "" {
-		return false, nil
-	}
-	if c.Origin == cache.FromRemote && !c.Stamp.IsZero() && !m.Owner.MayKeepFetched() {
-		// In a database, the tier may lag behind the replication log. If its value were cached, the
-		// next change from the log would be applied to an outdated value.
 		return false, nil
 	}
 	return m.Region.Fill(m.Process.Now(), c, version, t)
@@ -280,16 +275,12 @@ func (m *Region) tokenExpired(t cache.Token) bool {
 	return !m.Attr.Eternal && (over(m.Attr.MaxLife) || over(m.Attr.MaxIdle))
 }
 
-// A Source loads a value from the application's data source. It also returns the source's version
-// of the value, or 0 if there is none.
-type Source = func(context.Context) (cache.Value, uint64, error)
-
 // LoadShared fetches a key from the auxiliaries or, failing that, loads it from the source.
 // Concurrent callers share one load.
-func (m *Region) LoadShared(ctx context.Context, key string, from Source) (cache.Element, error) {
+func (m *Region) LoadShared(ctx context.Context, key string, from loads.Source) (cache.Element, error) {
 	k := m.flightKey(key, true)
-	t := k.t
-	e, _, err := m.Flights.join(ctx, m.Process.Done, k, m.Peeker(key), func(ctx context.Context) (cache.Element, bool, error) {
+	t := k.Ticket
+	e, _, err := m.Flights.Join(ctx, m.Process.Done, k, m.Peeker(key), func(ctx context.Context) (cache.Element, bool, error) {
 		// Ignore errors: an unreachable peer must not keep us from loading from the source.
 		if e, ok, _ := m.ask(ctx, key, t); ok {
 			return e, true, nil

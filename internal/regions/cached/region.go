@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/region"
-	"lateral/internal/regions/supervisor"
+	"lateral/internal/storage/loads"
 )
 
 // A Region combines a region's memory with its peers, disks and remote tiers, and decides when
@@ -28,7 +27,7 @@ type Region struct {
 	Attr      *cache.Attributes
 	Digest    *converge.Digest // nil unless the region is replicated
 	Disks     []*Disk
-	Tiers     []*regionTier // remote tiers, excluding the backing tier
+	Tiers     []*regionTier // remote tiers
 	UseRemote bool          // puts may go to the remote tiers
 	// Observed is the name of the endpoint through which the region only listens to a cluster
 	// (ListenOnly), or "".
@@ -44,37 +43,26 @@ type Region struct {
 	AwaitsInvalidations bool
 	Strict              *strictState // nil unless Strict=true
 	Outage              *outage      // nil in a strict region, and if a lost link does not affect reads
-	// WhyPartitioned explains why a recently started node may be partitioned from its cluster, or returns "".
-	WhyPartitioned func() string
-	// servingFlags say whether the mesh lets the region serve clients. A replicated region has one
-	// for each endpoint, and other regions have none.
-	servingFlags []*supervisor.ServingFlag
 
-	starting atomic.Bool // clients are refused until whyStarting returns ""
-	Flights  Flights
+	Flights  loads.Flights
 	votes    voteTable
 	Absence  atomic.Pointer[Absence] // the last absence, until it no longer needs checking
 	Leftover atomic.Bool             // the region holds sessions that no peer took over at shutdown
 	Kept     atomic.Bool             // all of memory was written to disk for the next start
-	Fronted  atomic.Bool             // a client listener serves the region, and logs its evictions itself
 
 	// Only housekeeping uses these fields.
 	warned       bool      // watchers have been told that memory is bypassed; see NotifyIfBypassed
-	loggedFull   bool      // the first eviction has been logged
 	compared     time.Time // when free capacity last triggered a sync
 	compareAgain bool      // the second of the two syncs after free capacity is due; see Compare
 	collisionLog collisionLog
 }
 
-// An Owner provides the operations whose implementation differs when the region's memory belongs to
-// a database.
+// An Owner is the region as package engine presents it to clients and peers.
 type Owner interface {
 	mesh.Region
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Await waits for the acknowledgements of a write.
 	Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error
-	// MayKeepFetched reports whether a value fetched from a remote tier may be cached in memory.
-	MayKeepFetched() bool
 }
 
 // compareEvery is the minimum interval between syncs triggered by free capacity. Without it a busy,
@@ -86,8 +74,8 @@ const compareEvery = 10 * time.Second
 // first fetches elements to this node, and the second passes them on to peers that could not get
 // them while this node was full.
 func (m *Region) Compare() {
-	due := m.Region.MergeIfBuilt().ResyncDue() || m.compareAgain
-	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Region.MergeIfBuilt().HasSpaceAfterEviction()
+	due := m.Region.Merge().ResyncDue() || m.compareAgain
+	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Region.Merge().HasSpaceAfterEviction()
 	if m.compareAgain {
 		m.compared = time.Now()
 	}
@@ -96,19 +84,6 @@ func (m *Region) Compare() {
 	}
 	for _, e := range m.Endpoints {
 		e.Repairer.Compare()
-	}
-}
-
-// WarnFull logs a warning the first time a replicated region evicts because it is full. The evicted
-// values may exist nowhere else.
-func (m *Region) WarnFull() {
-	if m.loggedFull || m.Digest == nil || m.Fronted.Load() {
-		return
-	}
-	if m.Region.Table().EvictedForBounds() {
-		m.loggedFull = true
-		m.Process.Log.Warn("a "+textfmt.NounsFor(m.Region.Name()).Region()+" whose values are replicated is full and evicts keys; if they are sessions, raise its MaxObjects or MaxBytes",
-			"region", m.Region.Name(), "elements", m.Region.Len(), "max_objects", m.Region.Settings().MaxObjects, "max_bytes", m.Region.Settings().MaxBytes)
 	}
 }
 

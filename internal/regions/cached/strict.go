@@ -14,6 +14,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/local"
 	"lateral/internal/regions/lease"
+	"lateral/internal/storage/loads"
 )
 
 // strictState is the additional state of a region with Strict=true. Such a region serves from
@@ -87,12 +88,12 @@ func (m *Region) needsOwnLoad(key string) bool {
 }
 
 // flightKey returns the key under which concurrent callers share a fetch or load.
-func (m *Region) flightKey(key string, load bool) flightKey {
-	k := flightKey{key: key, load: load}
+func (m *Region) flightKey(key string, load bool) loads.FlightKey {
+	k := loads.FlightKey{Key: key, FromSource: load}
 	if m.needsOwnLoad(key) {
-		k.unique = m.Strict.uniqueLoads.Add(1)
+		k.Unique = m.Strict.uniqueLoads.Add(1)
 	}
-	k.t = m.Region.Ticket(key)
+	k.Ticket = m.Region.Ticket(key)
 	return k
 }
 

@@ -110,7 +110,7 @@ func (m *Region) Take(ctx context.Context, c *cache.Command) (e cache.Element, o
 		return e, false, err
 	}
 	// Check this first, because an error after the removal would lose the element.
-	if err := m.CheckAcks(c.Acks); err != nil {
+	if err := CheckAcks(m.Region.Name(), m.Region.Mode(), c.Acks); err != nil {
 		return e, false, err
 	}
 	if held, found := m.Region.Peek(m.Process.Now(), c.Key); found && collection.IsOversized(&held.Value) {

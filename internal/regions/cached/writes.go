@@ -50,13 +50,6 @@ func (m *Region) Unwritable() string {
 	return ""
 }
 
-// Tell sends peers the writes that were buffered because cache.Command.More was set.
-func (m *Region) Tell() {
-	for _, e := range m.Endpoints {
-		e.Net.Mesh.Tell()
-	}
-}
-
 // AwaitAcks waits until the peers of each endpoint have acknowledged this node's writes, as want
 // requires. began is a lower bound for the time of the write, in ms (see supervisor.Write.Began).
 func (m *Region) AwaitAcks(ctx context.Context, want cache.Acks, began int64) error {

@@ -28,7 +28,7 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 		d.set(Ignore, w.Prev.Stamp)
 		return true
 	}
-	if sharesExpiry(&incoming, &w.Prev.Element, w.LogTime) {
+	if sharesExpiry(&incoming, &w.Prev.Element, w.Now) {
 		l.refusals.stale.Add(1)
 		d.set(Ignore, w.Prev.Stamp)
 		return true

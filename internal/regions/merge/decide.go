@@ -158,11 +158,11 @@ func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 		l.checkNewer(c, w)
 	}
 	incoming := cache.Element{Attr: cmp.Or(c.Attr, l.attrs.Default), Stamp: c.Stamp}
-	if !incoming.Attr.Expired(c.Stamp.UnixMilli(), LastAccessOf(w.Now, c), w.LogTime) {
+	if !incoming.Attr.Expired(c.Stamp.UnixMilli(), LastAccessOf(w.Now, c), w.Now) {
 		d.set(StoreValue, c.Stamp)
 		return
 	}
-	onlyIdle := w.LogTime <= store.LifeEnd(&incoming)
+	onlyIdle := w.Now <= store.LifeEnd(&incoming)
 	switch {
 	case !w.Found && (c.Replaced.IsZero() || onlyIdle):
 		// The put has expired, and this node may already have dropped the element. If it were

@@ -79,55 +79,17 @@ func (l *Layer) DigestAsTombstone(rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), rec.SharedStamp())
 }
 
-// MaintainsDigest reports whether the digest is being maintained, so that changes must be reported to it.
-// l may be nil.
-func (l *Layer) MaintainsDigest() bool { return l != nil && !l.idle.Load() }
-
-// EnsureDigest makes sure that the digest covers all elements. If the digest is maintained only on
-// demand (Config.OnDemand) and is currently off, it scans the whole table.
-func (l *Layer) EnsureDigest(now int64) {
+// EnsureDigest makes sure that the digest covers all elements. With Config.OnDemand, the first call scans
+// the whole table.
+func (l *Layer) EnsureDigest() {
 	if !l.onDemand {
 		return
 	}
-	l.countMu.Lock()
-	defer l.countMu.Unlock()
-	wasIdle := l.lastCountAt == 0
-	l.lastCountAt = now
-	if !wasIdle {
-		return
-	}
-	l.idle.Store(false)
-	l.table.Advance(&l.counted, func(e *store.Entry) {
-		if version := e.SharedVersion(); !version.IsZero() {
-			l.changeDigest(e.LentKey(), cache.Stamp{}, version)
-		}
+	l.count.Do(func() {
+		l.table.Advance(&l.counted, func(e *store.Entry) {
+			if version := e.SharedVersion(); !version.IsZero() {
+				l.changeDigest(e.LentKey(), cache.Stamp{}, version)
+			}
+		})
 	})
-}
-
-// digestKeepMillis is how long an on-demand digest is maintained after a call of EnsureDigest. It
-// is longer than a comparison of replicas takes.
-const digestKeepMillis = 30_000
-
-// DropIdleDigest stops maintaining an on-demand digest if EnsureDigest has not been called for
-// digestKeepMillis. l may be nil.
-func (l *Layer) DropIdleDigest(now int64) {
-	if l == nil || !l.onDemand {
-		return
-	}
-	// Housekeeping must not wait while EnsureDigest scans the table.
-	locked := l.countMu.TryLock()
-	if !locked {
-		return
-	}
-	defer l.countMu.Unlock()
-	if l.lastCountAt == 0 || now-l.lastCountAt < digestKeepMillis {
-		return
-	}
-	l.table.LockEach(func(shard int) {
-		l.counted.Rewind(shard)
-		l.sums[shard] = 0
-	})
-	l.lastCountAt = 0
-	l.idle.Store(true)
-	l.resetToRanges()
 }

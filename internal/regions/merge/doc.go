@@ -29,7 +29,7 @@
 // # Collisions
 //
 // A dependent write is one that is based on what it read. If a peer's earlier put arrives after
-// such a write, a collision is counted (collisions.go). The region adapter of a database does not
+// such a write, a collision is counted (collisions.go). A region with a borrowed table does not
 // detect collisions.
 //
 // A node remembers up to 128 dependent writes per shard, and logs up to 16 key prefixes per region.

@@ -26,8 +26,8 @@ type Config struct {
 	Spills     bool          // evicted elements are written to a disk
 	TierMerges bool          // a tier merges collections, so removed members need tombstones
 
-	// OnDemand makes the layer maintain the digest only from a call of EnsureDigest until
-	// DropIdleDigest discards it.
+	// OnDemand is set if the table may already hold elements. The digest then covers them only after a
+	// call of EnsureDigest.
 	OnDemand bool
 }
 
@@ -55,11 +55,9 @@ type Layer struct {
 	sums [store.MaxShards]uint64
 
 	// These fields change only with Config.OnDemand.
-	counted     store.Frontier // the digest covers the keys that this frontier has passed
-	idle        atomic.Bool    // the digest omits all shards
-	countMu     sync.Mutex     // guards lastCountAt, and is held to change counted and idle
-	lastCountAt int64          // when EnsureDigest was last called, in ms; 0 while the digest is off
-	onDemand    bool
+	counted  store.Frontier // the digest covers the keys that this frontier has passed
+	count    sync.Once
+	onDemand bool
 
 	ranges  rangeTombstones
 	expired expiredVersions
@@ -86,7 +84,6 @@ func New(c Config) *Layer {
 		refusals: c.Refusals, collisions: c.Collisions, join: c.Join, retention: c.Retention, spills: c.Spills,
 	}
 	l.forgot, l.onDemand = c.Table.Forgot(), c.OnDemand
-	l.idle.Store(c.OnDemand)
 	l.members = Members{Layer: l, TierMerges: c.TierMerges}
 	return l
 }

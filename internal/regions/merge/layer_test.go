@@ -49,7 +49,7 @@ func (l *Layer) hold(key string, state cache.State, s cache.Stamp) {
 }
 
 func (l *Layer) begin(key string) *store.Write {
-	w := &store.Write{Now: now, LogTime: now, Hash: l.table.Hash(key)}
+	w := &store.Write{Now: now, Hash: l.table.Hash(key)}
 	w.Prev, w.Found = l.table.Lookup(key)
 	w.Live = w.Found && w.Prev.Live(now)
 	return w

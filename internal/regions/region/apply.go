@@ -66,7 +66,7 @@ func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 	case cache.RemoveTag:
 		return r.removeMany(now, c, cache.RemoveTag, c.Key), nil
 	case cache.Keys, cache.GetMatching:
-		return r.matching(now, c.Op, c.Pattern)
+		return r.mem.Matching(now, r.settings.Name, c)
 	case cache.Merge:
 		return r.applyMerge(now, c)
 	case cache.Expire:

@@ -171,7 +171,7 @@ func TestPlainKeysAndValuesAreCopied(t *testing.T) {
 		g.put(key, "")
 		rec, _ := g.mem.Peek(key, g.mem.Hash(key))
 		if unsafe.StringData(rec.Key) == unsafe.StringData(key) {
-			t.Errorf("%s: the stored key still points into the caller's large string", g.policyName())
+			t.Errorf("%s: the stored key still points into the caller's large string", g.policy)
 		}
 	}
 }

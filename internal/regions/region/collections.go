@@ -197,7 +197,7 @@ func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func())
 type logReserver interface{ Reserve(bytes int) }
 
 func (x *auxiliaries) reserveInLog(bytes int) {
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if log, ok := b.Aux.(logReserver); ok {
 			log.Reserve(bytes)
 		}

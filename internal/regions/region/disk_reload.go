@@ -41,7 +41,7 @@ func (r *Region) reload(c *cache.Command, w *store.Write) {
 	}
 	r.journal.stored(&rec)
 	r.mem.Store(rec, w.Hash, w.Now)
-	r.beginCommand(w, w.Now, c, w.Hash)
+	r.beginWrite(w, w.Now, c.Key, w.Hash)
 }
 
 // dependsOnDiskCopy reports whether a put needs the key's existing value: it is a PutIfAbsent, or a

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/storage/loads"
 )
 
 // Look lets a recorder act as a disk. If serves is set, it returns the last value put under key.
@@ -70,7 +71,7 @@ func TestWriteOfAnEvictedKeyChecksGeneration(t *testing.T) {
 		for _, mode := range []Mode{Local, Replicate} {
 			g := open(t, mode, swap(1))
 			other := "other"
-			for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash("k")) {
+			for loads.StripeOf(g.mem.Hash(other)) == loads.StripeOf(g.mem.Hash("k")) {
 				other += "+"
 			}
 			seen := g.put("k", "1").Stamp

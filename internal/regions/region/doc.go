@@ -48,7 +48,7 @@
 //	in place: inplace.go, patch.go  <--  Put only  -->  general path
 //
 // The in-place path overwrites a string in its table entry and appends the change to the log
-// without allocating. It requires a replicated region that is not a RegionAdapter, whose only
+// without allocating. It requires a replicated region with a table of its own, whose only
 // auxiliary is that log, and whose writes are not being watched. It handles local and peer writes
 // that need no conflict resolution; inplace.go lists each precondition with its reason. If a
 // precondition fails, nothing has changed. Apply then continues on the general path, whereas
@@ -84,14 +84,12 @@
 // and restores these records (package journal, restore.go). Deny rejects elements that a peer has
 // restored from its files but that were removed here in the meantime.
 //
-// # Region adapters
+// # A borrowed table
 //
-// A RegionAdapter (adapter.go) is a region that shares its table with the engine of a database;
-// neither package imports the other. The adapter passes the engine's changes to the tiers, the
-// tickets and the digest. It also handles what the engine does not support: changes from peers that
-// merge, and values that stay on this node. Settings.RegionAdapter replaces the table's hooks, so
-// that the engine controls expiry and eviction. An adapter builds its merge layer lazily, when such
-// a change, a tier or a comparison of versions needs it.
+// While a region's mode is changed between ordered and replicate, the hosts with Mode=ordered refuse its
+// commands. Each of them lends its table to a replicated region (Settings.Borrowed), which keeps the
+// contents equal to those of the nodes that serve. A comparison of replicas and the correction of a clock
+// borrow the table too. Such a region counts the existing keys in its digest on first use.
 //
 // # Memory
 //

@@ -25,7 +25,7 @@ func isEvictionNotice(c *cache.Command) bool {
 // sendEvictionNotice implements store.Hooks.Chosen. It asks the peers to evict the given version of
 // a key.
 func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int64) {
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == SendRemoval {
 			notice := x.removal(cache.Remove, key, store.Successor(stamp))
 			notice.Hash = changelog.NoticeHash(heat)
@@ -56,7 +56,6 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	if rec.State == cache.Live {
 		r.journal.removed(rec.Key, rec.Stamp)
 	}
-	r.aux.notifyEvicting(&rec)
 	if rec.Stamp.Time > r.aux.doubtedUpTo.Load() && !r.Merge().MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}

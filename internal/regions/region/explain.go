@@ -3,11 +3,8 @@
 package region
 
 import (
-	"slices"
-	"time"
-
 	"lateral/internal/base/cache"
-	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
 // Known returns diagnostic information about a key, or about a range tombstone if key is a
@@ -31,7 +28,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		}
 		return k
 	}
-	k.Invalid = r.invalidations.lastOf(r.mem.Hash(key))
+	k.Invalid = r.invalidations.LastOf(r.mem.Hash(key))
 	tags := ""
 	if e := rec.SharedElement(); found && e.Attr != nil {
 		tags = e.Attr.Tags
@@ -54,54 +51,6 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		}
 		e = rec.SharedElement()
 	}
-	Describe(&k, now, &e)
+	store.Describe(&k, now, &e)
 	return k
-}
-
-// Describe fills k with an element's metadata: its state, stamp, size and TTL.
-func Describe(k *cache.Known, now int64, e *cache.Element) {
-	k.Stamp = e.Stamp
-	switch e.State {
-	case cache.Tombstone:
-		k.State = cache.KnownTombstone
-		return
-	case cache.Forgotten:
-		k.State = cache.KnownForgotten
-		return
-	}
-	k.State = cache.KnownLive
-	k.Bytes, k.Accessed = e.Value.Size(), e.Accessed
-	if c, ok := e.Value.Held.(*collection.Collection); ok {
-		k.Checksum = c.Checksum()
-	}
-	a := e.Attr
-	k.Eternal = a.Eternal
-	if k.Eternal {
-		return
-	}
-	k.MaxLife, k.MaxIdle = max(a.MaxLife, 0), max(a.MaxIdle, 0)
-	// The element expires when the first of its two limits is reached.
-	ends := []int64{}
-	if a.MaxLife > 0 {
-		ends = append(ends, e.LifeBegan()+a.MaxLife.Milliseconds())
-	}
-	if a.MaxIdle > 0 {
-		ends = append(ends, e.Accessed+a.MaxIdle.Milliseconds())
-	}
-	if len(ends) > 0 {
-		k.Left = max(time.Duration(slices.Min(ends)-now)*time.Millisecond, 1)
-	}
-	if a.Expired(e.Stamp.UnixMilli(), e.Accessed, now) {
-		k.State, k.Left = cache.KnownExpired, 0
-	}
-}
-
-// lastOf returns when a key, or another key that shares its invalidation counter, was last
-// invalidated (Unix ms). It returns 0 if no invalidation was recorded.
-func (v *invalidations) lastOf(hash uint64) int64 {
-	last := v.epochAt.Load()
-	if p := v.perStripe.Load(); p != nil {
-		last = max(last, p[stripeOf(hash)].at.Load())
-	}
-	return last
 }

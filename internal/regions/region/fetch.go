@@ -7,16 +7,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
 // Asks reports whether a miss may be fetched from at least one auxiliary.
 func (r *Region) Asks() bool {
-	for _, b := range r.aux.bindings() {
+	for _, b := range r.aux.bindings {
 		if Asks(b.Kind, b.Filters) {
 			return true
 		}
@@ -46,19 +46,13 @@ func (e TierError) Unwrap() error { return e.Err }
 
 func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Element, from cache.Origin, ok bool, err error) {
 	var ofPeers, ofTiers error
-	for _, b := range r.aux.bindings() {
+	for _, b := range r.aux.bindings {
 		isPeer := b.Kind == cache.Lateral
 		if !Asks(b.Kind, b.Filters) || (isPeer && !peers) {
 			continue
 		}
 		e, ok, err := b.Aux.Fetch(ctx, r.settings.Name, key)
 		switch {
-		// A backing tier applies range removals itself, so only compare with the stamp in memory.
-		case ok && b.Backing != nil:
-			rec, _ := r.mem.Lookup(key)
-			if !e.Stamp.Before(rec.Stamp) {
-				return e, cache.FromRemote, true, nil
-			}
 		case ok && (isPeer || r.isCurrent(&e)):
 			return e, originOf[b.Kind], true, nil
 		case err == nil:
@@ -161,7 +155,7 @@ func (r *Region) IncludedInScan(now int64, e *cache.Element) bool {
 // Fill caches a value that was loaded after ticket t was taken, and reports whether it was stored.
 // The value is rejected if the key has been invalidated since then, if the key is held (see Hold),
 // if the memory budget admits no more, or if version is not 0 and a newer source version is known
-// (see VersionValue). A fill is not a write: it is not sent to peers, it invalidates no tickets,
+// (see loads.VersionValue). A fill is not a write: it is not sent to peers, it invalidates no tickets,
 // and in a replicated region any write by a peer replaces it, regardless of stamps.
 //
 // c holds Key, Value and Attr. A value fetched from an auxiliary also has a Stamp and one of these
@@ -177,7 +171,7 @@ func (r *Region) IncludedInScan(now int64, e *cache.Element) bool {
 //     replicated region then merges the value.
 //
 // Fill returns an error if the key or value exceeds a limit.
-func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (stored bool, err error) {
+func (r *Region) Fill(now int64, c cache.Command, version uint64, t loads.Ticket) (stored bool, err error) {
 	c.Op = cache.Put
 	if c.Origin == cache.Application {
 		c.Origin = cache.LocalOnly
@@ -190,8 +184,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		if c.Origin == cache.FromDisk {
 			return false, nil
 		}
-		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // A backing tier receives every removal.
-		if !backed && c.Stamp.Time <= r.Merge().Stable() {
+		if c.Stamp.Time <= r.Merge().Stable() {
 			// Tombstones as old as this version may already be purged. So the key may have been
 			// removed without a trace while the fetch was in flight.
 			return false, nil
@@ -223,10 +216,10 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 // fillReplica merges a value from a remote tier into a replicated region. This does not count as a
 // change of the key (see Generation). The value is rejected if the key changed after ticket t was
 // taken, because the value may then be older than a version that has since been evicted.
-func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
+func (r *Region) fillReplica(now int64, c *cache.Command, t loads.Ticket) (stored bool) {
 	hash := r.mem.Hash(c.Key)
 	r.mem.Lock(hash)
-	if !r.invalidations.isStale(hash, t) {
+	if !r.invalidations.IsStale(hash, t) {
 		_, stored = r.putLocked(now, c, hash)
 	}
 	r.mem.Unlock(hash)
@@ -236,132 +229,35 @@ func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool
 
 // admitFill reports whether a loaded value may be cached and, if so, records its source version.
 // The shard must be locked.
-func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t Ticket) bool {
+func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t loads.Ticket) bool {
 	if r.Held(c.Key) {
 		return false
 	}
-	if r.invalidations.isStale(hash, t) {
+	if r.invalidations.IsStale(hash, t) {
 		return false
 	}
-	tooSoon := isForeign(c) && merge.FromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
+	tooSoon := isForeign(c) && merge.FromPeer(c.Origin) && t.LastInvalidated() != 0 && now-t.LastInvalidated() <= r.settings.Quiet.Milliseconds()
 	if tooSoon {
 		return false
 	}
-	return version == 0 || r.versions.raise(now, c.Key, version)
+	return version == 0 || r.versions.Raise(now, c.Key, version)
 }
 
-// A Ticket detects invalidations that race with a load. Take one before loading a value from its
-// source, and pass it to Fill. If the key is invalidated in between, the ticket becomes stale and
-// the value is not cached. This is the lease of Nishtala et al. (NSDI 2013), applied within one
-// node. Tickets are comparable; equal tickets have seen the same invalidations.
-type Ticket struct {
-	stripe, epoch uint64
-	last          int64 // time of the latest invalidation before the ticket was taken (Unix ms)
-}
-
-// numStripes is the number of invalidation counters per region. Keys that share a counter cause
-// each other's fills to be rejected, which only costs an extra load.
-const numStripes = 4096
-
-// invalidations counts the invalidations of a region's keys, for comparison with tickets.
-type invalidations struct {
-	epoch   atomic.Uint64 // counts invalidations that affect more than one key
-	epochAt atomic.Int64
-	// perStripe counts invalidations by key hash. It takes 96 KiB, so it is allocated lazily,
-	// normally for the first ticket. Until then no ticket exists that could become stale.
-	perStripe atomic.Pointer[[numStripes]stripeCount]
-	// observed is set once Region.Generation has been called. The next change then allocates
-	// perStripe.
-	observed atomic.Bool
-}
-
-type stripeCount struct {
-	n        atomic.Uint64
-	at       atomic.Int64  // time of the last invalidation (Unix ms); written before n
-	removals atomic.Uint64 // how many of the n invalidations were removals
-}
-
-// stripeOf maps a key's hash to the index of its invalidation counter. It uses different bits of
-// the hash than the table does.
-func stripeOf(hash uint64) int { return int(hash>>48) & (numStripes - 1) }
-
-func (v *invalidations) counters() *[numStripes]stripeCount {
-	if p := v.perStripe.Load(); p != nil {
-		return p
-	}
-	v.perStripe.CompareAndSwap(nil, new([numStripes]stripeCount))
-	return v.perStripe.Load()
-}
-
-func (v *invalidations) ticket(hash uint64) Ticket {
-	s := &v.counters()[stripeOf(hash)]
-	t := Ticket{stripe: s.n.Load(), epoch: v.epoch.Load()}
-	t.last = max(s.at.Load(), v.epochAt.Load())
-	return t
-}
-
-// isStale reports whether the key may have been invalidated since t was taken. The shard must be
-// locked.
-func (v *invalidations) isStale(hash uint64, t Ticket) bool {
-	return v.epoch.Load() != t.epoch || v.counters()[stripeOf(hash)].n.Load() != t.stripe
-}
-
-// add records that one key was invalidated at time now. The shard must be locked.
-func (v *invalidations) add(hash uint64, now int64) {
-	if v.used() {
-		s := &v.counters()[stripeOf(hash)]
-		s.at.Store(now)
-		s.n.Add(1)
-	}
-}
-
-// remove records an invalidation of one key, and also counts it as a removal.
-func (v *invalidations) remove(hash uint64, now int64) {
-	v.add(hash, now)
-	if p := v.perStripe.Load(); p != nil {
-		p[stripeOf(hash)].removals.Add(1)
-	}
-}
-
-// Removals returns a counter that increases with each removal of key, by this node or a peer,
-// whether or not the key existed. Counting starts no later than the first call. Removals of other
-// keys may increase it too.
-func (r *Region) Removals(key string) uint64 {
-	return r.invalidations.epoch.Load() + r.invalidations.counters()[stripeOf(r.mem.Hash(key))].removals.Load()
-}
+// Removals returns a counter that increases with each removal of key, by this node or a peer; see
+// loads.Invalidations.Removals.
+func (r *Region) Removals(key string) uint64 { return r.invalidations.Removals(r.mem.Hash(key)) }
 
 // Generation returns a counter that increases with each put, removal and TTL change of key, whether
 // or not the key is in memory. Changes to other keys may increase it too. It returns 0 in a region
 // without tiers.
 func (r *Region) Generation(key string) uint64 {
-	if !r.tiered.Load() {
+	if !r.tiered {
 		return 0
 	}
-	return r.invalidations.generation(r.mem.Hash(key))
+	return r.invalidations.Generation(r.mem.Hash(key))
 }
 
-func (v *invalidations) generation(hash uint64) uint64 {
-	if v.perStripe.Load() == nil {
-		v.observed.Store(true)
-	}
-	n := 1 + v.epoch.Load()
-	if p := v.perStripe.Load(); p != nil {
-		n += p[stripeOf(hash)].n.Load()
-	}
-	return n
-}
-
-// invalidateAll makes every ticket stale. It then locks each shard once, so that any fill that has
-// already passed its ticket check is in memory, where the caller can remove it.
-func (r *Region) invalidateAll(now int64) {
-	r.invalidations.epochAt.Store(now)
-	r.invalidations.epoch.Add(1)
-	r.mem.LockEach(func(int) {})
-}
+func (r *Region) invalidateAll(now int64) { r.invalidations.AddAll(r.mem, now) }
 
 // Ticket returns a ticket for key. Call it before loading the value.
-func (r *Region) Ticket(key string) Ticket { return r.invalidations.ticket(r.mem.Hash(key)) }
-
-// used reports whether invalidations need counting, because a ticket has been taken or a counter
-// has been read.
-func (v *invalidations) used() bool { return v.perStripe.Load() != nil || v.observed.Load() }
+func (r *Region) Ticket(key string) loads.Ticket { return r.invalidations.Ticket(r.mem.Hash(key)) }

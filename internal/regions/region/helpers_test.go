@@ -218,7 +218,7 @@ func auditTable(t *store.Table) error {
 func (g *rig) reopen(shards int, tombstones int64) {
 	c := g.tableConfig()
 	c.Shards, c.MaxTombstones = shards, tombstones
-	g.open(c, &g.digest)
+	g.open(store.New(c), &g.digest)
 }
 
 func (g *rig) mustAudit() {

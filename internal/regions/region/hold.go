@@ -71,7 +71,7 @@ func (r *Region) Hold(now int64, key string) {
 	} else {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		r.invalidations.add(hash, now)
+		r.invalidations.Add(hash, now)
 		var w store.Write
 		r.beginWrite(&w, now, key, hash)
 		if w.Found {
@@ -90,7 +90,7 @@ func (r *Region) Release(now int64, key string) {
 	} else {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		r.invalidations.add(hash, now)
+		r.invalidations.Add(hash, now)
 		r.mem.Unlock(hash)
 	}
 	r.holds.add(key, -1)

@@ -133,7 +133,7 @@ func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locke
 // notifies its watchers. It then unlocks the shard and evicts.
 func (u *inPlaceWrite) end(stored bool) {
 	if stored {
-		u.region.invalidations.add(u.hash, u.now)
+		u.region.invalidations.Add(u.hash, u.now)
 		u.CountPut()
 		u.region.watchers.NotifyKey(u.Entry.Key())
 	}

@@ -16,20 +16,16 @@ type journalWriter struct {
 	to     journal.Sink
 	region string
 	node   cache.NodeID
-	// merge returns the region's merge layer. The result is nil unless the region is replicated,
-	// and only then do local and replicated versions differ.
-	merge func() *merge.Layer
+	// merge is nil unless the region is replicated, and only then do local and replicated versions differ.
+	merge *merge.Layer
 }
-
-// HasJournal reports whether the region is persisted in files.
-func (r *Region) HasJournal() bool { return r.journal != nil }
 
 // written records what a write on the general path is about to store.
 func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	if j == nil {
 		return
 	}
-	if j.merge() != nil && !rec.Shared {
+	if j.merge != nil && !rec.Shared {
 		j.local(rec)
 		return
 	}
@@ -39,7 +35,7 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	if members != nil && members == w.Prev.Collection() {
 		delta = members.Unchanged()
 	}
-	followsJournal := w.Prev.Shared || j.merge() == nil
+	followsJournal := w.Prev.Shared || j.merge == nil
 	if len(rec.Value.Bytes) > cache.MaxValue {
 		// Skip a value that exceeds the limit for one record. It is stored again only when the
 		// node's clock is rewound, and the snapshot that follows the rewind saves it.
@@ -66,7 +62,7 @@ func (j *journalWriter) local(rec *store.Record) {
 		journal.AppendVersioned(j.to, rec.SharedElement(), journal.NoFlush)
 		return
 	}
-	j.merge().NoteMissing(rec.SharedStamp())
+	j.merge.NoteMissing(rec.SharedStamp())
 	j.dropped(rec.Key)
 }
 

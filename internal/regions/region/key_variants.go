@@ -21,19 +21,10 @@ import (
 // command to that variant before it reads anything. If another node writes a second variant, the
 // older one is removed. A database uses every key unchanged.
 
-// isJavaObjectKey reports whether a key, or its name within its group, is a serialized Java object.
-func isJavaObjectKey(key string) bool {
-	if _, name, grouped := cache.SplitGroup(key); grouped {
-		key = name
-	}
-	kind, _, _ := cache.SplitJavaKey(key)
-	return kind == javakey.Kind
-}
-
 // mayHaveVariants reports whether key is a serialized Java object, which this region may hold under
 // a different encoding (a variant). It is cheap enough to call for every command.
 func (r *Region) mayHaveVariants(key string) bool {
-	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isJavaObjectKey(key)
+	return key != "" && key[0] == 0 && cache.IsJavaObjectKey(key)
 }
 
 // variants returns the other encodings of a Java object key: its canonical and its interned form,
@@ -158,7 +149,7 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 	if !r.mode.Invalidated() {
 		return // Replicas hold the key in the same encoding as this node.
 	}
-	for _, b := range r.aux.bindings() {
+	for _, b := range r.aux.bindings {
 		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Filters) != SendRemoval {
 			continue
 		}

@@ -75,15 +75,6 @@ func TestVariantsOnDiskAreOverwritten(t *testing.T) {
 	}
 }
 
-func TestVariantsStayApartInDatabases(t *testing.T) {
-	shared, canonical := equalObjects()
-	g := open(t, Local, Settings{MaxObjects: -1, RegionAdapter: func(*store.Config) {}})
-	g.put(canonical, "v")
-	if _, found := g.Get(base, shared); found {
-		t.Error("a key that was not written is found")
-	}
-}
-
 func TestEscapedTextMissesAtOnce(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	if _, _, result := g.Read(base, cache.PlainKey("\x00a")); result != store.Miss {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
@@ -52,91 +51,70 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 		}
 		r.tierMerges = r.tierMerges || b.MergesMembers
 		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
+		r.tiered = r.tiered || b.Kind != cache.Lateral
+		r.aux.bindings = append(r.aux.bindings, &b)
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
 	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
-	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr}
-	r.tiers = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr}
-	r.bind()
-	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
+	r.aux.region, r.aux.mode, r.aux.defaults = s.Name, r.mode, &r.settings.Attr
+	r.policy = store.PolicyName(s.Policy, r.mode.Replicated(), s.MaxObjects, s.MaxBytes)
+	r.versions.Seed, r.versions.Retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
 		// Allocate the invalidation counters now instead of at the first load. Settings.Quiet needs
 		// the time of every removal, including those before that load.
-		r.invalidations.counters()
+		r.invalidations.StartCounting()
 	}
-	r.open(r.tableConfig(), digest)
+	table := s.Borrowed
+	if table == nil {
+		table = store.New(r.tableConfig())
+	}
+	r.open(table, digest)
 	return r, nil
 }
 
 func (r *Region) tableConfig() store.Config {
-	p := store.ByAccess
-	switch r.policyName() {
-	case "tinylfu":
-		p = store.ByFrequency
-	case "stamp":
-		p = store.ByStamp
-	case "fifo":
-		p = store.ByArrival
-	case "mru":
-		p = store.ByMRU
-	}
 	s := &r.settings
-	c := store.Config{
-		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
+	return store.Config{
+		Policy: store.PolicyOf(r.policy), MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.Seed, Attr: s.Attr,
 		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: store.ImportMarker,
 		Hooks: store.Hooks{
-			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendEvictionNotice, Touched: r.forwardTouches(), Pinned: s.Pinned,
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendEvictionNotice, Touched: r.forwardTouches(),
 			Spared: func() { r.Merge().NoteUnequalEviction() },
 		},
 	}
-	if s.RegionAdapter != nil {
-		s.RegionAdapter(&c)
-	}
-	return c
 }
 
-// open creates the table and the components that depend on it.
-func (r *Region) open(c store.Config, digest merge.Digest) {
+// open creates the components that depend on the table.
+func (r *Region) open(table *store.Table, digest merge.Digest) {
 	s := &r.settings
-	r.mem = store.New(c)
+	r.mem = table
 	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
-		SplitLongValues: s.RegionAdapter != nil && !r.tiered.Load(), HasJournal: s.Journal != nil, Copies: s.Copies, History: journalHistory{r}}
-	if r.mode.Replicated() {
-		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
-	}
-	// Build the merge layer now, except for a database (RegionAdapter), which builds it on first
-	// use.
-	if r.mode.Replicated() && s.RegionAdapter == nil {
+		HasJournal: s.Journal != nil, Copies: s.Copies, History: journalHistory{r}}
+	if r.mode.Replicated() && s.Borrowed == nil {
 		r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
-		r.buildLayer()
+		// In-place writes require that the peers' log is the only auxiliary.
+		if len(s.Auxiliaries) == 1 {
+			r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
+		}
+	}
+	if r.mode.Replicated() {
+		r.layer = r.newLayer(digest)
 	}
 	if s.Journal != nil {
-		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.Merge}
+		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.layer}
 	}
-	// In-place writes require that the peers' log is the only auxiliary.
-	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.RegionAdapter == nil {
-		r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
-	}
-	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
-	r.timeless = s.Attr.Eternal && ignoresAccessTime
+	r.timeless = r.mem.ReadsNeedNoClock(s.UseShrinker)
 }
 
-// newLayer builds the merge layer. It may run under a shard lock. It does not scan the table. A
-// database (RegionAdapter) may already hold keys, but its digest is computed on demand.
 func (r *Region) newLayer(digest merge.Digest) *merge.Layer {
 	s := &r.settings
 	bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
 	hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
-	l := merge.New(merge.Config{
+	return merge.New(merge.Config{
 		Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
-		Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.tierMerges, OnDemand: s.RegionAdapter != nil,
+		Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.tierMerges, OnDemand: s.Borrowed != nil,
 	})
-	if stamp := r.flushed.Load(); stamp != nil {
-		l.AddRange(cache.RemoveAll, "", *stamp)
-	}
-	r.layer.Store(l)
-	return l
 }

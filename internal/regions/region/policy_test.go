@@ -170,7 +170,7 @@ func TestMaxObjects(t *testing.T) {
 				g.put("last", "v")
 				if n == 0 {
 					g.see("last", "")
-				} else if g.policyName() != "mru" && g.policyName() != "tinylfu" {
+				} else if g.policy != "mru" && g.policy != "tinylfu" {
 					g.see("last", "v")
 				}
 			}
@@ -253,8 +253,7 @@ func TestSpool(t *testing.T) {
 	g.wantSent("", "", "put a=1, put b=2")
 	g.put("c", "3")
 	g.wantSent("", "put b=2", "put c=3")
-	g.settings.Auxiliaries[0].DiskUpdate = true
-	g.bind()
+	g.aux.bindings[0].DiskUpdate = true
 	g.put("d", "4")
 	g.wantSent("", "put d=4", "put d=4")
 }

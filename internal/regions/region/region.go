@@ -10,6 +10,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/journal"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
@@ -46,16 +47,10 @@ type Settings struct {
 	// the region holds sessions, so the Budget evicts from other regions first
 	Session bool
 
-	// RegionAdapter, if set, makes the region an adapter for a database; see the type
-	// RegionAdapter. It is called to adjust the table's configuration. A replicated adapter detects
-	// no collisions, defers no writes, and maintains its digest only on demand.
-	RegionAdapter func(*store.Config)
-	// Admits, if set, can veto a put in a region with tiers. It is called under the shard lock.
-	Admits func(c *cache.Command, found bool) bool
-	Copies *journal.Copies // shared by the regions of a node; may be nil
-
-	// Pinned reports whether an element is protected from eviction; see store.Hooks.Pinned.
-	Pinned func(key string, attr *cache.Attributes) bool
+	// Borrowed, if set, is the table of a database, which the region uses instead of a table of its own.
+	// The table's limits and hooks stay those of the database. See "A borrowed table" in the package comment.
+	Borrowed *store.Table
+	Copies   *journal.Copies // shared by the regions of a node; may be nil
 
 	Auxiliaries []Binding    // in lookup order
 	Journal     journal.Sink // nil unless the region is kept in files
@@ -99,7 +94,6 @@ type Binding struct {
 
 	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
 	MergesMembers bool
-	Backing       Backing // set only on the binding created by SetBacking
 }
 
 // A Region is a named cache. Its methods may be called by many goroutines.
@@ -107,16 +101,17 @@ type Region struct {
 	// New sets the fields from here to timeless, and they never change afterwards.
 	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
+	policy       string       // the name of the eviction policy
 	hasRemote    bool         // the region has a remote tier
 	filterByHash bool         // a lateral has FilterRemoveByHashCode
 	clock        *cache.Clock // shared by all regions of the node
 
-	mem   *store.Table
-	attrs *store.Attributes // the attribute pool of mem
-	// builds the merge layer on its first call; nil unless the region is replicated
-	buildLayer func() *merge.Layer
+	mem        *store.Table
+	attrs      *store.Attributes // the attribute pool of mem
+	layer      *merge.Layer      // nil unless the region is replicated
+	tiered     bool              // the region has a disk or a remote tier
 	tierMerges bool              // a tier merges collections, so removed members need tombstones
-	collisions *merge.Collisions // nil unless the region is replicated and not a RegionAdapter
+	collisions *merge.Collisions // nil unless the region is replicated and has its own table
 	journal    *journalWriter    // nil unless the region is persisted
 
 	dataset journal.Dataset
@@ -125,17 +120,11 @@ type Region struct {
 	log      changeLog
 	timeless bool // a read of an eternal element needs no clock
 
-	layer atomic.Pointer[merge.Layer] // nil until it is built
-	// stamp of the last RemoveAll that was restored from files before the merge layer was built
-	flushed atomic.Pointer[cache.Stamp]
-
 	shards        [store.MaxShards]shardState
 	aux           auxiliaries
-	tiers         auxiliaries // the auxiliaries other than peers; used by RegionAdapter
-	tiered        atomic.Bool // tiers is not empty
 	count         regionCounters
-	invalidations invalidations // updated by every put and removal, under the shard lock
-	versions      sourceVersions
+	invalidations loads.Invalidations // updated by every put and removal, under the shard lock
+	versions      loads.SourceVersions
 	watchers      *store.Watchers // the watchers of mem
 	holds         heldKeys
 	refusals      merge.Refusals
@@ -150,22 +139,6 @@ type regionCounters struct {
 	filtered, gapDrops, fills, rejected, gaps atomic.Uint64
 }
 
-// policyName returns the name of the eviction policy in effect. The JCS policies "lhmlru" and
-// "soft" are returned as configured, but behave as LRU: LHMLRU is LRU in another Java data
-// structure, and Go has no soft references.
-func (r *Region) policyName() string {
-	switch {
-	case r.mode.Replicated():
-		return "stamp"
-	case r.settings.Policy != "":
-		return r.settings.Policy
-	case r.settings.MaxBytes > 0 || r.settings.MaxObjects == 0:
-		// TinyLFU admission compares elements one for one and ignores their sizes.
-		return "lru"
-	}
-	return "tinylfu"
-}
-
 // Name returns the region's name.
 func (r *Region) Name() string { return r.settings.Name }
 
@@ -178,18 +151,8 @@ func (r *Region) Settings() Settings { return r.settings }
 // Table returns the region's table, for reads and statistics. Writes must go through the region.
 func (r *Region) Table() *store.Table { return r.mem }
 
-// Merge returns the merge layer, or nil if the region is not replicated. A region adapter builds
-// the layer on the first call.
-func (r *Region) Merge() *merge.Layer {
-	if l := r.layer.Load(); l != nil || r.buildLayer == nil {
-		return l
-	}
-	return r.buildLayer()
-}
-
-// MergeIfBuilt returns the merge layer if it has been built, and otherwise nil. Statistics and
-// housekeeping use it to avoid building the layer.
-func (r *Region) MergeIfBuilt() *merge.Layer { return r.layer.Load() }
+// Merge returns the merge layer, or nil if the region is not replicated.
+func (r *Region) Merge() *merge.Layer { return r.layer }
 
 func (r *Region) members() *merge.Members {
 	return &merge.Members{Layer: r.Merge(), TierMerges: r.tierMerges}
@@ -204,18 +167,12 @@ func (r *Region) Watchers() *store.Watchers { return r.watchers }
 
 // Status returns the region's configuration, size and counters for status reports.
 func (r *Region) Status() cache.RegionStatus {
-	st := cache.RegionStatus{
-		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),
-		MaxObjects: r.settings.MaxObjects, Auxiliaries: []string{},
-	}
-	if rule := r.mem.ChosenRule(); rule.IsConfigured() {
-		st.Policy = rule.Policy.String()
-	}
-	for _, b := range r.aux.bindings() {
+	st := r.mem.Status(r.settings.Name, r.policy)
+	st.Mode = r.mode.String()
+	for _, b := range r.aux.bindings {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
-	st.Elements, st.Tombstones, st.Bytes = r.mem.Counts()
-	ranges, _ := r.MergeIfBuilt().Counts()
+	ranges, _ := r.Merge().Counts()
 	st.Tombstones += ranges
 	st.Stats = r.Stats()
 	st.Collisions, st.Stats.Collisions = r.collisions.Recent()
@@ -231,7 +188,7 @@ func (r *Region) Stats() cache.Stats {
 		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Gaps: c.gaps.Load(),
 	}
 	s.Stale, s.Skewed = r.refusals.Counts()
-	_, s.Overwrites = r.MergeIfBuilt().Counts()
+	_, s.Overwrites = r.Merge().Counts()
 	r.mem.AddStats(&s)
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/storage/loads"
 )
 
 // A value read from the backing server is cached unless the key was invalidated during the read. An
@@ -14,7 +15,7 @@ import (
 func TestFromRemote(t *testing.T) {
 	for _, m := range []Mode{Local, Invalidate, Replicate} {
 		g := open(t, m, swap(-1))
-		fill := func(stamp int64, tk Ticket) bool {
+		fill := func(stamp int64, tk loads.Ticket) bool {
 			t.Helper()
 			ok, err := g.Fill(g.now, cache.Command{Origin: cache.FromRemote, Key: "k", Value: text("v"), Stamp: at(stamp, 2)}, 0, tk)
 			if err != nil {

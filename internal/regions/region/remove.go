@@ -8,6 +8,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/loads"
 	"lateral/internal/storage/store"
 )
 
@@ -36,15 +37,15 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 
 func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
 	var w store.Write
-	r.beginCommand(&w, now, c, hash)
+	r.beginWrite(&w, now, c.Key, hash)
 	prev := &w.Prev
 	if r.conflicts(c, &w) {
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}
 	}
 	// Invalidate loads in progress, even if the key is not in memory.
-	r.invalidations.remove(hash, now)
-	if version := versionOf(&c.Value); version != 0 {
-		r.versions.raise(now, c.Key, version)
+	r.invalidations.AddRemoval(hash, now)
+	if version := loads.VersionOf(&c.Value); version != 0 {
+		r.versions.Raise(now, c.Key, version)
 	}
 	if r.holdsSameValue(c, &w) {
 		r.count.filtered.Add(1)

@@ -18,8 +18,8 @@ func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 type journalHistory struct{ Region *Region }
 
 func (r journalHistory) Replaced(key string, before, after cache.Stamp) {
-	if r.Region.MergeIfBuilt().MaintainsDigest() {
-		r.Region.Merge().ReplaceInDigest(key, before, after)
+	if l := r.Region.Merge(); l != nil {
+		l.ReplaceInDigest(key, before, after)
 	}
 }
 
@@ -27,30 +27,11 @@ func (r journalHistory) MergeMembers(onto *collection.Collection, d *collection.
 	return r.Region.members().Merge(onto, d, at)
 }
 
-func (r journalHistory) Ranges() []cache.Element {
-	if stamp := r.Region.flushed.Load(); stamp != nil && r.Region.MergeIfBuilt() == nil {
-		return []cache.Element{{Key: cache.FloorKey(cache.RemoveAll, ""), Stamp: *stamp, State: cache.Floor}}
-	}
-	return r.Region.MergeIfBuilt().Ranges()
-}
+func (r journalHistory) Ranges() []cache.Element { return r.Region.Merge().Ranges() }
 
 func (r journalHistory) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
 
 func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
-	// Avoid building the merge layer just to replay a RemoveAll: empty the table, and remember the
-	// stamp for newLayer.
-	if op == cache.RemoveAll && r.Region.canSkipMergeLayer() {
-		_, dropped := r.Region.mem.Reset(stamp.Time, func() {})
-		r.Region.mem.Forgot().Raise(stamp.Time)
-		if last := r.Region.flushed.Load(); last == nil || last.Before(stamp) {
-			r.Region.flushed.Store(&stamp)
-		}
-		// Reset does nothing if the table holds writes newer than the removal. In that case
-		// continue below, where the merge layer removes only the older ones.
-		if dropped != nil && r.Region.MergeIfBuilt() == nil {
-			return
-		}
-	}
 	if r.Region.Merge() == nil {
 		r.Region.mem.Sweep(func(rec *store.Record) store.Verdict {
 			if store.InRange(op, name, rec.Key, rec.Attr) && rec.Stamp.Before(stamp) {
@@ -71,9 +52,7 @@ func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp 
 // is far above the limit, because the records themselves include the evictions that happened at the
 // limit.
 func (r *Region) LimitRestore(stable uint64) {
-	if !r.canSkipMergeLayer() {
-		r.Merge().SettleUpTo(stable)
-	}
+	r.Merge().SettleUpTo(stable)
 	if r.mem.Budget().FarOverLimit() {
 		r.mem.Evict()
 	}
@@ -82,11 +61,7 @@ func (r *Region) LimitRestore(stable uint64) {
 // EndRestore finishes a restore. It drops the elements that expired while the node was stopped, and
 // evicts down to the region's limits.
 func (r *Region) EndRestore(now int64) {
-	switch {
-	case !r.mem.MayExpire():
-	case r.canSkipMergeLayer():
-		r.ExpireDue(now, func() {})
-	default:
+	if r.mem.MayExpire() {
 		r.Shrink(now)
 	}
 	r.dataset.EndRestore()

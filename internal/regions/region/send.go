@@ -3,8 +3,6 @@
 package region
 
 import (
-	"sync/atomic"
-
 	"github.com/zeebo/xxh3"
 
 	"lateral/internal/base/cache"
@@ -132,21 +130,19 @@ type auxiliaries struct {
 	region   string
 	mode     coherence.Mode
 	defaults *cache.Attributes
-	bound    atomic.Pointer[[]*Binding] // the list is replaced, never modified
+	bindings []*Binding
 	// doubtedUpTo is the stamp time up to which evicted elements may be outdated, and so are not
 	// written to disk. It is 0 unless the disks have been cleared; see
 	// Region.MarkDisksStaleIfMissed.
 	doubtedUpTo store.HighWater
 }
 
-func (x *auxiliaries) bindings() []*Binding { return *x.bound.Load() }
-
 // sendPut sends a put to the auxiliaries that Fanout selects. For a collection, peers receive delta
 // if it is not nil. The result is what peers were sent: SendValue if any lateral received the value,
 // otherwise SendRemoval or Nothing.
 func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cache.Stamp, delta *collection.Delta) Sending {
 	sent := Nothing
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind == cache.Disk && x.staysLocal(c.Origin, rec.Attr) {
 			// Local values never go to disk; invalidateDiskCopies drops the older version there.
 			continue
@@ -156,10 +152,6 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			// The collection was emptied. Only replicas receive the empty collection; the rest get
 			// a removal.
 			op = cache.Remove
-		}
-		if b.Backing != nil && c.Origin != cache.FromRemote {
-			b.Backing.Observe(cache.Put, rec.Element, c.Origin)
-			continue
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Filters)
 		switch what {
@@ -189,11 +181,6 @@ func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record,
 		ch.Element.Accessed = max(rec.Accessed, rec.LifeBegan())
 	}
 	if b.Kind == cache.Lateral && store.IsCollection(&rec.Value) {
-		// With a backing tier, a replica may have evicted the key and so lack the collection that
-		// the delta applies to. Send the whole collection first.
-		if delta != nil && !delta.IsWhole() && x.backing() != nil {
-			sendCollection(b.Aux, ch, nil)
-		}
 		sendCollection(b.Aux, ch, delta)
 		return
 	}
@@ -238,13 +225,9 @@ func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.De
 	}
 }
 
-// sendRemoval sends a removal to the backing tier and to the auxiliaries that Fanout selects.
+// sendRemoval sends a removal to the auxiliaries that Fanout selects.
 func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s cache.Stamp) {
-	for _, b := range x.bindings() {
-		if b.Backing != nil {
-			b.Backing.Observe(op, cache.Element{Key: key, Stamp: s, State: cache.Tombstone}, c.Origin)
-			continue
-		}
+	for _, b := range x.bindings {
 		switch {
 		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Filters) == SendRemoval:
 			ch := x.removal(op, key, s)
@@ -252,7 +235,7 @@ func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s c
 				ch.Element.State = cache.Forgotten
 			}
 			ch.Hash, ch.More = c.Hash, c.More
-			ch.Element.Value = c.Value // may hold the key's version in the data source; see VersionValue
+			ch.Element.Value = c.Value // may hold the key's version in the data source; see loads.VersionValue
 			b.Aux.Note(ch)
 		case b.Kind == cache.RemoteTier && merge.FromPeer(c.Origin):
 			// The peer sends the removal to the tier, but may not have done so yet. Mark the tier's
@@ -277,7 +260,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 	if c.Origin == cache.FromDisk {
 		return
 	}
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind != cache.Disk {
 			continue
 		}
@@ -291,7 +274,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 // dropFromDisks makes the disks drop the versions up to s, because the elements expired or may be
 // stale. Unlike a removal it leaves no tombstone, since peers may still hold the elements.
 func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind == cache.Disk {
 			ch := x.removal(op, key, s)
 			ch.Element.State = cache.Forgotten
@@ -302,7 +285,7 @@ func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
 
 // removeFromDisks sends a removal to the disks only, for cases where memory needs no change.
 func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind == cache.Disk {
 			b.Aux.Note(x.removal(op, key, s))
 		}
@@ -330,7 +313,7 @@ func (x *auxiliaries) sendToDisks(rec *store.Record, takes func(b *Binding) bool
 	if x.mode.Replicated() && (!rec.Shared || rec.Hidden != nil) {
 		return false // Local values never go to disk; see staysLocal.
 	}
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if takes(b) {
 			b.Aux.Note(cache.Change{Op: cache.Put, Region: x.region, Element: rec.Element})
 			handed = true
@@ -357,14 +340,13 @@ func valueHash(v *cache.Value) uint64 {
 }
 
 // hasCopies reports whether evicting an element loses no data. That is so if a tier stores the
-// element, or if the region is in invalidate mode and thus only caches a data source. A backing
-// tier is not considered here; see SetBacking.
+// element, or if the region is in invalidate mode and thus only caches a data source.
 func (x *auxiliaries) hasCopies() bool {
-	for _, b := range x.bindings() {
+	for _, b := range x.bindings {
 		if b.Kind == cache.Disk && b.UseDisk && x.defaults.Spool {
 			return true
 		}
-		if b.Kind == cache.RemoteTier && b.UseRemote && x.defaults.Remote && b.Backing == nil {
+		if b.Kind == cache.RemoteTier && b.UseRemote && x.defaults.Remote {
 			return true
 		}
 	}

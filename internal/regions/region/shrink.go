@@ -17,13 +17,10 @@ func (r *Region) Shrink(now int64) int {
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
 	expiry := r.mem.Horizon(now)
-	r.noteExpiry(expiry)
+	r.mem.NoteExpiry(expiry)
 	var over, purgeable []string
 	// This cheap filter avoids building a record for entries that need no work.
 	needsVerdict := func(e *store.Entry) bool {
-		if r.mem.Unwritten(e) {
-			return false
-		}
 		return idle || !e.HasValue() || e.Hidden() != nil || e.Expired(expiry) || e.HasRemovedMembers()
 	}
 	n := r.mem.SweepSome(needsVerdict, func(rec *store.Record) store.Verdict {
@@ -40,9 +37,7 @@ func (r *Region) Shrink(now int64) int {
 			// If the TTL was set after the value, the tombstone needs a new stamp, which the sweep
 			// cannot set.
 			ownStamp := rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated()
-			// Leave the key to Table.Expire below. In a database, only the primary removes an idle
-			// key.
-			if ownStamp || r.mem.Role() != store.Independent {
+			if ownStamp {
 				over = append(over, rec.Key)
 				return store.Keep
 			}
@@ -75,8 +70,14 @@ func (r *Region) Shrink(now int64) int {
 	}
 	pass.End()
 	r.mem.Evict() // The sweep may have exceeded the limit on tombstones.
-	r.versions.expire(now)
+	r.versions.Expire(now)
 	r.mem.DropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))
 	return n
+}
+
+// ExpireDue removes only the expired hash fields and elements, which is much cheaper than Shrink. It calls
+// pause between steps.
+func (r *Region) ExpireDue(now int64, pause func()) {
+	r.count.shrunk.Add(uint64(r.mem.ExpireAll(now, pause)))
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/storage/loads"
 )
 
 func (g *rig) fillVersion(key string, version uint64, want bool) {
@@ -25,14 +26,14 @@ func TestOlderSourceVersionsAreRejected(t *testing.T) {
 		g.fillVersion("k", 4, false)
 		g.see("k", "v5")
 		g.fillVersion("k", 5, true)
-		g.do(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(7)})
+		g.do(cache.Command{Op: cache.Remove, Key: "k", Value: loads.VersionValue(7)})
 		g.see("k", "")
 		g.fillVersion("k", 6, false)
 		g.see("k", "")
-		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(6)}) // a late removal does not lower the known version
+		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: loads.VersionValue(6)}) // a late removal does not lower the known version
 		g.fillVersion("k", 6, false)
 		g.fillVersion("k", 7, true)
-		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(1 << 63)})
+		g.receive(cache.Command{Op: cache.Remove, Key: "k", Value: loads.VersionValue(1 << 63)})
 		g.fillVersion("k", 1<<63-1, false)
 		g.fillVersion("other", 1, true)
 		g.fill("k", "of no version", g.Ticket("k"))
@@ -53,9 +54,9 @@ func TestOlderSourceVersionsAreRejected(t *testing.T) {
 // A source version is sent to peers only with the removal that specifies it.
 func TestSourceVersionIsSentWithRemoval(t *testing.T) {
 	g := open(t, Invalidate, Settings{MaxObjects: 10})
-	g.do(cache.Command{Op: cache.Remove, Key: "k", Value: VersionValue(7)})
+	g.do(cache.Command{Op: cache.Remove, Key: "k", Value: loads.VersionValue(7)})
 	g.remove("k")
-	if got := []string{g.peers.changes[0].Element.Value.Bytes, g.peers.changes[1].Element.Value.Bytes}; got[0] != VersionValue(7).Bytes || got[1] != "" {
+	if got := []string{g.peers.changes[0].Element.Value.Bytes, g.peers.changes[1].Element.Value.Bytes}; got[0] != loads.VersionValue(7).Bytes || got[1] != "" {
 		t.Errorf("values of the removals = %q, want version 7 and none", got)
 	}
 }
@@ -75,22 +76,4 @@ func TestVersionsAreBounded(t *testing.T) {
 	g.now++
 	g.Shrink(g.now)
 	g.fillVersion("k", 4, true)
-
-	v := &sourceVersions{retention: second}
-	for i := range maxVersions/2 + 1 {
-		v.raise(base, fmt.Sprint(i), 9)
-	}
-	if v.raise(base, "0", 8) || len(v.young) != 1 || len(v.old) != maxVersions/2 {
-		t.Errorf("%d young, %d old; want 1 and maxVersions/2, with key 0 still remembered", len(v.young), len(v.old))
-	}
-	v.raise(base, "1", 9) // using the key moves it back to the young generation
-	for i := range maxVersions / 2 {
-		v.raise(base, fmt.Sprint("more", i), 9)
-	}
-	if !v.raise(base, "0", 8) || v.raise(base, "1", 8) {
-		t.Error("want the unused key 0 forgotten and the recently used key 1 remembered")
-	}
-	if len(v.young)+len(v.old) > maxVersions || v.forgotten == 0 {
-		t.Errorf("%d young, %d old, %d forgotten; want at most maxVersions kept and some forgotten", len(v.young), len(v.old), v.forgotten)
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/storage/loads"
 	"lateral/internal/testutil/lab"
 )
 
@@ -46,7 +47,7 @@ type world struct {
 	nodes  []*rig
 	key    string
 	source int
-	ticket bool              // if false, Ticket is called only after the load, which disables its protection
+	ticket bool              // if false, loads.Ticket is called only after the load, which disables its protection
 	attr   *cache.Attributes // the attributes of filled values
 }
 
@@ -54,7 +55,7 @@ type world struct {
 // source, and store the value with Fill.
 func (w *world) loader(node int) []func() {
 	g := w.nodes[node]
-	var t Ticket
+	var t loads.Ticket
 	var read int
 	return []func(){
 		func() { t = g.Ticket(w.key) },
@@ -100,8 +101,10 @@ func TestStaleFillLocally(t *testing.T) {
 		key string
 		do  func(g *rig, key string)
 	}{
-		"remove":           {"k", func(g *rig, key string) { g.remove(key) }},
-		"remove version":   {"k", func(g *rig, key string) { g.do(cache.Command{Op: cache.Remove, Key: key, Value: VersionValue(1)}) }},
+		"remove": {"k", func(g *rig, key string) { g.remove(key) }},
+		"remove version": {"k", func(g *rig, key string) {
+			g.do(cache.Command{Op: cache.Remove, Key: key, Value: loads.VersionValue(1)})
+		}},
 		"remove here":      {"k", func(g *rig, key string) { g.do(cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: key}) }},
 		"prefix":           {"p:k", func(g *rig, key string) { g.remove("p:") }},
 		"prefix here":      {"p:k", func(g *rig, key string) { g.do(cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: "p:"}) }},
@@ -261,13 +264,13 @@ func TestTicket(t *testing.T) {
 // apart returns another key that does not share an invalidation counter with key.
 func (g *rig) apart(key string) string {
 	other := "other"
-	for stripeOf(g.mem.Hash(other)) == stripeOf(g.mem.Hash(key)) {
+	for loads.StripeOf(g.mem.Hash(other)) == loads.StripeOf(g.mem.Hash(key)) {
 		other += "!"
 	}
 	return other
 }
 
-func (g *rig) fill(key, value string, t Ticket) bool {
+func (g *rig) fill(key, value string, t loads.Ticket) bool {
 	g.t.Helper()
 	stored, err := g.Fill(g.now, cache.Command{Key: key, Value: text(value)}, 0, t)
 	if err != nil {
@@ -371,7 +374,7 @@ func TestFillsMeetRemovalOfMany(t *testing.T) {
 		}
 		for i := range rounds {
 			keys := make([]string, 8)
-			tickets := make([]Ticket, len(keys))
+			tickets := make([]loads.Ticket, len(keys))
 			for j := range keys {
 				keys[j] = fmt.Sprintf("p:%d,%d", i, j)
 				tickets[j] = g.Ticket(keys[j])

@@ -14,9 +14,9 @@ func (r *Region) setTTL(now int64, c *cache.Command) cache.Reply {
 	turn := r.clock.Begin()
 	r.mem.Lock(hash)
 	rep := r.setTTLLocked(now, c, hash)
-	if r.tiered.Load() && rep.Found && !rep.Conflict {
+	if r.tiered && rep.Found && !rep.Conflict {
 		// Invalidate fetches in progress, because the copy in a tier has the old TTL.
-		r.invalidations.add(hash, now)
+		r.invalidations.Add(hash, now)
 	}
 	r.clock.End(turn)
 	r.mem.Unlock(hash)
@@ -95,17 +95,6 @@ func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	r.commit(&put, w, rec)
 }
 
-// noteExpiry must be called before removing an element or field that has expired at time at (Unix
-// ms).
-func (r *Region) noteExpiry(at int64) {
-	r.mem.NoteExpiry(at)
-	if r.settings.RegionAdapter != nil {
-		// Make later stamps exceed the expiry time, so that peers see the key as expired when they
-		// apply a later write (see beginCommand).
-		r.clock.Reached(at)
-	}
-}
-
 // Expire drops the element under key if it has expired.
 func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 
@@ -128,7 +117,7 @@ func (r *Region) onExpiry(now int64, key string, hash uint64, maxFields int) {
 // expireLocked removes the expired element w.Prev from memory and disks, and notifies the watchers.
 // The shard must be locked.
 func (r *Region) expireLocked(w *store.Write) {
-	r.noteExpiry(w.Now)
+	r.mem.NoteExpiry(w.Now)
 	rec := &w.Prev
 	if rec.Hidden != nil {
 		r.forgetLocally(w)
@@ -160,7 +149,7 @@ func (r *Region) dropExpired(w *store.Write) {
 // expireFields removes up to limit expired fields from a live hash.
 func (u *inPlaceWrite) expireFields(limit int) {
 	r := u.region
-	r.noteExpiry(u.now)
+	r.mem.NoteExpiry(u.now)
 	expiry := u.Collection().Expiry(u.now, limit)
 	r.mem.CountExpiredFields(expiry.Len())
 	if expiry.Len() < u.Collection().Len() {

@@ -17,7 +17,7 @@ import (
 // because a record is too large to return cheaply.
 func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) {
 	r.sendDeferred(key, hash)
-	w.Now, w.LogTime, w.Hash = now, now, hash
+	w.Now, w.Hash = now, hash
 	w.Found = r.mem.PeekInto(&w.Prev, key, hash)
 	w.Live = w.Found && w.Prev.Live(now)
 
@@ -26,37 +26,6 @@ func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) 
 		*w = store.Write{}
 		r.beginWrite(w, now, key, hash)
 	}
-}
-
-// beginCommand looks up the key of a put or removal, and fills in w.
-//
-// In a database (RegionAdapter), a change from a peer must see the key as its writer saw it,
-// however late the change arrives. So expiry is evaluated at the time that the replicated log has
-// reached, not at the local time. If the change recreates the key, it is evaluated at the time of
-// that write.
-func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
-	if r.settings.RegionAdapter == nil || !isForeign(c) {
-		r.beginWrite(w, now, c.Key, hash)
-		return
-	}
-	logTime := r.mem.LogTime(now)
-	r.beginWrite(w, logTime, c.Key, hash)
-	if written := c.Stamp.UnixMilli(); w.Live && written > logTime && recreates(c, &w.Prev) {
-		*w = store.Write{}
-		r.beginWrite(w, written, c.Key, hash)
-	}
-	w.Now, w.LogTime = now, logTime
-}
-
-// recreates reports whether a peer's put creates the key anew instead of building on prev.
-func recreates(c *cache.Command, prev *store.Record) bool {
-	if c.Op == cache.Remove || !c.Replaced.IsZero() {
-		return false
-	}
-	if h, ok := c.Value.Held.(merge.History); ok {
-		return prev.Stamp.Before(h.Born())
-	}
-	return prev.Stamp.Before(c.Stamp)
 }
 
 // publish is the first half of a put: it sends rec to the auxiliaries and updates the digest. For a
@@ -111,7 +80,7 @@ func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 	case c.Seen == nil:
 		return false
 	case !w.Live && c.SeenGeneration != 0:
-		return r.invalidations.generation(w.Hash) != c.SeenGeneration
+		return r.invalidations.Generation(w.Hash) != c.SeenGeneration
 	case !w.Live:
 		return !c.Seen.IsZero()
 	}
@@ -168,13 +137,13 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 		r.clock.End(turn)
 	}
 	if stored {
-		r.invalidations.add(hash, now)
+		r.invalidations.Add(hash, now)
 		r.countPut(c.Origin, c.Key, hash)
 	}
 	r.mem.Unlock(hash)
 
 	// Even a rejected put may have reloaded an element from disk; see reload.
-	if stored || r.tiered.Load() {
+	if stored || r.tiered {
 		r.mem.Evict()
 	}
 	// If a peer's put lost against a concurrent write of this node, let the application's Merger
@@ -192,13 +161,9 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 // after releasing it.
 func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
 	var w store.Write
-	r.beginCommand(&w, now, c, hash)
-	if r.tiered.Load() && !w.Found {
+	r.beginWrite(&w, now, c.Key, hash)
+	if r.tiered && !w.Found {
 		r.reload(c, &w)
-	}
-	// Pass a copy, so that c does not escape to the heap.
-	if r.tiered.Load() && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) {
-		return rep, false
 	}
 	prev := &w.Prev
 	// Check the put's conditions against the current version.
@@ -378,8 +343,8 @@ func (r *Region) applyDecision(c *cache.Command, w *store.Write, d *merge.Decisi
 		r.storeCollection(c, w, rec, rec.Collection(), nil)
 	case merge.StoreTTL:
 		r.storeTTL(c, w, rec)
-		if !rec.Live(w.LogTime) {
-			r.expireLocked(&store.Write{Now: w.LogTime, Hash: w.Hash, Prev: *rec, Found: true})
+		if !rec.Live(w.Now) {
+			r.expireLocked(&store.Write{Now: w.Now, Hash: w.Hash, Prev: *rec, Found: true})
 		}
 	case merge.StoreRemoval:
 		r.clock.Observe(w.Now, c.Stamp)

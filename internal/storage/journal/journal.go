@@ -76,7 +76,7 @@ type Dataset struct {
 }
 
 // History is implemented by the owner of a Dataset. It provides the state outside the table that
-// tiers and merging peers need.
+// disk tiers and merges need.
 type History interface {
 	// Replaced is called under the shard lock after a key was restored. before and after are the
 	// key's old and new version, as replicas compare it (store.Entry.SharedVersion).

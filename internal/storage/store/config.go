@@ -69,3 +69,40 @@ type Hooks struct {
 	// is nil, that time is now. Unlike the other hooks, LogTime may also be called without a lock.
 	LogTime func(now int64) int64
 }
+
+// PolicyName returns the name of the eviction policy in effect, given the configured name, which may be
+// "". The JCS policies "lhmlru" and "soft" are returned as configured, but behave as LRU: LHMLRU is LRU in
+// another Java data structure, and Go has no soft references.
+func PolicyName(configured string, replicated bool, maxObjects int, maxBytes int64) string {
+	switch {
+	case replicated:
+		return "stamp"
+	case configured != "":
+		return configured
+	case maxBytes > 0 || maxObjects == 0:
+		// TinyLFU admission compares elements one for one and ignores their sizes.
+		return "lru"
+	}
+	return "tinylfu"
+}
+
+// PolicyOf returns the Policy for a result of PolicyName.
+func PolicyOf(name string) Policy {
+	switch name {
+	case "tinylfu":
+		return ByFrequency
+	case "stamp":
+		return ByStamp
+	case "fifo":
+		return ByArrival
+	case "mru":
+		return ByMRU
+	}
+	return ByAccess
+}
+
+// ReadsNeedNoClock reports whether Borrow may be called with now=0. That saves reading the clock, which
+// takes as long as the lookup itself. dropsIdle says whether the owner evicts idle elements.
+func (t *Table) ReadsNeedNoClock(dropsIdle bool) bool {
+	return t.attrs.Default.Eternal && (t.policy == ByStamp || (t.policy == ByFrequency && !dropsIdle))
+}

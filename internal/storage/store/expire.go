@@ -171,3 +171,12 @@ func (h *HighWater) Raise(value uint64) {
 		done = h.CompareAndSwap(old, value)
 	}
 }
+
+// ExpireAll removes the expired hash fields and elements, and returns the number of elements. It calls
+// pause between steps.
+func (t *Table) ExpireAll(now int64, pause func()) (expired int) {
+	t.ExpireFields(now, -1)
+	expired = t.ExpireDue(now, pause)
+	t.DropIdleTimeIndex(now)
+	return expired
+}

@@ -128,13 +128,11 @@ const evictedMarker cache.State = 255
 // The command is deliberately not a field, because it would escape to the heap along with the
 // strings in Prev.
 type Write struct {
-	Now int64 // ms since 1970
-	// LogTime is the time against which the TTL of a version from another node is checked.
-	LogTime int64
-	Hash    uint64 // hash of the key
-	Prev    Record // the key's previous record; zero unless Found
-	Found   bool   // the key is in memory, in any state except evictedMarker
-	Live    bool   // Prev is a value that has not expired
+	Now   int64  // ms since 1970
+	Hash  uint64 // hash of the key
+	Prev  Record // the key's previous record; zero unless Found
+	Found bool   // the key is in memory, in any state except evictedMarker
+	Live  bool   // Prev is a value that has not expired
 
 	Merged *collection.Delta // the change from Prev's collection to the new collection, or nil
 }

@@ -534,7 +534,7 @@ func (l *incarnation) evict(region string, chosen func() bool) {
 	gate := l.replicator().CommandLock()
 	gate.RLock() // keeps the tier's stage from changing
 	defer gate.RUnlock()
-	table, now := node.OfStore(opened).DirectMemory().Table(), opened.Now()
+	table, now := node.OfStore(opened).Keys.Table, opened.Now()
 	if table.Role() != store.Independent {
 		return
 	}

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/ccf"
 	"lateral/internal/db/backing"
-	"lateral/internal/engine/hybrid"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/valkeytest"
@@ -99,7 +98,7 @@ func (c *cluster) withTier(l *incarnation, config resp.Config) resp.Config {
 	}
 	config.Backing = func(name string) keyspace.Backing {
 		store, _ := l.node.Store(name) // the server has opened it
-		return &node.OfStore(store).Hybrid
+		return node.OfStore(store).Local
 	}
 	return config
 }
@@ -138,7 +137,7 @@ func (c *cluster) confirmTier() {
 	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
 	defer cancel()
 	for _, l := range c.dataNodes() {
-		m := hybrid.Of(node.OfNode(l.node).Tier().Databases.Database(c.p.Set.Regions[0]))
+		m := node.OfNode(l.node).Tier().Databases.Database(c.p.Set.Regions[0])
 		if m == nil || !l.replicator().IsActivePrimary() {
 			continue
 		}

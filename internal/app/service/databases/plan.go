@@ -158,7 +158,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
 		Backing: func(name string) keyspace.Backing {
 			if r := region(name); r.Replicator != nil {
-				return &r.Hybrid
+				return r.Local
 			}
 			return nil
 		},

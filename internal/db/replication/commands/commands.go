@@ -30,10 +30,6 @@ type Region interface {
 	// Confirms reports whether every reply must be independent of clocks; see
 	// replication.Request.Confirm. Such a region has no tiers.
 	Confirms() bool
-	// Awaits reports whether a forwarded write must wait for more than its commit, for example for
-	// a remote tier. AwaitWrites performs that wait.
-	Awaits() bool
-	AwaitWrites(ctx context.Context) error
 	// Delay is called before a forwarded write. It returns a function that waits for the backing
 	// tier before the reply is sent, or nil.
 	Delay() func()
@@ -238,11 +234,7 @@ func serveWrite(ctx context.Context, request *replication.Request, r Region, c c
 		return
 	}
 	request.NeedsReplicas = err == nil
-	if err != nil || !r.Awaits() {
-		request.AnswerDelayed(encodeOutcome(rep, err), delay)
-		return
-	}
-	request.AnswerAfter(func() []byte { return encodeOutcome(rep, r.AwaitWrites(ctx)) })
+	request.AnswerDelayed(encodeOutcome(rep, err), delay)
 }
 
 func encodeOutcome(rep cache.Reply, err error) []byte {

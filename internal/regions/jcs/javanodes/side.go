@@ -51,12 +51,11 @@ type Side struct {
 	heardOwnFamily bool
 }
 
-// Regions gives access to the endpoint's regions. The fields correspond to Regions, Region and
-// Changed in link.Config.
+// Regions gives access to the endpoint's regions. The fields correspond to Regions and Region
+// in link.Config.
 type Regions struct {
-	All     func() []link.Region
-	Find    func(name string) (link.Region, bool)
-	Changed func()
+	All  func() []link.Region
+	Find func(name string) (link.Region, bool)
 }
 
 // A regionlessNode is a Java node that announced itself before it had created any regions. Its next
@@ -102,7 +101,7 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 	c := e.Config
 	j.Links = link.New(link.Config{Requester: int64(id), Gen: j.gen, Serializer: ser, Receive: c.Receive, Filter: c.FilterRemoveByHashCode, Bridge: c.Bridge, ListenOnly: c.ListenOnly,
 		Regions: regions.All, Region: regions.Find, Clock: &e.Process.Clock, Now: e.Process.Wall, Dial: j.dialJava,
-		OpenTime: c.OpenTimeOut, AnswerTime: c.SocketTimeOut, Settle: javaSettle, Changed: regions.Changed, Freed: func() { e.Discoverer.Reconsider() }, Logger: e.Process.Log.With("endpoint", e.Name)})
+		OpenTime: c.OpenTimeOut, AnswerTime: c.SocketTimeOut, Settle: javaSettle, Freed: func() { e.Discoverer.Reconsider() }, Logger: e.Process.Log.With("endpoint", e.Name)})
 	return j
 }
 

@@ -69,10 +69,7 @@ type Config struct {
 	Fresh  time.Duration
 	Settle time.Duration // how long after opening its listener a node may still be creating its regions
 	Freed  func()        // called when an address no longer belongs to a Java node; may be nil
-	// Changed is called, with no lock held, when a Java node has announced itself or been
-	// configured, so that Links.Sharer may return a different result. It may be nil.
-	Changed func()
-	Logger  *slog.Logger
+	Logger *slog.Logger
 }
 
 // Links manages one endpoint's connections with Java nodes. It dials nodes only while Run is

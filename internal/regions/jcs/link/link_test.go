@@ -499,13 +499,12 @@ func TestBridge(t *testing.T) {
 }
 
 func TestSharerOfARegion(t *testing.T) {
-	changes := 0
-	l := New(Config{Gen: jcs.JCS3, Log: changelog.New(7, 64<<10), Changed: func() { changes++ }})
+	l := New(Config{Gen: jcs.JCS3, Log: changelog.New(7, 64<<10)})
 	l.Announced("found:1", &jcs.Packet{Gen: jcs.JCS3, Regions: []string{"alpha"}})
 	l.configure("listed:1", nil)
 	l.Announced("listed:1", &jcs.Packet{Gen: jcs.JCS3, Regions: []string{"beta"}})
-	got := []string{l.Sharer("alpha", false), l.Sharer("beta", false), l.Sharer("gamma", false), l.Sharer("gamma", true)}
-	if !slices.Equal(got, []string{"found:1", "listed:1", "", "listed:1"}) || changes != 3 {
-		t.Errorf("the sharers are %q, after %d changes; want found:1, listed:1, none and listed:1 after 3", got, changes)
+	got := []string{l.Sharer("alpha"), l.Sharer("beta"), l.Sharer("gamma")}
+	if !slices.Equal(got, []string{"found:1", "listed:1", ""}) {
+		t.Errorf("the sharers are %q, want found:1, listed:1 and none", got)
 	}
 }

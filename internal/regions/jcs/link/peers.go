@@ -81,7 +81,6 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 
 // announced implements Announced. If fromStart is true, a new node is sent the log from its beginning.
 func (l *Links) announced(addr string, p *jcs.Packet, fromStart bool) (fresh bool) {
-	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.peers[addr]
@@ -120,7 +119,6 @@ func (l *Links) announced(addr string, p *jcs.Packet, fromStart bool) (fresh boo
 // configure starts dialing a Java node at a configured address, and shares all regions with it. It
 // takes ownership of the probe's connection, which may be nil.
 func (l *Links) configure(addr string, asked *probeConn) {
-	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.group == nil {
@@ -282,22 +280,15 @@ func (p *peer) shares(region string) bool {
 	return p.configured || p.regions[region]
 }
 
-// Sharer returns the address of a Java node that has announced a region, or "" if there is none. If
-// configured is true, a node listed in the ccf file counts even without an announcement.
-func (l *Links) Sharer(region string, configured bool) string {
+// Sharer returns the address of a Java node that has announced a region, or "" if there is none.
+func (l *Links) Sharer(region string) string {
 	for _, p := range l.list() {
 		p.mu.Lock()
-		shares := p.regions[region] || (configured && p.configured)
+		shares := p.regions[region]
 		p.mu.Unlock()
 		if shares {
 			return p.addr
 		}
 	}
 	return ""
-}
-
-func (l *Links) changed() {
-	if l.c.Changed != nil {
-		l.c.Changed()
-	}
 }

@@ -141,7 +141,7 @@ func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bo
 // peers, the scratch region does too, because its records may depend on tombstones. The same
 // setting suits the source regions, since values are copied only between regions of the same mode.
 func (r *flushReplay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
-	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, RegionAdapter: func(*store.Config) {}}
+	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies}
 	if r.flush.Replicated {
 		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Filters: region.Filters{UseLateral: true, AllowPut: true}}}
 	}

@@ -1,16 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package hybrid
+package localdb
 
 import (
 	"context"
 	"errors"
+	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/db"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/commands"
-	"lateral/internal/regions/region"
 )
 
 // A backedRegion is a database's connection to its backing tier, together with the tier's current
@@ -23,7 +24,11 @@ type backedRegion struct {
 }
 
 // Backing returns the database's backing tier, the remote server that stores all its keys, or nil.
+// m may be nil.
 func (m *Database) Backing() *backing.Database {
+	if m == nil {
+		return nil
+	}
 	if b := m.Backed.Load(); b != nil {
 		return b.Database
 	}
@@ -31,7 +36,11 @@ func (m *Database) Backing() *backing.Database {
 }
 
 // IsFullyBacked reports whether a backing tier has received all keys, so that any key may be evicted.
+// m may be nil.
 func (m *Database) IsFullyBacked() bool {
+	if m == nil {
+		return false
+	}
 	b := m.Backed.Load()
 	return b != nil && b.Stage == backing.On
 }
@@ -58,13 +67,12 @@ func (m *Database) SetBacking(name string, tier *backing.Tier, stage backing.Sta
 	default:
 		next = new(*last)
 	}
-	var bound region.Backing // stays a nil interface without a tier
+	var bound db.Tier // stays a nil interface without a tier
 	if next != nil {
 		next.Name, next.Stage, bound = name, stage, next.Database
 	}
-	m.Cache.Region.SetBacking(m.Set.Process.Now(), name, bound, stage == backing.On)
+	m.DB.SetTier(m.Set.Process.Now(), bound, stage == backing.On)
 	m.Backed.Store(next)
-	m.UpdateTiers()
 	for _, changed := range m.tierWatchers {
 		changed()
 	}
@@ -78,13 +86,16 @@ func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedR
 	if stage == backing.Copying {
 		stored = cache.StampAt(m.Set.Newest.Load(), 0).Time
 	}
-	database := tier.Attach(m.DB, m.Files, m.Cache.Region.Generation, stored)
+	database := tier.Attach(m.DB, m.files, stored)
 	return &backedRegion{Database: database, stop: m.Set.Process.Remotes.Start(database.Run)}
 }
 
 // RestoreBacking passes a record from the files or from a full sync to the backing tier, if there
-// is one. Call it before the record is applied to the table.
+// is one. Call it before the record is applied to the table. m may be nil.
 func (m *Database) RestoreBacking(kind byte, c *cache.Change) error {
+	if m == nil {
+		return nil
+	}
 	if b := m.Backed.Load(); b != nil {
 		return b.Restore(kind, c, b.Stage)
 	}
@@ -151,10 +162,6 @@ func (m *Database) Crowded() bool {
 	return b != nil && b.NeedsBackpressure()
 }
 
-// IsOnlyAck reports whether a write has to wait for nothing but the backing tier: no peer and no
-// other tier.
-func (m *Database) IsOnlyAck() bool { return !m.Cache.Session && !m.Cache.HasWriteThrough() }
-
 // Scan lists a page of the tier's keys.
 func (m *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {
 	if b := m.Backing(); b != nil {
@@ -186,9 +193,9 @@ func (m *Database) pinFor(c *cache.Command) *backing.Pin {
 }
 
 func (m *Database) fillPin(ctx context.Context, pin *backing.Pin, key string) (err error) {
-	e, found := m.Cache.Region.Peek(m.Set.Process.Now(), key)
+	e, found := m.Keys.Table.PeekLive(m.Set.Process.Now(), key)
 	if !found {
-		e, found, err = m.Search(ctx, m.Cache.Region.StoredKey(key), false)
+		e, found, err = m.Search(ctx, key, false)
 	}
 	if err == nil {
 		pin.Fill(e, found)
@@ -208,7 +215,7 @@ func (m *Database) CheckPinned(key string) error {
 		return nil
 	}
 	_, _, known := b.Pins().Pinned(key)
-	_, held := m.Cache.Region.Peek(m.Set.Process.Now(), key)
+	_, held := m.Keys.Table.PeekLive(m.Set.Process.Now(), key)
 	if known || held {
 		return nil
 	}
@@ -252,7 +259,7 @@ func (m *Database) Prepare(request *replication.Request, c *cache.Command) (post
 	if m.resumed.request == request {
 		return false, m.resumed.err
 	}
-	if _, held := m.Cache.Region.Peek(m.Set.Process.Now(), c.Key); held {
+	if _, held := m.Keys.Table.PeekLive(m.Set.Process.Now(), c.Key); held {
 		return false, nil
 	}
 	pin, key := m.pinFor(c), c.Key
@@ -267,4 +274,22 @@ func (m *Database) Prepare(request *replication.Request, c *cache.Command) (post
 		pin.Release()
 	})
 	return true, nil
+}
+
+// removalsKeptFor is how much longer a database with a backing tier keeps its tombstones. While a
+// tombstone exists, a read of the removed key, such as a queue that is often empty, does not have
+// to go to the tier.
+const removalsKeptFor = time.Minute
+
+// Stable returns the stamp time up to which the database's tombstones may be purged, or 0.
+func (m *Database) Stable() uint64 {
+	if m.Replicator == nil {
+		return 0
+	}
+	settled := m.Replicator.Ticks.Settled()
+	if m.Backing() == nil {
+		return settled
+	}
+	kept := cache.StampAt(removalsKeptFor.Milliseconds(), 0).Time
+	return max(settled, kept) - kept
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cached
+package loads
 
 import (
 	"context"
@@ -8,28 +8,28 @@ import (
 	"sync"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/regions/region"
 )
 
 // Flights deduplicates concurrent misses in one region, like singleflight: callers that miss the
 // same key share one fetch, called a flight.
 //
-// A flight's key includes the region.Ticket, which changes with each invalidation. A caller that
+// A flight's key includes the Ticket, which changes with each invalidation. A caller that
 // arrives after an invalidation thus never receives the result of a fetch that started before it.
 type Flights struct {
 	Failed func(value any, stack []byte) error // converts a loader's panic into the error that callers receive
 
 	mu    sync.Mutex // guards byKey and flight.waiting; acquired before a shard lock
-	byKey map[flightKey]*flight
+	byKey map[FlightKey]*flight
 }
 
-type flightKey struct {
-	key string
-	t   region.Ticket
-	// the flight may load from the data source, not only from the auxiliaries
-	load bool
+// A FlightKey says which callers may share a flight.
+type FlightKey struct {
+	Key    string
+	Ticket Ticket
+	// the flight may load from the data source, not only from peers and tiers
+	FromSource bool
 
-	unique uint64 // a unique number if no other caller may share the flight, else 0
+	Unique uint64 // a unique number if no other caller may share the flight, else 0
 }
 
 // A flight is one fetch in progress. Its result is written before done is closed.
@@ -46,11 +46,11 @@ type flight struct {
 
 type loadFunc func(ctx context.Context) (cache.Element, bool, error)
 
-// join waits for the shared fetch (flight) with key k and returns its result. If there is none, it
+// Join waits for the shared fetch (flight) with key k and returns its result. If there is none, it
 // first calls peek, in case a flight has just cached the value. If that finds nothing, it starts a
-// flight that runs the load function. A flight continues as long as any caller waits for it. join
+// flight that runs the load function. A flight continues as long as any caller waits for it. Join
 // returns cache.ErrClosed once the channel closed is closed.
-func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey, peek func() (cache.Element, bool), do loadFunc) (cache.Element, bool, error) {
+func (f *Flights) Join(ctx context.Context, closed <-chan struct{}, k FlightKey, peek func() (cache.Element, bool), do loadFunc) (cache.Element, bool, error) {
 	if err := ctx.Err(); err != nil {
 		return cache.Element{}, false, err
 	}
@@ -82,11 +82,11 @@ func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey,
 	}
 }
 
-func (f *Flights) startLocked(ctx context.Context, k flightKey, do loadFunc) *flight {
+func (f *Flights) startLocked(ctx context.Context, k FlightKey, do loadFunc) *flight {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l := &flight{done: make(chan struct{}), stop: stop}
 	if f.byKey == nil {
-		f.byKey = map[flightKey]*flight{}
+		f.byKey = map[FlightKey]*flight{}
 	}
 	f.byKey[k] = l
 	go f.run(ctx, k, l, do)
@@ -95,7 +95,7 @@ func (f *Flights) startLocked(ctx context.Context, k flightKey, do loadFunc) *fl
 
 // run calls the load function and then completes the flight, even if that function panics or exits
 // its goroutine.
-func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) {
+func (f *Flights) run(ctx context.Context, k FlightKey, l *flight, do loadFunc) {
 	returned := false
 	defer func() {
 		if !returned {
@@ -114,7 +114,7 @@ func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) 
 
 // stopWaiting removes a caller from a flight. When the last caller leaves, the flight is cancelled,
 // and the next miss starts a new one.
-func (f *Flights) stopWaiting(k flightKey, l *flight) {
+func (f *Flights) stopWaiting(k FlightKey, l *flight) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l.waiting--
@@ -124,8 +124,12 @@ func (f *Flights) stopWaiting(k flightKey, l *flight) {
 	}
 }
 
-func (f *Flights) forgetLocked(k flightKey, l *flight) {
+func (f *Flights) forgetLocked(k FlightKey, l *flight) {
 	if f.byKey[k] == l {
 		delete(f.byKey, k)
 	}
 }
+
+// A Source loads a value from the application's data source. It also returns the source's version
+// of the value, or 0 if there is none.
+type Source = func(context.Context) (cache.Value, uint64, error)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package region
+package loads
 
 import (
 	"encoding/binary"
@@ -17,17 +17,17 @@ import (
 // MiB.
 const maxVersions = 1 << 17
 
-// sourceVersions remembers, per key, the newest version that the application's data source is known
+// SourceVersions remembers, per key, the newest version that the application's data source is known
 // to have, as reported by removals and fills. It rejects values loaded from a lagging replica of
 // the source. A Ticket cannot detect such a value, because its load began after the invalidation.
 //
 // Keys are stored as 128-bit hashes, in two generations. When the young generation holds half of
 // maxVersions or is older than the retention, the old generation is discarded. Recording a version
 // moves its key to the young generation.
-type sourceVersions struct {
-	seed      uint64
-	retention time.Duration
-	used      atomic.Bool // lets expire skip the lock in a region that never uses versions
+type SourceVersions struct {
+	Seed      uint64 // for hashing keys
+	Retention time.Duration
+	used      atomic.Bool // lets Expire skip the lock in a region that never uses versions
 
 	mu         sync.Mutex              // guards the fields below
 	young, old map[xxh3.Uint128]uint64 // the two generations of versions, by key hash; young takes precedence
@@ -35,11 +35,11 @@ type sourceVersions struct {
 	forgotten  uint64                  // number of keys discarded because of maxVersions
 }
 
-// raise records that the source has reached this version of the key. If a newer version is already
+// Raise records that the source has reached this version of the key. If a newer version is already
 // known, it records nothing and returns false.
-func (v *sourceVersions) raise(now int64, key string, version uint64) bool {
+func (v *SourceVersions) Raise(now int64, key string, version uint64) bool {
 	v.used.Store(true)
-	h := xxh3.HashString128Seed(key, v.seed)
+	h := xxh3.HashString128Seed(key, v.Seed)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	known, ok := v.young[h]
@@ -58,9 +58,9 @@ func (v *sourceVersions) raise(now int64, key string, version uint64) bool {
 
 // rotate starts a new generation if the young one is full or older than the retention. v.mu must be
 // held.
-func (v *sourceVersions) rotate(now int64) {
+func (v *SourceVersions) rotate(now int64) {
 	full := len(v.young) >= maxVersions/2
-	if v.young != nil && !full && now-v.youngSince <= v.retention.Milliseconds() {
+	if v.young != nil && !full && now-v.youngSince <= v.Retention.Milliseconds() {
 		return
 	}
 	if full {
@@ -71,8 +71,8 @@ func (v *sourceVersions) rotate(now int64) {
 	v.youngSince = now
 }
 
-// expire rotates the generations if that is due. It is called by housekeeping.
-func (v *sourceVersions) expire(now int64) {
+// Expire rotates the generations if that is due. It is called by housekeeping.
+func (v *SourceVersions) Expire(now int64) {
 	if !v.used.Load() {
 		return
 	}
@@ -87,8 +87,8 @@ func VersionValue(version uint64) cache.Value {
 	return cache.Value{Bytes: string(binary.BigEndian.AppendUint64(nil, version))}
 }
 
-// versionOf decodes a VersionValue. It returns 0 if v is not one.
-func versionOf(v *cache.Value) uint64 {
+// VersionOf decodes a VersionValue. It returns 0 if v is not one.
+func VersionOf(v *cache.Value) uint64 {
 	if len(v.Bytes) != 8 {
 		return 0
 	}

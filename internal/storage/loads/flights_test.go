@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build ci
-
-package cached
+package loads
 
 import (
 	"context"
@@ -11,11 +9,11 @@ import (
 	"lateral/internal/base/cache"
 )
 
-// Another caller's load may finish between a miss and the call of join. In that case join returns
+// Another caller's load may finish between a miss and the call of Join. In that case Join returns
 // the cached element and does not load it again.
 func TestFlightThatHasJustEnded(t *testing.T) {
 	var f Flights
-	k := flightKey{key: "k"}
+	k := FlightKey{Key: "k"}
 	held := false
 	peek := func() (cache.Element, bool) { return cache.Element{Key: "held"}, held }
 	work := func(context.Context) (cache.Element, bool, error) {
@@ -26,7 +24,7 @@ func TestFlightThatHasJustEnded(t *testing.T) {
 		return cache.Element{Key: "loaded"}, true, nil
 	}
 	for _, want := range []string{"loaded", "held"} {
-		e, ok, err := f.join(context.Background(), nil, k, peek, work)
+		e, ok, err := f.Join(context.Background(), nil, k, peek, work)
 		if e.Key != want || !ok || err != nil {
 			t.Errorf("join = %+v, %v, %v, want the key %q", e, ok, err, want)
 		}

@@ -37,14 +37,13 @@ func openCacheNode(c *cluster.Cluster, regions string) *cluster.Node {
 	return n
 }
 
-// withLayer lists the databases, on all hosts, that have built a merge layer: the extra state for exchanging writes
-// with last-writer-wins peers.
+// withLayer lists the databases, on all hosts, that have lent their table to a cache region.
 func withLayer(c *cluster.Cluster) (list []string) {
 	for _, host := range c.Running() {
 		for _, st := range c.Nodes[host].Status().Regions {
 			r, _ := node.OfNode(c.Nodes[host].Node).Region(st.Region)
-			if strings.HasPrefix(st.Region, ccf.DatabasePrefix) && r.DirectMemory().MergeIfBuilt() != nil {
-				list = append(list, st.Region+" "+st.MergesWith)
+			if strings.HasPrefix(st.Region, ccf.DatabasePrefix) && r.Replica.Layer() != nil {
+				list = append(list, st.Region)
 			}
 		}
 	}
@@ -76,20 +75,46 @@ func TestDefaultClusterBuildsNoMergeLayer(t *testing.T) {
 	})
 }
 
-func TestOnlyASharedDatabaseMerges(t *testing.T) {
-	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		client := c.Client(c.Replicas()[0])
-		client.Run("SET a 1", "SELECT 1", "SET k v")
-		peer := openCacheNode(c, "jcs.region.RespDB1=LTCP\njcs.region.RespDB1.cacheattributes.Mode=replicate\n")
-		time.Sleep(5 * time.Second)
-		client.Run("APPEND k w")
-		time.Sleep(time.Second)
-		rep, err := peer.Do(c.T.Context(), cache.Command{Op: cache.Get, Region: "RespDB1", Key: "k"})
-		if rep.Element.Value.Bytes != "vw" {
-			t.Errorf("the peer has %q, %v", rep.Element.Value.Bytes, err)
-		}
-		if got := withLayer(c); !slices.Equal(got, slices.Repeat([]string{"RespDB1 ox/groupware.LTCP"}, 2)) {
-			t.Errorf("there are merge layers in %q", got)
-		}
-	})
+// While a node gives a database another mode, that database alone refuses commands, and status says why. It
+// serves again when the node has left.
+func TestDatabaseRefusesBesideAnotherMode(t *testing.T) {
+	for _, mode := range []string{"replicate", "invalidate"} {
+		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+			c.Client(c.Replicas()[0]).Run("SET a 1", "SELECT 1", "SET lock held")
+			peer := openCacheNode(c, "jcs.region.RespDB1=LTCP\njcs.region.RespDB1.cacheattributes.Mode="+mode+"\n")
+			time.Sleep(5 * time.Second)
+			for _, host := range c.Running() {
+				client := c.Client(host)
+				client.Expect("1", "GET", "a")
+				client.Run("SELECT 1")
+				for _, request := range [][]string{{"GET", "lock"}, {"SET", "other", "v", "NX"}} {
+					if got := client.Do(request...); !strings.Contains(got, "LOADING") || !strings.Contains(got, "ox/groupware") {
+						t.Errorf("%s: %v on host %d = %q, want a refusal that names the other node", mode, request, host, got)
+					}
+				}
+				if got := faultsOf(c.Nodes[host].Node, cache.FaultSettings); !strings.Contains(got, "Mode") {
+					t.Errorf("%s: the faults on host %d are %q, want the differing mode", mode, host, got)
+				}
+			}
+			// A replicated region has the database's locks. The removals of an invalidated region are no
+			// writes of the database.
+			command := cache.Command{Op: cache.PutIfAbsent, Region: "RespDB1", Key: "lock", Value: cache.Value{Bytes: "twice"}}
+			if mode == "invalidate" {
+				command = cache.Command{Op: cache.RemoveAll, Region: "RespDB1"}
+			}
+			if _, err := peer.Do(c.T.Context(), command); err != nil {
+				t.Fatal(err)
+			}
+			peer.Close()
+			time.Sleep(5 * time.Second)
+			for _, host := range c.Running() {
+				client := c.Client(host)
+				client.Run("SELECT 1", "SET other v")
+				client.Expect("held", "GET", "lock")
+			}
+			if got := withLayer(c); got != nil {
+				t.Errorf("%s: %q still lend their tables", mode, got)
+			}
+		})
+	}
 }
