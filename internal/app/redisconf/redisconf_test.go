@@ -71,6 +71,10 @@ func TestValues(t *testing.T) {
 		{"timeout 30", number(setting.Timeout), int64(30)},
 		{"lua-time-limit 200", directives, map[string]string{"busy-reply-threshold": "200"}},
 		{"loglevel WARNING", directives, map[string]string{"loglevel": "warning"}},
+		{"appendonly no\nappendfsync everysec", directives, map[string]string{"appendonly": "no"}},
+		{"appendfsync no\nappendonly no", directives, map[string]string{"appendonly": "no"}},
+		{"appendonly yes\nappendfsync everysec", directives, map[string]string{"appendonly": "yes", "appendfsync": "everysec"}},
+		{"appendfsync everysec", directives, map[string]string{"appendfsync": "everysec"}},
 		{"appendfsync ALWAYS", directives, map[string]string{"appendfsync": "always"}},
 		{"min-slaves-to-write 1", directives, map[string]string{"min-replicas-to-write": "1"}},
 		{"client-output-buffer-limit normal 1 0 0\nclient-output-buffer-limit pubsub 1gb 0 0", directives,
@@ -201,7 +205,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "these have no effect in Lateral: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz"
+	const want = "these have no effect in Lateral: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz, appendfsync"
 	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
 		t.Errorf("findings = %v, want only the note %q", s.Findings, want)
 	}

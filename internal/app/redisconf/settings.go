@@ -199,11 +199,26 @@ func (r *reader) finish() {
 	r.MaxMemory = r.Get(setting.MaxMemory).Number
 	r.Persist = r.snapshots || r.AppendOnly
 	r.Volatile = !r.Persist && r.Has("save")
+	r.ignoreInertSync()
 	r.finishUsers()
 	r.finishTLS()
 	r.refuseRoles()
 	r.reportDifferences()
 	r.reportUnused()
+}
+
+// ignoreInertSync ignores a weaker appendfsync that comes with appendonly no, as in Redis's example file.
+// The line has no effect in Redis, so nobody has chosen to risk writes. A flag that is added to such a file
+// is a choice.
+func (r *reader) ignoreInertSync() {
+	row := setting.AppendFsync
+	isChoice := r.HasFlag(row.Name) && !r.HasFlag("appendonly")
+	if !r.is("appendonly", "no") || r.Get(row).Text == row.Default || isChoice {
+		return
+	}
+	r.unused = append(r.unused, r.last[row.Name])
+	r.Set(row, setting.Value{Text: row.Default})
+	delete(r.directives, row.Name)
 }
 
 // refuseRoles rejects the directives that ask for a different kind of server: a replica or a
