@@ -95,7 +95,7 @@ type unit struct {
 
 func newUnit(h *process.Host) *unit {
 	h.Write("cache.ccf", restartsCCF)
-	h.UseFile("web", "cache.ccf")
+	h.UseFile("web", "cache.ccf", "--save", "")
 	h.Env = append(h.Env, "NOTIFY_SOCKET="+h.Path("notify"))
 	u := &unit{Host: h, ready: make(chan struct{}, 1)}
 	u.listen()

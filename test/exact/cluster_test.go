@@ -23,7 +23,7 @@ import (
 func emptyCluster(t *testing.T, hosts int) *process.Cluster {
 	c := process.New(t, process.Options{Hosts: hosts})
 	for _, h := range c.Hosts {
-		h.UseFile("s", "x.ccf", "--resp", "127.0.0.1:6379", "--resp-map", "0=X")
+		h.UseFile("s", "x.ccf", "--resp", "127.0.0.1:6379", "--resp-map", "0=X", "--save", "")
 		h.Write("clock", "0s")
 		h.Env = append(h.Env, program.ClockFile+"="+h.Path("clock"))
 	}

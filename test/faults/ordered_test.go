@@ -23,7 +23,7 @@ const defaultsCCF = "jcs.region.Other.cacheattributes.Mode=replicate\n"
 // inMemory configures a host without persistence, so that it restarts empty.
 func inMemory(h *process.Host) {
 	h.Write("cache.ccf", defaultsCCF)
-	h.UseFile("web", "cache.ccf")
+	h.UseFile("web", "cache.ccf", "--save", "")
 }
 
 // Reads and writes stay linearizable while clients on every host race for the same keys through a

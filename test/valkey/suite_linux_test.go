@@ -176,7 +176,7 @@ func awaitWrites(t *testing.T, port string) {
 func startService(t *testing.T, config string) (port string) {
 	addr := freeAddr(t)
 	var log strings.Builder
-	cmd := exec.CommandContext(t.Context(), program.Build(t), "run", "--service", "suite", "--config", config, "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String())
+	cmd := exec.CommandContext(t.Context(), program.Build(t), "run", "--service", "suite", "--config", config, "--runtime-dir", t.TempDir()+"/run", "--resp", addr.String(), "--save", "")
 	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -67,6 +67,8 @@ const memberConfig = `# "lateral config reference" lists all keys. Give all host
 // the first host of a cluster, which needs no multicast.
 const clusterComment = invitation.EnteredComment + "\n"
 
+const sharesDatabases = "jcs.region." + ccf.DatabasePrefix + "0.cacheattributes.Mode=ordered\n"
+
 const grantText = "The next start of the server may begin a new cluster. It then removes or empties this file.\n"
 
 const secretFile = ccf.SecretFileName
@@ -168,6 +170,9 @@ func (m *localMember) parse() error {
 	}
 	endpoints := ccffiles.Endpoints(c)
 	switch {
+	// The files leave the databases standalone. A Mode for database 0 gives all databases the built-in endpoint.
+	case len(endpoints) == 0 && c.DatabaseRegion().Mode == "" && c.Position(ccf.DatabasePrefix+"0", "Mode") == ccf.Pos{} && !strings.Contains(m.text(), sharesDatabases):
+		return m.setText(m.text(), sharesDatabases)
 	case len(endpoints) != 1:
 		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, but an invitation covers only one", m.path, console.Count(len(endpoints), "endpoint")),
 			Do: "copy the files to each host, and secure them with lateral keygen (docs/jcs/security.md); or choose a new file with --config"}

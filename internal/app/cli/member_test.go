@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -54,6 +56,26 @@ func TestTestClustersHaveTheDefaults(t *testing.T) {
 		if got, want := portableSettings(t, virtual), portableSettings(t, plan.Config); got != want {
 			t.Errorf("package cluster has\n%s\nand a host\n%s", got, want)
 		}
+	}
+}
+
+// A file that shares no region does not keep a host's databases out of a cluster.
+func TestInviteWithFileWithoutEndpoint(t *testing.T) {
+	flags := memberFlags{Config: t.TempDir(), Locator: inspect.Locator{RuntimeDir: t.TempDir()}}
+	if err := os.WriteFile(filepath.Join(flags.Config, "cache.ccf"), []byte("lateral.MaxMemory=512M\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	discard := &console.Screen{Writer: io.Discard}
+	invite := &inviteCmd{Address: []string{net.JoinHostPort("127.0.0.1", fmt.Sprint(lab.Port(t)))}, memberFlags: flags}
+	if err := invite.Run(t.Context(), &console.Streams{Out: discard, Err: discard}); err != nil {
+		t.Fatal(err)
+	}
+	plan, err := (&service.Options{Config: []string{flags.Config}}).Resolve()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, _ := plan.Config.Region("RespDB5"); plan.Standalone() || r.Mode != ccf.ModeOrdered || !r.Persist {
+		t.Errorf("standalone = %t, database 5 = %+v; want a shared database that is ordered and on disk", plan.Standalone(), r)
 	}
 }
 

@@ -21,7 +21,7 @@ type runCmd struct {
 func (*runCmd) Help() string {
 	return `Without flags, this runs a standalone Redis server at 127.0.0.1:6379, which keeps its
 data on disk. Use lateral invite to add a host. With both --service and a cache.ccf in
---config, the service serves Redis clients and keeps data on disk only if so configured.
+--config, the service opens a Redis port only if you configure one.
 
 On SIGTERM or SIGINT, the service sends its pending replies, hands over the data that
 no other host has, and exits with status 0. The host remains a member of the cluster.

@@ -25,7 +25,7 @@ import (
 const besideOffset = 100
 
 // prepareBeside checks the options for --beside, and gives the service a default name. A service
-// without a name would become a Redis server that keeps data on disk (see Plan.Server).
+// without a name would become a Redis server (see Plan.Server).
 func (o *Options) prepareBeside() error {
 	if !o.Beside {
 		return nil

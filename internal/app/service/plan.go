@@ -31,7 +31,7 @@ var builtIn = ccf.Source{Name: "built-in", Data: []byte(invitation.Regions)}
 // A Plan holds what a service derives from its flags and files before it opens anything.
 type Plan struct {
 	// Server is set unless both a service name and a cache.ccf were given. By default, a server
-	// listens for Redis clients and keeps its databases on disk.
+	// listens for Redis clients.
 	Server bool
 	Files  []string    // empty if the built-in configuration applies
 	Config *ccf.Config // includes the regions of the databases
@@ -42,7 +42,7 @@ type Plan struct {
 	MaxMemory    int64 // 0 is no limit
 	MemorySource string
 
-	databases databases.Plan
+	Databases databases.Plan // empty in a service without Redis clients
 }
 
 // Standalone reports whether the node opens no port for peers.
@@ -105,17 +105,14 @@ func (o *Options) Resolve() (*Plan, error) {
 	}
 	p.MaxMemory, p.MemorySource, err = memoryBounds(sysinfo.MemoryBounds()).choose(o.MaxMemory, p.Config)
 	p.Config.Directives = o.directives(p)
-	if err != nil || (len(o.Resp) == 0 && !p.Server) {
-		return p, err
-	}
-	// Map the Redis databases to regions. A server makes these regions persistent. The directives
-	// report that setting, so they are computed again.
-	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
-	if p.Server {
+	// Map the Redis databases to regions, and keep these regions on disk. The directives report that
+	// setting, so they are computed again.
+	if err == nil && (len(o.Resp) > 0 || p.Server) {
+		p.Databases, err = databases.NewPlan(p.Config, o.RespMap)
 		p.Config.PersistDatabases()
 		p.Config.Directives = o.directives(p)
 	}
-	return p, err
+	return p, cmp.Or(err, withFindings(p, o.checkDir(p)))
 }
 
 func (o *Options) files() ([]string, error) {

@@ -59,7 +59,7 @@ func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 
 // MapWarnings returns a warning for each region in --resp-map that no file declares.
 func (p *Plan) MapWarnings() (texts []string) {
-	for _, x := range p.databases.Mapped {
+	for _, x := range p.Databases.Mapped {
 		if text := undeclaredRegion(p.Config, x.Region); text != "" {
 			texts = append(texts, text)
 		}

@@ -216,7 +216,7 @@ func exists(path string) bool {
 // checkDir refuses a dir directive that names an unusable directory. Any other directory would lack
 // the service's keys and its password. A service that keeps no data needs no directory.
 func (o *Options) checkDir(p *Plan) error {
-	if persists := o.redis.Persist || local.Persists(p.Config); !o.hasUnusableDir || !persists {
+	if !o.hasUnusableDir || !local.Persists(p.Config) {
 		return nil
 	}
 	dir := o.redis.Dir
@@ -281,9 +281,14 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 			p.Config.Findings = append(p.Config.Findings, f)
 		}
 	}
-	err := cmp.Or(o.checkAgainstCCF(p), o.checkDir(p))
+	p.Config.Findings = append(p.Config.Findings, o.findings...)
+	return withFindings(p, o.checkAgainstCCF(p))
+}
+
+// withFindings returns err, and adds the findings that it contains to those of the plan.
+func withFindings(p *Plan, err error) error {
 	refusals, _ := errors.AsType[ccf.Errors](err)
-	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)
+	p.Config.Findings = append(p.Config.Findings, refusals...)
 	return err
 }
 

@@ -181,6 +181,9 @@ func TestMissingDirIsRefused(t *testing.T) {
 	if _, err := optionsOf("config=r").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
 		t.Errorf("Resolve = %v, want a refusal of the missing directory", err)
 	}
+	if _, err := optionsOf("service=a config=cache.ccf config=r appendonly=no resp=7").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
+		t.Errorf("Resolve of a named service = %v, want a refusal of the missing directory", err)
+	}
 	resolved(t, "config=r save= appendonly=no") // a service without files needs no directory
 }
 
@@ -199,7 +202,8 @@ func TestPersistenceOfRedisFlags(t *testing.T) {
 	inScratch(t)
 	for words, want := range map[string]bool{
 		"appendonly=no": true, "save=": false, "save= appendonly=yes": true,
-		"service=a config=cache.ccf resp=7": false, "service=a config=cache.ccf resp=7 appendonly=yes": true,
+		"service=a config=cache.ccf": false, "service=a config=cache.ccf appendonly=yes": true,
+		"service=a config=cache.ccf resp=7": true, "service=a config=cache.ccf resp=7 save=": false,
 	} {
 		if _, p := resolved(t, words); local.Persists(p.Config) != want {
 			t.Errorf("%s: want Persist=%v", words, want)

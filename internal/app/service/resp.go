@@ -292,7 +292,7 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 	if slices.Contains(names, region) {
 		return ""
 	}
-	text := "--resp-map: no file declares region " + region + ", which is created from jcs.default"
+	text := "--resp-map: no file declares region " + region + ", which gets default settings"
 	if near := ccf.Nearest(region, names); near != "" {
 		text += "; did you mean " + near + "?"
 	}

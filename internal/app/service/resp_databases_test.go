@@ -51,7 +51,7 @@ jcs.region.Users.cacheattributes.Mode=invalidate
 	if _, err := databases.NewPlan(c, "1=Users"); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"database 1 is region Users, which is invalidated", "do not inherit MaxBytes=1M"} {
+	for _, want := range []string{"database 1 is region Users, which is invalidated", "do not inherit Mode=replicate, MaxBytes=1M"} {
 		if said := fmt.Sprint(c.Findings); !strings.Contains(said, want) {
 			t.Errorf("%q is not in %s", want, said)
 		}

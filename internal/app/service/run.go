@@ -165,7 +165,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 		v.logStart()
 		return nil, lns, err
 	}
-	v.config, v.databases = v.plan.Config, v.plan.databases
+	v.config, v.databases = v.plan.Config, v.plan.Databases
 	if err := v.logRedisFlags(); err != nil {
 		return nil, lns, err
 	}

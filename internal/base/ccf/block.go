@@ -36,6 +36,7 @@ type block struct {
 	// whole block.
 	quiet bool
 	set   map[*key]setting
+	own   []*key // the keys of set that are written in the group itself
 
 	// native marks a block that is parsed by Lateral's rules, such as a region with a Mode or a
 	// built-in auxiliary. These have no equivalent in JCS, so JCS's quirks do not apply to their
@@ -160,7 +161,7 @@ func (r *reader) storeValue(b *block, k *key, sp *spelling, strict bool, e entry
 			r.badValue(e, problem{why: "it is read as " + quote(text), severity: Warning})
 		}
 	}
-	b.set[k] = setting{v, e.value, e.pos}
+	b.set[k], b.own = setting{v, e.value, e.pos}, append(b.own, k)
 }
 
 // findKey returns the table key that a line of the block sets, and the spelling that it uses. If

@@ -5,6 +5,7 @@ package ccf
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -66,6 +67,8 @@ type Config struct {
 	errs      Errors
 	blocks    []*block // every group of attributes, with its effective values
 	onMachine bool     // the Config is a result of OnMachine
+	// forDatabases holds the attributes of jcs.default that restrict Redis databases too; see databases.go.
+	forDatabases map[*key]bool
 }
 
 // DatabasePrefix followed by a number, as in RespDB0, is the name of the region for a Redis
@@ -74,7 +77,7 @@ type Config struct {
 const DatabasePrefix = "RespDB"
 
 // Region returns the settings of the named region. If the region is in neither Regions nor
-// OnDemand, it returns the settings of jcs.default and false.
+// OnDemand, it returns false, with the settings of jcs.default or of an undeclared Redis database.
 func (c *Config) Region(name string) (Region, bool) {
 	if i := indexOfRegion(c.Regions, name); i >= 0 {
 		return c.Regions[i], true
@@ -91,6 +94,15 @@ func (c *Config) Region(name string) (Region, bool) {
 		return c.OnDemand[i], true
 	}
 	r := c.Default
+	// A node without Redis clients, such as a Go program, has databases if it has ordered regions. It stores
+	// them if it stores any of those regions.
+	if strings.HasPrefix(name, DatabasePrefix) {
+		ordered := slices.DeleteFunc(slices.Concat([]Region{c.Default}, c.Regions), func(g Region) bool { return g.Mode != ModeOrdered })
+		if len(ordered) > 0 {
+			r = c.DatabaseRegion()
+			r.Persist = slices.ContainsFunc(ordered, func(g Region) bool { return g.Persist })
+		}
+	}
 	r.Name = name
 	return r, false
 }

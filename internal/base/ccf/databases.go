@@ -11,208 +11,188 @@ import (
 	"lateral/internal/base/cache"
 )
 
-// minInheritedMaxObjects is the smallest MaxObjects that a database always inherits from
-// jcs.default. A smaller limit is inherited only if it is clearly meant for databases; see
-// inheritance.inherits.
-const minInheritedMaxObjects = 1_000_000
+// This file implements one rule: a Redis database is ordered, durable and unlimited, unless a short
+// key or a line of its own region says otherwise. The full keys of jcs.default are written for
+// caches, so they never restrict a database.
 
-// DatabaseRegion returns the settings for a Redis database that is neither declared nor mapped to a
-// region. The result has no name. mapped lists the regions to which other databases and key
-// prefixes are mapped.
-//
-// The database inherits the settings of jcs.default, with exceptions. A setting that would make it
-// hold less data, or change which nodes share its keys, is inherited only if it is written as a
-// short key (without a prefix) or if jcs.default has Mode=ordered. Other files may have been
-// written for releases in which databases inherited nothing, so their limits may be meant for small
-// caches. A MaxObjects of a million or more is inherited in any case. [Config.DatabaseFindings]
-// lists what is not inherited.
-func (c *Config) DatabaseRegion(mapped ...string) Region { return c.inherit(mapped).region }
+// unrestricted holds the settings of a database that no line restricts.
+var unrestricted = Region{MaxObjects: -1, MaxMemoryIdle: -1, MaxSpoolPerRun: -1, UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true}}
 
-// An inheritance holds the state while a database's settings are derived from jcs.default.
-type inheritance struct {
-	c       *Config
-	region  Region
-	skipped []skippedLine // the lines of jcs.default that were not inherited
+// restrictions lists the attributes with which a database may lose keys, each with a function that
+// copies the attribute's fields.
+var restrictions = []struct {
+	scope scope
+	name  string
+	copy  func(to, from *Region)
+}{
+	{scopeCache, "MaxObjects", func(to, from *Region) { to.MaxObjects = from.MaxObjects }},
+	{scopeCache, "MaxBytes", func(to, from *Region) { to.MaxBytes = from.MaxBytes }},
+	{scopeCache, "MemoryCacheName", func(to, from *Region) { to.Policy = from.Policy }},
+	{scopeCache, "Persist", func(to, from *Region) { to.Persist, to.persistExplicit = from.Persist, from.persistExplicit }},
+	{scopeCache, "UseMemoryShrinker", func(to, from *Region) {
+		to.UseShrinker, to.ShrinkerInterval, to.MaxMemoryIdle, to.MaxSpoolPerRun = from.UseShrinker, from.ShrinkerInterval, from.MaxMemoryIdle, from.MaxSpoolPerRun
+	}},
+	{scopeElement, "MaxLifeSeconds", func(to, from *Region) { to.Attr.MaxLife = max(from.Attr.MaxLife, 0) }},
+	{scopeElement, "IdleTime", func(to, from *Region) { to.Attr.MaxIdle = max(from.Attr.MaxIdle, 0) }},
 }
 
-// A skippedLine is a line of jcs.default that databases do not inherit.
-type skippedLine struct {
-	entry
-	limit bool // the line sets MaxBytes or a TTL
-}
-
-// inherit derives a database's settings from jcs.default, starting from a region without limits or
-// TTL.
-func (c *Config) inherit(mapped []string) *inheritance {
-	d := &c.Default
-	h := &inheritance{c: c, region: Region{
-		MaxObjects: -1, MaxMemoryIdle: -1, MaxSpoolPerRun: -1, SpoolChunk: d.SpoolChunk,
-		AckTimeout: d.AckTimeout, Persist: d.Persist, PersistWait: d.PersistWait, RespNotify: d.RespNotify,
-		UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true}, Where: d.Where,
-	}}
-	h.inheritMode(mapped)
-	h.inheritCapacity()
-	h.inheritTTL()
-	h.inheritTiers()
-	return h
-}
-
-// defaultLine returns the line of jcs.default that sets an attribute, and whether it is written as
-// a short key.
-func (h *inheritance) defaultLine(s scope, name string) (e entry, short, ok bool) {
-	k := must(s, name)
-	for _, b := range h.c.blocks {
-		if b.prefix+"." != scopeTexts[s].prefix {
+// DatabaseRegion returns the settings for a Redis database that no file declares. The result has no
+// name. mapped lists the regions to which other databases and key prefixes are mapped. The result is
+// local if there is no endpoint for it, which AddDatabaseEndpoint prevents.
+func (c *Config) DatabaseRegion(mapped ...string) Region {
+	g, d := unrestricted, &c.Default
+	g.SpoolChunk, g.AckTimeout, g.PersistWait, g.RespNotify, g.Where = d.SpoolChunk, d.AckTimeout, d.PersistWait, d.RespNotify, d.Where
+	for _, x := range restrictions {
+		if c.forDatabases[must(x.scope, x.name)] {
+			x.copy(&g, d)
+		}
+	}
+	g.Attr.Eternal = d.Attr.Eternal || g.Attr.MaxLife+g.Attr.MaxIdle == 0
+	endpoint := ""
+	if c.databasesAreCaches() {
+		g.Mode, g.Acks = d.Mode, d.Acks
+	} else if endpoint = c.databaseEndpoint(mapped); endpoint != "" {
+		g.Mode = ModeOrdered
+	}
+	// Take the auxiliaries of jcs.default, in the order in which they are listed. A remote tier may be
+	// shared with other clusters, so it is taken only from an ordered jcs.default.
+	for _, name := range d.Auxiliaries {
+		switch a, _ := c.Auxiliary(name); {
+		case a.Disk != nil:
+			g.UseDisk, g.DiskUpdate, g.Attr.Spool = d.UseDisk, d.DiskUpdate, d.Attr.Spool
+		case a.Remote != nil && d.Mode == ModeOrdered:
+			g.UseRemote, g.Attr.Remote = d.UseRemote, d.Attr.Remote
+		case a.Lateral == nil, name != endpoint && g.Mode != ModeReplicate:
 			continue
 		}
-		st, ok := b.set[k]
-		if sp := k.spelled(b.gen); sp != nil {
-			name = sp.name
-		}
-		return entry{b.prefix + "." + name, javaTrim(st.text), st.pos}, b.origins[st.pos].short, ok
+		g.Auxiliaries = append(g.Auxiliaries, name)
 	}
-	return entry{}, false, false
+	if endpoint != "" && !slices.Contains(g.Auxiliaries, endpoint) {
+		g.Auxiliaries = append(g.Auxiliaries, endpoint)
+	}
+	return g
 }
 
-// inherits reports whether databases inherit an attribute of jcs.default that would restrict them,
-// such as a size limit. They do if it is written as a short key (without a prefix), or if
-// jcs.default has Mode=ordered. If jcs.default sets the attribute in another way, its line is
-// recorded as skipped.
-func (h *inheritance) inherits(s scope, name string) bool {
-	e, short, ok := h.defaultLine(s, name)
-	if !ok {
-		return false
-	}
-	if short || h.c.Default.Mode == ModeOrdered {
-		return true
-	}
-	h.skipped = append(h.skipped, skippedLine{e, name == "MaxBytes" || s == scopeElement})
-	return false
+// databasesAreCaches reports whether the short key Mode makes the databases local or replicated. They
+// are never invalidated, because Redis clients have no data source to reload from.
+func (c *Config) databasesAreCaches() bool {
+	return c.forDatabases[must(scopeCache, "Mode")] && (c.Default.Mode == ModeLocal || c.Default.Mode == ModeReplicate)
 }
 
-// skip records that databases do not inherit an attribute, if jcs.default sets it.
-func (h *inheritance) skip(s scope, name string) {
-	if e, _, ok := h.defaultLine(s, name); ok {
-		h.skipped = append(h.skipped, skippedLine{entry: e})
-	}
-}
-
-// inheritMode chooses the database's mode and endpoint. A database never gets Mode=invalidate,
-// because Redis clients have no data source to reload from.
-func (h *inheritance) inheritMode(mapped []string) {
-	r, d := &h.region, &h.c.Default
-	a, linked := h.c.databaseEndpoint(mapped)
-	if !linked || (d.Mode == ModeLocal && h.inherits(scopeCache, "Mode")) {
-		return
-	}
-	r.Mode, r.Auxiliaries = ModeOrdered, []string{a.Name}
-	// Fall back to Mode=replicate on an endpoint with Receive=false, because primary-replica
-	// replication needs traffic in both directions.
-	if d.Mode == ModeReplicate || !a.Lateral.Receive {
-		r.Mode = ModeReplicate
-	}
-	switch {
-	case d.Mode == ModeInvalidate:
-		h.skip(scopeCache, "Mode")
-	case d.Mode == "" && !d.Attr.Lateral:
-		h.skip(scopeElement, "IsLateral")
-	}
-	switch {
-	case d.Acks == 0:
-	case d.Mode == ModeReplicate:
-		r.Acks = d.Acks
-	default:
-		h.skip(scopeCache, "Acks")
-	}
-}
-
-// databaseEndpoint returns the endpoint that databases use. It prefers the endpoint of the ordered
-// regions, then the first endpoint of a mapped region, then any other. Endpoints with ListenOnly do
-// not qualify.
-func (c *Config) databaseEndpoint(mapped []string) (_ Auxiliary, ok bool) {
+// databaseEndpoint returns the name of the endpoint that ordered databases use, or "" if no endpoint both
+// sends and receives. It prefers the endpoint of the ordered regions, and then the first endpoint of a
+// mapped region.
+func (c *Config) databaseEndpoint(mapped []string) string {
 	declared := slices.Concat([]Region{c.Default}, c.Regions)
 	preferred := slices.DeleteFunc(slices.Clone(declared), func(r Region) bool { return r.Mode != ModeOrdered })
 	for _, name := range mapped {
-		r, _ := c.Region(name)
-		preferred = append(preferred, r)
-	}
-	for _, r := range slices.Concat(preferred, declared) {
-		for _, name := range r.Auxiliaries {
-			if a, _ := c.Auxiliary(name); a.Lateral != nil && !a.Lateral.ListenOnly {
-				return a, true
-			}
+		if i := indexOfRegion(c.Regions, name); i >= 0 {
+			preferred = append(preferred, c.Regions[i])
 		}
 	}
-	return Auxiliary{}, false
+	var names []string
+	for _, r := range slices.Concat(preferred, declared) {
+		names = append(names, r.Auxiliaries...)
+	}
+	for _, a := range c.Auxiliaries {
+		names = append(names, a.Name)
+	}
+	for _, name := range names {
+		if a, _ := c.Auxiliary(name); a.Lateral != nil && a.Lateral.Receive && !a.Lateral.ListenOnly {
+			return name
+		}
+	}
+	return ""
 }
 
-func (h *inheritance) inheritCapacity() {
-	r, d := &h.region, &h.c.Default
-	if d.MaxObjects >= minInheritedMaxObjects || h.inherits(scopeCache, "MaxObjects") {
-		r.MaxObjects = d.MaxObjects
-	}
-	if d.MaxBytes > 0 && h.inherits(scopeCache, "MaxBytes") {
-		r.MaxBytes = d.MaxBytes
-	}
-	if d.Policy != "" && h.inherits(scopeCache, "MemoryCacheName") {
-		r.Policy = d.Policy
-	}
-	if d.UseShrinker && h.inherits(scopeCache, "UseMemoryShrinker") {
-		r.UseShrinker, r.ShrinkerInterval = true, d.ShrinkerInterval
-		r.MaxMemoryIdle, r.MaxSpoolPerRun = d.MaxMemoryIdle, d.MaxSpoolPerRun
-	}
-}
-
-func (h *inheritance) inheritTTL() {
-	to, from := &h.region.Attr, &h.c.Default.Attr
-	if from.Eternal {
+// AddDatabaseEndpoint adds a standalone endpoint if the files have none that ordered databases can use.
+// A database needs an endpoint for its log, even on a single host. This endpoint opens no port.
+func (c *Config) AddDatabaseEndpoint() {
+	if c.databasesAreCaches() || c.databaseEndpoint(nil) != "" {
 		return
 	}
-	if from.MaxLife > 0 && h.inherits(scopeElement, "MaxLifeSeconds") {
-		to.Eternal, to.MaxLife = false, from.MaxLife
+	standalone, _ := Parse(Source{Name: "built-in", Data: []byte("Standalone=true")})
+	a := standalone.Auxiliaries[0]
+	for slices.ContainsFunc(c.Auxiliaries, func(other Auxiliary) bool { return other.Name == a.Name }) {
+		a.Name += "DB"
 	}
-	if from.MaxIdle > 0 && h.inherits(scopeElement, "IdleTime") {
-		to.Eternal, to.MaxIdle = false, from.MaxIdle
+	c.Auxiliaries = append(c.Auxiliaries, a)
+}
+
+// readDatabases applies the rule to the declared regions that hold the keys of Redis clients.
+func (r *reader) readDatabases() {
+	c := r.c
+	c.forDatabases = r.files.short
+	// Persist=true restricts nothing. An override is how a service turns persistence off, as for save "".
+	persist := must(scopeCache, "Persist")
+	st, written := c.blocks[0].set[persist]
+	c.forDatabases[persist] = c.forDatabases[persist] || c.Default.Persist || (written && st.pos.Line == 0)
+	for i := range c.Regions {
+		g := &c.Regions[i]
+		if !strings.HasPrefix(g.Name, DatabasePrefix) && g.RespMap == "" {
+			continue
+		}
+		// Lines that only give RespDB0 a limit, for example, do not choose the Mode of jcs.default for it.
+		b, el := c.blocksOf(g.Name)
+		hasMode := slices.Contains(b.own, must(scopeCache, "Mode")) || r.files.has(b.head) || g.Mode == "" || c.databasesAreCaches()
+		if strings.HasPrefix(g.Name, DatabasePrefix) && !hasMode && g.Mode != ModeOrdered {
+			c.AddDatabaseEndpoint()
+			g.Mode, g.Auxiliaries, g.Attr.Lateral, g.Acks, g.Strict = ModeOrdered, c.DatabaseRegion().Auxiliaries, true, 0, false
+			b.imply(must(scopeCache, "Mode"), ModeOrdered, Pos{})
+			el.imply(must(scopeElement, "IsLateral"), true, Pos{})
+			b.value = strings.Join(g.Auxiliaries, ",")
+		}
+		c.liftRestrictions(g)
 	}
 }
 
-// inheritTiers adds the disk and remote tiers of jcs.default to the database, in the order in which
-// they are listed. A remote tier may be shared with other clusters, so it would change which nodes
-// see the database's keys. It is therefore inherited only if jcs.default has Mode=ordered.
-func (h *inheritance) inheritTiers() {
-	r, d := &h.region, &h.c.Default
-	var list []string
-	for _, name := range d.Auxiliaries {
-		switch a, _ := h.c.Auxiliary(name); {
-		case a.Disk != nil:
-			r.UseDisk, r.DiskUpdate, r.Attr.Spool = d.UseDisk, d.DiskUpdate, d.Attr.Spool
-		case a.Remote != nil && d.Mode == ModeOrdered:
-			r.UseRemote, r.Attr.Remote = d.UseRemote, d.Attr.Remote
-		case a.Remote != nil:
-			h.skipped = append(h.skipped, skippedLine{entry: entry{"jcs.default", name, d.Where}})
-			continue
-		case !slices.Contains(r.Auxiliaries, name):
-			continue
+// liftRestrictions removes the restrictions that a declared region with the keys of Redis clients has inherited
+// from the full keys of jcs.default. A cache region keeps them, and only loses its default MaxObjects.
+func (c *Config) liftRestrictions(g *Region) {
+	b, el := c.blocksOf(g.Name)
+	for _, x := range restrictions {
+		k, from := must(x.scope, x.name), b
+		if x.scope == scopeElement {
+			from = el
 		}
-		list = append(list, name)
-	}
-	for _, endpoint := range r.Auxiliaries {
-		if !slices.Contains(list, endpoint) {
-			list = append(list, endpoint)
+		if g.Mode == ModeOrdered && from.written(x.scope, x.name) && !slices.Contains(from.own, k) && !c.forDatabases[k] {
+			x.copy(g, &unrestricted)
+			delete(from.set, k)
 		}
 	}
-	r.Auxiliaries = list
+	if !b.written(scopeCache, "MaxObjects") {
+		g.MaxObjects = -1
+		b.byDefault(scopeCache, "MaxObjects", int64(-1))
+	}
+}
+
+// MapRegion applies the rule to a region to which a flag maps a database or a key prefix. An undeclared
+// region is a cache only if jcs.default describes one. mapped is passed on to DatabaseRegion.
+func (c *Config) MapRegion(name string, mapped []string) {
+	if i := indexOfRegion(c.Regions, name); i >= 0 {
+		c.liftRestrictions(&c.Regions[i])
+		return
+	}
+	g, isKnown := c.Region(name)
+	switch {
+	case isKnown:
+		return
+	case strings.HasPrefix(name, DatabasePrefix), g.Mode == ModeOrdered, g.Mode == "" && g.Where == Pos{}:
+		g = c.DatabaseRegion(mapped...)
+	case c.Position(name, "MaxObjects") == Pos{}:
+		g.MaxObjects = -1
+	}
+	g.Name = name
+	c.OnDemand = append(c.OnDemand, g)
 }
 
 // DatabaseFindings returns the findings that matter only if Redis clients are served: the lines of
-// jcs.default that databases do not inherit, and databases that are mapped to an invalidated
+// jcs.default that do not apply to databases, and databases that are mapped to an invalidated
 // region. It uses the mapping in Config.Databases or, if that is empty, the RespMap keys of the
 // files.
 func (c *Config) DatabaseFindings() []Finding {
 	var list []Finding
-	var mapped []string
 	for _, d := range c.databaseMap() {
-		mapped = append(mapped, d.Region)
 		r, _ := c.Region(d.Region)
 		if _, err := strconv.Atoi(d.Name); err != nil || c.effectiveMode(r) != ModeInvalidate {
 			continue
@@ -222,10 +202,44 @@ func (c *Config) DatabaseFindings() []Finding {
 			Why: "a value that is set on one node is missing or stale on the others",
 			Do:  "give the region Mode=ordered, or map only a key prefix to it"})
 	}
-	if left := c.inherit(mapped).skipped; len(left) > 0 {
-		list = append(list, c.notInherited(left))
+	var ignored []string
+	f := Finding{Severity: Note, Why: "a database is ordered, durable and unlimited, unless a short key or a line of its own region says otherwise",
+		Do: "to make database 0 a cache, set maxmemory-db0 and maxmemory-policy-db0"}
+	for _, b := range c.blocks[:min(len(c.blocks), 2)] { // the blocks of jcs.default
+		for _, k := range b.own {
+			st := b.set[k]
+			if !c.isIgnoredByDatabases(k) {
+				continue
+			}
+			if k.name() == "Persist" && len(c.Databases) > 0 {
+				list = append(list, Finding{File: st.pos.File, Line: st.pos.Line, Key: b.prefix + ".Persist", Severity: Warning, Saw: "Redis databases are kept on disk despite this line",
+					Why: "jcs.default does not apply to them", Do: `remove the line; to keep nothing on disk, add --save ""`})
+				continue
+			}
+			if len(ignored) == 0 {
+				f.File, f.Line, f.Key = st.pos.File, st.pos.Line, b.prefix+"."+k.name()
+			}
+			ignored = append(ignored, printable(k.name()+"="+javaTrim(st.text)))
+		}
+	}
+	if len(ignored) > 0 {
+		f.Saw = "Redis databases do not inherit " + strings.Join(ignored, ", ") + " from jcs.default"
+		list = append(list, f)
 	}
 	return list
+}
+
+// isIgnoredByDatabases reports whether undeclared databases ignore the line of jcs.default that sets k.
+func (c *Config) isIgnoredByDatabases(k *key) bool {
+	if k == must(scopeCache, "Mode") {
+		return c.Default.Mode != ModeOrdered && !c.databasesAreCaches()
+	}
+	for _, x := range restrictions {
+		if k == must(x.scope, x.name) {
+			return !c.forDatabases[k]
+		}
+	}
+	return false
 }
 
 // databaseMap returns the databases and prefixes that are mapped to a region.
@@ -240,37 +254,4 @@ func (c *Config) databaseMap() []Database {
 		}
 	}
 	return list
-}
-
-// notInherited returns the finding that lists the skipped lines. It is a warning if jcs.default has
-// Mode=replicate and sets a size limit or TTL: such a file is written for Lateral, so its author
-// probably means the limit for all keys. Otherwise it is a note.
-func (c *Config) notInherited(left []skippedLine) Finding {
-	first := left[0]
-	severity := Note
-	var lines, short []string
-	for _, l := range left {
-		name := strings.TrimPrefix(l.key, classifyKey(l.key).prefix+".")
-		lines = append(lines, printable(name+"="+l.value))
-		if l.limit && c.Default.Mode == ModeReplicate && severity == Note {
-			first, severity = l, Warning
-		}
-		if l.limit || name == "MaxObjects" {
-			short = append(short, printable(name+"="+l.value))
-		}
-	}
-	region := "jcs.region." + DatabasePrefix + "0"
-	do := "to apply all of jcs.default to database 0, add " + region + "=" + printable(strings.Join(c.Default.Auxiliaries, ","))
-	if len(short) > 0 && c.Default.Mode != "" && !c.definesEndpoint() {
-		do = "to apply them to databases too, leave out the prefix: " + strings.Join(short, ", ")
-	}
-	return Finding{File: first.pos.File, Line: first.pos.Line, Key: first.key, Severity: severity,
-		Saw: "Redis databases do not inherit " + strings.Join(lines, ", ") + " from jcs.default",
-		Why: "databases are never invalidated, and inherit limits only from short keys or with Mode=ordered in jcs.default", Do: do}
-}
-
-// definesEndpoint reports whether a lateral auxiliary is defined with a JCS factory class. In such
-// files, short keys (keys without a prefix) do not apply.
-func (c *Config) definesEndpoint() bool {
-	return slices.ContainsFunc(c.blocks, func(b *block) bool { return slices.Contains(b.scopes, scopeLateral) && !b.native })
 }

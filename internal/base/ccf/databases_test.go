@@ -12,9 +12,8 @@ import (
 
 func TestDatabaseRegion(t *testing.T) {
 	const (
-		released = replicate + ofDefault + "MaxObjects=100000\n" // as an earlier release of lateral init wrote it
-		limits   = ofDefault + "MaxBytes=1M\njcs.default.elementattributes.MaxLifeSeconds=60\n"
-		remote   = "jcs.default=VC\njcs.auxiliary.VC=" + valkeyFactory + "\njcs.auxiliary.VC.attributes.FailoverServers=localhost:1\n"
+		limits = ofDefault + "MaxBytes=1M\njcs.default.elementattributes.MaxLifeSeconds=60\n"
+		remote = "jcs.default=VC\njcs.auxiliary.VC=" + valkeyFactory + "\njcs.auxiliary.VC.attributes.FailoverServers=localhost:1\n"
 	)
 	stock, err := os.ReadFile("../../../ccf/stock/admindaemon/cache.ccf")
 	if err != nil {
@@ -22,24 +21,28 @@ func TestDatabaseRegion(t *testing.T) {
 	}
 	for name, x := range map[string]struct{ text, want, finding string }{ // want: Mode, auxiliaries, MaxObjects, MaxBytes, TTL, Acks
 		"ordered":            {ordered, "ordered [LTCP] -1 0 0s 0", ""},
-		"ordered, limits":    {ordered + limits + ofDefault + "MaxObjects=5", "ordered [LTCP] 5 1048576 1m0s 0", ""},
+		"ordered, limits":    {ordered + limits + ofDefault + "MaxObjects=5", "ordered [LTCP] -1 0 0s 0", "note|MaxBytes=1M, MaxObjects=5, MaxLifeSeconds=60"},
+		"ordered, short":     {ordered + "MaxBytes=1M\nMaxObjects=5\nMaxLifeSeconds=60", "ordered [LTCP] 5 1048576 1m0s 0", ""},
 		"ordered, disk":      {ordered + "DiskPath=/d", "ordered [DC LTCP] -1 0 0s 0", ""},
 		"ordered, remote":    {ordered + remote, "ordered [VC LTCP] -1 0 0s 0", ""},
 		"ordered, backing":   {ordered + "jcs.auxiliary.VC.attributes.FailoverServers=localhost:1", "ordered [LTCP VC] -1 0 0s 0", ""},
-		"released":           {released, "replicate [LTCP] -1 0 0s 0", "note|MaxObjects=100000"},
-		"released, limits":   {released + limits, "replicate [LTCP] -1 0 0s 0", "warning: f:3|prefix: MaxObjects=100000, MaxBytes=1M, MaxLifeSeconds=60"},
-		"released, short":    {replicate + "MaxBytes=1M\nMaxLifeSeconds=60", "replicate [LTCP] -1 1048576 1m0s 0", ""},
-		"released, more":     {replicate + ofDefault + "MaxObjects=2000000\n" + ofDefault + "Acks=1", "replicate [LTCP] 2000000 0 0s 1", ""},
-		"released, remote":   {replicate + remote, "replicate [LTCP] -1 0 0s 0", "note|jcs.default=VC"},
+		"not persisted":      {ordered + ofDefault + "Persist=false", "ordered [LTCP] -1 0 0s 0", "warning|kept on disk despite"},
+		"replicated":         {replicate + limits + ofDefault + "Acks=1", "ordered [LTCP] -1 0 0s 0", "note|Mode=replicate"},
+		"replicated, short":  {"Mode=replicate\nAcks=1\nMaxBytes=1M\nMaxLifeSeconds=60", "replicate [LTCP] -1 1048576 1m0s 1", ""},
+		"replicated, remote": {"Mode=replicate\n" + remote, "replicate [LTCP] -1 0 0s 0", ""},
 		"invalidated":        {ofDefault + "Mode=invalidate", "ordered [LTCP] -1 0 0s 0", "note|Mode=invalidate"},
+		"invalidated, short": {"Mode=invalidate", "ordered [LTCP] -1 0 0s 0", "note|Mode=invalidate"},
 		"local":              {ofDefault + "Mode=local\n" + withMode, "ordered [LTCP] -1 0 0s 0", "note|Mode=local"},
-		"local, short":       {"Mode=local\n" + withMode, " [] -1 0 0s 0", ""},
-		"disk of JCS":        {diskFile(g3, "indexed", diskAttr+"DiskPath=/d"), " [A] -1 0 0s 0", ""},
-		"Open-Xchange":       {string(stock), "ordered [LTCP] 1000000 0 0s 0", "note|IdleTime=1800|add jcs.region.RespDB0=LTCP"},
+		"local, short":       {"Mode=local\n" + withMode, "local [] -1 0 0s 0", ""},
+		"no endpoint":        {"jcs.default=", "ordered [LTCP] -1 0 0s 0", ""},
+		"sends only":         {withMode + "\njcs.auxiliary.LTCP.attributes.Receive=false", "ordered [LTCPDB] -1 0 0s 0", ""},
+		"disk of JCS":        {diskFile(g3, "indexed", diskAttr+"DiskPath=/d"), "ordered [A LTCP] -1 0 0s 0", ""},
+		"Open-Xchange":       {string(stock), "ordered [LTCP] -1 0 0s 0", "note|MaxObjects=1000000|IdleTime=1800"},
 		"invalidated by map": {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "RespMap=1,a:*", "ordered [LTCP] -1 0 0s 0", "warning|database 1 is region r"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := parseTexts(x.text)
+			c.AddDatabaseEndpoint()
 			r := c.DatabaseRegion()
 			life := max(r.Attr.MaxLife, r.Attr.MaxIdle)
 			if got := fmt.Sprintf("%s %v %d %d %v %d", r.Mode, r.Auxiliaries, r.MaxObjects, r.MaxBytes, life, r.Acks); got != x.want {
@@ -84,5 +87,41 @@ func TestDeclaredDatabaseHasNoLimitOfKeys(t *testing.T) {
 				t.Errorf("%s, %s: MaxObjects = %d, want -1", name, mode, r.MaxObjects)
 			}
 		}
+	}
+}
+
+// A declared database keeps its own lines and the short keys, and nothing that restricts it in jcs.default.
+func TestDeclaredDatabaseIgnoresDefaults(t *testing.T) {
+	const (
+		defaults = replicate + ofDefault + "MaxObjects=5\n" + ofDefault + "Persist=false\njcs.default.elementattributes.IdleTime=60\nMaxLifeSeconds=7\n"
+		first    = "jcs.region.RespDB0.cacheattributes."
+	)
+	for name, x := range map[string]struct{ text, region, want string }{ // want: Mode, MaxObjects, MaxBytes, MaxLife, MaxIdle, Persist
+		"by name":            {first + "MaxBytes=1K", "RespDB0", "ordered -1 1024 7s 0s true"},
+		"own limits":         {first + "MaxObjects=9\n" + first + "Persist=false", "RespDB0", "ordered 9 0 7s 0s false"},
+		"own mode":           {first + "Mode=replicate", "RespDB0", "replicate 5 0 7s 1m0s false"},
+		"by RespMap":         {ofRegion + "Mode=ordered\n" + ofRegion + "RespMap=0", "r", "ordered -1 0 7s 0s true"},
+		"exact":              {ofRegion + "Mode=exact\n" + ofRegion + "RespMap=lock:*", "r", "ordered -1 0 7s 0s true"},
+		"by flag":            {ofRegion + "Mode=ordered", "r", "ordered -1 0 7s 0s true"},
+		"a cache":            {ofRegion + "RespMap=page:*", "r", "replicate 5 0 7s 1m0s false"},
+		"undeclared":         {"", "RespDB7", "ordered -1 0 7s 0s true"},
+		"undeclared, cached": {"", "other", "replicate 5 0 7s 1m0s false"},
+	} {
+		c := parseTexts(defaults + x.text)
+		c.MapRegion(x.region, nil)
+		c.Databases = []Database{{Name: "0", Region: x.region}}
+		c.PersistDatabases()
+		r, _ := c.Region(x.region)
+		if got := fmt.Sprint(r.Mode, " ", r.MaxObjects, r.MaxBytes, r.Attr.MaxLife, r.Attr.MaxIdle, r.Persist); got != x.want || len(c.errs) > 0 {
+			t.Errorf("%s: settings = %s, errors = %v; want %s", name, got, c.errs, x.want)
+		}
+	}
+}
+
+// A Go program that opens RespDB0 gets the database of the services that use the same file.
+func TestDatabaseOfNodeWithoutRedisClients(t *testing.T) {
+	c := parseTexts(replicate + ofDefault + "MaxObjects=5\n" + ofRegion + "Mode=ordered\n" + ofRegion + "Persist=true")
+	if r, declared := c.Region("RespDB0"); declared || r.Mode != ModeOrdered || r.MaxObjects != -1 || !r.Persist {
+		t.Errorf("RespDB0 = %+v, declared = %t; want an undeclared database that is ordered, unlimited and persistent", r, declared)
 	}
 }

@@ -28,7 +28,8 @@ type mergedFiles struct {
 	// ${}.
 	incomplete map[string]bool
 	origins    map[Pos]origin
-	ignored    []entry // lines and overrides that are not in entries
+	short      map[*key]bool // the attributes that are written as short keys
+	ignored    []entry       // lines and overrides that are not in entries
 
 	firstUnreadable bool // the first file could not be read
 	shortKeys       bool // at least one short key is in effect
@@ -44,7 +45,7 @@ type origin struct {
 // read merges the files of a service and expands ${}.
 func (o Options) read(fs *findings, files []Source) *mergedFiles {
 	s := &mergedFiles{fs: fs, index: map[string]int{}, usedVariables: map[string]bool{}, raw: map[string]string{},
-		undefined: map[string]string{}, incomplete: map[string]bool{}, origins: map[Pos]origin{}}
+		undefined: map[string]string{}, incomplete: map[string]bool{}, origins: map[Pos]origin{}, short: map[*key]bool{}}
 	lists := make([][]entry, len(files))
 	for i, f := range files {
 		list, ok := s.decode(f, i == 0)

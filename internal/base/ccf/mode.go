@@ -98,7 +98,7 @@ func (r *reader) isLateral(name string) bool {
 // holds the region's cacheattributes, and el its elementattributes. AllowPut and IssueRemoveOnPut
 // are not set here, because they belong to the endpoint, which other regions share. The node
 // overrides them according to Region.Mode.
-func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
+func (r *reader) applyMode(name string, b, el *block, auxiliaries []string) []string {
 	st, ok := b.set[must(scopeCache, "Mode")]
 	if !ok {
 		return auxiliaries
@@ -111,7 +111,7 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 		maxObjects = -1
 	}
 	b.byDefault(scopeCache, "MaxObjects", maxObjects)
-	r.modeTTL(line, el)
+	r.modeTTL(line, el, isDatabase(name, b) && (mode == ModeOrdered || mode == ModeExact))
 	if mode == ModeLocal {
 		return slices.DeleteFunc(auxiliaries, r.isLateral)
 	}
@@ -177,8 +177,9 @@ func (r *reader) override(mode entry, b *block, k *key, value bool) {
 // unless that line is present; with a Mode the line is optional.
 //
 // modeTTL also warns if the region's elements would expire because of a TTL inherited from
-// jcs.default. If jcs.default has no Mode, that TTL may be meant for other regions.
-func (r *reader) modeTTL(mode entry, el *block) {
+// jcs.default. If jcs.default has no Mode, that TTL may be meant for other regions. A Redis database
+// does not keep such a TTL.
+func (r *reader) modeTTL(mode entry, el *block, isRedisDatabase bool) {
 	eternal := must(scopeElement, "IsEternal")
 	if st, ok := el.set[eternal]; ok && r.isWrittenIn(el, st) {
 		return
@@ -193,7 +194,7 @@ func (r *reader) modeTTL(mode entry, el *block) {
 			inherited = append(inherited, fmt.Sprintf("%s at %s", r.ttl(el, name), st.pos))
 		}
 	}
-	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" {
+	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" && !isRedisDatabase {
 		r.report(Warning, mode, "the region inherits a TTL from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
 			"add "+el.prefix+".IsEternal=true to keep them, or =false to confirm it")
 	}

@@ -20,12 +20,9 @@ func (c *Config) PersistByDefault() {
 	}
 }
 
-// PersistDatabases turns Persist on in the regions listed in Databases, unless the files set
-// Persist for the region or for jcs.default.
+// PersistDatabases turns Persist on in the regions listed in Databases, unless a line that
+// applies to the region sets Persist.
 func (c *Config) PersistDatabases() {
-	if c.Default.persistExplicit {
-		return
-	}
 	isDatabase := map[string]bool{}
 	for _, d := range c.Databases {
 		isDatabase[d.Region] = true
@@ -44,7 +41,7 @@ func (c *Config) keepLightInMemory() {
 	if !slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil && a.Lateral.Light }) {
 		return
 	}
-	c.Default.Persist, c.Default.persistExplicit = false, true
+	c.Default.Persist, c.Default.persistExplicit, c.forDatabases[must(scopeCache, "Persist")] = false, true, true
 	for i := range c.Regions {
 		c.Regions[i].Persist, c.Regions[i].persistExplicit = false, true
 	}

@@ -12,35 +12,27 @@ import (
 // returns the zero Pos. An undeclared region uses the lines of jcs.default, and an undeclared Redis
 // database only the lines that it inherits.
 func (c *Config) Position(region, attribute string) Pos {
-	heads := []string{"jcs.system." + region, "jcs.region." + region}
-	declared := slices.ContainsFunc(c.blocks, func(b *block) bool { return slices.Contains(heads, b.head) })
-	if !declared && strings.HasPrefix(region, DatabasePrefix) {
-		return c.databasePosition(attribute)
+	b, el := c.blocksOf(region)
+	k := byName(scopeCache, attribute)
+	if k == nil {
+		b, k = el, byName(scopeElement, attribute)
 	}
-	if !slices.ContainsFunc(c.Regions, func(r Region) bool { return r.Name == region }) {
-		heads = []string{"jcs.default"}
-	}
-	s, group := scopeCache, ".cacheattributes"
-	if byName(s, attribute) == nil {
-		s, group = scopeElement, ".elementattributes"
-	}
-	for _, b := range c.blocks {
-		if slices.ContainsFunc(heads, func(head string) bool { return b.prefix == head+group }) {
-			st, _ := b.get(byName(s, attribute))
-			return st.pos
-		}
-	}
-	return Pos{}
-}
-
-// databasePosition returns the position of the jcs.default line that sets an attribute, or the zero
-// Pos if databases do not inherit that line.
-func (c *Config) databasePosition(attribute string) Pos {
-	at := c.Position("", attribute)
-	if slices.ContainsFunc(c.inherit(nil).skipped, func(l skippedLine) bool { return l.pos == at }) {
+	if b == nil || (strings.HasPrefix(b.prefix, "jcs.default.") && strings.HasPrefix(region, DatabasePrefix) && c.isIgnoredByDatabases(k)) {
 		return Pos{}
 	}
-	return at
+	st, _ := b.get(k)
+	return st.pos
+}
+
+// blocksOf returns the cacheattributes and elementattributes of a region, or those of jcs.default if no
+// file declares the region. Both are nil in a Config that was not parsed.
+func (c *Config) blocksOf(region string) (b, el *block) {
+	if len(c.blocks) == 0 {
+		return nil, nil
+	}
+	// Each region has two blocks, and those of jcs.default come first.
+	i := max(slices.IndexFunc(c.blocks, func(b *block) bool { return b.head == "jcs.system."+region || b.head == "jcs.region."+region }), 0)
+	return c.blocks[i], c.blocks[i+1]
 }
 
 // A Database maps a Redis database or key prefix to a region.

@@ -115,13 +115,9 @@ func (r *reader) readRegion(prefix, name string, e entry, base, elements *block)
 	// be added.
 	auxiliaries := readList(e.value)
 	if native {
-		auxiliaries = r.applyMode(b, el, splitList(e.value))
+		auxiliaries = r.applyMode(name, b, el, splitList(e.value))
 	}
 	auxiliaries = r.withBuiltinRemote(b, r.withBuiltinDisk(prefix, b, auxiliaries))
-	// A database has no default limit on its keys. As in Redis, the memory limit bounds it.
-	if isDatabase(name, b) && !b.written(scopeCache, "MaxObjects") {
-		b.imply(must(scopeCache, "MaxObjects"), int64(-1), Pos{})
-	}
 	// Without a Mode, the file has not chosen between speed and freshness. Writes then wait for the linked
 	// peers, so that the next request sees them on any node.
 	if !native && slices.ContainsFunc(auxiliaries, r.isLateral) {

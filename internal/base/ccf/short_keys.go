@@ -128,7 +128,7 @@ func (s *mergedFiles) expandShortKeys(list []entry, v *prescan) []entry {
 		case k.name() == "Mode" && v.jcsKeys && !isMode(e.value):
 		default:
 			e.key = full
-			s.origins[e.pos] = origin{short: true}
+			s.origins[e.pos], s.short[k] = origin{short: true}, true
 		}
 		kept = append(kept, e)
 	}

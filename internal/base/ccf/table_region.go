@@ -46,7 +46,7 @@ var cacheKeys = []*key{
 		mustAgree().comparedAs(RegionRule{Unset: "0", IsLimit: true}),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Maximum bytes of keys and values in memory, not counting tags; 0 means no limit.").
 		mustAgree().comparedAs(RegionRule{Unset: "0", IsLimit: true}),
-	mine(scopeCache, "Persist", tBool, "false", "Store the region in the state directory, so that it survives a stop of all nodes. The default is true for lateral run, unless both --service and --config are given.").
+	mine(scopeCache, "Persist", tBool, "false", "Store the region in the state directory, so that it survives a stop of all nodes. The default is true for the Redis databases of a service.").
 		notIn(coherence.Invalidate).shouldAgree().comparedAs(RegionRule{Unset: "false"}),
 	mine(scopeCache, "PersistWait", tTime, "30s", "After all nodes have stopped, how long the first node to start waits for the others, which may have newer data.").least(0),
 	mine(scopeCache, "Acks", tAcks, "0", "Peers that must have a put or removal before it returns: a number, all (at least one) or linked (those that keep up). An invalidated region takes only 0 or linked. The default is linked in a shared region without a Mode.").

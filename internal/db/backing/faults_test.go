@@ -270,7 +270,7 @@ func TestValkeyGetsNoUncommittedWrite(t *testing.T) {
 }
 
 func TestReadsProlongAnIdleTimeInValkey(t *testing.T) {
-	const idle = "jcs.default.elementattributes.IsEternal=false\njcs.default.elementattributes.IdleTime=10\n"
+	const idle = "IdleTime=10\n"
 	run(t, cluster.Options{File: cluster.Same(invitation.Regions + idle)}, func(r rig) {
 		r.turnOn()
 		conn := r.Client(1)

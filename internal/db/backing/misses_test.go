@@ -20,7 +20,7 @@ const fewKeys = 8
 
 // holding returns a ccf file that limits each database to the given number of keys in memory.
 func holding(keys int) string {
-	return fmt.Sprintf("%sjcs.default.cacheattributes.MaxObjects=%d\n", invitation.Regions, keys)
+	return fmt.Sprintf("%sMaxObjects=%d\n", invitation.Regions, keys)
 }
 
 // runWithFewKeys runs test on hosts that keep at most fewKeys keys per database in memory, and the rest in

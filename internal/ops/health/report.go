@@ -3,6 +3,7 @@
 package health
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -98,8 +99,8 @@ func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	}
 }
 
-// keepsAllOnDisk reports whether the node persists all of its replicated regions, and has
-// no disk problems. Other regions do not count, because their elements can be reloaded from a
+// keepsAllOnDisk reports whether the node persists all of its replicated regions and Redis
+// databases, and has no disk problems. Other regions do not count, because their elements can be reloaded from a
 // source.
 func keepsAllOnDisk(n *cache.Status) bool {
 	disk := n.Persistence
@@ -107,7 +108,9 @@ func keepsAllOnDisk(n *cache.Status) bool {
 		return false
 	}
 	return !slices.ContainsFunc(n.Regions, func(r cache.RegionStatus) bool {
-		return coherence.Mode(r.Mode).Replicated() && !slices.Contains(disk.Regions, r.Region)
+		mode := coherence.Mode(r.Mode)
+		return !slices.Contains(disk.Regions, r.Region) &&
+			(mode.Replicated() || (mode == coherence.Local && slices.Contains(slices.Collect(maps.Values(n.Databases)), r.Region)))
 	})
 }
 

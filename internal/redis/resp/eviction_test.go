@@ -46,7 +46,7 @@ func TestPoliciesAtEachLimit(t *testing.T) {
 	for name, o := range map[string]cluster.Options{
 		"maxmemory":     {ConfigureNode: withTwoMegabytes},
 		"maxmemory-db0": {ConfigureNode: withFlag(1, "maxmemory-db0", "1200000")},
-		"MaxObjects":    {File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxObjects=120")},
+		"MaxObjects":    {File: cluster.Same(invitation.Regions + "MaxObjects=120")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "maxmemory" {
@@ -214,7 +214,7 @@ func TestFlagOfAnEphemeralPrimaryLeavesWithIt(t *testing.T) {
 
 // A key that alone outgrows the MaxBytes of its database is evicted, and the replica must drop it too.
 func TestOversizedKeyIsEvictedOnAllHosts(t *testing.T) {
-	o := cluster.Options{File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxBytes=15000")}
+	o := cluster.Options{File: cluster.Same(invitation.Regions + "MaxBytes=15000")}
 	cluster.Run(t, o, func(c *cluster.Cluster) {
 		conn := c.Client(2)
 		conn.Run("CONFIG SET maxmemory-policy allkeys-lru", "SET small v")

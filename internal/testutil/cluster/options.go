@@ -58,6 +58,9 @@ type Options struct {
 	File func(host int) string
 	Map  func(host int) string // Map, if set, returns a host's value for the --resp-map flag.
 
+	// Resolve, if set, replaces File, Map and the invitation. It returns the result of Settings for every host.
+	Resolve func() (*ccf.Config, databases.Plan, error)
+
 	Databases int // the number of databases on each host; 0 means 16
 
 	// Skipped, if set, returns how far a host's clock is ahead of the virtual time. The node treats
@@ -82,6 +85,9 @@ var firstInvitation = invitation.New("sim", []string{netip.AddrPortFrom(Addr(1),
 // Settings returns a host's configuration and its database plan. A test in package cli checks that
 // the defaults match what the real commands and "lateral run" produce.
 func (o *Options) Settings(host int) (*ccf.Config, databases.Plan, error) {
+	if o.Resolve != nil {
+		return o.Resolve()
+	}
 	file, mapping := invitation.Regions, ""
 	if o.File != nil {
 		file = o.File(host)

@@ -71,6 +71,7 @@ func invitedConfig(addresses []string, more map[string]string) (*ccf.Config, err
 	}
 	first, second := c.DatabaseRegion(), c.DatabaseRegion()
 	first.Name, second.Name = ccf.DatabasePrefix+"0", ccf.DatabasePrefix+"1"
+	first.MaxObjects, second.MaxObjects = c.Default.MaxObjects, c.Default.MaxObjects // a light host's bound
 	c.Regions, c.OnDemand = []ccf.Region{first}, []ccf.Region{second}
 	c.Databases = []ccf.Database{{Name: "0", Region: first.Name}, {Name: "1", Region: second.Name}}
 	return c, nil

@@ -49,7 +49,10 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	for _, m := range d.Mapped {
 		c.Databases = append(c.Databases, databaseOf(c, m, flag))
 		regions = append(regions, m.Region)
-		removeObjectLimit(c, m.Region)
+	}
+	c.AddDatabaseEndpoint()
+	for _, name := range regions {
+		c.MapRegion(name, regions)
 	}
 	d.OnDemand, d.onDemandIndex = map[int]string{}, map[string]int{}
 	settings := c.DatabaseRegion(regions...)
@@ -164,19 +167,4 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		},
 		Snapshot: snapshotOfPrefix(""), SnapshotOfPrefix: snapshotOfPrefix,
 	}
-}
-
-// removeObjectLimit makes MaxObjects unlimited for a mapped region, unless the configuration sets
-// it explicitly.
-func removeObjectLimit(c *ccf.Config, region string) {
-	if c.Position(region, "MaxObjects") != (ccf.Pos{}) {
-		return
-	}
-	settings, _ := c.Region(region)
-	settings.MaxObjects = -1
-	if i := slices.IndexFunc(c.Regions, func(r ccf.Region) bool { return r.Name == region }); i >= 0 {
-		c.Regions[i] = settings
-		return
-	}
-	c.OnDemand = append(c.OnDemand, settings)
 }

@@ -101,7 +101,7 @@ func writeOptions(w *wire.Writer, all map[string]string, patterns [][]byte) {
 
 // allOptions returns Lateral's own options together with those of Redis.
 func (s *Server) allOptions() map[string]string {
-	all := s.reportedOptions()
+	all := s.optionsInForce()
 	for name, row := range setting.RedisOnlySettings {
 		if value, isSet := s.settings.tuned.Load(row); isSet {
 			all[name] = value.(string)

@@ -172,7 +172,7 @@ func (s *Server) reportedOptions() map[string]string {
 		clusterEnabled = "yes"
 	}
 	memory, appendOnly := s.host.MemoryStatus(), "no"
-	if s.host.NodeStatus().Persistence != nil {
+	if s.IsAppendOnly(s.host.NodeStatus()) {
 		appendOnly = "yes"
 	}
 	password := "(redacted)" // only its hash is known
@@ -242,7 +242,7 @@ func StoredSettings(store *shared.Store) map[string]string {
 // describeSettings returns each setting's value in force, and where the value comes from.
 func (s *Server) describeSettings() map[string]cache.Setting {
 	all, stored := map[string]cache.Setting{}, StoredSettings(s.host.Shared)
-	for name, value := range s.reportedOptions() {
+	for name, value := range s.optionsInForce() {
 		where := cmp.Or(s.host.Directives[name].Where, "default")
 		row := setting.Lookup(name)
 		switch _, ofCluster := stored[name]; {

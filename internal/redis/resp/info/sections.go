@@ -223,7 +223,7 @@ type persistenceInfo struct {
 func (s *Server) localPersistence(snapshot *infoSnapshot) persistenceInfo {
 	p := persistenceInfo{Saves: s.admin.Saves(snapshot.changes)}
 	if files := snapshot.onDisk; files != nil {
-		p.OnDisk, p.DiskFailed, p.Compactions, p.FileBytes = true, len(files.Problems) > 0, files.Snapshots, files.Bytes
+		p.OnDisk, p.DiskFailed, p.Compactions, p.FileBytes = snapshot.appendOnly, len(files.Problems) > 0, files.Snapshots, files.Bytes
 	}
 	return p
 }

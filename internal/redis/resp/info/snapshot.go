@@ -17,6 +17,7 @@ type infoSnapshot struct {
 	at          time.Time
 	view        uint64 // the number of the cluster's view when the snapshot was taken, or 0
 	onDisk      *cache.PersistenceStatus
+	appendOnly  bool
 	sizes       databaseSizes
 	replication *cache.OrderStatus
 	replicas    int
@@ -28,6 +29,7 @@ type infoSnapshot struct {
 func takeInfoSnapshot(s *Server) *infoSnapshot {
 	taken := &infoSnapshot{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
 	st := s.host.NodeStatus()
+	taken.appendOnly = s.admin.IsAppendOnly(st)
 	taken.onDisk, taken.replication, taken.replicas = st.Persistence, st.Order, s.host.Keyspace.Database(0).Base.AckingPeers()
 	taken.changes, taken.clients = admin.CountChanges(st), s.connections.TakeCensus()
 	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
