@@ -10,7 +10,9 @@ import (
 
 	"lateral/internal/base/servicename"
 	"lateral/internal/cluster/local"
+	"lateral/internal/db/membership"
 	"lateral/internal/redis/setting"
+	"lateral/internal/storage/vfs"
 )
 
 // The methods in this file perform the startup steps that follow Resolve, for commands that check a
@@ -55,6 +57,15 @@ func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 	}
 	dir, err := o.dirForData()
 	return []string{dir, local.DataDir(dir, o.Service)}, err
+}
+
+// CheckWitness returns the error with which a host that has data refuses to start as a witness.
+func (o *Options) CheckWitness(p *Plan) error {
+	dir, err := o.FilesDir()
+	if err != nil {
+		return nil // there is no directory that could hold data
+	}
+	return membership.CheckWitness(vfs.OS{}, p.Config, dir)
 }
 
 // MapWarnings returns a warning for each region in --resp-map that no file declares.

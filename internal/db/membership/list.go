@@ -369,8 +369,10 @@ func (hl *List) takeoverRisk() (string, error) {
 	if len(missing) == 0 && hasDamage {
 		return damageRisk + removalText(removed), nil
 	}
+	// Even if all hosts with data respond, nothing shows that they have every acknowledged write. Their
+	// files or their lists of hosts may be outdated, or the last in-sync host may now run as a witness.
 	if len(missing) == 0 {
-		return "no write is lost, as no other host has more" + removalText(removed), nil
+		return "no connected host offers later writes, so any acknowledged write that this host lacks is lost" + removalText(removed), nil
 	}
 	others := strings.Join(missing, ", ")
 	loss := "what " + others + " may have written without this host is lost"

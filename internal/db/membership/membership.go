@@ -155,6 +155,11 @@ func (reg *Registry) recordsMembership() bool {
 // holds data that must not enter that cluster, it is moved to a backup name first. The directory
 // must be locked.
 func (reg *Registry) ClaimDataDir() error {
+	if p := reg.Process; p.StateDir != "" {
+		if err := CheckWitness(p.FS, p.CCF, p.DataDir()); err != nil {
+			return err
+		}
+	}
 	if !reg.recordsMembership() {
 		return nil
 	}

@@ -55,6 +55,16 @@ func decodeRecord(text []byte) (r hostRecord, err error) {
 	return r, nil
 }
 
+// ListedHost returns a host's own entry in the view of its stored record, and the number of other hosts. The
+// entry is zero if the record is unreadable, or does not list the host.
+func ListedHost(record []byte) (self view.Host, others int) {
+	r, err := decodeRecord(record)
+	if err != nil || r.View == nil {
+		return self, 0
+	}
+	return r.View.Host(r.Host), len(r.View.Hosts) - 1
+}
+
 func decodeLine(text []byte) (r hostRecord, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return hostRecord{}, err

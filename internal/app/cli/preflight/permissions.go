@@ -181,6 +181,9 @@ func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *servi
 		f.Why = "the service does not start without its state directory"
 		v.State = append(v.State, f)
 	}
+	if err := o.CheckWitness(plan); err != nil {
+		v.State = append(v.State, finding(flags, err))
+	}
 	// Listeners without a port are unix sockets.
 	for _, l := range v.Listeners {
 		if l.Port != 0 {
