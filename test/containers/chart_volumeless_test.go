@@ -80,14 +80,18 @@ func TestChartWithoutVolumesAfterTheLossOfAllPods(t *testing.T) {
 	})
 }
 
-// If two of three pods are lost at once, the cluster recovers without an operator, and with the
+// If two of three pods are lost at once, the cluster recovers after a takeover, with the
 // data of the third pod.
 func TestChartWithoutVolumesAfterTheLossOfTwoPods(t *testing.T) {
 	withoutVolumes(t, func(t *testing.T, in *installation) {
 		for _, p := range in.pods[1:] {
 			in.lose(p)
 		}
-		in.replace(in.pods[1:]...)
+		in.run(in.pods[1:]...)
+		in.pods[0].retry("takeover", "--yes")
+		for _, p := range in.pods[1:] {
+			p.awaitProbes()
+		}
 		in.increment(nil)
 	})
 }

@@ -22,8 +22,6 @@ type names struct {
 	mu    sync.Mutex
 	addrs []netip.Addr
 	count int
-	// told holds the addresses in the last answer to each client.
-	told map[netip.Addr][]netip.Addr
 }
 
 func serveDNS(t *testing.T, h *lab.Host, name string) *names {
@@ -34,7 +32,7 @@ func serveDNS(t *testing.T, h *lab.Host, name string) *names {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &names{told: map[netip.Addr][]netip.Addr{}}
+	n := new(names)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -44,7 +42,7 @@ func serveDNS(t *testing.T, h *lab.Host, name string) *names {
 			if err != nil {
 				return // closed
 			}
-			if b, err := n.answer(buf[:size], name, from.(*net.UDPAddr).AddrPort().Addr().Unmap()); err == nil {
+			if b, err := n.answer(buf[:size], name); err == nil {
 				conn.WriteTo(b, from) // ignore errors, because the resolver retries
 			}
 		}
@@ -71,14 +69,7 @@ func (n *names) asked() int {
 	return n.count
 }
 
-// hasTold reports whether a client's last lookup has returned the current addresses.
-func (n *names) hasTold(client netip.Addr) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Equal(n.told[client], n.addrs)
-}
-
-func (n *names) answer(question []byte, name string, client netip.Addr) ([]byte, error) {
+func (n *names) answer(question []byte, name string) ([]byte, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var m dnsmessage.Message
@@ -94,7 +85,6 @@ func (n *names) answer(question []byte, name string, client netip.Addr) ([]byte,
 	}
 	n.count++
 	if q.Type == dnsmessage.TypeA {
-		n.told[client] = slices.Clone(n.addrs)
 	}
 	for _, a := range n.addrs {
 		if q.Type == dnsmessage.TypeA {

@@ -196,7 +196,7 @@ func TestPods(t *testing.T) {
 	pods[0].retry("put", "RespDB0", "4712", "bob")
 }
 
-// Sidecars keep their data and recover after two of three pods are lost, whether or not the primary is
+// Sidecars keep their data and serve after a takeover if two of three pods are lost, whether or not the primary is
 // among them.
 func TestSidecarsOutliveTheirMajority(t *testing.T) {
 	t.Parallel()
@@ -221,14 +221,6 @@ func TestSidecarsOutliveTheirMajority(t *testing.T) {
 				awaitReply(t, pods[i].host, "OK", "set", "session", "anna")
 			}
 			pods[survivor].retry("status")
-			// An address can leave the DNS name only after the survivor has seen it there. The regular
-			// lookup would come too late for this limit, so the joins must have caused a lookup.
-			lab.Eventually(t, 15*time.Second, func() error {
-				if !dns.hasTold(pods[survivor].host.Addr) {
-					return fmt.Errorf("pod %d has not looked up the DNS name since the last pod started", survivor)
-				}
-				return nil
-			})
 
 			for i, p := range pods {
 				if i != survivor {
@@ -238,6 +230,7 @@ func TestSidecarsOutliveTheirMajority(t *testing.T) {
 				}
 			}
 			replacement, _ := start()
+			pods[survivor].retry("takeover", "--yes")
 			awaitReply(t, replacement.host, "anna", "get", "session")
 			awaitReply(t, pods[survivor].host, "OK", "set", "session", "berta")
 			replacement.retry("status")

@@ -6,15 +6,12 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/replication"
-	"lateral/internal/db/replication/view"
 )
 
 const (
@@ -25,9 +22,6 @@ const (
 	// seekTimeout bounds one probe. Probes overlap, so that a probe whose packets are dropped does
 	// not delay the next.
 	seekTimeout = time.Second
-	// maxListingDelay is how long DNS may take to list a host that has joined, including the time for
-	// which resolvers cache the previous answer.
-	maxListingDelay = time.Minute
 )
 
 // SeekHosts probes the addresses of missing hosts until ctx is done, and passes those where a node
@@ -46,12 +40,11 @@ func (hl *List) SeekHosts(ctx context.Context) {
 	links.Subscribe()
 	defer links.Unsubscribe()
 	var linksChanged <-chan struct{} // nil unless the loop is resting
-	var joined joinTimes
 	seek := func() {
 		changed := links.Next() // before the check, so that no loss of a link is missed
 		unadmitted := hl.Replicator != nil && hl.IsUnadmitted()
 		// DNS may list a container only some time after it has started.
-		if unadmitted || (len(hl.Net.Config.DnsPeers) > 0 && joined.needsLookup(hl.All(), hl.Net.Discoverer.Resolved())) {
+		if unadmitted {
 			hl.Net.Discoverer.Refresh()
 		}
 		sought := hl.addressesToProbe()
@@ -83,30 +76,6 @@ func (hl *List) SeekHosts(ctx context.Context) {
 		}
 		hl.Net.Discoverer.Suggest(append(hl.Required(), slices.Sorted(maps.Keys(answered))...))
 	}
-}
-
-// joinTimes records when this host first saw each ephemeral host in the list of hosts.
-type joinTimes map[view.HostID]time.Time
-
-// needsLookup reports whether the DNS name should be looked up ahead of schedule. An ephemeral host counts
-// as lost if its address was seen under the name, and then stays absent. So the name must be watched while
-// a host that has just joined is not yet among the resolved IP addresses, and while a host is missing.
-func (j *joinTimes) needsLookup(hosts []replication.HostState, resolved []string) (needed bool) {
-	isResolved := func(address string) bool {
-		ip, _, _ := net.SplitHostPort(address)
-		return slices.Contains(resolved, ip)
-	}
-	current := joinTimes{}
-	for _, h := range hosts {
-		if !h.Listed || !h.Ephemeral || h.Self {
-			continue
-		}
-		current[h.ID] = cmp.Or((*j)[h.ID], time.Now())
-		awaitsListing := time.Since(current[h.ID]) < maxListingDelay && !slices.ContainsFunc(h.Addrs, isResolved)
-		needed = needed || awaitsListing || !h.Linked
-	}
-	*j = current
-	return needed
 }
 
 func (hl *List) probe(ctx context.Context, address string, answers chan<- string) {

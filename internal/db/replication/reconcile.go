@@ -157,7 +157,7 @@ func (o *Replicator) input() view.Input {
 	v := &o.Views
 	in := view.Input{Damaged: o.IsDamaged(), Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover, in.Arbiter = o.Failovers.due(), v.arbiterInput()
-	in.Moved, in.Vacated = v.reconcileAddresses()
+	in.Moved = v.mayBeClone()
 	in.FinalWrites, in.KnowsFinalWrites = v.finalWrites, v.knowsFinalWrites
 	in.Behind = o.diskStatus().Lagging
 	in.Lossy = o.MemberList.lossyLinks(time.Now())

@@ -5,7 +5,6 @@ package replication
 import (
 	"cmp"
 	"encoding/json"
-	"maps"
 	"net"
 	"slices"
 	"sync/atomic"
@@ -323,20 +322,16 @@ type hostLocation struct {
 	IP   string `json:"ip,omitempty"` // "" before the host's first link
 }
 
-// locationState holds what a host knows about its own location and the addresses of the other
-// hosts.
+// locationState holds what a host knows about its own location.
 type locationState struct {
 	own   hostLocation
 	moved bool // this process runs at a different location than the stored one
-	// absentSince has an entry for each listed host whose address has appeared in Host.Resolved. The
-	// entry is the time at which the address disappeared again, or zero while it is there.
-	absentSince map[view.HostID]time.Time
 }
 
 func newLocationState(stored hostLocation, h *Host) locationState {
 	readdressed := stored.IP != "" && !h.HasIP(stored.IP)
 	moved := stored != hostLocation{} && (stored.Name != h.Name || readdressed)
-	return locationState{own: stored, moved: moved, absentSince: map[view.HostID]time.Time{}}
+	return locationState{own: stored, moved: moved}
 }
 
 // reconcileLocation updates the stored location once the view lists this process. It also clears
@@ -362,50 +357,22 @@ func (v *Views) reconcileLocation() {
 	p.moved = p.moved && here != p.own
 }
 
-// reconcileAddresses reports whether this host has moved and so may be a clone, and returns the
-// hosts whose address no longer exists.
+// mayBeClone reports whether this host has moved, and the original may still be running.
 //
-// Where one DNS name resolves to all hosts, as for pods, the platform tells which addresses exist.
-// If a host's old address has disappeared from that name, no process runs there any more, so a host
-// that has moved is not a clone.
-func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
-	p, latest := &v.location, v.machine.View
-	if v.core.host.Resolved == nil || latest == nil {
-		return p.moved, nil
+// Where one DNS name resolves to all hosts, as for pods, a host that has kept its name and its files is
+// no clone if its old address has left that name.
+func (v *Views) mayBeClone() bool {
+	p := &v.location
+	if !p.moved || v.core.host.Resolved == nil || v.machine.View == nil {
+		return p.moved
 	}
 	ips := v.core.host.Resolved()
-	vacated = p.vacatedHosts(latest, ips, view.EphemeralLeases*v.core.config.Silence)
-	if len(ips) == 0 {
-		return p.moved, nil
-	}
-	// This host is not a clone if it has kept its name, and its old address is gone or belongs to
-	// another host.
+	// The old address may also belong to another host by now.
 	inherited := v.memberList.find(func(m *member) bool {
 		return m.link != nil && m.received.ID != 0 && m.received.ID != v.machine.Host && hasIP(m.addrs, p.own.IP)
 	})
-	succeeds := p.own.Name == v.core.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)
-	return p.moved && !succeeds, vacated
-}
-
-// vacatedHosts returns the hosts whose address was once among the resolved addresses, and has since been
-// absent for minAbsence without a break. A shorter absence proves nothing, because DNS can omit the
-// address of a running process for a moment. Without any resolved address, nothing is known.
-func (p *locationState) vacatedHosts(latest *view.View, ips []string, minAbsence time.Duration) (vacated []view.HostID) {
-	maps.DeleteFunc(p.absentSince, func(id view.HostID, _ time.Time) bool { return latest.Host(id).ID == 0 })
-	for _, h := range latest.Hosts {
-		since, wasResolved := p.absentSince[h.ID]
-		exists := slices.ContainsFunc(ips, func(ip string) bool { return hasIP(h.Addrs, ip) })
-		switch {
-		case !exists && !wasResolved:
-		case exists || len(ips) == 0:
-			p.absentSince[h.ID] = time.Time{}
-		case since.IsZero():
-			p.absentSince[h.ID] = time.Now()
-		case time.Since(since) >= minAbsence:
-			vacated = append(vacated, h.ID)
-		}
-	}
-	return vacated
+	succeeds := len(ips) > 0 && p.own.Name == v.core.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)
+	return !succeeds
 }
 
 func hasIP(addrs []string, ip string) bool {

@@ -276,67 +276,32 @@ func TestPodsWithNewAddressesAreNoClones(t *testing.T) {
 	}
 }
 
-// The remaining pods recover even if the lost pods had joined after the last regular DNS lookup.
-func TestSidecarsOutlivePodsThatHaveJustJoined(t *testing.T) {
+// A platform drops partitioned pods from DNS although they keep serving, so the pod on the other side must wait.
+func TestAbsenceFromDNSAllowsNoTakeover(t *testing.T) {
 	runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
-		primary, replicas := c.AwaitPrimary(), c.Replicas()
-		time.Sleep(3 * time.Second)
-		publish(1, 2, 3, 4, 5)
+		primary, alone := c.AwaitPrimary(), c.Replicas()[0]
+		time.Sleep(time.Minute)
+		c.Isolate(alone)
+		publish(alone)
+		time.Sleep(3 * time.Minute)
+		expectObstacle(c, alone, cache.ObstacleNoMajority, "waiting for pod")
+		c.Client(primary).Expect("#2", "INCR", "n")
+	})
+}
+
+func TestSidecarsNeedATakeoverAfterLosingMostPods(t *testing.T) {
+	runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
+		survivor := c.AwaitPrimary()
+		crash(c, c.Replicas()...)
+		publish(survivor, 4, 5)
 		c.Start(4)
 		c.Start(5)
+		time.Sleep(2 * time.Minute)
+		expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
+		takeOver(c, survivor)
 		c.AwaitReady(4)
-		c.AwaitReady(5)
-		time.Sleep(3 * time.Second)
-		crash(c, replicas[0], 4, 5)
-		publish(primary, replicas[1])
-		time.Sleep(40 * time.Second)
-		c.Client(primary).Expect("#2", "INCR", "n")
+		c.Client(4).Expect("#2", "INCR", "n")
 	})
-}
-
-// Partitioned pods keep serving, so gaps in DNS must not make the pod on the other side take over, however
-// long the partition has lasted, and however many gaps there are.
-func TestGapsInDNSAllowNoTakeover(t *testing.T) {
-	runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
-		primary, replicas := c.AwaitPrimary(), c.Replicas()
-		alone := replicas[0]
-		c.Partition(alone, primary)
-		c.Partition(alone, replicas[1])
-		time.Sleep(time.Minute)
-		for range 3 {
-			publish(alone)
-			time.Sleep(25 * time.Second)
-			expectObstacle(c, alone, cache.ObstacleNoMajority, "waiting for pod")
-			publish(1, 2, 3)
-			time.Sleep(3 * time.Second)
-		}
-		c.Client(primary).Expect("#2", "INCR", "n")
-	})
-}
-
-func TestSidecarsOutliveMostOfTheirPods(t *testing.T) {
-	for _, replaced := range []bool{false, true} {
-		runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
-			survivor, dead := c.AwaitPrimary(), c.Replicas()
-			crash(c, dead...)
-			time.Sleep(2 * time.Minute)
-			expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
-			remaining := []int{survivor}
-			if replaced {
-				// New pods do not show that the missing pods are gone.
-				publish(1, 2, 3, 4, 5)
-				c.Start(4)
-				c.Start(5)
-				time.Sleep(time.Minute)
-				expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
-				remaining = append(remaining, 4, 5)
-			}
-			publish(remaining...)
-			time.Sleep(30 * time.Second)
-			c.AwaitReady(survivor)
-			c.Client(survivor).Expect("#2", "INCR", "n")
-		})
-	}
 }
 
 func TestUnrelatedHistoryReplacesNothing(t *testing.T) {

@@ -123,8 +123,8 @@
 //   - A primary that was paused for over 2 s asks the others whether it is still the primary. If
 //     not, it discards the writes that it had not acknowledged.
 //   - If most hosts are ephemeral and die together, the rest resume once new processes have the names
-//     and addresses of the dead, or the DNS name in the invitation no longer lists those addresses.
-//   - The vote of a possible clone counts if all voters are present, or if that DNS name no longer
-//     lists its old address.
+//     and addresses of the dead, or after an operator's takeover.
+//   - The vote of a possible clone counts if all voters are present, or if the DNS name in the
+//     invitation no longer lists its old address.
 //   - A host that cannot read its view.json waits for the others.
 package view

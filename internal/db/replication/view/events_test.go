@@ -157,8 +157,6 @@ func (w *world) apply(e event) {
 		w.lights++
 	case "lag":
 		h.late = true
-	case "vacate":
-		h.vacated = append(slices.Clip(h.vacated), h.record.View.Hosts[e.other].ID)
 	case "add":
 		w.hosts = append(w.hosts, host{ephemeral: true})
 	case "add-witness":

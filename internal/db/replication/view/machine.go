@@ -72,7 +72,6 @@ type Input struct {
 	KnowsFinalWrites bool
 
 	Ballot  ballot.Progress // the host's progress in the ballot of the current view
-	Vacated []HostID        // hosts whose addresses have been absent from the cluster's DNS name for EphemeralLeases
 	Lossy   []Process       // the links to these peers lose many packets, which counts like a late heartbeat
 	Arbiter ArbiterInput
 

@@ -264,7 +264,7 @@ func (m *Machine) ownAddrs(known []string) []string {
 }
 
 // EphemeralLeases is the number of lease periods for which an unresponsive ephemeral host stays in
-// the list. Its address must be absent from DNS for as long before the host counts as lost.
+// the list.
 const EphemeralLeases = 15
 
 // hasLeft reports whether an ephemeral host should be taken off the list.

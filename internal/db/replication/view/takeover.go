@@ -110,10 +110,9 @@ func (m *Machine) isLost(h Host) bool {
 }
 
 // hasSeenLoss reports whether this host has its own evidence that the process of an ephemeral host is gone.
+// Absence from DNS is no evidence, because a platform also drops the addresses of hosts behind a partition.
 func (m *Machine) hasSeenLoss(h Host) bool {
-	// Absence from DNS is not enough by itself, because a host that still responds is running.
-	vacated := slices.Contains(m.in.Vacated, h.ID) && m.silence(h.ID) >= EphemeralLeases*m.config.Lease
-	return h.Ephemeral && (m.hasEnded(h) || m.hasSuccessorAtAddress(h) || vacated)
+	return h.Ephemeral && (m.hasEnded(h) || m.hasSuccessorAtAddress(h))
 }
 
 // trustsReportOfLoss reports whether this host may rely on a witness's evidence that an ephemeral host

@@ -73,7 +73,6 @@ type host struct {
 	heard                                                 Time // the last contact with a permanent host that holds data
 	startedAt                                             Time
 	founder, late                                         bool
-	vacated                                               []HostID
 
 	waitsUntil [maxLights]Time // on a primary, when each light host's lease expires
 
@@ -327,7 +326,7 @@ func (h *host) isUnsaved() bool {
 func (h *host) input() Input {
 	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
 		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover, Failover: h.failover,
-		Behind: h.full != nil, Unsaved: h.isUnsaved(), Vacated: h.vacated}
+		Behind: h.full != nil, Unsaved: h.isUnsaved()}
 	if h.ballotOf == h.machine.View.ID() {
 		in.Ballot = h.progress
 	}
