@@ -196,7 +196,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).untilRemoved(aside))
 	}
-	if _, real := n.local.FS.(vfs.OS); real && sysinfo.InMemory(n.local.DataDir()) {
+	if vfs.IsOS(n.local.FS) && sysinfo.InMemory(n.local.DataDir()) {
 		text := n.local.DataDir() + " is in memory, and does not survive a reboot; choose a state directory on a disk"
 		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.DataDir()}})
 	}

@@ -49,7 +49,9 @@ func (n *Process) LockDataDir() error {
 			"set lateral.Config.StateDir, or Persist=false in the ccf to keep the data in memory only")
 	}
 	n.DataLock = new(dirLock)
-	return n.relockDataDir()
+	err := n.relockDataDir()
+	n.FS = vfs.Pin(n.FS, n.DataDir())
+	return err
 }
 
 // lockFile is the name of the file whose lock keeps other services out of the data directory.
@@ -95,7 +97,7 @@ func (n *Process) relockDataDir() error {
 // makePrivate removes other users' access to dir. Copying a directory, or the fsGroup of a
 // Kubernetes volume, can leave it accessible.
 func (n *Process) makePrivate(dir string) error {
-	if _, real := n.FS.(vfs.OS); !real || runtime.GOOS == "windows" {
+	if !vfs.IsOS(n.FS) || runtime.GOOS == "windows" {
 		return nil
 	}
 	info, err := os.Stat(dir)

@@ -26,6 +26,14 @@ const deletionCheckEvery = time.Second
 // been deleted or replaced.
 func (w *writer) noticeDeletion() {
 	w.checkedAt = time.Now()
+	// Files that an unmount has hidden are not deleted. Keep the open log, which is still on the right disk.
+	misplaced := vfs.CheckDisk(w.c.FS, w.c.Dir)
+	w.mu.Lock()
+	w.misplaced = misplaced
+	w.mu.Unlock()
+	if misplaced != nil {
+		return
+	}
 	if w.c.RepairDir != nil {
 		w.dirFailure = w.c.RepairDir()
 	}
@@ -92,6 +100,9 @@ func (t *tail) closeDeleted() {
 		return
 	}
 	t.checkedAt = time.Now()
+	if vfs.CheckDisk(t.store.c.FS, t.store.c.Dir) != nil {
+		return
+	}
 	for i, f := range t.files {
 		if f.file != nil && !f.isAtPath(t.store.c.FS) {
 			f.Close()

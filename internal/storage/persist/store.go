@@ -78,6 +78,7 @@ type Store struct {
 	// error of the last write to the tail files; cleared when the log has caught up
 	tailFailure     error
 	snapshotFailure error // error of the last snapshot, or nil
+	misplaced       error // set while Config.Dir leads to another disk
 	lowOnSpace      bool  // the disk has less than minFreeSpace left
 	// the value of progress that Status last saw, and when it first saw that value
 	seenProgress   uint64
@@ -239,8 +240,10 @@ func (s *Store) Status() Status {
 	if progress := s.progress.Load(); progress != s.seenProgress {
 		s.seenProgress, s.seenProgressAt = progress, time.Now()
 	}
-	st.Failing = writesFail || s.lowOnSpace || min(st.Behind, time.Since(s.seenProgressAt)) > maxHang
+	st.Failing = writesFail || s.misplaced != nil || s.lowOnSpace || min(st.Behind, time.Since(s.seenProgressAt)) > maxHang
 	switch {
+	case s.misplaced != nil:
+		st.Problem = fmt.Sprintf("%s is no longer on the disk that has the data; mount that disk there again", s.c.Dir)
 	case writesFail:
 		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
 	case dropped, st.Behind > MaxBehind:
