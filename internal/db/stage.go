@@ -70,7 +70,7 @@ func (s *Stages) expire() {
 	}
 }
 
-// noteRemoval records a client's removal for the merges that must not undo it.
+// noteRemoval records a client's removal, or with cache.Put its write, for the merges that must not undo it.
 func (d *DB) noteRemoval(op cache.Op, name string, found bool) {
 	d.keys.NoteRemoval(op, name, found)
 	if s := d.config.Stages; s != nil {

@@ -483,6 +483,9 @@ func (d *DB) publish(c *change) {
 	if c.quiet {
 		return
 	}
+	if !c.local {
+		d.noteRemoval(cache.Put, key, true)
+	}
 	// Building an event copies the key, so do it only if a watcher wants one.
 	d.watchers.NotifyKey(key)
 	if !d.watchers.Want(store.Keys) {

@@ -231,12 +231,12 @@ func TestMergeKeepsWritesDuringTheBuild(t *testing.T) {
 			r := &importRun{existing: importer.Merge, scope: &restore.Scope{Prefix: []byte("k")}}
 			r.midway = func() { client.Try("MULTI", "SET k1 written", "SET k-new written", "SET k2 expired PX 1", "EXEC") }
 			result, err := r.load(c, stringsFile(keys, "new"))
-			if err != nil || result.Keys != keys-1 || !strings.Contains(fmt.Sprint(result.Notes), "clients have written or deleted keys of the same names meanwhile: 1 key") {
-				t.Errorf("restore = %+v, %v; want %d keys, and a note about one more", result, err, keys-1)
+			if err != nil || result.Keys != keys-2 || !strings.Contains(fmt.Sprint(result.Notes), "clients have written or deleted keys of the same names meanwhile: 2 keys") {
+				t.Errorf("restore = %+v, %v; want %d keys, and a note about two more", result, err, keys-2)
 			}
 			for range 2 {
 				for host := range c.Nodes {
-					dialogue(c.Client(host), "MGET k0 k1 k2 k-new -> [new written new written]", "HGET other f -> v", fmt.Sprint("DBSIZE -> #", keys+2))
+					dialogue(c.Client(host), "MGET k0 k1 k2 k-new -> [new written nil written]", "HGET other f -> v", fmt.Sprint("DBSIZE -> #", keys+1))
 				}
 				powerCycle(c)
 			}

@@ -16,6 +16,8 @@ import (
 // leaves nothing in the table. So the stage records the removals. Every host does that, because any
 // host may be the primary by the time of the switch. Only the primary evaluates them, and it lists the
 // result in the switch, so that all hosts and a restart discard the same staged keys.
+//
+// A write is recorded like a removal, because its key may expire or be evicted before the switch.
 
 // stageRemovals holds what clients have removed from a database since its stage began.
 type stageRemovals struct {
@@ -37,7 +39,7 @@ func newStageRemovals() *stageRemovals {
 	return &stageRemovals{keys: map[uint64]bool{}, ranges: map[removedRange]bool{}}
 }
 
-// NoteRemoval must be called for each removal by a client, but not for evictions and expiries. found
+// NoteRemoval must be called for each removal or write by a client, but not for evictions and expiries. found
 // is true if the removal has found a key. Any goroutine may call NoteRemoval.
 func (d *Dataset) NoteRemoval(op cache.Op, name string, found bool) {
 	s := d.stage.Load()
@@ -54,6 +56,8 @@ func (r *stageRemovals) add(op cache.Op, name string, found bool) {
 	switch {
 	case op == cache.RemoveAll:
 		r.all = true
+	case op == cache.Put:
+		r.keys[maphash.String(removalSeed, name)] = true
 	case op != cache.Remove || cache.IsPrefix(name):
 		r.ranges[removedRange{op, strings.Clone(name)}] = true
 	case found:

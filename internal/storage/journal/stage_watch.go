@@ -44,7 +44,7 @@ func (all *RemovalWatches) Start() *RemovalWatch {
 	return w
 }
 
-// NoteRemoval must be called for each removal by a client, but not for evictions and expiries. found is
+// NoteRemoval must be called for each removal or write by a client, but not for evictions and expiries. found is
 // true if the removal has found a key.
 func (all *RemovalWatches) NoteRemoval(database string, op cache.Op, name string, found bool) {
 	if !all.any.Load() {
@@ -53,6 +53,10 @@ func (all *RemovalWatches) NoteRemoval(database string, op cache.Op, name string
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, w := range all.running {
+		// Writes must leave room for the removals. Most written keys still exist when the merge reaches them.
+		if op == cache.Put && w.size >= maxWatchedRemovals/2 {
+			continue
+		}
 		if w.size >= maxWatchedRemovals && op != cache.RemoveAll {
 			w.hasGap = true
 			continue
