@@ -66,6 +66,7 @@ type core struct {
 	// because the host has no peers.
 	reconciled time.Time
 	resumed    time.Time // when this process last resumed after a pause
+	diskStalls bool      // a write has been waiting for this host's disk for stalledDiskDelay
 }
 
 // wake requests a reconcile pass.

@@ -36,6 +36,9 @@ const (
 	// stalledDiskDelay is the delay at which a disk counts as stalled. It is a little shorter than the
 	// default of down-after, so that clients wait no longer for a stalled disk than for a dead host.
 	stalledDiskDelay = 400 * time.Millisecond
+	// hangingDiskDelay is the delay from which a disk is no better than a failed one. Disks that stall
+	// together count as failed a few seconds later, but not at exactly the same moment.
+	hangingDiskDelay = 5 * time.Second
 	// diskDelayMemory is how long a delay is announced after it has ended.
 	diskDelayMemory = 2 * time.Second
 )
@@ -44,7 +47,7 @@ func (d diskHealth) isBad() bool { return d.Failed || d.Delay >= stalledDiskDela
 
 // isOutrunBy reports whether the cluster should rely on another disk instead of this one.
 func (d diskHealth) isOutrunBy(other diskHealth) bool {
-	return d.isBad() && !other.Failed && (d.Failed || d.Delay >= paceFactor*other.Delay)
+	return d.isBad() && !other.Failed && ((d.Failed && other.Delay < hangingDiskDelay) || d.Delay >= paceFactor*other.Delay)
 }
 
 // Disks watches this host's disk, and decides whether writes are refused for lack of a working disk.
@@ -84,6 +87,7 @@ func (d *Disks) measure(now time.Time) {
 	if delay >= own.Delay || now.Sub(d.delayedAt) > diskDelayMemory {
 		own.Delay, d.delayedAt = delay, now
 	}
+	d.core.diskStalls = delay >= stalledDiskDelay
 	d.isDelayed = delay > 0 && !own.isBad()
 }
 
@@ -129,15 +133,37 @@ func (l *Lead) hasBadDisk(process cache.NodeID, f *replicaState, now time.Time) 
 	if f.listed && !m.state.Disk.Failed && now.Sub(f.largeWriteAt) < 2*diskDelayMemory {
 		return false
 	}
+	if f.listed && !m.state.Disk.Failed && l.followsSharedStall(now) {
+		return false
+	}
 	// If all disks have failed, an in-sync replica stays, because its disk may be the first to recover.
 	return m.state.Disk.isOutrunBy(l.core.state.Disk) || (m.state.Disk.Failed && !f.listed)
+}
+
+// sharesStall reports whether the disks of the primary and of all in-sync replicas have been stalling together.
+// Such disks never resume at exactly the same moment, so the result stays true for diskDelayMemory.
+func (l *Lead) sharesStall() bool {
+	own := l.core.state.Disk
+	for _, f := range l.replicas {
+		if f.listed && (f.member == nil || f.member.state.Disk.Delay < stalledDiskDelay || own.isOutrunBy(f.member.state.Disk)) {
+			return false
+		}
+	}
+	return own.Delay >= stalledDiskDelay && l.core.View().HasStandby()
+}
+
+// followsSharedStall reports whether some hosts may still announce the delay of a stall that all disks have had,
+// while the others have forgotten it. The announced delays cannot be compared in that time.
+func (l *Lead) followsSharedStall(now time.Time) bool {
+	return now.Sub(l.sharedStallAt) < diskDelayMemory
 }
 
 // requestDiskHandover makes the primary hand over if its disk holds up writes that a replica can
 // store. It changes the input of the view state machine's next step.
 func (o *Replicator) requestDiskHandover(in *view.Input) {
 	v, own := o.View(), o.state.Disk
-	if !own.isBad() || !o.Syncs.gatesWrites() {
+	hasRecovered := !own.Failed && !o.diskStalls && o.Lead.followsSharedStall(time.Now())
+	if !own.isBad() || hasRecovered || !o.Syncs.gatesWrites() {
 		return
 	}
 	for _, h := range v.Hosts {

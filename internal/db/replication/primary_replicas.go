@@ -36,6 +36,7 @@ type Lead struct {
 	replicas        map[cache.NodeID]*replicaState // by process; nil unless this host is the primary
 	activeFullSyncs atomic.Int32                   // the number of full syncs that are being sent
 	allInSyncAt     time.Time                      // the last time at which all data hosts of the view were in sync
+	sharedStallAt   time.Time                      // the last time at which sharesStall was true
 	lastCopyDelay   time.Duration                  // the average delay above which even the last replica is dropped
 
 	commits    []pendingCommit // in log order; they can remain after this host stops being the primary
@@ -193,6 +194,11 @@ func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 		// if a pause of this process has distorted the timing.
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
+		}
+		// While writes wait for this host's own disk, they would gain nothing without the replica. Stop
+		// its timer, so that a stall of all disks leaves it in sync, and its clients can read.
+		if l.core.diskStalls && f.sampledAt.Before(l.core.reconciled) {
+			f.sampledAt = f.sampledAt.Add(now.Sub(l.core.reconciled))
 		}
 		if f.transfer > 0 {
 			f.largeWriteAt = now

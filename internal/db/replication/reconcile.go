@@ -179,6 +179,10 @@ func (o *Replicator) input() view.Input {
 	if o.leading.Load() {
 		in.InSync, in.Late = o.Lead.reconcileReplicas(time.Now())
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
+		in.SharedStall = o.Lead.sharesStall()
+		if in.SharedStall {
+			o.Lead.sharedStallAt = time.Now()
+		}
 		o.requestDiskHandover(&in)
 	}
 	o.Grants.addLightHostInput(&in)

@@ -189,6 +189,35 @@ func (s *survivalRun) tryRestart(how string, apart time.Duration, address string
 	}
 }
 
+// tryStall lets all disks of a healthy cluster hang together, while a write waits for them. Every in-sync host
+// must keep answering reads of other keys, and keep its role.
+func (s *survivalRun) tryStall(lasts time.Duration) {
+	s.checkRecovery()
+	if s.hasBroken() || !s.p.Set.Always || s.p.Set.FullMemory { // an eviction can make any read wait
+		return
+	}
+	s.count("judged stall of all disks")
+	time.Sleep(noticeTime) // let the last probes finish, and the hosts forget earlier delays
+	hosts := s.running()
+	readers := s.where(func(h *survivalHost) bool { return h.runs() && h.client != nil && h.life.replicator().Reads.HasLease() })
+	for _, h := range hosts {
+		s.spoil(h, hangingDisk)
+	}
+	s.probe(hosts, true)
+	for end := s.now() + lasts; s.now() < end && !s.hasBroken(); time.Sleep(time.Second) {
+		for _, h := range readers {
+			a := &application{c: s.cluster, life: h.life, timeout: pauseForSilence}
+			s.logIn(a)
+			if o := a.send(&call{kind: read}, "GET idle"); !o.answered() {
+				s.reportViolation("stall: all disks hang, and a read fails: %s\n%s", o, s.describe())
+			}
+			a.hangUp()
+		}
+	}
+	s.repair()
+	s.harmed = s.now()
+}
+
 // count records an event for the statistics over many runs, which show how often each check
 // applied.
 func (c *cluster) count(event string) {

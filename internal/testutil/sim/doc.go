@@ -135,6 +135,8 @@
 //
 //   - The simulator causes a failure that lateral status claims the cluster survives: the loss of
 //     hosts, a partition, or a restart of all hosts (check_survival.go).
+//     That includes a witness whose disk has failed unnoticed.
+//   - While all disks hang together, every in-sync host answers reads.
 //   - A connected majority with an in-sync replica starts serving without an operator
 //     (check_progress.go).
 //   - While the links of one host are lossy, slow, flapping or blocked, a healthy majority is never

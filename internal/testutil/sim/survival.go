@@ -91,6 +91,7 @@ func (s *survivalMaker) events() []func() {
 		{s.loseNetwork, func() { s.then("lossy", s.who(), 10+s.IntN(40)) }, s.impair},
 		{s.isolate, s.isolate, func() { s.then("heal") }},
 		{s.takeover, s.takeover},
+		{func() { s.then("stall", s.roughly(2*time.Second, 14*time.Second)) }},
 		{s.join, func() { s.then("leave", s.who()) }, s.expel},
 	} {
 		if s.chance(35) {

@@ -107,6 +107,8 @@ func (s *survivalRun) do(step Step) {
 		s.expel(step.number(0))
 	case "progress":
 		s.checkProgress()
+	case "stall":
+		s.tryStall(step.time(0))
 	case "restart":
 		s.tryRestart(step.Args[0], step.time(1), step.Args[2])
 	default:

@@ -76,9 +76,12 @@ type Input struct {
 	Arbiter ArbiterInput
 
 	// The next fields are set only on a primary.
-	InSync  []Process // replicas that writes wait for, and that have all earlier writes
-	Late    []Process // replicas that delay writes
-	Drained bool      // no write is in progress, and all writes are committed
+	InSync []Process // replicas that writes wait for, and that have all earlier writes
+	Late   []Process // replicas that delay writes
+	// SharedStall means that the disks of all in-sync hosts stall, or have just stalled, together. No host is
+	// demoted for being the last whose disk resumes.
+	SharedStall bool
+	Drained     bool // no write is in progress, and all writes are committed
 
 	LinkedLights []Process     // light hosts that want a lease
 	LeasedLights []Process     // light hosts that may hold a lease

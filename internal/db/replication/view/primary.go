@@ -188,7 +188,7 @@ func (m *Machine) keepsInSync(h Host) bool {
 	p := m.peer(h.Process)
 	// Drop a host whose files lack writes and whose disk cannot record that fact. After a restart
 	// it would take its files for complete.
-	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote)
+	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote) && !m.in.SharedStall
 	return h.Current && !m.isDeparting(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
 }
 

@@ -95,7 +95,9 @@ func (m *Machine) cannotVote() bool { return m.Abstains() && m.now-m.savedAt >= 
 
 // diskFails reports whether this host has been unable to store its vote for so long that another
 // host should be the primary.
-func (m *Machine) diskFails() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease }
+func (m *Machine) diskFails() bool {
+	return m.Abstains() && m.now-m.savedAt >= m.config.Lease && !m.in.SharedStall
+}
 
 // canVote reports whether a host could take part in the ballot now.
 func (m *Machine) canVote(h Host) bool {

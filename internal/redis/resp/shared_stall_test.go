@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"lateral/internal/app/node"
+	"lateral/internal/testutil/cluster"
+)
+
+func TestReadsContinueWhileAllDisksStall(t *testing.T) {
+	clusters := map[string]cluster.Options{"pair": {}, "witness": pairWithWitness(), "three": {Hosts: 3}}
+	for name, options := range clusters {
+		for _, order := range [][]int{{1, 2, 3}, {3, 2, 1}, {2, 1}} {
+			for _, seconds := range []int{3, 15} {
+				t.Run(fmt.Sprintf("%s: disks %v for %d s", name, order, seconds), func(t *testing.T) {
+					if name == "three" && len(order) == 2 {
+						t.Skip("a healthy disk remains")
+					}
+					cluster.Run(t, options, func(c *cluster.Cluster) { stallAllDisks(c, order, seconds) })
+				})
+			}
+		}
+	}
+}
+
+// stallAllDisks lets the disks hang under a write, and later resume one shortly after the other.
+func stallAllDisks(c *cluster.Cluster, order []int, seconds int) {
+	c.Client(1).Run("SET old value")
+	time.Sleep(5 * time.Second)
+	view, writer := c.Nodes[1].Status().Order.View, c.Client(2)
+	for _, host := range order {
+		if disk := c.Disks[host]; disk != nil {
+			disk.Hang()
+		}
+	}
+	writer.Send("INCR", "n")
+	for range seconds {
+		time.Sleep(time.Second)
+		for host := 1; host <= 2; host++ {
+			if !node.OfNode(c.Nodes[host].Node).Replicator().Reads.HasLease() {
+				c.T.Fatalf("host %d has lost its lease", host)
+			}
+			dialogue(c.Client(host), "GET old -> value")
+		}
+	}
+	for _, host := range order {
+		if disk := c.Disks[host]; disk != nil {
+			disk.Repair()
+			disk.SetDelay(time.Duration(4-host) * time.Millisecond) // the replica is the first to acknowledge
+			time.Sleep(150 * time.Millisecond)
+		}
+	}
+	if got := writer.Receive(); got != "#1" {
+		c.T.Errorf("the waiting INCR = %s, want #1", got)
+	}
+	for range 100 {
+		writer.Run("INCR n")
+		time.Sleep(50 * time.Millisecond)
+	}
+	if now := c.Nodes[1].Status().Order.View; now != view {
+		c.T.Errorf("the view has changed from %v to %v", view, now)
+	}
+}
