@@ -344,6 +344,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	self := hosts[slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self })]
 	var missing, removed []string
 	hasDamage := false
+	voters, removedVoters := 0, 0
 	for _, h := range hosts {
 		name := textfmt.Host(h.Name)
 		if !h.Self && h.Name == self.Name {
@@ -351,6 +352,12 @@ func (hl *List) takeoverRisk() (string, error) {
 		}
 		if h.Listed && !isPresent(h) {
 			removed = append(removed, name)
+		}
+		if h.Votes {
+			voters++
+			if !isPresent(h) {
+				removedVoters++
+			}
 		}
 		switch {
 		case h.Witness:
@@ -366,13 +373,18 @@ func (hl *List) takeoverRisk() (string, error) {
 			return "", hostsUnchangedError("%s has later writes; run this there", textfmt.Host(h.Name))
 		}
 	}
+	removal := removalText(removed)
+	// Hosts that cannot reach this host never learn of the takeover, and a quorum of them serves by itself.
+	if 2*removedVoters > voters {
+		removal += "; keep the removed hosts off until they can reach this host, because they have a quorum and would serve as a second cluster"
+	}
 	if len(missing) == 0 && hasDamage {
-		return damageRisk + removalText(removed), nil
+		return damageRisk + removal, nil
 	}
 	// Even if all hosts with data respond, nothing shows that they have every acknowledged write. Their
 	// files or their lists of hosts may be outdated, or the last in-sync host may now run as a witness.
 	if len(missing) == 0 {
-		return "no connected host offers later writes, so any acknowledged write that this host lacks is lost" + removalText(removed), nil
+		return "no connected host offers later writes, so any acknowledged write that this host lacks is lost" + removal, nil
 	}
 	others := strings.Join(missing, ", ")
 	loss := "what " + others + " may have written without this host is lost"
@@ -388,7 +400,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	if self.Position.Time != 0 {
 		loss += "; this host's data is from " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")
 	}
-	return loss + removalText(removed), nil
+	return loss + removal, nil
 }
 
 func isPresent(h replication.HostState) bool { return h.Linked && !h.Silent }

@@ -177,3 +177,17 @@ func TestSeparatedClustersKeepTheirSettings(t *testing.T) {
 		}
 	})
 }
+
+// Removed hosts that have a quorum can serve again, so a takeover says to keep them off.
+func TestTakeoverWarnsOfARemovedQuorum(t *testing.T) {
+	for _, hosts := range []int{2, 3} {
+		cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
+			c.Isolate(2)
+			time.Sleep(5 * time.Second)
+			risk, err := c.Nodes[2].Takeover(t.Context(), false)
+			if warns := strings.Contains(risk, "keep the removed hosts off"); err != nil || warns != (hosts == 3) {
+				t.Errorf("takeover on one of %d hosts = %q, %v; want the warning only for three", hosts, risk, err)
+			}
+		})
+	}
+}
