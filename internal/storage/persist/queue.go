@@ -181,6 +181,12 @@ func (q *queue) appendShared(head []byte, value string) (size int) {
 	return len(head) + len(value)
 }
 
+func (q *queue) queuedBytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes
+}
+
 // blockSize returns the number of queued bytes at which the writer is woken early. It is
 // earlyWrite, or less if the queue's limit is small. A busy queue holds two blocks of this size.
 func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }

@@ -129,12 +129,8 @@ func (w *writer) isSnapshotDue() bool {
 	if w.log == nil || w.log.version != Version || w.needsSnapshot() {
 		return true
 	}
-	expected := float64(w.c.Bytes() + estimateMargin)
-	if w.scale != 0 {
-		expected *= w.scale
-	}
-	excess := w.otherBytes + w.log.size - 2*int64(expected)
-	return excess > busyAllowance || (excess > allowance && time.Since(w.lastAt) >= snapshotPause)
+	excess := w.fileBytes() - 2*w.expectedBytes()
+	return excess > busyAllowance || (excess > allowance && time.Since(w.lastAt) >= snapshotPause) || w.isRunningOutOfSpace()
 }
 
 // beginSnapshot switches to a new log, and starts a goroutine that writes the snapshot with the
@@ -175,6 +171,7 @@ func (w *writer) beginSnapshot() {
 	w.requested = w.requested || asked
 	snapshot, finished := &Snapshot{store: w.Store, file: f}, make(chan error, 1)
 	w.running, w.finished, w.estimate = snapshot, finished, w.c.Bytes()
+	w.limitLog()
 	go func() { finished <- snapshot.write() }()
 }
 

@@ -97,6 +97,8 @@ type Status struct {
 	Behind       time.Duration
 	Snapshots    uint64
 	LastSnapshot time.Time
+	// SpaceLacking is how much more disk space the snapshots need to stay possible, or 0.
+	SpaceLacking int64
 	Problem      string // why the files are falling behind or growing; "" if all is well
 	// true if writes are failing or being dropped, or Behind exceeds MaxBehind
 	Lagging bool

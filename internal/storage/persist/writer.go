@@ -34,6 +34,9 @@ type writer struct {
 	orphaned   bool
 	otherBytes int64 // total size of the files other than the current log
 
+	room         int64 // the disk space that the files have or could still take; 0 until it has been measured
+	maxFileBytes int64 // the size up to which the files may grow while a snapshot is being written
+
 	// needed lists the paths of the snapshot and the earlier logs that the current log continues.
 	needed     []string
 	checkedAt  time.Time // when noticeDeletion last ran
@@ -107,19 +110,13 @@ func (w *writer) run() {
 	}
 }
 
-func (w *writer) checkFreeSpace() {
-	free, err := w.c.FS.Free(w.c.Dir)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lowOnSpace = err == nil && free < minFreeSpace // if the disk has failed, the next write reports that
-}
-
 func (w *writer) step() {
 	if time.Since(w.checkedAt) >= deletionCheckEvery-tickJitter {
 		w.noticeDeletion()
 	}
+	w.noticeFullLog()
 	w.noticeOverflow()
-	all := w.writeAndKeep(false)
+	all := !w.leavesRoomForSnapshot() && w.writeAndKeep(false)
 	w.noticeFullSync()
 	w.noticePause()
 	if all && w.complete != nil {

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+)
+
+// Writes never stop on a disk that has room for two snapshots of the data, however little the log is left.
+func TestLogLeavesRoomForTheSnapshot(t *testing.T) {
+	const valueSize, mebibyte = 64 << 10, 1 << 20
+	for _, size := range []struct{ data, room int64 }{{1, 14}, {8, 26}} {
+		t.Run(fmt.Sprintf("%d MiB in %d MiB", size.data, size.room), func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				for _, disk := range c.Disks {
+					disk.SetCapacity(size.room * mebibyte)
+					disk.SetDelay(time.Millisecond)
+				}
+				time.Sleep(2 * time.Second)
+				client, keys := c.Client(2), size.data*mebibyte/valueSize
+				for i := range 3 * size.room * mebibyte / valueSize {
+					if got := client.Do("SET", fmt.Sprint(i%keys), strings.Repeat("x", valueSize)); got != "OK" {
+						t.Fatalf("SET after %d MiB = %s, want OK", i*valueSize/mebibyte, got)
+					}
+				}
+				powerCycle(c)
+				c.Client(1).Expect(fmt.Sprint("#", keys), "DBSIZE")
+			})
+		})
+	}
+}
