@@ -3,6 +3,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -107,11 +108,15 @@ func (n *Node) openReplicator() error {
 				n.local.Log.Warn("the list of hosts cannot be synced", "error", err)
 			}
 		}
+		var lastText []byte
 		h.Record, h.Save = record, func(text []byte) error {
 			// Write out pending changes first, because the new view may make this host the only
 			// in-sync replica.
 			store.WriteOut()
-			n.shared.BeforeNewView()
+			if !bytes.Equal(text, lastText) { // a repeated record changes no view
+				n.shared.BeforeNewView()
+			}
+			lastText = text
 			return n.local.WriteDataFile(membership.ViewFile, text, membership.WriteRecord)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral

@@ -53,6 +53,8 @@ type State struct {
 	Disk     diskHealth `json:"disk,omitzero"`
 	// Unstorable is set by a primary that refuses writes, because no disk can store them.
 	Unstorable bool `json:"unstorable,omitempty"`
+	// FailsRehearsal is set while the host cannot write its unchanged vote again; see recordWriter.rehearse.
+	FailsRehearsal bool `json:"fails_rehearsal,omitempty"`
 
 	Tier    Tier    `json:"tier,omitzero"`
 	Contact Contact `json:"contact,omitzero"`

@@ -95,8 +95,11 @@ type recordWriter struct {
 	stored  hostRecord
 	writing hostRecord
 	result  chan error // nil unless a write is in progress
-	retryAt time.Time
-	problem atomic.Pointer[string] // why the latest record is not on disk, or nil
+	beganAt time.Time  // when the last write began
+	// isRehearsal is true if the last write only tests the disk, because the record is stored already.
+	isRehearsal bool
+	retryAt     time.Time
+	problem     atomic.Pointer[string] // why the latest record is not on disk, or nil
 }
 
 // store starts to write a record, and waits at most maxWait for the disk. It returns immediately if
@@ -107,15 +110,49 @@ func (r *recordWriter) store(latest hostRecord, maxWait time.Duration) {
 	if r.isSaved() || r.result != nil || time.Now().Before(r.retryAt) {
 		return
 	}
-	text := latest.encode()
+	r.begin(false)
+	r.await(maxWait)
+}
+
+func (r *recordWriter) begin(isRehearsal bool) {
+	text := r.latest.encode()
 	result := make(chan error, 1)
-	r.writing, r.result = latest, result
+	r.writing, r.result, r.beganAt, r.isRehearsal = r.latest, result, time.Now(), isRehearsal
 	go func() {
 		r.beforeSave()
 		result <- r.save(text)
 		r.saved()
 	}()
-	r.await(maxWait)
+}
+
+const (
+	// RehearsalInterval is how often a voter writes its record although it is unchanged. A vote is needed only
+	// in a failure, and a witness writes nothing else, so nobody would otherwise learn of its faulty disk in time.
+	RehearsalInterval = 30 * time.Second
+	// maxRehearsalTime is how long such a write may take before the disk counts as too slow for a vote.
+	maxRehearsalTime = 2 * time.Second
+)
+
+// rehearse writes the stored record again if that is due. It never waits for the disk.
+//
+// After a failed rehearsal the record counts as unsaved, so the other hosts learn that this host cannot vote.
+// The primary only reports the problem. It would otherwise resign, although the other disks may have failed
+// too, and their hosts may not have noticed that yet.
+func (r *recordWriter) rehearse(isPrimary bool) {
+	if r.save == nil || !r.isSaved() {
+		return
+	}
+	age := time.Since(r.beganAt)
+	if r.result != nil && age > maxRehearsalTime {
+		r.problem.Store(new("the disk is too slow"))
+	}
+	hasFailed := r.problem.Load() != nil
+	switch {
+	case hasFailed && !isPrimary:
+		r.repeat()
+	case r.result == nil && (age >= RehearsalInterval || (hasFailed && age >= time.Second)):
+		r.begin(true)
+	}
 }
 
 // repeat makes the next call of store write the latest record again, even if it is unchanged.
@@ -126,7 +163,7 @@ func (r *recordWriter) isSaved() bool {
 	if len(r.result) > 0 {
 		r.finish(<-r.result)
 	}
-	return r.save == nil || (r.result == nil && r.stored == r.latest)
+	return r.save == nil || ((r.result == nil || r.isRehearsal) && r.stored == r.latest)
 }
 
 func (r *recordWriter) await(maxWait time.Duration) {
@@ -144,7 +181,9 @@ func (r *recordWriter) finish(err error) {
 	r.result = nil
 	if err != nil {
 		r.problem.Store(new(err.Error()))
-		r.stored, r.retryAt = hostRecord{}, time.Now().Add(time.Second) // after an error, the file may hold the old or the new record
+		if !r.isRehearsal {
+			r.stored, r.retryAt = hostRecord{}, time.Now().Add(time.Second) // after an error, the file may hold the old or the new record
+		}
 		return
 	}
 	r.stored = r.writing

@@ -85,7 +85,7 @@ func (v *Views) Hosts() (list []HostState) {
 			// The host is up. A light host assumes that of every linked host, because the
 			// heartbeats that it receives carry no time, so all senders would appear to be loading.
 			h := linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
-			h.CannotVote, h.Stopping, h.Damaged = m.received.CannotVote, m.received.Stopping, m.received.Damaged
+			h.CannotVote, h.Stopping, h.Damaged = m.received.CannotVote || m.state.FailsRehearsal, m.received.Stopping, m.received.Damaged
 			h.CannotStore = m.state.Disk.Failed || m.received.Behind
 			h.Silent = h.Silent || (m.suspect == m.process && !h.Current)
 		case i >= 0:
@@ -99,7 +99,7 @@ func (v *Views) Hosts() (list []HostState) {
 	}
 	position, _ := v.core.log.Position()
 	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
-	own.Self, own.CannotVote, own.Loading, own.Stopping = true, v.out.CannotVote, v.core.Loading(), v.stopping
+	own.Self, own.CannotVote, own.Loading, own.Stopping = true, v.out.CannotVote || v.core.state.FailsRehearsal, v.core.Loading(), v.stopping
 	own.Damaged, own.CannotStore = v.core.IsDamaged(), v.core.state.Disk.Failed || v.machine.Behind
 	return list
 }

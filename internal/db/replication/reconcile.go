@@ -168,6 +168,7 @@ func (o *Replicator) input() view.Input {
 	}
 	o.Syncs.lagging = in.Behind
 	in.Unsaved = !v.recorder.isSaved()
+	o.state.FailsRehearsal = !in.Unsaved && v.recorder.problem.Load() != nil
 	if v.hasBallot() {
 		in.Ballot = v.ballot.State().Progress()
 	}

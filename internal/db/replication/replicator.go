@@ -161,6 +161,9 @@ func (o *Replicator) Run(ctx context.Context) error {
 		// Flush even if no commit is pending, because evictions are logged without one.
 		flusher.flush()
 		o.Views.recorder.store(o.Views.recorder.latest, o.config.Silence/8)
+		if o.HasView() && len(o.View().Hosts) > 1 {
+			o.Views.recorder.rehearse(o.leading.Load())
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/db/replication"
 	"lateral/internal/ops/health"
 )
 
@@ -63,18 +64,24 @@ func isLinked(st *cache.Status, h *survivalHost) bool {
 }
 
 // awaitNotice waits until the hosts must have noticed all faults. It repairs a faulty disk on which
-// no operation has failed yet, or only very recently, because no host can be expected to know of
-// that fault.
+// no operation has failed yet, or only very recently, because a host with keys cannot be expected to
+// know of that fault.
 func (s *survivalRun) awaitNotice() {
 	troubled := s.where(func(h *survivalHost) bool { return h.runs() && h.trouble != "" })
 	if len(troubled) > 0 {
 		s.probe(s.running(), true)
 		s.harmed = max(s.harmed, s.now()+usualWrite)
 	}
+	// A witness writes nothing but its vote, and has to test its disk by itself.
+	isWitness := func(h *survivalHost) bool { return s.p.isWitness(h.number) && !h.canStore() }
+	if slices.ContainsFunc(troubled, isWitness) {
+		s.count("judged disk of a witness")
+		s.harmed = max(s.harmed, s.now()+replication.RehearsalInterval)
+	}
 	time.Sleep(s.harmed + noticeTime - s.now())
 	for _, h := range troubled {
 		first := s.power.disks[h.number].FirstFault()
-		if first.IsZero() || time.Since(first) < noticeTime {
+		if !isWitness(h) && (first.IsZero() || time.Since(first) < noticeTime) {
 			s.cure(h)
 		}
 	}

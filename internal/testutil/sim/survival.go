@@ -232,6 +232,9 @@ func (s *survivalMaker) trial() {
 		}
 		s.pause("write")
 	}
+	if s.p.Set.Witness && s.chance(15) {
+		s.then("spoil", "witness", s.oneOf(hangingDisk, failingDisk))
+	}
 	switch s.pick(50, 15, 35) {
 	case 0:
 		s.then("lose", s.who(), s.oneOf("exit", "crash", "crash"))

@@ -159,6 +159,8 @@ func (s *survivalRun) named(word string) []*survivalHost {
 	switch word {
 	case "primary":
 		i = slices.IndexFunc(hosts, func(h *survivalHost) bool { return h.life.replicator().IsActivePrimary() })
+	case "witness":
+		i = slices.IndexFunc(hosts, func(h *survivalHost) bool { return s.p.isWitness(h.number) })
 	case "lossy":
 		i = slices.IndexFunc(hosts, (*survivalHost).hasBadLinks)
 	}
