@@ -158,6 +158,17 @@ func (l *Lead) followsSharedStall(now time.Time) bool {
 	return now.Sub(l.sharedStallAt) < diskDelayMemory
 }
 
+// isInSharedStall reports whether this host's disk stalls together with the primary's, or on the primary with
+// those of its replicas. Such a stall must not make the host count as slow: each relapse extends its
+// probation, and the host with the longest probation would be demoted afterwards.
+func (o *Replicator) isInSharedStall() bool {
+	if o.leading.Load() {
+		return o.Lead.followsSharedStall(time.Now())
+	}
+	primary := o.MemberList.primary
+	return primary != nil && primary.state.Disk.isBad() && !o.state.Disk.isOutrunBy(primary.state.Disk)
+}
+
 // requestDiskHandover makes the primary hand over if its disk holds up writes that a replica can
 // store. It changes the input of the view state machine's next step.
 func (o *Replicator) requestDiskHandover(in *view.Input) {

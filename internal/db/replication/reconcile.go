@@ -204,7 +204,7 @@ func (o *Replicator) applyStep(out view.Output) {
 		o.config.Logger.Error(apartText)
 	}
 	o.self, v.out = v.machine.Host, out
-	o.Stalls.diskOrLinksFail = out.Unsteady || o.Syncs.lagging
+	o.Stalls.diskOrLinksFail = out.Unsteady || (o.Syncs.lagging && !o.isInSharedStall())
 	// Start or stop being the primary.
 	if out.Leads && !o.leading.Load() {
 		o.Lead.begin()

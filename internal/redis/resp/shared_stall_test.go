@@ -49,6 +49,11 @@ func stallAllDisks(c *cluster.Cluster, order []int, seconds int) {
 			dialogue(c.Client(host), "GET old -> value")
 		}
 	}
+	for host := 1; host <= 2; host++ {
+		if reportsCode(c, host, "host-slow") {
+			c.T.Errorf("host %d reports a slow host, although all disks stall alike", host)
+		}
+	}
 	for _, host := range order {
 		if disk := c.Disks[host]; disk != nil {
 			disk.Repair()
