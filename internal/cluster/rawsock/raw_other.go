@@ -54,5 +54,11 @@ func (s *TLSSocket) Buffered() bool         { return true }
 // Export returns errors.ErrUnsupported.
 func Export(net.Conn) (*os.File, error) { return nil, errors.ErrUnsupported }
 
-// HungUp reports false.
-func HungUp(net.Conn) bool { return false }
+func socketHungUp(net.Conn) bool { return false }
+
+// A hangUpPoller takes no connection on this system.
+type hangUpPoller struct{}
+
+func (*hangUpPoller) arm(net.Conn) (int32, bool) { return 0, false }
+func (*hangUpPoller) poll(func(int32))           {}
+func (*hangUpPoller) close()                     {}

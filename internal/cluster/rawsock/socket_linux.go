@@ -169,22 +169,6 @@ func Export(conn net.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(s.fd), "client"), nil
 }
 
-// HungUp reports whether the remote end of a plain socket has closed the connection or its sending
-// side.
-func HungUp(conn net.Conn) (closed bool) {
-	check := func(fd uintptr) {
-		polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
-		unix.Poll(polled, 0) // a failure reports no event
-		closed = polled[0].Revents != 0
-	}
-	if s, ok := conn.(*Socket); ok {
-		check(uintptr(s.fd))
-	} else if raw := descriptorOf(conn); raw != nil {
-		raw.Control(check)
-	}
-	return closed
-}
-
 // CloseWrite shuts down the sending side of the connection.
 func (s *Socket) CloseWrite() error { return unix.Shutdown(s.fd, unix.SHUT_WR) }
 

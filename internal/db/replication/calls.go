@@ -7,8 +7,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -39,13 +39,15 @@ type Call struct {
 
 	since     time.Time // when the wait for a primary began
 	withdrawn bool
-	// overdue is the callback of Park, and nil for any other call.
-	overdue  func()
-	held     bool // the call must wait for a later batch; see calls_failover.go
-	declines int  // how many times a primary had no memory for the request
+	blocks    bool // the call comes from Park
+	held      bool // the call must wait for a later batch; see calls_failover.go
+	declines  int  // how many times a primary had no memory for the request
 	// expires is the time after which the call fails with ErrWithdrawn instead of being sent. Zero
 	// means no limit.
 	expires time.Time
+	// client is the connection whose end withdraws the call, or nil; see calls_hangups.go.
+	client       net.Conn
+	forgetClient func()
 
 	callAttempt
 }
@@ -104,6 +106,7 @@ type Calls struct {
 	// whether they have run.
 	orphans []*Call
 	buffer  []byte
+	watched int // the number of unfinished calls that have a client
 
 	// releasing is true while a request of releaseIfDropped is in progress.
 	releasing  bool
@@ -153,13 +156,17 @@ func (cs *Calls) Try(s Service, payload []byte, done func(reply []byte, err erro
 // than the timeout of a client.
 const maxTryWait = 100 * time.Millisecond
 
-func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
+// isExpired reports whether a call must no longer be sent.
+func (c *Call) isExpired(now time.Time) bool {
+	return c.withdrawn || (!c.expires.IsZero() && now.After(c.expires))
+}
 
 func (cs *Calls) submit(c *Call) *Call {
 	cs.core.mu.Lock()
 	closed := cs.core.closed
 	if !closed {
 		cs.waiting = append(cs.waiting, c)
+		cs.watchClient(c)
 	}
 	cs.core.mu.Unlock()
 	if closed {
@@ -193,6 +200,7 @@ func (cs *Calls) withdraw(c *Call) (unsent bool) {
 	i := slices.Index(cs.waiting, c)
 	if i >= 0 {
 		cs.waiting = slices.Delete(cs.waiting, i, i+1)
+		cs.unwatchClient(c)
 		return true
 	}
 	if cs.sent[c.id] == c {
@@ -233,6 +241,9 @@ func (cs *Calls) sendWaiting(now time.Time) {
 	}
 	if to == nil && !cs.core.state.Acting {
 		return
+	}
+	if len(cs.waiting) > 0 {
+		cs.withdrawAbandoned()
 	}
 	cs.holdSurplusBlockingCalls(epochNumber, now)
 	isDue := func(c *Call) bool {
@@ -381,7 +392,7 @@ func (cs *Calls) LimitWaitForImport(limit time.Duration) { cs.importWait.Store(i
 // command, such as BLPOP, has its own timeout instead.
 func (cs *Calls) hasOutwaitedImport(c *Call) bool {
 	limit := time.Duration(cs.importWait.Load())
-	return limit > 0 && c.service == RESP && c.overdue == nil && !c.withdrawn && time.Since(c.since) >= limit
+	return limit > 0 && c.service == RESP && !c.blocks && !c.withdrawn && time.Since(c.since) >= limit
 }
 
 // resend queues a call again after an attempt that had no effect. A withdrawn call fails with
@@ -403,6 +414,7 @@ func (cs *Calls) resend(c *Call, then *callbacks) {
 
 func (cs *Calls) finish(c *Call, reply []byte, err error, then *callbacks) {
 	cs.endAttempt(c)
+	cs.unwatchClient(c)
 	then.add(func() { c.done(reply, err) })
 }
 
@@ -507,6 +519,9 @@ func (cs *Calls) failAll(then *callbacks) {
 		cs.finish(c, nil, cache.ErrClosed, then)
 	}
 	cs.waiting, cs.sent, cs.answered, cs.logged, cs.orphans, cs.buffer = nil, nil, nil, nil, nil, nil
+	if hangUps := cs.core.config.HangUps; hangUps != nil {
+		hangUps.Close()
+	}
 }
 
 // Barrier returns when a write that changes nothing has reached all in-sync replicas.
@@ -594,6 +609,11 @@ func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]
 	return cs.block(ctx, wait, &Call{service: s, payload: payload})
 }
 
+// BlockFor is like Block, and also withdraws the request if the client disconnects.
+func (cs *Calls) BlockFor(ctx, wait context.Context, client net.Conn, s Service, payload []byte) ([]byte, error) {
+	return cs.block(ctx, wait, &Call{service: s, payload: payload, client: client})
+}
+
 func (cs *Calls) block(ctx, wait context.Context, c *Call) ([]byte, error) {
 	cs.flushes.enter()
 	defer cs.flushes.leave()
@@ -603,16 +623,12 @@ func (cs *Calls) block(ctx, wait context.Context, c *Call) ([]byte, error) {
 }
 
 // Park submits a request that the primary may keep waiting, such as BLPOP, and waits for the reply.
-// The contexts have the same meaning as for Block. The time for which the primary keeps the request
-// does not count towards maxNoPrimaryWait.
-//
-// If the request may have written and its outcome is unknown after maxNoPrimaryWait, Park withdraws
-// it and calls overdue, which must not block. Park then keeps waiting, because the reply may hold a
-// popped item that the caller has to put back.
-func (cs *Calls) Park(ctx, wait context.Context, s Service, payload []byte, overdue func()) ([]byte, error) {
+// The arguments have the same meaning as for BlockFor, but client may be nil. The time for which the
+// primary keeps the request does not count towards maxNoPrimaryWait.
+func (cs *Calls) Park(ctx, wait context.Context, client net.Conn, s Service, payload []byte) ([]byte, error) {
 	// The caller does not count as a waiter of cs.flushes, because an idle worker will not send
 	// anything soon.
-	awaited := cs.SubmitParked(s, payload, overdue, nil)
+	awaited := cs.SubmitParked(client, s, payload, nil)
 	cs.flushShared()
 	return awaited.Await(ctx, wait)
 }
@@ -620,8 +636,8 @@ func (cs *Calls) Park(ctx, wait context.Context, s Service, payload []byte, over
 // SubmitParked is the first half of Park: it queues the request for the next Flush, and does not
 // wait. The result is passed to offer, which may be nil. If offer does not take the result, Await
 // returns it. offer may be called on any goroutine, and must not block.
-func (cs *Calls) SubmitParked(s Service, payload []byte, overdue func(), offer func(reply []byte, err error) (taken bool)) AwaitedCall {
-	return cs.submitAwaited(&Call{service: s, payload: payload, overdue: sync.OnceFunc(overdue)}, offer)
+func (cs *Calls) SubmitParked(client net.Conn, s Service, payload []byte, offer func(reply []byte, err error) (taken bool)) AwaitedCall {
+	return cs.submitAwaited(&Call{service: s, payload: payload, client: client, blocks: true}, offer)
 }
 
 func (cs *Calls) flushShared() {

@@ -76,7 +76,7 @@ func (cs *Calls) orphanAll(m *member) {
 
 // endParking starts the timeout of a call that its primary may have kept waiting until now.
 func (c *Call) endParking() {
-	if c.overdue != nil {
+	if c.blocks {
 		c.since = time.Now()
 	}
 }
@@ -98,21 +98,16 @@ func (cs *Calls) orphan(c *Call) {
 	cs.orphans = append(cs.orphans, c)
 }
 
-// failOverdueOrphans ends the calls whose outcome is still unknown after maxNoPrimaryWait, or tells
-// the caller of Park. Such a call is never sent again, even if it turns out that it has not run.
+// failOverdueOrphans ends the calls whose outcome is still unknown after maxNoPrimaryWait.
 func (cs *Calls) failOverdueOrphans(now time.Time, then *callbacks) {
 	for _, c := range cs.sent {
 		isOrphan := c.to != nil && c.link == nil
 		if !isOrphan || !c.service.asksUntilTimeout() || now.Sub(c.since) <= maxNoPrimaryWait {
 			continue
 		}
-		switch onlyReads := cs.readOnly[c.service]; {
-		case onlyReads != nil && onlyReads(stringOf(c.payload)):
+		if onlyReads := cs.readOnly[c.service]; onlyReads != nil && onlyReads(stringOf(c.payload)) {
 			cs.finish(c, nil, errNoPrimary, then)
-		case c.overdue != nil:
-			c.withdrawn, c.since = true, now
-			then.add(c.overdue)
-		default:
+		} else {
 			cs.finish(c, nil, errOutcomeOverdue, then)
 		}
 	}
@@ -545,7 +540,7 @@ func (cs *Calls) holdSurplusBlockingCalls(epochNumber uint64, now time.Time) {
 		room = 0
 	}
 	for _, c := range cs.waiting {
-		if c.overdue == nil {
+		if !c.blocks {
 			continue
 		}
 		// The call was sent to an earlier primary, or has been waiting for this one.

@@ -105,7 +105,7 @@ func (o *Replicator) awaitsMessage(m *member) bool {
 	if m.link == nil || o.closed {
 		return false
 	}
-	if len(m.rollCall.waiting) > 0 {
+	if len(m.rollCalls) > 0 {
 		return true
 	}
 	if f := o.Lead.replicas[m.process]; f != nil {

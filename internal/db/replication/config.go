@@ -37,6 +37,8 @@ type Config struct {
 	ViewsBegin func()
 	// Refusal returns the message with which the mesh has just refused a peer that is too old, or "".
 	Refusal func() string
+	// HangUps watches the clients of calls. It may be nil if no call names a client.
+	HangUps HangUps
 
 	Logger *slog.Logger
 }

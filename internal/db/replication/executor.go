@@ -637,9 +637,9 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		e.core.wake()
 	}
 	origin := e.core.roleOf(m)
-	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed {
-		// The sender is in another epoch or has been removed. No primary has epoch number 0, so the
-		// request will be returned as not run.
+	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed || (r.service == RESP && e.isFromBacklog(m)) {
+		// The sender is in another epoch or has been removed, or its client may have given up. No primary has
+		// epoch number 0, so the request will be returned as not run.
 		r.epochNumber = 0
 	}
 	r.forbidden = !r.service.permits(origin)

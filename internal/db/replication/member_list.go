@@ -52,7 +52,8 @@ type member struct {
 	synced, syncAnswered syncPoint
 	confirmed            uint64 // Calls.ended when the member was last told which calls have finished
 	probing              probeState
-	rollCall             rollCallProbe
+	rollCalls            []rollCallProbe // oldest first
+	backlog              backlog
 
 	stall     time.Duration  // the delay that the member last reported for itself
 	leavesOut []cache.NodeID // the processes that the member, as the primary, excludes for being slow

@@ -25,7 +25,8 @@ type probes struct {
 	// awaits reports whether a client is still waiting for a message from the member.
 	awaits func(*member) bool
 
-	began time.Time // probes carry the time elapsed since this moment
+	began time.Time     // probes carry the time elapsed since this moment
+	last  time.Duration // the time in the latest probe
 }
 
 // A probeState is the state of the probes on one member's link.
@@ -93,11 +94,19 @@ func (p *probes) sendDue(m *member) {
 		return
 	}
 	if !now.Before(state.due) {
-		m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(time.Since(p.began))), true)
+		p.send(m)
 		state.gap *= 2
 		state.due = now.Add(state.gap)
 	}
 	state.alarm.Set(state.due.Sub(now))
+}
+
+// send sends a probe, and returns the time in it. That time is later than in all earlier probes, so a
+// pong shows which probes have arrived.
+func (p *probes) send(m *member) time.Duration {
+	p.last = max(time.Since(p.began), p.last+1)
+	m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(p.last)), true)
+	return p.last
 }
 
 func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {

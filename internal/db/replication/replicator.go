@@ -248,6 +248,7 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	case sumMessage:
 		o.Comparisons.receiveSum(m, &r)
 	case probeMessage:
+		o.Calls.withdrawAbandoned()
 		o.probes.receiveProbe(m, &r)
 	case pongMessage:
 		o.Executor.receiveRollCallAnswer(m, o.probes.receivePong(m, &r))
@@ -338,7 +339,8 @@ func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 // subscriptions and the light host session.
 func (o *Replicator) unlink(m *member, now time.Time) {
 	o.queue.push(executorJob{abandon: m.link})
-	o.Executor.endRollCall(m)
+	o.Executor.endRollCalls(m, len(m.rollCalls))
+	m.backlog = backlog{}
 	o.Calls.orphanAll(m)
 	o.Lead.endFeed(m)
 	if o.followed.link == m.link {

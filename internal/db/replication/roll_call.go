@@ -3,14 +3,14 @@
 package replication
 
 import (
-	"encoding/binary"
+	"slices"
 	"time"
 )
 
-// A blocked pop waits on the primary, which learns of its host's death only after DownAfter. An item that is pushed in
-// the meantime would be popped for nobody. It cannot be put back later, because a host that is only partitioned may have
-// delivered it. So before the primary hands an item to another host's blocked pop, it asks that host for a sign of life.
-// This is a roll call. If the host does not answer, its waiting requests are returned to it first.
+// A blocked pop waits on the primary, which cannot see whether its client is still connected, and learns of its host's
+// death only after DownAfter. So before the primary hands an item to another host's blocked pop, it sends that host a
+// probe. This is a roll call. The host withdraws the requests of the clients that have gone before it answers (see
+// calls_hangups.go). If it does not answer, all its waiting requests are returned to it.
 
 // An Origin identifies the link on which a request has arrived. The zero Origin stands for this host.
 type Origin struct {
@@ -28,10 +28,11 @@ type rollCall struct {
 	done        func(fresh bool)
 }
 
-// A rollCallProbe is the unanswered probe on one member's link, which all roll calls share. core.mu guards it.
+// A rollCallProbe is the unanswered probe of a roll call on one member's link. An earlier probe cannot stand in for it,
+// because a client may have gone since the member has answered that one. core.mu guards it.
 type rollCallProbe struct {
-	sent    time.Duration // the time in the probe; see probes.began
-	waiting []*rollCall
+	sent time.Duration // the time in the probe; see probes.began
+	call *rollCall
 }
 
 // maxAnswerAge is how long the answer to a roll call counts as a sign of life. An answer can be older when it is used,
@@ -52,12 +53,8 @@ func (e *Executor) CallRoll(origins []Origin, done func(fresh bool)) {
 			continue
 		}
 		call.missing++
-		m.rollCall.waiting = append(m.rollCall.waiting, call)
-		if len(m.rollCall.waiting) == 1 {
-			m.rollCall.sent = time.Since(e.calls.probes.began)
-			m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(m.rollCall.sent)), true)
-			e.calls.probes.expect(m)
-		}
+		m.rollCalls = append(m.rollCalls, rollCallProbe{e.calls.probes.send(m), call})
+		e.calls.probes.expect(m)
 	}
 	e.finishIfComplete(call)
 }
@@ -68,35 +65,55 @@ func (e *Executor) finishIfComplete(call *rollCall) {
 	}
 }
 
-// endRollCall stops waiting for a member, which has answered or is losing its parked requests.
-func (e *Executor) endRollCall(m *member) {
-	for _, call := range m.rollCall.waiting {
-		call.missing--
-		e.finishIfComplete(call)
+// endRollCalls stops the first count roll calls from waiting for a member, which has answered them or is losing its
+// parked requests.
+func (e *Executor) endRollCalls(m *member, count int) {
+	for _, probe := range m.rollCalls[:count] {
+		probe.call.missing--
+		e.finishIfComplete(probe.call)
 	}
-	m.rollCall = rollCallProbe{}
+	m.rollCalls = slices.Delete(m.rollCalls, 0, count)
 }
 
 // receiveRollCallAnswer handles the time that a member has echoed in a pong.
 func (e *Executor) receiveRollCallAnswer(m *member, echoed time.Duration) {
-	if echoed < m.rollCall.sent {
-		return
+	if m.backlog.probe != 0 && m.backlog.probe <= echoed {
+		m.backlog = backlog{}
 	}
-	for _, call := range m.rollCall.waiting {
-		if call.firstAnswer.IsZero() {
+	answered := 0
+	for ; answered < len(m.rollCalls) && m.rollCalls[answered].sent <= echoed; answered++ {
+		if call := m.rollCalls[answered].call; call.firstAnswer.IsZero() {
 			call.firstAnswer = time.Now()
 		}
 	}
-	e.endRollCall(m)
+	e.endRollCalls(m, answered)
 }
 
 // reconcileRollCalls returns the parked requests of the members that have not answered within downAfter. A member that
 // is still alive sends them again.
 func (e *Executor) reconcileRollCalls(downAfter time.Duration) {
 	for _, m := range e.memberList.members {
-		if len(m.rollCall.waiting) > 0 && max(m.link.Silence(), time.Since(e.calls.probes.began)-m.rollCall.sent) >= downAfter {
+		if m.link != nil && m.link.Silence() >= downAfter {
+			m.backlog = backlog{possible: true}
+		}
+		if len(m.rollCalls) > 0 && max(m.link.Silence(), time.Since(e.calls.probes.began)-m.rollCalls[0].sent) >= downAfter {
 			e.core.queue.push(executorJob{abandon: m.link})
-			e.endRollCall(m)
+			e.endRollCalls(m, len(m.rollCalls))
 		}
 	}
+}
+
+// A backlog holds the requests that have waited in a link during an outage. Their clients may have given up, so they
+// are returned to their host, which sends them again for the clients that are still there. core.mu guards it.
+type backlog struct {
+	possible bool          // the link has been silent
+	probe    time.Duration // the probe whose pong marks the end of the backlog, or 0 if none has been sent
+}
+
+// isFromBacklog reports whether a request that has just arrived from a member may have waited during an outage.
+func (e *Executor) isFromBacklog(m *member) bool {
+	if m.backlog.possible && m.backlog.probe == 0 {
+		m.backlog.probe = e.calls.probes.send(m)
+	}
+	return m.backlog.possible
 }

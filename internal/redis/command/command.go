@@ -59,9 +59,6 @@ type Command struct {
 	// ParseWait parses a Blocking command without running it. now is the current time in
 	// milliseconds.
 	ParseWait func(now int64, args [][]byte) (keyspace.Read, error)
-	// PutBack is set for a pop. It returns the command that adds the popped items again, if their
-	// client has gone. reply holds the strings and numbers of the pop's reply, and is not empty.
-	PutBack func(args, reply [][]byte) [][]byte
 	// Destination returns the number of the other database that a request writes to (nil if it
 	// gives none), and the key in that database. A command with OtherDatabases but no Destination
 	// uses all databases, unless it has the flag Swaps.

@@ -26,7 +26,7 @@ var setCommands = []Command{
 		Usage: "key member [member …]", Summary: "reports whether each member is in a set"},
 	{Name: "SRANDMEMBER", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: randomMembers(collection.Set, ""),
 		Usage: "key [count]", Summary: "returns random members"},
-	{Name: "SPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: runSPop, PutBack: putBackMembers,
+	{Name: "SPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: runSPop,
 		Usage: "key [count]", Summary: "removes and returns random members"},
 	{Name: "SMOVE", Arity: 4, Flags: Write | Atomic, Keys: twoKeys, Run: runSMove,
 		Usage: "source destination member", Summary: "moves a member from one set to another"},

@@ -4,10 +4,8 @@ package forward
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"lateral/internal/redis/command"
@@ -54,42 +52,27 @@ func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 }
 
 // A ParkedCall sends a request that the executing host may hold until an item is available. When
-// wait is done, the request is withdrawn, and the call fails with ErrNotRun unless it has been
-// answered meanwhile. The call invokes overdue, on any goroutine, if the client has waited too long
-// for an unreachable host, and then keeps waiting for the outcome.
-type ParkedCall func(ctx, wait context.Context, request []byte, overdue func()) (reply []byte, err error)
+// wait is done or the client disconnects, the request is withdrawn, and the call fails with ErrNotRun
+// unless it has been answered meanwhile.
+type ParkedCall func(ctx, wait context.Context, client Conn, request []byte) (reply []byte, err error)
 
 // A ParkedResult waits for the result of a request that the executing host may hold. The contexts
 // have the same meaning as for a ParkedCall.
 type ParkedResult func(ctx, wait context.Context) (reply []byte, err error)
 
-var errOverdue = errors.New("no primary has reported the outcome of a blocking command in time")
-
 // A parkedRead is a blocking command that has been sent to the host on which it waits.
 type parkedRead struct {
-	client       Client
-	args         [][]byte
-	timeout      time.Duration
-	sentAt       time.Time
-	mayPutBack   bool // see Sender.mayPutBack
-	disconnected atomic.Bool
+	args    [][]byte
+	timeout time.Duration
+	sentAt  time.Time
 }
 
-// isAbandoned reports whether the client has gone. Its popped items must then be put back, and its further
-// requests must not run.
-//
-// A pop checks the connection even after a prompt reply, because this host cannot tell whether the pop has
-// blocked on the primary, and an item may have arrived just after the client hung up.
-func (r *parkedRead) isAbandoned() bool {
-	mustCheck := r.mayPutBack || time.Since(r.sentAt) > PromptReply
-	return mustCheck && (r.client.Abandoned() || r.disconnected.Load())
-}
+// promptReply is the time within which a reply is delivered even if the client seems to have hung
+// up, because it may have closed only its sending side. It is shorter than a failover, which is
+// enough to make some clients time out.
+const promptReply = 100 * time.Millisecond
 
-// disconnect closes the client's connection, because the outcome of its command is overdue.
-func (r *parkedRead) disconnect() {
-	r.disconnected.Store(true)
-	r.client.Disconnect(errOverdue)
-}
+func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > promptReply }
 
 // Park implements Target.Block for modes in which a blocked command waits on the executing host. It
 // sends the command with call, and writes the reply.
@@ -100,9 +83,9 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // Send the replies to earlier requests before blocking.
-	read := &parkedRead{client: s.client, args: args, timeout: timeout, sentAt: time.Now(), mayPutBack: s.mayPutBack(cmd)}
+	read := &parkedRead{args: args, timeout: timeout, sentAt: time.Now()}
 	s.awaitParked(target, units, read, func(ctx, wait context.Context) ([]byte, error) {
-		return call(ctx, wait, request, read.disconnect)
+		return call(ctx, wait, s.client.Conn(), request)
 	})
 }
 
@@ -123,7 +106,7 @@ func (s *Sender) awaitParked(target Target, units []Unit, read *parkedRead, resu
 	if outcome.err == ErrNotRun && cause == context.DeadlineExceeded && s.needsConfirmation(units[0].Commands[0]) {
 		outcome.reply, outcome.err = s.confirmTimeout(target, units[0])
 	}
-	if outcome.err == ErrNotRun {
+	if outcome.err == ErrNotRun && cause != nil {
 		s.client.GiveUp(cause)
 		return
 	}
@@ -153,7 +136,7 @@ func (s *Sender) confirmTimeout(target Target, u Unit) (reply []byte, err error)
 	wanted, cancel := context.WithTimeout(ctx, maxConfirmationWait)
 	defer cancel()
 	u = Unit{Multi: true, Commands: u.Commands} // a command does not block in a transaction
-	reply, err = target.Repeat(ctx, wanted, s.encode(target, []Unit{u}, newBuffer))
+	reply, err = target.Repeat(ctx, wanted, s.client.Conn(), s.encode(target, []Unit{u}, newBuffer))
 	if err != nil {
 		return nil, err
 	}
@@ -164,11 +147,10 @@ func (s *Sender) confirmTimeout(target Target, u Unit) (reply []byte, err error)
 	return ReplyOf([]byte(result), 0), nil
 }
 
-// answerParked writes the reply to a read, which is the only unit. If the client has hung up,
-// the popped item is put back instead; see putback.go.
+// answerParked writes the reply to a read, which is the only unit. If the client has given up, its
+// further requests must not run, because it may have written newer values through another connection.
 func (s *Sender) answerParked(target Target, units []Unit, read *parkedRead, reply []byte, err error) {
-	if err == nil && read.isAbandoned() {
-		s.putBack(target, units, reply)
+	if (err == ErrNotRun || read.isLate()) && s.client.Abandoned() {
 		return
 	}
 	s.answer(target, units, reply, err)

@@ -32,7 +32,7 @@
 // a flag is one byte.
 //
 //	request   settings (a text), then units until the end
-//	settings  flag RESP3, a flag that is always 0, then the Target's part
+//	settings  flag RESP3, flag: skip the memory limit, then the Target's part
 //	unit      flag: transaction; list of watched keys (text, stamp); list of commands
 //	command   list of texts
 //	reply     outcomes of the first units, at least one

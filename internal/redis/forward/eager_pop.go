@@ -37,7 +37,7 @@ func (s *Sender) AddPop(target Target, cmd *command.Command, args [][]byte, hasK
 	if !blocks || (hasKeys && !s.seesItem(&read)) {
 		return false
 	}
-	s.pop = &eagerPop{parkedRead: parkedRead{client: s.client, args: args, timeout: read.Timeout, mayPutBack: s.mayPutBack(cmd)}, cmd: cmd}
+	s.pop = &eagerPop{parkedRead: parkedRead{args: args, timeout: read.Timeout}, cmd: cmd}
 	s.singles = append(s.singles, s.prepare(cmd, args))
 	s.addUnit(target, Unit{Commands: s.singles[:1:1]}, 0)
 	return true
@@ -64,7 +64,7 @@ func (s *Sender) SubmitPop(offer func(raw []byte, err error) (taken bool)) {
 	// Once the request is queued, another goroutine may answer it and reset the Sender.
 	pop, request := s.pop, s.encode(s.target, s.units, newBuffer)
 	pop.sentAt = time.Now()
-	pop.result = s.target.SubmitParked(request, pop.disconnect, offer)
+	pop.result = s.target.SubmitParked(s.client.Conn(), request, offer)
 }
 
 // AwaitPop blocks until a submitted pop has a result or its wait is cancelled, and answers it.

@@ -5,8 +5,6 @@
 package forward_test
 
 import (
-	"bytes"
-	"context"
 	"testing"
 
 	"lateral/internal/redis/acl"
@@ -16,57 +14,24 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// A promptTarget answers each pop at once with the job "b", and records the request that puts it back.
-type promptTarget struct {
-	forward.Target
-	putBack []byte
-}
+// A promptTarget answers each pop at once with the job "b".
+type promptTarget struct{ forward.Target }
 
 func (*promptTarget) AppendSettings(b []byte, _ *keyspace.Session) []byte { return b }
 
-func (*promptTarget) SubmitParked(_ []byte, _ func(), offer func([]byte, error) bool) forward.ParkedResult {
+func (*promptTarget) SubmitParked(_ forward.Conn, _ []byte, offer func([]byte, error) bool) forward.ParkedResult {
 	offer(forward.ReplyOf([]byte("*2\r\n$4\r\njobs\r\n$1\r\nb\r\n"), 0), nil)
 	return nil
 }
 
-func (p *promptTarget) Repeat(_, _ context.Context, request []byte) ([]byte, error) {
-	p.putBack = request
-	return forward.ReplyOf([]byte("*1\r\n:2\r\n"), 0), nil
-}
+type waitingWorker struct{ forward.Client }
 
-// A goneWorker is a client that has hung up.
-type goneWorker struct{ forward.Client }
-
-func (goneWorker) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
-func (goneWorker) Track(*command.Command, [][]byte)       {}
-func (goneWorker) Record(*command.Sample)                 {}
-func (goneWorker) Muted() bool                            { return false }
-func (goneWorker) Closing() bool                          { return false }
-func (goneWorker) Abandoned() bool                        { return true }
-
-// A host may find the reply to a pop before it notices that the worker has hung up. The job then goes back
-// into its queue, however prompt the reply was.
-func TestEagerPopOfAWorkerThatHungUpIsPutBack(t *testing.T) {
-	for worker, want := range map[forward.Client]bool{waitingWorker{}: false, goneWorker{}: true} {
-		n, target := resptest.NewNode(t), new(promptTarget)
-		c := resptest.NewClient(resptest.Keyspace(t, "0=R", func(name string) keyspace.Backend { return n.Backend(name, false) }))
-		sender, pop := forward.NewSender(worker, &c.Runner, &c.Out), resptest.Words("BRPOP jobs 0")
-		if !sender.AddPop(target, c.Table.LookupValid(pop), pop, false) {
-			t.Fatal("AddPop refused the pop")
-		}
-		var reply []byte
-		sender.SubmitPop(func(raw []byte, _ error) bool {
-			reply = raw
-			return true
-		})
-		if !sender.TryAnswer(reply) {
-			sender.Answer(reply, nil)
-		}
-		if got := bytes.HasSuffix(target.putBack, []byte("\x05RPUSH\x04jobs\x01b")); got != want {
-			t.Errorf("the job of a %T was put back = %t (%q), want %t", worker, got, target.putBack, want)
-		}
-	}
-}
+func (waitingWorker) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
+func (waitingWorker) Track(*command.Command, [][]byte)       {}
+func (waitingWorker) Record(*command.Sample)                 {}
+func (waitingWorker) Muted() bool                            { return false }
+func (waitingWorker) Closing() bool                          { return false }
+func (waitingWorker) Conn() forward.Conn                     { return nil }
 
 // Another event loop may send the request, and its reply may be answered before SubmitPop returns.
 func TestEagerPopIsAnsweredWhileItIsSubmitted(t *testing.T) {
@@ -84,7 +49,3 @@ func TestEagerPopIsAnsweredWhileItIsSubmitted(t *testing.T) {
 		t.Errorf("reply = %q, pending = %t; want %q and nothing pending", got, sender.Pending(), want)
 	}
 }
-
-type waitingWorker struct{ goneWorker }
-
-func (waitingWorker) Abandoned() bool { return false }

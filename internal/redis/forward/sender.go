@@ -54,9 +54,8 @@ type Client interface {
 	// CloseInDoubt closes the connection instead of replying, because the command's outcome is
 	// unknown.
 	CloseInDoubt(why error)
-	// Disconnect closes the connection of a suspended client whose command has an unknown outcome.
-	// It may be called on any goroutine.
-	Disconnect(why error)
+	// Conn returns the connection, so that a waiting request can be withdrawn when it ends.
+	Conn() Conn
 
 	// Suspend marks the client as blocked until resume is called. The returned context is cancelled
 	// when the client should stop waiting, and GiveUp then writes the reply.
@@ -99,8 +98,6 @@ type Sender struct {
 	// the last reply was an array, which for EXEC means that the transaction ran
 	executed bool
 
-	puttingBack bool           // the request that is being encoded puts items back; see keyspace.Session.PuttingBack
-	firstPopAt  time.Time      // when the first pending pop was added, or zero; see notePop
 	submittedAt time.Duration  // when Submit was called, as a keyspace.Monotonic
 	lap         command.Lap    // the delivered units whose time comes with a later outcome
 	sample      command.Sample // a buffer for Client.Record
@@ -139,7 +136,7 @@ func (s *Sender) reset() {
 	clear(s.units)
 	s.units = s.units[:0]
 	s.target, s.pop = nil, nil
-	s.bytes, s.notRun, s.firstPopAt = 0, false, time.Time{}
+	s.bytes, s.notRun = 0, false
 }
 
 // Add adds a request to the pending ones. It is answered by Flush at the latest.
@@ -170,7 +167,6 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 		s.singles = slices.Delete(s.singles, len(s.singles)-1, len(s.singles))
 		return
 	}
-	s.notePop(cmd)
 	s.addUnit(target, u, size)
 }
 
@@ -321,7 +317,7 @@ func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byt
 
 func (s *Sender) encodeSettings(target Target) {
 	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
-	s.settings = appendFlag(s.settings, s.puttingBack)
+	s.settings = appendFlag(s.settings, false) // keyspace.Session.PuttingBack
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 }
 
@@ -349,9 +345,9 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	// another connection.
 	began := keyspace.Monotonic()
 	wanted, stop := s.client.Watch()
-	reply, err = target.Repeat(ks.Context(), wanted, request)
+	reply, err = target.Repeat(ks.Context(), wanted, s.client.Conn(), request)
 	for err == ErrImporting && s.client.OutwaitsImports() {
-		reply, err = target.Repeat(ks.Context(), wanted, request)
+		reply, err = target.Repeat(ks.Context(), wanted, s.client.Conn(), request)
 	}
 	s.noteRoundTrip(true, began, reply)
 	stop()
@@ -389,10 +385,6 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	}
 	if err != nil {
 		s.answerFailure(target, units, err)
-		return nil
-	}
-	abandoned := s.putBackIfAbandoned(target, units, reply)
-	if abandoned {
 		return nil
 	}
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}

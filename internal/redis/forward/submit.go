@@ -41,7 +41,7 @@ func (s *Sender) Submit(done func(raw []byte, err error)) {
 // TryAnswer answers all pending commands from reply, if that requires only writing a short reply.
 // Otherwise it answers none and returns false.
 func (s *Sender) TryAnswer(reply []byte) (answered bool) {
-	if len(reply) >= wire.FlushSize || s.hasLatePop() || (s.pop != nil && s.pop.isAbandoned()) {
+	if len(reply) >= wire.FlushSize || (s.pop != nil && s.pop.isLate()) {
 		return false
 	}
 	count := 0

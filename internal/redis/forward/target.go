@@ -14,6 +14,9 @@ import (
 // ErrNotRun is returned for an attempt that had no effect and can be repeated.
 var ErrNotRun = errors.New("the request was not run")
 
+// A Conn is the connection of a client. This package only passes it to the Target.
+type Conn any
+
 // A Target carries a Sender's requests to the primary, which may be this host. It also defines how
 // commands block and fail there. Its methods may be called concurrently.
 //
@@ -23,8 +26,9 @@ type Target interface {
 	// modify the reply. Call may fail with ErrNotRun.
 	Call(ctx context.Context, request []byte) (reply []byte, err error)
 	// Repeat sends a request again after ErrNotRun, and waits until it can run. If the second
-	// context is cancelled, Repeat may withdraw the request and fail with ErrNotRun.
-	Repeat(ctx, wanted context.Context, request []byte) (reply []byte, err error)
+	// context is cancelled or the client disconnects, Repeat withdraws the request and fails with
+	// ErrNotRun, unless it has run.
+	Repeat(ctx, wanted context.Context, client Conn, request []byte) (reply []byte, err error)
 	// Submit queues one attempt at a call, to be sent with the next Flush, and does not block.
 	// request must come from borrow.Take, and Submit may return it to that pool. done is called
 	// once, on any goroutine, with the arguments for Result.
@@ -32,7 +36,7 @@ type Target interface {
 	// SubmitParked queues the request of a ParkedCall for the next Flush, and does not block. The
 	// arguments for Result are passed to offer, on any goroutine. If offer does not take them, the
 	// returned function returns the result.
-	SubmitParked(request []byte, overdue func(), offer func(raw []byte, err error) (taken bool)) ParkedResult
+	SubmitParked(client Conn, request []byte, offer func(raw []byte, err error) (taken bool)) ParkedResult
 	Flush()
 	// Result converts the arguments of Submit's done function to what Call would have returned, or
 	// to ErrNotRun.

@@ -85,7 +85,7 @@ type Waiter struct {
 	// Span is the part of the log that holds the read's changes, once it has been served.
 	Span replication.Span
 
-	hungUp func() bool // Session.HungUp of the blocked client
+	hungUp func() bool // Session.HungUp of the blocked client, or Abandoned of its forwarded request
 
 	regions Regions // the regions that the read uses
 	pins    []Pin   // pins on keys and Destination, in regions with a backing tier
@@ -215,7 +215,7 @@ func (k *Keyspace) followRemovals(r *Region) {
 // for reads that another host has forwarded as request r. deliver runs under the exclusive command lock and in the
 // given term. Calling withdraw under the command lock before then cancels the read.
 func (w *Waiter) Delegate(r *replication.Request, term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
-	w.Term, w.deliver = term, deliver
+	w.Term, w.deliver, w.hungUp = term, deliver, r.Abandoned
 	if w.consumes() {
 		w.session.space.waiters.setOrigin(w, r.Origin())
 	}

@@ -6,13 +6,15 @@ import (
 	"maps"
 	"slices"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/collection"
 )
 
-// A pop or consumer group read of another host's client waits on the primary, and that host may have
-// died since. So the read takes an item only after a sign of life from its host. The check is made
-// where the item is handed over, and therefore covers every way in which an item can arrive.
+// A pop or consumer group read of another host's client waits on the primary, and the client or its
+// host may have gone since. So the read takes an item only after a sign of life from its host, which
+// first withdraws the reads of the clients that have gone. The check is made where the item is handed
+// over, and therefore covers every way in which an item can arrive.
 //
 // The sign of life is either the forwarded request that has added the item, or the answer to a roll
 // call (see replication.Executor.CallRoll). During a roll call the item stays in its key, and the
@@ -20,8 +22,9 @@ import (
 
 // A handoverState tracks the roll calls for one key. waiterRegistry.mu guards it.
 type handoverState struct {
-	origins map[replication.Origin]int // the number of consuming reads from each other host
-	calling bool                       // a roll call is in progress
+	origins   map[replication.Origin]int // the number of consuming reads from each other host
+	calling   bool                       // a roll call is in progress
+	overtaken bool                       // more items may have arrived during that roll call
 	// repeated is true if the last roll call has ended with outdated answers. The answers to the
 	// next roll call then count at any age, so that a busy primary cannot starve the reads.
 	repeated bool
@@ -55,28 +58,41 @@ func (ws *waiterRegistry) setOrigin(w *Waiter, origin replication.Origin) {
 type signsOfLife struct {
 	origin replication.Origin // the host whose request has just run
 	queue  *waiterQueue       // the queue whose roll call has just ended, or nil
+	// The answers say nothing about items that arrived during the roll call. If there may be such items,
+	// served counts the remote reads of each line, of which only the first limit are covered.
+	served map[*waiterLine]int
+	limit  int
 }
 
 // cover reports whether the read at a place may take an item.
 func (alive signsOfLife) cover(place *waiterPlace) bool {
-	origin := place.waiter.origin
-	return origin == replication.Origin{} || origin == alive.origin || place.line.queue == alive.queue
+	switch origin := place.waiter.origin; {
+	case origin == replication.Origin{}, origin == alive.origin:
+		return true
+	case place.line.queue != alive.queue:
+		return false
+	case alive.served == nil:
+		return true
+	}
+	alive.served[place.line]++
+	return alive.served[place.line] <= alive.limit
 }
 
 // callRoll asks all hosts with consuming reads in a queue for a sign of life, and serves the queue
 // when they have answered. A read that joins the queue in the meantime needs no answer, because its
-// own request has arrived after the item.
-func (k *Keyspace) callRoll(q *waiterQueue) {
+// own request has arrived after the item. e is the key's element.
+func (k *Keyspace) callRoll(q *waiterQueue, e *cache.Element) {
 	origins := k.waiters.beginRollCall(q)
 	if origins == nil {
 		return
 	}
+	items := 1 // a stream keeps the entries that have been read, so its length says nothing
+	if c, err := collection.Of(e.Value, e.Stamp); err == nil && collection.KindOf(&e.Value) != collection.Stream {
+		items = c.Len()
+	}
 	k.config.Replicator.Executor.CallRoll(origins, func(fresh bool) {
-		var alive signsOfLife
-		confirmed := k.waiters.endRollCall(q, fresh)
-		if confirmed {
-			alive.queue = q
-		}
+		alive := k.waiters.endRollCall(q, fresh)
+		alive.limit = items
 		k.home.serveWaitersInGroup(alive)
 	})
 }
@@ -85,6 +101,7 @@ func (k *Keyspace) callRoll(q *waiterQueue) {
 func (ws *waiterRegistry) beginRollCall(q *waiterQueue) []replication.Origin {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	q.handover.overtaken = q.handover.calling
 	if q.handover.calling {
 		return nil
 	}
@@ -92,15 +109,21 @@ func (ws *waiterRegistry) beginRollCall(q *waiterQueue) []replication.Origin {
 	return slices.Collect(maps.Keys(q.handover.origins))
 }
 
-// endRollCall marks the queue as ready, and reports whether its remote reads may take items now.
-func (ws *waiterRegistry) endRollCall(q *waiterQueue, fresh bool) (confirmed bool) {
+// endRollCall marks the queue as ready, and returns which of its remote reads may take items now.
+func (ws *waiterRegistry) endRollCall(q *waiterQueue, fresh bool) (alive signsOfLife) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	confirmed = fresh || q.handover.repeated
+	confirmed := fresh || q.handover.repeated
+	if confirmed {
+		alive.queue = q
+	}
+	if q.handover.overtaken || q.written {
+		alive.served = map[*waiterLine]int{}
+	}
 	q.handover.calling = false
 	q.handover.repeated = !confirmed && len(q.handover.origins) > 0
 	ws.markWrittenLocked(q)
-	return confirmed
+	return alive
 }
 
 // awaitingRollCall returns the number of reads that are blocked on a key during a roll call, or 0.

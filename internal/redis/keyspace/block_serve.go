@@ -106,7 +106,7 @@ func (k *Keyspace) tryWaiter(now int64, place *waiterPlace, alive signsOfLife) (
 		return true
 	// A consumer group read is also due if its key is gone, but then it takes nothing.
 	case v.found && !alive.cover(place):
-		k.callRoll(q)
+		k.callRoll(q, &v.element)
 		return true
 	// The goroutine that watches the client's connection may not have seen its end yet.
 	case w.consumes() && w.hungUp != nil && w.hungUp():

@@ -42,8 +42,8 @@ type Session struct {
 	RetriesMisses bool
 	// SelectsVacant makes Select leave a vacant database unopened; see SelectVacant.
 	SelectsVacant bool
-	// PuttingBack is true while the session returns popped items to their keys, because their client
-	// has gone. The memory limit does not refuse these writes, which would lose the items.
+	// PuttingBack is a flag of forwarded requests. During an upgrade, a host of e2c1e59c sets it to return
+	// popped items to their keys. The memory limit does not refuse these writes, which would lose the items.
 	PuttingBack bool
 	// HungUp, if set, reports whether the session's client has disconnected. It is called on any
 	// goroutine, just before a blocked read takes an item, and must not block.

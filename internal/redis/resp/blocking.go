@@ -274,7 +274,7 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	if c.connected != nil { // The connection is already watched, for example by a polling pop.
 		return c.connected, func() {}
 	}
-	c.hungUp = c.hungUp || hasHungUp(c.conn)
+	c.hungUp = c.hungUp || rawsock.HungUp(c.conn)
 	if c.hungUp {
 		gone, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -288,13 +288,5 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	return c.connected, stop
 }
 
-// hasHungUp reports whether a client is known to have closed its connection. It reads nothing.
-func hasHungUp(conn net.Conn) bool {
-	if secured := rawsock.TLSOf(conn); secured != nil {
-		conn = secured.NetConn()
-	}
-	if known, ok := conn.(interface{ HungUp() bool }); ok { // for example, a connection of an in-memory network
-		return known.HungUp()
-	}
-	return rawsock.HungUp(conn)
-}
+// hasHungUp reports whether a client is known to have closed its connection.
+func hasHungUp(conn net.Conn) bool { return rawsock.HungUp(conn) }

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"lateral"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 )
@@ -100,144 +99,6 @@ func TestLaterPopDoesNotOvertakeARemoteWorker(t *testing.T) {
 	})
 }
 
-// A pop whose reply reaches its host after the client has timed out is undone, so that the key is as it was.
-func TestLatePopIsPutBack(t *testing.T) {
-	const list, sorted, set = "LRANGE l 0 -1", "ZRANGE z 0 -1 WITHSCORES", "SORT s ALPHA"
-	for pops, read := range map[string]string{
-		"RPOP l": list, "LPOP l 2": list, "LPOP l\r\nRPOP l\r\nLPOP l 9\r\nLPOP l": list, "LMPOP 2 none l RIGHT COUNT 2": list,
-		"BRPOP l 0": list, "BLMPOP 0 1 l LEFT COUNT 2": list,
-		"ZPOPMIN z": sorted, "ZPOPMAX z 2": sorted, "ZMPOP 1 z MAX COUNT 2": sorted, "BZPOPMIN z 0": sorted,
-		"SPOP s": set, "SPOP s 2": set,
-	} {
-		for _, protocol := range []string{"2", "3"} {
-			t.Run(pops+"/RESP"+protocol, func(t *testing.T) {
-				cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-					afterStartup()
-					primary, worker := c.Client(1), c.Client(2)
-					primary.Run("RPUSH l a b c d", "ZADD z 1 a 2.5 b 3 c", "SADD s a b c")
-					worker.Run("HELLO " + protocol)
-					before := primary.Try(read)
-					deafen(c, 2)
-					sendRaw(worker, pops+"\r\n")
-					time.Sleep(700 * time.Millisecond)
-					if got := primary.Try(read); got == before {
-						t.Fatalf("%s = %s after the pop, want fewer items", read, got)
-					}
-					worker.Close()
-					settle()
-					c.Heal()
-					time.Sleep(2 * time.Second)
-					primary.Expect(before, strings.Fields(read)...)
-				})
-			})
-		}
-	}
-}
-
-// A pop of the primary's own client is undone too, if the client times out during the commit. The commit is slow because
-// the replica has failed, or because the primary is being deposed.
-func TestPopWithALateCommitIsPutBack(t *testing.T) {
-	faults := map[string]func(*cluster.Cluster){
-		"dead replica":    func(c *cluster.Cluster) { c.Isolate(2) },
-		"deposed primary": func(c *cluster.Cluster) { deafen(c, 1) },
-	}
-	for name, fault := range faults {
-		for _, pops := range []string{"RPOP l", "BLPOP l 0", "RPOP l\r\nLPOP l\r\nLPOP l\r\nLPOP l\r\nLPOP l\r\nSELECT 0"} {
-			t.Run(name+"/"+pops, func(t *testing.T) {
-				cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-					worker := inDatabase(c, 1, "1")
-					worker.Run("RPUSH l a b c d")
-					afterStartup()
-					fault(c)
-					sendRaw(worker, pops+"\r\n")
-					time.Sleep(200 * time.Millisecond)
-					worker.Close()
-					time.Sleep(2 * time.Second)
-					c.Heal()
-					time.Sleep(3 * time.Second)
-					inDatabase(c, 2, "1").Expect("[a b c d]", "LRANGE", "l", "0", "-1")
-				})
-			})
-		}
-	}
-}
-
-// A worker that has waited for a job may hang up before its host notices. The job stays in the queue, however
-// short the wait was.
-func TestJobOfAWorkerThatHasJustHungUpIsPutBack(t *testing.T) {
-	// The worker hangs up after its pop has run, and before the reply. The primary first confirms that a replica's
-	// worker is reachable, which takes one more round trip.
-	for host, hangUpAfter := range map[int]time.Duration{1: 5 * time.Millisecond, 2: 15 * time.Millisecond} {
-		t.Run(fmt.Sprint("h", host), func(t *testing.T) {
-			cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-				afterStartup()
-				producer, worker := c.Client(1), c.Client(host)
-				worker.Run("LPUSH jobs done", "RPOP jobs")
-				c.Net.SetDelay(cluster.Addr(1), cluster.Addr(2), 10*time.Millisecond)
-				worker.Send("BRPOP", "jobs", "0")
-				time.Sleep(20 * time.Millisecond)
-				producer.Send("LPUSH", "jobs", "kept")
-				time.Sleep(hangUpAfter)
-				worker.Close()
-				expectReplies(producer, "#1")
-				time.Sleep(time.Second)
-				producer.Expect("[kept]", "LRANGE", "jobs", "0", "-1")
-			})
-		})
-	}
-}
-
-// A worker on the primary that has hung up takes no job, even if its host has not read the end of the connection.
-func TestWorkerThatHasHungUpIsNotServed(t *testing.T) {
-	for _, pop := range []string{"BRPOP jobs 0", "BLMOVE jobs working LEFT LEFT 0"} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			producer, gone, next := c.Client(1), c.Client(1), c.Client(1)
-			sendRaw(gone, pop+"\r\n")
-			settle()
-			// The host stops reading from a blocked client after a megabyte of further requests.
-			sendRaw(gone, strings.Repeat("INCR behind\r\n", 1<<20/13+10))
-			next.Send("BRPOP", "jobs", "0")
-			settle()
-			gone.Close()
-			settle()
-			producer.Run("LPUSH jobs a b")
-			expectReplies(next, "[jobs a]")
-			dialogue(producer, "LRANGE jobs 0 -1 -> [b]", "EXISTS working behind -> #0")
-		})
-	}
-}
-
-// An item is put back although the memory is full, and later writes are still refused.
-func TestLatePopIsPutBackIntoFullMemory(t *testing.T) {
-	for limit, configure := range map[string]func(int, *lateral.Config){
-		"maxmemory":     withTwoMegabytes,
-		"maxmemory-db0": withFlag(1, "maxmemory-db0", "1200000"),
-	} {
-		t.Run(limit, func(t *testing.T) {
-			options := witnessed()
-			options.ConfigureNode = configure
-			cluster.Run(t, options, func(c *cluster.Cluster) {
-				afterStartup()
-				primary, worker := c.Client(1), c.Client(2)
-				primary.Run("RPUSH l a b")
-				fillKeys(primary, "filler", 300)
-				deafen(c, 2)
-				worker.Send("RPOP", "l")
-				time.Sleep(700 * time.Millisecond)
-				primary.Expect("[a]", "LRANGE", "l", "0", "-1")
-				worker.Close()
-				settle()
-				c.Heal()
-				time.Sleep(2 * time.Second)
-				primary.Expect("[a b]", "LRANGE", "l", "0", "-1")
-				if got := c.Client(2).Do("RPUSH", "l", "c"); !strings.HasPrefix(got, "-OOM") {
-					t.Errorf("RPUSH after the item was put back = %s, want -OOM", got)
-				}
-			})
-		})
-	}
-}
-
 // If the reply to a blocking command reaches its host after the client has timed out, the requests behind the command do
 // not run. The client may since have written a newer value through another host.
 func TestWriteBehindALateBlockingCommandDoesNotRun(t *testing.T) {
@@ -258,25 +119,6 @@ func TestWriteBehindALateBlockingCommandDoesNotRun(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A late pop is not undone if its client is still there, or has turned replies off to discard the item.
-func TestLatePopOfAWaitingOrMutedClientStays(t *testing.T) {
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-		afterStartup()
-		primary, waiting, muted := c.Client(1), c.Client(2), c.Client(2)
-		primary.Run("RPUSH l a b c")
-		deafen(c, 2)
-		waiting.Send("LPOP", "l")
-		sendRaw(muted, "CLIENT REPLY OFF\r\nRPOP l\r\n")
-		time.Sleep(700 * time.Millisecond)
-		muted.Close()
-		settle()
-		c.Heal()
-		expectReplies(waiting, "a")
-		time.Sleep(5 * time.Second)
-		primary.Expect("[b]", "LRANGE", "l", "0", "-1")
-	})
 }
 
 // A blocking pop that a long script has kept from running must not report that its list is empty.

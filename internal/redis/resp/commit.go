@@ -8,12 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/base/borrow"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
 )
 
@@ -92,8 +90,7 @@ func (c commitWait) handleOutcome(err error) {
 		c.client.held = nil
 		defer held.release()
 	}
-	abandoned := c.putBackIfAbandoned(held, err)
-	if abandoned || err == nil {
+	if err == nil {
 		return
 	}
 	recovered := c.recoverFrom(err, held)
@@ -125,7 +122,6 @@ type heldRequest struct {
 	tx      *transaction     // the transaction of an EXEC
 	// deadline is when a read that has blocked would have timed out. It is zero for other requests.
 	deadline time.Duration
-	blocked  bool // the request has waited for an item
 
 	first, count int32 // the arguments in heldRequests.args
 	from, to     int   // the reply in client.out; empty if replies were turned off
@@ -143,7 +139,6 @@ type heldRequests struct {
 	// changesState is true if the last request leaves the connection in a state that depends on its
 	// outcome. No request may follow it.
 	changesState bool
-	firstPopAt   time.Time // when the first pop was held, or zero; see putBackIfAbandoned
 }
 
 // heldLists pools the lists of held requests, so that no client keeps the memory of its longest
@@ -218,9 +213,6 @@ func (c commitWait) hold(r *heldRequest, from int, args [][]byte, series [][][]b
 		r.to = from
 	}
 	held := c.requests()
-	if r.to > r.from { // A client that has turned replies off uses a pop only to remove the item.
-		held.notePop(r)
-	}
 	if tx := r.tx; tx != nil {
 		// If a watched key changes before the transaction runs again, its commands must have no effect. A
 		// SELECT can be taken back, but a command such as CONFIG SET or CLIENT SETNAME cannot.
@@ -431,64 +423,4 @@ func (c commitWait) forwardOne(r *heldRequest, args [][]byte) {
 	if client.replyMode != replyOn {
 		client.out.Truncate(from)
 	}
-}
-
-// The reply to a pop of the primary's own client waits for the commit, which takes long if a host has
-// just failed. If the client has hung up by then, its items are put back. Package forward does the same
-// for the clients of other hosts.
-
-// notePop records when the first pop was held. Other commands need no clock.
-// A pop that has blocked is always late, because its client may have hung up just before the item arrived.
-func (h *heldRequests) notePop(r *heldRequest) {
-	switch {
-	case r.command.PutBack == nil:
-	case r.blocked:
-		h.firstPopAt = longAgo
-	case h.firstPopAt.IsZero():
-		h.firstPopAt = time.Now()
-	}
-}
-
-// hasLatePop reports whether a held pop has waited for so long that its client may have gone. h may be nil.
-func (h *heldRequests) hasLatePop() bool {
-	return h != nil && !h.firstPopAt.IsZero() && time.Since(h.firstPopAt) > forward.PromptReply
-}
-
-// acceptIfPrompt reports whether no held pop is late. If so, none will be put back even if more time passes,
-// so the caller can send the replies without the risk of blocking. h may be nil.
-func (h *heldRequests) acceptIfPrompt() (prompt bool) {
-	prompt = !h.hasLatePop()
-	if prompt && h != nil {
-		h.firstPopAt = time.Time{}
-	}
-	return prompt
-}
-
-// putBackIfAbandoned undoes the committed pops among the held requests, if they are late and the client has
-// hung up. It then drops all replies and returns true, and the connection is closing. result is the result
-// of the commit.
-func (c commitWait) putBackIfAbandoned(held *heldRequests, result error) (abandoned bool) {
-	client := c.client
-	if !held.hasLatePop() || !(forwardClient{client}).Abandoned() {
-		return false
-	}
-	defer client.session.Restore(client.session.Selection())
-	// Undo the last pop first, so that the items get their old order.
-	for _, r := range slices.Backward(held.list) {
-		if r.command == nil || r.command.PutBack == nil || r.span.Term == nil {
-			continue
-		}
-		committed := result == nil
-		if errors.Is(result, replication.ErrDeposed) {
-			committed, _ = r.span.Fate()
-		}
-		if committed {
-			// The requests of a series pop from the same end of one key, so they are undone together.
-			client.session.Restore(r.state.selected)
-			client.sender.PutBack(client.server.primary, held.argsOf(&r)[0], borrow.String(client.out.B[r.from:r.to]))
-		}
-	}
-	client.out.Truncate(0)
-	client.mutedFrom, client.restart.state = 0, nil
-	return true
 }

@@ -295,7 +295,7 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 		from = len(c.out.B)
 		c.awaitItem(waiter, cmd, args)
 		c.pubsub.InvalidateBlockedRead(cmd, args)
-		held.span, held.blocked = waiter.Span, true
+		held.span = waiter.Span
 	}
 	// A read that may have seen uncommitted writes must wait for their commit. Skip this check for
 	// a pop that blocked while this host was the primary. Its reply came from a primary, and not

@@ -283,7 +283,7 @@ func (p *loopHandler) answerAtOnce(reply []byte) bool {
 		return false
 	}
 	defer c.mu.Unlock()
-	answered := c.pubsub.TrySettleEvents() && c.held.acceptIfPrompt() && (!c.sender.Pending() || c.sender.TryAnswer(reply))
+	answered := c.pubsub.TrySettleEvents() && (!c.sender.Pending() || c.sender.TryAnswer(reply))
 	if !answered {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/cache"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 )
@@ -80,7 +81,7 @@ func (f forwardClient) Suspend(args [][]byte, timeout time.Duration) (context.Co
 func (f forwardClient) Watch() (context.Context, func()) { return f.c.watchForHangUp() }
 
 func (f forwardClient) Abandoned() bool {
-	f.c.hungUp = f.c.hungUp || hasHungUp(f.c.conn)
+	f.c.hungUp = f.c.hungUp || rawsock.HungUp(f.c.conn)
 	f.c.closing = f.c.closing || f.c.hungUp
 	return f.c.hungUp
 }
@@ -88,15 +89,12 @@ func (f forwardClient) Abandoned() bool {
 func (f forwardClient) OutwaitsImports() bool { return f.c.admin.HasImported() }
 
 func (f forwardClient) CloseInDoubt(why error) {
-	f.logInDoubt(why)
+	f.c.logInDoubt(why)
 	f.c.closing, f.c.restart.state = true, nil
 }
 
-func (f forwardClient) Disconnect(why error) {
-	f.logInDoubt(why)
-	closeAtOnce(f.c.conn)
-}
+func (f forwardClient) Conn() forward.Conn { return f.c.conn }
 
-func (f forwardClient) logInDoubt(why error) {
-	f.c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", f.c.String(), "error", why)
+func (c *client) logInDoubt(why error) {
+	c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", c.String(), "error", why)
 }

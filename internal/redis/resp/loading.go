@@ -341,7 +341,8 @@ func (s *Server) endBlockedCommands(closesWaits bool) {
 		case c.access.blockedBy.Load() != nil:
 			(*unblock)(keyspace.ErrLoading)
 		case closesWaits:
-			forwardClient{c}.Disconnect(keyspace.ErrLoading)
+			c.logInDoubt(keyspace.ErrLoading)
+			closeAtOnce(c.conn)
 		}
 	}
 }

@@ -48,9 +48,9 @@ func TestWriteInFlightEndsInTime(t *testing.T) {
 	}
 }
 
-// The primary pops a job for a worker whose host is partitioned for minutes. The worker's connection
-// is closed in time, and the job is back in its queue once the host returns.
-func TestJobOfAnOverdueWorkerIsPutBack(t *testing.T) {
+// The connection of a worker whose host is partitioned for minutes is closed in time, and its job stays
+// in the queue.
+func TestOverdueWorkerTakesNoJob(t *testing.T) {
 	withWitness(t, func(c *cluster.Cluster) {
 		served, idle := c.Client(2), c.Client(2)
 		served.Send("BRPOP", "jobs", "0")

@@ -126,7 +126,7 @@ func TestRestOfARefusedPipelineIsRefused(t *testing.T) {
 	}, withPrefixes)
 }
 
-func TestItemOfAClientThatHasGoneIsPutBack(t *testing.T) {
+func TestClientThatHasGoneDuringAPartitionTakesNoItem(t *testing.T) {
 	for _, pop := range []string{"BRPOP l 2", "BLPOP l 0", "BLMPOP 2 1 l LEFT COUNT 2", "BZPOPMIN z 2", "BZMPOP 2 1 z MAX COUNT 2"} {
 		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 			one, worker := c.Client(1), c.Client(2)

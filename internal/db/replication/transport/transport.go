@@ -14,6 +14,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/changelog"
 )
@@ -52,6 +53,7 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
 		ViewsBegin:  m.ReleaseOrdered,
+		HangUps:     new(rawsock.HangUps),
 		Refusal:     m.TooOldPeer,
 		Running:     func(next time.Duration) { m.Pauses().Note(mc.Now(), next) },
 		Atomic:      c.Atomic,

@@ -75,6 +75,7 @@ type origin struct {
 	long     []string // the replies passed to SendLongReply
 }
 
+func (*origin) Conn() forward.Conn                       { return nil }
 func (o *origin) String() string                         { return "test" }
 func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
 

@@ -269,7 +269,7 @@ func (s *primaryScope) EndUnit() (written int) {
 func (s *primaryScope) park(w *keyspace.Waiter) {
 	r, took := s.request, s.session.Stopwatch.Read()
 	r.Park(w.Delegate(r, s.session.WritePermit.Term(), func(reply []byte, err error) {
-		if w.Missed() {
+		if w.Missed() || w.ClientGone() {
 			r.Repeat()
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"net"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -23,23 +24,29 @@ func NewTarget(o *replication.Replicator) forward.Target { return primaryTarget{
 // A primaryTarget is the forward.Target that sends requests to whichever host is the primary.
 type primaryTarget struct{ replicator *replication.Replicator }
 
+// socketOf returns the connection that the Replicator watches for a hang-up. client may be nil.
+func socketOf(client forward.Conn) net.Conn {
+	conn, _ := client.(net.Conn)
+	return conn
+}
+
 func (p primaryTarget) Call(ctx context.Context, request []byte) ([]byte, error) {
 	return p.Result(p.replicator.Calls.Attempt(ctx, replication.RESP, request))
 }
 
-func (p primaryTarget) Repeat(ctx, wanted context.Context, request []byte) ([]byte, error) {
+func (p primaryTarget) Repeat(ctx, wanted context.Context, client forward.Conn, request []byte) ([]byte, error) {
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
-	return p.Result(p.replicator.Calls.Block(ctx, wanted, replication.RESP, request))
+	return p.Result(p.replicator.Calls.BlockFor(ctx, wanted, socketOf(client), replication.RESP, request))
 }
 
 func (p primaryTarget) Submit(request []byte, done func([]byte, error)) {
 	p.replicator.Calls.Try(replication.RESP, request, done)
 }
 
-func (p primaryTarget) SubmitParked(request []byte, overdue func(), offer func([]byte, error) bool) forward.ParkedResult {
-	call := p.replicator.Calls.SubmitParked(replication.RESP, request, overdue, offer)
+func (p primaryTarget) SubmitParked(client forward.Conn, request []byte, offer func([]byte, error) bool) forward.ParkedResult {
+	call := p.replicator.Calls.SubmitParked(socketOf(client), replication.RESP, request, offer)
 	return func(ctx, wait context.Context) ([]byte, error) { return p.Result(call.Await(ctx, wait)) }
 }
 
@@ -86,11 +93,14 @@ func hostAhead(ks *keyspace.Session) int64 {
 // Block sends the command to the primary, where it waits in one queue with the blocked pops of all
 // hosts.
 func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
-	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte, overdue func()) ([]byte, error) {
-		reply, err := p.replicator.Calls.Park(ctx, wait, replication.RESP, request, overdue)
+	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, client forward.Conn, request []byte) ([]byte, error) {
+		if cmd.Has(command.ReadOnly) { // It takes no item, so it may run for a client that has gone.
+			client = nil
+		}
+		reply, err := p.replicator.Calls.Park(ctx, wait, socketOf(client), replication.RESP, request)
 		// A read-only command can safely run twice, so retry it if its outcome is unknown.
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil {
-			reply, err = p.replicator.Calls.Park(ctx, wait, replication.RESP, request, overdue)
+			reply, err = p.replicator.Calls.Park(ctx, wait, socketOf(client), replication.RESP, request)
 		}
 		return p.Result(reply, err)
 	})
