@@ -45,7 +45,8 @@ func (s *shard) adopt(from *shard) {
 	s.index, s.resize, s.chunks, s.roots = from.index, from.resize, from.chunks, from.roots
 	s.free, s.used, s.valueless, s.lfu = from.free, from.used, from.valueless, from.lfu
 	s.purgeQueue, s.deadlines, s.newest = from.purgeQueue, from.deadlines, from.newest
-	s.tally, s.earliestExpiry = from.tally, from.earliestExpiry
+	s.tally, s.blockExpiry = from.tally, from.blockExpiry
+	s.earliestExpiry.Store(from.earliestExpiry.Load())
 	if s.used > 0 {
 		s.publishLayout()
 	}

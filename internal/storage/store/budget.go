@@ -260,6 +260,12 @@ func (b *Budget) evictAll() (fits bool) {
 // above the limit. It reports whether usage is within the limit, or is expected to be after later
 // calls.
 func (b *Budget) evict() (fits bool) {
+	// Expired elements go first. That also works in a transaction, and on a replica, because the primary
+	// does not log expiry.
+	isFull := func() bool { return b.exceeded(b.tolerance.Load()) || b.ExceedsReplicaCapacity() }
+	for _, t := range *b.tables.Load() {
+		t.reclaim(isFull)
+	}
 	allowed := b.freeze.beginEviction()
 	if !allowed {
 		// Eviction is suspended while a transaction runs (see Freeze), and Thaw will catch up.
@@ -275,7 +281,6 @@ func (b *Budget) evict() (fits bool) {
 	fits = true
 	if b.exceeded(0) {
 		b.reconcileTolerance()
-		b.expireReplicas(b.now())
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForReplica()

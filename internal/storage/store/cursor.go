@@ -166,7 +166,7 @@ func (c *Cursor) resized(bytes int, weight int64) {
 // results of Entry.Bytes.
 func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	t, s, e := c.table, c.shard, c.Entry
-	s.noteExpiry(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
+	s.noteExpiry(c.slot, &cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
 	if e.attr == attr || *e.AttrIn(new(cache.Attributes)) == *attr {
 		return
 	}

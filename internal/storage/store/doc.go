@@ -68,8 +68,7 @@
 //  3. timeIndex.mu, Snapshot.mu, Attributes.mu, Watcher.mu, spares.mu, rootStripe.mu, and any
 //     locks that the hooks take.
 //
-// Table.expiring is also taken before a shard's lock, and useReports.mu, keySample.mu and
-// shard.passesMu after it.
+// useReports.mu, keySample.mu and shard.passesMu are also taken after a shard's lock.
 //
 // Builds with invariant checks enabled verify each write, and each shard after a sweep
 // (invariants.go).

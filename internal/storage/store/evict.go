@@ -23,6 +23,7 @@ func (t *Table) Evict() {
 }
 
 func (t *Table) evictToBounds() {
+	t.reclaim(func() bool { return t.exceedsRule() || (t.full() && t.ChosenRule().Database) })
 	allowed := t.budget.freeze.beginEviction()
 	if !allowed {
 		return

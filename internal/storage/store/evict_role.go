@@ -151,22 +151,6 @@ func (b *Budget) awaitsPrimaryEvictions() bool {
 	return due > 0 && b.used.Load()-due <= limit+slack(limit)
 }
 
-// expireReplicas frees memory by removing expired elements from tables with the Replica role. The
-// primary does not log expiry, and may have freed these elements long ago.
-func (b *Budget) expireReplicas(now int64) {
-	for _, t := range *b.tables.Load() {
-		for freed := t.Role() == Replica; freed && b.exceeded(0); {
-			before := t.Len()
-			for _, x := range t.candidates(nil, now, sampleSize) {
-				if x.order == 0 {
-					t.evictCandidate(now, x)
-				}
-			}
-			freed = t.Len() < before
-		}
-	}
-}
-
 // evictForReplica evicts towards the capacity of the smallest replica (see SetReplicaCapacity). It
 // frees up to about evictionStep bytes, and continues for as long as usage is more than 1/64 above
 // that capacity. The caller must hold b.mu.

@@ -5,10 +5,7 @@ package store
 import (
 	"math"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
-
-	"lateral/internal/base/cache"
 )
 
 // Expiry has two stages. First, each reader hides an element that has expired by the reader's own
@@ -64,73 +61,6 @@ func (t *Table) expire(now int64, key string, hash uint64) {
 	t.Lock(hash)
 	defer t.Unlock(hash)
 	t.hooks.Expire(t.Horizon(now), key, hash, math.MaxInt)
-}
-
-// expiryBatch is how many keys ExpireDue removes between two pauses.
-const expiryBatch = 32
-
-// ExpireDue passes all elements that had expired by Horizon(now) to Hooks.Expire, and returns how
-// many it found. It skips shards in which nothing can have expired yet. It calls pause after
-// each small step, with no shard locked.
-func (t *Table) ExpireDue(now int64, pause func()) (due int) {
-	horizon := t.Horizon(now)
-	for i := range t.shards {
-		t.expiring.Lock()
-		keys := t.shards[i].expiredKeys(horizon, pause)
-		t.expiring.Unlock()
-		for batch := range slices.Chunk(keys, expiryBatch) {
-			t.Expire(now, batch...)
-			pause()
-		}
-		due += len(keys)
-	}
-	return due
-}
-
-// noteExpiry lowers s.earliestExpiry if e, which is being stored, expires earlier.
-func (s *shard) noteExpiry(e *cache.Element) {
-	if s.earliestExpiry == 0 {
-		return
-	}
-	if at, ok := e.Ends(); ok {
-		s.earliestExpiry = min(s.earliestExpiry, at)
-	}
-}
-
-// expiredKeys returns the keys of the shard's elements that are expired at time now, and recomputes
-// s.earliestExpiry. The caller must hold Table.expiring.
-func (s *shard) expiredKeys(now int64, pause func()) (keys []string) {
-	// The read lock is enough to write earliestExpiry: readers do not use the field, and only one
-	// pass runs at a time.
-	s.rlock()
-	none := now < s.earliestExpiry
-	if !none {
-		s.earliestExpiry = math.MaxInt64 // lowered again by the walk below, and by concurrent writers
-	}
-	s.mu.RUnlock()
-	if none {
-		return nil
-	}
-	var attr cache.Attributes
-	s.walk(func(e *Entry) {
-		if e.attr.Eternal || !isLive(e.state) {
-			return
-		}
-		el := cache.Element{Attr: e.AttrIn(&attr), Stamp: e.Stamp(), Accessed: e.LastAccess()}
-		at, ok := el.Ends()
-		if ok && at <= now {
-			keys = append(keys, e.Key())
-		}
-		// Include keys that have already expired, because a replica keeps an idle key until the
-		// primary removes it.
-		if ok {
-			s.earliestExpiry = min(s.earliestExpiry, at)
-		}
-	}, func() error {
-		pause()
-		return nil
-	})
-	return keys
 }
 
 // ManyExpired reports whether a sample suggests that at least a tenth of the table has expired,

@@ -69,6 +69,10 @@ func (t *Table) checkShard(s *shard) {
 			ranked++
 		}
 		invariant.Check(e.time <= s.newest, "an entry is newer than the newest")
+		if at, ok := e.ends(); ok && e.attr.MaxIdle <= 0 {
+			block := int(slot / expiryBlock)
+			invariant.Check(block < len(s.blockExpiry) && max(s.blockExpiry[block], s.earliestExpiry.Load()) <= at, "an entry expires before its block")
+		}
 		weighed.add(e, e.weight())
 		if isLive(e.state) {
 			elements++

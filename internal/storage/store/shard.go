@@ -88,10 +88,11 @@ type shard struct {
 	// victimAttr is a buffer that lets a key with an inline TTL be evicted without allocating.
 	victimAttr cache.Attributes
 
-	// earliestExpiry is a time (Unix ms) before which no element of the shard expires, or 0 if
-	// unknown. Writers lower it. expiredKeys recomputes it under the read lock, which is safe
-	// because only one such call runs at a time.
-	earliestExpiry int64
+	// blockExpiry holds, for each block of slots, a time (Unix ms) before which none of its elements
+	// expires. The blocks beyond its end have no element that expires. See expire_due.go.
+	blockExpiry []int64
+	// earliestExpiry is a lower bound of blockExpiry. It is written under the write lock.
+	earliestExpiry atomic.Int64
 	expired        atomic.Uint64 // reads that found an expired element
 	_              [64]byte
 }
@@ -234,7 +235,7 @@ func (s *shard) remove(slot uint32) {
 func (s *shard) clear() {
 	s.index, s.resize = hashIndex{}, indexResize{}
 	s.chunks, s.snapshots = nil, nil
-	s.newest = 0
+	s.newest, s.blockExpiry = 0, nil
 	s.free, s.used, s.compacting = freeList{}, 0, false
 	s.removals++
 	s.ranked, s.ranking, s.pos = false, false, nil

@@ -78,6 +78,9 @@ func (s *shard) moveEntry(from, to uint32) {
 		h, i := s.heapOf(e.state), int(s.pos[from])
 		s.setHeapSlot(h, i, to, h.ranks[i])
 	}
+	if at, ok := e.ends(); ok {
+		s.lowerExpiry(to, at)
+	}
 	s.moveDown(from, to)
 }
 

@@ -64,7 +64,6 @@ type Table struct {
 	hasReports atomic.Bool // some shard may have read reports for TakeUses
 
 	byTime             timeIndex
-	expiring           sync.Mutex // held by ExpireDue; taken before a shard's lock
 	watchers           Watchers
 	forgot             HighWater // stamp time of the newest removal that has no tombstone
 	removals, received atomic.Uint64
@@ -357,7 +356,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)
 	if isLive(rec.State) {
-		s.noteExpiry(&rec.Element)
+		s.noteExpiry(slot, &rec.Element)
 	}
 	if rec.State == cache.Tombstone && rec.Shared {
 		s.indexTombstone(e, max(rec.PurgeAfter, rec.Stamp.Time))
