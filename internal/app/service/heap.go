@@ -135,7 +135,7 @@ func (k *heapKeeper) afterCollection() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	h, p := readHeap(), k.plan.Load()
-	h.cycle = h.allocated - k.last.allocated
+	h.follow(k.last)
 	k.last, k.lastData = h, k.budget.Used()+k.budget.Withheld()-k.overhead
 	k.mapping.reconcile(p, h, k.budget, k.largest.Load())
 	if os.Getenv("GOGC") == "" {

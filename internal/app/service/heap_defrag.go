@@ -3,6 +3,7 @@
 package service
 
 import (
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -55,9 +56,16 @@ func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 		return
 	}
 	began := time.Now()
-	worthwhile := d.pass(h.cycle < h.live/garbageGapsPart)
+	worthwhile := d.pass(h.refill < h.live/garbageGapsPart)
 	if !worthwhile {
 		d.immovable.Store(h.lastingGaps())
+	}
+	// Only a collection frees the emptied pages. Keep the writers waiting for it, or they would open
+	// as many new gaps meanwhile.
+	if worthwhile && p.isOutgrown(h) {
+		d.active.Store(true)
+		runtime.GC()
+		d.active.Store(false)
 	}
 	d.restUntil = time.Now().Add(time.Since(began))
 }

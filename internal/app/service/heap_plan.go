@@ -3,6 +3,7 @@
 package service
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"os"
@@ -85,9 +86,14 @@ func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	if p.limit < leastKeptLimit || p.isLarge(largest) {
 		return math.MaxInt64
 	}
-	needed := h.live + h.tables + h.gaps
+	needed := h.lastingNeed()
 	goal := needed + p.leastGarbage() + max(needed-p.limit-p.limit/toleratedExcess, 0)
 	return max(goal/aimedPercent*100, p.limit)
+}
+
+// isOutgrown reports whether the heap with its gaps leaves too little of maxmemory for the usual garbage.
+func (p *heapPlan) isOutgrown(h heapState) bool {
+	return p.limit >= leastKeptLimit && h.needed()+p.usualGarbage() > p.limit
 }
 
 // headroom returns how much working memory commands may use on a full host. The argument is the
@@ -147,14 +153,42 @@ type heapState struct {
 
 	collections, allocated int64 // totals since the process started
 
-	cycle int64 // bytes allocated between the last two collections; not set by readHeap
+	// These fields are not set by readHeap.
+	cycle int64 // bytes allocated between the last two collections
+	// packed is the part of allocated, and refill the part of cycle, whose objects share their pages.
+	packed, refill int64
+	// needs holds the result of needed after the earlier collections, newest first, or 0.
+	needs [4]int64
 }
 
 func (h *heapState) inUse() int64 { return h.mapped - h.free }
 
-// lastingGaps estimates the unused space within pages that will stay unused. It subtracts what the
-// last GC cycle allocated, because the space left by that garbage is refilled by the next writes.
-func (h *heapState) lastingGaps() int64 { return max(h.gaps-h.cycle, 0) }
+// needed returns the memory that a collection has left in use.
+func (h *heapState) needed() int64 { return h.live + h.tables + h.gaps }
+
+// lastingNeed returns the least memory that the recent collections have left in use. A single collection
+// also counts what was allocated while it ran, and the gaps that are about to be closed.
+func (h *heapState) lastingNeed() int64 {
+	least := h.needed()
+	for _, need := range h.needs {
+		least = min(least, cmp.Or(need, least))
+	}
+	return least
+}
+
+// follow completes the measurement after a collection from the one after the previous collection.
+func (h *heapState) follow(last heapState) {
+	const largestPacked = 32 << 10
+	h.packed = allocatedUpTo(largestPacked)
+	h.cycle, h.refill = h.allocated-last.allocated, h.packed-last.packed
+	h.needs[0] = last.needed()
+	copy(h.needs[1:], last.needs[:])
+}
+
+// lastingGaps estimates the unused space within pages that will stay unused. It subtracts the small
+// objects of the last GC cycle, because the next writes refill the space that this garbage has left. A
+// large object takes whole pages, and fills no gap.
+func (h *heapState) lastingGaps() int64 { return max(h.gaps-h.refill, 0) }
 
 // readHeap measures the runtime's memory without stopping the world.
 func readHeap() heapState {
@@ -170,3 +204,4 @@ func readHeap() heapState {
 		live: n(5), soft: n(6), collections: n(7), allocated: n(8), goal: n(9),
 	}
 }
+

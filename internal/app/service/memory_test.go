@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -133,10 +134,38 @@ func TestGarbageYieldsToASmallLimit(t *testing.T) {
 	} {
 		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes, math.MaxInt64)
 		p.mappable = c.mappable * mib
-		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, cycle: mib}
+		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, refill: mib}
 		if got := p.runtimeLimit(h, c.largest*mib) / mib; got != c.want {
 			t.Errorf("%s: %d MiB, want %d", name, got, c.want)
 		}
+	}
+}
+
+// The limit rises with a heap that stays large, but not with one large measurement.
+func TestRuntimeLimitFollowsTheLastingNeed(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	p := memoryBounds{ram}.plan(64*mib, ram.Bytes, math.MaxInt64)
+	last := heapState{live: 45 * mib, tables: 9 * mib, gaps: 4 * mib}
+	for collection, want := range []int64{64, 64, 64, 64, 68} {
+		h := heapState{live: 51 * mib, tables: 9 * mib, gaps: 4 * mib}
+		h.follow(last)
+		h.refill = mib
+		if got := p.runtimeLimit(h, 0) / mib; got != want {
+			t.Errorf("limit after collection %d = %d MiB, want %d", collection, got, want)
+		}
+		last = h
+	}
+}
+
+func TestLargeObjectsFillNoGaps(t *testing.T) {
+	var last heapState
+	last.follow(last)
+	large := make([]byte, 64*mib)
+	h := heapState{gaps: 64 * mib, allocated: 64 * mib}
+	h.follow(last)
+	runtime.KeepAlive(&large)
+	if got := h.lastingGaps(); got < 32*mib {
+		t.Errorf("lasting gaps = %d MiB, want about 64", got/mib)
 	}
 }
 

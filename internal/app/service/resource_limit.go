@@ -62,7 +62,7 @@ func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, larg
 		a.unusable = 0
 		return
 	}
-	small := smallBytes()
+	small := allocatedUpTo(smallObject)
 	next := nextUnusable(a.unusable, p.limit, mappedHeap{gaps: h.gaps, free: h.free, mapped: h.mapped, mappable: p.mappable,
 		grown: h.mapped >= a.mapped+growthStep, needsRuns: small-a.small < h.cycle/4*3})
 	// the estimate may rise only if writes stored 1/16 or more of the cycle's allocations
@@ -140,13 +140,13 @@ func overheadNearBound(overhead, limit, excess int64, h mappedHeap) int64 {
 	return max(next, excess+min(h.free, stranded))
 }
 
-// smallBytes returns the total bytes allocated for objects up to smallObject. Each histogram bucket
+// allocatedUpTo returns the total bytes allocated for objects up to a size. Each histogram bucket
 // ends one byte above its size class.
-func smallBytes() (sum int64) {
+func allocatedUpTo(size float64) (sum int64) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs-by-size:bytes"}}
 	metrics.Read(sample)
 	sizes := sample[0].Value.Float64Histogram()
-	for i := 0; sizes.Buckets[i+1]-1 <= smallObject; i++ {
+	for i := 0; sizes.Buckets[i+1]-1 <= size; i++ {
 		sum += int64(sizes.Counts[i]) * int64(sizes.Buckets[i+1]-1)
 	}
 	return sum
