@@ -52,6 +52,8 @@ func (j *exactJob) startLateral(c *contender) error {
 	}
 	if j.persist {
 		more = append(more, "--dir", filepath.Join(c.dir, "state"))
+	} else {
+		more = append(more, "--save", "")
 	}
 	for i := range c.members {
 		config := fmt.Sprintf(`jcs.region.X.cacheattributes.Mode=exact
