@@ -32,20 +32,49 @@ func (n *Node) noteOtherModes() {
 func (m *Region) noteOtherMode(peer string) {
 	if peer != "" {
 		m.Local.OtherMode.Store(new(peer))
+		m.uncompared.Store(true)
 	} else if m.Local.OtherMode.Swap(nil) != nil {
 		m.modeChangeEnded.Store(true)
 	}
 }
 
-// finishModeChange runs in housekeeping. Each host has received the changes of the other mode on its own,
-// and a peer that crashed may have reached only some hosts. So the primary compares the replicas afterwards.
+// finishModeChange runs in housekeeping.
 func (m *Region) finishModeChange() {
-	if !m.modeChangeEnded.Swap(false) || m.Local.OtherMode.Load() != nil {
+	if m.Replicator == nil || m.Local.OtherMode.Load() != nil {
 		return
 	}
-	m.Replica.EndLoan()
-	if m.Replicator.IsActivePrimary() {
-		go m.Replicator.Comparisons.Compare(m.n.local.Life, m.Name())
+	if m.modeChangeEnded.Swap(false) {
+		m.Replica.EndLoan()
+	}
+	m.compareOnce()
+}
+
+// compareOnce has the replicas compared after a change of modes. Each host has received the changes of the
+// other mode on its own, so equal positions in the log do not prove that their keys are equal. A host
+// that differs gets a full sync.
+func (m *Region) compareOnce() {
+	o := m.Replicator
+	if !m.uncompared.Load() || !o.Reads.HasLease() || o.Replicas() == 0 || m.comparing.Swap(true) {
+		return
+	}
+	go func() {
+		defer m.comparing.Store(false)
+		if _, err := o.Comparisons.Compare(m.n.local.Life, m.Name()); err == nil && m.Local.OtherMode.Load() == nil {
+			m.uncompared.Store(false)
+		}
+	}()
+}
+
+// loggedNote is the prefix of a region's note in the data files. The note is not empty if the log accounts
+// for all keys of the region. That is not so for a cache region, whose mode may change at the next start.
+const loggedNote = "logged\x00"
+
+func (n *Node) addLoggedNotes(notes map[string]string) {
+	for _, m := range n.persistentRegions() {
+		notes[loggedNote+m.Name()] = ""
+		if m.Replicator != nil && !m.uncompared.Load() {
+			notes[loggedNote+m.Name()] = "1"
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -117,4 +118,28 @@ func TestDatabaseRefusesBesideAnotherMode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A region changes its mode while all hosts are stopped. One host has missed a write, although both have the
+// same position in the log, which another region has kept going.
+func TestModeChangeOfStoppedHostsLeavesEqualCopies(t *testing.T) {
+	file := func(mode string) func(int) string {
+		return cluster.Same(invitation.Regions + "jcs.region.RespDB0.cacheattributes.Mode=" + mode + "\n")
+	}
+	cluster.Run(t, cluster.Options{File: file("replicate")}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET k early", "SELECT 1", "SET other 1")
+		time.Sleep(5 * time.Second)
+		c.Stop(2)
+		c.Client(1).Run("SET k late")
+		c.Stop(1)
+		c.File = file("ordered")
+		for range 2 {
+			c.Boot(1, 2)
+			time.Sleep(5 * time.Second)
+			for host := 1; host <= 2; host++ {
+				c.Client(host).Expect("late", "GET", "k")
+			}
+			c.PowerFail(1, 2)
+		}
+	})
 }

@@ -45,6 +45,8 @@ type Region struct {
 	loggedFull bool // the first eviction has been logged; only housekeeping uses it
 	// modeChangeEnded is set from the departure of the last peer with another mode until finishModeChange.
 	modeChangeEnded atomic.Bool
+	// uncompared is set while the database may hold keys that the log does not account for; see compareOnce.
+	uncompared, comparing atomic.Bool
 	// savedAtExit is set once the data files have been closed with all of the region's keys.
 	savedAtExit atomic.Bool
 	// usedByJavaAt is when a Java node last tried to use this database, in ms of Node.Now, or 0.

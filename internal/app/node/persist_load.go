@@ -123,6 +123,9 @@ func (n *Node) loadFiles() error {
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
+	for _, m := range n.persistentRegions() {
+		m.uncompared.Store(loaded.Notes[loggedNote+m.Name()] == "")
+	}
 	n.startFiles(loaded.SnapshotDamaged)
 	n.dbs.RestoresCopy.Store(p.mark != "")
 	defer n.dbs.RestoresCopy.Store(false)
