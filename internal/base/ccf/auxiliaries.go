@@ -58,6 +58,7 @@ func (r *reader) readAuxiliaries() {
 			continue
 		}
 		r.report(Note, e, "no region uses this auxiliary", "it is not started", "list it in jcs.default or jcs.region.NAME, or remove it")
+		r.readUnusedDisk(name, e)
 	}
 	// Report the names that regions use but no line defines.
 	for _, name := range slices.Sorted(maps.Keys(used)) {

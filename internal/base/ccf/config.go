@@ -46,7 +46,7 @@ type Config struct {
 	Files       []string    `json:"files"`
 	Default     Region      `json:"default"`     // settings of regions that no file declares; its Name is ""
 	Regions     []Region    `json:"regions"`     // in the order of the files, jcs.system ones first
-	Auxiliaries []Auxiliary `json:"auxiliaries"` // in the order of the files
+	Auxiliaries []Auxiliary `json:"auxiliaries"` // in the order of the files; includes disk tiers that no region uses
 	Findings    []Finding   `json:"findings"`    // warnings and notes; Parse returns the errors separately
 
 	// MaxMemory is lateral.MaxMemory in bytes, nil if no file sets it; 0 is no limit.

@@ -54,13 +54,13 @@ func (c *Config) DatabaseRegion(mapped ...string) Region {
 	} else if endpoint = c.databaseEndpoint(mapped); endpoint != "" {
 		g.Mode = ModeOrdered
 	}
-	// Take the auxiliaries of jcs.default, in the order in which they are listed. A remote tier may be
-	// shared with other clusters, so it is taken only from an ordered jcs.default.
+	// Take the auxiliaries of jcs.default, in the order in which they are listed. A disk tier may drop
+	// keys, so only a cache gets one. The only remote tier is the backing tier of an ordered jcs.default.
 	for _, name := range d.Auxiliaries {
 		switch a, _ := c.Auxiliary(name); {
-		case a.Disk != nil:
+		case a.Disk != nil && c.databasesAreCaches():
 			g.UseDisk, g.DiskUpdate, g.Attr.Spool = d.UseDisk, d.DiskUpdate, d.Attr.Spool
-		case a.Remote != nil && d.Mode == ModeOrdered:
+		case a.Remote != nil && a.Remote.Backing && d.Mode == ModeOrdered:
 			g.UseRemote, g.Attr.Remote = d.UseRemote, d.Attr.Remote
 		case a.Lateral == nil, name != endpoint && g.Mode != ModeReplicate:
 			continue

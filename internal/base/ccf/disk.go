@@ -49,11 +49,11 @@ func (r *reader) isListed(name string) bool {
 }
 
 // withBuiltinDisk adds the built-in disk tier to a region's auxiliaries if no region lists the tier
-// explicitly. It applies to jcs.default and to regions without a list of their own, except exact
-// regions, which cannot have tiers.
+// explicitly. It applies to jcs.default and to regions without a list of their own, except ordered and
+// exact regions, which cannot have a disk tier.
 func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) []string {
 	ownList := prefix != "jcs.default" && r.files.has(prefix)
-	if !r.diskAll || ownList || b.text(scopeCache, "Mode") == ModeExact {
+	if mode := b.text(scopeCache, "Mode"); !r.diskAll || ownList || mode == ModeOrdered || mode == ModeExact {
 		return auxiliaries
 	}
 	return append([]string{builtinDiskName}, auxiliaries...)
@@ -67,9 +67,24 @@ func (r *reader) builtinDisk() {
 	if b.dropped {
 		return
 	}
+	if _, used := r.usedAuxiliaries()[builtinDiskName]; !used {
+		r.report(Note, r.diskLine, "no region uses the disk tier", "only cache regions have one", tierChoices)
+	}
 	r.c.blocks = append(r.c.blocks, b)
 	r.c.Auxiliaries = append(r.c.Auxiliaries, Auxiliary{Name: builtinDiskName, Kind: cache.Disk, Generation: r.gen.String(),
 		Factory: r.gen.root() + "auxiliary.disk.indexed.IndexedDiskCacheFactory", Where: b.pos, Disk: d})
+}
+
+// readUnusedDisk adds a disk tier that no region uses to the Config, because its directory may still hold
+// the keys of a database. Its lines have no other effect, so they get no findings.
+func (r *reader) readUnusedDisk(name string, e entry) {
+	if m := findFactory(genOf(javaTrim(e.value))); m == nil || !m.isSupportedDisk() {
+		return
+	}
+	fs, blocks := r.fs, r.c.blocks
+	r.fs = &findings{}
+	r.readAuxiliary(name, e)
+	r.fs, r.c.blocks = fs, blocks
 }
 
 // isSupportedDisk reports whether the factory creates a kind of disk cache that Lateral supports:

@@ -20,8 +20,6 @@ func (r *reader) readExact(g *Region, b *block) {
 	switch {
 	case g.Name == "":
 		r.report(Error, line, "Mode=exact for all regions", "an exact region must be declared by name", "set it per region, as in jcs.region.Locks.cacheattributes.Mode=exact")
-	case len(g.Auxiliaries) > 1:
-		r.report(Error, line, "Mode=exact with the auxiliaries "+printable(b.value), "an exact region has one lateral auxiliary, no disk and no remote tier", "list only that auxiliary in "+printable(b.head)+"=")
 	case g.Founders < 0:
 		r.report(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "the number of processes cannot be negative", "remove the line, or write the number of processes that hold the region")
 	case g.Witness && g.Founders != 0 && g.Founders < 3:

@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -47,5 +48,42 @@ func TestOrderedDoesNotReadAcks(t *testing.T) {
 		if r.Mode != mode || r.Acks != want || !r.Attr.Lateral {
 			t.Errorf("Mode=%s is read as %q with Acks=%d and IsLateral=%v, want the same mode, %d and true", mode, r.Mode, r.Acks, r.Attr.Lateral, want)
 		}
+	}
+}
+
+// Only cache regions have disk and remote tiers. A disk tier stays in the Config even if no region uses it.
+func TestOrderedRegionsHaveNoCacheTier(t *testing.T) {
+	const (
+		mode    = "\njcs.region.x.cacheattributes.Mode="
+		builtin = "\njcs.auxiliary.DC.attributes.DiskPath=/d"
+		remote  = "\njcs.auxiliary.VC=" + valkeyFactory + "\njcs.auxiliary.VC.attributes.FailoverServers=localhost:1"
+		refusal = "error|with the tier|Mode=replicate or Mode=local|Valkey tier"
+	)
+	ofJCS := diskFile(g3, "indexed", diskAttr+"DiskPath=/d")
+	for name, test := range map[string]struct{ text, auxiliaries, finding string }{
+		"DiskPath, cache":    {mode + "replicate" + builtin, "DC LTCP", ""},
+		"DiskPath, ordered":  {mode + "ordered" + builtin, "LTCP", ""},
+		"DiskPath, unused":   {"Mode=ordered" + builtin, "LTCP", ""},
+		"inherited":          {ofJCS + mode + "ordered", "LTCP", ""},
+		"inherited, exact":   {ofJCS + mode + "exact", "LTCP", ""},
+		"unused disk of JCS": {strings.Replace(ofJCS, "jcs.default=A", "jcs.default=", 1) + mode + "ordered", "LTCP", ""},
+		"listed":             {mode + "ordered\njcs.region.x=DC" + builtin, "LTCP", refusal},
+		"listed, exact":      {mode + "exact\njcs.region.x=DC" + builtin, "LTCP", refusal},
+		"listed in default":  {ofJCS + "\njcs.default.cacheattributes.Mode=ordered", "LTCP", refusal},
+		"remote":             {mode + "ordered\njcs.region.x=VC" + remote, "LTCP", refusal},
+		"backing":            {mode + "ordered\njcs.region.x=VC" + remote + "\njcs.auxiliary.VC.attributes.Backing=true", "VC LTCP", ""},
+		"backing, exact":     {mode + "exact\njcs.region.x=VC" + remote + "\njcs.auxiliary.VC.attributes.Backing=true", "VC LTCP", "error|Mode=exact with the auxiliaries"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := Parse(Source{Name: "x.ccf", Data: []byte(test.text + "\n")})
+			wantOne(t, c, test.finding)
+			if x, _ := c.Region("x"); strings.Join(x.Auxiliaries, " ") != test.auxiliaries {
+				t.Errorf("auxiliaries = %v, want %s", x.Auxiliaries, test.auxiliaries)
+			}
+			hasDisk := slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Disk != nil })
+			if hasDisk != strings.Contains(test.text, "DiskPath") {
+				t.Errorf("Config.Auxiliaries = %+v, want a disk tier exactly if there is a DiskPath", c.Auxiliaries)
+			}
+		})
 	}
 }

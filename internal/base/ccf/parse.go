@@ -53,6 +53,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readRegions()
 	r.readAuxiliaries()
 	// These steps need both the regions and the auxiliaries.
+	r.checkOrderedTiers()
 	r.readDatabases()
 	r.applyRegionWitness()
 	r.c.keepLightInMemory()

@@ -61,7 +61,7 @@ func TestShortKeys(t *testing.T) {
 		"the listener's port":   {"TcpServers=10.0.0.1,b,[::1],fd00::5,c:1", "=10.0.0.1:7462,b:7462,[::1]:7462,[fd00::5]:7462,c:1 ", ""},
 		"a port that follows":   {"TcpServers=a\nDnsPeers=b\nTcpListenerPort=9", "DnsPeers=b:9 ", ""},
 		"a port after a blank":  {"TcpServers=a 7462", "", `error|peer "7462"`},
-		"disk":                  {"DiskPath=/d", "jcs.default=DC,LTCP", ""},
+		"disk":                  {"Mode=replicate\nDiskPath=/d", "jcs.default=DC,LTCP", ""},
 		"disk alone":            {"jcs.auxiliary.DC.attributes.DiskPath=/d", "MaxKeySize=-1", ""},
 		"disk where it is used": {ordered + "jcs.region.r=DC\njcs.auxiliary.DC.attributes.DiskPath=/d", "jcs.default=LTCP ", ""},
 		"no disk if exact":      {ofRegion + "Mode=exact\nDiskPath=/d", "jcs.region.r=LTCP ", ""},
