@@ -26,10 +26,6 @@ type limits struct {
 
 	tombstones     int
 	tombstoneBytes int64 // size of the tombstones' keys and records, including range tombstones
-
-	protection Protection
-	restart    bool  // restart the search for unprotected elements at the oldest element
-	now        int64 // Unix milliseconds
 }
 
 func (l *limits) exceededBy(c *storeStats) bool {
@@ -76,16 +72,12 @@ type txWriter struct {
 	ch         txResult
 	order      *bbolt.Bucket
 	els        *bbolt.Bucket
-
-	protection Protection
-	visible    bool // readers see the transaction, even if its final sync failed
 }
 
 // apply writes b in one transaction, and then evicts down to the limits l. If byStamp is set,
-// removals leave tombstones, and all must hold every range tombstone in force. After an error,
-// apply returns the changes that are nevertheless visible in the file, which are usually none.
+// removals leave tombstones, and all must hold every range tombstone in force.
 func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (txResult, error) {
-	w := &txWriter{protection: l.protection}
+	w := &txWriter{}
 	err := s.runTx(w, func(tx *bbolt.Tx) error {
 		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
 		w.tuneFillPercent(b, keys)
@@ -103,21 +95,16 @@ func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (tx
 		w.forgot = max(w.forgot, b.forgot)
 		return w.evict(l)
 	})
-	if !w.visible {
+	if err != nil {
 		return txResult{}, err
 	}
-	return w.ch, err
+	return w.ch, nil
 }
 
 // runTx calls the given function in a write transaction. w works on a copy of the store's
-// statistics, which replaces the original once the transaction is visible.
-//
-// A transaction can be visible despite an error: if only the sync of bbolt's meta page fails, that
-// page is still in the page cache, and the next transaction builds on it.
+// statistics, which replaces the original once the transaction is committed.
 func (s *boltStore) runTx(w *txWriter, do func(tx *bbolt.Tx) error) error {
-	var id int
 	err := s.update(func(tx *bbolt.Tx) error {
-		id = tx.ID()
 		c := *s
 		w.boltStore, w.ch = &c, txResult{keys: map[string]bool{}}
 		w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
@@ -132,23 +119,10 @@ func (s *boltStore) runTx(w *txWriter, do func(tx *bbolt.Tx) error) error {
 		}
 		return meta.Put(metaSum, w.total.encode())
 	})
-	w.visible = err == nil || (!isCorrupt(err) && s.isLatest(id))
-	if w.visible {
+	if err == nil {
 		s.storeStats = w.storeStats
 	}
-	if err != nil && !isCorrupt(err) {
-		s.discardUnusedEnd()
-	}
 	return err
-}
-
-// isLatest reports whether readers see the transaction with the given ID as the latest.
-func (s *boltStore) isLatest(id int) (latest bool) {
-	s.view(func(tx *bbolt.Tx) error { // an error leaves latest false
-		latest = tx.ID() == id
-		return nil
-	})
-	return latest
 }
 
 // dense is the bbolt fill factor for a bucket in which no keys are expected between existing keys.
@@ -259,9 +233,6 @@ func (w *txWriter) put(e *cache.Element) error {
 	w.total.add(len(record), len(key), sum)
 	w.count(e, 1, len(record)+len(key))
 	w.ch.keys[e.Key] = true
-	if !w.protection.Covers(e.Attr) {
-		w.oldestUnprotected = min(w.oldestUnprotected, string(orderKey(e)))
-	}
 	if err := w.els.Put(key, record); err != nil {
 		return err
 	}
@@ -282,16 +253,9 @@ func (w *txWriter) delete(e *cache.Element, record []byte, sum uint64) error {
 // evict deletes the oldest elements and the oldest tombstones until the store is within its
 // limits.
 func (w *txWriter) evict(l limits) error {
-	if l.restart {
-		w.oldestUnprotected = ""
-	}
 	for w.live > 0 && l.exceededBy(&w.storeStats) {
-		dropped, err := w.dropOne(l)
-		if err != nil {
+		if _, err := w.dropOldest(true); err != nil {
 			return err
-		}
-		if !dropped {
-			break
 		}
 		w.ch.evicted++
 	}
@@ -303,14 +267,6 @@ func (w *txWriter) evict(l limits) error {
 		w.forgot = max(w.forgot, s.Time)
 	}
 	return nil
-}
-
-func (w *txWriter) dropOne(l limits) (dropped bool, err error) {
-	if l.protection != ProtectNone {
-		return w.dropUnprotected(l)
-	}
-	_, err = w.dropOldest(true)
-	return true, err
 }
 
 // dropOldest deletes the oldest element if live is set, and otherwise the oldest tombstone. It

@@ -43,11 +43,6 @@ type Config struct {
 	CompactOnClose    bool // compact the file on closing if a quarter of it is free
 	Clear             bool // start empty
 
-	Protection func() Protection // returns the current protection; must not take locks; may be nil
-	// Lost, if set, is called when a failed file may have held protected elements. It must not take
-	// locks.
-	Lost func()
-
 	Now func() time.Time // nil: time.Now
 	Log *slog.Logger     // nil: slog.Default()
 
@@ -78,7 +73,6 @@ type Disk struct {
 	queued     int64       // bytes in the queue
 	queueLimit int         // capacity of the queue, in elements
 	writing    *writeBatch // the batch that Run is writing, or nil
-	blocked    bool        // writing has failed and will be retried; downReason says why
 	// wiping is true while the disk is waiting to be emptied. The contents of d.store and d.writing
 	// must then be ignored.
 	wiping bool
@@ -87,7 +81,6 @@ type Disk struct {
 	// settled is closed and replaced each time done is updated.
 	settled  chan struct{}
 	progress writerProgress
-	fullness fullness
 	count    counters
 	seen     storeCounts // the store's counts after the last batch
 	removals int         // removals and evictions since the last compaction
@@ -209,7 +202,7 @@ func (d *Disk) open(wipe, aside bool) error {
 	d.prevRunID = ""
 	d.files.Lock()
 	d.mu.Lock()
-	d.store, d.downReason, d.known, d.blocked = s, "", o.known, false
+	d.store, d.downReason, d.known = s, "", o.known
 	d.queue, d.queued, d.writing, d.wiping, d.removals = newBatch(), 0, nil, false, 0
 	d.seen = storeCounts{s.live, s.dead, s.total.bytes}
 	d.floors = floors{}
@@ -260,7 +253,7 @@ func (d *Disk) fail(cause error) {
 	d.files.Lock()
 	d.mu.Lock()
 	s, before := d.store, d.downReason
-	d.store, d.downReason, d.known, d.blocked = nil, cause.Error(), nil, false
+	d.store, d.downReason, d.known = nil, cause.Error(), nil
 	if d.writing != nil {
 		d.count.lost += uint64(len(d.writing.notes))
 	}
@@ -272,7 +265,6 @@ func (d *Disk) fail(cause error) {
 	d.mu.Unlock()
 	d.files.Unlock()
 	if s != nil {
-		d.noteLoss()
 		s.close()
 	}
 	if before != cause.Error() {
@@ -381,9 +373,7 @@ func (d *Disk) dropCorruptStore(s *boltStore, cause error) {
 	d.mu.Lock()
 	mine := d.store == s
 	if mine {
-		d.noteLoss()
 		d.store, d.downReason, d.known, d.wiping = nil, cause.Error(), nil, true
-		d.blocked = false
 	}
 	d.mu.Unlock()
 	if mine {
@@ -434,10 +424,6 @@ func (d *Disk) SetAlone(alone bool) {
 	}
 	d.alone = alone
 	if d.currentStore() == nil {
-		return
-	}
-	if d.protection() != ProtectNone {
-		d.writeOrRemoveState()
 		return
 	}
 	if err := d.writeState(alone); err != nil {

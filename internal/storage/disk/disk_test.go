@@ -4,14 +4,11 @@ package disk
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,64 +132,4 @@ func TestLongKeys(t *testing.T) {
 		}
 		d.Close()
 	}
-}
-
-func TestProtectedElementsStay(t *testing.T) {
-	var protection atomic.Uint32
-	protection.Store(uint32(ProtectPermanent))
-	c := config(t)
-	c.MaxElements, c.MaxQueued, c.Protection = 3, 2, func() Protection { return Protection(protection.Load()) }
-	d, _ := start(t, c)
-	timed := func(key string, ms int) {
-		change := putOf(key, "v", ms)
-		change.Element.Attr = &cache.Attributes{Spool: true, MaxLife: 24 * time.Hour, MaxIdle: -1}
-		d.Note(change)
-		flush(t, d)
-	}
-	expect := func(when string, elements int, full bool) {
-		t.Helper()
-		flush(t, d)
-		if st := d.Status(); st.Elements != elements || st.Lost != 0 || d.Full() != full {
-			t.Errorf("%s: Full = %v, status %+v; want %v, %d elements and none lost", when, d.Full(), st, full, elements)
-		}
-	}
-	d.Note(putOf("oldest", "v", 1))
-	for i := range 4 {
-		timed(fmt.Sprint("timed", i), 10+i)
-	}
-	expect("with lifetimes", 3, false)
-	expectValue(t, d, "oldest", "v")
-	expectValue(t, d, "timed1", "")
-	for i := range 9 {
-		d.Note(putOf(fmt.Sprint("kept", i), "v", 20+i))
-	}
-	expect("without any", 10, true)
-	timed("early", 2)
-	expectValue(t, d, "early", "")
-	protection.Store(uint32(ProtectNone))
-	lab.Eventually(t, time.Minute, func() error {
-		if d.Full() {
-			return errors.New("the disk is full")
-		}
-		return nil
-	})
-	expect("without protection", 3, false)
-}
-
-func TestDeletedFileKeepsProtectedElements(t *testing.T) {
-	c := config(t)
-	c.Protection = func() Protection { return ProtectAll }
-	d, stop := start(t, c)
-	d.Note(putOf("before", "v", 1))
-	flush(t, d)
-	if err := os.RemoveAll(c.Dir); err != nil {
-		t.Fatal(err)
-	}
-	d.Note(putOf("after", "v", 2))
-	flush(t, d)
-	d.Repair(t.Context())
-	stop()
-	d, _ = start(t, c)
-	expectValue(t, d, "before", "v")
-	expectValue(t, d, "after", "v")
 }

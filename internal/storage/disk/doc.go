@@ -10,7 +10,7 @@
 //
 // If the queue is full, new values are dropped and counted as lost. They are still in memory, but
 // are gone once memory evicts them. Removals are not dropped: if too many are queued, the disk is
-// emptied instead. A Protection exempts elements from both.
+// emptied instead.
 //
 // A good reading order is:
 //
@@ -19,6 +19,7 @@
 //   - run.go: the background writer.
 //   - batch.go: how one batch is applied in a transaction.
 //   - store.go: the bbolt file and its integrity checks.
+//   - file.go: read-only access, for the tiers that databases had in earlier releases.
 //
 // # Versions and removals
 //
@@ -68,8 +69,7 @@
 // # Faults
 //
 //   - If the file is deleted, or the disk is full, read-only or locked, the Disk retries every 5 s
-//     and is then rebuilt from memory. With a Protection, the open file stays in use instead, and
-//     changes wait in the queue (blocked.go).
+//     and is then rebuilt from memory.
 //   - A failed sync leaves no hole behind later writes. bbolt syncs the pages of a transaction
 //     before it refers to them, and Open commits twice, which rewrites both meta pages. The pages
 //     of a failed transaction are discarded.

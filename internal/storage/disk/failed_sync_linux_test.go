@@ -7,72 +7,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"strings"
 	"testing"
 
 	"lateral/internal/testutil/lab"
 )
-
-// A bbolt commit syncs its data pages, and then one of the two meta pages at the start of the file.
-// Either sync may fail. With Protection set, the file stays in use and must be intact after a reboot.
-func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
-	for _, c := range []struct {
-		name             string
-		failsMeta, stops bool
-	}{
-		{name: "data pages"},
-		{name: "data pages, then a restart", stops: true},
-		{name: "meta page", failsMeta: true},
-		{name: "meta page, then a restart", failsMeta: true, stops: true},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			host := lab.New(t, lab.Options{Hosts: 1}).Hosts[0]
-			volume := host.MountDisk(host.Dir + "/disk")
-			settings := config(t)
-			settings.Dir, settings.Protection = volume.Path("r"), func() Protection { return ProtectAll }
-			d, stop := start(t, settings)
-			for i := range 10 { // this leaves free pages that have been written, so that a small commit needs no new block
-				d.Note(putOf("before", "v", i))
-				flush(t, d)
-			}
-
-			volume.FillPool()
-			value := strings.Repeat("x", 100_000)
-			if c.failsMeta {
-				volume.FailBlocks("r/"+elementsFile, 2)
-				value = "v"
-			}
-			d.Note(putOf("during", value, 20))
-			if err := d.Flush(t.Context()); err == nil {
-				t.Fatal("no sync has failed")
-			}
-			if c.stops {
-				stop()
-				if !c.failsMeta && fileContains(t, d, value) {
-					t.Error("the pages of the failed transaction are still in the page cache")
-				}
-				volume.FreePool()
-				d, stop = start(t, settings)
-			} else {
-				volume.FreePool()
-				d.Repair(t.Context())
-				flush(t, d)
-				expectValue(t, d, "during", value)
-			}
-			d.Note(putOf("after", "v", 30))
-			flush(t, d)
-			stop()
-
-			volume.Reboot()
-			d, _ = start(t, settings)
-			expectValue(t, d, "before", "v")
-			expectValue(t, d, "after", "v")
-			if !c.stops {
-				expectValue(t, d, "during", value)
-			}
-		})
-	}
-}
 
 func fileContains(t *testing.T, d *Disk, text string) bool {
 	t.Helper()

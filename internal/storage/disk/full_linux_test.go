@@ -96,37 +96,3 @@ func TestReadOnlyDisk(t *testing.T) {
 		}
 	})
 }
-
-func TestFullDiskKeepsProtectedElements(t *testing.T) {
-	t.Parallel()
-	c := config(t)
-	c.Dir, c.Protection = mount(t, "1m"), func() Protection { return ProtectAll }
-	d, stop := start(t, c)
-	d.Note(putOf("removed", "v", 1))
-	big, keys := strings.Repeat("x", 10_000), 0
-	for ; d.Flush(t.Context()) == nil && keys < 500; keys++ {
-		d.Note(putOf(fmt.Sprint("k", keys), big, keys))
-	}
-	d.Note(removeOf(cache.Remove, "removed", 2))
-	d.Note(putOf("meanwhile", "v", 3))
-	holdsAll := func() {
-		t.Helper()
-		for i := range keys {
-			expectValue(t, d, fmt.Sprint("k", i), big)
-		}
-		expectValue(t, d, "removed", "")
-		expectValue(t, d, "meanwhile", "v")
-	}
-	if st := d.Status(); st.Works || st.Cause != "full" || st.Lost != 0 || d.CanStore("more") {
-		t.Errorf("status = %+v, want a full disk that refuses new keys and has lost nothing", st)
-	}
-	holdsAll()
-	if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, "size=16m"); err != nil {
-		t.Fatal(err)
-	}
-	d.Repair(t.Context())
-	flush(t, d)
-	stop()
-	d, _ = start(t, c)
-	holdsAll()
-}

@@ -110,9 +110,8 @@ func (d *Disk) noteLocked(n *queuedChange) {
 		d.queued -= weight(old)
 	}
 	// If the queue is full, drop the value, but still delete any older version on disk.
-	protection := d.protection()
 	noRoom := (old == nil && len(d.queue.notes) >= d.queueLimit) || d.queued+weight(n) > maxQueued
-	if n.kind == put && noRoom && !protection.Covers(n.e.Attr) {
+	if n.kind == put && noRoom {
 		d.count.lost++
 		n = &queuedChange{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
 		if old == nil && !d.mayBeStoredLocked(n.e.Key) {
@@ -120,7 +119,7 @@ func (d *Disk) noteLocked(n *queuedChange) {
 		}
 	}
 	// If the queue cannot even take deletions, the only safe choice is to empty the disk.
-	if old == nil && len(d.queue.notes) >= d.queueLimit+maxExtraQueued && protection == ProtectNone {
+	if old == nil && len(d.queue.notes) >= d.queueLimit+maxExtraQueued {
 		if n.kind == remove && !d.mayBeStoredLocked(n.e.Key) { // the key is not on disk, so only its tombstone is lost
 			d.queue.forget(n.e.Stamp)
 		} else {
@@ -149,13 +148,6 @@ func (d *Disk) PrepareFinalFlush() int {
 	defer d.mu.Unlock()
 	d.queueLimit = max(d.c.MaxQueued, 2*lastElements)
 	return d.queueLimit / 2
-}
-
-// Crowded reports whether the queue is at least half full, by elements or by bytes.
-func (d *Disk) Crowded() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.queue.size() >= d.queueLimit/2 || d.queued >= FinalFlushBytes
 }
 
 // storable reports whether the store accepts a key. A single invalid one would make the whole

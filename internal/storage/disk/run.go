@@ -39,10 +39,8 @@ func (d *Disk) Run(ctx context.Context) error {
 			return nil
 		case <-d.wake:
 			sleep.For(ctx, batchDelay)
-			if !d.isBlocked() { // after a failed write, only the periodic d.check retries
-				d.write()
-				d.maybeCompact(ctx)
-			}
+			d.write()
+			d.maybeCompact(ctx)
 		case <-retry.C:
 			d.check()
 		case done := <-d.recheck:
@@ -62,21 +60,17 @@ func (d *Disk) write() {
 		d.reopen()
 		return
 	}
-	protects := d.protection() != ProtectNone
 	// If the file was deleted or replaced, fail, and leave reopening to a later attempt. Whatever
 	// deleted the file may still be running.
-	if err := s.checkPath(); err != nil && !protects {
+	if err := s.checkPath(); err != nil {
 		d.fail(err)
 		return
 	}
 	d.mu.Lock()
 	wiping := d.wiping
-	// Take the queue as the next batch, unless a failed batch has to be retried first.
-	if !d.blocked || wiping {
-		d.queue.seq = d.seq
-		d.writing, d.queue, d.queued = d.queue, newBatch(), 0
-	}
-	b, all, l := d.writing, maps.Clone(d.floors), d.nextLimitsLocked()
+	d.queue.seq = d.seq
+	d.writing, d.queue, d.queued = d.queue, newBatch(), 0
+	b, all := d.writing, maps.Clone(d.floors)
 	d.mu.Unlock()
 	if wiping {
 		if s = d.wipe(s, b.forgot); s == nil {
@@ -87,19 +81,17 @@ func (d *Disk) write() {
 			b.floors = all
 		}
 	}
-	if b.size() == 0 && b.forgot <= s.forgot && !(l.restart && l.exceededBy(&s.storeStats)) {
+	if b.size() == 0 && b.forgot <= s.forgot {
 		d.finishBatch(s, b, txResult{})
 		return
 	}
-	ch, err := s.apply(b, all, d.c.ByStamp, l)
+	ch, err := s.apply(b, all, d.c.ByStamp, d.limits)
 	switch {
 	case err == nil:
 		d.finishBatch(s, b, ch)
 	case isCorrupt(err):
 		d.dropCorruptStore(s, err)
 		d.reopen()
-	case protects:
-		d.block(s, ch, err)
 	default:
 		d.discardStore(err)
 	}
@@ -129,8 +121,7 @@ func (d *Disk) finishBatch(s *boltStore, b *writeBatch, ch txResult) {
 	}
 	d.noteChangeLocked(ch)
 	d.seen = storeCounts{s.live, s.dead, s.total.bytes}
-	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.storeStats)
-	d.writing, d.blocked, d.downReason = nil, false, ""
+	d.writing = nil
 	d.settleLocked(b.seq)
 }
 
@@ -187,19 +178,13 @@ func (d *Disk) Repair(ctx context.Context) {
 	}
 }
 
-// check handles a file that was deleted or replaced while open, retries a blocked batch, and opens
-// a new file if none is open.
+// check handles a file that was deleted or replaced while open, and opens a new file if none is open.
 func (d *Disk) check() {
 	if s := d.currentStore(); s != nil {
-		switch err := s.checkPath(); {
-		case err == nil:
-		case d.protection() != ProtectNone:
-			d.rewrite(err)
-		default:
+		if err := s.checkPath(); err != nil {
 			d.fail(err)
 		}
 	}
-	d.unblock()
 	d.reopen()
 }
 
@@ -233,7 +218,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	want := d.seq
-	for d.store != nil && !d.blocked && d.done < want {
+	for d.store != nil && d.done < want {
 		settled := d.settled
 		sleep.Wake(d.wake)
 		d.mu.Unlock()
@@ -245,7 +230,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 		}
 		d.mu.Lock()
 	}
-	if d.store == nil || d.blocked {
+	if d.store == nil {
 		return errors.Join(errDown, errors.New(d.downReason))
 	}
 	return nil
@@ -254,7 +239,6 @@ func (d *Disk) Flush(ctx context.Context) error {
 // shutdown writes the rest of the queue, compacts the file if configured, and closes it.
 func (d *Disk) shutdown() {
 	if d.currentStore() != nil {
-		d.unblock()
 		d.write()
 		if d.c.CompactOnClose && d.freeFraction() >= 0.25 {
 			d.compact(context.Background())

@@ -15,7 +15,7 @@ func (d *Disk) Status() cache.DiskStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := &d.count
-	st := cache.DiskStatus{Path: d.c.Dir, Works: d.store != nil && !d.blocked, Why: d.downReason, Fault: d.fault.text, Cause: d.fault.cause, MaxElements: d.c.MaxElements, MaxBytes: d.c.MaxBytes,
+	st := cache.DiskStatus{Path: d.c.Dir, Works: d.store != nil, Why: d.downReason, Fault: d.fault.text, Cause: d.fault.cause, MaxElements: d.c.MaxElements, MaxBytes: d.c.MaxBytes,
 		Queued: d.queue.size(), Hits: c.hits, Misses: c.misses, Expired: c.expired, Written: c.written, Removed: c.removed, Evicted: c.evicted,
 		Lost: c.lost, Wiped: c.wiped, Harmed: c.corrupt, Packed: c.compactions, Failures: c.failures, Unproven: c.unproven}
 	if why := d.stalledLocked(); why != "" {

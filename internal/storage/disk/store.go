@@ -67,9 +67,6 @@ type storeStats struct {
 	// oldestLive and oldestDead are keys of bucketOrder, at or before the oldest element and the
 	// oldest tombstone. Eviction starts its search from them.
 	oldestLive, oldestDead string
-	// oldestUnprotected is the key of bucketOrder from which eviction searches if there is a
-	// Protection. The last search found only protected elements before it.
-	oldestUnprotected string
 }
 
 // maxOrderKey sorts after every key in bucketOrder.

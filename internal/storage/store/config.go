@@ -26,7 +26,7 @@ type Config struct {
 }
 
 // Hooks tell the table's owner about expiry, eviction and reads. They run under the lock of the
-// element's shard. For Pinned and Touched that may be the read lock, so their calls can overlap.
+// element's shard. For Touched that may be the read lock, so its calls can overlap.
 // Expire and Evicted are required.
 type Hooks struct {
 	// Expire must remove the element under key if it has expired at time now. If only some fields
@@ -52,11 +52,6 @@ type Hooks struct {
 	// is the element's eviction rank (lower is evicted sooner). Peers repeat the eviction by
 	// calling Table.EvictOlder.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
-
-	// Pinned, if set, is consulted when HasCopies is true. It reports whether an element should be
-	// kept, because no copy of it would be kept elsewhere. The Budget and the eviction rule skip
-	// pinned elements. Eviction in the order of Config.Policy does not consult the hook.
-	Pinned func(key string, attr *cache.Attributes) bool
 
 	// Spared, if set, is called when Table.EvictOlder declines to evict an element.
 	Spared func()

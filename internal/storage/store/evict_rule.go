@@ -42,7 +42,7 @@ func (t *Table) SetRule(r eviction.Rule) {
 func (t *Table) Rule() eviction.Rule { return t.rule.Load().Rule }
 
 // ChosenRule returns the rule last passed to SetRule. In a table with Config.HasCopies it may
-// differ from Rule, and determines which keys a tier may drop.
+// differ from Rule.
 func (t *Table) ChosenRule() eviction.Rule { return t.rule.Load().chosen }
 
 // KeyOverhead is the number of bytes that each key counts against eviction.Rule.Limit in addition

@@ -83,14 +83,11 @@ func (t *Table) evictable(e *Entry) bool {
 	if t.Marked() && e.LentKey() == t.marker {
 		return false
 	}
-	if t.hasCopies.Load() {
-		return t.hooks.Pinned == nil || !t.hooks.Pinned(e.Key(), e.attr)
-	}
-	return t.rule.Load().Takes(IsVolatile(e.attr))
+	return t.hasCopies.Load() || t.rule.Load().Takes(IsVolatile(e.attr))
 }
 
 // evictableIn returns upper bounds for the number and the weight of a shard's evictable entries.
-// The bounds include entries that are pinned, or not in the backing tier yet.
+// The bounds include entries that are not in the backing tier yet.
 func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	switch r := t.rule.Load(); {
 	case t.hasCopies.Load(), r.AllKeys:
