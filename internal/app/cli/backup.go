@@ -27,6 +27,7 @@ type backupCmd struct {
 	DropFieldLifetimes bool   `help:"Write hashes without the TTLs of their fields."`
 	PrefixDB           int    `name:"prefix-db" placeholder:"N" help:"Database for the keys with a mapped prefix; default 0."`
 	Overwrite          bool   `help:"Replace the file whatever it contains, without asking and without keeping it."`
+	stoppedService
 	confirmation
 	inspect.Selector
 }
@@ -70,6 +71,9 @@ type backupResult struct {
 func (r *backupResult) counts() backupCounts { return backupCounts{r.Keys, r.Libraries} }
 
 func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.From != "" {
+		return c.backUpStopped(ctx, s)
+	}
 	if c.File == "-" && s.Out.Terminal {
 		return &console.Problem{Saw: "standard output is a terminal", Do: "name a file, or redirect the output"}
 	}

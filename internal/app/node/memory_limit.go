@@ -278,13 +278,18 @@ func (n *Node) evictionPolicy() string {
 func (n *Node) applyEviction(regions ...*Region) {
 	n.evictionMu.Lock()
 	defer n.evictionMu.Unlock()
+	settings := n.evictionSettings()
+	for _, m := range regions {
+		m.SetEviction(settings)
+	}
+}
+
+func (n *Node) evictionSettings() eviction.Settings {
 	settings := eviction.Settings{}
 	for name, s := range n.Eviction() {
 		settings[name] = s.Value
 	}
-	for _, m := range regions {
-		m.SetEviction(settings)
-	}
+	return settings
 }
 
 // usesInterval is how long reads are batched before they are reported to peers.

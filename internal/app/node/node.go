@@ -26,6 +26,7 @@ import (
 	"lateral/internal/db/membership"
 	"lateral/internal/db/raftimport"
 	"lateral/internal/db/shared"
+	"lateral/internal/db/tierimport"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/engine/tieradmin"
 	"lateral/internal/redis/setting"
@@ -75,6 +76,7 @@ type Node struct {
 	importer     ingest.Writer
 	holds        *bulk.Holds
 	raftImport   *raftimport.Importer
+	diskTiers    *tierimport.Import // nil unless this start loads the disk tiers of an earlier release
 	shared       *shared.Store
 	// this host's passwords and users that have no effect; set by ReportSettings
 	overriddenLogins atomic.Pointer[[]cache.Override]
@@ -131,6 +133,12 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if c.MaxMemory == 0 && n.local.CCF.MaxMemory != nil {
 		c.MaxMemory = *n.local.CCF.MaxMemory
 	}
+	err := n.findDiskTiers(c.MaxMemory)
+	defer n.diskTiers.Close()
+	if err != nil {
+		n.local.UnlockDataDir()
+		return nil, err
+	}
 	n.openPersistence(c.MaxMemory)
 	// Open one endpoint for each lateral auxiliary.
 	for _, a := range n.local.CCF.Auxiliaries {
@@ -152,7 +160,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.SetMaxMemory(c.MaxMemory)
 	// Open the tiers, the regions and the replicator, and read the data files. Each step needs the
 	// ones before it.
-	err := cached.OpenRemotes(&n.local, n.servers)
+	err = cached.OpenRemotes(&n.local, n.servers)
 	if err == nil {
 		err = n.tier.Open()
 	}

@@ -79,12 +79,12 @@ func (m *Region) restorer() restorer {
 func (n *Node) loadFiles() error {
 	p := &n.persistence
 	if p.store == nil {
-		return nil
+		return n.loadDiskTiers()
 	}
 	began := time.Now()
 	loaded, err := p.store.Load(func(name string) persist.Target {
 		if m := n.openPersistent(name); m != nil {
-			return restoreTarget{m, n.local.Now()}
+			return n.loadTarget(m)
 		}
 		return nil
 	})
@@ -101,6 +101,10 @@ func (n *Node) loadFiles() error {
 		p.store.Abandon()
 		return fmt.Errorf("the clock says %s, but the data in %s is from %s: correct the clock; or if the clock was wrong at that time, move that directory away",
 			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
+	}
+	if err := n.loadDiskTiers(); err != nil {
+		p.store.Abandon()
+		return err
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = loaded.Incomplete

@@ -44,6 +44,9 @@ func (n *Node) beginLoad(ctx context.Context) error {
 		backlog := n.expectDatabases()
 		s.Err = n.loadFiles()
 		if s.Err == nil {
+			s.Err = n.saveDiskTiers()
+		}
+		if s.Err == nil {
 			n.startReplicator(backlog)
 		}
 		if linksFirst {
@@ -61,10 +64,10 @@ func (n *Node) beginLoad(ctx context.Context) error {
 
 // mayLinkFirst reports whether the node may connect to its peers before it has read its files. The
 // files must contain only databases, which other hosts hold too. A cache region must be restored
-// before it merges with a peer.
+// before it merges with a peer, and the import of a disk tier may refuse the start.
 func (n *Node) mayLinkFirst() bool {
 	e, c := n.orderedEndpoint(), n.local.CCF
-	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasView() {
+	if e == nil || n.diskTiers != nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasView() {
 		return false
 	}
 	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }

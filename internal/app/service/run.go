@@ -243,6 +243,10 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "loading the data in " + dir} })
 		defer end()
 	}
+	// The node repeats this check, but only after it has claimed the data directory.
+	if _, err := o.CheckDiskTiers(v.plan); err != nil {
+		return nil, err
+	}
 	if err := v.checkJoin(context.Background(), dir); err != nil {
 		return nil, err
 	}
@@ -276,7 +280,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err == nil && origin == membership.Granted {
 		v.consumeGrant(grant)
 	}
-	return n, err
+	return n, diskTierProblem(err)
 }
 
 // protectSecrets turns core dumps off if the service will hold secrets in

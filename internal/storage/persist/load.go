@@ -107,12 +107,15 @@ type loader struct {
 	writeFailure error
 }
 
+func (s *Store) newLoader(open func(region string) Target) *loader {
+	return &loader{writer: &s.writer, Loaded: Loaded{Notes: map[string]string{}}, open: open, targets: map[string]Target{}}
+}
+
 // Load reads the files into the regions. open returns the Target for a region, or nil if the node
 // does not persist that region. Damage is reported in Loaded, and a full or failing disk in Status.
 // Neither is an error. If Load fails, it has changed no data in the files.
 func (s *Store) Load(open func(region string) Target) (Loaded, error) {
-	l := &loader{writer: &s.writer, open: open, targets: map[string]Target{}}
-	l.Notes = map[string]string{}
+	l := s.newLoader(open)
 	files, err := s.list()
 	if err == nil {
 		err = l.load(files)

@@ -124,6 +124,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 	s.checkSecrets(v, o)
 	s.checkDirectories(v, o, plan)
 	s.checkResources(v, o, plan)
+	s.checkDiskTiers(v, o, plan)
 	err = o.CheckFlags()
 	if s.forOtherHost() && errors.Is(err, fs.ErrNotExist) {
 		return nil // the file of --log-level may exist on that host

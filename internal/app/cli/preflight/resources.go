@@ -9,6 +9,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
 	"lateral/internal/base/ccf"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/sysinfo"
 )
 
@@ -51,4 +52,25 @@ func (s launchSpec) checkBackupDir(dir string) error {
 		s.unit = nil
 	}
 	return s.checkWritable(dir)
+}
+
+// checkDiskTiers reports why the service would refuse to load the disk tiers that its databases had in
+// an earlier release.
+func (s launchSpec) checkDiskTiers(v *Service, o *service.Options, plan *service.Plan) {
+	if s.forOtherHost() {
+		return
+	}
+	regions, err := o.CheckDiskTiers(plan)
+	if err == nil {
+		for _, name := range regions {
+			v.Resources = append(v.Resources, ccf.Finding{File: s.origin, Severity: ccf.Note, Saw: "the next start loads the disk tier of " + textfmt.Region(name) + " into memory",
+				Why: "only cache regions keep a disk tier", Do: "keep the DiskPath line until then"})
+		}
+		return
+	}
+	f := finding(ccf.Pos{File: s.origin}, err)
+	if regions == nil && v.runningPID != 0 {
+		f.Severity, f.Why, f.Do = ccf.Warning, "the running service may be writing to the files, so it is unknown whether their keys fit into memory", "check again"
+	}
+	v.Resources = append(v.Resources, f)
 }
