@@ -120,6 +120,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		e.serveRequests()
 	}
 	e.mesh.On.LinkUp.Add(e.Net.Auth.ForgetLinked)
+	e.mesh.On.ProcessEnded.Add(n.holds.Exited)
 	if e.Java != nil {
 		e.Java.Links.Follow(mc.Log)
 		e.mesh.On.LinkUp.Add(func(l *mesh.Link) { e.Java.Links.Recheck(l.Addrs()) })

@@ -29,7 +29,6 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		}
 		last = now
 		rs.n.rewind()
-		rs.n.holds.Expire()
 		rs.n.noteOtherModes()
 		for _, r := range rs.all() {
 			r.Housekeep(rs.n.local.Wall())

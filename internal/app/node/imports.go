@@ -88,7 +88,16 @@ func (n *Node) openHolds() {
 		return all
 	}
 	n.questions = question.New(question.Config{Node: n.local.Clock.Node, Meshes: meshes, Answer: n.answer})
-	n.holds = bulk.NewHolds(bulk.Config{Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
+	n.holds = bulk.NewHolds(bulk.Config{Process: n.local.Clock.Node, IsInView: n.isInView, Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
+}
+
+func (n *Node) isInView(process cache.NodeID) bool {
+	o := n.Replicator()
+	if o == nil || !o.HasView() {
+		return false
+	}
+	v := o.View()
+	return v.IsInSync(process) || slices.Contains(v.Lights, process)
 }
 
 // importedRegions returns those of the named regions that an import affects on this node. remote is

@@ -293,6 +293,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.sweepExpired(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.runSharedSettings(ctx); return nil })
+	g.Go(func() error { n.holds.Run(ctx); return nil })
 	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Replicator()); return nil })
 	g.Go(func() error { n.tier.Follow(ctx); return nil })
 	g.Go(func() error { n.tier.RunStages(ctx); return nil })

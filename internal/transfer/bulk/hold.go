@@ -7,11 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
 
@@ -22,6 +25,8 @@ const (
 	// blocks the clients of newly linked nodes, and collects memory reports, so it determines how
 	// soon a lack of memory is noticed.
 	renewInterval = 250 * time.Millisecond
+	// ownerCheckInterval is how often a node checks whether the owner of its hold has left.
+	ownerCheckInterval = 50 * time.Millisecond
 	// replyTimeout bounds the wait for the replies of other nodes.
 	replyTimeout = 10 * time.Second
 )
@@ -29,6 +34,9 @@ const (
 // Config connects Holds to its node. In the callbacks, remote is true if the import runs on another
 // node.
 type Config struct {
+	Process cache.NodeID // this node's process
+	// IsInView reports whether the cluster's view counts on a process as an in-sync or light host.
+	IsInView func(cache.NodeID) bool
 	// Ask sends a request to all linked nodes. It returns their replies, and the number of nodes
 	// that did not reply before ctx was done.
 	Ask func(ctx context.Context, question string) (answers []string, silent int)
@@ -44,17 +52,25 @@ type Holds struct {
 
 	mu    sync.Mutex // guards the fields below, and is held during Config.Hold
 	owner uint64     // ID of the current hold's owner, or 0
-	// released is the ID of the last owner that released its hold. A delayed renewal from that
-	// owner is ignored.
-	released uint64
-	round    int // the highest holdMessage.Round of the owner
-	until    time.Time
-	drain    func()
-	drained  chan struct{} // closed when drain has returned for the current hold
+	// ended is the last hold that was released, or whose owner has left. A renewal of that hold is ignored
+	// unless it has a later round.
+	ended     holdMessage
+	round     int // the highest holdMessage.Round of the owner
+	renewedAt time.Time
+	process   cache.NodeID // the owner's process
+	// endsWithView is true if the hold ends when its owner leaves the view, and the owner was in the view at
+	// its last renewal.
+	endsWithView bool
+	exited       atomic.Uint64 // the last process that is known to have exited
+	taken        chan struct{} // wakes Run; capacity 1
+	drain        func()
+	drained      chan struct{} // closed when drain has returned for the current hold
 }
 
 // NewHolds returns a Holds with no active hold.
-func NewHolds(c Config) *Holds { return &Holds{config: c, drain: func() {}} }
+func NewHolds(c Config) *Holds {
+	return &Holds{config: c, drain: func() {}, taken: make(chan struct{}, 1)}
+}
 
 // SetDrain registers a function that waits for the commands which were admitted before a hold began.
 func (h *Holds) SetDrain(drain func()) {
@@ -70,7 +86,11 @@ type holdMessage struct {
 	Open    []string `json:"open"`    // the regions to report only
 	// Round grows whenever the owner blocks or unblocks its regions, so that a
 	// delayed renewal cannot undo that.
-	Round int `json:"round"`
+	Round   int          `json:"round"`
+	Process cache.NodeID `json:"process,omitempty"` // the owner's process
+	// IsAside is true if the import builds its keys aside. The primary refuses its switch once the hold has
+	// ended, so the hold can safely end early. A load in place relies on its lease instead.
+	IsAside bool `json:"aside,omitempty"`
 }
 
 // Answer handles a request from another node, and returns this node's Report as JSON. It may block
@@ -99,13 +119,15 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 	switch {
 	case h.owner != 0 && h.owner != q.Owner:
 		return true
-	case q.Owner == 0, q.Owner == h.released:
 	case q.Release:
-		h.owner, h.released = 0, q.Owner
+		h.owner, h.ended = 0, holdMessage{Owner: q.Owner, Round: math.MaxInt}
 		h.config.Hold(nil, remote)
+	case q.Owner == 0, q.Owner == h.ended.Owner && q.Round <= h.ended.Round:
 	case h.owner == 0, q.Round > h.round:
 		// Take or change the hold. Then wait, without the lock, for commands that were admitted earlier.
-		h.owner, h.round, h.until = q.Owner, q.Round, time.Now().Add(LeaseTime)
+		h.owner, h.round = q.Owner, q.Round
+		h.renewLocked(q)
+		sleep.Wake(h.taken)
 		h.config.Hold(q.Regions, remote)
 		drain, drained := h.drain, make(chan struct{})
 		h.drained = drained
@@ -116,7 +138,7 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 		close(drained)
 		h.mu.Lock()
 	default: // a renewal, or the first request repeated on a new link
-		h.until = time.Now().Add(LeaseTime)
+		h.renewLocked(q)
 		drained := h.drained
 		h.mu.Unlock()
 		<-drained
@@ -125,14 +147,45 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 	return false
 }
 
-// Expire releases a hold whose lease has run out. It must be called periodically.
-func (h *Holds) Expire() {
+func (h *Holds) renewLocked(q holdMessage) {
+	h.renewedAt, h.process = time.Now(), q.Process
+	h.endsWithView = q.IsAside && h.config.IsInView(q.Process)
+}
+
+// Exited reports that a process has exited, which ends its hold. It does not block.
+func (h *Holds) Exited(process cache.NodeID) { h.exited.Store(uint64(process)) }
+
+// Run ends the holds whose owners are gone, until ctx ends.
+func (h *Holds) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-h.taken:
+		}
+		for ctx.Err() == nil && h.expire() {
+			sleep.For(ctx, ownerCheckInterval)
+		}
+	}
+}
+
+// expire ends the hold if its lease has run out or its owner has left. It reports whether a hold remains.
+func (h *Holds) expire() (isHeld bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.owner != 0 && time.Now().After(h.until) {
-		h.owner = 0
-		h.config.Hold(nil, false)
+	// An owner that still renews its hold has only been demoted.
+	silence := time.Since(h.renewedAt)
+	hasLeft := h.endsWithView && silence > 2*renewInterval && !h.config.IsInView(h.process)
+	switch {
+	case h.owner == 0:
+		return false
+	case hasLeft, h.process != 0 && h.exited.Load() == uint64(h.process):
+		h.ended = holdMessage{Owner: h.owner, Round: h.round}
+	case silence <= LeaseTime:
+		return true
 	}
+	h.owner = 0
+	h.config.Hold(nil, false)
+	return false
 }
 
 // A Survey collects the replies of all linked nodes to one request.
@@ -207,7 +260,7 @@ type Hold struct {
 // regions at once. Acquire may fail with ErrBusy.
 func (h *Holds) Acquire(ctx context.Context, regions []string, blocks bool) (*Hold, error) {
 	life, stop := context.WithCancel(context.Background())
-	hold := &Hold{holds: h, regions: regions, request: holdMessage{Owner: rand.Uint64() | 1}, stop: stop}
+	hold := &Hold{holds: h, regions: regions, request: holdMessage{Owner: rand.Uint64() | 1, Process: h.config.Process, IsAside: !blocks}, stop: stop}
 	hold.First = hold.setBlocking(ctx, blocks)
 	if err := hold.First.err(); err != nil {
 		hold.Release()
