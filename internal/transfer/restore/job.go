@@ -365,7 +365,7 @@ func (j *Job) save(ctx context.Context, next func() error) error {
 		return next()
 	}
 	j.update(func(s *Status) { s.Phase = Saving })
-	snapshot, err := backup.TakeBefore(ctx, j.config.Space, j.snapshot, next)
+	snapshot, err := backup.TakeBefore(ctx, j.config.Space, j.snapshotSource(), next)
 	if err == nil {
 		defer snapshot.Close()
 		snapshot.Libraries = j.libraries.replaced

@@ -102,14 +102,13 @@ func (j *Job) affects(r *keyspace.Region) bool {
 	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
 }
 
-// snapshot is the backup.Source for the saved file. A restore saves only the regions that it
+// snapshotSource returns the backup.Source for the saved file. A restore saves only the regions that it
 // changes, because clients may be waiting. Half-loaded regions are not saved.
-func (j *Job) snapshot(ctx context.Context, region string) (backup.DatabaseSnapshot, string, error) {
-	savesAll := j.options.Scope == nil && !j.anyRegionHad(isMarked)
-	if savesAll {
-		return j.config.Snapshot(ctx, region)
+func (j *Job) snapshotSource() backup.Source {
+	if j.options.Scope == nil && !j.anyRegionHad(isMarked) {
+		return j.config.Snapshot
 	}
-	return backup.Subset(j.config.Snapshot, j.intactRegions(), "")(ctx, region)
+	return backup.Subset(j.config.Snapshot, j.intactRegions(), "")
 }
 
 // checkUndo rejects a restore if its undo point would be deleted for lack of disk space as soon as

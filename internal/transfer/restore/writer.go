@@ -24,7 +24,8 @@ import (
 // the regions in Job.staged, a batch is a block of keys for the stage.
 type batchWriter struct {
 	job      *Job
-	verify   func([]bulk.Report) error // is called with the nodes' latest reports before each batch
+	verify   func([]bulk.Report) error // is called with the nodes' latest reports before a batch
+	verified *bulk.Report              // the first of the reports that verify has last accepted
 	batches  map[string]*writeBatch
 	inFlight []sentBatch // oldest first
 	window   sendWindow
@@ -110,7 +111,11 @@ func (w *batchWriter) writeFile(ctx context.Context, file io.ReaderAt, plan *bul
 		keeping.Wait()
 	}
 
-	isStaged := func(r *keyspace.Region) bool { return slices.Contains(w.job.staged, r.Name()) }
+	staged := make(map[string]bool, len(w.job.staged))
+	for _, region := range w.job.staged {
+		staged[region] = true
+	}
+	isStaged := func(r *keyspace.Region) bool { return staged[r.Name()] }
 	return w.job.each(ctx, file, isStaged, func(r *fileRecord) error {
 		b := w.batches[r.put.Region]
 		if b == nil {
@@ -297,7 +302,14 @@ func (w *batchWriter) check() error {
 	if err != nil {
 		return err
 	}
-	return w.verify(reports)
+	// Verifying takes time for every region, and there is a batch for every region too.
+	if &reports[0] == w.verified {
+		return nil
+	}
+	if err = w.verify(reports); err == nil {
+		w.verified = &reports[0]
+	}
+	return err
 }
 
 // close ends the stages. It first waits for all batches in flight, or a batch could reach the primary
