@@ -7,6 +7,8 @@ package resp_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -51,6 +53,11 @@ func fileWith(p profile.Profile) []byte {
 // differences in settings.
 func importWithSettings(c *cluster.Cluster, file []byte) (string, error) {
 	c.T.Helper()
+	return importBackup(c, file, importer.Flush, true)
+}
+
+func importBackup(c *cluster.Cluster, file []byte, existing importer.Policy, takesSettings bool) (string, error) {
+	c.T.Helper()
 	path := filepath.Join(c.Dir(), "with-settings.rdb")
 	os.WriteFile(path, file, 0o600)
 	f, err := os.Open(path)
@@ -62,7 +69,7 @@ func importWithSettings(c *cluster.Cluster, file []byte) (string, error) {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	config := importer.Config{Target: conn, Existing: importer.Flush, Settings: &importer.Settings{Catalog: resp.Catalog(), Take: true},
+	config := importer.Config{Target: conn, Existing: existing, Settings: &importer.Settings{Catalog: resp.Catalog(), Take: takesSettings},
 		Progress: func(importer.Progress) {}, Note: func(string) {}}
 	result, err := importer.File(context.Background(), config, f)
 	return strings.Join(result.Differences, "\n"), err
@@ -121,6 +128,34 @@ func TestOpenSourceRemovesNoPassword(t *testing.T) {
 			t.Errorf("import = %s, %v; want a note that the password is kept", differences, err)
 		}
 		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "KEYS * -> -NOPERM")
+	})
+}
+
+// The keys of a protected backup never become readable without a password, even without --settings.
+func TestBackupsPasswordProtectsItsKeys(t *testing.T) {
+	withDefault := func(rules ...string) []byte {
+		return fileWith(profile.Profile{Users: map[string][]string{"default": append(rules, "~*", "&*", "+@all")}})
+	}
+	protected := withDefault("on", fmt.Sprintf("#%x", sha256.Sum256([]byte("main"))))
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		// A new password would lock out the applications of the existing keys.
+		c.Client(1).Run("SET used v")
+		if _, err := importBackup(c, protected, importer.Merge, false); !strings.Contains(fmt.Sprint(err), "the source needs a password") {
+			t.Errorf("merge into an open cluster with keys = %v, want a refusal", err)
+		}
+		if _, err := importBackup(c, withDefault("off"), importer.Flush, false); !strings.Contains(fmt.Sprint(err), "only named users") {
+			t.Errorf("restore of a backup without a default user = %v, want a refusal", err)
+		}
+		dialogue(c.Client(1), "MGET k used -> [nil v]")
+
+		if _, err := importBackup(c, protected, importer.Flush, false); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "CONFIG SET requirepass newer -> OK")
+		if _, err := importBackup(c, protected, importer.Flush, false); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(1), "AUTH main -> -WRONGPASS", "AUTH newer -> OK")
 	})
 }
 

@@ -12,12 +12,12 @@ import (
 	"lateral/internal/transfer/profile"
 )
 
-// This file keeps an import from copying the keys of a server that needs a login into a cluster
-// that needs none. The cluster gets the server's password before it gets the first key.
+// This file keeps an import from copying the keys of a server or a backup that needs a login into a
+// cluster that needs none. The cluster gets the source's password before it gets the first key.
 
 // A protection is the password that an open cluster gets from a protected source.
 type protection struct {
-	hashes []string // ACL rules that add the passwords
+	hashes []string // ACL rules that add the passwords; nil if the source has none that could be copied
 	origin string   // describes the password to the operator
 }
 
@@ -29,6 +29,8 @@ func protectionOf(source profile.Profile, login string, catalog *acl.Catalog) *p
 	switch isKnown := isListed && err == nil; {
 	case isKnown && u.On && len(u.Passwords) > 0:
 		return &protection{u.Hashes("#"), "the source's password"}
+	case isKnown && !u.On && login == "": // a backup of a cluster that admits only named users
+		return &protection{}
 	case isKnown && u.NeedsNoPassword() && !u.Restricted, login == "":
 		return nil
 	}
@@ -49,8 +51,12 @@ func (j *importJob) planProtection(source profile.Profile, login string) error {
 	if err != nil {
 		return serviceError(err)
 	}
-	if !isOpen {
+	switch {
+	case !isOpen, needed.hashes == nil && j.config.Settings.Take:
 		return nil
+	case needed.hashes == nil:
+		return errorWithRemedy("add --settings to copy its users, or set a password with lateral config set requirepass -",
+			"the source admits only named users, but Lateral needs no password")
 	}
 	keys := 0
 	for _, r := range j.target.layout.Regions {

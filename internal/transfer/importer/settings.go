@@ -46,6 +46,9 @@ func (j *importJob) compareFile(file io.Reader) error {
 	case err != nil:
 		return err
 	case !source.IsEmpty():
+		if err := j.planProtection(source, ""); err != nil {
+			return err
+		}
 		return j.compareSettings(source)
 	case j.config.Settings.Take:
 		return errorWithRemedy(settingsByHand, "the source has no settings or users; only a running server and Lateral's backups have them")
