@@ -51,7 +51,7 @@ func (j *exactJob) startLateral(c *contender) error {
 		program, more = cmp.Or(j.baseline, program), append(more, strings.Fields(j.baselineArgs)...)
 	}
 	if j.persist {
-		more = append(more, "--dir", filepath.Join(c.dir, "state"))
+		more = append(more, "--dir", c.dir)
 	} else {
 		more = append(more, "--save", "")
 	}

@@ -30,6 +30,7 @@ ip -n far link set lo up
 ip -n far link set eth0 up
 far() { LATERAL_RUNTIME_DIR=/run/far ip netns exec far "$@"; }
 start_far() { # the hosts share their files, so this one must not look into /etc/lateral
+	mkdir -p /var/lib/far
 	CONFIGURATION_DIRECTORY=/etc/far ip netns exec far lateral run --host far --runtime-dir /run/far --dir /var/lib/far \
 		--join @/root/invitation >>/run/far.log 2>&1 &
 	far_pid=$!

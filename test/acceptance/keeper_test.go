@@ -6,6 +6,7 @@ package acceptance
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -43,6 +44,7 @@ type keeper struct {
 func newKeepers(t *testing.T, hosts int, more string) (all []*keeper) {
 	for _, h := range process.New(t, process.Options{Program: binary, Hosts: hosts}).Hosts {
 		h.Write("cache.ccf", h.Run(binary, "init", "-")+keepersCCF+more)
+		must(t, os.MkdirAll(h.Path("state"), 0o700))
 		h.UseFile("web", "cache.ccf", "--dir", h.Path("state"))
 		all = append(all, &keeper{Host: h})
 	}

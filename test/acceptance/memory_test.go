@@ -136,6 +136,7 @@ func (s *capped) path(name string) string { return filepath.Join(s.Dir, name) }
 func startCapped(t *testing.T, h *lab.Host, most int) *capped {
 	s := &capped{Host: h, t: t, dbs: map[int]*redis.Client{}}
 	must(t, os.WriteFile(s.path("cache.ccf"), []byte(h.Run(binary, "init", "-")), 0o600))
+	must(t, os.MkdirAll(s.path("state"), 0o700))
 	cmd := exec.Command("prlimit", fmt.Sprint("--data=", most), binary, "run", "--service", "web", "--config", s.path("cache.ccf"),
 		"--runtime-dir", s.path("run"), "--dir", s.path("state"), "--resp", s.path("resp"), "--maxmemory-policy", "volatile-lru")
 	proc, err := h.StartCmd(cmd)

@@ -5,7 +5,6 @@
 package acceptance
 
 import (
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,7 +16,6 @@ import (
 // problem, refuses writes, answers reads, and recovers when space is freed.
 func TestFullStateDirectory(t *testing.T) {
 	n := newKeepers(t, 1, "")[0]
-	must(t, os.Mkdir(n.Path("state"), 0o700))
 	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.Path("state"))
 	n.Launch()
 	n.Proc.WaitLine("read-only file system", lab.MaxWait)

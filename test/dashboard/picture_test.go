@@ -133,7 +133,7 @@ func (d *redisDemo) addWitness() {
 		d.t.Fatal(err)
 	}
 	startCommand(d.t, "run", "--witness", "--host", "small", "--port", "26581",
-		"--config", config, "--runtime-dir", home, "--dir", filepath.Join(home, "state"),
+		"--config", config, "--runtime-dir", home, "--dir", home,
 		"-D", invitation.Endpoint+"TcpListenerHost=127.0.0.3", "-D", invitation.Endpoint+"AdvertiseHost=127.0.0.3")
 	d.lateral("mesh", "--wait", "60s", "--nodes", "3")
 	d.lateral("status", "--wait", "60s")

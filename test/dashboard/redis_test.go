@@ -42,7 +42,7 @@ func startRedisHosts(t *testing.T, n int, ccf string) (hosts []*redisHost) {
 	all := lab.New(t, lab.Options{Hosts: n}).Hosts
 	for _, h := range all {
 		r := &redisHost{t: t, resp: filepath.Join(h.Dir, "resp.sock")}
-		r.socket, r.proc = serveOn(t, h, 57462, ccf, "--resp", r.resp, "--maxmemory", "256M", "--dir", filepath.Join(h.Dir, "state"))
+		r.socket, r.proc = serveOn(t, h, 57462, ccf, "--resp", r.resp, "--maxmemory", "256M", "--dir", h.Dir)
 		hosts = append(hosts, r)
 	}
 	for i, r := range hosts {

@@ -26,6 +26,7 @@ func TestStateDirectory(t *testing.T) {
 	h := hosts[0]
 	start := func(h *lab.Host, flags ...string) {
 		must(t, os.WriteFile(filepath.Join(h.Dir, "cache.ccf"), []byte("jcs.region.R.cacheattributes.Mode=replicate\n"), 0o600))
+		must(t, os.MkdirAll(filepath.Join(h.Dir, "state"), 0o700))
 		args := []string{"run", "--service", "s", "--config", "cache.ccf", "--runtime-dir", "run", "--dir", "state"}
 		h.Start("lateral", append(args, flags...)...).WaitLine("msg=started", lab.MaxWait)
 	}

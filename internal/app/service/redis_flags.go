@@ -187,13 +187,16 @@ func (o *Options) applyStorage() error {
 		maps.Copy(define, o.Define)
 		o.Define = define
 	}
-	// Use dir as the state directory, unless the service already has data elsewhere. A directory in
-	// a redis.conf must exist, as for Redis, because a missing directory may be an unmounted volume.
+	// Use dir as the state directory, unless the service already has data elsewhere. The directory
+	// must exist, as for Redis, because a missing directory may be an unmounted volume.
 	switch {
 	case s.Dir == "":
 	case o.keepsStateDir():
 		o.addFinding(ccf.Warning, "dir", "the service already has data in its default state directory, and keeps using that directory", "to use this directory instead, give --dir")
-	case s.HasFlag("dir"), writable(s.Dir), o.hasDataIn(s.Dir):
+	case s.HasFlag("dir"):
+		_, err := os.Stat(s.Dir)
+		o.StateDir, o.hasUnusableDir = s.Dir, errors.Is(err, fs.ErrNotExist)
+	case writable(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
 	default:
 		o.hasUnusableDir = true
@@ -225,7 +228,7 @@ func (o *Options) checkDir(p *Plan) error {
 		saw, repair = dir+" does not exist", "create the directory"
 	}
 	return o.directiveError("dir", saw, "the service keeps its keys and settings there",
-		"mount its volume, or "+repair+". If Lateral has never kept data there, remove the line to use the default state directory")
+		"mount its volume, or "+repair+". If Lateral has never kept data there, remove this setting to use the default state directory")
 }
 
 // addFinding records a warning or note about a Redis directive.

@@ -169,17 +169,22 @@ func TestFlagsOverrideRedisConf(t *testing.T) {
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", ".") {
 		t.Errorf("settings = %s, want the file's values", got)
 	}
+	if err := os.Mkdir("mine", 0o700); err != nil {
+		t.Fatal(err)
+	}
 	o, p = resolved(t, "config=r log-level=info maxmemory=0 dir=mine requirepass=b")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.StateDir); got != fmt.Sprint("info", 0, "mine") || *o.password != sha256.Sum256([]byte("b")) {
 		t.Errorf("settings = %s, want the flags' values and password", got)
 	}
 }
 
-// A service does not start in another directory if the dir of its redis.conf is missing.
+// A service does not start if the directory of its redis.conf or of its flag is missing.
 func TestMissingDirIsRefused(t *testing.T) {
 	inScratch(t, "r", "dir unmounted\nappendonly yes\n")
-	if _, err := optionsOf("config=r").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
-		t.Errorf("Resolve = %v, want a refusal of the missing directory", err)
+	for _, words := range []string{"config=r", "dir=unmounted"} {
+		if _, err := optionsOf(words).Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
+			t.Errorf("Resolve with %s = %v, want a refusal of the missing directory", words, err)
+		}
 	}
 	if _, err := optionsOf("service=a config=cache.ccf config=r appendonly=no resp=7").Resolve(); !strings.Contains(fmt.Sprint(err), "unmounted does not exist") {
 		t.Errorf("Resolve of a named service = %v, want a refusal of the missing directory", err)

@@ -7,6 +7,7 @@ set ::shim_services 0
 
 proc shim_start_service {overrides} {
     set dir $::env(SHIM_DIR)/[incr ::shim_services]
+    file mkdir $dir
     set file [open $dir.conf w]
     foreach {name value} [concat $overrides port $::port] {puts $file "$name $value"}
     close $file

@@ -65,8 +65,12 @@ func (p *Proc) Start() error {
 		return err
 	}
 	defer log.Close()
+	state := filepath.Join(p.Host.Dir, "state")
+	if err := os.MkdirAll(state, 0o700); err != nil {
+		return err
+	}
 	cmd := exec.Command(program, "run", "--service", p.Service, "--host", p.Host.Name,
-		"--config", filepath.Join(p.Host.Dir, p.Service), "--runtime-dir", p.Host.Runtime, "--dir", filepath.Join(p.Host.Dir, "state"))
+		"--config", filepath.Join(p.Host.Dir, p.Service), "--runtime-dir", p.Host.Runtime, "--dir", state)
 	cmd.Args = append(cmd.Args, p.Args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), isFlagVariable)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childAttr()
