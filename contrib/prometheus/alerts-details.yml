@@ -104,6 +104,14 @@ groups:
           summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
           description: "These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."
 
+      - alert: LateralDiskTooSmall
+        expr: lateral_health_problems{code="disk-too-small"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Disk too small"
+          description: "lateral status has the details. Why it matters: only a new snapshot lets Lateral delete its log; if none fits, the log fills the disk and writes are refused. What to do: free or add disk space for NAME, or delete keys."
+
       - alert: LateralDivergedHostRuns
         expr: lateral_health_problems{code="diverged-host-runs"} > 0
         for: 1m

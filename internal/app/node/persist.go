@@ -316,6 +316,10 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		text := "files in " + n.local.DataDir() + " were deleted or replaced while Lateral was running"
 		diskWarning{text: text, cause: cache.Cause{Code: health.FilesDeleted, Subject: n.local.DataDir()}}.addTo(st)
 	}
+	if files.SpaceLacking > 0 {
+		text := fmt.Sprintf("the disk of %s needs %d MiB more for the snapshots of the data", n.local.DataDir(), files.SpaceLacking>>20+1)
+		diskWarning{text: text, cause: cache.Cause{Code: health.DiskTooSmall, Subject: n.local.DataDir()}}.addTo(st)
+	}
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)
 	}

@@ -141,6 +141,7 @@ var examples = map[string]struct {
 	"light-unleased":      {ofOrder(cache.OrderStatus{Primary: "b/s", Light: new(cache.LightStatus)}), "a/s sends all its reads to the primary"},
 	"volatile":            {warned(Volatile), "a/s: x"},
 	"files-deleted":       {warned(FilesDeleted), "a/s: x"},
+	"disk-too-small":      {warned(DiskTooSmall), "a/s: x"},
 	"data-missing":        {warned(DataMissing), "a/s: x"},
 	"founders-missing":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleFounding}), "a/s waits for the other hosts of a new cluster"},
 	"host-reinstalled":    {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleReinstalled}), "a/s was about to start a new cluster, but an existing cluster expects a host at its address"},

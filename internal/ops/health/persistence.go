@@ -15,6 +15,7 @@ const (
 	Volatile     = "volatile"
 	DataMissing  = "data-missing"
 	FilesDeleted = "files-deleted"
+	DiskTooSmall = "disk-too-small"
 )
 
 var persistenceConditions = []*Condition{
@@ -67,6 +68,13 @@ var persistenceConditions = []*Condition{
 		}),
 	},
 	{
+		Code: DiskTooSmall, Level: Warning, Topic: TopicLoss, Headline: "Disk too small", Check: "persistence", Delay: 5 * time.Minute,
+		Sentence: "{node}: {value}",
+		Why:      "only a new snapshot lets Lateral delete its log; if none fits, the log fills the disk and writes are refused",
+		Remedy:   "free or add disk space for {arg}, or delete keys",
+		Find:     warningsWithCode(DiskTooSmall),
+	},
+	{
 		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files not loaded", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "Lateral has started without some of its data files",
@@ -116,7 +124,7 @@ func warningsWithCode(code string) Finder {
 // treated as Unrestored, so that the warning is still reported.
 func warningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
 	cause := p.Causes[warning]
-	if cause.Code != Volatile && cause.Code != DataMissing && cause.Code != FilesDeleted {
+	if cause.Code != Volatile && cause.Code != DataMissing && cause.Code != FilesDeleted && cause.Code != DiskTooSmall {
 		cause.Code = Unrestored
 	}
 	return cause

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -35,4 +36,24 @@ func TestLogLeavesRoomForTheSnapshot(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStatusWarnsBeforeASnapshotStopsFitting(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+		const mebibyte = 1 << 20
+		c.Disks[1].SetCapacity(18 * mebibyte)
+		client := c.Client(1)
+		for i := range 8 {
+			client.Expect("OK", "SET", fmt.Sprint(i), strings.Repeat("x", mebibyte))
+			time.Sleep(2 * time.Second)
+			if warns := reportsCode(c, 1, health.DiskTooSmall); (i == 4 && warns) || (i == 7 && !warns) {
+				t.Errorf("with %d MiB of data in 18 MiB, the warning is %t", i+1, warns)
+			}
+		}
+		dialogue(client, "DEL 0 1 2 3 -> #4")
+		time.Sleep(2 * time.Second)
+		if reportsCode(c, 1, health.DiskTooSmall) {
+			t.Error("the warning stays after half of the data was deleted")
+		}
+	})
 }
