@@ -200,7 +200,8 @@ func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *servi
 	}
 	// The service starts even if a disk tier is unusable, so that is only a warning.
 	for _, a := range v.Config.Auxiliaries {
-		if a.Disk == nil || a.Disk.Path == "" {
+		uses := func(r ccf.Region) bool { return slices.Contains(r.Auxiliaries, a.Name) }
+		if a.Disk == nil || a.Disk.Path == "" || !(uses(v.Config.Default) || slices.ContainsFunc(v.Config.Regions, uses)) {
 			continue
 		}
 		if err := s.checkWritable(a.Disk.Path); err != nil {
