@@ -48,6 +48,9 @@ type Call struct {
 	// client is the connection whose end withdraws the call, or nil; see calls_hangups.go.
 	client       net.Conn
 	forgetClient func()
+	// prompt is true until the first chance to send a request that has just arrived. That attempt is made even
+	// if the client has hung up, because it may have closed only its sending side.
+	prompt bool
 
 	callAttempt
 }
@@ -158,7 +161,7 @@ const maxTryWait = 100 * time.Millisecond
 
 // isExpired reports whether a call must no longer be sent.
 func (c *Call) isExpired(now time.Time) bool {
-	return c.withdrawn || (!c.expires.IsZero() && now.After(c.expires))
+	return (c.withdrawn && !c.prompt) || (!c.expires.IsZero() && now.After(c.expires))
 }
 
 func (cs *Calls) submit(c *Call) *Call {
@@ -239,11 +242,16 @@ func (cs *Calls) sendWaiting(now time.Time) {
 	if cs.memberList.primaryActs() {
 		to, epochNumber = cs.memberList.primary, cs.memberList.primary.state.EpochNumber
 	}
-	if to == nil && !cs.core.state.Acting {
-		return
-	}
 	if len(cs.waiting) > 0 {
 		cs.withdrawAbandoned()
+	}
+	defer func() {
+		for _, c := range cs.waiting {
+			c.prompt = false
+		}
+	}()
+	if to == nil && !cs.core.state.Acting {
+		return
 	}
 	cs.holdSurplusBlockingCalls(epochNumber, now)
 	isDue := func(c *Call) bool {
@@ -265,6 +273,10 @@ func (cs *Calls) sendWaiting(now time.Time) {
 		}
 		count--
 		cs.send(c, callAttempt{to: to, epochNumber: epochNumber, at: now}, direct, count > 0)
+		c.prompt = false
+		if c.withdrawn {
+			cs.sendWithdrawal(c)
+		}
 		return true
 	})
 }
@@ -610,8 +622,8 @@ func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]
 }
 
 // BlockFor is like Block, and also withdraws the request if the client disconnects.
-func (cs *Calls) BlockFor(ctx, wait context.Context, client net.Conn, s Service, payload []byte) ([]byte, error) {
-	return cs.block(ctx, wait, &Call{service: s, payload: payload, client: client})
+func (cs *Calls) BlockFor(ctx, wait context.Context, client Client, s Service, payload []byte) ([]byte, error) {
+	return cs.block(ctx, wait, &Call{service: s, payload: payload, client: client.Conn})
 }
 
 func (cs *Calls) block(ctx, wait context.Context, c *Call) ([]byte, error) {
@@ -623,9 +635,9 @@ func (cs *Calls) block(ctx, wait context.Context, c *Call) ([]byte, error) {
 }
 
 // Park submits a request that the primary may keep waiting, such as BLPOP, and waits for the reply.
-// The arguments have the same meaning as for BlockFor, but client may be nil. The time for which the
-// primary keeps the request does not count towards maxNoPrimaryWait.
-func (cs *Calls) Park(ctx, wait context.Context, client net.Conn, s Service, payload []byte) ([]byte, error) {
+// The arguments have the same meaning as for BlockFor, but client may be the zero value. The time for
+// which the primary keeps the request does not count towards maxNoPrimaryWait.
+func (cs *Calls) Park(ctx, wait context.Context, client Client, s Service, payload []byte) ([]byte, error) {
 	// The caller does not count as a waiter of cs.flushes, because an idle worker will not send
 	// anything soon.
 	awaited := cs.SubmitParked(client, s, payload, nil)
@@ -636,8 +648,8 @@ func (cs *Calls) Park(ctx, wait context.Context, client net.Conn, s Service, pay
 // SubmitParked is the first half of Park: it queues the request for the next Flush, and does not
 // wait. The result is passed to offer, which may be nil. If offer does not take the result, Await
 // returns it. offer may be called on any goroutine, and must not block.
-func (cs *Calls) SubmitParked(client net.Conn, s Service, payload []byte, offer func(reply []byte, err error) (taken bool)) AwaitedCall {
-	return cs.submitAwaited(&Call{service: s, payload: payload, client: client, blocks: true}, offer)
+func (cs *Calls) SubmitParked(client Client, s Service, payload []byte, offer func(reply []byte, err error) (taken bool)) AwaitedCall {
+	return cs.submitAwaited(&Call{service: s, payload: payload, client: client.Conn, prompt: client.Prompt, blocks: true}, offer)
 }
 
 func (cs *Calls) flushShared() {

@@ -13,6 +13,12 @@ import "net"
 //   - before it answers a probe, which may be a roll call (see roll_call.go);
 //   - before it hands an item to its own request, if it has become the primary.
 
+// A Client is the connection that waits for a call.
+type Client struct {
+	Conn   net.Conn
+	Prompt bool // the request has just arrived; see Call.prompt
+}
+
 // HangUps finds the clients that have disconnected. Its methods are called under core.mu.
 type HangUps interface {
 	// Watch makes Poll call hungUp if the client has disconnected, until forget is called.

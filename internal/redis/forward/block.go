@@ -67,12 +67,12 @@ type parkedRead struct {
 	sentAt  time.Time
 }
 
-// promptReply is the time within which a reply is delivered even if the client seems to have hung
+// PromptReply is the time within which a reply is delivered even if the client seems to have hung
 // up, because it may have closed only its sending side. It is shorter than a failover, which is
 // enough to make some clients time out.
-const promptReply = 100 * time.Millisecond
+const PromptReply = 100 * time.Millisecond
 
-func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > promptReply }
+func (r *parkedRead) isLate() bool { return time.Since(r.sentAt) > PromptReply }
 
 // Park implements Target.Block for modes in which a blocked command waits on the executing host. It
 // sends the command with call, and writes the reply.

@@ -250,3 +250,16 @@ func TestPopIsNotUndone(t *testing.T) {
 		})
 	}
 }
+
+// As in Redis, a client that closes its sending side behind a blocking command gets an item that is ready.
+func TestHalfClosedClientGetsAReadyItem(t *testing.T) {
+	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+		for range 20 {
+			c.Client(1).Run("RPUSH q job")
+			worker := c.Client(2)
+			worker.Send("BLPOP", "q", "0")
+			worker.Conn.(interface{ CloseWrite() error }).CloseWrite()
+			expectReplies(worker, "[q job]")
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 )
@@ -93,7 +94,9 @@ func (f forwardClient) CloseInDoubt(why error) {
 	f.c.closing, f.c.restart.state = true, nil
 }
 
-func (f forwardClient) Conn() forward.Conn { return f.c.conn }
+func (f forwardClient) Conn() forward.Conn {
+	return replication.Client{Conn: f.c.conn, Prompt: f.c.server.uptime()-f.c.waits.arrived < forward.PromptReply}
+}
 
 func (c *client) logInDoubt(why error) {
 	c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", c.String(), "error", why)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"net"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -24,10 +23,10 @@ func NewTarget(o *replication.Replicator) forward.Target { return primaryTarget{
 // A primaryTarget is the forward.Target that sends requests to whichever host is the primary.
 type primaryTarget struct{ replicator *replication.Replicator }
 
-// socketOf returns the connection that the Replicator watches for a hang-up. client may be nil.
-func socketOf(client forward.Conn) net.Conn {
-	conn, _ := client.(net.Conn)
-	return conn
+// clientOf returns what the Replicator watches for a hang-up. conn may be nil.
+func clientOf(conn forward.Conn) replication.Client {
+	client, _ := conn.(replication.Client)
+	return client
 }
 
 func (p primaryTarget) Call(ctx context.Context, request []byte) ([]byte, error) {
@@ -38,7 +37,7 @@ func (p primaryTarget) Repeat(ctx, wanted context.Context, client forward.Conn, 
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
-	return p.Result(p.replicator.Calls.BlockFor(ctx, wanted, socketOf(client), replication.RESP, request))
+	return p.Result(p.replicator.Calls.BlockFor(ctx, wanted, clientOf(client), replication.RESP, request))
 }
 
 func (p primaryTarget) Submit(request []byte, done func([]byte, error)) {
@@ -46,7 +45,7 @@ func (p primaryTarget) Submit(request []byte, done func([]byte, error)) {
 }
 
 func (p primaryTarget) SubmitParked(client forward.Conn, request []byte, offer func([]byte, error) bool) forward.ParkedResult {
-	call := p.replicator.Calls.SubmitParked(socketOf(client), replication.RESP, request, offer)
+	call := p.replicator.Calls.SubmitParked(clientOf(client), replication.RESP, request, offer)
 	return func(ctx, wait context.Context) ([]byte, error) { return p.Result(call.Await(ctx, wait)) }
 }
 
@@ -97,10 +96,10 @@ func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]b
 		if cmd.Has(command.ReadOnly) { // It takes no item, so it may run for a client that has gone.
 			client = nil
 		}
-		reply, err := p.replicator.Calls.Park(ctx, wait, socketOf(client), replication.RESP, request)
+		reply, err := p.replicator.Calls.Park(ctx, wait, clientOf(client), replication.RESP, request)
 		// A read-only command can safely run twice, so retry it if its outcome is unknown.
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil {
-			reply, err = p.replicator.Calls.Park(ctx, wait, socketOf(client), replication.RESP, request)
+			reply, err = p.replicator.Calls.Park(ctx, wait, clientOf(client), replication.RESP, request)
 		}
 		return p.Result(reply, err)
 	})
