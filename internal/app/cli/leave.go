@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"strings"
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/web"
@@ -29,8 +28,8 @@ type leaveCmd struct {
 func (*leaveCmd) Help() string {
 	return `Retires this host. The running server hands its role over, and is removed from the
 list of hosts. The command then removes the cluster's settings from cache.ccf,
-deletes cluster.secret and the password of a SQL witness, and stops the server. At a
-prompt, it asks first.
+deletes the password of a SQL witness, and stops the server. It keeps cluster.secret,
+which other services may use. At a prompt, it asks first.
 
 If the server starts again, it moves its old keys to a backup directory, and serves
 no clients until you run lateral join, invite or takeover. The last host of a cluster
@@ -174,8 +173,8 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	return m, m.makeStandalone()
 }
 
-// removeClusterFilesAndStop writes the standalone cache.ccf of a host that has left, deletes its
-// secrets, and stops its server. Unless the host was the last one, its node is reset first, so that
+// removeClusterFilesAndStop writes the standalone cache.ccf of a host that has left, deletes the
+// files that only its server uses, and stops that server. Unless the host was the last one, its node is reset first, so that
 // it does not serve the cluster's data again.
 func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *localMember, last bool) error {
 	if !last {
@@ -187,11 +186,8 @@ func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *local
 		return err
 	}
 	private := []string{invitation.GrantFile(m.path), m.joinedPath()}
-	if names := m.secretSharers(); len(names) > 0 {
-		s.Err.Printf("Kept %s, which is also the secret of %s.\n", m.secretPath(), strings.Join(names, ", "))
-	} else {
-		private = append(private, m.secretPath())
-	}
+	// Any service or Go program can name the secret file, wherever its own files are, and even while it is stopped.
+	s.Err.Printf("Kept %s, which other services may use. Delete it if none does.\n", m.secretPath())
 	if r := rotationOf(&m.status); r != nil && r.File != "" {
 		private = append(private, r.File)
 	}

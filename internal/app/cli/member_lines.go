@@ -95,11 +95,13 @@ func (m *localMember) removeClusterSettings(lines string, keys []string) error {
 	return nil
 }
 
-// undoLeave removes the lines that makeStandalone has added.
+// undoLeave removes the lines that makeStandalone has added. The secret file that lateral leave has kept
+// counts as outdated, unless another service is known to use it.
 func (m *localMember) undoLeave() error {
 	if !strings.Contains(m.text(), leftComment) {
 		return nil
 	}
+	m.clusterRemoved = len(m.secretSharers()) == 0
 	return m.setText(strings.ReplaceAll(m.textWithout("Standalone"), leftComment, ""), "")
 }
 

@@ -3,17 +3,22 @@
 package cli
 
 import (
+	"context"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
+	"lateral/internal/cluster/secret"
+	"lateral/internal/ops/inspect"
 )
 
 // A service uses a cluster.secret that no line of its files names (see ccf.OnMachine). This file tells
-// invite, join and leave who depends on such a secret.
+// invite and join who depends on such a secret.
 
 // serverFindsSecret reports whether the server uses a secret that its files and flags do not name.
 func (m *localMember) serverFindsSecret() bool {
@@ -31,8 +36,8 @@ func foundSecret(c *ccf.Config) string {
 	return ""
 }
 
-// secretSharers returns the services in the subdirectories of the server's directory that use the server's
-// secret file as the machine's secret.
+// secretSharers returns the other services that are known to use the server's secret file: those in the
+// subdirectories of the server's directory, and the running services wherever their files are.
 func (m *localMember) secretSharers() (names []string) {
 	sets, _ := ccffiles.Sets([]string{filepath.Dir(m.path)}) // without files, there is no such service
 	for _, set := range sets {
@@ -41,7 +46,32 @@ func (m *localMember) secretSharers() (names []string) {
 			names = append(names, set.Service)
 		}
 	}
-	return names
+	inFile, _ := secret.Owner.Read(m.secretPath()) // no service can use a missing or invalid file
+	if len(inFile) == 0 {
+		return names
+	}
+	for _, st := range m.otherServices() {
+		// After a rotation, the status no longer shows which secret the service is configured with.
+		if accepts(&st, inFile[0]) || rotationOf(&st) != nil {
+			names = append(names, st.Service)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// otherServices returns the status of the running services that have files other than the server's.
+func (m *localMember) otherServices() []cache.Status {
+	running, _ := web.Discover(m.Dir()) // the caller's own request reports an unusable directory
+	return slices.DeleteFunc(inspect.Statuses(inspect.Ask(context.Background(), running)), func(st cache.Status) bool {
+		isServers := func(name string) bool { return sameFile(name, m.path) }
+		return len(st.Files) == 0 || slices.ContainsFunc(st.Files, isServers) || st.Service == m.status.Service
+	})
+}
+
+// accepts reports whether a service links with peers that have the secret k.
+func accepts(st *cache.Status, k secret.Secret) bool {
+	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return slices.Contains(e.Security.Secrets, k.Fingerprint()) })
 }
 
 // checkSecretUnshared returns an error if replacing the server's secret file would disconnect other services
