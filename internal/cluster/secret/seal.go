@@ -49,7 +49,7 @@ const (
 var (
 	ErrForged   = errors.New("it forges packets: they claim this cluster's secret, and their seal is not made with it")
 	ErrAge      = errors.New("its time is not ours")
-	ErrReplayed = errors.New("it repeats packets that were heard before")
+	ErrReplayed = errors.New("it repeats packets that were heard before: a switch or bridge probably delivers each multicast datagram twice, or else someone replays them")
 	ErrShort    = errors.New("the packet is truncated")
 	ErrFull     = errors.New("the replay cache is full")
 )
