@@ -25,6 +25,7 @@ func scenarios() []harness.Scenario {
 		{Name: "mixed", About: "in one cluster with Java nodes of each generation of JCS", Job: new(mixedJob)},
 		{Name: "recovery", About: "how soon puts reach a peer that was killed, beside JCS", Job: new(recoveryJob)},
 		{Name: "e2e", About: "replication between processes: throughput, latency, stalled links, TLS", Job: new(e2eJob)},
+		{Name: "pipelines", About: "pipelines of SET into the stock session region, beside Valkey with WAIT", Job: new(pipelinesJob)},
 		{Name: "join", About: "filling an empty node, and the bytes of a sync", Job: new(joinJob)},
 		{Name: "scale", About: "what a mesh costs as it grows", Job: new(scaleJob)},
 		{Name: "million", About: "one node with millions of elements: memory, collector, gets, disk tier", Job: new(millionJob)},

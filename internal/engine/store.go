@@ -106,3 +106,8 @@ func (s Store) Watch(room int) (cache.Watcher, error) {
 	}
 	return w, nil
 }
+
+// AwaitsOnlyLinked reports whether a write waits for the linked peers (Acks=linked), and for nothing else.
+func (s Store) AwaitsOnlyLinked() bool {
+	return s.Cache != nil && s.Awaits() && s.Cache.Acks == cache.LinkedAcks && !s.isStrict() && !s.Cache.HasWriteThrough()
+}

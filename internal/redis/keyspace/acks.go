@@ -16,10 +16,13 @@ type writeTracker struct {
 	// acknowledgements. unackedSince is a time in ms no later than the first of these writes.
 	unacked      Regions
 	unackedSince int64
-	// deferred holds the regions for which earlier requests still have to wait for a backing tier;
-	// see DeferAcks.
+	// deferred holds the regions for which earlier requests still have to wait for a backing tier or
+	// for the linked peers; see DeferAcks and ShareAcks.
 	deferred      Regions
 	deferredSince int64
+	// sharing is the argument of the latest ShareAcks. sharedFailed is that argument while deferred holds a wait
+	// for the linked peers.
+	sharing, sharedFailed func(error)
 	// unsettled holds the written regions whose keyspace events SettleEvents has not handled yet.
 	// It is filled only while events are being watched.
 	unsettled Regions
@@ -74,7 +77,34 @@ func (s *Session) Finish() error {
 	if len(s.writes.unacked) == 0 {
 		return nil
 	}
+	if w := &s.writes; w.sharing != nil && w.unacked.All(hasLinkedAcks) {
+		w.deferUnacked()
+		w.sharedFailed = w.sharing
+		return nil
+	}
 	return awaitAcks(s)
+}
+
+func hasLinkedAcks(r *Region) bool { return r.linkedAcks }
+
+// MayShareAcks reports whether all regions of the selected database have Acks=linked, and no other wait.
+func MayShareAcks(s *Session) bool {
+	db := s.selected.db
+	return db.Base.linkedAcks && db.Regions.All(hasLinkedAcks)
+}
+
+// ShareAcks makes Finish leave the next request's wait for the linked peers to TakeDeferred, so that a pipeline costs
+// one round trip. If that wait fails, it calls failed, and no reply may be sent. A nil function ends the sharing.
+func ShareAcks(s *Session, failed func(error)) { s.writes.sharing = failed }
+
+// HasShared reports whether TakeDeferred would return a wait for the linked peers.
+func HasShared(s *Session) bool { return s.writes.sharedFailed != nil }
+
+func (w *writeTracker) deferUnacked() {
+	if len(w.deferred) == 0 {
+		w.deferredSince = w.unackedSince
+	}
+	w.deferred, w.unacked = w.deferred.With(w.unacked...), w.unacked[:0]
 }
 
 // EndRequest releases the values fetched for the current request. It does not wait for
@@ -120,25 +150,26 @@ func DeferAcks(s *Session) (crowded bool) {
 	if len(w.unacked) == 0 || !w.unacked.All((*Region).Backed) {
 		return false
 	}
-	if len(w.deferred) == 0 {
-		w.deferredSince = w.unackedSince
-	}
-	w.deferred, w.unacked = w.deferred.With(w.unacked...), w.unacked[:0]
-	return slices.ContainsFunc(w.deferred, func(r *Region) bool { return r.backing.Crowded() })
+	w.deferUnacked()
+	return slices.ContainsFunc(w.deferred, func(r *Region) bool { return r.backing != nil && r.backing.Crowded() })
 }
 
 // HasDeferred reports whether TakeDeferred would return a wait.
 func HasDeferred(s *Session) bool { return len(s.writes.deferred) > 0 }
 
-// TakeDeferred returns a function that waits for the acknowledgements postponed by DeferAcks, or
-// nil if there are none.
+// TakeDeferred returns a function that waits for the acknowledgements postponed by DeferAcks or
+// ShareAcks, or nil if there are none.
 func TakeDeferred(s *Session) (await func()) {
 	if !HasDeferred(s) {
 		return nil
 	}
-	deferred, since := s.writes.deferred, s.writes.deferredSince
-	s.writes.deferred = nil
-	return func() { deferred.awaitAcks(s.ctx, since) }
+	deferred, since, failed := s.writes.deferred, s.writes.deferredSince, s.writes.sharedFailed
+	s.writes.deferred, s.writes.sharedFailed = nil, nil
+	return func() {
+		if err := deferred.awaitAcks(s.ctx, since); err != nil && failed != nil {
+			failed(err)
+		}
+	}
 }
 
 func (rs Regions) awaitAcks(ctx context.Context, since int64) error {

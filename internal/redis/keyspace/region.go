@@ -28,6 +28,8 @@ type Region struct {
 	memory *Memory // direct access to the region's memory, or nil
 	// strict is true if a write returns only when peers have received it (Store.Waits).
 	strict bool
+	// linkedAcks is true if a write waits only for the linked peers; see ShareAcks.
+	linkedAcks bool
 	// replicated is true for Mode=replicate and Mode=ordered, where peers hold replicas. Removed
 	// members must then leave tombstones, and rewritten members need new versions.
 	replicated  bool
@@ -72,6 +74,9 @@ func newRegion(b Backend, number int) *Region {
 		backing:     b.Backing,
 	}
 	r.tiers, _ = b.Store.(tiers)
+	if s, ok := b.Store.(interface{ AwaitsOnlyLinked() bool }); ok {
+		r.linkedAcks = s.AwaitsOnlyLinked()
+	}
 	if r.backing != nil {
 		r.backing.Watch(r.readTiers)
 	} else {

@@ -192,6 +192,7 @@ func (c *client) runRequest(args [][]byte) {
 	if c.held != nil && !c.commit.mayFollow(c.batch.command(0), args) {
 		c.commit.settle()
 	}
+	c.shareAcks()
 	switch {
 	case len(args) == 0, c.closing: // an empty line, or a failed commit
 	case c.replyMode != replyOn:
