@@ -5,17 +5,14 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -80,29 +77,12 @@ var loadSteps = []loadStep{
 
 func dumpOf(server *host) string { return filepath.Join(server.dataDir(), "dump.rdb") }
 
-// importLive follows a running server until the import has caught up, and then switches.
+// importLive moves from a running server.
 func importLive(s *system, source *host) error {
-	h := s.hosts[1]
-	cmd := s.command(h, []string{"import", source.addr, "--flush", "--yes", "--runtime-dir", h.runDir()})
-	output, err := cmd.StderrPipe()
-	if err != nil {
+	if err := s.operate(s.hosts[1], "import", source.addr, "--flush", "--yes"); err != nil {
 		return err
 	}
-	cmd.Stdout = cmd.Stderr
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	defer time.AfterFunc(maxWait, func() { cmd.Process.Kill() }).Stop()
-	var printed strings.Builder
-	for lines := bufio.NewScanner(io.TeeReader(output, &printed)); lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "caught up") {
-			cmd.Process.Signal(os.Interrupt)
-		}
-	}
-	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("lateral import: %w\n%s", err, &printed)
-	}
-	return nil
+	return s.operate(s.hosts[1], "import", "--switch", "--yes")
 }
 
 func (j *importsJob) Measure(r *harness.Run) error {

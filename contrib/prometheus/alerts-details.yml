@@ -271,13 +271,21 @@ groups:
           summary: "{{ $labels.instance }}: Hosts not saved"
           description: "lateral status has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: free disk space in the host's state directory, or repair the disk."
 
+      - alert: LateralImportLoginRefused
+        expr: lateral_health_problems{code="import-login-refused"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Source refuses hosts"
+          description: "lateral status has the details. Why it matters: clients still work, but the hosts can neither watch the source nor switch from it. What to do: run lateral import again, with the same URL and the current password in --password-file."
+
       - alert: LateralImportSourceDown
         expr: lateral_health_problems{code="import-source-down"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Source unreachable"
-          description: "lateral status has the details. Why it matters: the clients that are passed through to an import's source get errors. What to do: start the source, or run lateral import again after a failover. To serve the keys that have been copied so far: lateral import --cancel."
+          description: "lateral status has the details. Why it matters: the clients that are passed through to an import's source get errors. What to do: start the source; after a failover without Sentinel, run lateral import with the new master's URL. If the source is lost for good, end the import, which copies nothing: lateral import --cancel."
 
       - alert: LateralImportUnfinished
         expr: lateral_health_problems{code="import-unfinished"} > 0
@@ -285,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Import unfinished"
-          description: "lateral status has the details. Why it matters: the applications still depend on that server. What to do: when all applications have moved, press Ctrl-C in lateral import. If that command has ended, run it again to resume the import, or end the import: lateral import --cancel."
+          description: "lateral status has the details. Why it matters: the applications still depend on that server. What to do: when all applications have moved, switch to Lateral: lateral import --switch."
 
       - alert: LateralLateLogins
         expr: lateral_health_problems{code="late-logins"} > 0

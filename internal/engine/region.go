@@ -40,6 +40,9 @@ type Region struct {
 	Hosts      *membership.List        // nil on a node without databases
 	Files      *persist.Store          // nil unless the region is stored in the data files
 
+	// IsPassedThrough reports whether the switch of a live import would discard a write. It is nil for a cache region.
+	IsPassedThrough func() bool
+
 	Exact bool // see exact.go
 	// Upgrading holds why an exact region waits for the files of an earlier release, or "".
 	Upgrading atomic.Pointer[string]

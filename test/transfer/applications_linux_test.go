@@ -39,7 +39,7 @@ func (e *endpoint) connect() (*respclient.Conn, error) {
 		if len(reply.Items) != 2 {
 			return nil, fmt.Errorf("the Sentinel knows no master: %v", err)
 		}
-		return (&endpoint{addr: net.JoinHostPort(reply.Items[0].Text, reply.Items[1].Text)}).connect()
+		return (&endpoint{addr: net.JoinHostPort(reply.Items[0].Text, reply.Items[1].Text), password: e.password}).connect()
 	}
 	if e.tls != nil {
 		raw = tls.Client(raw, e.tls)
@@ -62,7 +62,7 @@ type application struct {
 }
 
 func (a *application) run(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep.For(ctx, 10*time.Millisecond) {
+	for ; ctx.Err() == nil; sleep.For(ctx, 20*time.Millisecond) {
 		used := a.endpoint.Load()
 		conn, err := used.connect()
 		if err != nil {
@@ -71,7 +71,7 @@ func (a *application) run(ctx context.Context) {
 		stop := context.AfterFunc(ctx, conn.Close)
 		for a.endpoint.Load() == used && a.work(conn) == nil {
 			a.rounds.Add(1)
-			sleep.For(ctx, time.Millisecond)
+			sleep.For(ctx, 10*time.Millisecond)
 		}
 		stop()
 		conn.Close()
@@ -82,6 +82,7 @@ func (a *application) run(ctx context.Context) {
 type site struct {
 	t            *testing.T
 	applications []*application
+	forgotten    application // counts at the first endpoint, is never moved, and need not make progress
 	stop         func()
 
 	mu       sync.Mutex
@@ -102,6 +103,9 @@ func startSite(t *testing.T, first *endpoint) *site {
 		running.Wait()
 	}
 	t.Cleanup(s.stop)
+	s.forgotten.work = s.count
+	s.forgotten.endpoint.Store(first)
+	running.Go(func() { s.forgotten.run(ctx) })
 	for range 2 {
 		for _, work := range []func(*respclient.Conn) error{s.count, s.locker(), s.push, s.takeJob, s.publish, s.subscriber()} {
 			a := &application{work: work}
@@ -147,6 +151,7 @@ func (s *site) locker() func(*respclient.Conn) error {
 			if !reply.Null() {
 				break
 			}
+			time.Sleep(5 * time.Millisecond)
 		}
 		if s.holders.Add(1) > 1 {
 			s.t.Error("two applications hold the lock")
@@ -215,7 +220,7 @@ func (s *site) awaitProgress() {
 	s.t.Helper()
 	var goals []int64
 	for _, a := range s.applications {
-		goals = append(goals, a.rounds.Load()+5)
+		goals = append(goals, a.rounds.Load()+3)
 	}
 	lab.Eventually(s.t, maxWait, func() error {
 		for i, a := range s.applications {

@@ -40,8 +40,9 @@ func TestLibrariesGoInAndOut(t *testing.T) {
 }
 
 func TestLibrariesAreFollowed(t *testing.T) {
-	f := follow(t, redis8, "")
+	f := prepareImport(t, redis8.startSource(t), startService(t, ""))
 	f.target.loadLibrary("own", 1)
+	f.start("--map-db", "3:4").awaitFollowing()
 	f.source.loadLibrary("app", 2)
 	payload := f.source.do("FUNCTION", "DUMP").Text
 	expectLibraries := func(step string, want int) {

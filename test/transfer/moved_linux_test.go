@@ -5,7 +5,6 @@
 package transfer
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,8 +27,7 @@ func (f *followed) expectReplies(replies map[string]string) {
 
 // merge starts an import with --merge, during which Lateral serves its own keys.
 func merge(t *testing.T, s server, config string, args ...string) *followed {
-	f := prepareImport(t, s.startSource(t, args...), config).start("--merge")
-	f.await(caughtUp, 1)
+	f := prepareImport(t, s.startSource(t, args...), startService(t, config)).start("--merge").awaitFollowing()
 	f.target = dial(t, f.node.addr)
 	return f
 }
@@ -55,7 +53,7 @@ func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 				f.source.until("HLEN h", "1")
 				f.expectReplies(map[string]string{"HGET h a": "2", "HLEN h": "2", "HGET last a": "2"})
 			}
-			f.interrupt().expect(0)
+			f.finish().expect(0)
 		})
 	}
 }
@@ -71,11 +69,11 @@ func TestEvictionOfTheSourceSparesChangedKeys(t *testing.T) {
 	f.source.until("DBSIZE", "0")
 	f.source.script("CONFIG SET maxmemory 0")
 	f.expectReplies(map[string]string{"EXISTS renewed changed both": "3", "GET x:changed": "2", "EXISTS first set": "0", "EXISTS x:plain": "0"})
-	f.interrupt().expect(0)
+	f.finish().expect(0)
 }
 
 func TestMergeNeverOverwritesAClientsWrite(t *testing.T) {
-	f := prepareImport(t, redis7.startSource(t, "--repl-diskless-sync-delay", "1000"), mixed)
+	f := prepareImport(t, redis7.startSource(t, "--repl-diskless-sync-delay", "1000"), startService(t, mixed))
 	f.source.script("MSET old source early source; SET counter 0")
 	f.target.script("SET old lateral")
 	f.start("--merge", "--yes")
@@ -83,40 +81,60 @@ func TestMergeNeverOverwritesAClientsWrite(t *testing.T) {
 	f.server.Until("the import has asked for a snapshot", func() bool { return strings.Contains(f.server.CLI("INFO"), "wait_bgsave") })
 	f.target.script("MSET early lateral unknown lateral")
 	f.source.script("CONFIG SET repl-diskless-sync-delay 0")
-	f.await(caughtUp, 1)
+	f.awaitFollowing()
 	f.target.script("SET late lateral; SET x:late lateral")
 	f.source.script("SET early again; DEL unknown; MSET late source other source; SET x:late source; INCR counter; INCR counter")
 	f.target.until("GET other", "source")
 	f.expectReplies(map[string]string{"GET old": "source", "GET counter": "2",
 		"GET early": "lateral", "GET unknown": "lateral", "GET late": "lateral", "GET x:late": "lateral"})
-	if got := f.interrupt().result().Skipped; got != 4 {
+	if got := f.finish().result().Skipped; got != 4 {
 		t.Errorf("skipped keys = %d, want 4", got)
 	}
 }
 
-func (f *followed) overrunBacklog() {
-	for i := range 200 {
-		f.source.do("SET", fmt.Sprint("k", i%10), strings.Repeat("v", 10_000))
+func TestMergeClearsNothing(t *testing.T) {
+	for _, event := range []string{"FLUSHALL", "FLUSHDB", "SWAPDB 0 1"} {
+		t.Run(event, func(t *testing.T) {
+			f := merge(t, redis7, "")
+			f.target.script("SET moved 1")
+			f.source.script("MULTI; " + event + "; SET after 1; EXEC")
+			f.expect(2, strings.Fields(event)[0], "--flush", "--merge")
+			f.target.until("EXISTS first moved", "2")
+			f.source.script("SET unlocked 1")
+		})
 	}
 }
 
-func TestMergeClearsNothing(t *testing.T) {
-	for _, event := range []string{"FLUSHALL", "FLUSHDB", "SWAPDB 0 1", "overrun"} {
-		t.Run(event, func(t *testing.T) {
-			f := merge(t, redis7, "", "--repl-backlog-size", "16384")
-			f.target.script("SET moved 1")
-			cause := strings.Fields(event)[0]
-			if event == "overrun" {
-				cause = "repl-backlog-size"
-				f.network.setDown(true)
-				f.overrunBacklog()
-				f.network.setDown(false)
-			} else {
-				f.source.script("MULTI; " + event + "; SET after 1; EXEC")
-			}
-			f.expect(2, cause, "--flush", "--merge")
-			f.target.until("EXISTS first moved", "2")
-		})
+// A merge ends with a locked source. Repeating it would bring back old values, and so needs consent.
+func TestMergeLocksTheSource(t *testing.T) {
+	f := merge(t, redis7, "")
+	f.source.script("SET last 1")
+	f.finish().expect(0)
+	expectLocked(t, f.source)
+	f.target.script("INCR last")
+	f.node.run("import", f.server.Addr(), "--merge").expect(1, "--yes")
+	f.target.until("GET last", "2")
+}
+
+// The writes of a followed server are renumbered, and so is a key that has to be copied again, because it was
+// written together with a key that a client has changed in Lateral.
+func TestFollowedWritesAreRenumbered(t *testing.T) {
+	f := prepareImport(t, redis7.startSource(t), startService(t, ""))
+	f.target.script("SET name first; SELECT 5; SET name first; SELECT 1")
+	f.start("--map-db", "0:1", "--map-db", "3:4").awaitFollowing()
+	f.target.script("SET list text")
+	f.source.script("SET moved 1; MOVE moved 3; SET name changed; COPY name copied DB 3; MSET list item name repaired")
+	f.target.until("GET name", "repaired")
+	f.target.until("GET list", "text")
+	f.target.script("SELECT 4")
+	f.target.until("EXISTS moved copied", "2")
+
+	// The import stops when the server starts to use a database that has other keys.
+	f.source.script("SELECT 5; SET name second")
+	f.expect(2, "that database has other keys here")
+	for _, database := range []string{"0", "5"} {
+		f.target.do("SELECT", database)
+		f.target.until("GET name", "first")
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -17,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -168,10 +168,12 @@ func (p *process) expectKeys(want int) {
 	}
 }
 
-func (p *process) interrupt() *process {
-	p.cmd.Process.Signal(os.Interrupt)
+func (p *process) signal(sig syscall.Signal) *process {
+	p.cmd.Process.Signal(sig)
 	return p
 }
+
+func (p *process) kill() { <-p.signal(syscall.SIGKILL).ended }
 
 // A service is one node, with a runtime directory of its own.
 type service struct {
@@ -187,8 +189,7 @@ func (s *service) ownSocket() string { return filepath.Join(s.dir, "s.resp") }
 
 // crash kills the service, and starts it again.
 func (s *service) crash() {
-	s.process.cmd.Process.Kill()
-	<-s.process.ended
+	s.process.kill()
 	s.process = s.run(s.args...)
 	s.run("ready", "--wait", "40s").expect(0)
 }
@@ -201,6 +202,7 @@ jcs.region.Locks.cacheattributes.RespMap=x:*
 `
 
 // startServices starts a cluster. If args has --sentinel-port, each host gets a port of its own as the value.
+// If args ends with --witness, only the last host gets that flag.
 func startServices(t *testing.T, n int, config string, args ...string) (all []*service) {
 	lab.Long(t)
 	var peers []string
@@ -224,6 +226,9 @@ func startServices(t *testing.T, n int, config string, args ...string) (all []*s
 		if i := slices.Index(s.args, "--sentinel-port"); i >= 0 {
 			s.args = slices.Insert(s.args, i+1, strconv.Itoa(lab.Port(t)))
 			s.sentinel = "127.0.0.1:" + s.args[i+1]
+		}
+		if last := len(s.args) - 1; s.args[last] == "--witness" && i < n-1 {
+			s.args = s.args[:last]
 		}
 		s.process = s.run(s.args...)
 		all = append(all, s)
@@ -301,10 +306,13 @@ func (c *client) until(line, want string) {
 type proxy struct {
 	addr string
 
-	mu      sync.Mutex
-	down    bool
-	conns   []net.Conn
-	refused int // connections that were closed at once, because the proxy was down
+	mu    sync.Mutex
+	down  bool
+	conns []net.Conn
+
+	// While lead is not 0, the proxy adds it to the next replication offset that an import asks for. The import then
+	// follows the source until that has written so much more. goal is the offset that the import was given.
+	lead, goal atomic.Int64
 }
 
 func newProxy(t *testing.T, to string) *proxy {
@@ -338,14 +346,16 @@ func (p *proxy) connect(near net.Conn, to string) {
 		return
 	}
 	p.conns = append(p.conns, near, far)
-	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
-		go func() {
-			io.Copy(way[0], way[1])
-			way[0].Close()
-		}()
-	}
+	var isAsked atomic.Bool
+	go forward(far, near, func(request []byte) {
+		isAsked.Store(string(request) == "*2\r\n$4\r\nINFO\r\n$11\r\nreplication\r\n")
+	})
+	go forward(near, far, func(reply []byte) {
+		if isAsked.Load() && p.lead.Load() != 0 {
+			p.raiseOffset(reply)
+		}
+	})
 	if p.down {
-		p.refused++
 		near.Close()
 		far.Close()
 	}
@@ -362,15 +372,21 @@ func (p *proxy) setDown(down bool) {
 	p.conns = nil
 }
 
-// awaitRetry waits until a client has noticed the outage, and has tried to connect again.
-func (p *proxy) awaitRetry(t *testing.T) {
-	t.Helper()
-	lab.Eventually(t, maxWait, func() error {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.refused == 0 {
-			return fmt.Errorf("no client has reconnected to %s", p.addr)
+// forward copies bytes, and lets edit change each piece in place.
+func forward(to, from net.Conn, edit func([]byte)) {
+	defer to.Close()
+	for buffer := make([]byte, 64<<10); ; {
+		n, err := from.Read(buffer)
+		edit(buffer[:n])
+		if _, unsent := to.Write(buffer[:n]); err != nil || unsent != nil {
+			return
 		}
-		return nil
-	})
+	}
+}
+
+// raiseOffset overwrites an earlier line of a reply to INFO with the raised offset, so that the length stays the same.
+func (p *proxy) raiseOffset(info []byte) {
+	offset, _ := strconv.ParseInt(respclient.Reply{Text: string(info)}.Field("master_repl_offset"), 10, 64)
+	p.goal.Store(offset + p.lead.Swap(0))
+	copy(info[bytes.Index(info, []byte("master_replid2:")):], fmt.Sprintf("master_repl_offset:%036d", p.goal.Load()))
 }

@@ -20,11 +20,9 @@ func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 			dial(t, server.Addr()).script("SET shop:1 cart; " + shopUser)
 			hosts := startServices(t, 2, "")
 
-			shown := hosts[0].run("import", server.Addr())
-			shown.await(caughtUp, 1)
-			shown.interrupt().expect(0)
-			other := dial(t, hosts[1].addr)
-			before, _, _ := strings.Cut(shown.String(), caughtUp)
+			shown := hosts[0].run("import", server.Addr(), "--once")
+			shown.expect(0)
+			other, before := dial(t, hosts[1].addr), shown.String()
 			notes := []string{"maxmemory-policy", "notify-keyspace-events", "busy-reply-threshold", "shop", "--settings"}
 			if strings.Count(before, "note: ") != len(notes) || slices.ContainsFunc(notes, func(n string) bool { return !strings.Contains(before, n) }) {
 				t.Errorf("want the notes %q:\n%s", notes, shown)

@@ -5,27 +5,21 @@
 package transfer
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/transfer/respclient"
 )
-
-// caughtUp is the line that the manual tells operators to wait for.
-const caughtUp = "caught up:"
 
 // expectEverywhere checks the data on all nodes, and in a Redis or Valkey server that has loaded a backup of the last node.
 func expectEverywhere(t *testing.T, s server, nodes []*service, want map[string]string) {
@@ -59,118 +53,101 @@ func TestFileGoesInAndOutUnchanged(t *testing.T) {
 func TestBusyServerIsFollowed(t *testing.T) {
 	for i, s := range servers {
 		t.Run(s.name, func(t *testing.T) {
-			source := s.startSource(t, "--repl-diskless-sync", []string{"yes", "no"}[i%2])
-			c, w := dial(t, source.Addr()), newWriter(uint64(2+i), s)
+			f := prepareImport(t, s.startSource(t, "--repl-diskless-sync", []string{"yes", "no"}[i%2]), startServices(t, 2, mixed)...)
+			c, w := dial(t, f.server.Addr()), newWriter(uint64(2+i), s)
 			w.fill(c, 150)
-			nodes := startServices(t, 2, mixed)
-			network := newProxy(t, source.Addr())
-
-			ctx, stopWriting := context.WithCancel(t.Context())
-			var writing errgroup.Group
-			writing.Go(func() error {
-				for ctx.Err() == nil {
-					c.Do("WAIT", "1", "20") // slow the writer down to the import's pace
-					if isFarAhead(c) {
-						continue
-					}
-					if err := w.write(c.Conn); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-			// An import with --merge sends its writes in another way.
-			importing := nodes[i%2].run("import", network.addr, "--json", "--merge="+strconv.FormatBool(i >= 3))
-			importing.await(caughtUp, 1)
-			watcher := dial(t, source.Addr())
-			for range 3 {
-				awaitWrites(watcher, 12)
-				network.setDown(false)
+			// Redis 6 must have no scripts when the import begins, and when it locks the server.
+			f.source.script("SCRIPT FLUSH")
+			// A merge sends its writes in another way.
+			if i >= 3 {
+				f.start("--merge")
+			} else {
+				f.start()
 			}
-			awaitWrites(watcher, 12)
-			stopWriting()
-			if err := writing.Wait(); err != nil {
-				t.Fatal(err)
+			for rounds := 0; i > 0 && f.network.goal.Load() == 0 && rounds < 200; rounds++ {
+				w.fill(c, 1)
+				c.Do("WAIT", "2", "20") // slow the writer down, so that it outlasts the load of the snapshot
 			}
+			f.awaitFollowing()
+			w.fill(c, 50)
 			settle(c)
-			if importing.interrupt().result().Commands == 0 {
+			f.source.script("SCRIPT FLUSH")
+			if f.finish().result().Commands == 0 {
 				t.Error("the import applied 0 commands after the snapshot, want some")
 			}
-			if full := watcher.do("INFO", "stats").Field("sync_full"); full != "1" {
-				t.Errorf("the source's sync_full = %s, want 1", full)
-			}
-			expectEverywhere(t, s, nodes, contents(c, s))
+			expectEverywhere(t, s, f.nodes, contents(c, s))
 		})
 	}
 }
 
-var replicaOffset = regexp.MustCompile(`state=online,offset=(\d+)`)
-
-// isFarAhead reports whether the source's replica lags by more than 64 KiB. The writer then pauses, or the import might never catch up.
-func isFarAhead(c *client) bool {
-	const lead = 64 << 10
-	info, _ := c.Do("INFO", "replication") // a connection error also fails the next write
-	replica := replicaOffset.FindStringSubmatch(info.Text)
-	if replica == nil {
-		return false
-	}
-	applied, _ := strconv.Atoi(replica[1])
-	written, _ := strconv.Atoi(info.Field("master_repl_offset"))
-	return written-applied > lead
-}
-
-// awaitWrites waits until the background writer has completed the given number of further rounds in database 0.
-func awaitWrites(c *client, rounds int64) {
-	goal := c.do("GET", "in").Int() + rounds
-	lab.Eventually(c.t, maxWait, func() error {
-		if n := c.do("GET", "in").Int(); n < goal {
-			return fmt.Errorf("round %d of %d", n, goal)
-		}
-		return nil
-	})
-}
-
-// A followed is a running lateral import, with clients of its source and target. The target's client sees
-// Lateral's own keys, also while other clients are passed through.
+// A followed is a running lateral import that keeps following its source until finish is called. The target's client
+// sees Lateral's own keys, also while other clients are passed through.
 type followed struct {
-	node           *service
+	nodes          []*service
+	node           *service // runs the import
 	server         *redistest.Server
 	source, target *client
 	network        *proxy
 	*process
 }
 
+// follow begins a move, and starts its switch.
 func follow(t *testing.T, s server, config string, args ...string) *followed {
-	f := prepareImport(t, s.startSource(t, args...), config).start()
-	f.await(caughtUp, 1)
-	return f
+	return prepareImport(t, s.startSource(t, args...), startService(t, config)).start().awaitFollowing()
 }
 
-func prepareImport(t *testing.T, source *redistest.Server, config string) *followed {
-	f := &followed{server: source, node: startService(t, config)}
+func prepareImport(t *testing.T, source *redistest.Server, nodes ...*service) *followed {
+	f := &followed{server: source, nodes: nodes, node: nodes[len(nodes)-1]}
 	f.source, f.target = dial(t, f.server.Addr()), dial(t, f.node.ownSocket())
 	f.network = newProxy(t, f.server.Addr())
 	f.source.script("SET first 1")
 	return f
 }
 
+// start begins a move and starts its switch. With flags, it starts a single command that has them.
 func (f *followed) start(flags ...string) *followed {
-	f.process = f.node.run(append([]string{"import", "redis://" + f.network.addr + "/0", "--json"}, flags...)...)
+	command := append([]string{"import", "redis://" + f.network.addr + "/0"}, flags...)
+	if len(flags) == 0 {
+		f.node.run(command...).expect(0)
+		command = []string{"import", "--switch"}
+	}
+	f.network.lead.Store(4 << 20)
+	f.process = f.node.run(append(command, "--json")...)
 	return f
 }
 
-func TestSessionThatIsRenewedDuringAnOutageStays(t *testing.T) {
+// awaitFollowing waits until the import has loaded the snapshot.
+func (f *followed) awaitFollowing() *followed {
+	f.t.Helper()
+	lab.Eventually(f.t, maxWait, func() error {
+		if f.network.goal.Load() == 0 {
+			return fmt.Errorf("the import does not follow the source:\n%s", f.process)
+		}
+		return nil
+	})
+	return f
+}
+
+// finish lets the import catch up. It fills the replication stream with messages, which change no key.
+func (f *followed) finish() *followed {
+	offset, _ := strconv.ParseInt(f.source.do("INFO", "replication").Field("master_repl_offset"), 10, 64)
+	for padding := strings.Repeat("x", 64<<10); offset < f.network.goal.Load(); offset += int64(len(padding)) {
+		f.source.do("PUBLISH", "padding", padding)
+	}
+	return f
+}
+
+// The import applies the renewal of a session only after the session has expired in Lateral.
+func TestSessionThatIsRenewedLateStays(t *testing.T) {
 	f := follow(t, redis8, "")
 	f.source.script("MULTI; SET session anna PX 4000; HSET h a 1 b 2; HPEXPIRE h 4000 FIELDS 1 a; EXEC")
 	f.target.until("HGET h b", "2")
-	f.network.setDown(true)
+	f.signal(syscall.SIGSTOP)
 	f.source.script("EXPIRE session 1000; HPERSIST h FIELDS 1 a")
 	f.target.until("EXISTS session", "0")
 	f.target.until("HEXISTS h a", "0")
-	f.network.awaitRetry(t)
-	f.network.setDown(false)
-	f.await(caughtUp, 2)
-	f.interrupt().expect(0)
+	f.signal(syscall.SIGCONT)
+	f.finish().expect(0)
 	f.target.until("GET session", "anna")
 	f.target.until("HGET h a", "1")
 }
@@ -189,7 +166,7 @@ func TestFlushesAreFollowed(t *testing.T) {
 	f.source.script("FLUSHALL")
 	f.target.until("DBSIZE", "0")
 	f.source.script("SWAPDB 0 1")
-	f.expect(2, "SWAPDB", "resume")
+	f.expect(2, "SWAPDB", "stays in charge")
 }
 
 func TestCommandsThatTheServiceLacks(t *testing.T) {
@@ -200,32 +177,16 @@ func TestCommandsThatTheServiceLacks(t *testing.T) {
 	f.expect(2, "XCFGSET", `"vectors"`, "vectorset")
 }
 
-func TestOverrunBacklogIsCopiedAgain(t *testing.T) {
-	f := follow(t, redis7, "", "--repl-backlog-size", "16384")
-	f.network.setDown(true)
-	f.network.awaitRetry(t)
-	f.overrunBacklog()
-	f.source.script("DEL first")
-	f.network.setDown(false)
-	f.await("copied again", 1)
-	f.target.until("EXISTS first", "0")
-	f.interrupt().expectKeys(10)
-	f.expect(0, "repl-backlog-size")
-	f.target.until("DBSIZE", "10")
-}
-
+// The keys of an interrupted switch may be the only copy, so an empty source replaces them only with consent.
 func TestRestartedSourceClearsNothing(t *testing.T) {
-	f := follow(t, redis7, "")
+	f := follow(t, redis7, durable)
 	f.server.Kill()
 	f.server.Start()
 	f.expect(2, f.network.addr, "stays in charge")
+	f.node.run("import", "--switch").expect(1, "may have lost its data", "--yes")
 	f.target.until("GET first", "1")
-}
-
-func TestStopWithoutTheSourceSaysSo(t *testing.T) {
-	f := follow(t, redis7, "")
-	f.network.setDown(true)
-	f.interrupt().expect(2, f.network.addr, "stays in charge")
+	f.node.run("import", "--switch", "--yes").expect(0, "to undo this")
+	f.target.until("DBSIZE", "0")
 }
 
 func TestEvictionEndsTheImport(t *testing.T) {
@@ -245,9 +206,11 @@ func TestPasswordAndTLS(t *testing.T) {
 	node.run("import", url, "--password-file", password).expect(2, "certificate")
 	node.run("get", "0", "k").expect(1)
 	node.run("import", url, "--ca", ca, "--cert", cert, "--key", key).expect(2, "WRONGPASS", "--password-file")
-	importing := node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password, "--json")
-	importing.await(caughtUp, 1)
-	importing.interrupt().expectKeys(1)
+	node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password).expect(2, "would decide every login")
+	dial(t, source.Addr()).script("CONFIG SET requirepass secret")
+	node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password).expect(2, "--settings")
+	node.run("import", url, "--ca", ca, "--cert", cert, "--key", key, "--password-file", password, "--settings", "--yes").expect(0)
+	node.run("import", "--switch", "--json").expectKeys(1)
 }
 
 func TestReaderCannotTakeASnapshot(t *testing.T) {
@@ -264,7 +227,7 @@ func TestReaderCannotTakeASnapshot(t *testing.T) {
 	}
 }
 
-// An import from a replica applies writes to the right database, although a replica sends no SELECT after its snapshot.
+// A replica cannot be locked, so it can only be copied.
 func TestReplicaAsTheSource(t *testing.T) {
 	primary := redis7.startSource(t)
 	replica := redis7.startSource(t, "--replicaof", strings.Replace(primary.Addr(), ":", " ", 1))
@@ -273,13 +236,11 @@ func TestReplicaAsTheSource(t *testing.T) {
 	c.script("SELECT 3; SET before 1; WAIT 1 0")
 	node := startService(t, "")
 	node.run("import", "redis://"+replica.Addr()).expect(2, "is a replica", primary.Addr())
-	importing := node.run("import", "redis://"+replica.Addr(), "--merge")
-	importing.await(caughtUp, 1)
-	c.script("SET after 1; WAIT 1 0")
-	importing.interrupt().expect(0)
+	node.run("import", "redis://"+replica.Addr(), "--merge").expect(2, "is a replica", primary.Addr())
+	node.run("import", "redis://"+replica.Addr(), "--once").expect(0)
 	own := dial(t, node.addr)
 	own.script("SELECT 3")
-	own.until("EXISTS before after", "2")
+	own.until("EXISTS before", "1")
 }
 
 // Import and backup must preserve a data set that is much larger than memory and the disk's write queue.

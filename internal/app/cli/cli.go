@@ -66,7 +66,7 @@ type commands struct {
 
 	Backup  backupCmd  `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
 	Restore restoreCmd `cmd:"" group:"data" help:"List backups and flushed data, or restore them."`
-	Import  importCmd  `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
+	Import  importCmd  `cmd:"" group:"data" help:"Move from a running Redis, or load an RDB file."`
 	Get     getCmd     `cmd:"" group:"data" help:"Print the value of a key."`
 	Put     putCmd     `cmd:"" group:"data" help:"Store a value."`
 	Rm      rmCmd      `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`

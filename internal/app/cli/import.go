@@ -15,7 +15,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
@@ -24,19 +23,20 @@ import (
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/importer"
-	"lateral/internal/transfer/passthrough"
 	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/source"
 )
 
 type importCmd struct {
 	Source       string   `arg:"" optional:"" help:"An RDB file, - for standard input, a data directory that a host has saved, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS. The server may be a Sentinel."`
-	Cancel       bool     `help:"Stop passing clients through to the source of an unfinished import."`
-	Once         bool     `help:"Copy a snapshot of the server, and do not follow it."`
+	Switch       bool     `xor:"step" help:"Finish a move: copy the keys, lock the server, and let Lateral serve the clients."`
+	Cancel       bool     `xor:"step" help:"Stop passing clients through to the server, and copy nothing."`
+	Once         bool     `xor:"step" help:"Only copy a snapshot of the server."`
 	Merge        bool     `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool     `xor:"existing" help:"Clear all databases of the cluster first. With --map-db, clear only the databases that get keys."`
 	MapDB        []string `name:"map-db" xor:"settings" placeholder:"FROM:TO" help:"Load the source's database FROM as database TO. May be repeated."`
 	Evict        bool     `help:"Evict keys if the data does not fit into memory."`
-	Settings     bool     `xor:"settings" help:"Copy the source's eviction policy, notifications, timeouts and users, and the memory limit of a cache."`
+	Settings     bool     `xor:"settings" help:"Copy the source's eviction policy, notifications, timeouts and users, and the memory limit of a cache. A move needs this only if Lateral has other users or passwords."`
 	PasswordFile string   `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
 	CA           string   `name:"ca" placeholder:"FILE" help:"Certificate authorities (PEM) of the server; default those of the system."`
 	Cert         string   `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
@@ -47,7 +47,19 @@ type importCmd struct {
 }
 
 func (*importCmd) Help() string {
-	return `The whole source is checked first. The cluster stays unchanged if the source is
+	return `To move from a running server, give its address. The command checks the server,
+makes all hosts pass their clients through to it, and exits. Move the applications to
+Lateral at any pace, and then run lateral import --switch. That copies the keys, users
+and settings, locks the server against writes, and lets Lateral serve the clients.
+Both commands may be interrupted, and run again.
+
+With --merge or --map-db, Lateral keeps serving its own keys. The command copies the
+server, catches up, locks the server, and exits. Move its applications afterwards.
+
+A file, or a server with --once, is only copied. The command shows how the source's
+settings and users differ, and copies them only with --settings.
+
+The whole source is checked first. The cluster stays unchanged if the source is
 damaged, has a module's data type, is an append-only file, or does not fit on every
 host. Clients use the old data until the new data is complete. If they have to wait
 instead, as when both do not fit in memory, the command first says for how long.
@@ -56,35 +68,34 @@ If the databases are not empty, add --merge or --flush. At a prompt, the command
 then asks before it changes or removes keys. To keep the keys of two servers apart,
 load the second server into other databases with --map-db.
 
-The command first shows how the source's settings and users differ. It copies them
-only with --settings, which cannot be combined with --map-db.
-
-If the source is a server, the command then follows its writes as a replica would,
-and all hosts pass their clients through to that server. When the command prints
-"caught up", move the applications to Lateral one by one, and then press Ctrl-C. The
-hosts then switch to their own keys. If the command fails or is killed, the server
-stays in charge: run the same command to resume, or use --cancel.
-
-With --merge or --map-db, Lateral keeps serving its own keys, and the import skips
-those that clients write in the meantime.
-
-Exit status: 0 everything was copied; 1 not confirmed; 2 error.
+Exit status: 0 success; 1 not confirmed; 2 error.
 
 Examples:
 
+  lateral import redis://10.0.0.5:6379
+  lateral import redis://10.0.0.5:26379/mymaster
+  lateral import --switch
   lateral import dump.rdb
-  lateral import redis://10.0.0.5:6379 --settings
-  lateral import redis://10.0.0.5:26379/mymaster --settings
   lateral import redis://10.0.0.6:6379 --map-db 0:1
   lateral import rediss://admin@cache.example --password-file password --once`
 }
 
 func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
-	if c.Cancel == (c.Source != "") {
-		return &console.Problem{Saw: "give either a source or --cancel", Do: "see lateral import --help"}
+	if (c.Cancel || c.Switch) == (c.Source != "") {
+		return &console.Problem{Saw: "give either a source, --switch or --cancel", Do: "see lateral import --help"}
+	}
+	if c.Switch && (c.Merge || len(c.MapDB) > 0 || c.CA != "" || c.Cert != "") {
+		return &console.Problem{Saw: "--switch takes no --merge, --map-db, --ca or --cert", Why: "it finishes the move that lateral import URL has begun"}
 	}
 	if c.Cancel {
 		return c.cancel(ctx, s)
+	}
+	// A closed pipe or terminal must not end the command between two steps, as after it has locked the source.
+	signal.Ignore(syscall.SIGPIPE)
+	if !signal.Ignored(syscall.SIGHUP) {
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
 	}
 	// The first signal starts a graceful stop. Restore the default handlers then, so that a second
 	// signal exits at once.
@@ -94,7 +105,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	result, err := c.run(ctx, s, view)
 	view.End()
 	// Explain the undo last, and also after an error, because the keys may have been loaded by then.
-	if result.Undo != "" {
+	if result.Undo != "" && !result.PassesThrough {
 		defer printRollback(s.Err, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	if err != nil {
@@ -103,33 +114,55 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(result)
 	}
-	s.Out.Printf("imported %s", console.Count(result.Keys, "key"))
-	if result.Expired > 0 {
-		s.Out.Printf(" (%d more had expired)", result.Expired)
-	}
-	if result.Commands > 0 {
-		s.Out.Printf(", and %s after them", console.Count(result.Commands, "write"))
-	}
-	if result.Skipped > 0 {
-		s.Out.Printf("; skipped %s that clients had written or deleted in Lateral", console.Count(result.Skipped, "key"))
-	}
-	s.Out.Printf("\n")
-	if result.Switched {
-		s.Out.Printf("all hosts now serve their own keys; the source can be stopped\n")
-		return nil
-	}
-	// A recent write suggests that applications still use the source, and would lose their later
-	// writes.
-	if since := time.Since(result.LastWrite); since < 5*time.Second {
-		s.Err.Printf("note: the source was written to %v ago; its writes from now on are not copied\n", since.Round(100*time.Millisecond))
-	}
+	c.printResult(s.Out, &result)
 	return nil
+}
+
+func (c *importCmd) printResult(out *console.Screen, r *importer.Result) {
+	switch {
+	case r.PassesThrough:
+		out.Printf("all hosts pass their clients through to %s\n", console.Escape(r.Source))
+		out.Printf("move the applications to Lateral, and then run: %s\n", console.Escape(commandLine(&c.Selector, "import", "--switch")))
+		return
+	case r.WasSwitched:
+		out.Printf("the hosts have already switched from %s\n", console.Escape(r.Source))
+	default:
+		out.Printf("imported %s", console.Count(r.Keys, "key"))
+		if r.Expired > 0 {
+			out.Printf(" (%d more had expired)", r.Expired)
+		}
+		if r.Commands > 0 {
+			out.Printf(", and %s after them", console.Count(r.Commands, "write"))
+		}
+		if r.Skipped > 0 {
+			out.Printf("; skipped %s that clients had written or deleted in Lateral", console.Count(r.Skipped, "key"))
+		}
+		out.Printf("\n")
+	}
+	if r.Switched {
+		out.Printf("Lateral is in charge; the source is locked, and can be stopped\n")
+	} else if len(r.Locked) > 0 {
+		out.Printf("the source is locked; point its applications at Lateral now\n")
+	}
+	for _, l := range r.Locked {
+		out.Printf("%s\n", console.Escape(l.Advice()))
+	}
 }
 
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
 	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
 	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note,
-		Confirm: view.confirmer(ctx, s, &c.confirmation), ConfirmSwitch: view.switchConfirmer(s, &c.confirmation), NextStop: view.nextStop}
+		Confirm: view.confirmer(ctx, s, &c.confirmation)}
+	if c.Switch {
+		password, err := c.sourcePassword("")
+		if err == nil {
+			config.Target, err = c.DialRESP(ctx)
+		}
+		if err != nil {
+			return r, err
+		}
+		return importer.Switch(ctx, config, password)
+	}
 	config.Databases, err = importer.ParseDatabaseMap(c.MapDB)
 	if err != nil {
 		return r, fmt.Errorf("--map-db: %w", err)
@@ -174,12 +207,10 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		return importer.File(ctx, config, file)
 	case c.Once:
 		return importer.Copy(ctx, config, server)
+	case config.IsMerge():
+		return importer.MergeServer(ctx, config, server)
 	}
-	// Only the operator may switch the clients. SIGTERM, which a reboot sends too, exits and leaves the source in charge.
-	if config.PassesThrough() {
-		signal.Reset(syscall.SIGTERM)
-	}
-	return importer.Follow(ctx, config, server)
+	return importer.Begin(ctx, config, server)
 }
 
 // startMerge connects to the service before the source is read, so that a merge keeps all that clients write or
@@ -203,7 +234,7 @@ func (c *importCmd) cancel(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	source, err := importer.Cancel(conn, func(effects ...string) error { return c.confirmLoss(ctx, s, effects...) })
+	source, err := importer.Cancel(ctx, conn, func(effects ...string) error { return c.confirmLoss(ctx, s, effects...) })
 	switch {
 	case err != nil:
 		return importProblem(err, importer.Result{})
@@ -297,14 +328,9 @@ func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) 
 	case path != "":
 		note("all databases are copied, not only database " + path)
 	}
-	// --password-file takes precedence over the URL, and the URL over REDISCLI_AUTH.
 	inURL, _ := u.User.Password()
-	from.Password = cmp.Or(inURL, os.Getenv("REDISCLI_AUTH"))
-	if c.PasswordFile != "" {
-		from.Password, err = readPasswordFile(c.PasswordFile)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("--password-file: %w", err)
+	if from.Password, err = c.sourcePassword(inURL); err != nil {
+		return nil, err
 	}
 	switch {
 	case u.Scheme == "rediss" || u.Scheme == "valkeys":
@@ -317,19 +343,26 @@ func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) 
 	return from, err
 }
 
-// readPasswordFile reads the password of the source server. Because this is not one of Lateral's
-// own secrets, the file may be a pipe or be readable by other users.
-func readPasswordFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
+// sourcePassword returns the password of the source server. --password-file takes precedence over the URL, and the
+// URL over REDISCLI_AUTH. Because this is not one of Lateral's own secrets, the file may be a pipe or be readable by
+// other users.
+func (c *importCmd) sourcePassword(inURL string) (text string, err error) {
+	if c.PasswordFile == "" {
+		return cmp.Or(inURL, os.Getenv("REDISCLI_AUTH")), nil
 	}
-	defer f.Close()
-	return password.Read(f)
+	f, err := os.Open(c.PasswordFile)
+	if err == nil {
+		defer f.Close()
+		text, err = password.Read(f)
+	}
+	if err != nil {
+		return "", fmt.Errorf("--password-file: %w", err)
+	}
+	return text, nil
 }
 
-func (c *importCmd) tlsConfig() (files *passthrough.TLS, err error) {
-	files = &passthrough.TLS{}
+func (c *importCmd) tlsConfig() (files *source.TLS, err error) {
+	files = &source.TLS{}
 	if c.CA != "" {
 		if files.CA, err = os.ReadFile(c.CA); err == nil {
 			_, err = files.Config()
@@ -360,8 +393,13 @@ func importProblem(err error, r importer.Result) error {
 	}
 	p := &console.Problem{Saw: err.Error(), Why: "nothing was changed", Err: err}
 	switch {
+	case errors.Is(err, importer.ErrUndecided):
+		p.Why = "the hosts either complete the switch, or unlock the source and keep passing their clients through to it"
 	case r.PassesThrough:
-		p.Why = "the import has stopped; the source stays in charge, and the hosts keep passing their clients through to it"
+		p.Why, p.Do = "the source stays in charge, and the hosts keep passing their clients through to it", "run the command again"
+		if len(r.Locked) > 0 {
+			p.Why += "; it is still locked, and the hosts unlock it as soon as they can"
+		}
 	case errors.Is(err, importer.ErrSettings):
 		p.Why = "the cluster may have only some of the settings and users"
 	case errors.Is(err, importer.ErrLostDuringLoad) && r.Aside:
@@ -376,6 +414,11 @@ func importProblem(err error, r importer.Result) error {
 		p.Do = appendOnlyRemedy
 	} else if errors.Is(err, rdb.ErrUnsupported) || errors.Is(err, rdb.ErrTooLarge) {
 		p.Do = "remove such keys from the source, or from a copy of it"
+	}
+	for _, l := range r.Locked {
+		if !r.PassesThrough {
+			p.Why += "; the source may still be locked: " + l.Advice()
+		}
 	}
 	return p
 }

@@ -5,9 +5,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/signal"
-	"time"
 
 	"lateral/internal/app/console"
 	"lateral/internal/transfer/importer"
@@ -20,11 +17,9 @@ type importView struct {
 }
 
 var phaseAnnouncements = map[importer.Phase]string{
-	importer.CaughtUp:     "caught up: move the applications to Lateral, and then press Ctrl-C",
-	importer.CatchingUp:   "applying the writes of the source; do not move the applications yet",
-	importer.Disconnected: "the connection with the source is lost; trying again",
-	importer.Draining:     "applying the last writes of the source",
-	importer.Switching:    "switching all hosts to their own keys",
+	importer.Switching: "pausing the clients",
+	importer.Locking:   "locking the source",
+	importer.Draining:  "applying the last writes of the source",
 }
 
 func (v *importView) note(text string) { v.printPermanent("note: " + text) }
@@ -42,24 +37,6 @@ func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confi
 	}
 }
 
-// switchConfirmer returns the function for importer.Config.ConfirmSwitch.
-func (v *importView) switchConfirmer(s *console.Streams, c *confirmation) func(context.Context, []string) bool {
-	return func(ctx context.Context, findings []string) bool {
-		ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
-		defer stop()
-		findings = append(findings, "After the switch, these clients and Lateral's clients see different data.")
-		return v.confirmer(ctx, s, c)(false, findings...) == nil
-	}
-}
-
-// nextStop returns a context that the next Ctrl-C cancels. A further Ctrl-C exits at once.
-func (v *importView) nextStop() context.Context {
-	v.phase = importer.Draining // announce the next phase again
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	context.AfterFunc(ctx, stop)
-	return ctx
-}
-
 func (v *importView) show(p importer.Progress) {
 	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {
 		v.printPermanent(text)
@@ -71,7 +48,6 @@ func (v *importView) show(p importer.Progress) {
 }
 
 func progressText(p importer.Progress) string {
-	writes := console.Count(p.Commands, "write")
 	switch p.Phase {
 	case importer.Receiving:
 		if p.Done == 0 {
@@ -94,11 +70,8 @@ func progressText(p importer.Progress) string {
 		return fmt.Sprintf("restoring the previous keys: %d", p.Done)
 	case importer.Loading:
 		return fmt.Sprintf("loading: %d of %d keys", p.Done, p.Total)
-	case importer.CatchingUp, importer.Draining, importer.Switching:
-		return fmt.Sprintf("%s applied; at least %s behind", writes, console.Bytes(max(p.Total-p.Done, 0)))
+	case importer.CatchingUp, importer.Draining:
+		return fmt.Sprintf("%s applied; at least %s behind", console.Count(p.Commands, "write"), console.Bytes(max(p.Total-p.Done, 0)))
 	}
-	if p.LastWrite.IsZero() {
-		return writes + " applied"
-	}
-	return fmt.Sprintf("%s applied, the last at %s", writes, p.LastWrite.Format(time.TimeOnly))
+	return phaseAnnouncements[p.Phase]
 }

@@ -101,6 +101,7 @@ func (m *Region) openDatabase(files db.Files) {
 		config.Table.Hooks.Touched = func(key string, at int64) { e.Fetcher.Touch(c.Name, key, at) }
 	}
 	m.Local.Open(config)
+	m.IsPassedThrough = func() bool { return m.Replicator != nil && m.n.importer.Refuses(m.Name()) }
 	m.Replica.Loan.Borrow = func() *cached.Region { return m.borrowTable(files) }
 	m.Connect()
 	n.tier.AttachTier(m.Local)

@@ -53,7 +53,8 @@ func (v *service) access() (a cache.ClientAccess) {
 	if server := v.resp.Load(); server != nil {
 		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
 		a.PathFailures = v.paths.Failures()
-		a.ImportSource, a.ImportFailure = server.ImportSource()
+		source := server.ImportSource()
+		a.ImportSource, a.ImportFailure, a.ImportRefusal = source.Source, source.Failure, source.Refusal
 	}
 	return a
 }

@@ -2,7 +2,14 @@
 
 package cache
 
-import "lateral/internal/base/textfmt"
+import (
+	"fmt"
+
+	"lateral/internal/base/textfmt"
+)
+
+// ErrPassedThrough refuses a change of keys or users that the switch of a live import would discard.
+var ErrPassedThrough = fmt.Errorf("%w: the source of an import is in charge of keys and users; change them through the Redis port, or run lateral import --switch first", ErrLoading)
 
 // A Reason explains why a node is not ready to serve.
 type Reason struct {

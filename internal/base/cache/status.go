@@ -60,9 +60,11 @@ type ClientAccess struct {
 	PathFailures []PathFailure `json:"path_failures,omitempty"`
 	BlockedPeers []BlockedPeer `json:"blocked_peers,omitempty"`
 	// ImportSource is the address of the server that clients are passed through to during a live import, or "".
-	// ImportFailure says why that server cannot serve this host's clients, or is "".
+	// ImportFailure says why that server cannot serve this host's clients, or is "". ImportRefusal says why it
+	// refuses the host's own login, or is "".
 	ImportSource  string `json:"import_source,omitempty"`
 	ImportFailure string `json:"import_failure,omitempty"`
+	ImportRefusal string `json:"import_refusal,omitempty"`
 }
 
 // EndpointStatus describes one endpoint of a node. An endpoint is what a lateral auxiliary in the

@@ -41,11 +41,10 @@ var clientConditions = []*Condition{
 		Remedy:   "LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits:\n    lateral config show",
 	},
 	{
-		Code: "import-unfinished", Level: Warning, Topic: TopicLoss, Headline: "Import unfinished", OneCause: true, Delay: time.Hour,
-		Sentence: "clients are passed through to {value}, because its import is not finished",
+		Code: "import-unfinished", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Import unfinished", OneCause: true, Delay: time.Hour,
+		Sentence: "{value} is in charge: clients are passed through to it, because its import is not finished",
 		Why:      "the applications still depend on that server",
-		Remedy: "when all applications have moved, press Ctrl-C in lateral import. If that command has ended, run it again to resume the import, or end the import:\n" +
-			"    lateral import --cancel",
+		Remedy:   "when all applications have moved, switch to Lateral:\n    lateral import --switch",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if n.Access.ImportSource != "" {
 				report(Problem{Value: n.Access.ImportSource})
@@ -57,10 +56,21 @@ var clientConditions = []*Condition{
 		Unready: cache.ReasonImport, brief: true,
 		Sentence: "{node}: {value}",
 		Why:      "the clients that are passed through to an import's source get errors",
-		Remedy:   "start the source, or run lateral import again after a failover. To serve the keys that have been copied so far:\n    lateral import --cancel",
+		Remedy:   "start the source; after a failover without Sentinel, run lateral import with the new master's URL. If the source is lost for good, end the import, which copies nothing:\n    lateral import --cancel",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if n.Access.ImportFailure != "" {
 				report(Problem{Value: n.Access.ImportFailure})
+			}
+		}),
+	},
+	{
+		Code: "import-login-refused", Level: Failure, Topic: TopicLoss, Headline: "Source refuses hosts", OneCause: true, Delay: time.Minute,
+		Sentence: "the source of an import refuses the login of {node}: {value}",
+		Why:      "clients still work, but the hosts can neither watch the source nor switch from it",
+		Remedy:   "run lateral import again, with the same URL and the current password in --password-file",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Access.ImportRefusal != "" {
+				report(Problem{Value: n.Access.ImportRefusal})
 			}
 		}),
 	},

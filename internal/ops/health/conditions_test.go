@@ -75,7 +75,8 @@ var examples = map[string]struct {
 	text   string
 }{
 	"open":                   {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Open: "x"}}), "endpoint E: x"},
-	"import-unfinished":      {cache.Status{Access: cache.ClientAccess{ImportSource: "b:1"}}, "clients are passed through to b:1, because its import is not finished"},
+	"import-unfinished":      {cache.Status{Access: cache.ClientAccess{ImportSource: "b:1"}}, "b:1 is in charge: clients are passed through to it, because its import is not finished"},
+	"import-login-refused":   {cache.Status{Access: cache.ClientAccess{ImportRefusal: "x"}}, "the source of an import refuses the login of a/s: x"},
 	"import-source-down":     {cache.Status{Access: cache.ClientAccess{ImportFailure: "x"}}, "a/s: x"},
 	"certificate":            {ofCertificateUntil(time.Hour), "a/s: TLS for peers: the certificate x expires at 2030-01-01T13:00:00Z"},
 	"certificate-not-loaded": {cache.Status{TLS: []cache.TLSStatus{{Use: cache.TLSForTier, LoadError: "x"}}}, "a/s cannot load its TLS files for the tier: x"},

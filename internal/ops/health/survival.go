@@ -23,6 +23,9 @@ func lacksSavedHosts(r Report) bool {
 // survivalOf returns the failures that all of a node's regions survive. The weakest region
 // determines the result.
 func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
+	if source := n.Access.ImportSource; source != "" {
+		return Survival{Text: []string{"It survives nothing that " + source + " does not, because that server has the keys."}}
+	}
 	s := Survival{Hosts: math.MaxInt, Split: true}
 	listed := n.Order != nil // the databases follow the failover rules of a member list
 	if listed {

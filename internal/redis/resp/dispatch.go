@@ -139,6 +139,8 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 	switch {
 	case cmd.Reserved != nil && !c.trusted && cmd.Reserved(args) != "":
 		return wire.Error("ERR only " + cmd.Reserved(args) + " may send this command, on the host of the service")
+	case c.trusted && cmd.Has(command.Write|command.Script) && c.admin.CheckInCharge() != nil:
+		return c.admin.CheckInCharge()
 	case c.session.SelectErr() != nil && cmd.TouchesData():
 		return c.session.SelectErr()
 	case c.tx.open && cmd.Has(command.NoMulti):

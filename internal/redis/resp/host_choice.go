@@ -246,8 +246,8 @@ func (s *Server) writeHostID(w *wire.Writer, args [][]byte) error {
 // If so, it updates s.lastServing.
 func (s *Server) noteIfServing() bool {
 	serves := !s.host.IsWitness() && s.host.CheckRole() == nil && s.host.LoadingReason() == nil
-	if source, failure := s.gate.Status(); source != "" {
-		serves = s.host.CheckRole() == nil && s.host.HasCurrentSettings() && failure == ""
+	if source := s.gate.Status(); source.Source != "" {
+		serves = s.host.CheckRole() == nil && s.host.HasCurrentSettings() && source.Failure == ""
 	}
 	if serves {
 		s.lastServing.Store(s.uptimeSeconds.Load())

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/passthrough"
@@ -22,8 +23,17 @@ func newImportGate(s *Server) *passthrough.Gate {
 		Logger:        s.log,
 		RunID:         s.host.Node,
 		ServesClients: func() bool { return s.host.CheckRole() == nil },
-		InContact:     s.host.HasCurrentSettings,
-		MaxClients:    s.MaxClients,
+		Hosts: func() []cache.HostStatus {
+			if s.host.Replicator == nil {
+				return nil
+			}
+			return s.host.Replicator.Status().Hosts
+		},
+		Access: func() passthrough.Access {
+			return passthrough.Access{HasPassword: s.HasPassword(), IsProtected: s.host.Logins.Protected && s.listensRemotely.Load(),
+				HasClusterMode: s.host.ClusterEnabled || s.host.ClusterPort != 0}
+		},
+		MaxClients: s.MaxClients,
 		CloseClients: func() {
 			for _, c := range s.allClients() {
 				if !c.trusted {
@@ -36,40 +46,28 @@ func newImportGate(s *Server) *passthrough.Gate {
 
 // passThrough gives a new connection to the gate.
 func (s *Server) passThrough(ctx context.Context, conn net.Conn, from connectionOrigin) {
-	protected := s.isProtectedFrom(netconn.RemoteIP(conn), s.DefaultUser())
+	var denial error
+	if s.isProtected(netconn.RemoteIP(conn)) {
+		denial = errProtected
+	}
 	s.gate.Take(passthrough.Client{
-		Conn:       conn,
-		NeedsLogin: protected || s.HasPassword(),
-		CheckLogin: func(user, password string) error {
-			_, err := s.checkLogin(conn, user, []byte(password))
-			return err
-		},
-		AnswerCheck: func(words []string) []byte {
-			var args [][]byte
-			for _, word := range words {
-				args = append(args, []byte(word))
-			}
+		Conn:   conn,
+		Denial: denial,
+		AnswerCheck: func(args [][]byte) []byte {
 			var w wire.Writer
-			if err := s.answerCheck(&w, args, protected); err != nil {
+			if err := s.answerCheck(&w, args, false); err != nil {
 				w.Error(err.Error())
 			}
 			return w.B
 		},
-		Serve: func() {
-			// A client that has disconnected during the switch may have repeated its requests on another connection.
-			if hasHungUp(conn) {
-				closeConnection(conn)
-				return
-			}
-			s.serve(ctx, conn, from)
-		},
-		Close: func() { closeConnection(conn) },
+		HasHungUp: func() bool { return hasHungUp(conn) },
+		Serve:     func() { s.serve(ctx, conn, from) },
+		Close:     func() { closeConnection(conn) },
 	})
 }
 
-// ImportSource returns the address of the server that this host passes its clients through to, or "". If that
-// server cannot serve them, failure says why.
-func (s *Server) ImportSource() (address, failure string) { return s.gate.Status() }
+// ImportSource describes the server that this host passes its clients through to, if there is one.
+func (s *Server) ImportSource() passthrough.Status { return s.gate.Status() }
 
 // awaitAdmitted is called when an import has blocked access to a region. It waits for the commands
 // that had already passed that check. It waits about a second for busy clients. A client that is

@@ -74,8 +74,12 @@ func (s *Server) HasPassword() bool { return !s.DefaultUser().NeedsNoPassword() 
 // isProtectedFrom reports whether Logins.Protected forbids a client with the given address to act as u: the
 // client is remote, and u is the default user without a password.
 func (s *Server) isProtectedFrom(ip netip.Addr, u *acl.User) bool {
-	remote := ip.IsValid() && !ip.IsLoopback()
-	return remote && s.host.Logins.Protected && u.Name == acl.Default && u.NeedsNoPassword()
+	return s.isProtected(ip) && u.Name == acl.Default && u.NeedsNoPassword()
+}
+
+// isProtected reports whether Logins.Protected applies to a client with the given address.
+func (s *Server) isProtected(ip netip.Addr) bool {
+	return s.host.Logins.Protected && ip.IsValid() && !ip.IsLoopback()
 }
 
 func (c *clientAccess) unauthenticatedError() error {

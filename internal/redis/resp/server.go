@@ -54,12 +54,14 @@ type Server struct {
 	primary forward.Target
 
 	// These parts do the jobs other than serving connections.
-	pubsub  *pubsub.Hub
-	admin   *admin.Server
-	info    *info.Server
-	stats   *stats.Server
-	gate    *passthrough.Gate
-	parking restart.Lot
+	pubsub *pubsub.Hub
+	admin  *admin.Server
+	info   *info.Server
+	stats  *stats.Server
+	gate   *passthrough.Gate
+	// listensRemotely is true if a listener accepts clients from other machines.
+	listensRemotely atomic.Bool
+	parking         restart.Lot
 
 	// Connections accepted before backlogUntil may have waited in the listen backlog during a slow
 	// startup; see backlogTime.
@@ -167,6 +169,7 @@ func New(c Config) (*Server, error) {
 	// The server is complete, so imports and peers may start calling into it.
 	if c.Bulk != nil {
 		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
+		c.Bulk.RefuseWrites(func(region string) bool { return s.gate.IsOn() && s.space.RegionNamed(region) != nil })
 	}
 	if c.Replicator != nil {
 		s.servePrimary()
@@ -230,6 +233,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	for _, ln := range listeners {
 		if addr, ok := ln.Addr().(*net.TCPAddr); ok {
 			s.port.CompareAndSwap(0, int64(addr.Port))
+			s.listensRemotely.CompareAndSwap(false, !addr.IP.IsLoopback())
 		}
 		accepting.Go(func() { s.accept(ctx, serving, ln) })
 	}

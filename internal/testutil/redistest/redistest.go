@@ -35,6 +35,7 @@ type Server struct {
 	t        testing.TB
 	cmd      *exec.Cmd
 	sentinel bool
+	hasFile  bool   // the server reads redis.conf in Dir
 	program  string // the server binary; "" means redis-server in PATH
 }
 
@@ -67,6 +68,9 @@ func (s *Server) Start() {
 	if !strings.Contains(s.program, string(Redis6)) { // Redis 6 always allows DEBUG
 		args = append(args, "--enable-debug-command", "yes")
 	}
+	if file := filepath.Join(s.Dir, "redis.conf"); s.hasFile {
+		args = append([]string{file}, args...)
+	}
 	// A Sentinel takes its settings from the file that startSentinels wrote.
 	if s.sentinel {
 		args = append([]string{filepath.Join(s.Dir, "sentinel.conf"), "--sentinel"}, s.Args...)
@@ -82,6 +86,17 @@ func (s *Server) Start() {
 		out, err := s.cli("PING")
 		return err == nil && (strings.Contains(out, "PONG") || strings.Contains(out, "NOAUTH"))
 	})
+}
+
+// UseConfigFile restarts the server with an empty configuration file, so that CONFIG REWRITE works.
+func (s *Server) UseConfigFile() {
+	s.t.Helper()
+	if err := os.WriteFile(filepath.Join(s.Dir, "redis.conf"), nil, 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	s.hasFile = true
+	s.Kill()
+	s.Start()
 }
 
 // startOnOwnThread starts a command from a thread that lives until the test ends. Linux kills the server

@@ -26,6 +26,9 @@ import (
 type Node interface {
 	Holds() *Holds
 	Damage() Damage
+	// RefuseWrites makes the node refuse the writes of Go programs and HTTP clients to a database while
+	// isPassedThrough returns true for it.
+	RefuseWrites(isPassedThrough func(region string) bool)
 	// Marked reports whether a region contains the marker key, which shows that an import is
 	// unfinished.
 	Marked(region string) bool

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/base/sleep"
 	"lateral/internal/redis/command"
 )
 
@@ -66,7 +65,6 @@ func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) erro
 		f.applied = units[n-1].end
 		units = units[n:]
 	}
-	f.stream.applied.Store(f.applied)
 	return nil
 }
 
@@ -105,7 +103,7 @@ func (f *streamApplier) applySpecial(ctx context.Context, u *streamUnit) error {
 // mayFlush returns an error if applying FLUSHALL or FLUSHDB could remove keys that did not come
 // from the source.
 func (f *streamApplier) mayFlush(w *streamWrite) error {
-	if f.config.keepsOtherKeys() {
+	if f.config.IsMerge() {
 		return fmt.Errorf("the source has run %s, which could also remove the keys that --merge or --map-db has kept", w.name)
 	}
 	return nil
@@ -232,14 +230,7 @@ func knownKeys(w *streamWrite) (keys []dbKey, known bool) {
 
 // askForKeys asks the source for the keys of a command that the target does not support.
 func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []dbKey, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sourceTimeout) // stopping the import must not lose this write
-	defer cancel()
-	request := append([]string{"COMMAND", "GETKEYS"}, w.words...)
-	reply, err := f.control.do(ctx, request...)
-	for err != nil && isTransient(err) && ctx.Err() == nil {
-		sleep.For(ctx, redialPause)
-		reply, err = f.control.do(ctx, request...)
-	}
+	reply, err := f.control.Do(ctx, append([]string{"COMMAND", "GETKEYS"}, w.words...)...)
 	if err != nil {
 		return nil, fmt.Errorf("the source has run %.40s, which the service cannot, and does not name its keys: %w", w.name, err)
 	}
@@ -256,9 +247,6 @@ func (f *streamApplier) recordOutcome(s *sentWrite, earliest, latest int64) erro
 	f.result.Commands++
 	if len(s.keys) == 0 {
 		return f.recordKeylessOutcome(s)
-	}
-	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may come from expiry, and not from a client
-		f.result.LastWrite = time.Now()
 	}
 	// The write came too late if its result depends on a key that the target may already have
 	// expired.
@@ -280,7 +268,7 @@ func (f *streamApplier) recordOutcome(s *sentWrite, earliest, latest int64) erro
 func (f *streamApplier) recordKeylessOutcome(s *sentWrite) error {
 	switch {
 	case s.refusal == nil:
-	case s.name == "PUBLISH" || s.name == "SPUBLISH" || s.name == "SCRIPT":
+	case s.name == "SCRIPT":
 		f.note("skipped a %s (%.40s)", s.name, firstWords(s.refusal))
 	default:
 		return fmt.Errorf("the source has run %.40s, which the service refuses: %w", s.name, s.refusal)

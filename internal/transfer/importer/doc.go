@@ -10,8 +10,8 @@
 //
 // The importer checks a snapshot for damage and unsupported types, and then uploads it. The service
 // loads it completely or not at all (package restore). Meanwhile the source's new writes are
-// spooled to a file, because the source disconnects a replica that does not read. Follow then
-// applies these writes to the target.
+// spooled to a file, because the source disconnects a replica that does not read. A live import
+// then applies these writes to the target, locks the source, and applies the last ones.
 //
 // To read the package, start with:
 //
@@ -20,8 +20,10 @@
 //   - existing.go: what a load does to the keys that the target already has
 //   - renumber.go: how a database is loaded under another number
 //   - stream.go: how the replication stream is received and parsed
-//   - follow.go: the loop that keeps the target up to date
+//   - follow.go: how the target catches up
 //   - apply.go: how a batch of writes is applied
+//   - move.go and switch.go: the two commands of a move
+//   - lock.go: which servers are locked, and how the lock is confirmed
 //
 // # Stale keys
 //
@@ -38,18 +40,12 @@
 //
 // # Clients during a live import
 //
-// Follow normally has the hosts pass their clients through to the source, so that only the import writes to the
-// target, and switches the clients at the end (switch.go). With --merge or --map-db, the target is in use, and
-// keeps serving its clients. The import then spares the keys that they write (spare.go), and a FLUSHDB or FLUSHALL
-// on the source fails it.
+// During a move, the hosts pass their clients through to the source, so only Switch writes to the target. With
+// --merge or --map-db, the target is in use, and keeps serving its clients. MergeServer then spares the keys that
+// they write (spare.go), and a FLUSHDB or FLUSHALL on the source fails it.
 //
-// # A broken connection
-//
-// After reconnecting, the source continues from its replication backlog. If the backlog has been
-// overrun, everything is copied again, provided that the target may still be cleared. If the source
-// offers a full sync under a new replication ID, as after a restart, the import fails, because an
-// empty source must not clear the target. After a failover that a Sentinel reports, everything is copied
-// again from the new master (sentinel.go).
+// An import follows its source only until it has caught up, so it does not reconnect. A broken connection, a restart
+// or a failover fails the import, and leaves the source in charge.
 //
 // # Other modes and tiers
 //

@@ -20,7 +20,7 @@ func (c *fileCensus) affectedRegions(existing Policy) []string {
 	j := c.job
 	layout, databases := &j.target.layout, j.config.Databases
 	// A followed source may later write to any database, or flush them all.
-	follows := j.deadlines != nil
+	follows := j.origins != nil
 	sparesOthers := j.config.Scope != nil && j.config.Scope.SparesOthers
 	affectsAll := len(databases) == 0 && (existing == Flush || follows) && !sparesOthers
 	var affected []string
@@ -60,11 +60,10 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) (effects 
 		}
 	}
 	ofLibraries, err := c.libraryEffects(existing)
-	// A further snapshot of a followed source replaces only the keys that the import has loaded.
 	if err != nil || j.config.Confirm == nil || j.target.changed {
 		return nil, false, err
 	}
-	if present > 0 && !j.resumes {
+	if present > 0 {
 		effect := c.keyEffect(existing, affected, present, strings.Join(names, ", "))
 		// A load with a scope is a restore, which always saves the present keys.
 		if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
@@ -73,14 +72,12 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) (effects 
 		}
 		effects = append(effects, effect)
 	}
-	if !j.resumes {
-		effects = append(effects, ofLibraries...)
-	}
+	effects = append(effects, ofLibraries...)
 	if j.settings != nil {
 		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
 		irreversible = true
 	}
-	return effects, irreversible, nil
+	return append(effects, j.effects...), irreversible || j.isRisky, nil
 }
 
 // keyEffect describes what a load does to the keys that are present in the given place.
@@ -88,6 +85,9 @@ func (c *fileCensus) keyEffect(existing Policy, affected []string, present int, 
 	loaded := 0
 	for _, name := range affected {
 		loaded += c.keys[name]
+	}
+	if c.job.onlyChecks {
+		return fmt.Sprintf("This hides %s in %s from clients, and the switch will remove them.", textfmt.Count(present, "key"), place)
 	}
 	if existing == Merge {
 		return fmt.Sprintf("This loads %s, and overwrites keys of the same name among the %d in %s.", textfmt.Count(loaded, "key"), present, place)
@@ -106,7 +106,7 @@ func (j *importJob) notEmptyError(region string, keys int) error {
 // loadOptions returns the options for loading a snapshot of the source.
 func (j *importJob) loadOptions(existing Policy, affected []string) restore.Options {
 	o := restore.Options{Merge: existing == Merge && !j.config.Scope.IsPartial(), Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope, Renumber: j.config.Databases,
-		Restores: j.config.Restores}
+		Restores: j.config.Restores, OnlyChecks: j.onlyChecks}
 	if j.sparing != nil && existing == Merge {
 		o.KeepAfter = j.sparing.began
 	}

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/restore"
+	"lateral/internal/transfer/source"
 )
 
 // A Policy says what happens to the keys that already exist on the target.
@@ -48,36 +49,29 @@ type Config struct {
 	// sentence for each effect. irreversible is true if one of them cannot be undone. An error cancels
 	// the import. Confirm may be nil.
 	Confirm func(irreversible bool, effects ...string) error
-	// ConfirmSwitch is called before Follow gives the clients to Lateral, if some still use the source
-	// directly. It gets a sentence for each finding, and must return false if ctx is canceled. NextStop
-	// returns the context that is canceled for the next attempt, after a switch was declined or has been
-	// prevented by a failover. Follow requires both functions.
-	ConfirmSwitch func(ctx context.Context, findings []string) bool
-	NextStop      func() context.Context
 }
 
-// PassesThrough reports whether Follow passes the cluster's clients through to the source.
-func (c *Config) PassesThrough() bool { return !c.keepsOtherKeys() }
+// IsMerge reports whether the cluster keeps serving keys of its own, so that a server is imported with MergeServer.
+func (c *Config) IsMerge() bool { return c.Existing == Merge || len(c.Databases) > 0 }
 
 // A Phase is what an import is doing.
 type Phase uint8
 
 // The phases.
 const (
-	Receiving    Phase = iota // receiving a snapshot; Done and Total count bytes
-	Scanning                  // reading a source that allows no replica; counts keys
-	Checking                  // checking the snapshot; counts bytes
-	Sending                   // uploading the snapshot to the service; counts bytes
-	Measuring                 // the service checks that the data fits; counts keys
-	Waiting                   // waiting for another import to finish
-	Saving                    // the service saves its existing keys
-	Loading                   // the service stores the keys; counts keys
-	Undoing                   // the service rolls back a failed load
-	CatchingUp                // applying the replication stream; counts stream offsets
-	CaughtUp                  // the target has had all the source's writes within the last few seconds
-	Disconnected              // the connection to the source is broken
-	Draining                  // applying the last writes after a request to stop
-	Switching                 // clients are paused, and the last writes are applied
+	Receiving  Phase = iota // receiving a snapshot; Done and Total count bytes
+	Scanning                // reading a source that allows no replica; counts keys
+	Checking                // checking the snapshot; counts bytes
+	Sending                 // uploading the snapshot to the service; counts bytes
+	Measuring               // the service checks that the data fits; counts keys
+	Waiting                 // waiting for another import to finish
+	Saving                  // the service saves its existing keys
+	Loading                 // the service stores the keys; counts keys
+	Undoing                 // the service rolls back a failed load
+	CatchingUp              // applying the replication stream; counts stream offsets
+	Switching               // the hosts pause their clients
+	Locking                 // the source is being locked
+	Draining                // applying the last writes of the locked source; counts stream offsets
 )
 
 // Progress is the state of an import.
@@ -89,21 +83,25 @@ type Progress struct {
 
 // A Result says what an import has done.
 type Result struct {
-	Keys        int       `json:"keys"`     // keys stored from the last snapshot
-	Expired     int       `json:"expired"`  // keys in that snapshot that had expired and were not stored
-	Commands    int       `json:"commands"` // commands applied from the replication stream or append-only file
-	Recopied    int       `json:"recopied"` // stale keys that were copied again
-	Skipped     int       `json:"skipped"`  // keys that were left as they are, because a client had written or deleted them
-	LastWrite   time.Time `json:"last_write,omitzero"`
-	Notes       []string  `json:"notes,omitempty"`
-	Differences []string  `json:"differences,omitempty"` // differences in settings and users before the import
-	Undo        string    `json:"undo,omitempty"`        // the restore point that holds the previous keys
-	Changed     bool      `json:"changed"`               // the target has been written to
-	Aside       bool      `json:"-"`                     // the service has reported that it loads all keys of the file at once or none
-	// PassesThrough is true while the cluster's clients are passed through to the source. Switched is true once
-	// the import has ended that.
-	PassesThrough bool `json:"passes_through"`
-	Switched      bool `json:"switched"`
+	Keys        int      `json:"keys"`     // keys stored from the snapshot
+	Expired     int      `json:"expired"`  // keys in that snapshot that had expired and were not stored
+	Commands    int      `json:"commands"` // commands applied from the replication stream or append-only file
+	Recopied    int      `json:"recopied"` // stale keys that were copied again
+	Skipped     int      `json:"skipped"`  // keys that were left as they are, because a client had written or deleted them
+	Notes       []string `json:"notes,omitempty"`
+	Differences []string `json:"differences,omitempty"` // differences in settings and users before the import
+	Undo        string   `json:"undo,omitempty"`        // the restore point that holds the previous keys
+	Changed     bool     `json:"changed"`               // the target has been written to
+	Aside       bool     `json:"-"`                     // the service has reported that it loads all keys of the file at once or none
+
+	// Source is the address from which the cluster moves. PassesThrough is true while clients are passed through to
+	// it, and Switched once that has ended. WasSwitched is true if an earlier command has ended it.
+	Source        string        `json:"source,omitempty"`
+	PassesThrough bool          `json:"passes_through"`
+	Switched      bool          `json:"switched"`
+	WasSwitched   bool          `json:"was_switched,omitempty"`
+	Paused        time.Duration `json:"paused_ns,omitempty"` // at most this long, for the switch
+	Locked        []source.Lock `json:"locked,omitempty"`    // the servers that refuse writes now
 }
 
 // An Error is an import failure with advice for the operator in Do.
@@ -125,16 +123,17 @@ var errInterrupted = errors.New("interrupted")
 type importJob struct {
 	config    Config
 	target    *target
-	stop      context.Context // in Follow, canceled when the operator asks for the end
-	deadlines *deadlines      // nil except in Follow
-	origins   partOrigins     // nil except in Follow
+	deadlines *deadlines      // nil unless the import follows a server
+	origins   partOrigins     // nil unless the import follows a server, or checks that it could
 	sparing   *sparedKeys     // nil unless clients may write to the target during the import
-	gate      *gate           // nil unless the import passes clients through
-	resumes   bool            // the target's keys are from an earlier import of the same source
-	sentinels *sentinels      // nil unless the source was found through a Sentinel
 	libraries map[string]bool // the names of the source's function libraries
 	settings  *profile.Plan   // the settings changes still to be applied, or nil
 	result    Result
+
+	onlyChecks bool // the load is planned, but not carried out
+	// effects and isRisky are added to the arguments of Config.Confirm before the load.
+	effects []string
+	isRisky bool
 
 	protection *protection // the password that the cluster gets before the first key, or nil
 
@@ -181,11 +180,12 @@ func Copy(ctx context.Context, c Config, from *Source) (Result, error) {
 	return run(c, false, func(j *importJob) error { return j.copyOnce(ctx, from) })
 }
 
-// Follow imports a snapshot of a running server, and then applies its writes until ctx is canceled.
-// Before returning, it applies all writes that the server had accepted by that moment. Unless the
-// import keeps other keys, the cluster's clients are passed through to the server until then.
-func Follow(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, c.PassesThrough(), func(j *importJob) error { return j.follow(ctx, from) })
+// confirm asks the operator, unless there is nothing or nobody to ask.
+func (j *importJob) confirm(irreversible bool, effects ...string) error {
+	if len(effects) == 0 || j.config.Confirm == nil {
+		return nil
+	}
+	return j.config.Confirm(irreversible, effects...)
 }
 
 const progressInterval = 200 * time.Millisecond

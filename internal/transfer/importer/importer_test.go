@@ -48,6 +48,13 @@ func TestUnits(t *testing.T) {
 	}
 }
 
+func TestMessagesAreNotApplied(t *testing.T) {
+	units, _ := parse(encode("MULTI; PUBLISH news 1; INCR c; SPUBLISH news 2; EXEC"))
+	if len(units) != 1 || len(units[0].writes) != 1 || units[0].writes[0].name != "INCR" {
+		t.Errorf("parse = %v, want one transaction with only INCR", units)
+	}
+}
+
 func TestLateWrites(t *testing.T) {
 	const now = 5000
 	for lines, late := range map[string]bool{

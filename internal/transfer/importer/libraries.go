@@ -13,6 +13,7 @@ import (
 	"lateral/internal/redis/library"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
 // noteLibraries records the names of function libraries that the source has.
@@ -20,8 +21,8 @@ func (j *importJob) noteLibraries(sources ...string) {
 	if j.libraries == nil {
 		j.libraries = map[string]bool{}
 	}
-	for _, source := range sources {
-		name, _ := library.NameOf(source) // The service reports an invalid header.
+	for _, code := range sources {
+		name, _ := library.NameOf(code) // The service reports an invalid header.
 		j.libraries[name] = true
 		if !j.target.layout.Functions {
 			j.note("skipped the function library %.64q: the service has no databases", name)
@@ -140,8 +141,8 @@ func (t *target) changeLibraries(removedNames, addedSources []string) error {
 }
 
 // dumpLibraries writes the libraries of a source that allows no replica.
-func (j *importJob) dumpLibraries(ctx context.Context, c *controlConn, w *rdb.Writer) error {
-	replies, err := c.pipeline(ctx, []string{"FUNCTION", "DUMP"})
+func (j *importJob) dumpLibraries(ctx context.Context, c *source.Conn, w *rdb.Writer) error {
+	replies, err := c.Pipeline(ctx, []string{"FUNCTION", "DUMP"})
 	if err != nil {
 		return err
 	}

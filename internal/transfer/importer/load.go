@@ -19,9 +19,27 @@ import (
 
 // load checks a whole RDB file, and then stores its keys on the target.
 func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error {
-	info, err := f.Stat()
+	c, err := j.planLoad(ctx, f, existing)
 	if err != nil {
 		return err
+	}
+	if j.deadlines != nil {
+		j.target.written = map[string]bool{}
+		for region := range c.keys {
+			j.target.written[region] = true
+		}
+	}
+	if err := j.withProtection(func() error { return j.loadPlanned(ctx, c.total) }); err != nil {
+		return err
+	}
+	return j.takeSettings()
+}
+
+// planLoad checks that the target can load an RDB file, and asks the operator. It changes nothing.
+func (j *importJob) planLoad(ctx context.Context, f *os.File, existing Policy) (*fileCensus, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
 	}
 	size := info.Size()
 	// Let the service measure the file while this process checks it. With a map of databases, the
@@ -31,7 +49,7 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 		return j.startPlan(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected))
 	})
 	if len(j.config.Databases) == 0 && startPlan() != nil {
-		return startPlan()
+		return nil, startPlan()
 	}
 	// The check finds damage and unsupported keys before anything is changed.
 	var entry rdb.Entry
@@ -52,19 +70,19 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 		err = j.target.readLayout()
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	affected = c.affectedRegions(existing)
 	effects, irreversible, err := c.checkExisting(existing, affected)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := startPlan(); err != nil {
-		return err
+		return nil, err
 	}
 	plan, err := j.awaitPlan(ctx, c.total)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// A pause alone is no reason to ask.
 	if plan.Pause != "" && len(effects) == 0 {
@@ -72,24 +90,7 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	} else if plan.Pause != "" {
 		effects = append(effects, plan.Pause)
 	}
-	if len(effects) > 0 {
-		if err := j.config.Confirm(irreversible, effects...); err != nil {
-			return err
-		}
-	}
-	if j.deadlines != nil {
-		j.target.written = map[string]bool{}
-		for region := range c.keys {
-			j.target.written[region] = true
-		}
-	}
-	err = j.withProtection(func() error {
-		return j.withSourceInCharge(func() error { return j.loadPlanned(ctx, c.total) })
-	})
-	if err != nil {
-		return err
-	}
-	return j.takeSettings()
+	return &c, j.confirm(irreversible, effects...)
 }
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }

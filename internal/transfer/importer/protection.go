@@ -58,11 +58,8 @@ func (j *importJob) planProtection(source profile.Profile, login string) error {
 		return errorWithRemedy("add --settings to copy its users, or set a password with lateral config set requirepass -",
 			"the source admits only named users, but Lateral needs no password")
 	}
-	keys := 0
-	for _, r := range j.target.layout.Regions {
-		keys += r.Keys
-	}
-	clearsAll := j.config.Existing == Flush && !j.config.keepsOtherKeys()
+	keys := j.target.countKeys()
+	clearsAll := j.config.Existing == Flush && !j.config.IsMerge()
 	if keys > 0 && !clearsAll && !j.config.Settings.Take {
 		return errorWithRemedy("set a password with lateral config set requirepass -, and give it to the applications that use Lateral",
 			"the source needs a password, but Lateral needs none and already has %s", textfmt.Count(keys, "key"))

@@ -107,10 +107,6 @@ func (j *importJob) prepareMap() error {
 	return nil
 }
 
-// keepsOtherKeys reports whether the target may hold keys that are not from the source, and that
-// the import must not clear.
-func (c *Config) keepsOtherKeys() bool { return c.Existing == Merge || len(c.Databases) > 0 }
-
 // claimRegion must be called before each write from the replication stream. At the source's first
 // write to a region, it fails if the region has other keys, which a second import may have loaded
 // at any time. Without that check, the keys of two servers would be mixed without --merge.

@@ -81,7 +81,7 @@ func (s *staleKeys) repaired(mark int) bool { return s.stored >= mark }
 func (f *streamApplier) repair(ctx context.Context) error {
 	s := &f.stale
 	for {
-		if s.fetched == nil && len(s.waiting) > 0 && f.stream.connected.Load() {
+		if s.fetched == nil && len(s.waiting) > 0 {
 			if err := f.fetch(ctx); err != nil {
 				return err
 			}
@@ -95,8 +95,7 @@ func (f *streamApplier) repair(ctx context.Context) error {
 	}
 }
 
-// fetch starts a round by reading the oldest stale keys from the source. After a transient error it
-// returns nil and leaves the keys queued.
+// fetch starts a round by reading the oldest stale keys from the source.
 func (f *streamApplier) fetch(ctx context.Context) error {
 	s := &f.stale
 	keys := s.waiting[:min(len(s.waiting), roundKeys)]
@@ -105,25 +104,15 @@ func (f *streamApplier) fetch(ctx context.Context) error {
 	for _, p := range keys {
 		requests = append(requests, []string{"SELECT", strconv.Itoa(f.config.Databases.sourceOf(p.database))}, []string{"DUMP", p.key}, []string{"PTTL", p.key})
 	}
-	replies, err := f.control.pipeline(ctx, append(requests, []string{"EXEC"})...)
-	if err == nil {
-		err = respclient.Reply{Items: replies}.Err()
-	}
-	if err != nil && isTransient(err) {
-		return nil
-	}
+	replies, err := f.control.DoAll(ctx, append(requests, []string{"EXEC"})...)
 	if err != nil {
 		return fmt.Errorf("%v has to be copied again, and the source does not dump it: %w", keys[0], err)
 	}
 	results := replies[len(replies)-1].Items
 	if len(results) != len(requests)-1 {
-		return f.control.source.failed(respclient.ErrProtocol)
+		return f.control.Failed(respclient.ErrProtocol)
 	}
-	// After a restart of the source, its offset means nothing for this stream.
-	if !f.stream.matchesInfo(results[0]) {
-		return nil
-	}
-	s.offset, err = offsetOf(results[0])
+	s.offset, err = f.offsetIn(results[0])
 	now, _ := timeOf(results[1])
 	s.fetched = map[dbKey]*rdb.Entry{}
 	for i := 0; i < len(keys) && err == nil; i++ {

@@ -15,46 +15,41 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
 // copyOnce imports one snapshot of the source. If the source does not allow replicas, it builds the
 // snapshot with SCAN and DUMP.
 func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
-	from, err := j.locate(ctx, from)
+	server, err := j.locate(ctx, from)
 	if err != nil {
 		return err
 	}
-	c := &controlConn{source: from}
-	defer c.close()
-	if err := j.inspect(ctx, c); err != nil {
+	defer server.Close()
+	if err := j.compareServer(ctx, server.Conn); err != nil {
 		return err
 	}
-	if err := j.compareServer(ctx, c); err != nil {
-		return err
-	}
-	f, err := j.newTempFile()
-	if err != nil {
-		return err
-	}
-	defer f.discard()
-	l, err := from.replicate(ctx, "", 0)
-	if errors.Is(err, errNoReplica) {
+	snapshot, link, err := j.takeSnapshot(ctx, server)
+	if err == nil {
+		link.conn.Close()
+	} else if errors.Is(err, errNoReplica) {
 		j.note("the source allows no replica, so its keys are read one by one: writes during the copy may be missing")
-		c.close() // reconnect, since the connection has been idle
-		err = j.scan(ctx, c, f)
-	} else if err == nil {
-		err = j.receiveSnapshot(ctx, l, f)
-		l.conn.Close()
+		if snapshot, err = j.newTempFile(); err == nil {
+			err = j.scan(ctx, server.Conn, snapshot)
+		}
+	}
+	if snapshot.File != nil {
+		defer snapshot.discard()
 	}
 	if err != nil {
 		return err
 	}
-	return j.load(ctx, f.File, j.config.Existing)
+	return j.load(ctx, snapshot.File, j.config.Existing)
 }
 
 // scan reads the keys of all databases with SCAN and DUMP, and writes them as an RDB file.
-func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) error {
-	info, err := c.do(ctx, "INFO", "keyspace")
+func (j *importJob) scan(ctx context.Context, c *source.Conn, to io.Writer) error {
+	info, err := c.Do(ctx, "INFO", "keyspace")
 	if err != nil {
 		return err
 	}
@@ -87,21 +82,21 @@ func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) erro
 	return w.Close()
 }
 
-func scanDatabase(ctx context.Context, c *controlConn, database int, f func(*rdb.Entry) error) error {
+func scanDatabase(ctx context.Context, c *source.Conn, database int, f func(*rdb.Entry) error) error {
 	// Database 0 comes first and needs no SELECT, which a server with only one database may not
 	// support.
 	if database != 0 {
-		if _, err := c.do(ctx, "SELECT", strconv.Itoa(database)); err != nil {
+		if _, err := c.Do(ctx, "SELECT", strconv.Itoa(database)); err != nil {
 			return err
 		}
 	}
 	for cursor := "0"; ; {
-		page, err := c.do(ctx, "SCAN", cursor, "COUNT", "200")
+		page, err := c.Do(ctx, "SCAN", cursor, "COUNT", "200")
 		if err != nil {
 			return err
 		}
 		if len(page.Items) != 2 {
-			return c.source.failed(respclient.ErrProtocol)
+			return c.Failed(respclient.ErrProtocol)
 		}
 		err = dumpKeys(ctx, c, database, page.Items[1].Texts(), f)
 		cursor = page.Items[0].Text
@@ -111,12 +106,12 @@ func scanDatabase(ctx context.Context, c *controlConn, database int, f func(*rdb
 	}
 }
 
-func dumpKeys(ctx context.Context, c *controlConn, database int, keys []string, f func(*rdb.Entry) error) error {
+func dumpKeys(ctx context.Context, c *source.Conn, database int, keys []string, f func(*rdb.Entry) error) error {
 	var requests [][]string
 	for _, key := range keys {
 		requests = append(requests, []string{"DUMP", key}, []string{"PTTL", key})
 	}
-	replies, err := c.pipeline(ctx, requests...)
+	replies, err := c.Pipeline(ctx, requests...)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"lateral/internal/redis/acl"
 	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
 // Settings makes an import compare the source's settings and users with the cluster's. The
@@ -23,18 +24,18 @@ type Settings struct {
 
 const settingsByHand = "leave out --settings, and use lateral config set and ACL SETUSER"
 
-func (j *importJob) compareServer(ctx context.Context, c *controlConn) error {
+func (j *importJob) compareServer(ctx context.Context, c *source.Conn) error {
 	if j.config.Settings == nil {
 		return nil
 	}
-	source, err := profile.ReadServer(func(requests ...[]string) ([]respclient.Reply, error) { return c.pipeline(ctx, requests...) })
+	server, err := readProfile(ctx, c)
 	if err != nil {
 		return err
 	}
-	if err := j.planProtection(source, c.source.Password); err != nil {
+	if err := j.planProtection(server, c.Password); err != nil {
 		return err
 	}
-	return j.compareSettings(source)
+	return j.compareSettings(server)
 }
 
 func (j *importJob) compareFile(file io.Reader) error {
@@ -60,7 +61,7 @@ func (j *importJob) compareFile(file io.Reader) error {
 
 func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
-	source.Partial = source.Partial || j.config.keepsOtherKeys()
+	source.Partial = source.Partial || j.config.IsMerge()
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
 	// A service that refuses the comparison can still load the keys.
 	if _, refused := errors.AsType[respclient.Error](err); refused && !take {
@@ -87,14 +88,13 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	return nil
 }
 
-// takeSettings applies the planned changes to settings and users. It does so only once, because
-// applications may have changed them by the time a second snapshot is loaded.
+// takeSettings applies the planned changes to settings and users.
 func (j *importJob) takeSettings() error {
 	plan := j.settings
 	if plan == nil {
 		return nil
 	}
-	j.settings, j.target.changed = nil, true
+	j.target.changed = true
 	if err := plan.Apply(); err != nil {
 		return errorWithRemedy("see lateral status, and repeat the command", "%w: %w", ErrSettings, err)
 	}

@@ -29,7 +29,7 @@ type sparedKeys struct {
 
 // beginSparing must be called before the source is read.
 func (j *importJob) beginSparing() (err error) {
-	if !j.config.keepsOtherKeys() {
+	if !j.config.IsMerge() {
 		return nil
 	}
 	j.sparing = &sparedKeys{began: j.config.Start, own: map[uint64]uint64{}, spared: map[dbKey]bool{}}

@@ -3,8 +3,8 @@
 package importer
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -26,7 +26,7 @@ type streamWrite struct {
 }
 
 // A streamUnit is a single command or a whole transaction from the replication stream. It has no
-// writes if it is a PING, REPLCONF or SELECT.
+// writes if it is a PING, REPLCONF, PUBLISH or SELECT.
 type streamUnit struct {
 	writes      []streamWrite
 	transaction bool
@@ -34,31 +34,17 @@ type streamUnit struct {
 	end         int64 // the replication offset after the unit
 }
 
-// A replicationStream delivers the source's writes as units, and reconnects when the connection
-// breaks.
+// A replicationStream delivers the source's writes as units.
 type replicationStream struct {
-	// units is closed when the stream cannot continue. err is set before that.
+	// units is closed when the stream has ended. err is set before that.
 	units chan streamUnit
 	err   error
 
-	connected atomic.Bool
-	replID    atomic.Value // string: the replication ID of the latest link
-	received  atomic.Int64 // the offset received so far
-	// applied is the offset up to which the target has the writes. It is acknowledged to the
-	// source, so that WAIT on the source also waits for the target.
-	applied atomic.Int64
-
-	source  *Source
+	replID  string
 	backlog *spoolQueue
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
-
-// A resync is the error that ends a stream when the source has overrun its backlog. It carries the
-// link on which the source is sending a new snapshot.
-type resync struct{ *replicationLink }
-
-func (resync) Error() string { return "the source cannot continue" }
 
 // waitingUnits limits how many parsed commands and transactions wait in memory.
 const waitingUnits = batchCommands
@@ -66,106 +52,62 @@ const waitingUnits = batchCommands
 // newStream starts receiving writes on l, whose snapshot has already been read. It takes ownership
 // of l and of file, in which it spools the writes that are not applied yet. database is the
 // database selected at the start of the stream.
-func newStream(from *Source, l *replicationLink, file tempFile, database int) *replicationStream {
+func newStream(l *replicationLink, file tempFile, database int) *replicationStream {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &replicationStream{units: make(chan streamUnit, waitingUnits), source: from, backlog: newBacklog(file), cancel: cancel}
-	s.applied.Store(l.offset)
-	s.replID.Store(l.replID)
-	s.connected.Store(true)
-	offset := l.offset
+	s := &replicationStream{units: make(chan streamUnit, waitingUnits), replID: l.replID, backlog: newBacklog(file), cancel: cancel}
+	context.AfterFunc(ctx, l.conn.Close)
 	s.running.Go(func() { s.backlog.end(s.receive(ctx, l)) })
 	s.running.Go(func() {
-		s.err = s.parse(ctx, offset, database)
+		s.err = s.parse(ctx, l.offset, database)
 		close(s.units)
 	})
 	return s
 }
 
-// matchesInfo reports whether the offsets in a reply to INFO refer to this stream. They do not if
-// the source has just restarted.
-func (s *replicationStream) matchesInfo(info respclient.Reply) bool {
-	return info.Field("master_replid") == s.replID.Load()
-}
-
-// close stops the stream. If the source has started a new full sync, it returns that link, and
-// otherwise nil.
-func (s *replicationStream) close() *replicationLink {
+func (s *replicationStream) close() {
 	s.cancel()
 	s.running.Wait()
 	s.backlog.file.discard()
-	next, _ := errors.AsType[resync](s.backlog.err)
-	return next.replicationLink
 }
 
 const (
 	ackInterval   = 250 * time.Millisecond
-	redialPause   = 500 * time.Millisecond
 	receiveBuffer = 64 << 10
 )
 
-// receive spools the stream, reconnecting as needed, until the source cannot continue it. A
-// connection may break in the middle of a command, because PSYNC resumes at a byte offset.
+// receive spools the stream until the connection breaks. It acknowledges what it has received, and not what the
+// target has applied, so that a client's WAIT does not wait for the load of the snapshot.
 func (s *replicationStream) receive(ctx context.Context, l *replicationLink) error {
-	for {
-		if err := s.receiveFrom(ctx, l); err != nil {
-			return err
-		}
-		s.connected.Store(false)
-		next, err := s.redial(ctx, l)
-		switch {
-		case err != nil:
-			return err
-		case next.full && next.replID == l.replID:
-			return resync{next}
-		case next.full:
-			next.conn.Close()
-			return fmt.Errorf("%s has restarted, or has dropped its backlog; the service has its writes up to the loss of the connection", s.source.Address)
-		}
-		l = next
-		s.replID.Store(l.replID)
-		s.connected.Store(true)
-	}
-}
-
-// receiveFrom spools the data from one connection. It returns nil when the connection breaks, and
-// an error only if spooling fails.
-func (s *replicationStream) receiveFrom(ctx context.Context, l *replicationLink) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var acknowledging sync.WaitGroup
-	defer acknowledging.Wait()
-	defer cancel()
-	context.AfterFunc(ctx, l.conn.Close)
-	// Acknowledge periodically. After a diskless snapshot, the source waits for the first ACK
-	// before it sends any writes.
-	acknowledging.Go(func() {
+	var received atomic.Int64
+	received.Store(l.offset)
+	isAsked := make(chan struct{}, 1)
+	// After a diskless snapshot, the source waits for an ACK before it sends any writes.
+	s.running.Go(func() {
 		for ctx.Err() == nil {
-			l.conn.Send("REPLCONF", "ACK", strconv.FormatInt(s.applied.Load(), 10))
+			l.conn.Send("REPLCONF", "ACK", strconv.FormatInt(received.Load(), 10))
 			l.conn.Flush() // an error here also fails the read below
-			sleep.For(ctx, ackInterval)
+			select {
+			case <-isAsked:
+			case <-time.After(ackInterval):
+			case <-ctx.Done():
+			}
 		}
 	})
 	buf := make([]byte, receiveBuffer)
 	for {
 		n, broken := l.conn.Read(buf)
-		l.offset += int64(n)
-		s.received.Store(l.offset)
-		err := s.backlog.append(buf[:n])
-		if err != nil || broken != nil {
+		received.Add(int64(n))
+		// The parser may be far behind, so look for REPLCONF GETACK here. A false match only costs an ACK.
+		if bytes.Contains(buf[:n], []byte("GETACK")) {
+			sleep.Wake(isAsked)
+		}
+		if err := s.backlog.append(buf[:n]); err != nil {
 			return err
 		}
-	}
-}
-
-func (s *replicationStream) redial(ctx context.Context, l *replicationLink) (*replicationLink, error) {
-	for ctx.Err() == nil {
-		next, err := s.source.replicate(ctx, l.replID, l.offset)
-		_, hasRemedy := errors.AsType[*Error](err)
-		if err == nil || hasRemedy || errors.Is(err, errNoReplica) {
-			return next, err
+		if broken != nil {
+			return errorWithRemedy("see the source's log, and run the command again", "the replication stream has ended: %w", broken)
 		}
-		sleep.For(ctx, redialPause)
 	}
-	return nil, ctx.Err()
 }
 
 // parse reads commands and transactions from the spool file, and sends them to s.units. offset is
@@ -210,7 +152,8 @@ func (p *unitParser) next() (u streamUnit, err error) {
 			return u, errStream
 		}
 		switch name := strings.ToUpper(words[0]); name {
-		case "PING", "REPLCONF":
+		// The source's subscribers are not Lateral's clients yet, and a message would make a batch wait for a commit.
+		case "PING", "REPLCONF", "PUBLISH", "SPUBLISH":
 		case "MULTI":
 			open, u.transaction = true, true
 		case "EXEC":

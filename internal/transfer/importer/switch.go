@@ -3,224 +3,185 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/transfer/passthrough"
-	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
-// This file puts the source of a live import in charge of the cluster's clients, and later switches them to
-// Lateral. Package passthrough describes the hosts' part.
+// ErrUndecided means that the import has lost contact with the cluster while the hosts were asked to switch.
+var ErrUndecided = errors.New("the result of the switch is unknown")
 
-// A gate is the state of an import that passes clients through.
-type gate struct {
-	id     string  // identifies this import
-	name   string  // the address that the operator gave
-	source *Source // the current master
-	// wasOn is true if clients were passed through before this import began. isOurs is true once this import
-	// has put the current master in charge.
-	wasOn, isOurs bool
+// Switch finishes a move: it copies the source's keys and users, locks the source, and lets the hosts serve their
+// clients. password replaces the password that the hosts have stored, if the source refuses that one.
+//
+// Switch may be interrupted at any point, and then be called again.
+func Switch(ctx context.Context, c Config, password string) (Result, error) {
+	c.Existing = Flush
+	return run(c, true, func(j *importJob) error {
+		move, err := j.target.describeMove()
+		if err == nil && move.Pause != "" {
+			move, err = j.target.conclude(&move, passthrough.Resume)
+		}
+		switch {
+		case move.SwitchedFrom != "":
+			j.result.Source, j.result.Switched, j.result.WasSwitched, j.result.Locked = move.SwitchedFrom, true, true, move.Locks
+			return nil
+		case err != nil:
+			return err
+		case !move.IsOn():
+			return errorWithRemedy("begin one with lateral import URL", "no import passes clients through")
+		}
+		j.result.Source, j.result.PassesThrough = move.Name, true
+		j.config.Evict = j.config.Evict || move.Evict
+		j.target.mayEvict = j.config.Evict
+		return j.switchFrom(ctx, move, password)
+	})
 }
 
-const resumeRemedy = "run the same command to resume the import, or end it with lateral import --cancel"
-
-// A stepError means that the cluster could not carry out a step. The connection to the service is still usable.
-type stepError struct{ error }
-
-func (t *target) askGate(q passthrough.Request) (reply passthrough.Reply, err error) {
-	request, _ := json.Marshal(q) // cannot fail for strings and bytes
-	text, err := t.do("LATERAL.IMPORT", "GATE", string(request))
-	if respclient.Is(err, "ERR syntax") {
-		return reply, errServiceTooOld
+func (j *importJob) switchFrom(ctx context.Context, move passthrough.State, password string) error {
+	// Ask the hosts first, because they will take this command's connections for direct ones.
+	hosts, _ := j.target.askGate(passthrough.Request{Step: passthrough.List})
+	master, err := j.openSource(ctx, move.Source, move.Sentinels)
+	if source.IsRefusal(err) && password != "" {
+		move.Source.Password = password
+		master, err = j.openSource(ctx, move.Source, move.Sentinels)
 	}
-	if err == nil {
-		err = json.Unmarshal([]byte(text.Text), &reply)
-	}
-	if err == nil && reply.Error != "" {
-		err = stepError{errors.New(reply.Error)}
-	}
-	return reply, err
-}
-
-// checkNoSourceInCharge refuses to load keys that clients would not see, and that a resumed import would remove.
-func (j *importJob) checkNoSourceInCharge() error {
-	reply, err := j.target.askGate(passthrough.Request{Step: passthrough.Describe})
-	if err != nil || reply.Name == "" {
-		return err
-	}
-	return errorWithRemedy("finish that import first, or end it with lateral import --cancel", otherImport, reply.Name)
-}
-
-const otherImport = "clients are passed through to %s, whose import is not finished"
-
-// openGate prepares an import that passes clients through. If it resumes an earlier import, Lateral's keys are only
-// a copy of the source's, and are replaced without asking.
-func (j *importJob) openGate(name string) error {
-	reply, err := j.target.askGate(passthrough.Request{Step: passthrough.Describe})
 	if err != nil {
 		return err
 	}
-	j.gate = &gate{id: rand.Text(), name: name, wasOn: reply.Name != ""}
-	j.result.PassesThrough = j.gate.wasOn
-	switch {
-	case reply.Name == name:
-		j.note("resuming the import from %s, whose keys are copied again", name)
-		j.config.Existing, j.resumes = Flush, true
-	case j.gate.wasOn && j.config.Existing != Flush:
-		j.result.PassesThrough = false
-		return errorWithRemedy("give that address to resume the import, or add --flush to import from this server instead", otherImport, reply.Name)
-	}
-	return nil
-}
-
-// probe checks that every host can pass its clients through to the server with the given run_id.
-func (j *importJob) probe(runID string) error {
-	source := j.gate.source
-	_, err := j.target.askGate(passthrough.Request{Step: passthrough.Probe, Source: source.Source, RunID: runID})
-	if _, failed := errors.AsType[stepError](err); failed {
-		return errorWithRemedy("give an address at which all hosts reach the source; or stop the applications, and add --once",
-			"clients cannot be passed through to %s: %w", source.Address, err)
-	}
-	return err
-}
-
-// putSourceInCharge makes all hosts pass their clients through to the current master.
-func (j *importJob) putSourceInCharge() error {
-	g := j.gate
-	if g.isOurs {
-		return nil
-	}
-	reply, err := j.target.askGate(passthrough.Request{Step: passthrough.Begin, Import: g.id, Name: g.name, Source: g.source.Source})
-	g.isOurs = err == nil
-	j.result.PassesThrough = j.result.PassesThrough || reply.Name != ""
-	return err
-}
-
-// withSourceInCharge puts the source in charge if the import passes clients through, and then calls storeKeys. If
-// that fails in a new import, no application has been moved yet, so Lateral serves its clients again.
-func (j *importJob) withSourceInCharge(storeKeys func() error) error {
-	if j.gate == nil {
-		return storeKeys()
-	}
-	err := j.putSourceInCharge()
-	if err == nil {
-		err = storeKeys()
-	}
-	if err != nil && !j.gate.wasOn && j.result.PassesThrough {
-		_, notEnded := j.target.askGate(passthrough.Request{Step: passthrough.Cancel, Import: j.gate.id})
-		j.result.PassesThrough = notEnded != nil
-	}
-	j.gate.wasOn = true
-	return err
-}
-
-// switchOver gives the clients to Lateral, which then has all the source's writes.
-func (f *streamApplier) switchOver(ticks <-chan time.Time) error {
-	const maxAttempts = 3
-	for attempt := 1; ; attempt++ {
-		// Catch up first, so that clients wait only for the last writes.
-		if err := f.catchUp(Draining, ticks); err != nil {
-			return err
-		}
-		pause := rand.Text()
-		err := f.pauseAndFinish(pause, ticks)
-		if err == nil {
-			f.result.PassesThrough, f.result.Switched = false, true
-			return nil
-		}
-		// If this request fails too, the hosts end the pause by themselves.
-		reply, notResumed := f.target.askGate(passthrough.Request{Step: passthrough.Unpause, Pause: pause})
-		_, mayRetry := errors.AsType[stepError](err)
-		if !mayRetry {
-			return err
-		}
-		if reply.Name == "" {
-			f.result.PassesThrough = false
-			return errorWithRemedy("see lateral status; if it still reports the import, run the same command again", "it is not certain that all hosts have switched: %w", err)
-		}
-		if notResumed != nil || attempt == maxAttempts {
-			return fmt.Errorf("the hosts could not switch: %w", err)
-		}
-		f.note("the hosts could not switch (%v); trying again", err)
-	}
-}
-
-func (f *streamApplier) pauseAndFinish(pause string, ticks <-chan time.Time) error {
-	step := func(s passthrough.Step) error {
-		_, err := f.target.askGate(passthrough.Request{Step: s, Import: f.gate.id, Pause: pause})
+	defer master.Close()
+	locks, _, err := j.checkMovable(ctx, master, &move)
+	if err != nil {
 		return err
+	}
+	defer locks.close()
+	plan, err := j.compareExactly(ctx, master.Conn)
+	if err != nil {
+		return err
+	}
+
+	effects, isRisky := locks.effects()
+	effects = append(effects, j.describeDirectClients(ctx, master, &hosts))
+	present := int64(j.target.countKeys())
+	if present > 0 {
+		effects = append(effects, "This replaces the "+textfmt.Count(int(present), "key")+" that Lateral has from before the move, or from an interrupted switch.")
+	}
+	had, has := max(move.Keys, present), keysIn(master.info)
+	if had > 0 && (has == 0 || has < had/2 && master.info.Field("run_id") != move.RunID) {
+		effects = append(effects, fmt.Sprintf("The source has %s instead of %d, so it may have lost its data. To serve the keys that Lateral has, use --cancel.", textfmt.Count(int(has), "key"), had))
+		isRisky = true
+	}
+	if err := j.confirm(isRisky, effects...); err != nil {
+		return err
+	}
+	j.config.Confirm = nil
+
+	if move, err = j.takeCharge(move, move.Token, locks); err != nil {
+		return err
+	}
+	// The users come before the keys, so that a password also protects the copy.
+	if err := j.takeUsers(plan); err != nil {
+		return err
+	}
+	return j.follow(ctx, master, func(f *streamApplier) error { return f.switchOver(ctx, &move, locks) })
+}
+
+// switchOver gives the clients to Lateral, which has nearly caught up.
+func (f *streamApplier) switchOver(ctx context.Context, move *passthrough.State, locks *sourceLocks) error {
+	// Do all that may be slow, or is likely to fail, before the clients wait.
+	if err := f.takeProfile(ctx, f.control.Conn); err != nil {
+		return err
+	}
+	if _, err := f.probe(f.control); err != nil {
+		return err
+	}
+	if err := cmp.Or(locks.checkRoles(ctx), f.approach(ctx)); err != nil {
+		return err
+	}
+	f.report(Switching, 0, 0)
+	move.Pause = rand.Text()
+	began := time.Now()
+	unsaved, err := f.pauseAndDrain(ctx, move, locks)
+	wanted := passthrough.Finish
+	if err != nil || ctx.Err() != nil {
+		wanted, err = passthrough.Resume, cmp.Or(err, errInterrupted)
+	}
+	after, notConcluded := f.target.conclude(move, wanted)
+	switch {
+	case after.SwitchedFrom != "" && after.Import == move.Import:
+		f.result.PassesThrough, f.result.Switched, f.result.Paused = false, true, time.Since(began)
+		f.reportLocked(locks, unsaved)
+		f.noteLeftBehind(ctx, f.control)
+		return nil
+	case wanted == passthrough.Finish && (!after.IsOn() || after.Pause != ""):
+		return &Error{fmt.Errorf("%w: %w", ErrUndecided, cmp.Or(notConcluded, errInterrupted)), "run lateral import --switch again"}
+	}
+	f.result.Locked = awaitUnlocked(context.WithoutCancel(ctx), move)
+	return cmp.Or(err, errors.New("the switch took too long, so the hosts have abandoned it"))
+}
+
+// pauseAndDrain takes the steps between which the clients wait. It returns the result of sourceLocks.set.
+func (f *streamApplier) pauseAndDrain(ctx context.Context, move *passthrough.State, locks *sourceLocks) (unsaved []string, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, passthrough.MaxPause, errors.New("no answer in time for the switch"))
+	defer cancel()
+	step := func(s passthrough.Step) error {
+		_, err := f.target.askGate(passthrough.Request{Step: s, State: passthrough.State{Import: move.Import, Pause: move.Pause}})
+		return cmp.Or(err, context.Cause(ctx))
 	}
 	if err := step(passthrough.Pause); err != nil {
-		return err
+		return nil, err
 	}
-	// The round trip to the source also waits for a slow command, behind which the last requests may be queued.
-	if err := f.catchUp(Switching, ticks); err != nil {
-		return err
+	f.report(Locking, 0, 0)
+	if unsaved, err = locks.set(ctx); err != nil {
+		return nil, err
 	}
 	if err := step(passthrough.HangUp); err != nil {
-		return err
+		return nil, err
 	}
-	if err := f.drain(Switching, ticks); err != nil {
-		return err
+	// A client may have changed a user or a setting since they were copied.
+	if err := f.takeProfile(ctx, f.control.Conn); err != nil {
+		return nil, err
 	}
-	if err := f.sentinels.check(f.control.source.Address); err != nil {
-		return err
-	}
-	return step(passthrough.Finish)
+	return unsaved, f.drain(ctx, locks)
 }
 
-// Cancel ends an import that passes clients through, without copying the source's last writes. It closes target. It
-// returns the source's address, or "" if there is no such import. An error from confirm keeps the import.
-func Cancel(target net.Conn, confirm func(effects ...string) error) (source string, err error) {
-	t := newTarget(target)
-	defer t.conn.Close()
-	reply, err := t.askGate(passthrough.Request{Step: passthrough.Describe})
-	if err != nil || reply.Name == "" {
-		return "", err
+// conclude asks the hosts to end a pause, and returns the state afterwards. That state is zero if it is unknown.
+func (t *target) conclude(move *passthrough.State, wanted passthrough.Step) (passthrough.State, error) {
+	reply, err := t.askGate(passthrough.Request{Step: wanted, State: passthrough.State{Pause: move.Pause}})
+	if reply.State.IsOn() && reply.State.Pause == "" {
+		err = nil // another host may have ended the pause first
 	}
-	effects := []string{"Lateral stops passing clients through to " + reply.Name + ", and serves its own copy of the keys, which may lack that server's writes."}
-	if list, _ := t.askGate(passthrough.Request{Step: passthrough.List}); len(list.Relays) > 0 {
-		effects = append(effects, "This affects "+textfmt.Count(len(list.Relays), "open connection")+". To go back to that server, move their applications first.")
-	}
-	if err := confirm(effects...); err != nil {
-		return "", err
-	}
-	_, err = t.askGate(passthrough.Request{Step: passthrough.Cancel})
-	return reply.Name, err
+	return reply.State, err
 }
 
-// awaitConsent reports whether the switch may begin. It keeps following the source while the operator is asked.
-func (f *streamApplier) awaitConsent(ticks <-chan time.Time) (agreed bool, err error) {
-	findings := f.findDirectClients()
-	if len(findings) == 0 {
-		return true, nil
+// awaitUnlocked gives the hosts a moment to remove the lock of an abandoned switch. It returns the servers that are
+// known to be still locked.
+func awaitUnlocked(ctx context.Context, move *passthrough.State) (locked []source.Lock) {
+	for _, l := range move.Locks {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		conn, isLocked := connTo(move.Source, l.Address), false
+		for ; ctx.Err() == nil; sleep.For(ctx, 20*time.Millisecond) {
+			_, token, err := source.ReadLock(ctx, conn)
+			if err != nil {
+				break
+			}
+			if isLocked = token != 0 && token == move.Token; !isLocked {
+				break
+			}
+		}
+		if isLocked {
+			locked = append(locked, l)
+		}
+		conn.Close()
+		cancel()
 	}
-	// Hold back the notes, which would be printed into the question.
-	var held []string
-	note := f.config.Note
-	f.config.Note = func(text string) { held = append(held, text) }
-	asking, endQuestion := context.WithCancel(context.Background())
-	answer := make(chan bool)
-	go func() {
-		agreed := f.config.ConfirmSwitch(asking, findings)
-		endQuestion()
-		answer <- agreed
-	}()
-	for asking.Err() == nil && err == nil {
-		err = f.step(asking, ticks)
-	}
-	endQuestion()
-	agreed = <-answer
-	f.config.Note = note
-	for _, text := range held {
-		note(text)
-	}
-	return agreed, err
+	return locked
 }

@@ -85,6 +85,14 @@ func (t *target) readLayout() error {
 	return nil
 }
 
+// countKeys returns the number of keys that the target had when its layout was read.
+func (t *target) countKeys() (keys int) {
+	for _, r := range t.layout.Regions {
+		keys += r.Keys
+	}
+	return keys
+}
+
 // selectDB selects a database. All earlier replies must have been read.
 func (t *target) selectDB(database int) error {
 	if t.selected == database {

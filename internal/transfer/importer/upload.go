@@ -25,10 +25,7 @@ func (j *importJob) loadPlanned(ctx context.Context, keys int) error {
 		return err
 	}
 	j.result.Keys, j.result.Expired = status.Keys, status.Expired
-	// The keys that a resumed import replaces are only an outdated copy, so restoring them would undo nothing.
-	if !j.resumes {
-		j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
-	}
+	j.result.Undo = status.Undo
 	j.result.Skipped += status.Kept
 	j.sparing.noteLoad(&status)
 	if j.deadlines == nil {
@@ -68,6 +65,9 @@ func (j *importJob) startPlan(ctx context.Context, file *io.SectionReader, o res
 // awaitPlan waits until the service knows how it would load the file.
 func (j *importJob) awaitPlan(ctx context.Context, keys int) (status restore.Status, err error) {
 	status, err = j.awaitPhase(ctx, restore.Asking, keys)
+	if j.onlyChecks {
+		j.result.Keys = keys
+	}
 	return status, cmp.Or(err, failureOf(&status))
 }
 

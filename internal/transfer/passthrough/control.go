@@ -3,14 +3,19 @@
 package passthrough
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"lateral/internal/base/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/shared"
-	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
 // A Step is what lateral import asks of the cluster. The values are part of the wire protocol.
@@ -19,52 +24,60 @@ type Step string
 // The steps. The package comment explains those of the switch.
 const (
 	Describe Step = "describe" // changes nothing
-	List     Step = "list"     // lists the relays of all hosts
-	Probe    Step = "probe"    // checks that all hosts reach the server with Request.RunID
-	Begin    Step = "begin"    // puts the source in charge, in place of any other import
+	List     Step = "list"     // counts the hosts' connections to the source
+	Probe    Step = "probe"    // checks that no host is missing, and that all reach the server of Request.State
+	Begin    Step = "begin"    // stores Request.State, and dismisses any other import command
 	Pause    Step = "pause"
 	HangUp   Step = "hang-up"
-	Unpause  Step = "unpause" // abandons an attempt to switch
 	Finish   Step = "finish"
+	Resume   Step = "resume" // abandons a pause, unless Finish has already been decided
 	Cancel   Step = "cancel" // gives the clients to Lateral, whatever keys it has
 )
 
 // A Request asks for a step.
 type Request struct {
-	Step   Step   `json:"step"`
-	Import string `json:"import,omitempty"` // identifies the import command
-	Pause  string `json:"pause,omitempty"`  // identifies an attempt to switch
-
-	// These fields are for Probe and Begin.
-	Source Source `json:"source,omitzero"`
-	Name   string `json:"name,omitempty"` // the address that the operator gave
-	RunID  string `json:"run_id,omitempty"`
+	Step Step `json:"step"`
+	// State is the whole new state for Begin. Probe uses its Source and RunID, and the steps of the switch use
+	// its Import and Pause.
+	State
+	// Replaces is the Token of the state that Begin expects to find.
+	Replaces source.Token `json:"replaces,omitempty"`
 }
 
 // A Reply is the result of a step.
 type Reply struct {
-	// Name is the Request.Name of the source that is in charge after the step, or "".
-	Name string `json:"name,omitempty"`
-	// List returns the addresses from which hosts are connected to the source, and how many connections they
-	// have opened since they started.
-	Relays   []string `json:"relays,omitempty"`
-	Monitors []string `json:"monitors,omitempty"`
-	Dials    int64    `json:"dials,omitempty"`
-	Error    string   `json:"error,omitempty"`
+	State State  `json:"state,omitzero"` // after the step
+	Error string `json:"error,omitempty"`
+
+	// The steps that all hosts carry out return these fields. Members has the hosts' IDs in the member list, and
+	// Processes has IDs that change with each restart.
+	Members   []string `json:"members,omitempty"`
+	Processes []string `json:"processes,omitempty"`
+	Access    Access   `json:"access,omitzero"` // each field is true if it is true on any host
+	// Relayed counts the hosts' open relays, and Dials the connections that they have opened since they started.
+	Relayed int64 `json:"relayed,omitempty"`
+	Dials   int64 `json:"dials,omitempty"`
+	// Quiet is how long the source has accepted no direct connection, or 0 if that is not known. HasSeenDirect is
+	// false if the hosts have not watched it for longer than that.
+	Quiet         time.Duration `json:"quiet,omitempty"`
+	HasSeenDirect bool          `json:"seen_direct,omitempty"`
 }
 
 // Verb is the verb of the requests that hosts send each other over the bus.
 const Verb = "pass-through"
 
-// stepTimeout limits each step. It is longer than maxPause, since the hosts end a pause by themselves.
+// stepTimeout limits each step. It is longer than MaxPause, since the hosts end a pause by themselves.
 const stepTimeout = 15 * time.Second
 
-var errNoPause = errors.New("the pause has ended")
+var (
+	errNoPause  = errors.New("the pause has ended")
+	errReplaced = errors.New("another lateral import has changed the move")
+)
 
-// Control carries out a step for the whole cluster. dismiss disconnects the caller. It is called if the caller's
-// import is later canceled or replaced, and must not block.
-func (g *Gate) Control(ctx context.Context, q Request, dismiss func()) (reply Reply) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+// Control carries out a step for the whole cluster. caller ends when the import command disconnects. dismiss
+// disconnects the command if its import is later canceled or replaced, and must not block.
+func (g *Gate) Control(caller context.Context, q Request, dismiss func()) (reply Reply) {
+	ctx, cancel := context.WithTimeout(caller, stepTimeout)
 	defer cancel()
 	var err error
 	switch q.Step {
@@ -74,104 +87,163 @@ func (g *Gate) Control(ctx context.Context, q Request, dismiss func()) (reply Re
 	case Begin:
 		err = g.begin(ctx, q, dismiss)
 	case Pause:
-		err = g.change(ctx, func(s state) (state, error) {
-			if s.Import != q.Import {
-				return s, errors.New("the import has been canceled or replaced")
-			}
-			s.Pause = q.Pause
-			return s, nil
-		})
-		if err == nil {
-			_, err = g.askAll(ctx, q)
-		}
-	case Unpause:
-		err = g.unpause(ctx, q.Pause)
-	case Finish, Cancel:
-		err = g.end(ctx, q)
+		err = g.pause(ctx, caller, q)
+	case Finish, Resume:
+		err = g.conclude(ctx, q.Pause, q.Step)
+	case Cancel:
+		err = g.cancel(ctx)
 	default:
 		err = fmt.Errorf("unknown step %.40q", q.Step)
 	}
 	if err != nil {
 		reply.Error = err.Error()
 	}
-	reply.Name = storedState(g.config.Shared).Name
+	reply.State = storedState(g.config.Shared)
 	return reply
 }
 
-// change replaces the state, and waits until the new state is in force on all hosts that serve clients.
-func (g *Gate) change(ctx context.Context, edit func(state) (state, error)) error {
+// change edits the state, and waits until the new state is stored and in force on all hosts that serve clients.
+func (g *Gate) change(ctx context.Context, edit func(*State) error) error {
 	return g.config.Shared.WithLockLikeKeys(ctx, func(l *shared.Lock) error {
 		// The reservation makes this change lose against later ones, should it be stranded on this host.
 		if err := l.Reserve(ctx); err != nil {
 			return err
 		}
-		next, err := edit(storedState(g.config.Shared))
-		if err != nil {
+		s := storedState(g.config.Shared)
+		wasPaused := s.Pause != ""
+		if err := edit(&s); err != nil {
 			return err
 		}
-		return l.Put(ctx, next.entry())
+		// Clients wait during a pause. Its changes may take effect before they are stored; see conclude.
+		if wasPaused || s.Pause != "" {
+			return l.PutAtOnce(s.entry())
+		}
+		return l.Put(ctx, s.entry())
 	})
 }
 
 func (g *Gate) begin(ctx context.Context, q Request, dismiss func()) error {
-	// Relays use only the password of the user default, so store no other.
-	if q.Source.User == "default" {
-		q.Source.User = ""
-	} else if q.Source.User != "" {
-		q.Source.Password = ""
+	// End the pause of an earlier command. If that fails, the change below finds the pause.
+	if pause := storedState(g.config.Shared).Pause; pause != "" {
+		g.conclude(ctx, pause, Resume)
 	}
-	err := g.change(ctx, func(state) (state, error) { return state{Source: q.Source, Name: q.Name, Import: q.Import}, nil })
+	err := g.change(ctx, func(s *State) error {
+		if s.Token != q.Replaces || s.Pause != "" {
+			return errReplaced
+		}
+		// Keep watching the servers that an earlier attempt may have locked.
+		for _, l := range s.Locks {
+			if _, isListed := q.LockOf(l.Address); s.IsOn() && !isListed {
+				q.Locks = append(q.Locks, l)
+			}
+		}
+		*s = q.State
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	g.setDriver(q.Import, dismiss)
+	g.dismissUnless(q.Import)
+	g.mu.Lock()
+	g.driver, g.dismiss = q.Import, dismiss
+	g.mu.Unlock()
 	g.dismissUnless(storedState(g.config.Shared).Import)
 	return nil
 }
 
-func (g *Gate) setDriver(id string, dismiss func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.driver, g.dismiss = id, dismiss
-}
-
-func (g *Gate) unpause(ctx context.Context, pause string) error {
-	err := g.change(ctx, func(s state) (state, error) {
-		if s.Pause != pause {
-			return s, errNoPause
+func (g *Gate) pause(ctx, caller context.Context, q Request) error {
+	// Do not make the clients wait for MaxPause if the command is killed.
+	g.running.Go(func() {
+		select {
+		case <-caller.Done():
+			g.abandon(g.alive, q.Pause)
+		case <-time.After(MaxPause):
+		case <-g.alive.Done():
 		}
-		s.Pause = ""
-		return s, nil
 	})
-	if err == errNoPause {
+	err := g.change(ctx, func(s *State) error {
+		if !s.IsOn() || s.Import != q.Import || s.Pause != "" {
+			return errReplaced
+		}
+		s.Pause = q.Pause
 		return nil
+	})
+	if err == nil {
+		_, err = g.askAll(ctx, q)
 	}
 	return err
 }
 
-// end gives the clients to Lateral.
-func (g *Gate) end(ctx context.Context, q Request) error {
-	return g.change(ctx, func(s state) (state, error) {
-		if q.Step == Finish && (s.Pause == "" || s.Pause != q.Pause) {
-			return s, errNoPause
+// conclude ends a pause with the wanted outcome, unless the other outcome has been recorded already.
+//
+// Neither serving clients nor unlocking the source can be taken back, but a change that a host has only begun can
+// be lost in a crash, or be overruled by another host. The hosts therefore act on a second change, which is made
+// only after the cluster has confirmed the first.
+func (g *Gate) conclude(ctx context.Context, pause string, wanted Step) error {
+	inPause := func(edit func(*State)) error {
+		return g.change(ctx, func(s *State) error {
+			if s.Pause == "" || s.Pause != pause {
+				return errNoPause
+			}
+			edit(s)
+			return nil
+		})
+	}
+	if err := inPause(func(s *State) { s.Outcome = cmp.Or(s.Outcome, wanted) }); err != nil {
+		return err
+	}
+	return inPause(func(s *State) {
+		if s.Outcome == Finish {
+			*s = State{SwitchedFrom: s.Name, Locks: s.Locks, Import: s.Import}
 		}
-		g.releaseDriver(q.Import)
-		return state{}, nil
+		s.Pause, s.Outcome = "", ""
 	})
 }
 
-// releaseDriver keeps an import command that ends its own import from being disconnected.
-func (g *Gate) releaseDriver(id string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.driver == id {
-		g.driver, g.dismiss = "", nil
+// abandon concludes a pause in favor of the source, and keeps trying until the pause has ended.
+func (g *Gate) abandon(ctx context.Context, pause string) {
+	for ; ctx.Err() == nil && storedState(g.config.Shared).Pause == pause; sleep.For(ctx, time.Second) {
+		// Finishing the change ends ctx, and must not cancel the wait for the other hosts.
+		attempt, cancel := context.WithTimeout(g.alive, stepTimeout)
+		err := g.conclude(attempt, pause, Resume)
+		cancel()
+		if err != nil && err != errNoPause && ctx.Err() == nil {
+			g.config.Logger.Warn("the switch of an import was interrupted, and the hosts cannot agree on its outcome yet", "error", err)
+		}
 	}
 }
 
-// askAll carries out a step on this host and on all linked hosts, and combines their replies.
+func (g *Gate) cancel(ctx context.Context) error {
+	return g.change(ctx, func(s *State) error {
+		if s.Pause != "" {
+			return errors.New("a switch is in progress")
+		}
+		if !s.IsOn() {
+			return errReplaced
+		}
+		*s = State{}
+		return nil
+	})
+}
+
+// checkHosts returns an error if any host that serves clients is absent.
+func (g *Gate) checkHosts(isAbsent func(cache.HostStatus) bool) error {
+	for _, h := range g.config.Hosts() {
+		if !h.Witness && h.State != cache.HostRefused && isAbsent(h) {
+			return fmt.Errorf("%s is missing; start it, or remove it with lateral remove", textfmt.Host(h.Name))
+		}
+	}
+	return nil
+}
+
+// askAll carries out a step on all hosts, and combines their replies. Except for List, it fails if a host that
+// serves clients is missing, because that host may still be passing requests through.
 func (g *Gate) askAll(ctx context.Context, q Request) (Reply, error) {
-	question, _ := json.Marshal(q) // cannot fail for strings and bytes
+	isMissing := func(h cache.HostStatus) bool { return q.Step != List && h.State == cache.HostMissing }
+	if err := g.checkHosts(isMissing); err != nil {
+		return Reply{}, err
+	}
+	question, _ := json.Marshal(q) // cannot fail for strings, numbers and bytes
 	own := make(chan Reply, 1)
 	go func() { own <- g.answer(ctx, q) }()
 	answers, err := g.config.Bus.Ask(ctx, 0, Verb, string(question))
@@ -180,51 +252,67 @@ func (g *Gate) askAll(ctx context.Context, q Request) (Reply, error) {
 		return all, errors.New("this host: " + all.Error)
 	}
 	if err != nil {
-		return all, fmt.Errorf("a host has not answered: %w", err)
+		return all, cmp.Or(g.checkHosts(isMissing), fmt.Errorf("a host has not answered: %w", err))
 	}
 	for _, answer := range answers {
 		var reply Reply
-		if json.Unmarshal([]byte(answer.Text), &reply) != nil {
-			reply.Error = "it runs a release that cannot pass clients through"
+		if json.Unmarshal([]byte(answer.Text), &reply) != nil || len(reply.Processes) == 0 {
+			reply.Error = "it runs an earlier release"
 		}
 		if reply.Error != "" {
 			return all, errors.New(answer.Host + ": " + reply.Error)
 		}
-		all.Relays, all.Dials = append(all.Relays, reply.Relays...), all.Dials+reply.Dials
-		all.Monitors = append(all.Monitors, reply.Monitors...)
+		all.add(&reply)
 	}
-	return all, nil
+	return all, g.checkHosts(func(h cache.HostStatus) bool { return q.Step != List && !slices.Contains(all.Members, h.ID) })
+}
+
+// add adds the reply of another host.
+func (r *Reply) add(other *Reply) {
+	r.Members, r.Processes = append(r.Members, other.Members...), append(r.Processes, other.Processes...)
+	r.Relayed, r.Dials = r.Relayed+other.Relayed, r.Dials+other.Dials
+	r.Access.IsProtected = r.Access.IsProtected || other.Access.IsProtected
+	r.Access.HasClusterMode = r.Access.HasClusterMode || other.Access.HasClusterMode
+	if other.Quiet != 0 {
+		r.Quiet, r.HasSeenDirect = other.Quiet, other.HasSeenDirect
+	}
 }
 
 // Answer carries out this host's part of a step for another host. It blocks.
 func (g *Gate) Answer(question string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
-	defer cancel()
 	var q Request
 	json.Unmarshal([]byte(question), &q) // a malformed question has no step
-	text, _ := json.Marshal(g.answer(ctx, q))
+	text, _ := json.Marshal(g.answer(context.Background(), q))
 	return string(text)
 }
 
 func (g *Gate) answer(ctx context.Context, q Request) (reply Reply) {
+	reply.Processes = []string{g.config.RunID}
+	for _, h := range g.config.Hosts() {
+		if h.Self {
+			reply.Members = []string{h.ID}
+		}
+	}
 	if !g.config.ServesClients() {
 		return reply
 	}
 	// A host must answer well before the pause ends.
-	ctx, cancel := context.WithTimeout(ctx, maxPause/2)
+	ctx, cancel := context.WithTimeout(ctx, MaxPause/2)
 	defer cancel()
 	switch q.Step {
 	case List:
-		reply.Relays, reply.Dials = g.listRelays(), g.dials.Load()
-		if address := g.period.Load().monitorAddress.Load(); address != nil {
-			reply.Monitors = []string{*address}
+		reply.Relayed, reply.Dials = g.relayed.Load(), g.dials.Load()
+		if watch := g.direct.Load(); watch != nil {
+			reply.Quiet, reply.HasSeenDirect = time.Since(watch.since), watch.hasSeen
 		}
 	case Probe:
+		reply.Access = g.config.Access()
 		if err := g.probe(ctx, q); err != nil {
 			reply.Error = err.Error()
 		}
 	case Pause:
-		if !await(ctx, func() bool { return g.period.Load().Pause == q.Pause }) {
+		// A monitor that is still running could remove the lock that follows.
+		if !await(ctx, func() bool { return g.period.Load().pause == q.Pause && g.monitors.Load() == 0 }) {
 			reply.Error = "it has not paused"
 		}
 		g.settle(ctx)
@@ -237,36 +325,25 @@ func (g *Gate) answer(ctx context.Context, q Request) (reply Reply) {
 	return reply
 }
 
-func (g *Gate) listRelays() (addresses []string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for r := range g.relays {
-		if conn := r.source.Load(); conn != nil {
-			addresses = append(addresses, (*conn).LocalAddr().String())
-		}
-	}
-	return addresses
-}
-
 // probe checks that the source's address leads to the same server on this host as it does for the import
 // command. That is not the case for an address such as 127.0.0.1.
 func (g *Gate) probe(ctx context.Context, q Request) error {
 	if q.RunID == g.config.RunID {
 		return errors.New("it is the source itself")
 	}
-	raw, err := g.config.Connect(&q.Source, ctx)
+	conn := g.connTo(q.Source, q.Source.Address)
+	defer conn.Close()
+	info, err := conn.Do(ctx, "INFO", "server")
 	if err != nil {
 		return err
 	}
-	conn := respclient.New(raw, 0)
-	defer conn.Close()
-	defer context.AfterFunc(ctx, conn.Close)()
-	if _, err := conn.Do(q.Source.Greeting()...); err != nil {
-		return err
+	if info.Field("run_id") != q.RunID {
+		return fmt.Errorf("it finds another server at %s", q.Source.Address)
 	}
-	info, err := conn.Do("INFO", "server")
-	if err == nil && info.Field("run_id") != q.RunID {
-		err = fmt.Errorf("it finds another server at %s", q.Source.Address)
+	if q.Sentinels != nil {
+		sentinels := q.Sentinels.Client(g.config.Connect)
+		defer sentinels.Close()
+		_, err = sentinels.Master(ctx)
 	}
 	return err
 }

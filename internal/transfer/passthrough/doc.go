@@ -1,37 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package passthrough connects a host's Redis clients to the source of a live import. Applications then
-// see the same data whether they have been moved to Lateral or not, and only the source runs requests.
+// see the same data whether they have been moved to Lateral or not. The relay copies bytes, so the source
+// decides every login and runs every request.
 //
-//	application ──▶ Lateral's port ──relay──▶ source ──replication──▶ lateral import ──▶ Lateral's keys
+//	application ──▶ Lateral's port ──relay──▶ source
 //
 // To read the package, start with:
 //
-//   - source.go: the state that all hosts share
+//   - state.go: the state that all hosts share
 //   - gate.go: what a host does with a new connection in each state
 //   - relay.go: how one connection is relayed, and how it is ended between two requests
-//   - login.go: how a client is admitted
+//   - monitor.go: how a host watches the source, follows its failovers, and unlocks it
 //   - control.go: the steps that lateral import asks for
 //
 // # The switch
 //
-// The state is an entry of the cluster's shared settings. It therefore survives the import command and
-// restarts of hosts, and only an operator removes it. The switch from the source to Lateral has these steps:
+// At any moment, at most one side accepts writes. lateral import --switch first copies the keys and catches
+// up, and then takes these steps:
 //
 //  1. Pause. Every host holds its new connections, and sends QUIT on each relay after the client's last
-//     complete request. The source answers the earlier requests, and then closes the connection.
-//  2. HangUp. The hosts close the sending side of the remaining relays, whose clients are blocked in
-//     commands such as BRPOP. This is a step of its own, so that no relayed push can still wake such a client
-//     at the moment of its disconnection, which would lose the item.
-//  3. The import applies the source's last writes.
-//  4. Finish. The entry is removed, and the hosts serve the connections that they have held.
+//     complete request. The step fails unless every host that serves clients confirms it.
+//  2. The command locks the source (package source).
+//  3. HangUp. The hosts close the remaining relays, whose clients are blocked in commands such as BRPOP.
+//     The source is locked, so no push can wake such a client at that moment, which would lose the item.
+//  4. The command applies the source's last writes, and copies its users and settings.
+//  5. Finish. The hosts serve the connections that they have held.
 //
-// If Finish does not follow within maxPause, any host ends the pause, and the source stays in charge.
+// A pause ends in two changes of the state (Gate.conclude). The first records its outcome, and the second
+// lets the hosts act on that outcome. If the command disconnects, or Finish does not follow within MaxPause,
+// any host concludes the pause in favor of the source.
 //
-// A host that is down or partitioned does not delay the switch. It relays a request only while it is in
-// contact with its cluster, and a change of the settings completes only when it is in force on all such hosts.
+// Only the hosts unlock the source, and only while the state has no pause. They keep watching for the lock,
+// because a command that was frozen may set it long after its pause has ended.
 //
 // # Format
 //
-// The entry is named "import/source". Its value is the type state, as JSON.
+// The state is the entry "import/source" of the cluster's shared settings. Its value is a State, as JSON.
 package passthrough

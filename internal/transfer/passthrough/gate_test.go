@@ -3,6 +3,7 @@
 package passthrough
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +17,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/db/shared"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/source"
 )
 
 // A rig is one host with a Gate, and a source that counts INCR requests. Lateral's own server answers "+lateral".
@@ -29,26 +32,43 @@ type rig struct {
 	machine *memnet.Host
 
 	counter     atomic.Int64
-	partitioned atomic.Bool
-	demoted     atomic.Bool // the source is a replica
+	minReplicas atomic.Int64 // the source's setting; writes fail unless it is 0
+	demoted     atomic.Bool  // the source is a replica
+	isOpen      atomic.Bool  // the source needs no login
 	dismissed   atomic.Int64
-	password    string // Lateral's; the source accepts only "old" for the user default
+	partitioned atomic.Bool // the host cannot learn whether its state is current
+	otherHost   atomic.Pointer[cache.HostStatus]
+	isRemote    atomic.Bool // protected mode applies to new clients
 }
+
+const token = 1234567
 
 const (
 	hostPort, sourcePort       = 6380, 6379
 	hostAddress, sourceAddress = "10.0.0.1:6380", "10.0.0.1:6379"
 )
 
-func inRig(t *testing.T, password string, test func(*rig)) {
+func inRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, machine: memnet.New().Host(netip.MustParseAddr("10.0.0.1")), password: password}
-		r.gate = New(Config{Shared: shared.New(shared.Config{}), Bus: bus.New(bus.Config{}), Logger: slog.New(slog.DiscardHandler), RunID: "own",
+		r := &rig{t: t, machine: memnet.New().Host(netip.MustParseAddr("10.0.0.1"))}
+		store := shared.New(shared.Config{Admit: func(context.Context) error {
+			if r.partitioned.Load() {
+				return errors.New("no primary")
+			}
+			return nil
+		}})
+		r.gate = New(Config{Shared: store, Bus: bus.New(bus.Config{}), Logger: slog.New(slog.DiscardHandler), RunID: "own",
 			ServesClients: func() bool { return true },
-			InContact:     func() bool { return !r.partitioned.Load() },
-			CloseClients:  func() {},
-			MaxClients:    func() int { return 10 },
-			Connect:       func(s *Source, ctx context.Context) (net.Conn, error) { return r.machine.Dial(ctx, s.Address) },
+			Hosts: func() []cache.HostStatus {
+				if other := r.otherHost.Load(); other != nil {
+					return []cache.HostStatus{{ID: "own", Self: true, Primary: true}, *other}
+				}
+				return nil
+			},
+			Access:       func() Access { return Access{} },
+			CloseClients: func() {},
+			MaxClients:   func() int { return 10 },
+			Connect:      func(s *source.Server, ctx context.Context) (net.Conn, error) { return r.machine.Dial(ctx, s.Address) },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		stop := r.gate.Start(ctx)
@@ -75,14 +95,13 @@ func (r *rig) listen(port int, serve func(net.Conn)) {
 }
 
 func (r *rig) serveAsHost(conn net.Conn) {
-	r.gate.Take(Client{Conn: conn, NeedsLogin: r.password != "",
-		CheckLogin: func(_, password string) error {
-			if password != r.password {
-				return errors.New("WRONGPASS by Lateral")
-			}
-			return nil
-		},
-		AnswerCheck: func([]string) []byte { return []byte("+SERVING\r\n") },
+	var denial error
+	if r.isRemote.Load() {
+		denial = errors.New("DENIED")
+	}
+	r.gate.Take(Client{Conn: conn, Denial: denial,
+		AnswerCheck: func([][]byte) []byte { return []byte("+SERVING\r\n") },
+		HasHungUp:   func() bool { return false },
 		Serve:       func() { io.WriteString(conn, "+lateral\r\n") },
 		Close:       func() { conn.Close() },
 	})
@@ -97,14 +116,29 @@ func (r *rig) serveAsSource(conn net.Conn) {
 			time.Sleep(time.Second)
 			fallthrough
 		case "INCR":
+			if r.minReplicas.Load() != 0 {
+				io.WriteString(conn, "-NOREPLICAS\r\n")
+				continue
+			}
 			fmt.Fprintf(conn, ":%d\r\n", r.counter.Add(1))
 		case "BRPOP":
 			io.Copy(io.Discard, in)
 		case "QUIT":
 			io.WriteString(conn, "+OK\r\n")
 			return
-		case "AUTH old", "AUTH default old", "HELLO 3 AUTH default old", "SET":
+		case "CONFIG SET min-replicas-to-write 0":
+			r.minReplicas.Store(0)
+			fallthrough
+		case "AUTH old", "SET", "CONFIG SET min-replicas-max-lag 10":
 			io.WriteString(conn, "+OK\r\n")
+		case "AUTH wrong":
+			io.WriteString(conn, "-WRONGPASS\r\n")
+		case "CONFIG GET min-replicas-to-write":
+			fmt.Fprintf(conn, "*2\r\n+name\r\n+%d\r\n", r.minReplicas.Load())
+		case "CONFIG GET min-replicas-max-lag":
+			io.WriteString(conn, "*2\r\n+name\r\n+10\r\n")
+		case "ACL GETUSER default":
+			fmt.Fprintf(conn, "*2\r\n+flags\r\n*2\r\n+on\r\n+%s\r\n", map[bool]string{true: "nopass"}[r.isOpen.Load()])
 		case "INFO replication":
 			if r.demoted.Load() {
 				io.WriteString(conn, "$15\r\nmaster_host:new\r\n")
@@ -120,21 +154,28 @@ func (r *rig) serveAsSource(conn net.Conn) {
 }
 
 func (r *rig) try(q Request) string {
-	q.Source, q.Name = Source{Address: sourceAddress, Password: "old"}, sourceAddress
+	q.Source.Address, q.Source.Password, q.Name = sourceAddress, cmp.Or(q.Source.Password, "old"), sourceAddress
+	q.Token, q.Locks = token, []source.Lock{{Address: sourceAddress, MaxLag: 10}}
+	q.Replaces = storedState(r.gate.config.Shared).Token
 	return r.gate.Control(r.t.Context(), q, func() { r.dismissed.Add(1) }).Error
 }
 
 func (r *rig) begin(id string) {
 	r.t.Helper()
-	if failure := r.try(Request{Step: Begin, Import: id}); failure != "" {
+	if failure := r.try(Request{Step: Begin, State: State{Import: id}}); failure != "" {
 		r.t.Fatal(failure)
 	}
+}
+
+// inFirstPause returns a step of the first attempt to switch.
+func inFirstPause(step Step) Request {
+	return Request{Step: step, State: State{Import: "first", Pause: "1"}}
 }
 
 func (r *rig) steps(steps ...Step) {
 	r.t.Helper()
 	for _, step := range steps {
-		if failure := r.try(Request{Step: step, Import: "first", Pause: "1"}); failure != "" {
+		if failure := r.try(inFirstPause(step)); failure != "" {
 			r.t.Fatalf("step %s: %s", step, failure)
 		}
 	}
@@ -175,7 +216,7 @@ func (r *rig) expect(conn *respclient.Conn, want ...string) {
 
 // At the switch, a request either runs on the source and is answered, or reaches no server.
 func TestSwitchAnswersEveryRequestThatTheSourceRuns(t *testing.T) {
-	inRig(t, "", func(r *rig) {
+	inRig(t, func(r *rig) {
 		idle, worker, slow := r.send("SET"), r.send("BRPOP"), r.send("SLOW", "INCR")
 		r.expect(idle, "OK")
 		r.steps(Pause)
@@ -193,31 +234,84 @@ func TestSwitchAnswersEveryRequestThatTheSourceRuns(t *testing.T) {
 	})
 }
 
-func TestUnfinishedSwitchLeavesTheSourceInCharge(t *testing.T) {
-	inRig(t, "", func(r *rig) {
+func TestUnfinishedSwitchUnlocksTheSource(t *testing.T) {
+	inRig(t, func(r *rig) {
 		r.steps(Pause, HangUp)
+		r.minReplicas.Store(token)
 		r.expect(r.send("INCR"), "1")
-		if failure := r.try(Request{Step: Finish, Import: "first", Pause: "1"}); failure == "" || !r.gate.IsOn() {
+		if failure := r.try(inFirstPause(Finish)); failure == "" || !r.gate.IsOn() {
 			t.Error("Finish has succeeded after the end of the pause, so the source's latest write is lost")
+		}
+		// A command that was frozen sets its lock long after the pause.
+		r.minReplicas.Store(token)
+		time.Sleep(time.Second)
+		r.expect(r.send("INCR"), "2")
+	})
+}
+
+func TestDisconnectedCommandEndsThePauseAtOnce(t *testing.T) {
+	inRig(t, func(r *rig) {
+		caller, disconnect := context.WithCancel(r.t.Context())
+		r.gate.Control(caller, inFirstPause(Pause), nil)
+		disconnect()
+		synctest.Wait()
+		if pause := storedState(r.gate.config.Shared).Pause; pause != "" {
+			t.Errorf("the state has the pause %q, want none", pause)
 		}
 	})
 }
 
-func TestPartitionedHostPassesNoRequest(t *testing.T) {
-	inRig(t, "", func(r *rig) {
-		conn := r.send("INCR")
-		r.expect(conn, "1")
-		r.partitioned.Store(true)
-		r.expect(sendOn(conn, "INCR"), "closed")
+// A host may have acted on a recorded outcome before it crashed, so no other host may reverse it.
+func TestRecordedOutcomeIsFinal(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.steps(Pause, HangUp)
+		r.minReplicas.Store(token)
+		r.gate.change(r.t.Context(), func(s *State) error {
+			s.Outcome = Finish
+			return nil
+		})
+		r.expect(r.send("INCR"), "lateral")
+		if got := r.minReplicas.Load(); got != token {
+			t.Errorf("min-replicas-to-write = %d after the switch, want %d", got, token)
+		}
 	})
 }
 
-func TestResumedImportReplacesTheEarlierCommandOnly(t *testing.T) {
-	inRig(t, "", func(r *rig) {
+// A host that may have missed the switch neither unlocks the source, nor relays reads of its outdated keys.
+func TestDoubtfulLockStays(t *testing.T) {
+	for name, lock := range map[string]int64{"the host is partitioned": token, "another import has set it": token + 1} {
+		inRig(t, func(r *rig) {
+			conn := r.send("INCR")
+			r.expect(conn, "1")
+			r.partitioned.Store(lock == token)
+			r.minReplicas.Store(lock)
+			time.Sleep(time.Second)
+			r.expect(sendOn(conn, "SET"), "closed")
+			r.expect(r.send("SET"), "closed")
+			if got, failure := r.minReplicas.Load(), r.gate.Status().Failure; got != lock || failure == "" {
+				t.Errorf("%s: min-replicas-to-write = %d, failure %q; want %d and a failure", name, got, failure, lock)
+			}
+		})
+	}
+}
+
+func TestPauseNeedsEveryHostThatServesClients(t *testing.T) {
+	for _, other := range []cache.HostStatus{{State: cache.HostMissing}, {State: cache.HostCurrent}, {State: cache.HostMissing, Witness: true}} {
+		inRig(t, func(r *rig) {
+			r.otherHost.Store(&other)
+			if failure := r.try(inFirstPause(Pause)); (failure == "") != other.Witness {
+				t.Errorf("Pause without an answer from %+v says %q, want success only without a witness", other, failure)
+			}
+		})
+	}
+}
+
+func TestLaterCommandReplacesTheEarlierCommandOnly(t *testing.T) {
+	inRig(t, func(r *rig) {
 		conn := r.send("INCR")
 		r.begin("second")
 		r.expect(sendOn(conn, "INCR"), "1", "2")
-		if failure := r.try(Request{Step: Pause, Import: "first", Pause: "1"}); failure == "" || r.dismissed.Load() != 1 {
+		if failure := r.try(inFirstPause(Pause)); failure == "" || r.dismissed.Load() != 1 {
 			t.Errorf("the first import was dismissed %d times, and its Pause says %q; want 1 and an error", r.dismissed.Load(), failure)
 		}
 		r.steps(Cancel)
@@ -228,24 +322,38 @@ func TestResumedImportReplacesTheEarlierCommandOnly(t *testing.T) {
 	})
 }
 
-func TestLateralsPasswordProtectsTheSource(t *testing.T) {
-	inRig(t, "new", func(r *rig) {
-		r.expect(r.send("INCR", "HELLO 3", "AUTH old", "LATERAL.CHECK", "AUTH new", "INCR", "AUTH new"),
-			"NOAUTH", "NOAUTH", "WRONGPASS by Lateral", "SERVING", "OK", "1", "OK")
-		r.expect(r.send("HELLO 3 AUTH default new", "INCR"), "OK", "2")
-		// A user that the source does not know must not act as the source's user default.
-		r.expect(r.send("AUTH shop new", "INCR"), "ERR by the source", "closed")
+func TestSourceDecidesLogins(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.isRemote.Store(true)
+		conn := r.send("AUTH wrong", "AUTH old")
+		r.expect(conn, "WRONGPASS", "OK")
+		// The source refuses the host's own password, which does not concern the clients.
+		r.try(Request{Step: Begin, State: State{Source: source.Server{Password: "wrong"}}})
+		r.expect(sendOn(conn, "INCR"), "1")
+		if status := r.gate.Status(); status.Refusal == "" || status.Failure != "" {
+			t.Errorf("Status = %+v, want only a refusal", status)
+		}
+	})
+}
+
+func TestProtectedModeKeepsRemoteClientsFromAnOpenSource(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.isOpen.Store(true)
+		time.Sleep(time.Second)
+		r.expect(r.send("INCR"), "1")
+		r.isRemote.Store(true)
+		r.expect(r.send("INCR"), "DENIED", "closed")
 	})
 }
 
 func TestHealthCheckIsAnsweredByTheHost(t *testing.T) {
-	inRig(t, "", func(r *rig) { r.expect(r.send("LATERAL.CHECK ID", "INCR"), "SERVING", "1") })
+	inRig(t, func(r *rig) { r.expect(r.send("LATERAL.CHECK ID", "INCR"), "SERVING", "1") })
 }
 
 func TestProbeRefusesAnotherServer(t *testing.T) {
-	inRig(t, "", func(r *rig) {
+	inRig(t, func(r *rig) {
 		for runID, want := range map[string]string{"source": "", "other": "another server", "own": "source itself"} {
-			if got := r.try(Request{Step: Probe, RunID: runID}); !strings.Contains(got, want) || (want == "") != (got == "") {
+			if got := r.try(Request{Step: Probe, State: State{RunID: runID}}); !strings.Contains(got, want) || (want == "") != (got == "") {
 				t.Errorf("Probe for run_id %s = %q, want %q", runID, got, want)
 			}
 		}
@@ -253,11 +361,11 @@ func TestProbeRefusesAnotherServer(t *testing.T) {
 }
 
 func TestFailureOfTheSourceIsNoticedWithoutClients(t *testing.T) {
-	inRig(t, "", func(r *rig) {
+	inRig(t, func(r *rig) {
 		for _, demoted := range []bool{false, true, false} {
 			r.demoted.Store(demoted)
 			time.Sleep(3 * monitorInterval)
-			if _, failure := r.gate.Status(); strings.Contains(failure, "replica of new") != demoted {
+			if failure := r.gate.Status().Failure; strings.Contains(failure, "replica of new") != demoted {
 				t.Errorf("the source is a replica: %v; Status reports the failure %q", demoted, failure)
 			}
 		}

@@ -5,6 +5,7 @@ package passthrough
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -18,10 +19,8 @@ import (
 
 const (
 	bufferSize = 16 << 10
-	// loginTimeout is how long a client may take to log in.
-	loginTimeout = 10 * time.Second
-	// contactTimeout is how long a request waits while this host is not in contact with its cluster.
-	contactTimeout = 4 * time.Second
+	// handshakeTimeout is how long a client may take for its TLS handshake.
+	handshakeTimeout = 10 * time.Second
 	// closeTimeout is how long the source may take to close a connection after a hang-up, and how long a
 	// client may take to close its side afterwards.
 	closeTimeout = 2 * time.Second
@@ -37,8 +36,6 @@ type relay struct {
 	client Client
 	in     *bufio.Reader // reads from the client
 
-	source atomic.Pointer[net.Conn] // nil until the relay is connected
-
 	sending sync.Mutex    // held while requests are passed on; guards out
 	out     *bufio.Writer // writes to the source
 	// hasQuit is set before QUIT is sent. No request is passed on afterwards.
@@ -52,11 +49,17 @@ func (r *relay) run() {
 	defer r.gate.remove(r)
 	client := r.client.Conn
 	r.in = bufio.NewReaderSize(client, bufferSize)
-	source, replies, err := r.connect()
-	if err != nil {
+	if !r.admit() {
 		return
 	}
-	defer source.Close()
+	r.gate.relayed.Add(1)
+	source, err := r.gate.dial(&r.period.server, r.period.hungUp)
+	if err != nil {
+		r.gate.relayed.Add(-1)
+		r.refuse("LOADING the source of an import cannot be reached: " + textfmt.Escape(err.Error()))
+		return
+	}
+	r.out = bufio.NewWriterSize(source, bufferSize)
 	defer context.AfterFunc(r.period.over, r.quit)()
 	defer context.AfterFunc(r.period.hungUp, func() {
 		// Give up on a client that does not read, so that the source's last bytes can be received.
@@ -74,9 +77,10 @@ func (r *relay) run() {
 		}
 		closeWrite(source)
 	}()
-	if err := r.passReplies(source, replies); errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := r.passReplies(source); errors.Is(err, os.ErrDeadlineExceeded) {
 		r.gate.unanswered.Store(true)
 	}
+	r.gate.relayed.Add(-1)
 	r.gate.remove(r)
 	r.hasQuit.Store(true)
 	source.Close()
@@ -94,35 +98,42 @@ func closeWrite(conn net.Conn) {
 	}
 }
 
-// connect admits the client, and then connects it to the source. The source's replies must be read from the
-// returned reader.
-func (r *relay) connect() (source net.Conn, replies *bufio.Reader, err error) {
+// admit waits for the first request that is meant for the source, and reports whether it may be relayed. Until
+// then it answers the health checks of proxies, which the source does not know.
+func (r *relay) admit() bool {
 	client := r.client.Conn
-	login, err := r.admit()
-	if err != nil {
-		return nil, nil, err
+	if secured, ok := client.(*tls.Conn); ok {
+		ctx, cancel := context.WithTimeout(r.period.hungUp, handshakeTimeout)
+		defer cancel()
+		if secured.HandshakeContext(ctx) != nil {
+			return false
+		}
 	}
-	r.gate.dials.Add(1)
-	source, err = r.gate.config.Connect(&r.period.Source, r.period.hungUp)
-	if r.period.hungUp.Err() != nil && err != nil {
-		return nil, nil, err
+	if r.client.Denial != nil && r.period.needsNoLogin.Load() {
+		r.refuse(r.client.Denial.Error())
+		return false
 	}
-	if err != nil {
-		client.SetDeadline(time.Now().Add(closeTimeout))
-		io.WriteString(client, "-LOADING an import is not finished, and its source cannot be reached: "+textfmt.Escape(err.Error())+"\r\n")
-		closeWrite(client)
-		io.Copy(io.Discard, r.in)
-		return nil, nil, err
+	defer context.AfterFunc(r.period.over, func() { client.SetReadDeadline(time.Now()) })()
+	for {
+		words, err := readCheck(r.in)
+		if words == nil {
+			return err == nil && r.period.over.Err() == nil
+		}
+		client.SetWriteDeadline(time.Now().Add(closeTimeout))
+		if _, err := client.Write(r.client.AnswerCheck(words)); err != nil {
+			return false
+		}
+		client.SetWriteDeadline(time.Time{})
 	}
-	r.source.Store(&source)
-	r.out, replies = bufio.NewWriterSize(source, bufferSize), bufio.NewReaderSize(source, bufferSize)
-	if login != nil {
-		err = r.logInAtSource(source, replies, login)
-	}
-	if err != nil {
-		source.Close()
-	}
-	return source, replies, err
+}
+
+// refuse sends an error reply, and waits for the client to close the connection, which would otherwise be reset.
+func (r *relay) refuse(reply string) {
+	r.gate.remove(r)
+	r.client.Conn.SetDeadline(time.Now().Add(closeTimeout))
+	io.WriteString(r.client.Conn, "-"+reply+"\r\n")
+	closeWrite(r.client.Conn)
+	io.Copy(io.Discard, r.in)
 }
 
 var errQuit = errors.New("the relay passes no more requests")
@@ -142,7 +153,7 @@ func (r *relay) passRequests() error {
 // passArrived passes on all requests that have begun to arrive. QUIT cannot come between them, so a pipeline is
 // normally run either completely or not at all. That matters because clients repeat a whole pipeline.
 func (r *relay) passArrived() error {
-	if !r.awaitContact() {
+	if r.period.over.Err() != nil {
 		r.quit()
 	}
 	r.sending.Lock()
@@ -151,29 +162,12 @@ func (r *relay) passArrived() error {
 		return errQuit
 	}
 	for r.in.Buffered() > 0 {
-		words, err := readRequest(r.in, r.out)
-		if err != nil {
+		if err := copyRequest(r.in, r.out); err != nil {
 			r.out.Flush()
 			return err
 		}
-		if words != nil {
-			words, _ = r.translate(words) // the source answers a login that Lateral refuses
-			writeRequest(r.out, words)
-		}
 	}
 	return r.out.Flush()
-}
-
-// awaitContact reports whether a request may be passed on. A host that has lost contact with its cluster
-// might not know that the other hosts have switched.
-func (r *relay) awaitContact() bool {
-	inContact := r.gate.config.InContact
-	if !inContact() {
-		ctx, cancel := context.WithTimeout(r.period.over, contactTimeout)
-		defer cancel()
-		return await(ctx, inContact) && r.period.over.Err() == nil
-	}
-	return r.period.over.Err() == nil
 }
 
 // quit asks the source to close the connection once it has answered the requests that it has received.
@@ -181,7 +175,7 @@ func (r *relay) quit() {
 	r.sending.Lock()
 	defer r.sending.Unlock()
 	if !r.hasQuit.Swap(true) {
-		writeRequest(r.out, []string{"QUIT"})
+		r.out.WriteString("*1\r\n$4\r\nQUIT\r\n")
 		r.out.Flush() // an error also ends passReplies
 	}
 }
@@ -190,11 +184,11 @@ const quitReply = "+OK\r\n"
 
 // passReplies passes the source's replies to the client, until the source closes the connection. It leaves out
 // the reply to the relay's QUIT, which the client would take for the acknowledgement of its next request.
-func (r *relay) passReplies(source net.Conn, replies io.Reader) error {
+func (r *relay) passReplies(source net.Conn) error {
 	var client io.Writer = r.client.Conn
 	buffer, held := make([]byte, bufferSize), 0
 	for {
-		n, ended := replies.Read(buffer[held:])
+		n, ended := source.Read(buffer[held:])
 		received := buffer[:held+n]
 		// After QUIT, hold back the last bytes until it is known whether they end the connection.
 		held = 0

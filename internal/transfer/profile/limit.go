@@ -44,7 +44,12 @@ func (p *Plan) compareLimit(source Profile, here map[string]cache.Setting) {
 		p.differs("%s; it is not copied, so set LATERAL_MAXMEMORY on each host if you want another limit", difference)
 		return
 	}
-	p.differs("%s; --settings gives that limit to each database in use, as %s", difference, strings.Join(names, ", "))
+	copier := "--settings"
+	if p.cluster.Mirrors {
+		copier = "the switch"
+	}
+	p.differs("%s; %s gives that limit to each database in use, as %s", difference, copier, strings.Join(names, ", "))
+	p.LimitsCache = true
 	for _, name := range names {
 		p.settings = append(p.settings, name, limit)
 	}

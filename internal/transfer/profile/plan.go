@@ -21,20 +21,29 @@ import (
 type Cluster struct {
 	Conn    *respclient.Conn
 	Catalog *acl.Catalog
+	// Mirrors makes a Plan give the cluster exactly the source's users, even if that removes a user or a password.
+	Mirrors bool
 }
 
 // A Plan lists how a source's settings and users differ from a cluster's, and can apply the
-// source's values. It never overrides a value set by the host's own flags or files, because they
-// would silently stop having an effect. It also never removes a password just because the source
-// requires none.
+// source's values. It never overrides a setting from the host's own flags or files, because they
+// would silently stop having an effect. Without Cluster.Mirrors, the same goes for a password, and
+// no password is removed just because the source requires none.
 type Plan struct {
 	// Differences and Obstacles are sentences for the operator. A Plan with obstacles must not be
 	// applied.
 	Differences, Obstacles []string
+	// Conflicts has those Differences that the Plan resolves only because of Cluster.Mirrors.
+	Conflicts []string
+
+	SourceUsers   acl.Users
+	IsUnprotected bool // the cluster has only the user default, who needs no password and may do everything
+	LimitsCache   bool // the Plan gives databases the memory limit of a cache
 
 	cluster  Cluster
 	settings []string   // alternating names and values
 	users    [][]string // each entry is a user name followed by its rules
+	removed  []string   // names of users
 }
 
 // Compare returns the Plan for making the cluster match source. It does not change the cluster.
@@ -43,7 +52,8 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{cluster: c}
+	p := &Plan{cluster: c, SourceUsers: acl.Users{}}
+	p.IsUnprotected = len(users) == 1 && users[acl.Default].NeedsNoPassword() && !users[acl.Default].Restricted
 	for _, part := range source.Unread {
 		p.Obstacles = append(p.Obstacles, "the source does not show "+part)
 	}
@@ -61,6 +71,12 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 	passwordIsOwn := !slices.Contains([]string{shared.Source, shared.ProposedSource}, settings["requirepass"].Where)
 	for _, name := range slices.Sorted(maps.Keys(source.Users)) {
 		p.compareUser(name, source.Users[name], users[name], passwordIsOwn)
+	}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		if _, inSource := source.Users[name]; c.Mirrors && !inSource && len(source.Unread) == 0 {
+			p.conflicts(fmt.Sprintf("user %s is missing in the source", name))
+			p.removed = append(p.removed, name)
+		}
 	}
 	return p, nil
 }
@@ -92,6 +108,10 @@ func (c Cluster) read() (settings map[string]cache.Setting, users acl.Users, err
 
 func (p *Plan) differs(format string, args ...any) {
 	p.Differences = append(p.Differences, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) conflicts(difference string) {
+	p.Differences, p.Conflicts = append(p.Differences, difference), append(p.Conflicts, difference)
 }
 
 func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
@@ -135,6 +155,7 @@ func (p *Plan) compareUser(name string, rules []string, clusterUser *acl.User, p
 		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not support the source's user %.64s: %v", name, err))
 		return
 	}
+	p.SourceUsers[name] = sourceUser
 	if clusterUser == nil {
 		p.differs("user %s %s in the source, and is missing here", name, loginText(sourceUser))
 		p.users = append(p.users, slices.Concat([]string{name, "reset", "resetchannels"}, sourceUser.Rules()))
@@ -157,16 +178,22 @@ func (p *Plan) compareLogins(sourceUser, clusterUser *acl.User, passwordIsOwn bo
 	if loginText(sourceUser) == loginText(clusterUser) {
 		difference = fmt.Sprintf("user %s has another password in the source", sourceUser.Name)
 	}
+	overridesHost := clusterUser.Name == acl.Default && len(clusterUser.Passwords) > 0 && passwordIsOwn
 	switch {
+	case !sourceUser.NeedsNoPassword() && !overridesHost:
+		p.differs("%s", difference)
+	case p.cluster.Mirrors && overridesHost:
+		p.conflicts(difference + ", and this host's flags or files set the one here")
+	case p.cluster.Mirrors:
+		p.conflicts(difference)
 	case sourceUser.NeedsNoPassword():
 		p.differs("%s; the password here is kept, so give the applications a password of this cluster", difference)
-	case clusterUser.Name == acl.Default && len(clusterUser.Passwords) > 0 && passwordIsOwn:
-		p.differs("%s; the password here is kept, because this host's flags or files set it", difference)
+		return nil
 	default:
-		p.differs("%s", difference)
-		return slices.Concat([]string{"resetpass"}, sourceUser.Flags(), sourceUser.Hashes("#"))
+		p.differs("%s; the password here is kept, because this host's flags or files set it", difference)
+		return nil
 	}
-	return nil
+	return slices.Concat([]string{"resetpass"}, sourceUser.Flags(), sourceUser.Hashes("#"))
 }
 
 func loginText(u *acl.User) string {
@@ -191,21 +218,31 @@ func (p *Plan) comparePermissions(sourceUser, clusterUser *acl.User) (rules []st
 }
 
 // Changes reports whether Apply has anything to do.
-func (p *Plan) Changes() bool { return len(p.settings)+len(p.users) > 0 }
+func (p *Plan) Changes() bool { return len(p.settings) > 0 || p.ChangesUsers() }
 
-// Apply changes all settings in one command, and then the users one at a time. Users that exist
-// only in the cluster are kept.
+// ChangesUsers reports whether ApplyUsers has anything to do.
+func (p *Plan) ChangesUsers() bool { return len(p.users)+len(p.removed) > 0 }
+
+// Apply changes all settings in one command, and then the users.
 func (p *Plan) Apply() error {
-	conn := p.cluster.Conn
 	if len(p.settings) > 0 {
-		if _, err := conn.Do(append([]string{"LATERAL.CONFIG", "set"}, p.settings...)...); err != nil {
+		if _, err := p.cluster.Conn.Do(append([]string{"LATERAL.CONFIG", "set"}, p.settings...)...); err != nil {
 			return err
 		}
 	}
+	return p.ApplyUsers()
+}
+
+// ApplyUsers changes the users one at a time. Without Cluster.Mirrors, users that exist only in the cluster are kept.
+func (p *Plan) ApplyUsers() error {
 	for _, user := range p.users {
-		if _, err := conn.Do(append([]string{"ACL", "SETUSER"}, user...)...); err != nil {
+		if _, err := p.cluster.Conn.Do(append([]string{"ACL", "SETUSER"}, user...)...); err != nil {
 			return fmt.Errorf("user %s: %w", user[0], err)
 		}
 	}
-	return nil
+	if len(p.removed) == 0 {
+		return nil
+	}
+	_, err := p.cluster.Conn.Do(append([]string{"ACL", "DELUSER"}, p.removed...)...)
+	return err
 }

@@ -53,6 +53,9 @@ type Options struct {
 	Flush bool `json:"flush"`
 	Evict bool `json:"evict"` // allows evicting keys that have a TTL
 
+	// OnlyChecks ends the Job before it would ask.
+	OnlyChecks bool `json:"only_checks,omitempty"`
+
 	// Renumber maps numbers of databases in the file to the numbers under which they are loaded.
 	Renumber map[int]int `json:"renumber,omitempty"`
 
@@ -161,7 +164,7 @@ func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
 	err := j.run(bulk.Exempt(ctx), file)
 	if status := j.Status(); err != nil {
 		j.config.Logger.Warn("import failed", "error", err, "changed", status.Changed)
-	} else {
+	} else if !j.options.OnlyChecks {
 		j.config.Logger.Info("import loaded", "keys", status.Keys, "notes", status.Notes)
 	}
 	j.update(func(s *Status) {
@@ -185,7 +188,7 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 		j.awaitOtherImport(ctx)
 		err = j.prepare(ctx, file)
 	}
-	if err != nil {
+	if err != nil || j.options.OnlyChecks {
 		return err
 	}
 	defer j.hold.Release()
@@ -239,7 +242,7 @@ func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	if err != nil {
 		return err
 	}
-	if err := j.check(survey.Reports); err != nil {
+	if err := j.check(survey.Reports); err != nil || j.options.OnlyChecks {
 		return err
 	}
 	if err := j.awaitProceed(ctx, j.chooseMethod(survey.Reports)); err != nil {

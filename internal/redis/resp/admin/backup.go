@@ -48,9 +48,9 @@ func (s *Server) backupSnapshot(ctx context.Context) (*backup.Snapshot, error) {
 	return snapshot, err
 }
 
-// checkOwnsKeys refuses a backup while Lateral's keys are only a copy, which may be outdated.
+// checkOwnsKeys refuses a backup while the source of an import has the keys.
 func (s *Server) checkOwnsKeys() error {
-	if source, _ := s.gate.Status(); source != "" {
+	if source := s.gate.Status().Source; source != "" {
 		return errors.New("the import from " + source + " is not finished, so back up that server instead")
 	}
 	return nil

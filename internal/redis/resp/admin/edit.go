@@ -7,6 +7,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/db/replication"
@@ -68,6 +70,10 @@ func (c *Client) editUsers(change settingsEdit) error {
 func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error) error {
 	entries, err := change(c.server.host.Users)
 	if err != nil {
+		return err
+	}
+	changesUsers := func(e shared.Entry) bool { return strings.HasPrefix(e.Name, shared.AccessPrefix) }
+	if err := c.CheckInCharge(); err != nil && slices.ContainsFunc(entries, changesUsers) {
 		return err
 	}
 	return c.conn.ChangeUsers(func() error { return putRecorded(c, put, entries) })

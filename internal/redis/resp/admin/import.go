@@ -50,6 +50,8 @@ type upload struct {
 	// removals is started by VERSIONS, and is nil again after PLAN has passed it to the job.
 	removals     *journal.RemovalWatch
 	keepRemovals func() bool // cancels the cleanup that stops removals when the connection ends
+	// isMover is true for the command that runs a move. The gate disconnects it if another command takes over.
+	isMover bool
 }
 
 // imports tracks the running import jobs of a server.
@@ -109,6 +111,9 @@ func runImport(c *Client, args [][]byte) error {
 		c.out.OK()
 		return loadUpload(c, args[2])
 	case is("load", 2) && u.job != nil:
+		if err := c.CheckInCharge(); err != nil {
+			return err
+		}
 		u.job.Proceed()
 		c.out.OK()
 		return nil
@@ -203,7 +208,9 @@ func startImport(c *Client, o restore.Options, file io.ReaderAt, done func()) er
 		defer cancel(nil)
 		job.Run(ctx, file)
 		removals.Stop()
-		record.load(o, job.Status())
+		if !o.OnlyChecks {
+			record.load(o, job.Status())
+		}
 		detach()
 		done()
 		remove()
@@ -271,7 +278,20 @@ func controlGate(c *Client, request []byte) error {
 		return command.ErrSyntax
 	}
 	defer c.conn.BeginLongCommand()()
-	return c.answer(c.server.gate.Control(c.session.Context(), q, c.conn.Kill), nil)
+	reply := c.server.gate.Control(c.session.Context(), q, c.conn.Kill)
+	if q.Step == passthrough.Begin && reply.Error == "" {
+		c.upload.isMover = true
+	}
+	return c.answer(reply, nil)
+}
+
+// CheckInCharge returns an error if the client must not change Lateral's keys or users, because the source of an
+// import is in charge. The switch would discard such a change.
+func (c *Client) CheckInCharge() error {
+	if c.server.gate.IsOn() && !c.upload.isMover {
+		return wire.Error("ERR " + cache.ErrPassedThrough.Error())
+	}
+	return nil
 }
 
 func runLayout(c *Client, _ [][]byte) error {

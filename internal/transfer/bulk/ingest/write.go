@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -35,6 +36,19 @@ type Writer struct {
 	// not a database there. paces is true if writes must be throttled for the region's peers or
 	// tiers.
 	Prepare func(name string) (paces, ok bool)
+
+	isPassedThrough atomic.Pointer[func(region string) bool]
+}
+
+// RefuseWrites implements bulk.Node.
+func (w *Writer) RefuseWrites(isPassedThrough func(region string) bool) {
+	w.isPassedThrough.Store(&isPassedThrough)
+}
+
+// Refuses reports whether the source of a live import is in charge of a region's keys.
+func (w *Writer) Refuses(region string) bool {
+	isPassedThrough := w.isPassedThrough.Load()
+	return isPassedThrough != nil && (*isPassedThrough)(region)
 }
 
 // A Region is a region of any mode.
