@@ -95,6 +95,8 @@ func (e *Executor) reconcileRollCalls(downAfter time.Duration) {
 	for _, m := range e.memberList.members {
 		if m.link != nil && m.link.Silence() >= downAfter {
 			m.backlog = backlog{possible: true}
+		} else if m.link != nil {
+			e.probeBacklog(m)
 		}
 		if len(m.rollCalls) > 0 && max(m.link.Silence(), time.Since(e.calls.probes.began)-m.rollCalls[0].sent) >= downAfter {
 			e.core.queue.push(executorJob{abandon: m.link})
@@ -110,10 +112,15 @@ type backlog struct {
 	probe    time.Duration // the probe whose pong marks the end of the backlog, or 0 if none has been sent
 }
 
-// isFromBacklog reports whether a request that has just arrived from a member may have waited during an outage.
-func (e *Executor) isFromBacklog(m *member) bool {
+// probeBacklog is called when a member has been heard from.
+func (e *Executor) probeBacklog(m *member) {
 	if m.backlog.possible && m.backlog.probe == 0 {
 		m.backlog.probe = e.calls.probes.send(m)
 	}
+}
+
+// isFromBacklog reports whether a request that has just arrived from a member may have waited during an outage.
+func (e *Executor) isFromBacklog(m *member) bool {
+	e.probeBacklog(m)
 	return m.backlog.possible
 }
