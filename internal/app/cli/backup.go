@@ -71,7 +71,7 @@ type backupResult struct {
 func (r *backupResult) counts() backupCounts { return backupCounts{r.Keys, r.Libraries} }
 
 func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
-	if c.From != "" {
+	if c.From != "" || len(c.DiskPath) > 0 || len(c.DB) > 0 {
 		return c.backUpStopped(ctx, s)
 	}
 	if c.File == "-" && s.Out.Terminal {
