@@ -57,7 +57,7 @@ var intended = []struct {
 	{"`RANDOMKEY` and `HRANDFIELD` make different random choices", func(args []string, theirs, ours string) bool {
 		return (args[0] == "RANDOMKEY" || args[0] == "HRANDFIELD" && len(args) == 2) && !strings.HasPrefix(theirs, "-") && !strings.HasPrefix(ours, "-") && theirs != "nil" && ours != "nil"
 	}},
-	{"`DBSIZE` may count expired keys, and does not count keys that are only in a disk tier. With a disk tier, `SCAN` may return a key more than once", func(args []string, theirs, ours string) bool {
+	{"`DBSIZE` may count expired keys, and in a cache region does not count keys that are only in a [disk tier](../jcs/disk.md). With such a tier, `SCAN` may return a key more than once", func(args []string, theirs, ours string) bool {
 		var a, b int
 		n, _ := fmt.Sscanf(theirs+" "+ours, "#%d #%d", &a, &b)
 		return args[0] == "DBSIZE" && n == 2 && b <= a

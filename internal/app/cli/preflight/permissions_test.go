@@ -18,8 +18,10 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-const files = `jcs.default=DC,LTCP
+const files = `jcs.default=LTCP
+jcs.region.Cache=DC
 jcs.default.cacheattributes.Mode=ordered
+jcs.region.Cache.cacheattributes.Mode=local
 jcs.auxiliary.LTCP.attributes.ClusterSecretFile=keys/secret
 jcs.auxiliary.DC=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheFactory
 jcs.auxiliary.DC.attributes=org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCacheAttributes
