@@ -122,7 +122,7 @@ func (n *Node) openReplicator() error {
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.Disk = func() replication.DiskStatus {
 			st := store.Status()
-			return replication.DiskStatus{Behind: st.Behind, Lagging: st.Lagging, Failing: st.Failing}
+			return replication.DiskStatus{Behind: st.Behind, Lagging: st.Lagging, Failing: st.Failing, Unmounted: st.Unmounted}
 		}
 		h.Merged = e.hosts.HasMergedFiles()
 	}

@@ -237,4 +237,5 @@ type Files interface {
 type DiskStatus struct {
 	Behind           time.Duration
 	Lagging, Failing bool
+	Unmounted        bool
 }

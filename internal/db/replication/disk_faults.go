@@ -177,6 +177,11 @@ func (o *Replicator) requestDiskHandover(in *view.Input) {
 	if !own.isBad() || hasRecovered || !o.Syncs.gatesWrites() {
 		return
 	}
+	// A host notices an unmount only after a second. A replica that is about to notice its own could not store
+	// the next view, and no host would serve reads. Writes still reach the disk meanwhile.
+	if o.diskStatus().Unmounted && time.Since(o.Disks.workedAt) < diskDelayMemory {
+		return
+	}
 	for _, h := range v.Hosts {
 		f := o.Lead.replicas[h.Process]
 		if f == nil || f.member == nil || !own.isOutrunBy(f.member.state.Disk) {

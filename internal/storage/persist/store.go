@@ -105,6 +105,8 @@ type Status struct {
 	// Failing is true if new changes cannot be stored, because the disk is full, returns errors or
 	// hangs. A disk that is merely slow is not failing.
 	Failing bool
+	// Unmounted is true if the disk has left Config.Dir. The disk then counts as failing, but the open log still works.
+	Unmounted bool
 }
 
 const (
@@ -243,6 +245,7 @@ func (s *Store) Status() Status {
 		s.seenProgress, s.seenProgressAt = progress, time.Now()
 	}
 	st.Failing = writesFail || s.misplaced != nil || s.lowOnSpace || min(st.Behind, time.Since(s.seenProgressAt)) > maxHang
+	st.Unmounted = s.misplaced != nil && !writesFail
 	switch {
 	case s.misplaced != nil:
 		st.Problem = fmt.Sprintf("%s is no longer on the disk that has the data; mount that disk there again", s.c.Dir)
