@@ -97,8 +97,11 @@ func (r *Replica) SessionAcks() cache.Acks {
 // AckTimeout implements mesh.SessionRegion.
 func (r *Replica) AckTimeout() time.Duration { return r.Settings.AckTimeout }
 
-// CanLend implements mesh.Lender. With a backing tier, memory has only some of the keys.
-func (r *Replica) CanLend() bool { return r.Local.Backing() == nil }
+// CanLend implements mesh.Lender. With a backing tier, memory has only some of the keys, and so it has on a light host.
+// A witness has none.
+func (r *Replica) CanLend() bool {
+	return r.Local.Backing() == nil && !r.Local.IsLight() && !r.Local.Net.Config.Witness
+}
 
 // Digest implements mesh.Region.
 func (r *Replica) Digest() *converge.Digest {

@@ -40,6 +40,9 @@ func (m *Region) noteOtherMode(peer string) {
 
 // finishModeChange runs in housekeeping.
 func (m *Region) finishModeChange() {
+	if m.wasDatabase.Load() && m.LoadedNow() {
+		m.wasDatabase.Store(false)
+	}
 	if m.Replicator == nil || m.Local.OtherMode.Load() != nil {
 		return
 	}
@@ -72,7 +75,7 @@ const loggedNote = "logged\x00"
 func (n *Node) addLoggedNotes(notes map[string]string) {
 	for _, m := range n.persistentRegions() {
 		notes[loggedNote+m.Name()] = ""
-		if m.Replicator != nil && !m.uncompared.Load() {
+		if m.wasDatabase.Load() || (m.Replicator != nil && !m.uncompared.Load()) {
 			notes[loggedNote+m.Name()] = "1"
 		}
 	}
@@ -80,4 +83,13 @@ func (n *Node) addLoggedNotes(notes map[string]string) {
 
 func (n *Node) anyOtherMode() bool {
 	return slices.ContainsFunc(n.dbs.Databases(), func(m *localdb.Database) bool { return m.OtherMode.Load() != nil })
+}
+
+// readLoggedNotes must be called before the files are written again.
+func (n *Node) readLoggedNotes(notes map[string]string) {
+	for _, m := range n.persistentRegions() {
+		logged := notes[loggedNote+m.Name()] != ""
+		m.uncompared.Store(!logged)
+		m.wasDatabase.Store(logged && m.Cache != nil)
+	}
 }

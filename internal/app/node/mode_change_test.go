@@ -143,3 +143,38 @@ func TestModeChangeOfStoppedHostsLeavesEqualCopies(t *testing.T) {
 		}
 	})
 }
+
+// A host that restarts with Mode=replicate serves nothing before it has the writes of the database that it has left,
+// however long the primary stays down.
+func TestFormerDatabaseWaitsForItsPrimary(t *testing.T) {
+	file := func(mode string) func(int) string {
+		return func(host int) string {
+			if host == 3 {
+				return invitation.Regions + invitation.Endpoint + "Witness=true\n"
+			}
+			return invitation.Regions + "jcs.region.RespDB0.cacheattributes.Mode=" + mode + "\n"
+		}
+	}
+	cluster.Run(t, cluster.Options{Hosts: 3, File: file("ordered")}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET session v")
+		time.Sleep(5 * time.Second)
+		c.Stop(2)
+		c.Client(1).Run("SET lock A NX", "DEL session")
+		time.Sleep(2 * time.Second) // a replicated region may lose the last second before a crash
+		c.Kill(1)
+		c.File = file("replicate")
+		for range 2 {
+			c.Start(2)
+			time.Sleep(5 * time.Minute)
+			if got := c.Client(2).Words("SET lock B NX"); !strings.HasPrefix(got, "-LOADING") {
+				t.Errorf("SET NX without the primary's writes = %s, want -LOADING", got)
+			}
+			c.Kill(2)
+		}
+		c.Boot(2, 1)
+		time.Sleep(5 * time.Second)
+		for host := 1; host <= 2; host++ {
+			c.Client(host).Expect("[A nil]", "MGET", "lock", "session")
+		}
+	})
+}

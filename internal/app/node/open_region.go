@@ -47,6 +47,8 @@ type Region struct {
 	modeChangeEnded atomic.Bool
 	// uncompared is set while the database may hold keys that the log does not account for; see compareOnce.
 	uncompared, comparing atomic.Bool
+	// wasDatabase is set from the start until a cache region is loaded, if its files are those of a database.
+	wasDatabase atomic.Bool
 	// savedAtExit is set once the data files have been closed with all of the region's keys.
 	savedAtExit atomic.Bool
 	// usedByJavaAt is when a Java node last tried to use this database, in ms of Node.Now, or 0.

@@ -127,9 +127,7 @@ func (n *Node) loadFiles() error {
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
-	for _, m := range n.persistentRegions() {
-		m.uncompared.Store(loaded.Notes[loggedNote+m.Name()] == "")
-	}
+	n.readLoggedNotes(loaded.Notes)
 	n.startFiles(loaded.SnapshotDamaged)
 	n.dbs.RestoresCopy.Store(p.mark != "")
 	defer n.dbs.RestoresCopy.Store(false)
@@ -253,6 +251,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 		settings, _ := e.n.local.CCF.Region(m.Name())
 		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
+		s.Endless = s.Endless || (m.Cache != nil && loaded.Notes[loggedNote+m.Name()] != "")
 		s.CrashNotes[m.Name()] = loaded.Notes[crashNote+e.name+"\x00"+m.Name()]
 	}
 	return s

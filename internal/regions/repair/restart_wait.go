@@ -39,7 +39,10 @@ type StoredMember struct {
 type Stored struct {
 	End time.Time // when the files were last written
 	// Wait is how long the regions wait for Members after the restart.
-	Wait      time.Duration
+	Wait time.Duration
+	// Endless is set if Wait does not apply, because a region has been a database. Another host may then have
+	// acknowledged writes that this one lacks, or may still be granting locks.
+	Endless   bool
 	Members   []StoredMember
 	Coverages map[string]converge.Coverage // the writes that the files contain, for each restored region
 	// LacksRecords means that the snapshot was damaged. The files then lack changes that Members
@@ -382,6 +385,9 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	}
 	if len(names) == 0 || running {
 		return ""
+	}
+	if u.files().Endless {
+		return fmt.Sprintf("waiting for %s, which may have newer data on disk; if a host is permanently down, run lateral forget", strings.Join(textfmt.Redis.Names(names), ", "))
 	}
 	if left := u.deadline.Sub(now); left > 0 {
 		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(textfmt.Redis.Names(names), ", "))
