@@ -114,7 +114,7 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 		switch {
 		// The client disconnected while it waited in the backlog, and may have retried its commands
 		// elsewhere. Do not run them twice.
-		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn):
+		case err == nil && time.Now().Before(s.backlogUntil) && rawsock.HungUp(conn):
 			closeConnection(conn)
 		case err == nil:
 			backoff.Reset()

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net"
 	"os"
 	"runtime"
 	"slices"
@@ -287,6 +286,3 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	}
 	return c.connected, stop
 }
-
-// hasHungUp reports whether a client is known to have closed its connection.
-func hasHungUp(conn net.Conn) bool { return rawsock.HungUp(conn) }

@@ -126,7 +126,7 @@ func newClient(ctx context.Context, s *Server, conn net.Conn, from connectionOri
 	c.loopHandler.init(c)
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.session = s.space.NewSession(ctx, uint64(uint32(id)), c)
-	c.session.HungUp = func() bool { return hasHungUp(c.conn) }
+	c.session.HungUp = func() bool { return rawsock.HungUp(c.conn) }
 	// Connect the reader and writer to the memory budget and the size limits.
 	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
 	c.in.Room = (*requestRoom)(c)

@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/passthrough"
 )
@@ -60,7 +61,7 @@ func (s *Server) passThrough(ctx context.Context, conn net.Conn, from connection
 			}
 			return w.B
 		},
-		HasHungUp: func() bool { return hasHungUp(conn) },
+		HasHungUp: func() bool { return rawsock.HungUp(conn) },
 		Serve:     func() { s.serve(ctx, conn, from) },
 		Close:     func() { closeConnection(conn) },
 	})

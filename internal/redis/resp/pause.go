@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
 )
@@ -142,7 +143,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 		c.endWait()
 		// As in Redis, drop the request of a client that has given up. A pop would otherwise take
 		// an item that nobody receives.
-		if hasHungUp(c.conn) {
+		if rawsock.HungUp(c.conn) {
 			c.hungUp, c.closing = true, true
 		}
 	}
