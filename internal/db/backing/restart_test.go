@@ -171,7 +171,7 @@ func TestBackedDatabaseIgnoresAPeerInAnotherMode(t *testing.T) {
 		r.Client(1).Run("RPUSH held a b", "RPUSH evicted a b")
 		time.Sleep(time.Second)
 		r.evict(2, "evicted")
-		r.File = cluster.Same(strings.Replace(invitation.Regions, "ordered", "replicate", 1))
+		r.File = cluster.Same(invitation.Regions + "jcs.region.RespDB0.cacheattributes.Mode=replicate\n")
 		r.Start(3)
 		time.Sleep(5 * time.Second)
 		r.Client(3).Try("DEL held", "RPUSH evicted c")
