@@ -204,4 +204,3 @@ func readHeap() heapState {
 		live: n(5), soft: n(6), collections: n(7), allocated: n(8), goal: n(9),
 	}
 }
-
