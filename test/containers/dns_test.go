@@ -84,8 +84,6 @@ func (n *names) answer(question []byte, name string) ([]byte, error) {
 		return m.Pack()
 	}
 	n.count++
-	if q.Type == dnsmessage.TypeA {
-	}
 	for _, a := range n.addrs {
 		if q.Type == dnsmessage.TypeA {
 			m.Answers = append(m.Answers, dnsmessage.Resource{
