@@ -45,7 +45,7 @@ func TestUpgradeOfExactRegion(t *testing.T) {
 	current := build{"current", program.Build(t)}
 	var hosts []*node
 	for _, h := range process.New(t, process.Options{Program: old.path, Hosts: 2}).Hosts {
-		h.UseFile("s", "cache.ccf", "--host", h.Name, "--save", "")
+		h.UseFile("s", "cache.ccf", "--host", h.Name)
 		hosts = append(hosts, &node{Host: h, build: old})
 	}
 	first, second := hosts[0], hosts[1]
