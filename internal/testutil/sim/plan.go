@@ -233,7 +233,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"sql": {3, 3}, "sql-heals": {0, 0}, "sql-loses": {2, 2}, "sql-off": {3, 3}, "disk-fails": {3, 3},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "reboot": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "impair": {5, 5}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
-	"expel": {1, 1}, "takeover": {4, 4}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
+	"expel": {1, 1}, "takeover": {4, 4}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}, "stall": {1, 1}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"
