@@ -4,7 +4,7 @@ package db
 
 import "lateral/internal/base/cache"
 
-// A Borrower keeps a digest of the table's versions, to compare the keys with those of other nodes.
+// A Borrower keeps a digest of the table's versions, so that the mesh can compare the table with other nodes.
 // merge.Layer implements it. Its methods are called under the table's locks.
 type Borrower interface {
 	ReplaceInDigest(key string, before, after cache.Stamp)

@@ -172,7 +172,7 @@ func (p *partialState) awaits(key string) bool {
 	return p.inFullSync.Load() || (resent != nil && (*resent)[key])
 }
 
-// dropPartial removes a key whose partial update this replica cannot apply. stamp is that of the update.
+// dropPartial removes a key whose partial update this replica cannot apply. stamp is the update's stamp.
 func (w *Write) dropPartial(stamp cache.Stamp) {
 	d, key := w.db, strings.Clone(w.key)
 	w.at.Drop()

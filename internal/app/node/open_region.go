@@ -47,7 +47,7 @@ type Region struct {
 	modeChangeEnded atomic.Bool
 	// uncompared is set while the database may hold keys that the log does not account for; see compareOnce.
 	uncompared, comparing atomic.Bool
-	// wasDatabase is set from the start until a cache region is loaded, if its files are those of a database.
+	// wasDatabase is set if this cache region was a database in the last run. It is cleared once the region is loaded.
 	wasDatabase atomic.Bool
 	// savedAtExit is set once the data files have been closed with all of the region's keys.
 	savedAtExit atomic.Bool

@@ -288,7 +288,7 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 	return withFindings(p, o.checkAgainstCCF(p))
 }
 
-// withFindings returns err, and adds the findings that it contains to those of the plan.
+// withFindings copies the findings in err into the plan, and returns err.
 func withFindings(p *Plan, err error) error {
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = append(p.Config.Findings, refusals...)

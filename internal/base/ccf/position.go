@@ -30,7 +30,7 @@ func (c *Config) blocksOf(region string) (b, el *block) {
 	if len(c.blocks) == 0 {
 		return nil, nil
 	}
-	// Each region has two blocks, and those of jcs.default come first.
+	// c.blocks has two blocks for each region, starting with the two of jcs.default.
 	i := max(slices.IndexFunc(c.blocks, func(b *block) bool { return b.head == "jcs.system."+region || b.head == "jcs.region."+region }), 0)
 	return c.blocks[i], c.blocks[i+1]
 }
