@@ -23,6 +23,8 @@ type arbiterRun struct {
 	delay    atomic.Int64              // the time (ns) that the plan has spent waiting, by which later steps are postponed
 	openEnds []func()                  // end the faults that last until the step sql-heals; only the plan's goroutine uses it
 	outages  []*sqlOutage              // guarded by cluster.mu
+	// fullDisks holds the periods in which a permanent host may count its disk as full. It is guarded by cluster.mu.
+	fullDisks []period
 }
 
 // planTime returns the time on the scale of Step.At.
@@ -203,6 +205,9 @@ func (c *cluster) failDisk(s Step) {
 	disk := c.power.disks[host]
 	switch s.Args[1] {
 	case fullDisk:
+		c.mu.Lock()
+		c.arbiter.fullDisks = append(c.arbiter.fullDisks, period{c.now(), c.now() + s.time(2) + fullDiskRecovery})
+		c.mu.Unlock()
 		disk.SetCapacity(1)
 	case "slow":
 		disk.SetDelay(3 * claimTime / 2)

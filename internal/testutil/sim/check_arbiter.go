@@ -7,6 +7,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/db/replication"
@@ -64,6 +65,22 @@ func (c *cluster) arbiterUnready() string {
 func (c *cluster) mayLackStandby() bool {
 	_, open := c.openEpisode()
 	return c.p.hasArbiter() && !open && (c.isRecovering() || c.hasJustifiedProbation())
+}
+
+// fullDiskRecovery is how long a host may take to notice that its disk has free space again.
+const fullDiskRecovery = 2 * time.Second
+
+// isRefusedForFullDisk reports whether a write was refused as the manual says for a cluster without a working disk.
+// A host with a full disk can still store a view, which it overwrites in place. If it is partitioned from the other host
+// before that host has learned of the full disk, it can win the token, and then has the only in-sync disk.
+func (c *cluster) isRefusedForFullDisk(o *call) bool {
+	// The partition is the second trouble of the episode; see maker.badDisk.
+	isPartitioned := func(e *episode) bool { return e.has(o.ended) && len(e.troubles) > 1 && e.troubles[1].at <= o.ended }
+	// Some reads are scripts that call a write command which changes nothing.
+	writes := o.kind != read || strings.Contains(o.reply, "@user_script")
+	return writes && (strings.HasPrefix(o.reply, "-MISCONF") || strings.HasPrefix(o.reply, "-EXECABORT")) &&
+		slices.ContainsFunc(c.arbiter.fullDisks, func(p period) bool { return p.has(o.ended) }) &&
+		slices.ContainsFunc(c.ordered.episodes, isPartitioned)
 }
 
 // mayHaveReadLostWrite reports whether a call may have seen an uncommitted write that the next primary

@@ -115,7 +115,7 @@ const usualWrite = 500 * time.Millisecond
 // host must answer after a bounded pause. A faulty host must let a command wait before refusing it,
 // but not beyond the episode (the time from a fault to recovery).
 func (c *cluster) poorService(o *call) string {
-	if o.kind == note || c.tierExcuses(o) {
+	if o.kind == note || c.tierExcuses(o) || c.isRefusedForFullDisk(o) {
 		return ""
 	}
 	cutShort := o.life.ended != 0 && o.life.ended <= o.ended

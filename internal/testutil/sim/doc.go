@@ -159,6 +159,7 @@
 //     SQL server extends that wait only if it overlaps the decision, or has ended at most ten
 //     seconds earlier (check_arbiter.go).
 //   - A fault of the SQL server excuses no other wait, not even while hosts stop or are killed in turn.
+//   - Writes may be refused with -MISCONF only while one host's disk is full and the hosts are partitioned.
 //   - With a healthy SQL server, the hosts agree on a token as part of every recovery.
 //   - An ephemeral host need not serve during a partition. It may fail a read that spans a failover
 //     if the object was written as the primary failed, because the read may have seen an uncommitted write.
