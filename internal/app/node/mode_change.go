@@ -68,15 +68,16 @@ func (m *Region) compareOnce() {
 	}()
 }
 
-// loggedNote is the prefix of a region's note in the data files. The note is not empty if the log accounts
-// for all keys of the region. That is not so for a cache region, whose mode may change at the next start.
-const loggedNote = "logged\x00"
+// loggedNote is the prefix of a region's note in the data files. The note says whether the log accounts for all
+// keys of the region. That is not so for a cache region, whose mode may change at the next start. The files
+// of e2c1e59c and earlier releases have no such note.
+const loggedNote, isLogged, isUnlogged = "logged\x00", "1", "0"
 
 func (n *Node) addLoggedNotes(notes map[string]string) {
 	for _, m := range n.persistentRegions() {
-		notes[loggedNote+m.Name()] = ""
+		notes[loggedNote+m.Name()] = isUnlogged
 		if m.wasDatabase.Load() || (m.Replicator != nil && !m.uncompared.Load()) {
-			notes[loggedNote+m.Name()] = "1"
+			notes[loggedNote+m.Name()] = isLogged
 		}
 	}
 }
@@ -88,8 +89,12 @@ func (n *Node) anyOtherMode() bool {
 // readLoggedNotes must be called before the files are written again.
 func (n *Node) readLoggedNotes(notes map[string]string) {
 	for _, m := range n.persistentRegions() {
-		logged := notes[loggedNote+m.Name()] != ""
-		m.uncompared.Store(!logged)
-		m.wasDatabase.Store(logged && m.Cache != nil)
+		note := notes[loggedNote+m.Name()]
+		m.uncompared.Store(note != isLogged)
+		m.wasDatabase.Store(note == isLogged && m.Cache != nil)
+		// A host that resumed the log would serve its own keys until the comparison. It gets a full sync instead.
+		if note == isUnlogged && m.Replicator != nil {
+			n.persistence.afterMark = true
+		}
 	}
 }

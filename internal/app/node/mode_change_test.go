@@ -134,11 +134,17 @@ func TestModeChangeOfStoppedHostsLeavesEqualCopies(t *testing.T) {
 		c.Stop(1)
 		c.File = file("ordered")
 		for range 2 {
-			c.Boot(1, 2)
-			time.Sleep(5 * time.Second)
-			for host := 1; host <= 2; host++ {
-				c.Client(host).Expect("late", "GET", "k")
+			c.Start(1)
+			c.Start(2)
+			for range 100 {
+				for host := 1; host <= 2; host++ {
+					if got := c.Client(host).Words("GET k"); got != "late" && !strings.HasPrefix(got, "-LOADING") {
+						t.Fatalf("GET k on host %d = %s, want late", host, got)
+					}
+				}
+				time.Sleep(50 * time.Millisecond)
 			}
+			c.Client(2).Expect("late", "GET", "k")
 			c.PowerFail(1, 2)
 		}
 	})

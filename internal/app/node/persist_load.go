@@ -251,7 +251,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 		settings, _ := e.n.local.CCF.Region(m.Name())
 		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
-		s.Endless = s.Endless || (m.Cache != nil && loaded.Notes[loggedNote+m.Name()] != "")
+		s.Endless = s.Endless || (m.Cache != nil && loaded.Notes[loggedNote+m.Name()] == isLogged)
 		s.CrashNotes[m.Name()] = loaded.Notes[crashNote+e.name+"\x00"+m.Name()]
 	}
 	return s
