@@ -106,7 +106,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	view.End()
 	// Explain the undo last, and also after an error, because the keys may have been loaded by then.
 	if result.Undo != "" && !result.PassesThrough {
-		defer printRollback(s.Err, commandLine(&c.Selector, "restore", result.Undo))
+		defer printRollback(s.Err, &c.Selector, &result)
 	}
 	if err != nil {
 		return importProblem(err, result)

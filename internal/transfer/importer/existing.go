@@ -59,6 +59,10 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) (effects 
 			return nil, false, j.notEmptyError(name, keys)
 		}
 	}
+	ofPassword, err := c.checkProtection(existing, affected)
+	if err != nil {
+		return nil, false, err
+	}
 	ofLibraries, err := c.libraryEffects(existing)
 	if err != nil || j.config.Confirm == nil || j.target.changed {
 		return nil, false, err
@@ -72,7 +76,7 @@ func (c *fileCensus) checkExisting(existing Policy, affected []string) (effects 
 		}
 		effects = append(effects, effect)
 	}
-	effects = append(effects, ofLibraries...)
+	effects = slices.Concat(effects, ofLibraries, ofPassword)
 	if j.settings != nil {
 		effects = append(effects, "This changes the settings and users that are listed above, which cannot be undone.")
 		irreversible = true

@@ -32,7 +32,7 @@ func (j *importJob) compareServer(ctx context.Context, c *source.Conn) error {
 	if err != nil {
 		return err
 	}
-	if err := j.planProtection(server, c.Password); err != nil {
+	if err := j.planProtection(server, c.Password, false); err != nil {
 		return err
 	}
 	return j.compareSettings(server)
@@ -47,7 +47,7 @@ func (j *importJob) compareFile(file io.Reader) error {
 	case err != nil:
 		return err
 	case !source.IsEmpty():
-		if err := j.planProtection(source, ""); err != nil {
+		if err := j.planProtection(source, "", true); err != nil {
 			return err
 		}
 		return j.compareSettings(source)
