@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,8 +62,12 @@ const ImportDir = "import"
 
 // An Archive manages the restore points of a host. It is safe for concurrent use.
 type Archive struct {
-	c       Config
-	writing chan struct{} // semaphore: only one backup is written at a time
+	c Config
+	// stateDisk pins the state directory, which contains Config.Dir; see PrepareDir.
+	stateDisk vfs.FS
+	// backupDirIsMount is true once Config.BackupDir has been seen to be a mount point.
+	backupDirIsMount atomic.Bool
+	writing          chan struct{} // semaphore: only one backup is written at a time
 	// semaphore: only one droppedFile is written at a time
 	savingDropped chan struct{}
 	undoMu        sync.Mutex // guards the undo directory and hasUndo
@@ -79,11 +84,12 @@ func New(c Config) *Archive {
 	if c.Finished == nil {
 		c.Finished = func(error) {}
 	}
-	return &Archive{c: c, writing: make(chan struct{}, 1), savingDropped: make(chan struct{}, 1), hasUndo: true}
+	return &Archive{c: c, stateDisk: vfs.Pin(vfs.OS{}, filepath.Dir(c.Dir)), writing: make(chan struct{}, 1), savingDropped: make(chan struct{}, 1), hasUndo: true}
 }
 
 // Run makes the regular backups and deletes expired undo points, until ctx is canceled.
 func (a *Archive) Run(ctx context.Context) {
+	a.backupDirIsMount.Store(isMountPoint(a.c.BackupDir))
 	a.Refresh()
 	a.c.Attach(a)
 	// Clients may already be saving keys, so take the semaphore before removing what a crash has left.

@@ -37,6 +37,11 @@ func (a *Archive) prepareBackupDir() error {
 	if a.c.BackupDir == "" {
 		return nil
 	}
+	if isMountPoint(a.c.BackupDir) {
+		a.backupDirIsMount.Store(true)
+	} else if a.backupDirIsMount.Load() {
+		return fmt.Errorf("the disk of backup-dir %s is no longer mounted", a.c.BackupDir)
+	}
 	err := os.Mkdir(a.backupDir(), 0o700)
 	switch {
 	case err == nil:
@@ -50,6 +55,8 @@ func (a *Archive) prepareBackupDir() error {
 	}
 	return fmt.Errorf("backup-dir: %w", err)
 }
+
+func isMountPoint(dir string) bool { return vfs.OnDifferentDisks(dir, filepath.Dir(dir)) }
 
 // reserveIn returns how many bytes a backup in dir must leave free. This is 0 if dir is on a
 // different disk from the data.

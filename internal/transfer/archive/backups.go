@@ -5,7 +5,6 @@ package archive
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -151,7 +150,10 @@ func (a *Archive) noteExternal(r Record) error {
 		return nil
 	}
 	dir := filepath.Join(a.c.Dir, backupsDir)
-	return errors.Join(vfs.OS{}.MkdirAll(dir), writeJSON(filepath.Join(dir, externalFile), r))
+	if err := a.PrepareDir(dir); err != nil {
+		return err
+	}
+	return writeJSON(filepath.Join(dir, externalFile), r)
 }
 
 func (a *Archive) backUpIfDue(ctx context.Context) {

@@ -56,7 +56,7 @@ func (a *Archive) WhyFlushNotKept(fileBytes, flushedBytes int64) string {
 // CheckSpace returns an error if a new file of the given size would leave too little disk space for
 // the node's data, or for the existing restore points.
 func (a *Archive) CheckSpace(size int64) error {
-	if err := (vfs.OS{}).MkdirAll(a.c.Dir); err != nil {
+	if err := a.PrepareDir(a.c.Dir); err != nil {
 		return err
 	}
 	free, err := a.c.FS.Free(a.c.Dir)

@@ -49,6 +49,16 @@ func (a *Archive) ownDir(name string) string {
 	return filepath.Join(a.c.Dir, name)
 }
 
+// PrepareDir creates a directory, and must be called before a file is written there. It fails if the directory
+// belongs on the disk of the state directory, and that disk has been unmounted. The file would otherwise land in the
+// empty mount point, where the next boot hides it. a may be nil.
+func (a *Archive) PrepareDir(dir string) error {
+	if a == nil {
+		return vfs.OS{}.MkdirAll(dir)
+	}
+	return a.stateDisk.MkdirAll(dir)
+}
+
 // filesIn returns the restore points in the directories, newest first. An empty directory name is
 // skipped.
 func filesIn(dirs ...string) (points []Point) {
@@ -87,7 +97,7 @@ func (a *Archive) newFile(kind Kind, dir string) (Point, error) {
 	if dir == "" {
 		return Point{}, errNoDir
 	}
-	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
+	if err := a.PrepareDir(dir); err != nil {
 		return Point{}, err
 	}
 	names, err := vfs.OS{}.ReadDir(dir)

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -240,7 +239,7 @@ func (v *saver) writeFile(ctx context.Context, snapshot *backup.Snapshot) error 
 	if dir == "" {
 		return errors.New("there is no state directory; set --dir")
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := v.server.archive.PrepareDir(dir); err != nil {
 		return err
 	}
 	backup.RemovePartial(dir)

@@ -132,7 +132,7 @@ func runImport(c *Client, args [][]byte) error {
 func (s *Server) importDir() (dir string, remove func(), err error) {
 	if s.host.SaveDir != "" {
 		dir = filepath.Join(s.host.SaveDir, archive.ImportDir)
-		err = os.MkdirAll(dir, 0o700)
+		err = s.archive.PrepareDir(dir)
 		if err == nil {
 			return dir, func() {}, nil
 		}
