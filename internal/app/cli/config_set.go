@@ -45,6 +45,9 @@ func (r *runningService) askConfig(ctx context.Context, into any, words ...strin
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	reply, err := conn.Do(append([]string{"LATERAL.CONFIG"}, words...)...)
+	if respclient.Is(err, "MISCONF") {
+		return &console.Problem{Saw: strings.TrimPrefix(err.Error(), "MISCONF "), Err: err}
+	}
 	if err != nil {
 		return &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral config show lists the settings", Err: err}
 	}

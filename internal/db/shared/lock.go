@@ -114,6 +114,9 @@ func nothingChanged(cause error) error {
 	if errors.Is(cause, cache.ErrInDoubt) || errors.Is(cause, context.DeadlineExceeded) {
 		cause = noAnswerError{}
 	}
+	if errors.Is(cause, ErrNotStored) {
+		cause = fmt.Errorf("%w, because %w; see lateral status", cache.ErrDiskFault, cause)
+	}
 	return fmt.Errorf("nothing was changed: %w", cause)
 }
 

@@ -45,7 +45,7 @@ const ProposedSource = "this host, until the cluster has a value"
 var ErrFull = errors.New("the shared settings would exceed 4 MiB")
 
 // ErrNotStored is returned by Replicate if no host with all keys could write its settings file.
-var ErrNotStored = errors.New("no host can store it on disk")
+var ErrNotStored = errors.New("the disks of all hosts are full or have failed")
 
 // Config connects a Store with its node. The zero Config is that of a single node without files.
 type Config struct {

@@ -136,7 +136,7 @@ func TestWritesAreRefusedWhileAllDisksAreFull(t *testing.T) {
 				synctest.Sleep(time.Second) // the hosts check their free space at this very instant
 				for host := range c.Nodes {
 					client := c.Client(host)
-					for _, write := range []string{"SET k w", "DEL k", "BLPOP q 1", "FLUSHALL", "EVAL return(redis.call('DEL',KEYS[1])) 1 k"} {
+					for _, write := range []string{"SET k w", "DEL k", "BLPOP q 1", "FLUSHALL", "CONFIG SET timeout 9", "ACL SETUSER app", "EVAL return(redis.call('DEL',KEYS[1])) 1 k"} {
 						if got := client.Words(write); !strings.HasPrefix(got, "-MISCONF ") {
 							t.Errorf("%s, host %d of %d: %s = %s, want MISCONF", appendfsync, host, hosts, write, got)
 						}

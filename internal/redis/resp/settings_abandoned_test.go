@@ -140,7 +140,7 @@ func TestLibraryNeedsOneDisk(t *testing.T) {
 				c.Disks[host].SetFailure(syscall.ENOSPC)
 			}
 			for _, host := range hosts {
-				expectReplyStart(c.Client(host), "-ERR nothing was changed: no host can store it", loadVersion(2)...)
+				expectReplyStart(c.Client(host), "-MISCONF nothing was changed", loadVersion(2)...)
 				c.Client(host).Expect("app", loadVersion(1)...)
 				c.Client(host).Expect("#1", "FCALL_RO", "version", "0")
 			}

@@ -281,7 +281,7 @@ func (c *Client) storeOptions(pairs [][]byte) error {
 		})
 	}
 	if err != nil {
-		return settingError(settingName(pairs[0]), err)
+		return err
 	}
 	for _, a := range slices.DeleteFunc(ofHost, asksForReload) {
 		before := s.reportedOptions()[a.name]

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
@@ -60,7 +61,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 		}
 		return refusal
 	})
-	if err != nil && refusal == nil {
+	if err != nil && refusal == nil && !errors.Is(err, cache.ErrDiskFault) {
 		return wire.Error("ERR " + err.Error())
 	}
 	return err
