@@ -302,7 +302,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	}
 	files := p.store.Status()
 	st := &cache.PersistenceStatus{Dir: n.local.DataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
-		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot}
+		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot, Unmounted: files.Unmounted}
 	for _, w := range p.warnings {
 		w.addTo(st)
 	}

@@ -24,6 +24,8 @@ type PersistenceStatus struct {
 	LastSnapshot time.Time     `json:"last_snapshot,omitzero"`
 	// Problems lists the reasons why the files are missing recent writes, or cannot take new ones.
 	Problems []string `json:"problems,omitempty"`
+	// Unmounted is true while Dir leads to another disk than at the start.
+	Unmounted bool `json:"unmounted,omitempty"`
 	// Warnings lists what could not be restored at startup, because files were damaged or nodes did
 	// not come back.
 	Warnings []string `json:"warnings,omitempty"`

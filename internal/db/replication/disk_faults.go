@@ -21,6 +21,10 @@ import (
 //     writes that were already running keep waiting.
 //
 // Equally slow disks change nothing. A wrong judgement costs time, but cannot lose a write.
+//
+// A disk without work shows no delay, even if it hangs. For example, when all disks stall, the only running
+// write may just have reached one of them. An idle host therefore tests its disk while a write waits for
+// the disk of another host, and announces the duration of that test as its delay.
 
 // diskHealth is what a host announces about its disk.
 type diskHealth struct {
@@ -28,6 +32,8 @@ type diskHealth struct {
 	// Delay is the longest time that a write has recently waited for the disk, rounded down to
 	// diskDelayStep.
 	Delay time.Duration `json:"delay,omitempty"`
+	// Waits is true while a write has been waiting for the disk for at least diskDelayStep.
+	Waits bool `json:"waits,omitempty"`
 }
 
 const (
@@ -55,10 +61,12 @@ type Disks struct {
 	core       *core
 	memberList *MemberList
 	syncs      *Syncs
+	recorder   *recordWriter
 
 	delayedAt time.Time // when a write last waited as long as State.Disk.Delay says
 	workedAt  time.Time // when the disk was last seen not to have failed
 	isDelayed bool      // a write is waiting, and the disk may be about to count as stalled
+	needsTest bool      // a write is waiting for the disk of another in-sync host, but not for this host's
 }
 
 func (c *core) diskStatus() DiskStatus {
@@ -84,11 +92,37 @@ func (d *Disks) measure(now time.Time) {
 	if d.syncs.owesSync() && !d.core.followed.fullSyncPending {
 		delay = min(status.Behind, now.Sub(d.core.resumed)).Truncate(diskDelayStep)
 	}
+	own.Waits = delay > 0
+	d.needsTest = !own.Waits && d.core.View().IsInSync(d.core.config.Node) && d.anotherDiskWaits()
+	// The test has begun at least one step later than the write that it stands in for.
+	if took := d.recorder.writingFor(); d.needsTest && took >= diskDelayStep {
+		delay = min(took+diskDelayStep, now.Sub(d.core.resumed)).Truncate(diskDelayStep)
+	}
 	if delay >= own.Delay || now.Sub(d.delayedAt) > diskDelayMemory {
 		own.Delay, d.delayedAt = delay, now
 	}
 	d.core.diskStalls = delay >= stalledDiskDelay
-	d.isDelayed = delay > 0 && !own.isBad()
+	d.isDelayed = (own.Waits || d.needsTest) && !own.isBad()
+}
+
+// anotherDiskWaits reports whether a write is waiting for the disk of another in-sync host.
+func (d *Disks) anotherDiskWaits() bool {
+	return d.memberList.find(func(m *member) bool {
+		return m.link != nil && m.state.Disk.Waits && d.core.View().IsInSync(m.process)
+	}) != nil
+}
+
+// testInterval returns how often this host has to test its disk now.
+func (d *Disks) testInterval() time.Duration {
+	switch {
+	case d.needsTest:
+		return diskDelayStep / 2
+	// The disk may be unable to store a vote too. A primary that does not know that may step down in favor
+	// of this host, which could then not be elected.
+	case d.core.state.Disk.Failed:
+		return time.Second
+	}
+	return RehearsalInterval
 }
 
 // reconcileRefusal decides on the primary whether writes are refused. Other hosts adopt the

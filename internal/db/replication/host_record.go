@@ -133,12 +133,12 @@ const (
 	maxRehearsalTime = 2 * time.Second
 )
 
-// rehearse writes the stored record again if that is due. It never waits for the disk.
+// rehearse writes the stored record again if the last write is older than interval. It never waits for the disk.
 //
 // After a failed rehearsal the record counts as unsaved, so the other hosts learn that this host cannot vote.
 // The primary only reports the problem. It would otherwise resign, although the other disks may have failed
 // too, and their hosts may not have noticed that yet.
-func (r *recordWriter) rehearse(isPrimary bool) {
+func (r *recordWriter) rehearse(interval time.Duration, isPrimary bool) {
 	if r.save == nil || !r.isSaved() {
 		return
 	}
@@ -150,9 +150,17 @@ func (r *recordWriter) rehearse(isPrimary bool) {
 	switch {
 	case hasFailed && !isPrimary:
 		r.repeat()
-	case r.result == nil && (age >= RehearsalInterval || (hasFailed && age >= time.Second)):
+	case r.result == nil && (age >= interval || (hasFailed && age >= time.Second)):
 		r.begin(true)
 	}
+}
+
+// writingFor returns how long the write in progress has taken so far, or 0 if there is none.
+func (r *recordWriter) writingFor() time.Duration {
+	if r.result == nil || len(r.result) > 0 {
+		return 0
+	}
+	return time.Since(r.beganAt)
 }
 
 // repeat makes the next call of store write the latest record again, even if it is unchanged.

@@ -72,7 +72,7 @@ func New(c Config) *Replicator {
 	o.Failovers = Failovers{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Grants = Grants{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Syncs = Syncs{core: &o.core, memberList: &o.MemberList, reads: &o.Reads, synced: o.afterSync}
-	o.Disks = Disks{core: &o.core, memberList: &o.MemberList, syncs: &o.Syncs}
+	o.Disks = Disks{core: &o.core, memberList: &o.MemberList, syncs: &o.Syncs, recorder: &o.Views.recorder}
 	o.Lead = Lead{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastReplicaDelay}
 	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, memberList: &o.MemberList, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
 	o.Scripts = Scripts{core: &o.core, memberList: &o.MemberList, heartbeats: &o.Heartbeats, calls: &o.Calls}
@@ -162,7 +162,7 @@ func (o *Replicator) Run(ctx context.Context) error {
 		flusher.flush()
 		o.Views.recorder.store(o.Views.recorder.latest, o.config.Silence/8)
 		if o.HasView() && len(o.View().Hosts) > 1 {
-			o.Views.recorder.rehearse(o.leading.Load())
+			o.Views.recorder.rehearse(o.Disks.testInterval(), o.leading.Load())
 		}
 	}
 }

@@ -174,7 +174,7 @@ var hostConditions = []*Condition{
 		Sentence: "{node} cannot write the list of hosts: {value}",
 		Why:      "a change of the primary or of the hosts depends on that file",
 		Remedy:   "free disk space in the host's state directory, or repair the disk",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+		Find: eachDisk(func(n *cache.Status, report func(Problem)) {
 			if n.Order != nil && n.Order.Unsaved != "" {
 				report(Problem{Value: n.Order.Unsaved})
 			}

@@ -24,7 +24,7 @@ var persistenceConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "the host's files are missing recent writes, or are about to fill their disk",
 		Remedy:   "free disk space in the host's state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+		Find: eachDisk(func(n *cache.Status, report func(Problem)) {
 			if p := n.Persistence; p != nil && len(p.Problems) > 0 {
 				report(Problem{Value: strings.Join(p.Problems, "; ")})
 			}
@@ -38,7 +38,7 @@ var persistenceConditions = []*Condition{
 		Sentence: "writes are refused, because the disk of {node} cannot store them and no other host can take over",
 		Why:      "clients get MISCONF, and can only read",
 		Remedy:   "free disk space in the state directory of one host, or repair its disk; writes then resume by themselves",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+		Find: eachDisk(func(n *cache.Status, report func(Problem)) {
 			if n.Order != nil && n.Order.Unstorable {
 				report(Problem{})
 			}
@@ -61,7 +61,7 @@ var persistenceConditions = []*Condition{
 		Sentence: "{node} cannot save the cluster's settings: {value}",
 		Why:      "the host's disk lacks the latest settings, users or function libraries, and a restart without the other hosts would undo them",
 		Remedy:   "free disk space in the host's state directory, or repair the disk; Lateral saves them by itself",
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+		Find: eachDisk(func(n *cache.Status, report func(Problem)) {
 			if n.Order != nil && n.Order.UnsavedSettings != "" {
 				report(Problem{Value: n.Order.UnsavedSettings})
 			}
@@ -105,6 +105,19 @@ var persistenceConditions = []*Condition{
 			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
 			"These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."},
 	},
+}
+
+// eachDisk returns a Finder for a problem that a node's disk causes. If the disk is unmounted, the problem gets the
+// remedy for that.
+func eachDisk(find func(n *cache.Status, report func(Problem))) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		find(n, func(p Problem) {
+			if n.Persistence != nil && n.Persistence.Unmounted {
+				p.Remedy = "mount the disk of " + n.Persistence.Dir + " again; do not restart Lateral before that, because it would start without its data"
+			}
+			report(p)
+		})
+	})
 }
 
 func warningsWithCode(code string) Finder {

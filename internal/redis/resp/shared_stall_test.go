@@ -17,29 +17,36 @@ func TestReadsContinueWhileAllDisksStall(t *testing.T) {
 	clusters := map[string]cluster.Options{"pair": {}, "witness": pairWithWitness(), "three": {Hosts: 3}}
 	for name, options := range clusters {
 		for _, order := range [][]int{{1, 2, 3}, {3, 2, 1}, {2, 1}} {
+			if name == "three" && len(order) == 2 {
+				continue // a healthy disk would remain
+			}
 			for _, seconds := range []int{3, 15} {
-				t.Run(fmt.Sprintf("%s: disks %v for %d s", name, order, seconds), func(t *testing.T) {
-					if name == "three" && len(order) == 2 {
-						t.Skip("a healthy disk remains")
-					}
-					cluster.Run(t, options, func(c *cluster.Cluster) { stallAllDisks(c, order, seconds) })
-				})
+				for spared := range 3 {
+					t.Run(fmt.Sprintf("%s: disks %v for %d s, write stored on %d", name, order, seconds, spared), func(t *testing.T) {
+						cluster.Run(t, options, func(c *cluster.Cluster) { stallAllDisks(c, order, seconds, spared) })
+					})
+				}
 			}
 		}
 	}
 }
 
-// stallAllDisks lets the disks hang under a write, and later resume one shortly after the other.
-func stallAllDisks(c *cluster.Cluster, order []int, seconds int) {
+// stallAllDisks lets the disks hang under a write, and later resume one shortly after the other. The disk
+// of the host spared, unless that is 0, stores the write just before it hangs, and so has nothing to wait for.
+func stallAllDisks(c *cluster.Cluster, order []int, seconds, spared int) {
 	c.Client(1).Run("SET old value")
 	time.Sleep(5 * time.Second)
 	view, writer := c.Nodes[1].Status().Order.View, c.Client(2)
 	for _, host := range order {
-		if disk := c.Disks[host]; disk != nil {
+		if disk := c.Disks[host]; disk != nil && host != spared {
 			disk.Hang()
 		}
 	}
 	writer.Send("INCR", "n")
+	if spared != 0 {
+		time.Sleep(100 * time.Millisecond)
+		c.Disks[spared].Hang()
+	}
 	for range seconds {
 		time.Sleep(time.Second)
 		for host := 1; host <= 2; host++ {

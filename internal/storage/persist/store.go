@@ -248,7 +248,7 @@ func (s *Store) Status() Status {
 	st.Unmounted = s.misplaced != nil && !writesFail
 	switch {
 	case s.misplaced != nil:
-		st.Problem = fmt.Sprintf("%s is no longer on the disk that has the data; mount that disk there again", s.c.Dir)
+		st.Problem = fmt.Sprintf("%s is no longer on the disk that has the data", s.c.Dir)
 	case writesFail:
 		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
 	case dropped, st.Behind > MaxBehind:

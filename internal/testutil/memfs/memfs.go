@@ -48,6 +48,8 @@ type Disk struct {
 
 	syncFailure error // see SetSyncFailure
 
+	isUnmounted atomic.Bool
+
 	writeDelay atomic.Int64
 	loadDelay  atomic.Int64
 }
@@ -194,6 +196,18 @@ func (d *Disk) Repair() {
 	defer d.mu.Unlock()
 	d.capacity, d.failure, d.syncFailure, d.firstFault = 0, nil, nil, time.Time{}
 	d.resumeLocked()
+}
+
+// SetUnmounted simulates a lazy unmount, or its end: all paths appear to lead to another disk, and open
+// files keep working.
+func (d *Disk) SetUnmounted(isUnmounted bool) { d.isUnmounted.Store(isUnmounted) }
+
+// DiskOf lets vfs.Pin notice SetUnmounted.
+func (d *Disk) DiskOf(string) (vfs.Disk, error) {
+	if d.isUnmounted.Load() {
+		return vfs.Disk{Device: 1}, nil
+	}
+	return vfs.Disk{}, nil
 }
 
 // FirstFault returns the first time since the last Repair that a write or sync hung, failed or ran
