@@ -213,10 +213,8 @@ func (j *importJob) note(format string, args ...any) {
 // that a crash leaves no data behind.
 type tempFile struct{ *os.File }
 
-func (j *importJob) newTempFile() (tempFile, error) { return newTempFileIn(j.config.TempDir) }
-
-func newTempFileIn(dir string) (tempFile, error) {
-	f, err := os.CreateTemp(dir, "lateral-import")
+func (j *importJob) newTempFile() (tempFile, error) {
+	f, err := os.CreateTemp(j.config.TempDir, "lateral-import")
 	if err != nil {
 		return tempFile{}, &Error{err, "choose a directory with enough free space with --temp-dir"}
 	}

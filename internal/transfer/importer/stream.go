@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -170,8 +169,7 @@ func (p *unitParser) next() (u streamUnit, err error) {
 	return u, nil
 }
 
-// A spoolQueue is a byte queue in a file, for one writer and one reader. Once the file is large, it
-// is replaced by an empty file when the reader catches up.
+// A spoolQueue is a byte queue in a file, for one writer and one reader.
 type spoolQueue struct {
 	file tempFile
 
@@ -218,20 +216,5 @@ func (b *spoolQueue) Read(p []byte) (int, error) {
 		err = io.ErrUnexpectedEOF
 	}
 	b.read += int64(n)
-	const worthEmptying = 16 << 20
-	if b.read == b.written && b.read >= worthEmptying {
-		b.read, b.written = 0, 0
-		b.replaceFile()
-	}
 	return n, err
-}
-
-// replaceFile switches to an empty file. Truncating the old file would stall the disk, whereas a
-// discarded file is freed gradually. If no file can be created, the old file's space is reused.
-func (b *spoolQueue) replaceFile() {
-	empty, err := newTempFileIn(filepath.Dir(b.file.Name()))
-	if err == nil {
-		b.file.discard()
-		b.file = empty
-	}
 }
