@@ -96,6 +96,7 @@ type Gate struct {
 // A period lasts as long as this host treats its clients in the same way.
 type period struct {
 	server source.Server // has no credentials; the zero value means that Lateral serves the clients
+	name   string        // State.Name
 	pause  string
 	// opened is canceled when relays may begin, which is after the monitor's first look at the source. over is
 	// canceled when the period ends, at which its relays stop passing requests. hungUp is canceled when they
@@ -109,7 +110,7 @@ type period struct {
 }
 
 func newPeriod(s *State) *period {
-	p := &period{server: source.Server{Address: s.Source.Address, TLS: s.Source.TLS}, pause: s.Pause}
+	p := &period{server: source.Server{Address: s.Source.Address, TLS: s.Source.TLS}, name: s.Name, pause: s.Pause}
 	p.over, p.end = context.WithCancel(context.Background())
 	p.opened, p.open = context.WithCancel(p.over)
 	p.hungUp, p.hangUp = context.WithCancel(context.Background())
@@ -204,10 +205,16 @@ func (g *Gate) replacePeriod(old, next *period) {
 	default:
 		g.config.Logger.Info("Lateral serves its clients itself", "former_source", old.server.Address)
 	}
+	// An abandoned switch leaves the blocked relays connected to the server that is still in charge. Closing one
+	// could lose an item that the unlocked source is popping for it, and its QUIT ends it after that reply.
+	if old.pause != "" && reflect.DeepEqual(next.server, old.server) {
+		return
+	}
 	// Outside a switch, no step HangUp follows. Give the old relays a moment to deliver their last replies.
+	hangUp := g.planHangUp()
 	g.running.Go(func() {
 		sleep.For(g.alive, settleTime)
-		g.hangUp()
+		hangUp()
 	})
 }
 
@@ -248,6 +255,10 @@ type Status struct {
 // Status returns this host's view of the source.
 func (g *Gate) Status() Status {
 	p := g.period.Load()
+	// A witness does not follow a Sentinel's failovers, so it knows only the address that the operator gave.
+	if !g.config.ServesClients() {
+		return Status{Source: p.name}
+	}
 	status := Status{Source: p.server.Address}
 	switch err := p.failure.Load(); {
 	case err == nil || *err == nil:
@@ -333,12 +344,22 @@ func (g *Gate) settle(ctx context.Context) {
 }
 
 // hangUp closes the sending side of all relays whose period is over.
-func (g *Gate) hangUp() {
+func (g *Gate) hangUp() { g.planHangUp()() }
+
+// planHangUp returns a function that closes the sending side of the relays whose period is over now. It leaves out the
+// relays of a later pause, which must stay open until the source is locked.
+func (g *Gate) planHangUp() func() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	ended := map[*period]bool{}
 	for r := range g.relays {
 		if r.period.over.Err() != nil {
-			r.period.hangUp()
+			ended[r.period] = true
+		}
+	}
+	return func() {
+		for p := range ended {
+			p.hangUp()
 		}
 	}
 }

@@ -249,6 +249,21 @@ func TestUnfinishedSwitchUnlocksTheSource(t *testing.T) {
 	})
 }
 
+// The source of an abandoned switch accepts pushes, so closing a blocked worker's connection could lose an item.
+func TestAbandonedSwitchKeepsBlockedWorkers(t *testing.T) {
+	inRig(t, func(r *rig) {
+		worker := r.send("BRPOP")
+		r.steps(Pause, Resume)
+		time.Sleep(time.Minute)
+		if got := r.gate.countRelays(); got != 1 {
+			t.Errorf("open relays after the abandoned switch = %d, want the worker's", got)
+		}
+		// The next switch must still end that relay.
+		r.steps(Pause, HangUp)
+		r.expect(worker, "closed")
+	})
+}
+
 func TestDisconnectedCommandEndsThePauseAtOnce(t *testing.T) {
 	inRig(t, func(r *rig) {
 		caller, disconnect := context.WithCancel(r.t.Context())
