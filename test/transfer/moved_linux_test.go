@@ -112,7 +112,11 @@ func TestMergeLocksTheSource(t *testing.T) {
 	f.finish().expect(0)
 	expectLocked(t, f.source)
 	f.target.script("INCR last")
-	f.node.run("import", f.server.Addr(), "--merge").expect(1, "--yes")
+	again := f.node.run("import", f.server.Addr(), "--merge")
+	again.expect(1, "--yes")
+	if strings.Contains(again.String(), "note: min-replicas-to-write") {
+		t.Errorf("the second merge suggests the lock as a setting for Lateral:\n%s", again)
+	}
 	f.target.until("GET last", "2")
 }
 

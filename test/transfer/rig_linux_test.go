@@ -21,6 +21,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/redistest"
@@ -173,6 +175,13 @@ func (p *process) signal(sig syscall.Signal) *process {
 	return p
 }
 
+// freeze returns when the process has stopped or exited. Its threads can keep running for a while after SIGSTOP is sent.
+func (p *process) freeze() {
+	p.signal(syscall.SIGSTOP)
+	for unix.Waitid(unix.P_PID, p.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
+	}
+}
+
 func (p *process) kill() { <-p.signal(syscall.SIGKILL).ended }
 
 // A service is one node, with a runtime directory of its own.
@@ -231,6 +240,11 @@ func startServices(t *testing.T, n int, config string, args ...string) (all []*s
 			s.args = s.args[:last]
 		}
 		s.process = s.run(s.args...)
+		t.Cleanup(func() {
+			if t.Failed() {
+				t.Logf("the log of h%d:\n%s", i, s.process)
+			}
+		})
 		all = append(all, s)
 	}
 	for _, s := range all {

@@ -120,7 +120,7 @@ func TestApplicationsMoveOneAtATime(t *testing.T) {
 
 // during freezes a process for the duration of wait.
 func during(p *process, wait func()) {
-	p.signal(syscall.SIGSTOP)
+	p.freeze()
 	defer p.signal(syscall.SIGCONT)
 	wait()
 }
@@ -199,6 +199,7 @@ func TestFaultsDuringTheSwitch(t *testing.T) {
 func TestMissingHostPreventsTheSwitch(t *testing.T) {
 	source, hosts := redis7.startSource(t), startServices(t, 3, durable, "--witness")
 	hosts[0].run("import", source.Addr()).expect(0)
+	hosts[2].run("import", "--switch").expect(2, "this host is a witness")
 	hosts[1].process.kill()
 	hosts[0].run("import", "--switch").expect(2, "h1/s is missing")
 	dial(t, hosts[0].addr).script("SET k v")
@@ -223,7 +224,10 @@ func TestUsersChangeDuringTheMove(t *testing.T) {
 	}
 	expectLogins("during the move")
 	for _, command := range []string{"config set requirepass other", "put 0 k other", "clear 0 --yes"} {
-		hosts[0].run(strings.Fields(command)...).expect(2, "in charge")
+		refused := hosts[0].run(strings.Fields(command)...)
+		if refused.expect(2, "in charge"); strings.Contains(refused.String(), "loading") || strings.Contains(refused.String(), "retry") {
+			t.Errorf("%s suggests that waiting would help:\n%s", command, refused)
+		}
 	}
 	if _, err := dial(t, hosts[0].ownSocket()).Do("SET", "k", "other"); err == nil {
 		t.Error("SET on the service's own socket has succeeded during the move")
@@ -232,7 +236,7 @@ func TestUsersChangeDuringTheMove(t *testing.T) {
 	// The hosts' own password is outdated, which fails the status but keeps them ready.
 	awaitOutput(hosts[0], "import-login-refused", "status", "--json")
 	hosts[0].run("ready", "--serving").expect(0)
-	hosts[0].run("import", "--switch").expect(2, "WRONGPASS")
+	hosts[0].run("import", "--switch").expect(2, "WRONGPASS", "current password")
 	hosts[0].run("import", "redis://:new@"+source.Addr()).expect(0)
 	moved.script("ACL SETUSER default >newer")
 	hosts[0].run("import", "--switch").expect(0)
@@ -266,6 +270,16 @@ func TestMoveThatWouldChangeLoginsIsRefused(t *testing.T) {
 	own.script(shopUser)
 	node.run("import", "redis://:old@"+source.Addr(), "--settings", "--yes").expect(2, "shop is missing in the source")
 	dial(t, node.addr).script("AUTH own")
+}
+
+func TestMoveDoesNotContinueWithAnOpenServer(t *testing.T) {
+	protected, open, node := redis7.startSource(t), redis7.startSource(t), startService(t, "")
+	dial(t, protected.Addr()).script("CONFIG SET requirepass old")
+	node.run("import", "redis://:old@"+protected.Addr()).expect(0)
+	node.run("import", open.Addr(), "--yes").expect(2, "needs no password")
+	if _, err := dial(t, node.addr).Do("GET", "k"); !respclient.Is(err, "NOAUTH") {
+		t.Errorf("GET without a login: got %v, want NOAUTH", err)
+	}
 }
 
 func TestSourceThatCannotBeLockedIsRefused(t *testing.T) {
@@ -328,6 +342,7 @@ func TestHostsFollowASentinelsFailover(t *testing.T) {
 	master.Pipe("SET before 1", "WAIT 1 0")
 	master.Kill()
 	awaitOutput(node, replica.Addr()+" is in charge", "status")
+	node.run("import", "redis://:old@"+sentinels[0].Addr()+"/mymaster").expect(0)
 	node.crash()
 	dial(t, node.addr).script("AUTH old; SET after 1")
 	if got := replica.CLI("GET", "after"); got != "1" {
@@ -336,6 +351,9 @@ func TestHostsFollowASentinelsFailover(t *testing.T) {
 	// The old master cannot be locked while it is down.
 	awaitOutput(node, master.Addr()+" does not answer", "import", "--switch")
 	node.run("import", "--switch", "--yes").expect(0)
+	if locked := node.run("import", "--switch", "--json").result().Locked; len(locked) != 1 {
+		t.Errorf("a repeated switch reports the locks %v, want only that of %s", locked, replica.Addr())
+	}
 	dial(t, node.ownSocket()).until("EXISTS before after", "2")
 }
 

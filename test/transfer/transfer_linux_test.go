@@ -142,7 +142,7 @@ func TestSessionThatIsRenewedLateStays(t *testing.T) {
 	f := follow(t, redis8, "")
 	f.source.script("MULTI; SET session anna PX 4000; HSET h a 1 b 2; HPEXPIRE h 4000 FIELDS 1 a; EXEC")
 	f.target.until("HGET h b", "2")
-	f.signal(syscall.SIGSTOP)
+	f.freeze()
 	f.source.script("EXPIRE session 1000; HPERSIST h FIELDS 1 a")
 	f.target.until("EXISTS session", "0")
 	f.target.until("HEXISTS h a", "0")
@@ -185,7 +185,7 @@ func TestRestartedSourceClearsNothing(t *testing.T) {
 	f.expect(2, f.network.addr, "stays in charge")
 	f.node.run("import", "--switch").expect(1, "may have lost its data", "--yes")
 	f.target.until("GET first", "1")
-	f.node.run("import", "--switch", "--yes").expect(0, "to undo this")
+	f.node.run("import", "--switch", "--yes").expect(0, "are in the restore point")
 	f.target.until("DBSIZE", "0")
 }
 

@@ -105,7 +105,12 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	result, err := c.run(ctx, s, view)
 	view.End()
 	// Explain the undo last, and also after an error, because the keys may have been loaded by then.
-	if result.Undo != "" && !result.PassesThrough {
+	switch {
+	case result.Undo == "", result.PassesThrough:
+	case result.Switched:
+		// A restore would not undo a switch, because the clients were using the source's keys before it.
+		defer s.Err.Printf("the keys that the switch has replaced in Lateral are in the restore point %s\n", console.Escape(result.Undo))
+	default:
 		defer printRollback(s.Err, &c.Selector, &result)
 	}
 	if err != nil {

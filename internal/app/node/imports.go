@@ -139,9 +139,10 @@ func (n *Node) holdRegions(names []string, remote bool) {
 }
 
 // abandonedImport returns an explanation if a region refuses clients because an interrupted import
-// has left its marker, and otherwise "".
+// has left its marker, and otherwise "". Clients that are passed through to an import's source do not
+// use the region, and the switch replaces its keys.
 func abandonedImport(e *Region) string {
-	if e.WhyImporting() == bulk.WhyMarked {
+	if e.WhyImporting() == bulk.WhyMarked && (e.IsPassedThrough == nil || !e.IsPassedThrough()) {
 		return bulk.WhyMarked
 	}
 	return ""

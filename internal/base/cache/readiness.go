@@ -2,14 +2,18 @@
 
 package cache
 
-import (
-	"fmt"
+import "lateral/internal/base/textfmt"
 
-	"lateral/internal/base/textfmt"
-)
+// ErrPassedThrough refuses a change of keys or users that the switch of a live import would discard. It wraps
+// ErrLoading, which tells a program that the call had no effect.
+var ErrPassedThrough error = passedThroughError{}
 
-// ErrPassedThrough refuses a change of keys or users that the switch of a live import would discard.
-var ErrPassedThrough = fmt.Errorf("%w: the source of an import is in charge of keys and users; change them through the Redis port, or run lateral import --switch first", ErrLoading)
+type passedThroughError struct{}
+
+func (passedThroughError) Unwrap() error { return ErrLoading }
+func (passedThroughError) Error() string {
+	return "the source of an import is in charge of keys and users; change them through the Redis port, or run lateral import --switch first"
+}
 
 // A Reason explains why a node is not ready to serve.
 type Reason struct {

@@ -84,10 +84,11 @@ func (j *importJob) planLoad(ctx context.Context, f *os.File, existing Policy) (
 	if err != nil {
 		return nil, err
 	}
-	// A pause alone is no reason to ask.
-	if plan.Pause != "" && len(effects) == 0 {
+	switch {
+	case plan.Pause == "", j.result.PassesThrough: // clients that are passed through do not wait for a load
+	case len(effects) == 0: // a pause alone is no reason to ask
 		j.note("%s", plan.Pause)
-	} else if plan.Pause != "" {
+	default:
 		effects = append(effects, plan.Pause)
 	}
 	return &c, j.confirm(irreversible, effects...)

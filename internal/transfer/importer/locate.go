@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/transfer/passthrough"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/source"
 )
@@ -112,7 +113,7 @@ func (j *importJob) inspect(ctx context.Context, s *sourceServer) error {
 	before := time.Now().UnixMilli()
 	replies, err := s.Pipeline(ctx, []string{"INFO"}, []string{"TIME"})
 	if source.IsRefusal(err) {
-		return &Error{err, "name the user in the URL, and give the password by --password-file or $REDISCLI_AUTH"}
+		return &Error{err, "give the password by --password-file or $REDISCLI_AUTH, and put any user other than default into the URL"}
 	}
 	if err != nil {
 		return err
@@ -136,6 +137,17 @@ func (j *importJob) inspect(ctx context.Context, s *sourceServer) error {
 		j.note("the clocks of the source and this host differ by %v, and so will TTLs", time.Duration(theirs-before)*time.Millisecond)
 	}
 	return nil
+}
+
+// hasSentinelsOf reports whether the server is the master that the Sentinels of a move monitor. The operator may give
+// the address of any of them.
+func (s *sourceServer) hasSentinelsOf(move *passthrough.State) bool {
+	if s.sentinels == nil || move.Sentinels == nil || s.sentinels.Name != move.Sentinels.Name {
+		return false
+	}
+	return slices.ContainsFunc(s.sentinels.Servers, func(found source.Server) bool {
+		return slices.ContainsFunc(move.Sentinels.Servers, func(known source.Server) bool { return known.Address == found.Address })
+	})
 }
 
 func (s *sourceServer) isShard() bool { return s.info.Field("cluster_enabled") == "1" }

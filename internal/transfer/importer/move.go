@@ -77,8 +77,8 @@ func Begin(ctx context.Context, c Config, from *Source) (Result, error) {
 		case !move.IsOn():
 			next = passthrough.State{RunID: master.info.Field("run_id"), Keys: keysIn(master.info)}
 			err = j.prepareMove(ctx, master, access)
-		case move.Name != name:
-			err = j.confirm(true, "Clients are passed through to "+move.Name+". They will use the keys of "+name+" instead.")
+		case move.Name != name && !master.hasSentinelsOf(&move):
+			err = j.confirmOtherSource(ctx, master, move.Name, name)
 		}
 		if err != nil {
 			return err
@@ -101,6 +101,24 @@ func Begin(ctx context.Context, c Config, from *Source) (Result, error) {
 		}
 		return j.takeUsers(plan)
 	})
+}
+
+// confirmOtherSource asks before a move continues with another server, as after a failover without Sentinel. The
+// users may differ from Lateral's without --settings, because they may have changed during the move.
+func (j *importJob) confirmOtherSource(ctx context.Context, master *sourceServer, oldName, newName string) error {
+	plan, err := j.compareExactly(ctx, master.Conn)
+	if err != nil {
+		return err
+	}
+	if plan.RemovesPassword {
+		return errorWithRemedy("give that server a password; or end the present import with --cancel",
+			"%s would decide every login, but it needs no password, and Lateral does", newName)
+	}
+	effects := []string{"Clients are passed through to " + oldName + ". They will use the keys of " + newName + " instead."}
+	if plan.ChangesUsers() {
+		effects = append(effects, changesUsers)
+	}
+	return j.confirm(true, effects...)
 }
 
 // checkMovable checks that the source can be locked, and that all hosts reach it.
@@ -164,7 +182,7 @@ func (j *importJob) prepareMove(ctx context.Context, master *sourceServer, acces
 // change Lateral's keys and users. replaces is the token of the state that the import has found.
 func (j *importJob) takeCharge(move passthrough.State, replaces source.Token, locks *sourceLocks) (passthrough.State, error) {
 	move.Source, move.Sentinels, move.Epoch = locks.master.Server, locks.master.sentinels, locks.master.epoch
-	move.Token, move.Locks, move.Import, move.Pause, move.Outcome = locks.token, locks.list(), rand.Text(), "", ""
+	move.Token, move.Import, move.Pause, move.Outcome = locks.token, rand.Text(), "", ""
 	reply, err := j.target.askGate(passthrough.Request{Step: passthrough.Begin, State: move, Replaces: replaces})
 	j.result.Source, j.result.PassesThrough = move.Name, j.result.PassesThrough || reply.State.IsOn()
 	return move, err

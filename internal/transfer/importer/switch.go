@@ -54,6 +54,9 @@ func (j *importJob) switchFrom(ctx context.Context, move passthrough.State, pass
 		move.Source.Password = password
 		master, err = j.openSource(ctx, move.Source, move.Sentinels)
 	}
+	if source.IsRefusal(err) {
+		return &Error{err, "give the source's current password by --password-file"}
+	}
 	if err != nil {
 		return err
 	}
@@ -70,20 +73,27 @@ func (j *importJob) switchFrom(ctx context.Context, move passthrough.State, pass
 
 	effects, isRisky := locks.effects()
 	effects = append(effects, j.describeDirectClients(ctx, master, &hosts))
+	if plan.Changes() {
+		effects = append(effects, "This gives Lateral the source's settings and users, which differ as listed above.")
+	}
 	present := int64(j.target.countKeys())
 	if present > 0 {
 		effects = append(effects, "This replaces the "+textfmt.Count(int(present), "key")+" that Lateral has from before the move, or from an interrupted switch.")
 	}
 	had, has := max(move.Keys, present), keysIn(master.info)
 	if had > 0 && (has == 0 || has < had/2 && master.info.Field("run_id") != move.RunID) {
-		effects = append(effects, fmt.Sprintf("The source has %s instead of %d, so it may have lost its data. To serve the keys that Lateral has, use --cancel.", textfmt.Count(int(has), "key"), had))
-		isRisky = true
+		warning := fmt.Sprintf("The source has %s instead of %d, so it may have lost its data.", textfmt.Count(int(has), "key"), had)
+		if present > 0 {
+			warning += " To serve the keys that Lateral has, use --cancel."
+		}
+		effects, isRisky = append(effects, warning), true
 	}
 	if err := j.confirm(isRisky, effects...); err != nil {
 		return err
 	}
 	j.config.Confirm = nil
 
+	move.Locks = locks.list()
 	if move, err = j.takeCharge(move, move.Token, locks); err != nil {
 		return err
 	}

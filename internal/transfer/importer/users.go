@@ -5,6 +5,7 @@ package importer
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,7 +20,10 @@ import (
 // changes who can log in.
 
 func readProfile(ctx context.Context, c *source.Conn) (profile.Profile, error) {
-	return profile.ReadServer(func(requests ...[]string) ([]respclient.Reply, error) { return c.Pipeline(ctx, requests...) })
+	server, err := profile.ReadServer(func(requests ...[]string) ([]respclient.Reply, error) { return c.Pipeline(ctx, requests...) })
+	// The lock of an earlier import is not a setting that the operator could want in Lateral.
+	maps.DeleteFunc(server.Others, source.IsLockSetting)
+	return server, err
 }
 
 // compareExactly returns the plan that gives the cluster the source's settings, and exactly its users.
@@ -48,6 +52,8 @@ func (j *importJob) compareExactly(ctx context.Context, c *source.Conn) (*profil
 	return plan, nil
 }
 
+const changesUsers = "This changes the users that are listed above, which cannot be undone."
+
 // checkLogins refuses to begin a move that would admit a client which Lateral refuses, or lock out one that it admits.
 func (j *importJob) checkLogins(ctx context.Context, c *source.Conn, access passthrough.Access) (*profile.Plan, error) {
 	plan, err := j.compareExactly(ctx, c)
@@ -69,7 +75,7 @@ func (j *importJob) checkLogins(ctx context.Context, c *source.Conn, access pass
 		return nil, errorWithRemedy("add --settings to give Lateral the source's users and passwords",
 			"the source would decide every login, but its users differ from Lateral's")
 	default:
-		j.effects, j.isRisky = append(j.effects, "This changes the users that are listed above, which cannot be undone."), true
+		j.effects, j.isRisky = append(j.effects, changesUsers), true
 	}
 	return plan, nil
 }

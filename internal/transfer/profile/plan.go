@@ -39,6 +39,8 @@ type Plan struct {
 	SourceUsers   acl.Users
 	IsUnprotected bool // the cluster has only the user default, who needs no password and may do everything
 	LimitsCache   bool // the Plan gives databases the memory limit of a cache
+	// RemovesPassword is true if the Plan lets a user log in without the password that the cluster demands.
+	RemovesPassword bool
 
 	cluster  Cluster
 	settings []string   // alternating names and values
@@ -193,6 +195,7 @@ func (p *Plan) compareLogins(sourceUser, clusterUser *acl.User, passwordIsOwn bo
 		p.differs("%s; the password here is kept, because this host's flags or files set it", difference)
 		return nil
 	}
+	p.RemovesPassword = p.RemovesPassword || sourceUser.NeedsNoPassword()
 	return slices.Concat([]string{"resetpass"}, sourceUser.Flags(), sourceUser.Hashes("#"))
 }
 

@@ -26,6 +26,12 @@ type Token int64
 // NewToken returns a random Token.
 func NewToken() Token { return leastToken + rand.N[Token](999*leastToken) }
 
+// IsLockSetting reports whether a server's setting has the value of a lock.
+func IsLockSetting(name, value string) bool {
+	n, _ := strconv.ParseInt(value, 10, 64)
+	return name == minReplicas && n >= leastToken
+}
+
 // A Lock holds the settings that a server has while it is unlocked.
 type Lock struct {
 	Address     string `json:"address"`

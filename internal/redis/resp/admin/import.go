@@ -277,6 +277,10 @@ func controlGate(c *Client, request []byte) error {
 	if err := json.Unmarshal(request, &q); err != nil {
 		return command.ErrSyntax
 	}
+	// A witness cannot ask the other hosts, which would then seem to be missing.
+	if err := c.server.host.CheckRole(); err != nil {
+		return err
+	}
 	defer c.conn.BeginLongCommand()()
 	reply := c.server.gate.Control(c.session.Context(), q, c.conn.Kill)
 	if q.Step == passthrough.Begin && reply.Error == "" {
