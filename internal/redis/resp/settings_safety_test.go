@@ -60,23 +60,26 @@ func TestSeenChangeSurvivesTheLossOfItsHost(t *testing.T) {
 }
 
 func TestChangeHasNoEffectUntilItIsStored(t *testing.T) {
-	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
-		for host := 1; host <= 3; host++ {
-			c.Disks[host].Hang()
-		}
-		changer := c.Client(2)
-		changer.Send("CONFIG", "SET", "timeout", "77")
-		time.Sleep(5 * time.Second)
-		for host := 1; host <= 2; host++ {
-			dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
-		}
-		for host := 1; host <= 3; host++ {
-			c.Disks[host].Repair()
-		}
-		changer.Receive()
-		awaitTimeoutOn(c, 1)
-		awaitTimeoutOn(c, 2)
-	})
+	for changing := 1; changing <= 2; changing++ {
+		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			time.Sleep(5 * time.Second) // otherwise the change would wait for the writes of the start
+			for host := 1; host <= 3; host++ {
+				c.Disks[host].Hang()
+			}
+			changer := c.Client(changing)
+			changer.Send("CONFIG", "SET", "timeout", "77")
+			time.Sleep(5 * time.Second)
+			for host := 1; host <= 2; host++ {
+				dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
+			}
+			for host := 1; host <= 3; host++ {
+				c.Disks[host].Repair()
+			}
+			changer.Receive()
+			awaitTimeoutOn(c, 1)
+			awaitTimeoutOn(c, 2)
+		})
+	}
 }
 
 // A change that its caller has given up is finished by the hosts, and does not wait for the next restart.
