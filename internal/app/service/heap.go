@@ -105,6 +105,7 @@ func (k *heapKeeper) applyLocked() {
 	}
 	headroom, overhead := p.headroom(slices.Min(k.nonData[:]))
 	k.budget.SetHeadroom(headroom)
+	k.budget.EvictEarly(p.earlyEviction(k.last, k.lastData))
 	if n := k.node.Load(); n != nil {
 		k.overhead = max(overhead, k.mapping.unusable)
 		node.OfNode(n).SetMemoryOverhead(k.overhead)

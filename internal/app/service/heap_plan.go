@@ -88,7 +88,19 @@ func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	}
 	needed := h.lastingNeed()
 	goal := needed + p.leastGarbage() + max(needed-p.limit-p.limit/toleratedExcess, 0)
-	return max(goal/aimedPercent*100, p.limit)
+	return max(goal/aimedPercent*100, min(p.limit, p.usual+p.limit/toleratedExcess))
+}
+
+// earlyEviction returns by how many bytes a full cache must shrink to keep the process at its usual size; see
+// store.Budget.EvictEarly. data is the size of the keys at the time of the measurement. The result has a low
+// cap, because only a small limit lacks the reserve for gaps and for values in transit.
+func (p *heapPlan) earlyEviction(h heapState, data int64) int64 {
+	const most = 4 << 20
+	if p.limit < leastKeptLimit {
+		return 0
+	}
+	neededWhenFull := h.needed() - data + p.data
+	return min(max(neededWhenFull+p.leastGarbage()-p.usual, 0), most)
 }
 
 // isOutgrown reports whether the heap with its gaps leaves too little of maxmemory for the usual garbage.

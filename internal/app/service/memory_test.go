@@ -125,7 +125,7 @@ func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
 func TestGarbageYieldsToASmallLimit(t *testing.T) {
 	for name, c := range map[string]struct{ limit, mappable, live, gaps, largest, want int64 }{
 		"a young process":           {64, 0, 41, 2, 0, 58},
-		"an old process":            {64, 0, 45, 6, 0, 64},
+		"an old process":            {64, 0, 45, 6, 0, 63},
 		"no room is left":           {64, 0, 51, 4, 0, 68},
 		"under a resource limit":    {64, 4000, 51, 4, 0, 68},
 		"far beyond the limit":      {64, 0, 106, 6, 0, 162},
@@ -146,7 +146,7 @@ func TestRuntimeLimitFollowsTheLastingNeed(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	p := memoryBounds{ram}.plan(64*mib, ram.Bytes, math.MaxInt64)
 	last := heapState{live: 45 * mib, tables: 9 * mib, gaps: 4 * mib}
-	for collection, want := range []int64{64, 64, 64, 64, 68} {
+	for collection, want := range []int64{61, 61, 61, 61, 68} {
 		h := heapState{live: 51 * mib, tables: 9 * mib, gaps: 4 * mib}
 		h.follow(last)
 		h.refill = mib
@@ -154,6 +154,19 @@ func TestRuntimeLimitFollowsTheLastingNeed(t *testing.T) {
 			t.Errorf("limit after collection %d = %d MiB, want %d", collection, got, want)
 		}
 		last = h
+	}
+}
+
+func TestOnlyATightHeapEvictsEarly(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	for _, c := range []struct{ limit, data, live, gaps, want int64 }{
+		{64, 36, 41, 3, 0}, {64, 36, 45, 5, 3}, {64, 32, 41, 5, 3}, {64, 36, 52, 9, 4}, {1024, 800, 815, 40, 0}, {32, 18, 30, 9, 0},
+	} {
+		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes, math.MaxInt64)
+		h := heapState{live: c.live * mib, tables: 7 * mib, gaps: c.gaps * mib}
+		if got := p.earlyEviction(h, c.data*mib) / mib; got != c.want {
+			t.Errorf("%+v: earlyEviction = %d MiB, want %d", c, got, c.want)
+		}
 	}
 }
 

@@ -40,6 +40,7 @@ type Budget struct {
 	// fallen within that limit. Until then it can take the limit's place in computing the ceilings
 	// above which writes from peers are refused.
 	usedAtLimitChange atomic.Int64
+	earlyEviction     atomic.Int64             // bytes below the limit at which large values evict; see EvictEarly
 	replicaCapacity   atomic.Int64             // bytes that the smallest other replica can hold; 0 means unlimited
 	backlog           atomic.Pointer[Snapshot] // a snapshot whose queue is so long that writers must flush it, or nil
 	pins              atomic.Int32             // number of Pin calls without a matching Unpin
@@ -52,6 +53,7 @@ type Budget struct {
 	_                [64]byte
 	used             atomic.Int64
 	stored           atomic.Int64 // total bytes that writes have added since startup
+	largeGrowth      atomic.Int64 // bytes that large values have added since the last evictCachesEarly
 	unpaced          atomic.Int64 // bytes of garbage since pace last called Heap.Throttle
 	replicatedUsed   atomic.Int64 // the part of used that belongs to tables with a Config.Order
 	_                [64]byte
@@ -138,6 +140,10 @@ func (b *Budget) Add(bytes int64) {
 		return
 	}
 	if used > limit+b.tolerance.Load() && !b.overLimit.Load() {
+		b.overLimit.Store(true)
+	}
+	if bytes > largestClass && b.exceeded(b.earlyEviction.Load()) {
+		b.largeGrowth.Add(bytes)
 		b.overLimit.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
@@ -262,7 +268,11 @@ func (b *Budget) evictAll() (fits bool) {
 func (b *Budget) evict() (fits bool) {
 	// Expired elements go first. That also works in a transaction, and on a replica, because the primary
 	// does not log expiry.
-	isFull := func() bool { return b.exceeded(b.tolerance.Load()) || b.ExceedsReplicaCapacity() }
+	margin := b.tolerance.Load()
+	if b.largeGrowth.Load() > 0 {
+		margin += b.earlyEviction.Load()
+	}
+	isFull := func() bool { return b.exceeded(margin) || b.ExceedsReplicaCapacity() }
 	for _, t := range *b.tables.Load() {
 		t.reclaim(isFull)
 	}
@@ -284,6 +294,7 @@ func (b *Budget) evict() (fits bool) {
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForReplica()
+	b.evictCachesEarly()
 	if b.exceeded(0) || b.ExceedsReplicaCapacity() {
 		b.overLimit.Store(true)
 	}

@@ -147,3 +147,29 @@ func TestFullCacheEvictsFewKeysPerWrite(t *testing.T) {
 		t.Errorf("a batch has %d victims on average, want 1 to %d", mean, allowed)
 	}
 }
+
+// Only large values evict early, a little at a time, and a table without victims still admits writes.
+func TestLargeValuesEvictEarly(t *testing.T) {
+	const limit, early, large = 8 << 20, 2 << 20, 40_000
+	for _, attr := range []*cache.Attributes{forAnHour, nil} {
+		b := NewBudget(func() int64 { return base })
+		g := open(t, Config{MaxObjects: -1, Budget: b})
+		b.SetLimit(limit)
+		b.EvictEarly(early)
+		g.putMany("small", 7300, 1000, attr)
+		full := b.Used()
+		if !b.Admit() || g.Len() != 7300 || full < limit-early/2 {
+			t.Fatalf("%d small values take %d bytes, want all 7300 close to the limit", g.Len(), full)
+		}
+		for i := range 8 {
+			before := b.Used()
+			g.putMany(fmt.Sprint("large", i), 1, large, attr)
+			if admitted := b.Admit(); !admitted || before-b.Used() > 16*large {
+				t.Fatalf("after a large value, admitted = %v, and usage went from %d to %d bytes", admitted, before, b.Used())
+			}
+		}
+		if hasShrunk := b.Used() < limit-early+2*large; hasShrunk != (attr != nil) {
+			t.Errorf("evictable = %v: usage went from %d to %d bytes", attr != nil, full, b.Used())
+		}
+	}
+}

@@ -42,8 +42,12 @@ func (b *Budget) SetHeap(h Heap) { b.heap = h }
 // Prepare lets the garbage collector catch up before a large allocation that cannot be refused,
 // such as for a write received from the primary.
 func (b *Budget) Prepare(size int) {
-	if size >= MinWorkMemory && b.heap != nil {
+	switch {
+	case size >= MinWorkMemory && b.heap != nil:
 		b.heap.Throttle(int64(size), LockedStep)
+	case size >= paceEvery/4:
+		// A few dozen such allocations during one collection exceed the reserve of a small limit.
+		b.pace(LockedStep, int64(size))
 	}
 }
 
