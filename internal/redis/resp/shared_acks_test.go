@@ -5,7 +5,9 @@
 package resp_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -48,5 +50,28 @@ func TestPipelineWaitsOnceForLinkedPeers(t *testing.T) {
 			}
 		}
 		c.Client(2).Expect("v", "GET", "n")
+	})
+}
+
+// If the shared wait fails, no write of the pipeline is acknowledged: the connection closes without any reply.
+func TestFailedSharedWaitAcknowledgesNoWrite(t *testing.T) {
+	// The wait fails if the writes reach none of the peers, but the peers keep their links open.
+	options := linkedRegion(3)
+	file := options.File
+	options.File = func(host int) string {
+		if host == 1 {
+			return file(host)
+		}
+		return file(host) + "jcs.auxiliary.LTCP.attributes.LinkTimeout=1m\n"
+	}
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		writer := c.Client(1)
+		writer.Run("SET warm up")
+		c.Block(1, 2)
+		c.Block(1, 3)
+		fmt.Fprint(writer, strings.Repeat("SET k v\r\nGET k\r\n", 5))
+		if reply, err := writer.TryReceive(); !errors.Is(err, io.EOF) {
+			t.Errorf("first reply of the pipeline = %q, %v; want a closed connection and no reply", reply, err)
+		}
 	})
 }
