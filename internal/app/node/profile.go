@@ -51,6 +51,10 @@ func (n *Node) buildProfile() *cache.Profile {
 	slices.Sort(p.LocalRegions)
 	if len(c.Databases) > 0 && len(c.Directives) > 0 { // the node is a service with Redis clients
 		p.Settings = append(p.Settings, setting.Compared(c.Directives, !light && !p.Witness)...)
+		p.Flags = map[string]string{}
+		for name, flag := range c.Flags {
+			p.Flags[name] = flag.Value
+		}
 	}
 	return p
 }

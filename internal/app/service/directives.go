@@ -5,12 +5,26 @@ package service
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 
 	"lateral/internal/app/redisconf"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/local"
 )
+
+// uncomparedFlags are the flags that identify a host or its role, that may contain a credential, or that
+// the hosts already compare as a directive.
+var uncomparedFlags = []string{"help", "service", "host", "config", "runtime-dir", "image-defaults", "join", "join-force",
+	"witness", "light", "ephemeral", "founding-hosts", "resp", "resp-password-file", "log-level"}
+
+// comparedFlags returns the flags without a Redis name that lateral join compares between hosts.
+func (o *Options) comparedFlags() map[string]cache.Setting {
+	flags := maps.Clone(o.OwnFlags)
+	maps.DeleteFunc(flags, func(name string, _ cache.Setting) bool { return slices.Contains(uncomparedFlags, name) })
+	return flags
+}
 
 // directives returns the settings from flags and files under their Redis names, each with its
 // origin.

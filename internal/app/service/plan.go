@@ -112,6 +112,7 @@ func (o *Options) Resolve() (*Plan, error) {
 		p.Config.PersistDatabases()
 		p.Config.Directives = o.directives(p)
 	}
+	p.Config.Flags = o.comparedFlags()
 	return p, cmp.Or(err, withFindings(p, o.checkDir(p)))
 }
 

@@ -12,6 +12,8 @@ type Profile struct {
 
 	Settings  []ComparedSetting `json:"settings,omitempty"`
 	Endpoints []EndpointProfile `json:"endpoints,omitempty"`
+	// Flags holds the values of the flags that have no Redis name, which only a joining host compares.
+	Flags map[string]string `json:"flags,omitempty"`
 	// LocalRegions lists the declared regions that use no endpoint, sorted by name.
 	LocalRegions []string `json:"local_regions,omitempty"`
 }

@@ -63,6 +63,8 @@ type Config struct {
 	// names that CONFIG GET uses. A node applies the eviction and appendfsync settings among them.
 	// Parse leaves the field empty.
 	Directives map[string]cache.Setting `json:"-"`
+	// Flags holds the service's other flags that normally have the same value on all hosts.
+	Flags map[string]cache.Setting `json:"-"`
 
 	errs      Errors
 	blocks    []*block // every group of attributes, with its effective values

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -15,10 +16,11 @@ import (
 
 // CompareAtJoin compares the flags and files of a host that has just joined a cluster with those of the other
 // hosts. The host should adopt a setting that must be equal on all hosts, if it has no value of its own and the
-// other hosts agree. Each remaining difference is described by a sentence. Witnesses and light hosts are ignored.
+// other hosts agree. Each remaining difference is described by a sentence. A witness or a light host compares only the
+// flags that have no Redis name, and its own flags are no model for other hosts.
 func CompareAtJoin(own *cache.Profile, peers []*cache.Profile) (adopted map[string]string, differences []string) {
 	if !takesClients(own) {
-		return nil, nil
+		return nil, compareFlags(own, peers)
 	}
 	here, there, names := settingsOf(own), map[string]hostSettings{}, settingsOf(own)
 	offersFailover := false
@@ -53,7 +55,38 @@ func CompareAtJoin(own *cache.Profile, peers []*cache.Profile) (adopted map[stri
 			differences = append(differences, fmt.Sprintf("%s is %s here, but %s", name, cmp.Or(mine.Value, "unset"), strings.Join(places, ", and ")))
 		}
 	}
-	return adopted, differences
+	return adopted, append(differences, compareFlags(own, peers)...)
+}
+
+// compareFlags describes the differences in the flags that have no Redis name, such as --metrics. A host adopts
+// none of them, because they open ports or refer to its own files.
+func compareFlags(own *cache.Profile, peers []*cache.Profile) (differences []string) {
+	for _, name := range slices.Sorted(maps.Keys(own.Flags)) {
+		mine := own.Flags[name]
+		var places []string
+		for _, p := range peers {
+			theirs, isKnown := p.Flags[name] // an older release reports no flags
+			if isKnown && takesClients(p) && p.Service == own.Service && withoutOwnAddresses(theirs) != withoutOwnAddresses(mine) {
+				places = append(places, cmp.Or(theirs, "unset")+" on "+p.Host)
+			}
+		}
+		if slices.Sort(places); len(places) > 0 {
+			differences = append(differences, fmt.Sprintf("%s is %s here, but %s", name, cmp.Or(mine, "unset"), strings.Join(places, ", and ")))
+		}
+	}
+	return differences
+}
+
+// withoutOwnAddresses masks the IP addresses that belong to one machine in a list of HOST:PORT, so that
+// 10.0.0.1:9121 and 10.0.0.2:9121 compare as equal.
+func withoutOwnAddresses(value string) string {
+	parts := strings.Split(value, ",")
+	for i, part := range parts {
+		if address, err := netip.ParseAddrPort(part); err == nil && address.Addr().IsGlobalUnicast() {
+			parts[i] = fmt.Sprint("own:", address.Port())
+		}
+	}
+	return strings.Join(parts, ",")
 }
 
 // comesWithCluster reports whether a joining host may adopt the value that all other hosts have.
