@@ -256,6 +256,7 @@ func (d tierData) followGuide(c *process.Cluster, a, b *process.Host) (third, fo
 	c.Hosts = c.Others(b)
 	c.AwaitPrimaryOf(c.Hosts...)
 	third.Lateral("remove", b.Name)
+	c.RenewInvitation(third)
 	fourth = add()
 	verify("a host is replaced", fourth, third)
 	a.Lateral("leave")

@@ -282,7 +282,7 @@ func (s *soak) replace(h *host) {
 	s.checkSurvivors(h)
 	h.stopClients() // only now have its workers reported their interrupted fetches
 	survivor := s.otherCopy(h)
-	survivor.Lateral("remove", h.Name)
+	survivor.Lateral("remove", "--keep-secret", h.Name)
 	s.awaitDeparture(h)
 	s.reinstall(h)
 	s.add(h, survivor)
@@ -313,7 +313,7 @@ func (s *soak) takeOver(survivor *host) {
 	s.repair()
 	survivor.Lateral("takeover", "--force", "--yes")
 	for _, h := range lost {
-		survivor.Lateral("remove", h.Name)
+		survivor.Lateral("remove", "--keep-secret", h.Name)
 	}
 	s.awaitReturn()
 	for _, h := range lost {

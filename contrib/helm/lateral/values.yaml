@@ -13,8 +13,8 @@ imagePullSecrets: []
 fullnameOverride: ""
 
 # The pods that hold the data. Two need the witness. A new cluster begins when all of them run.
-# After lowering the number, which is safe by one at a time, run "lateral remove POD" in a pod
-# that stays, and delete the other's volume. Pods without volumes need neither step.
+# After lowering the number, which is safe by one at a time, run "lateral remove --keep-secret POD"
+# in a pod that stays, and delete the other's volume. Pods without volumes need neither step.
 replicas: 3
 
 # A pod that votes and holds no data.

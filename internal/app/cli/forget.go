@@ -33,8 +33,8 @@ A peer that has shut down cleanly is not listed, but is still dialled for a week
 Forgetting it stops that. A Java node is named by its address.
 
 A host with Redis databases or other ordered regions is listed even after a clean
-shutdown. Forgetting such a host has the effect of lateral remove, so it does not
-rejoin by itself.
+shutdown. Forgetting such a host has the effect of lateral remove --keep-secret, so
+it does not rejoin by itself.
 
 Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
 

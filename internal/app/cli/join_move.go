@@ -137,15 +137,18 @@ func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.
 		return &console.Problem{Saw: "no host in the invitation both responds and has keys", Why: "the secret may come from a host that was reinstalled; nothing was changed",
 			Do: keepDataAdvice}
 	}
+	// The machine's other services have normally missed the same change, and need the new secret too.
+	if m.secretLinksOtherServices(v.Secret) {
+		if err := m.checkSecretUnshared(); err != nil {
+			return err
+		}
+	}
 	return m.writeSecret(v)
 }
 
 // writeSecret replaces the secret file with the invitation's secret. No restart is needed, because
 // the server reloads the file.
 func (m *localMember) writeSecret(v invitation.Invitation) error {
-	if err := m.checkSecretUnshared(); err != nil {
-		return err
-	}
 	if err := m.change.saveOriginal(m.secretPath()); err != nil {
 		return err
 	}
@@ -172,6 +175,11 @@ func (m *localMember) renewSecretFile(v invitation.Invitation) error {
 	inForce, err := m.secrets()
 	if err != nil || len(inForce) != 1 { // a pending rotation still needs the old secret
 		return err
+	}
+	if r := rotationOf(&m.status); r == nil || !r.MachineWide || len(r.Awaited) > 0 {
+		if err := m.checkSecretUnshared(); err != nil {
+			return err
+		}
 	}
 	return m.writeSecret(v)
 }

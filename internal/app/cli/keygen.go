@@ -36,9 +36,9 @@ of its cache.ccf, else /etc/lateral/cluster.secret.
 To add a secret to a running cluster without losing its data, restart host by
 host twice: first with LATERAL_ALLOW_UNAUTHENTICATED=true, then without it.
 
-lateral rotate replaces the secret of a cluster with Redis databases. In any other
-cluster, run three steps (--add, --turn, --drop), and copy the file to all nodes after
-each step (docs/jcs/security.md). The last step reconnects links.
+lateral rotate replaces the secret of a running cluster. To replace it through the
+files instead, run three steps (--add, --turn, --drop), and copy the file to all nodes
+after each step. The last step reconnects links.
 
 Examples:
 
@@ -60,7 +60,7 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {
-			return &console.Problem{Saw: c.File + " already exists", Why: "hosts that use it would be disconnected from the cluster", Do: "choose another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
+			return &console.Problem{Saw: c.File + " already exists", Why: "hosts that use it would be disconnected from the cluster", Do: "choose another file; or replace the secret with lateral rotate", Err: err}
 		}
 		if err != nil {
 			return err

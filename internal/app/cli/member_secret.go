@@ -74,6 +74,17 @@ func accepts(st *cache.Status, k secret.Secret) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return slices.Contains(e.Security.Secrets, k.Fingerprint()) })
 }
 
+// secretLinksOtherServices reports whether a running service that shares the server's secret file is linked
+// with another host, and does not accept the secret fresh.
+func (m *localMember) secretLinksOtherServices(fresh secret.Secret) bool {
+	sharers := m.secretSharers()
+	return slices.ContainsFunc(m.otherServices(), func(st cache.Status) bool {
+		isRemote := func(l cache.LinkStatus) bool { return l.To.Host != st.Host }
+		hasRemote := func(e cache.EndpointStatus) bool { return slices.ContainsFunc(e.Links, isRemote) }
+		return slices.Contains(sharers, st.Service) && !accepts(&st, fresh) && slices.ContainsFunc(st.Endpoints, hasRemote)
+	})
+}
+
 // checkSecretUnshared returns an error if replacing the server's secret file would disconnect other services
 // from their peers.
 func (m *localMember) checkSecretUnshared() error {

@@ -5,37 +5,41 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
 	"lateral/internal/app/console"
+	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 )
 
 type rotateCmd struct {
-	Wait    time.Duration `default:"10s" placeholder:"DUR" help:"How long to wait for all hosts; default ${default}."`
-	Service string        `placeholder:"NAME" help:"The service to ask, if this host has several."`
+	Wait    time.Duration `default:"30s" placeholder:"DUR" help:"How long to wait for all hosts; default ${default}."`
+	Service string        `placeholder:"NAME" help:"The service whose secret to replace, if this host's services have different secrets."`
 	inspect.Locator
 }
 
 func (*rotateCmd) Help() string {
-	return `Run the command on any one host. The hosts distribute a new secret over their
-connections, and store it in their state directories. When all listed hosts have the
-new secret, the old secret and all earlier invitations become invalid. Clients see
-only a brief pause.
+	return `Run the command on any one host. It replaces the secret of every service that uses
+it, on every host. The services distribute the new secret over their connections, and
+store it in their state directories. When all of them have it, the old secret and all
+earlier invitations become invalid. Clients see only a brief pause.
 
 If a host is down, the rotation finishes automatically when that host returns or is
 removed. Until then, running the command again only waits for the same rotation.
 Light hosts get the new secret only if they are running. The command lists all hosts
-that have the new secret.
+that have the new secret. To lock a host out, use lateral remove instead.
 
 On a host with --join or LATERAL_JOIN, the command prints the new invitation. Replace
 the stored invitation with it: new hosts need it, as do hosts that keep nothing on disk.
 
-Exit status: 0 the old secret is invalid, 1 still waiting for a host, 2 refused.
+Exit status: 0 no service accepts the old secret, 1 some service still does, 2 refused.
 
 Examples:
 
@@ -46,27 +50,128 @@ Examples:
 func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 	askCtx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
-	node, err := (&inspect.Selector{Locator: c.Locator, Service: c.Service}).PickHost(askCtx)
+	lead, err := pickLead(askCtx, &inspect.Selector{Locator: c.Locator, Service: c.Service})
 	if err != nil {
 		return err
 	}
-	defer node.Client.Close()
-	fresh, err := node.Client.Rotate(askCtx)
+	defer lead.Client.Close()
+	fresh, err := lead.Client.Rotate(askCtx, nil)
 	if err != nil {
 		return err
 	}
-	// Wait until the rotation has finished. Keep the last known state in case the server stops
-	// answering.
+	return finishRotation(ctx, s, &c.Locator, lead.Client, fresh, nil, c.Wait)
+}
+
+// pickLead returns the service on which a rotation begins. That is the service with a list of hosts, or
+// otherwise any service of a cache cluster. The other services that share its secret follow by themselves.
+func pickLead(ctx context.Context, o *inspect.Selector) (inspect.Answer, error) {
+	host, hostErr := o.PickHost(ctx)
+	if hostErr == nil && (rotates(&host.Status) || len(host.Status.Order.Hosts) > 1) {
+		return host, nil
+	}
+	running, err := o.Services(o.Service)
+	if err != nil {
+		return inspect.Answer{}, err
+	}
+	candidates := slices.DeleteFunc(inspect.Ask(ctx, running), func(a inspect.Answer) bool { return !rotates(&a.Status) })
+	if len(candidates) == 0 || slices.ContainsFunc(candidates, func(a inspect.Answer) bool { return a.Status.Order != nil }) {
+		return host, hostErr
+	}
+	first := candidates[0]
+	for _, other := range candidates[1:] {
+		if !overlap(secretsOf(&first.Status), secretsOf(&other.Status)) {
+			return inspect.Answer{}, &console.Problem{Saw: "the services " + first.Client.Service + " and " + other.Client.Service + " have different secrets",
+				Do: "choose one with --service"}
+		}
+	}
+	return first, nil
+}
+
+func rotates(st *cache.Status) bool {
+	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return e.Security.Rotates })
+}
+
+// secretsOf returns the fingerprints of the secrets that a service accepts.
+func secretsOf(st *cache.Status) (fingerprints []string) {
+	for _, e := range st.Endpoints {
+		fingerprints = append(fingerprints, e.Security.Secrets...)
+	}
+	return fingerprints
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
+}
+
+// finishRotation waits for the rotation that lead has begun, and reports its outcome. It succeeds only if
+// no service accepts the old secret any more, and if the rotation has left out the excluded hosts.
+func finishRotation(ctx context.Context, s *console.Streams, l *inspect.Locator, lead *web.Client, fresh web.Secret, excluded []string, wait time.Duration) error {
+	waitCtx, cancel := context.WithTimeout(ctx, max(wait, time.Second))
+	defer cancel()
+	plan, _ := lead.RotationPlan(waitCtx) // an older release has none, and rotates only one endpoint
+	// Keep the last known state in case the server stops answering.
 	var r *cache.Rotation
-	(&localMember{node: node.Client}).awaitStatus(ctx, max(c.Wait, time.Second), func(st *cache.Status) bool {
-		r = cmp.Or(rotationOf(st), r)
-		return r != nil && !r.Pending && len(r.Awaited) == 0
-	})
+	for waitCtx.Err() == nil && !isFinished(r) {
+		sleep.For(waitCtx, 100*time.Millisecond)
+		running, _ := web.Discover(l.Dir()) // pickLead has reported an unusable directory
+		answers := inspect.Ask(waitCtx, running)
+		if waitCtx.Err() == nil {
+			r = cmp.Or(rotationOfMachine(answers, lead.Service, plan.Endpoint), r)
+		}
+	}
 	if r == nil {
 		return &console.Problem{Saw: "the rotation has started, but the server no longer responds", Do: "lateral status shows its progress"}
 	}
-	printRotation(s, r, fresh.Invitation)
-	return console.NoUnless(!r.Pending)
+	if slices.ContainsFunc(excluded, func(host string) bool { return !slices.Contains(r.Excluded, host) }) {
+		return &console.Problem{Saw: "another rotation has begun at the same time", Why: "the removed host may have got its secret", Do: "repeat this command"}
+	}
+	printRotation(s, r)
+	if !r.Pending {
+		updateSecretFile(s, plan.File, fresh, r)
+	}
+	if fresh.Invitation != "" {
+		// Only the invitation goes to standard output, so that scripts can capture it.
+		s.Err.Printf("Replace the stored invitation with this one, which new hosts need:\n")
+		s.Out.Printf("%s\n", fresh.Invitation)
+	}
+	return console.NoUnless(isFinished(r))
+}
+
+func isFinished(r *cache.Rotation) bool { return r != nil && !r.Pending && len(r.Awaited) == 0 }
+
+// rotationOfMachine combines the state of the lead's latest rotation in all services of this machine. It returns
+// nil if the lead has not answered. An empty endpoint stands for any endpoint of the lead.
+func rotationOfMachine(answers []inspect.Answer, lead, endpoint string) *cache.Rotation {
+	var all cache.Rotation
+	var parts []*cache.Rotation
+	for _, a := range answers {
+		if a.Err != nil {
+			all.Awaited = append(all.Awaited, cache.AwaitedHost{Name: a.Client.Service, Why: "it does not respond"})
+		}
+		for _, e := range a.Status.Endpoints {
+			r := e.Security.Rotation
+			if r == nil {
+				continue
+			}
+			parts = append(parts, r)
+			if a.Client.Service == lead && cmp.Or(endpoint, e.Endpoint) == e.Endpoint {
+				all.Fingerprint, all.Excluded = r.Fingerprint, r.Excluded
+			}
+		}
+	}
+	if all.Fingerprint == "" {
+		return nil
+	}
+	for _, r := range parts {
+		if r.Fingerprint == all.Fingerprint {
+			all.Pending, all.Problem = all.Pending || r.Pending, cmp.Or(all.Problem, r.Problem)
+			all.Awaited, all.Reached, all.Volatile = append(all.Awaited, r.Awaited...), append(all.Reached, r.Reached...), append(all.Volatile, r.Volatile...)
+		}
+	}
+	slices.SortStableFunc(all.Awaited, func(a, b cache.AwaitedHost) int { return strings.Compare(a.Name, b.Name) })
+	all.Awaited = slices.CompactFunc(all.Awaited, func(a, b cache.AwaitedHost) bool { return a.Name == b.Name })
+	all.Reached, all.Volatile = slices.Compact(slices.Sorted(slices.Values(all.Reached))), slices.Compact(slices.Sorted(slices.Values(all.Volatile)))
+	return &all
 }
 
 func rotationOf(st *cache.Status) *cache.Rotation {
@@ -78,25 +183,35 @@ func rotationOf(st *cache.Status) *cache.Rotation {
 	return nil
 }
 
-// printRotation prints the state of a rotation to standard error. Only the invitation goes to
-// standard output, so that scripts can capture it.
-func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
-	if r.Pending {
-		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation finishes automatically when all hosts have the new secret; lateral status shows its progress.\n",
-			console.Escape(health.RotationObstacle(r)))
-	} else {
+func printRotation(s *console.Streams, r *cache.Rotation) {
+	names := func(list []string) string { return console.Escape(strings.Join(textfmt.Redis.Names(list), ", ")) }
+	if isFinished(r) {
 		s.Err.Printf("The old secret and all earlier invitations are no longer valid.\n")
+	} else {
+		s.Err.Printf("The old secret is still valid, because %s.\n", console.Escape(health.RotationObstacle(r)))
+		s.Err.Printf("The rotation finishes automatically when all hosts have the new secret; lateral status shows its progress. " +
+			"If a host is gone for good, run lateral remove HOST; for a single service, lateral forget HOST/SERVICE.\n")
 	}
-	s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
-	s.Err.Printf("The rotation does not wait for a light host that is down. Such a host must join with the new invitation, and so must a host that loses its state directory.\n")
+	s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, names(r.Reached))
 	if len(r.Volatile) > 0 {
-		s.Err.Printf("These hosts keep nothing on disk, and need the new invitation for their next start: %s.\n",
-			console.Escape(strings.Join(textfmt.Redis.Names(r.Volatile), ", ")))
+		s.Err.Printf("These hosts keep nothing on disk, and need the new secret for their next start: %s.\n", names(r.Volatile))
 	}
-	if invitation == "" {
-		s.Err.Printf("lateral invite prints the new invitation. Run lateral join with it on each host, to update the host's cluster.secret.\n")
+}
+
+// updateSecretFile writes the new secret to this machine's secret file, from which operators copy it to new
+// hosts. The services may not write to their configuration. The file stays as it is while a service still
+// depends on the old secret.
+func updateSecretFile(s *console.Streams, file string, fresh web.Secret, r *cache.Rotation) {
+	if file == "" || !isFinished(r) || len(fresh.Valid) == 0 {
 		return
 	}
-	s.Err.Printf("Replace the stored invitation with this one, which new hosts need:\n")
-	s.Out.Printf("%s\n", invitation)
+	list, err := secret.Parse([]byte(fresh.Valid[0]))
+	if err != nil || list[0].Fingerprint() != r.Fingerprint { // another operator's rotation has replaced this one
+		return
+	}
+	if err := secret.Replace(file, list, time.Now()); err != nil {
+		s.Err.Printf("%s still has the old secret, which admits no new host: %v\n", console.Escape(file), err)
+		return
+	}
+	s.Err.Printf("Wrote the new secret to %s. A new host, or a light host that was down, needs that file or a new invitation.\n", console.Escape(file))
 }

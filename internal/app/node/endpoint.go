@@ -19,7 +19,6 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/cluster/remembered"
-	"lateral/internal/cluster/rotation"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/transport"
@@ -51,7 +50,6 @@ type endpoint struct {
 	replicationLog *changelog.Log // the log of the databases; nil unless isOrdered
 	prober         link.Prober
 	remembered     *remembered.Keeper // nil unless the endpoint may have peers and cache regions
-	rotator        *rotation.Rotator  // replaces the cluster secret; nil unless Net.Rotates
 
 	hadRecord bool // the file membership.ViewFile existed at startup
 
@@ -61,7 +59,7 @@ type endpoint struct {
 // protocols. Nothing is served until run is called.
 func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.local.Network.Dial}}
-	e.Net = endpoints.Endpoint{Owner: e, Process: &n.local, Name: e.name, Config: e.c}
+	e.Net = endpoints.Endpoint{Owner: e, Process: &n.local, Name: e.name, Config: e.c, SecretDir: e.secretDir(ctx)}
 	e.hosts = membership.List{Net: &e.Net, Registry: &n.registry, Owner: e, Persists: e.orderedFiles() != nil}
 	e.prober.ExpectsJava = e.expectsJava
 	var err error
@@ -126,6 +124,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		e.mesh.On.LinkUp.Add(func(l *mesh.Link) { e.Java.Links.Recheck(l.Addrs()) })
 	}
 	e.registerProtocols()
+	e.registerRotation(ctx)
 	e.rememberPeers(ctx)
 	return e, nil
 }
@@ -140,7 +139,6 @@ func (e *endpoint) registerProtocols() {
 	e.Leases = lease.New(e.mesh, cached.LeaseOf(e.n.local.CCF, e.name))
 	e.Voters = lease.NewVoters(e.mesh, e.Supervisor.Excluded)
 	e.n.bus.Attach(e.mesh)
-	e.registerRotation()
 	e.Repairer = repair.New(e.mesh, e.Supervisor, e.repairConfig())
 	e.Fetcher = fetch.New(e.mesh, e.Supervisor, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.Repairer.Unmerged})
 	e.Inspector = survey.New(e.mesh, survey.Config{Probe: e.Net.Surveyed, History: e.n.recording.answer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
@@ -188,7 +186,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	mc.Rejected, mc.Refused = e.Net.Reject, e.RefusedAt
 	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.ProbeFrame
 	mc.Admit = e.Net.Admit
-	mc.Keys, mc.Rotates = e.keyCount, e.Net.Rotates()
+	mc.Keys, mc.Rotates, mc.SecretStore = e.keyCount, e.Net.Rotates(), e.Net.SecretStore()
 	settings := e.Settings()
 	settings.Profile = n.ownProfile()
 	mc.Settings = mesh.BoundedSettings(settings)

@@ -5,36 +5,43 @@ package node
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
+	"strings"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/rotation"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/db/replication"
-	"lateral/internal/storage/vfs"
 )
 
-func (e *endpoint) registerRotation() {
-	if !e.Net.Rotates() {
-		return
+// secretDir returns the directory for a rotated secret, or "". Cache regions need no state directory,
+// so they keep the secret where they remember their peers.
+func (e *endpoint) secretDir(ctx context.Context) string {
+	if e.n.local.StateDir != "" || e.isOrdered() {
+		return e.n.local.StateDir
 	}
-	c := rotation.Config{Ring: e.Net.Auth.Ring, Record: e.Net.Auth.Record, Others: e.otherHosts}
-	if path := e.Net.SecretFile(); path != "" {
-		c.Save = func(file []byte) error {
-			if err := e.n.local.FS.MkdirAll(filepath.Dir(path)); err != nil {
-				return err
-			}
-			return vfs.ReplaceFile(e.n.local.FS, path, file)
-		}
-	}
-	e.rotator = rotation.New(e.mesh, c)
+	dir, _ := ctx.Value(peersDirKey{}).(string)
+	return dir
 }
 
-// otherHosts returns the other hosts that must receive a new secret, including connected light
-// hosts. leads reports whether this host is the active primary.
+func (e *endpoint) registerRotation(ctx context.Context) {
+	e.Net.OpenRotator(rotation.Config{Others: e.otherHosts, Forget: func(host string) { e.n.forgetMember(host) }, Machine: rotation.MachineOf(ctx, e.name)})
+}
+
+// usesHostList reports whether the endpoint has a list of hosts, or is waiting for one. An endpoint that could
+// have databases makes no list until the first database is used.
+func (e *endpoint) usesHostList() bool {
+	isDatabase := func(m *Region) bool { return m.Replicator != nil }
+	return e.replicator != nil && (e.replicator.HasView() || slices.ContainsFunc(e.boundRegions(), isDatabase))
+}
+
+// otherHosts implements rotation.Config.Others. With a list of hosts, it returns the other listed hosts
+// and the connected light hosts, and only the active primary leads.
 func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
-	if e.replicator == nil || !e.replicator.HasView() {
+	if !e.usesHostList() {
+		return e.Net.UnlinkedPeers(e.remembered.Unlinked(), e.Java != nil), true
+	}
+	if !e.replicator.HasView() {
 		return nil, false
 	}
 	leads, self := e.replicator.IsActivePrimary() && e.replicator.Reads.HasLease(), e.replicator.Self()
@@ -43,36 +50,48 @@ func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})
 		}
 	}
+	// The endpoint may also share cache regions with nodes that are in no list.
+	for _, p := range e.missingPeers() {
+		if !p.Java {
+			hosts = append(hosts, rotation.Host{Name: p.Name[:max(0, strings.LastIndex(p.Name, "."))]})
+		}
+	}
 	return hosts, leads
 }
 
-func (e *endpoint) rotationStatus() *cache.Rotation {
-	if e.rotator == nil {
-		return nil
+// rotatingEndpoint returns the endpoint on which an operator's rotation begins, or nil. It prefers the
+// databases' endpoint. The other endpoints follow, as the other services of the machine do.
+func (n *Node) rotatingEndpoint() *endpoint {
+	for _, e := range append([]*endpoint{n.orderedEndpoint()}, n.endpoints...) {
+		if e != nil && e.Net.Rotator != nil {
+			return e
+		}
 	}
-	st := e.rotator.Status()
-	if st != nil {
-		st.File = e.Net.SecretFile()
-	}
-	return st
+	return nil
 }
 
-// Rotate starts replacing the cluster's secret, unless a rotation is already in progress. Status
-// shows the progress.
-func (n *Node) Rotate(ctx context.Context) error {
-	e := n.orderedEndpoint()
+// Rotate starts replacing the cluster's secret, and withholds the new secret from the excluded hosts; see
+// rotation.Rotator.Begin. Status shows the progress.
+func (n *Node) Rotate(ctx context.Context, excluded ...string) error {
+	e := n.rotatingEndpoint()
 	isListed := func(h replication.HostState) bool { return h.Self && h.Listed }
 	switch {
-	case e == nil:
-		return errors.New("this host has no list of hosts, so it cannot tell when all hosts have the new secret; use lateral keygen")
-	case e.Net.Auth.Ring == nil:
+	case n.Secrets() == nil:
 		return errors.New("this host has no secret")
-	case !e.Net.Rotates():
+	case e == nil:
 		return errors.New("this host is standalone, or allows unauthenticated peers")
-	case !slices.ContainsFunc(e.hosts.All(), isListed):
+	case e.usesHostList() && !slices.ContainsFunc(e.hosts.All(), isListed):
 		return errors.New("this host is not in the list of hosts")
 	}
-	return e.rotator.Begin(ctx)
+	return e.Net.Rotator.Begin(ctx, excluded)
+}
+
+// RotationPlan describes whom a rotation would involve, and changes nothing.
+func (n *Node) RotationPlan() (plan cache.RotationPlan) {
+	for _, e := range n.endpoints {
+		e.Net.AddToPlan(&plan, e == n.rotatingEndpoint())
+	}
+	return plan
 }
 
 // Secrets returns the secrets that the databases' endpoint accepts. If it has none, it uses the
@@ -81,8 +100,8 @@ func (n *Node) Secrets() []secret.Secret {
 	for _, e := range append([]*endpoint{n.orderedEndpoint()}, n.endpoints...) {
 		switch {
 		case e == nil, e.Net.Auth.Ring == nil:
-		case e.rotator != nil:
-			return e.rotator.ForInvitations()
+		case e.Net.Rotator != nil:
+			return e.Net.Rotator.ForInvitations()
 		default:
 			return e.Net.Auth.Ring.Secrets()
 		}

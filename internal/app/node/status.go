@@ -180,7 +180,8 @@ func partyText(p cache.Party) string {
 
 func (e *endpoint) status() cache.EndpointStatus {
 	st := e.Net.Status()
-	st.MissingPeers, st.Security.Rotation = e.missingPeers(), e.rotationStatus()
+	st.MissingPeers, st.Security.Rotation = e.missingPeers(), e.Net.RotationStatus()
+	st.Security.Rotates = e.Net.Rotator != nil
 	e.describeMulticast(&st)
 	if e.Java != nil {
 		e.Java.Status(&st)

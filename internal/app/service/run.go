@@ -33,6 +33,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/rotation"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/metrics"
@@ -262,6 +263,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if peersDir, err := o.dirForData(); err == nil {
 		ctx = node.WithPeersDir(ctx, peersDir)
 	}
+	ctx = rotation.WithMachine(ctx, v.machineFor)
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	// Stop the heap keeper when the node has stopped, or has failed to open.

@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/app/web"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/cluster/secret"
@@ -18,7 +19,11 @@ import (
 // secrets implements web.Secrets.
 type secrets struct{ service *service }
 
-func (v secrets) Rotate(ctx context.Context) error { return node.OfNode(v.service.node).Rotate(ctx) }
+func (v secrets) Rotate(ctx context.Context, excluded []string) error {
+	return node.OfNode(v.service.node).Rotate(ctx, excluded...)
+}
+
+func (v secrets) Plan() cache.RotationPlan { return node.OfNode(v.service.node).RotationPlan() }
 
 func (v secrets) Secret() (s web.Secret) {
 	valid := node.OfNode(v.service.node).Secrets()

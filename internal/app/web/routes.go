@@ -90,6 +90,7 @@ func (f *Front) adminRoutes() []route {
 	list = appendIf(f.Acknowledge != nil, list, route{"POST /v1/acknowledge", accessAdmin, jsonRoute(f.acknowledge)})
 	list = appendIf(f.Secrets != nil, list,
 		route{"GET /v1/secret", accessAdmin, jsonRoute(f.secret)},
+		route{"GET /v1/rotate", accessAdmin, jsonRoute(f.rotationPlan)},
 		route{"POST /v1/rotate", accessAdmin, jsonRoute(f.rotate)})
 	return appendIf(f.Members != nil, list,
 		route{"GET /v1/silent", accessAdmin, http.HandlerFunc(f.silent)},

@@ -7,12 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+
+	"lateral/internal/base/cache"
 )
 
 // Secrets gives the Admin routes access to the cluster's secret.
 type Secrets interface {
-	// Rotate starts replacing the secret on all hosts, unless a rotation is already in progress.
-	Rotate(ctx context.Context) error
+	// Rotate starts replacing the secret on all hosts, except for the excluded ones.
+	Rotate(ctx context.Context, excluded []string) error
+	Plan() cache.RotationPlan
 	Secret() Secret
 }
 
@@ -28,8 +32,10 @@ var errNotRotated = errors.New("the secret is unchanged")
 
 func (f *Front) secret(*http.Request) (any, error) { return f.Secrets.Secret(), nil }
 
+func (f *Front) rotationPlan(*http.Request) (any, error) { return f.Secrets.Plan(), nil }
+
 func (f *Front) rotate(r *http.Request) (any, error) {
-	if err := f.Secrets.Rotate(r.Context()); err != nil {
+	if err := f.Secrets.Rotate(r.Context(), r.URL.Query()["exclude"]); err != nil {
 		return nil, fmt.Errorf("%w: %v", errNotRotated, err)
 	}
 	return f.Secrets.Secret(), nil
@@ -42,8 +48,14 @@ func (c *Client) Secret(ctx context.Context) (s Secret, err error) {
 }
 
 // Rotate begins to replace the cluster's secret, and returns the secrets that the service then
-// accepts.
-func (c *Client) Rotate(ctx context.Context) (s Secret, err error) {
-	err = c.requestJSON(ctx, http.MethodPost, "/v1/rotate", nil, &s)
+// accepts. The excluded hosts are not sent the new secret.
+func (c *Client) Rotate(ctx context.Context, excluded []string) (s Secret, err error) {
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/rotate?"+url.Values{"exclude": excluded}.Encode(), nil, &s)
 	return s, err
+}
+
+// RotationPlan returns whom a rotation would involve. It fails for a service of an older release.
+func (c *Client) RotationPlan(ctx context.Context) (plan cache.RotationPlan, err error) {
+	err = c.requestJSON(ctx, http.MethodGet, "/v1/rotate", nil, &plan)
+	return plan, err
 }

@@ -150,6 +150,8 @@ type Security struct {
 	// Outsiders lists the addresses of the other machines that run nodes of this cluster, and that this
 	// endpoint does not link with because it has no secret.
 	Outsiders []string `json:"outsiders,omitempty"`
+	// Rotates is set if the endpoint takes part in the rotations of the other services on its machine.
+	Rotates bool `json:"rotates,omitempty"`
 	// Rotation describes the latest secret rotation by lateral rotate. It is nil if there has been
 	// none.
 	Rotation *Rotation `json:"rotation,omitempty"`
@@ -165,6 +167,19 @@ type Rotation struct {
 	File     string        `json:"file,omitempty"`     // the file in which this node stores the secret
 	Volatile []string      `json:"volatile,omitempty"` // the nodes that have no file in which to store the secret
 	Reached  []string      `json:"reached,omitempty"`  // the nodes known to have the new secret, including light hosts
+	Excluded []string      `json:"excluded,omitempty"` // the removed hosts, which are not sent the new secret
+	// MachineWide is set if all services that share the secret take part, which they do not in an older release.
+	MachineWide bool `json:"machine_wide,omitempty"`
+}
+
+// A RotationPlan describes whom a rotation of the secret would involve, as one service sees it.
+type RotationPlan struct {
+	Endpoint string   `json:"endpoint,omitempty"` // the endpoint that would begin; "" if none can
+	Secrets  []string `json:"secrets,omitempty"`  // fingerprints of the configured and the valid secrets
+	File     string   `json:"file,omitempty"`     // the machine's secret file, if the service uses it
+	Peers    []string `json:"peers,omitempty"`    // the known peers, including stopped and removed ones
+	// Risks lists the nodes that a rotation would lock out, or that would still admit a removed host.
+	Risks []AwaitedHost `json:"risks,omitempty"`
 }
 
 // An AwaitedHost is a host that a Rotation is waiting for.

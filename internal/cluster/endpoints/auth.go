@@ -277,13 +277,12 @@ func ReadRotation(fsys vfs.FS, path string) (record rotation.Record, err error) 
 	return record, nil
 }
 
-// SecretFile returns the path of this endpoint's rotated secret, or "" if there is no state
-// directory.
+// SecretFile returns the path of this endpoint's rotated secret, or "" if there is no directory for it.
 func (e *Endpoint) SecretFile() string {
-	if e.Process.StateDir == "" {
+	if e.SecretDir == "" {
 		return ""
 	}
-	return SecretFile(e.Process.StateDir, e.Process.Service, e.Name)
+	return SecretFile(e.SecretDir, e.Process.Service, e.Name)
 }
 
 // applyRotation loads the stored rotation, and makes its secrets override the configured secrets.

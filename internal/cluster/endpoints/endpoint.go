@@ -24,6 +24,7 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/cluster/rotation"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/sysinfo"
 )
@@ -31,6 +32,9 @@ import (
 // An Endpoint holds the listener, discovery and mesh of one lateral auxiliary. It knows nothing
 // about regions or databases.
 type Endpoint struct {
+	SecretDir string            // where a rotated secret is stored; "" if the node keeps nothing on disk
+	Rotator   *rotation.Rotator // replaces the cluster secret; nil unless Rotates
+
 	Owner      Owner
 	Process    *local.Process
 	Name       string

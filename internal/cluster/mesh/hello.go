@@ -122,10 +122,11 @@ type hello struct {
 	Cluster string `json:"cluster"`
 	Group   string `json:"group,omitempty"` // discovery group; "" with a static list
 	identity
-	Receive  bool `json:"receive"`            // the sender wants to receive changes
-	Messages bool `json:"messages,omitempty"` // supports message frames
-	Persists bool `json:"persists,omitempty"` // keeps regions in files
-	Rotates  bool `json:"rotates,omitempty"`  // takes part in rotations of the cluster secret
+	Receive     bool        `json:"receive"`            // the sender wants to receive changes
+	Messages    bool        `json:"messages,omitempty"` // supports message frames
+	Persists    bool        `json:"persists,omitempty"` // keeps regions in files
+	Rotates     bool        `json:"rotates,omitempty"`  // takes part in rotations of the cluster secret
+	SecretStore SecretStore `json:"secret_store,omitempty"`
 	// Dial is the sequence number of this dial at the dialler; 0 from a listener, or if the dial
 	// only identifies the member.
 	Dial    uint64       `json:"dial"`
@@ -222,6 +223,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Settings: m.c.Settings}
 	h.Persists, h.Synced = m.c.Persists, synced
 	h.Rotates, h.Predecessors = m.c.Rotates, m.dialer.former.Predecessors
+	h.SecretStore = m.c.SecretStore
 	h.Silent = m.reconcileSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2

@@ -296,6 +296,21 @@ func (l *Link) Receives() bool { return l.peerHello.Receive }
 // Rotates reports whether the peer takes part in rotations of the cluster secret (Config.Rotates).
 func (l *Link) Rotates() bool { return l.peerHello.Rotates }
 
+// A SecretStore says where a node gets the cluster secret from at its next start. The values are part
+// of the wire format.
+type SecretStore string
+
+// The stores of a secret.
+const (
+	SecretOnDisk   SecretStore = "disk"     // a file, which a rotation overrides from the state directory
+	SecretSupplied SecretStore = "supplied" // a variable, flag or Kubernetes Secret, which new hosts get too
+	SecretVolatile SecretStore = "volatile" // the configuration alone, because the node has no state directory
+)
+
+// SecretStore returns the peer's Config.SecretStore. It is "" for an older release, whose rotations
+// cannot exclude a host by name.
+func (l *Link) SecretStore() SecretStore { return l.peerHello.SecretStore }
+
 // Successor waits for the next link to the same peer after l has closed. It returns nil if the peer
 // closed l with a goaway for any reason but a duplicate link, or if ctx is done first.
 func (l *Link) Successor(ctx context.Context) *Link {

@@ -176,8 +176,9 @@ type Config struct {
 	Message func(from cache.NodeID, channel, message string)
 
 	// Persists says that the node keeps regions in files.
-	Persists bool
-	Rotates  bool // package rotation is registered, and unencrypted links are not allowed
+	Persists    bool
+	Rotates     bool        // package rotation is registered, and unencrypted links are not allowed
+	SecretStore SecretStore // "" unless Rotates is set
 
 	Logger *slog.Logger
 

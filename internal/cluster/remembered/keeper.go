@@ -220,6 +220,22 @@ func (k *Keeper) Missing() []cache.MissingPeer {
 	return k.book.missing()
 }
 
+// Unlinked returns the names of the remembered Lateral peers that have no link, including the peers
+// that have shut down cleanly.
+func (k *Keeper) Unlinked() (names []string) {
+	if k == nil {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, p := range k.book.peers {
+		if !p.up && p.Java == "" {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // Forget drops the unlinked peers that an operator's name refers to, and returns their full names.
 func (k *Keeper) Forget(name string) (forgotten []string) {
 	if k == nil {

@@ -3,21 +3,31 @@
 // Package rotation replaces the secret of a running cluster, and distributes the new secret over
 // the cluster's links.
 //
-// Any host in the cluster's host list can begin a rotation, which has three phases. Each host
-// stores a phase on disk before it acts on it or reports it. The primary starts the next phase once
-// all listed hosts and all linked peers have reported the current phase. So any two hosts can link
-// at any moment, and a host that is down only delays the completion.
+// A rotation has three phases. Each node stores a phase on disk before it acts on it or reports it,
+// and starts the next phase once all its peers have reported the current phase. The peers are the
+// listed hosts, or in a cluster of cache regions, all nodes that this node knows or remembers. So any
+// two nodes can link at any moment, and a node that is down only delays the completion.
 //
 //	phase     sends with       accepts
 //	offered   the old secret   both secrets
 //	active    the new secret   both secrets
 //	ended     the new secret   the new secret; links that used the old secret are reconnected
 //
-// Rotation states are totally ordered, and each host adopts the highest state that it receives. If
-// two rotations begin at the same time, only the higher can advance, because the host that began it
-// never reports the lower.
+// Rotations are totally ordered, and each node adopts the highest that it receives. If two rotations
+// begin at the same time, only the higher can advance, because the node that began it never reports
+// the lower.
 //
-// Nothing is sent to a removed host, or over a link without TLS.
+// # Removed hosts
+//
+// Nothing is sent to a removed host, or over a link without TLS. Cache regions have no list of hosts,
+// so a rotation itself carries the names of the hosts that it excludes (removed.go).
+//
+// # The services of a machine
+//
+// The services of a machine share one secret, but may belong to groups that have no links with each
+// other. So each service publishes its Record in the runtime directory, and the other services start
+// the same rotation in their own groups (machine.go). Each group then runs through the phases by
+// itself. A service that was stopped meanwhile skips to the last phase before it accepts a link.
 //
 // # The configured secret
 //

@@ -4,7 +4,9 @@ package rotation
 
 import (
 	"cmp"
+	"net"
 	"slices"
+	"strings"
 
 	"lateral/internal/cluster/secret"
 )
@@ -27,6 +29,37 @@ type state struct {
 	newSecret  secret.Secret
 	// the secrets being replaced, with the sending secret first; empty once the rotation has ended
 	old []secret.Secret
+	// machineWide is set if the other services of each machine take part. It is false in a rotation
+	// that an older release has begun.
+	machineWide bool
+	// excluded lists the removed hosts, by name or IP address. They still have an old secret and may
+	// be linked, so nothing is sent to them while the rotation is pending.
+	excluded []string
+}
+
+// excludes reports whether a peer must not be sent the state. Once a rotation has ended, only a peer
+// that has been invited again can link.
+func (s *state) excludes(peer string) bool {
+	return s.isPending() && slices.Contains(s.excluded, HostOf(peer))
+}
+
+// HostOf returns the host in a peer's name, which is HOST/SERVICE or a network address.
+func HostOf(peer string) string {
+	if host, _, err := net.SplitHostPort(peer); err == nil {
+		return host
+	}
+	host, _, _ := strings.Cut(peer, "/")
+	return host
+}
+
+// union returns the distinct names of the lists, in the order of their first occurrence.
+func union(lists ...[]string) (all []string) {
+	for _, name := range slices.Concat(lists...) {
+		if !slices.Contains(all, name) {
+			all = append(all, name)
+		}
+	}
+	return all
 }
 
 func (s *state) isPending() bool { return s.phase == offered || s.phase == active }
@@ -63,6 +96,10 @@ type Record struct {
 	// newest last. Such a secret is valid only if the rotation state says so, even if it is still
 	// configured.
 	covered []string
+	// departed lists the hosts that rotations have excluded and that have not been invited again,
+	// newest first. No later rotation waits for them.
+	departed []string
+	host     string // the host on which the Record was stored
 }
 
 // maxCovered limits the fingerprints in a Record. It is enough to recognize the secret of a stored
@@ -108,5 +145,6 @@ func (r Record) with(s state, configured []secret.Secret) Record {
 		covered = slices.DeleteFunc(covered, func(f string) bool { return f == known.Fingerprint() })
 		covered = append(covered, known.Fingerprint())
 	}
-	return Record{s, covered[max(0, len(covered)-maxCovered):]}
+	departed := union(s.excluded, r.departed)
+	return Record{state: s, covered: covered[max(0, len(covered)-maxCovered):], departed: departed[:min(len(departed), maxExcluded)], host: r.host}
 }

@@ -207,3 +207,54 @@ func TestRotationSendsNoSecretWhereALinkMayBePlain(t *testing.T) {
 		}
 	})
 }
+
+// A host that is removed during a pending rotation already has that rotation's secret, so the secret is replaced again.
+func TestExclusionReplacesAPendingRotation(t *testing.T) {
+	cluster.Run(t, withSettings(5, nil), func(c *cluster.Cluster) {
+		c.Stop(5)
+		rotateOn(c, 1)
+		time.Sleep(time.Second)
+		known := securityOf(c, 4).Secrets
+		// The exclusion alone must be enough, because a peer may learn of the removal only later.
+		if err := node.OfNode(c.Nodes[2].Node).Rotate(c.T.Context(), "h4"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h4"); err != nil {
+			t.Fatal(err)
+		}
+		c.Boot(5)
+		time.Sleep(2 * time.Second)
+		expectRotated(c, known[1], 1, 2, 3, 5)
+		if got := securityOf(c, 4).Secrets; !slices.Equal(got, known) {
+			t.Errorf("secrets of the removed host = %v, want only %v", got, known)
+		}
+	})
+}
+
+// A rotation would lock out a stopped light host, so that host is reported as a risk, even after a restart.
+func TestStoppedLightHostIsARisk(t *testing.T) {
+	file := func(host int) string {
+		return fmt.Sprint(invitation.Regions, invitation.Endpoint, "Light=", host == 3, "\n")
+	}
+	cluster.Run(t, cluster.Options{Hosts: 3, File: file}, func(c *cluster.Cluster) {
+		isRisk := func() bool {
+			return slices.ContainsFunc(node.OfNode(c.Nodes[1].Node).RotationPlan().Risks, func(r cache.AwaitedHost) bool {
+				return strings.HasPrefix(r.Name, "h3/") && strings.Contains(r.Why, "light host")
+			})
+		}
+		if isRisk() {
+			t.Error("the running light host is reported as stopped")
+		}
+		c.Stop(3)
+		c.Restart(1)
+		if !isRisk() {
+			t.Error("the stopped light host is not reported after a restart")
+		}
+		rotateOn(c, 1)
+		time.Sleep(2 * time.Second)
+		if isRisk() {
+			t.Error("the light host is still reported after a rotation has locked it out")
+		}
+	})
+}

@@ -127,6 +127,12 @@ func (c *Cluster) setUp(h *Host) {
 	}
 }
 
+// RenewInvitation makes later hosts join with an invitation from h, as they must after a rotation of the secret.
+func (c *Cluster) RenewInvitation(h *Host) {
+	c.T.Helper()
+	c.invitation = h.Invite()
+}
+
 // AwaitMesh waits until all hosts are linked and ready.
 func (c *Cluster) AwaitMesh() {
 	c.T.Helper()
