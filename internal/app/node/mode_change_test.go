@@ -166,7 +166,6 @@ func TestFormerDatabaseWaitsForItsPrimary(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Stop(2)
 		c.Client(1).Run("SET lock A NX", "DEL session")
-		time.Sleep(2 * time.Second) // a replicated region may lose the last second before a crash
 		c.Kill(1)
 		c.File = file("replicate")
 		for range 2 {

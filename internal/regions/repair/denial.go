@@ -66,7 +66,10 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	d.current = !merged && !latest.Exceeds(&d.own) && !lostCoverage(&theirs.Coverage, l.process.Node)
 	d.limitToRestored(theirs)
 	// Normally there is nothing to deny if the peer has received every write that this node has.
-	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
+	// After a crash, however, the stored coverage lacks the last writes. A former database has
+	// acknowledged the removals among them as durable.
+	wasDatabase := l.rp.restartWait.files().Endless
+	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack && !wasDatabase {
 		return nil
 	}
 	d.known = max(d.completeUntil(theirs, latest), l.rp.restartWait.lastTogether(l))
