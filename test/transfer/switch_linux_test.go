@@ -59,7 +59,7 @@ func moveFromServer(t *testing.T) *move {
 	m.source = redis7.startSource(t, append(secure(sourcePort), "--requirepass", "old", "--appendonly", "yes", "--appendfsync", "always")...)
 	m.source.UseConfigFile()
 	m.network = newProxy(t, "127.0.0.1:"+sourcePort)
-	m.hosts[0].args = slices.Concat(m.hosts[0].args, []string{"--bind", "127.0.0.1"}, secure(hostPort))
+	m.hosts[0].args = slices.Concat(m.hosts[0].args, []string{"--bind", "127.0.0.1", "--port", "0"}, secure(hostPort))
 	m.hosts[0].crash()
 	hosts := []*endpoint{{addr: "127.0.0.1:" + hostPort, password: "old", tls: secured}, {addr: m.hosts[1].addr, password: "old"}}
 	return m.beginMove(t, &endpoint{addr: m.source.Addr(), password: "old"}, hosts, "rediss://:old@"+m.network.addr, "--ca", ca)
