@@ -64,20 +64,19 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	// Filter by --group, and collect the keys in both the JSON form and the text form.
-	shown := []web.Key{}
-	var lines []string
+	// Filter by --group, and collect the keys in the JSON form or the text form.
+	shown, lines := []web.Key{}, make([]string, 0, len(rep.Keys))
 	for _, k := range rep.Keys {
 		group, name, grouped := cache.SplitGroup(k)
 		switch {
+		case c.Group != "" && (!grouped || group != c.Group):
+		case c.JSON:
+			shown = append(shown, web.KeyOf(k))
 		case c.Group == "":
 			lines = append(lines, cache.KeyText(k))
-		case grouped && group == c.Group:
-			lines = append(lines, name)
 		default:
-			continue
+			lines = append(lines, name)
 		}
-		shown = append(shown, web.KeyOf(k))
 	}
 	if c.JSON {
 		return s.Out.JSON(web.Keys{Region: c.Region, Keys: shown})

@@ -157,6 +157,9 @@ func (f *Front) valueHandler(op cache.Op) http.HandlerFunc {
 // escapeNonASCII escapes the non-ASCII characters in JSON text, such as those in tags, so that the
 // text can be sent in a header.
 func escapeNonASCII(text string) string {
+	if !strings.ContainsFunc(text, func(c rune) bool { return c >= 0x7f }) {
+		return text
+	}
 	var b strings.Builder
 	for _, c := range utf16.Encode([]rune(text)) {
 		if c < 0x7f {
