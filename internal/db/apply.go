@@ -90,14 +90,15 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 		return w.putEdit(edit, c.Attr)
 	}
 	stamp = w.beginChange(saveWhole)
-	value, how := c.Value, c.Value
+	value, how, whole := c.Value, c.Value, c.Whole
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
+		whole = value.Bytes
 		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.HasJournal
 	} else if mayContinue(c.Depends) && w.db.isRecorded() && !w.logsWhole {
 		how = w.patchFor(value)
 	}
-	w.storeAny(value, c.Whole, c.Attr, stamp)
+	w.storeAny(value, whole, c.Attr, stamp)
 	w.finishPut(how)
 	return stamp
 }

@@ -44,9 +44,12 @@ func (t keyTransfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to key
 	if t.from == "" {
 		stored = len(v.Raw().Bytes)
 	}
-	// Reserve memory even for a move. A string is stored in one allocation with its key, so a new
-	// key needs a copy of the string. The string may also be written to disk.
-	if err := ks.ReserveToStore(len(v.Raw().Bytes)+stored, stored); err != nil {
+	// Even a move needs working memory if the string is stored and logged again.
+	work := len(v.Raw().Bytes) + stored
+	if v.CopiesByName(to.Region) {
+		work = 0
+	}
+	if err := ks.ReserveToStore(work, stored); err != nil {
 		return err
 	}
 	err := ks.Copy(v, to, t.to, t.from == "")

@@ -20,7 +20,7 @@ func (s *Session) copyAs(v *Value, dst Key, event Event, keepSource bool) error 
 	}
 	dst = dst.Clone()
 	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(dst.Region), Caller: s.space.events.bits(event)}
-	if s.buffersWrites(dst.Region) && v.copiesByName(dst.Region) {
+	if s.buffersWrites(dst.Region) && v.CopiesByName(dst.Region) {
 		// The copy counts against the memory limit in full, even if it shares memory with the
 		// source.
 		if keepSource {
@@ -46,16 +46,16 @@ func (v *Value) checkCopy(to *Region) error {
 	return nil
 }
 
-// copiesByName reports whether the copy can be logged as a reference to the source key, instead of
+// CopiesByName reports whether the copy can be logged as a reference to the source key, instead of
 // as the whole value.
-func (v *Value) copiesByName(to *Region) bool {
+func (v *Value) CopiesByName(to *Region) bool {
 	source, destination := v.region.database(), to.database()
 	return source != nil && destination != nil && destination.CopiesFrom(source, &v.element.Value)
 }
 
 func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 	var byName bool
-	if source := s.databaseOf(v.region); source != nil && !s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
+	if source := s.databaseOf(v.region); source != nil && !s.buffersWrites(to.Region) && v.CopiesByName(to.Region) {
 		cmd.Value, byName = source.Source(v.element)
 	}
 	if !byName {

@@ -188,6 +188,7 @@ func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
 	case v.Form == changelog.FormCopy && p.Source == nil:
 		return cache.Value{}, ErrNoBase
 	case v.Form == changelog.FormCopy:
+		*whole = p.Source.Element.Value.Bytes
 		return p.Source.Copy(p.Element.Stamp), nil
 	}
 	return cache.Value{}, fmt.Errorf("%w: an effect of the form %d", changelog.ErrRecord, p.Element.Value.Form)

@@ -29,8 +29,8 @@ func (e *Entry) movable() []byte {
 	switch {
 	case e.extra == nil && packedSize(e.head.Load()) > tinySize:
 		return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), packedSize(e.head.Load()))
-	case e.extra != nil && e.extra.object == nil && e.dataLen() > MaxPrivate && e.dataLen() <= largestClass:
-		return unsafe.Slice(unsafe.StringData(e.extra.data), e.dataLen())
+	case e.extra != nil && e.extra.object == nil && len(e.extra.data) > MaxPrivate && len(e.extra.data) <= largestClass:
+		return borrow.Bytes(e.extra.data)
 	}
 	return nil
 }

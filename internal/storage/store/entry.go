@@ -99,8 +99,7 @@ func (e *Entry) Expired(now int64) bool {
 // load copies the entry into el, and marks the value as immutable. It takes a pointer because
 // returning an Element would copy 96 bytes at every level of the call stack.
 func (e *Entry) load(el *cache.Element) {
-	data, keyLen := e.data()
-	el.Key, el.Value.Bytes = data[:keyLen], data[keyLen:]
+	el.Key, el.Value.Bytes = e.LentKey(), e.Bytes()
 	el.Value.Held = e.share()
 	el.Value.Form = e.form
 	el.Attr = e.Attr()
@@ -156,10 +155,10 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares, roots *rootS
 	}
 	whole, roomy := rec.Whole, uint32(0)
 	// If the value is the one already stored, as when only the TTL changes, keep its allocation.
-	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) {
+	if !e.free() && e.extra != nil && (isJoined(e.extra.data, rec.Key, rec.Value.Bytes) || isLongValueAlone(e.extra.data, rec.Value.Bytes)) {
 		whole, roomy = e.extra.data, e.head.Load()&extraCapacityBit
 	}
-	e.box(joined(rec.Key, rec.Value.Bytes, whole), len(rec.Key), t, roots)
+	e.box(rec.Key, rec.Value.Bytes, whole, t, roots)
 	e.head.Or(roomy)
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }

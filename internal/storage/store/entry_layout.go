@@ -58,9 +58,29 @@ type extra struct {
 	keyLen uint32
 	// data is the key followed by the value. While it is private, its allocation has patchCapacity
 	// bytes.
-	data   string
-	object any            // cache.Value.Held: a Go value, or a collection
-	hidden *HiddenVersion // see Record.Hidden
+	data string
+	// separateKey is the key if data holds only the value, and nil otherwise. A long value that has been
+	// copied or renamed thereby shares its memory with the source.
+	separateKey *string
+	object      any            // cache.Value.Held: a Go value, or a collection
+	hidden      *HiddenVersion // see Record.Hidden
+}
+
+// setData stores an immutable key and value. whole is optional; see Record.Whole.
+func (x *extra) setData(key, value, whole string) {
+	if key != "" && isLongValueAlone(whole, value) {
+		// The source may have had spare capacity, so count the most that the allocation can have.
+		x.head.Store(boxed | extraCapacityBit)
+		x.data, x.keyLen, x.separateKey = value, 0, new(strings.Clone(key))
+		return
+	}
+	x.head.Store(boxed)
+	x.data, x.keyLen, x.separateKey = joined(key, value, whole), uint32(len(key)), nil
+}
+
+// isLongValueAlone reports whether whole and value are the same memory, and have pages of their own.
+func isLongValueAlone(whole, value string) bool {
+	return len(value) > largestClass && isJoined(whole, "", value)
 }
 
 // keyOffset returns where the key begins in a packed allocation.
@@ -69,7 +89,7 @@ func keyOffset(head uint32) int { return headerSize + 8*int(head>>lifeShift&3) }
 // packedSize returns how much of a packed allocation is in use.
 func packedSize(head uint32) int { return keyOffset(head) + int(head&lengthMask) }
 
-// data returns key and value in one string.
+// data returns key and value in one string. keyLen is 0 if the entry has a separate key.
 func (e *Entry) data() (data string, keyLen uint32) {
 	h := e.head.Load()
 	if h&boxed == boxed {
@@ -78,8 +98,12 @@ func (e *Entry) data() (data string, keyLen uint32) {
 	return unsafe.String((*byte)(unsafe.Add(unsafe.Pointer(e.head), keyOffset(h))), h&lengthMask), h >> lengthBits & lengthMask
 }
 
+// dataLen returns the combined length of key and value.
 func (e *Entry) dataLen() int {
-	data, _ := e.data()
+	data, keyLen := e.data()
+	if keyLen == 0 {
+		return len(e.LentKey()) + len(data)
+	}
 	return len(data)
 }
 
@@ -99,6 +123,9 @@ func (e *Entry) CopyOfKey() string { return strings.Clone(e.LentKey()) }
 // LentKey returns the key, which is valid only under the shard's lock, and until the entry is changed or removed.
 func (e *Entry) LentKey() string {
 	data, keyLen := e.data()
+	if keyLen == 0 && e.head.Load()&boxed == boxed && e.extra.separateKey != nil {
+		return *e.extra.separateKey
+	}
 	return data[:keyLen]
 }
 
@@ -183,14 +210,14 @@ func (e *Entry) unshared() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), allocated(packedSize(h)))
 }
 
-// box makes the entry keep its key and value in a separate extra struct (the boxed layout). data is
-// the key followed by the value, and is immutable. The entry gets its own copy of the traits t.
-func (e *Entry) box(data string, keyLen int, t traits, roots *rootSet) {
+// box makes the entry keep its key and value in a separate extra struct (the boxed layout).
+// whole is optional; see Record.Whole. The entry gets its own copy of the traits t.
+func (e *Entry) box(key, value, whole string, t traits, roots *rootSet) {
 	b := &struct {
 		traits traits
 		extra  extra
-	}{t, extra{keyLen: uint32(keyLen), data: data}}
-	b.extra.head.Store(boxed)
+	}{traits: t}
+	b.extra.setData(key, value, whole)
 	b.traits.extra = &b.extra
 	e.traits = &b.traits
 	e.setHead(&b.extra.head, boxWeight, roots)
@@ -208,11 +235,11 @@ func (e *Entry) setValue(value, whole string, object any, t *Table, roots *rootS
 	case packs:
 		e.repack(value, t.traits.get(e.plainTraits()), e.ttl(), t.budget, roots)
 	case e.extra == nil:
-		e.box(joined(key, value, whole), len(key), e.plainTraits(), roots)
+		e.box(key, value, whole, e.plainTraits(), roots)
 		e.extra.object = object
 	default:
-		e.head.Store(boxed)
-		e.extra.data, e.extra.object = joined(key, value, whole), object
+		e.extra.setData(key, value, whole)
+		e.extra.object = object
 	}
 }
 
@@ -256,7 +283,7 @@ func (e *Entry) mutableBytes(length int, roots *rootSet) []byte {
 		return value
 	}
 	if e.extra == nil {
-		e.box(data, int(keyLen), e.plainTraits(), roots)
+		e.box(data[:keyLen], data[keyLen:], data, e.plainTraits(), roots)
 	}
 	var b []byte
 	// Grow within the spare capacity if no reader has kept the value. Otherwise copy it.

@@ -18,6 +18,48 @@ func TestEntrySize(t *testing.T) {
 	}
 }
 
+func TestBoxSize(t *testing.T) {
+	if size := unsafe.Sizeof(traits{}) + unsafe.Sizeof(extra{}); size > boxWeight {
+		t.Errorf("the structs of a boxed entry have %d bytes, but are counted as %d", size, boxWeight)
+	}
+}
+
+// Two keys share the memory of a long value until one of them changes it.
+func TestCopySharesALongValue(t *testing.T) {
+	g, value := open(t, Config{Policy: ByStamp, MaxObjects: -1}), strings.Repeat("v", 100_000)
+	g.put("source", value)
+	source, _ := g.Lookup("source")
+	hash := g.Hash("copy")
+	var c Cursor
+	check := func(when, want string, shares bool) {
+		t.Helper()
+		rec := c.Entry.Record()
+		isShared := unsafe.StringData(rec.Value.Bytes) == unsafe.StringData(source.Value.Bytes)
+		if rec.Key != "copy" || rec.Value.Bytes != want || isShared != shares || c.Entry.Size() != int64(len("copy")+len(want)) || source.Value.Bytes != value {
+			t.Fatalf("%s: %q has %d bytes and the size %d, shared = %v; want %d bytes, shared = %v", when, rec.Key, len(rec.Value.Bytes), c.Entry.Size(), isShared, len(want), shares)
+		}
+	}
+	g.Lock(hash)
+	defer g.Unlock(hash)
+	c.Seek(g.Table, "copy", hash)
+	c.Put(&Record{Element: cache.Element{Key: "copy", Value: source.Value, Attr: source.Attr}, Whole: source.Value.Bytes}, base)
+	check("after the copy", value, true)
+	withTTL := c.Entry.Record()
+	withTTL.Attr = g.attrs.Of(forAnHour)
+	c.Put(&withTTL, base)
+	check("after a new TTL", value, true)
+	c.PatchBytes(len(value)+1, func(b []byte) bool { return copy(b, "!") > 0 })
+	c.Truncate(len(value))
+	check("after a patch", "!"+value[1:], false)
+	c.SetBytes(source.Value.Bytes, source.Value.Bytes, nil)
+	check("after a copy over the key", value, true)
+	c.SetBytes(value[:50_000], "", nil)
+	check("after another long value", value[:50_000], false)
+	c.SetBytes(source.Value.Bytes, source.Value.Bytes, nil)
+	c.SetBytes("short", "", nil)
+	check("after a short value", "short", false)
+}
+
 func TestSizeClassesAreTheRuntimes(t *testing.T) {
 	for size := 100; size < 100_000; size += size / 20 {
 		if got, want := allocated(size), cap(append([]byte(nil), make([]byte, size)...)); got != int64(want) {

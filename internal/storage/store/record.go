@@ -38,7 +38,9 @@ type Record struct {
 
 	// Whole and PurgeAfter are inputs to Table.Store. They are zero in a record that was read from
 	// a table.
-	Whole string // optional: the key followed by the value, which the table may keep without copying
+	// Whole is optional immutable memory that the table may keep without copying: the key followed by the
+	// value, or the value alone if another entry holds it too.
+	Whole string
 	// PurgeAfter delays the purge of a tombstone until every member has all changes up to this
 	// stamp time. It has no effect unless it is later than the tombstone's stamp.
 	PurgeAfter uint64

@@ -40,7 +40,11 @@ func (e *Entry) payloadWeight() int64 {
 		if e.head.Load()&extraCapacityBit != 0 {
 			size = patchCapacity(size)
 		}
-		return boxedWeight(size, IsVolatile(e.attr))
+		weight := boxedWeight(size, IsVolatile(e.attr))
+		if key := e.extra.separateKey; key != nil {
+			weight += allocated(len(*key))
+		}
+		return weight
 	}
 	weight := allocated(packedSize(e.head.Load()))
 	if e.attr.LifeFrom > cache.OwnLife || isIndividual(e.attr) {
