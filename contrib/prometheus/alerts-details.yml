@@ -237,7 +237,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host removed"
-          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
+          description: "lateral status has the details. Why it matters: the host is not ready, and serves no data. What to do: on that host, run lateral join --force with a new invitation, or lateral leave to use it for something else."
 
       - alert: LateralHostSlow
         expr: lateral_health_problems{code="host-slow"} > 0

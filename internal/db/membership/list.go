@@ -328,7 +328,7 @@ func (hl *List) takeoverRisk() (string, error) {
 	case st.Obstacle == cache.ObstacleDiverged:
 		return "", hostsUnchangedError("%s", st.Problem)
 	case st.Obstacle == cache.ObstacleRemoved:
-		return "", hostsUnchangedError("this host was removed; lateral join --again brings it back")
+		return "", hostsUnchangedError("this host was removed; lateral join --force with a new invitation brings it back, or lateral join --again if the secret was kept")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
 		return "", hostsUnchangedError("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
 	case hl.Replicator.Loading():

@@ -385,7 +385,7 @@ func (o *Replicator) unreadyLocked() string {
 	case o.IsLight():
 		return "this light host cannot reach a primary"
 	case v.HasRemoved(o.self):
-		return "this host has been removed from its cluster; lateral join --again brings it back"
+		return "this host has been removed from its cluster; lateral join --force with a new invitation brings it back, or lateral join --again if the secret was kept"
 	case o.Loading():
 		return "loading the data from its disk"
 	case o.Views.out.Apart:

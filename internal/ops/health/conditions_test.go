@@ -156,7 +156,7 @@ var examples = map[string]struct {
 	"host-behind":         {ofHost(cache.HostBehind), "host b/s is syncing"},
 	"host-unadmitted":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},
 	"host-refused":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRefused, Problem: "x"}), "a/s is refused: x"},
-	"host-removed":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRemoved}), "a/s was removed from its cluster; lateral join --again brings it back"},
+	"host-removed":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRemoved}), "a/s was removed from its cluster; lateral join --force with a new invitation brings it back, or lateral join --again if the secret was kept"},
 	"host-outdated":       {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleOutdated}), "a/s is outdated, and waits for the hosts that continued without it"},
 	"no-majority":         {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s can reach neither a primary nor a quorum to elect one"},
 	"settings-unsaved":    {ofOrder(cache.OrderStatus{UnsavedSettings: "x"}), "a/s cannot save the cluster's settings: x"},

@@ -80,9 +80,9 @@ var hostConditions = []*Condition{
 	},
 	{
 		Code: hostRemoved, Level: Failure, Topic: TopicMesh, Headline: "Host removed", Fault: true, Delay: time.Minute,
-		Sentence: "{node} was removed from its cluster; lateral join --again brings it back",
+		Sentence: "{node} was removed from its cluster; lateral join --force with a new invitation brings it back, or lateral join --again if the secret was kept",
 		Why:      obstacleWhy,
-		Remedy:   "on that host, run lateral join --again, or lateral leave to use it for something else",
+		Remedy:   "on that host, run lateral join --force with a new invitation, or lateral leave to use it for something else",
 		Find:     obstacleIs(cache.ObstacleRemoved), obstacle: true,
 	},
 	{
