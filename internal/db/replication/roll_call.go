@@ -95,7 +95,7 @@ func (e *Executor) reconcileRollCalls(downAfter time.Duration) {
 	for _, m := range e.memberList.members {
 		if m.link != nil && m.link.Silence() >= downAfter {
 			m.backlog = backlog{possible: true}
-		} else if m.link != nil {
+		} else if m.participates() {
 			e.probeBacklog(m)
 		}
 		if len(m.rollCalls) > 0 && max(m.link.Silence(), time.Since(e.calls.probes.began)-m.rollCalls[0].sent) >= downAfter {

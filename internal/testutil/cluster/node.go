@@ -96,6 +96,10 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 		n.Kill()
 		n.StopServer()
 		n.Close()
+		// A link that breaks for this reason returns at once, so a test could pass without noticing.
+		if strings.Contains(n.Log(), "a frame of unknown type") {
+			c.T.Errorf("%s was sent a frame of a protocol that it does not speak", n.log.name)
+		}
 	})
 	return n, nil
 }
