@@ -150,7 +150,7 @@ func TestFullCacheEvictsFewKeysPerWrite(t *testing.T) {
 
 // Only large values evict early, a little at a time, and a table without victims still admits writes.
 func TestLargeValuesEvictEarly(t *testing.T) {
-	const limit, early, large = 8 << 20, 2 << 20, 40_000
+	const limit, early, large = 8 << 20, 800 << 10, 40_000
 	for _, attr := range []*cache.Attributes{forAnHour, nil} {
 		b := NewBudget(func() int64 { return base })
 		g := open(t, Config{MaxObjects: -1, Budget: b})
@@ -158,7 +158,7 @@ func TestLargeValuesEvictEarly(t *testing.T) {
 		b.EvictEarly(early)
 		g.putMany("small", 7300, 1000, attr)
 		full := b.Used()
-		if !b.Admit() || g.Len() != 7300 || full < limit-early/2 {
+		if !b.Admit() || g.Len() != 7300 || full < limit-early {
 			t.Fatalf("%d small values take %d bytes, want all 7300 close to the limit", g.Len(), full)
 		}
 		for i := range 8 {
@@ -168,8 +168,20 @@ func TestLargeValuesEvictEarly(t *testing.T) {
 				t.Fatalf("after a large value, admitted = %v, and usage went from %d to %d bytes", admitted, before, b.Used())
 			}
 		}
-		if hasShrunk := b.Used() < limit-early+2*large; hasShrunk != (attr != nil) {
+		if hasShrunk := b.Used() < limit-early+large; hasShrunk != (attr != nil) {
 			t.Errorf("evictable = %v: usage went from %d to %d bytes", attr != nil, full, b.Used())
 		}
+	}
+}
+
+func TestEarlyEvictionSparesASmallCache(t *testing.T) {
+	b := NewBudget(func() int64 { return base })
+	g := open(t, Config{MaxObjects: -1, Budget: b})
+	b.SetLimit(8 << 20)
+	b.EvictEarly(4 << 20)
+	g.putMany("session", 6500, 1000, nil)
+	g.putMany("page", 10, 100_000, forAnHour)
+	if !b.Admit() || g.holds("page") != 10 {
+		t.Errorf("%d of 10 pages are left, although all fit", g.holds("page"))
 	}
 }
