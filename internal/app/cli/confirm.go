@@ -10,7 +10,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/transfer/importer"
 )
 
 // This file implements the one rule for commands that can drop keys or backups, take a working host
@@ -109,15 +108,10 @@ func printUndo(out *console.Screen, steps ...string) {
 	out.Printf("to undo this: %s\n", console.Escape(strings.Join(steps, " && ")))
 }
 
-// printRollback prints how to undo a restore or an import, by restoring the state from before it with the
-// given flags. The operator may find the command hours later, so the message says what it costs.
-func printRollback(out *console.Screen, o *inspect.Selector, load *importer.Result, flags ...string) {
-	steps := []string{commandLine(o, append([]string{"restore", load.Undo}, flags...)...)}
-	// The password goes last, because it protects the loaded keys until they are gone.
-	if load.GotPassword {
-		steps = append(steps, commandLine(o, "config", "unset", "requirepass"))
-	}
-	printUndo(out, steps...)
+// printRollback prints how to undo a restore or an import, with the command that restores the state
+// from before it. The operator may find the command hours later, so the message says what it costs.
+func printRollback(out *console.Screen, command string) {
+	printUndo(out, command)
 	out.Printf("That command also discards all later writes to the same databases.\n")
 }
 

@@ -111,7 +111,7 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 		// A restore would not undo a switch, because the clients were using the source's keys before it.
 		defer s.Err.Printf("the keys that the switch has replaced in Lateral are in the restore point %s\n", console.Escape(result.Undo))
 	default:
-		defer printRollback(s.Err, &c.Selector, &result)
+		defer printRollback(s.Err, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	if err != nil {
 		return importProblem(err, result)

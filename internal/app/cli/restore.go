@@ -400,9 +400,9 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		s.Out.Printf("to bring back the previous values: %s\n", console.Escape(commandLine(&c.Selector, "restore", result.Undo, "--prefix="+*c.Prefix)))
 		s.Out.Printf("That command also discards later writes to those keys. It does not remove the keys that this restore has created.\n")
 	case c.KeysOnly:
-		printRollback(s.Out, &c.Selector, &result, "--keys-only")
+		printRollback(s.Out, commandLine(&c.Selector, "restore", result.Undo, "--keys-only"))
 	default:
-		printRollback(s.Out, &c.Selector, &result)
+		printRollback(s.Out, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	return nil
 }

@@ -89,11 +89,10 @@ type Result struct {
 	Recopied    int      `json:"recopied"` // stale keys that were copied again
 	Skipped     int      `json:"skipped"`  // keys that were left as they are, because a client had written or deleted them
 	Notes       []string `json:"notes,omitempty"`
-	Differences []string `json:"differences,omitempty"`  // differences in settings and users before the import
-	Undo        string   `json:"undo,omitempty"`         // the restore point that holds the previous keys
-	Changed     bool     `json:"changed"`                // the target has been written to
-	Aside       bool     `json:"-"`                      // the service has reported that it loads all keys of the file at once or none
-	GotPassword bool     `json:"got_password,omitempty"` // the cluster had no password, and got the source's without Settings.Take
+	Differences []string `json:"differences,omitempty"` // differences in settings and users before the import
+	Undo        string   `json:"undo,omitempty"`        // the restore point that holds the previous keys
+	Changed     bool     `json:"changed"`               // the target has been written to
+	Aside       bool     `json:"-"`                     // the service has reported that it loads all keys of the file at once or none
 
 	// Source is the address from which the cluster moves. PassesThrough is true while clients are passed through to
 	// it, and Switched once that has ended. WasSwitched is true if an earlier command has ended it.

@@ -92,14 +92,17 @@ func (t *target) librarySources() ([]string, error) {
 	return rdb.DecodeLibraryPayload(borrow.Bytes(reply.Text))
 }
 
+// loadsLibraries reports whether the load includes function libraries.
+func (c *fileCensus) loadsLibraries() bool {
+	scope := c.job.config.Scope
+	return len(c.libraries) > 0 && c.job.target.layout.Functions && (scope == nil || !scope.KeysOnly && len(scope.Databases) == 0)
+}
+
 // libraryEffects describes how a load changes the code that the target runs. An import is expected
 // to add libraries. A restore is not, because the operator may have deleted them since the backup.
 func (c *fileCensus) libraryEffects(existing Policy) (effects []string, err error) {
 	t, scope := c.job.target, c.job.config.Scope
-	switch {
-	case len(c.libraries) == 0, !t.layout.Functions:
-		return nil, nil
-	case scope != nil && (scope.KeysOnly || len(scope.Databases) > 0):
+	if !c.loadsLibraries() {
 		return nil, nil
 	}
 	present, err := t.librarySources()

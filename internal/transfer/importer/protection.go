@@ -65,7 +65,7 @@ func (c *fileCensus) checkProtection(existing Policy, affected []string) (effect
 	if p == nil || j.config.Settings.Take { // the operator confirms the password with the other settings
 		return nil, nil
 	}
-	loads := len(c.libraries) > 0 && (j.config.Scope == nil || !j.config.Scope.KeysOnly)
+	loads := c.loadsLibraries()
 	kept := 0
 	for name, r := range j.target.layout.Regions {
 		isAffected := slices.Contains(affected, name)
@@ -105,8 +105,7 @@ func (j *importJob) withProtection(storeKeys func() error) error {
 		return errors.Join(err, notRemoved)
 	}
 	if !j.config.Settings.Take {
-		j.result.GotPassword = true
-		j.note("Lateral had no password, and now needs %s", p.origin)
+		j.note("Lateral had no password, and now needs %s; an undo keeps it, and lateral config unset requirepass removes it", p.origin)
 	}
 	return err
 }
