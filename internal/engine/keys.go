@@ -12,7 +12,6 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/loads"
-	"lateral/internal/storage/store"
 )
 
 // Within a node, between peers and in files, the removal of a key that ends in ":" removes a prefix, as
@@ -22,7 +21,7 @@ import (
 // Do waits until the region is loaded, and runs an application's command. A Get or a Touch that misses in
 // memory queries the region's auxiliaries. A write waits for its required acknowledgements.
 func (r *Region) Do(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
-	if r.IsPassedThrough != nil && store.Writes(c.Op) && r.IsPassedThrough() {
+	if r.IsPassedThrough != nil && r.IsPassedThrough() {
 		return rep, cache.ErrPassedThrough
 	}
 	if err := r.translate(&c); err != nil {

@@ -40,7 +40,7 @@ type Region struct {
 	Hosts      *membership.List        // nil on a node without databases
 	Files      *persist.Store          // nil unless the region is stored in the data files
 
-	// IsPassedThrough reports whether the switch of a live import would discard a write. It is nil for a cache region.
+	// IsPassedThrough reports whether the source of a live import has the keys instead. It is nil for a cache region.
 	IsPassedThrough func() bool
 
 	Exact bool // see exact.go

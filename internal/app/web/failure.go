@@ -97,7 +97,7 @@ var failures = []struct {
 	{errors.ErrUnsupported, Failure{Status: http.StatusBadRequest, Code: "unsupported", Why: "the region's mode does not support this operation", Do: "lateral stats shows the mode of each region"}},
 	{errHangs, Failure{Status: http.StatusServiceUnavailable, Code: "hangs", Why: "a lock that commands need is not released",
 		Do: "send the process SIGQUIT, which makes it log its stacks and exit, and then restart it"}},
-	{cache.ErrPassedThrough, Failure{Status: http.StatusConflict, Code: "passed_through", Why: "the switch would discard the change; nothing was done",
+	{cache.ErrPassedThrough, Failure{Status: http.StatusConflict, Code: "passed_through", Why: "Lateral does not have the source's keys until the switch; nothing was done",
 		Do: "lateral status shows the import"}},
 	{cache.ErrLoading, Failure{Status: http.StatusServiceUnavailable, Code: "loading", Why: "this host does not have the cluster's data yet, so a reply could be wrong; nothing was done",
 		Do: "retry, or wait with lateral ready --wait 60s"}},

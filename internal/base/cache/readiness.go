@@ -4,7 +4,7 @@ package cache
 
 import "lateral/internal/base/textfmt"
 
-// ErrPassedThrough refuses a change of keys or users that the switch of a live import would discard. It wraps
+// ErrPassedThrough refuses a request for keys, or a change of users, while the source of a live import is in charge. It wraps
 // ErrLoading, which tells a program that the call had no effect.
 var ErrPassedThrough error = passedThroughError{}
 
@@ -12,7 +12,7 @@ type passedThroughError struct{}
 
 func (passedThroughError) Unwrap() error { return ErrLoading }
 func (passedThroughError) Error() string {
-	return "the source of an import is in charge of keys and users; change them through the Redis port, or run lateral import --switch first"
+	return "the source of an import is in charge of keys and users; use them through the Redis port, or run lateral import --switch first"
 }
 
 // A Reason explains why a node is not ready to serve.
