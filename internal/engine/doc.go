@@ -21,5 +21,5 @@
 //   - loading.go: when a region may answer clients.
 //   - acks.go: what a write waits for afterwards.
 //   - replica.go: the region as its peers see it.
-//   - loan.go: how a database keeps its contents through a change of modes.
+//   - mode_change.go, mode_notes.go and loan.go: how a region keeps its contents through a change of modes.
 package engine

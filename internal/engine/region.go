@@ -47,6 +47,9 @@ type Region struct {
 	// Upgrading holds why an exact region waits for the files of an earlier release, or "".
 	Upgrading atomic.Pointer[string]
 
+	modeChange modeChange
+	modeNotes  modeNotes
+
 	fronted      atomic.Bool // see Fronted
 	passedGate   atomic.Bool // the region is a database, and Gate has opened
 	heldByImport atomic.Bool // clients are refused while an import runs

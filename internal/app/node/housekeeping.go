@@ -46,7 +46,7 @@ func (m *Region) Housekeep(now time.Time) {
 	if timed, _ := m.Keys.Table.FieldStats(); timed > 0 || m.reportsExpiry() {
 		sleep.Wake(m.n.regions.expiryWake)
 	}
-	m.finishModeChange()
+	m.FinishModeChange()
 	m.Replica.Settle(now.UnixMilli())
 	if c := m.Cache; c != nil {
 		c.DropLost()

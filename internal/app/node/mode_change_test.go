@@ -120,33 +120,84 @@ func TestDatabaseRefusesBesideAnotherMode(t *testing.T) {
 	}
 }
 
-// A region changes its mode while all hosts are stopped. One host has missed a write, although both have the
-// same position in the log, which another region has kept going.
+func databaseWithMode(mode string) func(int) string {
+	return cluster.Same(invitation.Regions + "jcs.region.RespDB0.cacheattributes.Mode=" + mode + "\n")
+}
+
+// A region changes its mode after a power failure of all hosts. One host has missed the last write, although both
+// have the same position in the log, which another region has kept going.
 func TestModeChangeOfStoppedHostsLeavesEqualCopies(t *testing.T) {
-	file := func(mode string) func(int) string {
-		return cluster.Same(invitation.Regions + "jcs.region.RespDB0.cacheattributes.Mode=" + mode + "\n")
-	}
-	cluster.Run(t, cluster.Options{File: file("replicate")}, func(c *cluster.Cluster) {
+	cluster.Run(t, cluster.Options{File: databaseWithMode("replicate")}, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET k early", "SELECT 1", "SET other 1")
 		time.Sleep(5 * time.Second)
-		c.Stop(2)
+		c.Isolate(2)
 		c.Client(1).Run("SET k late")
-		c.Stop(1)
-		c.File = file("ordered")
+		time.Sleep(1100 * time.Millisecond) // long enough for the disk, but the link has not timed out
+		c.PowerFail(1, 2)
+		c.Heal()
+		c.File = databaseWithMode("ordered")
 		for range 2 {
 			c.Start(1)
 			c.Start(2)
+			served := map[string]bool{}
 			for range 100 {
 				for host := 1; host <= 2; host++ {
-					if got := c.Client(host).Words("GET k"); got != "late" && !strings.HasPrefix(got, "-LOADING") {
-						t.Fatalf("GET k on host %d = %s, want late", host, got)
+					if got := c.Client(host).Words("GET k"); !strings.HasPrefix(got, "-LOADING") {
+						served[got] = true
 					}
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
-			c.Client(2).Expect("late", "GET", "k")
+			if len(served) != 1 {
+				t.Fatalf("the hosts have served %v, want one value", served)
+			}
 			c.PowerFail(1, 2)
 		}
+	})
+}
+
+// A host that has taken replicated writes alone becomes ordered only after the other host has merged them.
+func TestUnmergedWritesRefuseTheChangeToOrdered(t *testing.T) {
+	cluster.Run(t, cluster.Options{File: databaseWithMode("replicate")}, func(c *cluster.Cluster) {
+		c.Client(1).Run("MSET kept 1 deleted 1")
+		time.Sleep(5 * time.Second)
+		c.Kill(1)
+		c.Client(2).Run("SET alone 2", "DEL deleted")
+		time.Sleep(5 * time.Second)
+		c.Kill(2)
+		c.File = databaseWithMode("ordered")
+		c.Start(1)
+		if err := c.TryStart(2); err == nil || !strings.Contains(err.Error(), "start this host with Mode=replicate") {
+			t.Fatalf("the start with unmerged writes gave %v, want a refusal with its remedy", err)
+		}
+		c.File = databaseWithMode("replicate")
+		c.Boot(2)
+		c.File = databaseWithMode("ordered")
+		c.Restart(2)
+		for host := 1; host <= 2; host++ {
+			c.Client(host).Expect("[1 2 nil]", "MGET", "kept", "alone", "deleted")
+		}
+	})
+}
+
+// A replicated host that has seen an ordered peer does not start alone, because that peer may be granting locks.
+func TestRestartInTheMiddleOfAModeChangeWaits(t *testing.T) {
+	cluster.Run(t, cluster.Options{File: databaseWithMode("ordered")}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET a 1")
+		c.File = databaseWithMode("replicate")
+		c.Restart(2)
+		time.Sleep(5 * time.Second)
+		c.Stop(2)
+		c.Partition(1, 2)
+		c.Client(1).Expect("OK", "SET", "lock", "A", "NX")
+		c.Start(2)
+		time.Sleep(5 * time.Minute)
+		if got := c.Client(2).Words("SET lock B NX"); !strings.HasPrefix(got, "-LOADING") {
+			t.Errorf("SET NX behind the partition = %s, want -LOADING", got)
+		}
+		c.Heal()
+		c.AwaitReady(2)
+		c.Client(2).Expect("A", "GET", "lock")
 	})
 }
 

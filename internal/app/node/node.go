@@ -326,6 +326,9 @@ func (n *Node) Close() error {
 		n.tier.Drain()
 		leaveErr = n.dbs.LeaveReplication()
 		left = n.drain()
+		for _, m := range n.persistentRegions() {
+			m.UpdateModeNotes()
+		}
 		n.bus.Flush()
 		if o := n.Replicator(); o != nil && n.insistsOnSaving.Load() {
 			o.Disks.AwaitSaved(n.local.Life)

@@ -43,12 +43,6 @@ type Region struct {
 	// the downtime can be removed. After the restore, only housekeeping uses it.
 	expiryDue  bool
 	loggedFull bool // the first eviction has been logged; only housekeeping uses it
-	// modeChangeEnded is set from the departure of the last peer with another mode until finishModeChange.
-	modeChangeEnded atomic.Bool
-	// uncompared is set while the database may hold keys that the log does not account for; see compareOnce.
-	uncompared, comparing atomic.Bool
-	// wasDatabase is set if this cache region was a database in the last run. It is cleared once the region is loaded.
-	wasDatabase atomic.Bool
 	// savedAtExit is set once the data files have been closed with all of the region's keys.
 	savedAtExit atomic.Bool
 	// usedByJavaAt is when a Java node last tried to use this database, in ms of Node.Now, or 0.

@@ -228,7 +228,9 @@ func (n *Node) persistNotes() map[string]string {
 	if n.local.Time.IsDetached() {
 		notes[offsetNote] = strconv.FormatInt(n.local.Time.Offset().Milliseconds(), 10)
 	}
-	n.addLoggedNotes(notes)
+	for _, m := range n.persistentRegions() {
+		m.AddModeNotes(notes)
+	}
 	// Each version vector is split in two. Writers whose entry is from the current hour go into the
 	// recent note, and all others into the earlier note.
 	boundary := cache.StampAt(n.local.Wall().Truncate(time.Hour).UnixMilli(), 0).Time

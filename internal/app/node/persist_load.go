@@ -17,6 +17,7 @@ import (
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/local"
+	"lateral/internal/engine"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/regions/repair"
@@ -102,7 +103,13 @@ func (n *Node) loadFiles() error {
 		return fmt.Errorf("the clock says %s, but the data in %s is from %s: correct the clock; or if the clock was wrong at that time, move that directory away",
 			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
-	if err := n.loadDiskTiers(); err != nil {
+	if e := n.orderedEndpoint(); e != nil && !e.c.Witness {
+		err = engine.CheckModeNotes(loaded.Notes, n.local.CCF)
+	}
+	if err == nil {
+		err = n.loadDiskTiers()
+	}
+	if err != nil {
 		p.store.Abandon()
 		return err
 	}
@@ -127,7 +134,9 @@ func (n *Node) loadFiles() error {
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
-	n.readLoggedNotes(loaded.Notes)
+	for _, m := range n.persistentRegions() {
+		p.afterMark = m.ReadModeNotes(loaded.Notes) || p.afterMark
+	}
 	n.startFiles(loaded.SnapshotDamaged)
 	n.dbs.RestoresCopy.Store(p.mark != "")
 	defer n.dbs.RestoresCopy.Store(false)
@@ -251,7 +260,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 		settings, _ := e.n.local.CCF.Region(m.Name())
 		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
-		s.Endless = s.Endless || (m.Cache != nil && loaded.Notes[loggedNote+m.Name()] == isLogged)
+		s.Endless = s.Endless || m.MayMeetDatabase(loaded.Notes)
 		s.CrashNotes[m.Name()] = loaded.Notes[crashNote+e.name+"\x00"+m.Name()]
 	}
 	return s

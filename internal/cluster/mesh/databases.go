@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"encoding/json"
+	"slices"
 
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/role"
@@ -80,6 +81,15 @@ func (m *Mesh) UnorderedRegions() map[string]string {
 		p.mu.Unlock()
 	}
 	return members
+}
+
+// IsOrderedElsewhere reports whether some member has a region as a database.
+func (m *Mesh) IsOrderedElsewhere(region string) bool {
+	return slices.ContainsFunc(m.memberList.All(), func(p *Member) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.shares[region] == coherence.Ordered && p.mayChangeModeLocked()
+	})
 }
 
 // mayChangeModeLocked reports whether the member can take over the contents of a database.

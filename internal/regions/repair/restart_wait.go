@@ -40,7 +40,7 @@ type Stored struct {
 	End time.Time // when the files were last written
 	// Wait is how long the regions wait for Members after the restart.
 	Wait time.Duration
-	// Endless is set if Wait does not apply, because a region has been a database. Another host may then have
+	// Endless is set if Wait does not apply, because a region has been a database, here or on a peer. Another host may then have
 	// acknowledged writes that this one lacks, or may still be granting locks.
 	Endless   bool
 	Members   []StoredMember

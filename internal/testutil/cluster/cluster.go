@@ -120,6 +120,12 @@ func (c *Cluster) Running() []int { return slices.Sorted(maps.Keys(c.Nodes)) }
 // Start starts the node of a host, and its Redis listeners. It does not wait for readiness.
 func (c *Cluster) Start(host int) {
 	c.T.Helper()
+	c.check(c.TryStart(host))
+}
+
+// TryStart starts a host without waiting until it is ready, and returns the error with which the node refuses to start.
+func (c *Cluster) TryStart(host int) error {
+	c.T.Helper()
 	c.initDelays(host)
 	if c.Disks[host] == nil {
 		c.Disks[host] = memfs.New()
@@ -135,9 +141,12 @@ func (c *Cluster) Start(host int) {
 		}
 	}
 	n, err := c.Open(machine, c.nodeConfig(host, settings))
-	c.check(err)
+	if err != nil {
+		return err
+	}
 	c.Nodes[host], c.started[host] = n, true
 	c.serve(host, plan)
+	return nil
 }
 
 // originOf returns where the host's configuration appears to come from. As after "lateral invite"
