@@ -26,8 +26,8 @@ const (
 	// than it takes to drop the link to an unresponsive peer.
 	PeerReplyTimeout = 10 * time.Second
 	// ReceiptTimeout is how long an unresponsive peer can delay UNSUBSCRIBE or the loading of a script.
-	// The peer still receives the request later.
-	ReceiptTimeout = time.Second
+	// The peer still receives the request later. The wait is shorter than the failover pause that clients must outlast.
+	ReceiptTimeout = 700 * time.Millisecond
 )
 
 // ErrStopping is the cause with which a shutdown cancels waits.
