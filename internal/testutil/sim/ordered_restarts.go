@@ -109,7 +109,10 @@ func (c *cluster) swapDisk(l *incarnation, others []*incarnation, s Step) {
 	case "old":
 		disk = c.ordered.backups[l.host]
 	case "cloned":
-		disk = c.power.disks[c.dataNodes()[0].host].Clone()
+		// A witness refuses to start on a disk that holds databases, so its operator empties the disk.
+		if !c.p.isWitness(l.host) {
+			disk = c.power.disks[c.dataNodes()[0].host].Clone()
+		}
 	}
 	time.Sleep(s.time(3))
 	<-l.gone
