@@ -3,7 +3,6 @@
 package service
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -15,14 +14,7 @@ import (
 // metrics returns the handler for Prometheus scrapes.
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
-		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.unreadyReasons,
-		Sampled: func() []string { return v.node.History().Sampled() }, Healthy: v.healthy}))
-}
-
-// healthy reports whether lateral status would call the cluster healthy.
-func (v *service) healthy() bool {
-	st, err := v.node.History().Status(context.Background()) // Status has its own timeout for peers
-	return err == nil && st.Healthy
+		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.unreadyReasons, History: v.node.History()}))
 }
 
 // respStatus returns the status of the RESP API, or nil if it is not served.

@@ -22,10 +22,11 @@ var backupConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "backup-old", Level: Warning, Only: InAlerts,
-		Delay: 15 * time.Minute, Alert: Alert{"LateralBackupOld", "lateral_backup_age_seconds > 2 * (lateral_backup_interval_seconds > 0)",
-			"{{ $labels.instance }} has no recent backup",
-			"Its latest backup is older than twice the interval of backup-every. lateral status on that host says why."},
+		Code: "backup-old", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Backup is old", Delay: 5 * time.Minute,
+		Sentence: "{node} has no recent backup",
+		Why:      "its latest backup is older than twice the interval of backup-every",
+		Remedy:   "check that no other program deletes the backups. To make a backup now, on that host:\n    lateral backup",
+		Find:     EachNode(findOldBackup),
 	},
 	{
 		Code: "backup-overdue", Level: Warning, Topic: TopicLoss, Headline: "Backup overdue", Unsettled: true, Delay: 5 * time.Minute,
@@ -38,4 +39,18 @@ var backupConditions = []*Condition{
 			}
 		}),
 	},
+}
+
+// backupSlack allows for the time that a backup takes.
+const backupSlack = 10 * time.Minute
+
+// findOldBackup reports a node that has missed two regular backups, unless a failed or overdue backup explains that.
+func findOldBackup(n *cache.Status, report func(Problem)) {
+	b := n.Backup
+	if b == nil || b.Every == 0 || b.Error != "" || b.Overdue {
+		return
+	}
+	if min(n.Now.Sub(b.Last), n.Now.Sub(n.Started)) > 2*b.Every+backupSlack {
+		report(Problem{})
+	}
 }

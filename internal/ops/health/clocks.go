@@ -29,7 +29,8 @@ const doClocks = "check that all hosts use the same NTP servers: timedatectl tim
 
 var clockConditions = []*Condition{
 	{
-		Code: "clock-wrong", Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview,
+		Code: "clock-wrong", Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview | InAlerts,
+		Delay:    5 * time.Minute,
 		Sentence: "the clock of {subject} is {value}",
 		Why:      "TTLs are not affected, but programs on a host with a wrong clock send wrong absolute times",
 		Remedy:   doClocks,
@@ -41,9 +42,7 @@ var clockConditions = []*Condition{
 		Why:      whyClocks,
 		Remedy:   doClocks + "\nand restart services that wrote while their clock was ahead",
 		Find:     findRefusedClocks,
-		Alert: Alert{"LateralClockRefused", "increase(lateral_links_refused_clock_total[10m]) > 0",
-			"{{ $labels.instance }} refuses a peer whose clock is wrong",
-			"The peer cannot connect until its clock is corrected. lateral status shows which peer it is."},
+		Delay:    time.Minute,
 	},
 	{
 		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
@@ -51,12 +50,10 @@ var clockConditions = []*Condition{
 		Why:      whyClocks,
 		Remedy:   doClocks,
 		Find:     findSkews,
-		Delay:    5 * time.Minute, Alert: Alert{"LateralClockSkew", "abs(lateral_link_clock_skew_seconds) > 0.25",
-			"The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}",
-			"A peer that differs by more than MaxClockSkew (0.5 s) cannot connect. Check NTP on both hosts."},
+		Delay:    5 * time.Minute,
 	},
 	{
-		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor, Lenient: InDoctor,
+		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "{region} rejects changes of a peer",
 		Why:      "the writer's clock is more than MaxClockSkew ahead",
 		Remedy:   "synchronise the clocks; lateral doctor --cluster shows their offsets",

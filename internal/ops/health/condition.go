@@ -86,9 +86,9 @@ type Condition struct {
 	// UsualAtStart is how long a Fault may last while the hosts of a new cluster start and find
 	// each other. The log reports it as an error only after this time.
 	UsualAtStart time.Duration
-	// Alert, if set, replaces the Prometheus rule that would be derived from the other fields. See
-	// Rule in alerts_test.go.
-	Alert Alert
+	// AlertName is the name of the Prometheus alert. The default is derived from Code, as
+	// LateralMemoryLow is from memory-low.
+	AlertName string
 	// Check is the lateral doctor check that lists the condition. The default is "health".
 	Check string
 
@@ -131,6 +131,13 @@ const (
 // ShownIn reports whether an output shows the condition.
 func (c *Condition) ShownIn(o Outputs) bool { return c.Only == 0 || c.Only&o != 0 }
 
+// Fails reports whether the condition makes a cluster unhealthy, once its Grace is over.
+func (c *Condition) Fails() bool { return c.Level > OK && !c.Advisory }
+
+// IsBriefEvent reports whether a single occurrence of the sampled event raises the alert. Such an
+// event may be over before Prometheus scrapes the node.
+func (c *Condition) IsBriefEvent() bool { return c.Linger > 0 && c.Delay == 0 && c.ShownIn(InAlerts) }
+
 // LevelIn returns the severity with which an output shows the condition.
 func (c *Condition) LevelIn(o Outputs) Level {
 	if c.Lenient&o != 0 {
@@ -151,6 +158,3 @@ func Lookup(code string) *Condition {
 }
 
 var unknownCondition Condition
-
-// An Alert is a rule for Prometheus.
-type Alert struct{ Name, Expr, Summary, Description string }

@@ -169,6 +169,8 @@ var examples = map[string]struct {
 	"tier-evicts":         {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Evicts: "x"}}}), "the Valkey at x"},
 	"tier-replica":        {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", LacksReplica: []string{"v:7"}}}}), "a replica of the Valkey at v:7 is down or stuck"},
 	"tier-acl":            {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Denied: []string{"+info"}}}}), "the user of the Valkey tier lacks +info"},
+	"remote-behind":       {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Works: true, Lag: time.Minute}}}), "the remote tier of region R lags by 1m0s"},
+	"backup-old":          {cache.Status{Now: time.Time{}.Add(3 * time.Hour), Backup: &cache.BackupStatus{Every: time.Hour}}, "a/s has no recent backup"},
 	"remote-refusing":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
 	"writes-unstorable":   {ofOrder(cache.OrderStatus{Unstorable: true}), "writes are refused, because the disk of a/s cannot store them and no other host can take over"},
 	"slow-disk":           {ofOrder(cache.OrderStatus{SlowSync: 35 * time.Millisecond}), "writes wait 35ms for the disk of a/s"},
@@ -243,7 +245,7 @@ func TestHealthyNodesHaveNoProblems(t *testing.T) {
 
 // TestRows checks that each condition has the fields it needs to appear correctly in every output.
 func TestRows(t *testing.T) {
-	alerts := map[string]bool{}
+	alerts := map[string]bool{"LateralDown": true, "LateralUnhealthy": true}
 	checks := []string{"", "clock", "disk-tier", "links", "memory", "persistence", "regions", "remote-tier", "security", CheckSQLWitness}
 	for _, c := range Conditions {
 		demand := func(ok bool, what string) {
@@ -258,15 +260,13 @@ func TestRows(t *testing.T) {
 		demand(c.Level > OK || (c.Unready == "" && !c.Fault && !c.Unsettled), "a Level that fails the status")
 		demand(Lookup(c.Code) == c, "a code of its own")
 		if c.ShownIn(InAlerts) {
-			demand(!alerts[c.Rule().Name], "an alert name of its own")
-			alerts[c.Rule().Name] = true
+			demand(!alerts[ruleOf(c).name], "an alert name of its own")
+			alerts[ruleOf(c).name] = true
 		}
-		demand(c.ShownIn(InAlerts) || c.Alert.Name == "", "InAlerts")
+		// Only a command can find too few nodes, by its flag --nodes.
+		demand(c.ShownIn(InAlerts) || (c.AlertName == "" && (!c.Fails() || c.Code == TooFewNodes)), "InAlerts")
 		demand(c.Find != nil || (c.Unready == "" && !c.Fault && !c.Unsettled), "Find for its effects")
-		if c.Find == nil && !c.Sampled {
-			demand(c.Alert.Name != "", "Find, Sampled or Alert")
-			continue
-		}
+		demand(c.Find != nil || c.Sampled || c.Code == Incomplete, "Find or Sampled") // Status.Require adds Incomplete
 		demand(!slices.Contains([]string{c.Headline, c.Sentence, c.Why, c.Remedy}, ""), "Headline, Sentence, Why and Remedy")
 		demand(slices.Contains([]string{TopicMesh, TopicAgreement, TopicLoss, TopicSpeed}, c.Topic), "a Topic")
 		demand(c.Unready == "" || slices.Contains(cache.ReasonNames, c.Unready), "one of cache.ReasonNames")

@@ -8,17 +8,17 @@
 // doctor, lateral top, the dashboard, the metrics and the alerts all read that table. One
 // occurrence of a condition is a [Problem].
 //
-// A condition is detected in one or more of these ways:
+// A condition is detected in one of two ways:
 //
 //   - From the status of nodes. The row's Find is a function of cache.Status that uses no clock or
 //     I/O. A node and a command that queries several nodes therefore agree.
 //   - From samples. Package history measures what shows only over time, and raises the condition by
 //     its code.
-//   - From Prometheus series. The rules in contrib/prometheus are generated from the table.
 //
 // Each host collects its own problems in a [Report], and [Evaluate] merges the reports of all hosts
 // into one [Status]. That status is the verdict shown by lateral status, mesh and top, by the
-// dashboard, and by the metric lateral_healthy.
+// dashboard, and by the metrics lateral_healthy and lateral_health_problems. The rules in
+// contrib/prometheus are generated from the table, and only select a code from those metrics.
 //
 // Code must base its decisions on codes and fields, never on the text of a message. The one
 // exception is the reason why a link is missing, which peers send each other as text.

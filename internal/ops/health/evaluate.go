@@ -159,7 +159,9 @@ var explainingCodes = map[string][]string{
 	Behind:          {HostMissing, Down, peerMissing},
 	peerMissing:     {HostMissing},
 	javaDown:        {peerMissing},
-	HostBehind:      {HostSlow},
+	HostBehind:      {HostSlow, cache.FaultDisk},
+	HostSlow:        {cache.FaultDisk},
+	Loading:         {cache.FaultDisk},
 	Stalled:         {HostMissing, Down, HostSlow},
 	NoAnswer:        {HostMissing, Down, Stalled},
 	Slow:            {HostMissing, Down, Stalled, HostBehind, HostSlow},
@@ -178,6 +180,10 @@ func (s *Status) dropConsequences() {
 			// subject.
 			if p.Code == Refusals {
 				return cause.Condition().Unready != "" || cause.Condition().obstacle || slices.Contains(refusingCodes, cause.Code)
+			}
+			// The subject of this warning is a directory, so compare the nodes.
+			if p.Code == DiskTooSmall {
+				return cause.Code == cache.FaultDisk && cause.Host == p.Host && cause.Service == p.Service
 			}
 			return cause.Subject == p.Subject && slices.Contains(explainingCodes[p.Code], cause.Code)
 		})

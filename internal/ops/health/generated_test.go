@@ -14,67 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/testutil/lab"
 )
 
 var update = flag.Bool("update", false, "write the alerts and the manual's table of codes")
-
-const rulesHead = `# SPDX-License-Identifier: Apache-2.0
-#
-# %s
-# How to set them up: docs/reference/metrics.md.
-# Generated from internal/ops/health by make generate.
-# Tried with: promtool test rules contrib/prometheus/alerts_test.yml
-# The job is called lateral; severity: critical pages, warning is for
-# the day, info is for a dashboard.
-groups:
-  - name: %s
-    rules:
-`
-
-// mainAlerts lists the codes of the alerts that every installation needs. LateralUnhealthy covers all other
-// problems that make lateral status fail. One dead host must raise only one of these alerts.
-var mainAlerts = []string{NoAnswer, "not-serving", "unhealthy", cache.FaultDisk, MemoryRefusing, MemoryFull, "clients-full", "certificate", "backup-old", NoWitness}
-
-// An alertFile is a file of rules. It has the alerts of those conditions that no earlier file has.
-type alertFile struct {
-	suffix, purpose string
-	conditions      []*Condition
-}
-
-func alertFiles() []alertFile {
-	var main []*Condition
-	for _, code := range mainAlerts {
-		main = append(main, Lookup(code))
-	}
-	return []alertFile{
-		{"", "The alerts that every installation of Lateral needs.", main},
-		{"-tiers", "Optional alerts for disk tiers and for data in Valkey.", tierConditions},
-		{"-regions", "Optional alerts for cache regions, multicast and Java nodes.",
-			slices.Concat(regionConditions, discoveryConditions, javaConditions)},
-		{"-details", "Optional alerts, one for each problem. A single fault can raise several of them.", Conditions},
-	}
-}
-
-// rules returns the Prometheus alerting rules of a file, as YAML.
-func rules(f alertFile) string {
-	var all []string
-	for _, c := range f.conditions {
-		if !c.ShownIn(InAlerts) {
-			continue
-		}
-		a := c.Rule()
-		text := fmt.Sprintf("      - alert: %s\n        expr: %s\n", a.Name, a.Expr)
-		if c.Delay > 0 {
-			text += "        for: " + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(c.Delay.String()) + "\n"
-		}
-		text += fmt.Sprintf("        labels: {severity: %s}\n", c.LevelIn(InAlerts).Severity())
-		all = append(all, text+fmt.Sprintf("        annotations:\n          summary: %q\n          description: %q\n", a.Summary, a.Description))
-	}
-	slices.Sort(all)
-	return fmt.Sprintf(rulesHead, f.purpose, "lateral"+f.suffix) + strings.Join(all, "\n")
-}
 
 func write(t *testing.T, path, text string) {
 	t.Helper()
@@ -100,24 +43,13 @@ func generated(t *testing.T, path, pattern, want string) {
 }
 
 func TestAlertsFile(t *testing.T) {
-	var earlier []*Condition
-	for _, f := range alertFiles() {
-		if slices.Contains(f.conditions, &unknownCondition) {
-			t.Errorf("alerts%s.yml lists an unknown code, want only codes of Conditions", f.suffix)
-		}
-		f.conditions = slices.DeleteFunc(slices.Clone(f.conditions), func(c *Condition) bool { return slices.Contains(earlier, c) })
-		earlier = append(earlier, f.conditions...)
-		generated(t, "../../../contrib/prometheus/alerts"+f.suffix+".yml", `(?s).+`, rules(f))
-	}
+	generated(t, "../../../contrib/prometheus/alerts.yml", `(?s).+`, rulesFile(Conditions))
 }
 
 func TestCodesInManual(t *testing.T) {
 	codes := map[bool][]string{} // keyed by whether the code makes lateral status fail
 	for _, c := range Conditions {
-		if c.Find != nil || c.Sampled {
-			fails := c.Level > OK && !c.Advisory
-			codes[fails] = append(codes[fails], c.Code)
-		}
+		codes[c.Fails()] = append(codes[c.Fails()], c.Code)
 	}
 	const head = "| `lateral status` | codes |\n|---|---|\n"
 	cell := func(fails bool) string { return strings.Join(slices.Sorted(slices.Values(codes[fails])), ", ") }
@@ -131,8 +63,8 @@ func TestNewConditionHasAlert(t *testing.T) {
 		lab.Missing(t, "needs promtool (Debian: package prometheus)")
 	}
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "alerts.yml"), rules(alertFile{conditions: []*Condition{{Code: "stray-key", Level: Failure, Delay: 2 * time.Minute,
-		Headline: "Stray key", Why: "it is a test", Remedy: "empty {subject}"}}}))
+	write(t, filepath.Join(dir, "alerts.yml"), rulesFile([]*Condition{{Code: "stray-key", Level: Failure, Delay: 2 * time.Minute,
+		Headline: "Stray key", Why: "it is a test", Remedy: "empty {subject}"}}))
 	write(t, filepath.Join(dir, "test.yml"), `
 rule_files: [alerts.yml]
 tests:

@@ -11,6 +11,9 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
+// JavaUnsent is the code for changes that the protocol of JCS cannot express.
+const JavaUnsent = "java-unsent"
+
 const javaDown = "java-down"
 
 // javaLagLimit is how long a Java node may leave a change unacknowledged. It exceeds the time for which a new
@@ -28,9 +31,7 @@ var javaConditions = []*Condition{
 				report(Problem{Subject: addr, Value: e.JavaDown[addr]})
 			}
 		}),
-		Delay: 5 * time.Minute, Alert: Alert{"LateralJavaNodeDown", "lateral_java_nodes_down > 0",
-			"{{ $labels.instance }} has no connection to {{ $value }} Java nodes",
-			"They receive no changes from this node. lateral mesh says why."},
+		Delay: 5 * time.Minute, AlertName: "LateralJavaNodeDown",
 	},
 	{
 		Code: "java-unconnected", Level: Warning, Topic: TopicMesh, Headline: "Java node not connected", Fault: true, Delay: 5 * time.Minute,
@@ -85,15 +86,15 @@ var javaConditions = []*Condition{
 				report(Problem{Value: textfmt.Count(e.Observed.Crossed, "key")})
 			}
 		}),
-		Delay: 5 * time.Minute, Alert: Alert{"LateralJavaDisagree", "lateral_jcs_observed_crossed_keys > 0",
-			"Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys",
-			"They wrote concurrently, and JCS keeps the last write to arrive. lateral verify lists the keys and nodes; writing a key again repairs it."},
+		Delay: 5 * time.Minute,
 	},
 	{
-		Code: "java-unsent", Level: Warning, Only: InAlerts,
-		Alert: Alert{"LateralJavaUntold", "increase(lateral_jcs_messages_untold_total[15m]) > 0",
-			"{{ $labels.instance }} has changes that cannot be sent to Java nodes",
-			"They keep their old values of these keys. lateral stats says why, and shows the region, the class and the last key."},
+		Code: JavaUnsent, Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Not sent to Java", Only: InOverview | InAlerts,
+		Sentence: "{subject} has made changes that cannot be sent to Java nodes",
+		Why:      "the Java nodes keep their old values of these keys",
+		Remedy:   "lateral stats says why, and shows the region, the class and the last key",
+		Sampled:  true, Linger: 5 * time.Second,
+		AlertName: "LateralJavaUntold",
 	},
 }
 

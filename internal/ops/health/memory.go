@@ -47,9 +47,7 @@ var memoryConditions = []*Condition{
 		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,
 		Find:     findMemoryProblems(isUnexpectedlyFull),
-		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
-			"{{ $labels.instance }} is at its memory limit",
-			`Caches evict keys, and writes are refused once nothing is left to evict. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
+		Delay:    5 * time.Minute,
 	},
 	{
 		Code: MemoryRefusing, Level: Failure, Topic: TopicSpeed, Headline: "Out of memory", Check: "memory", Unsettled: true, OneCause: true,
@@ -58,9 +56,7 @@ var memoryConditions = []*Condition{
 		Remedy:      memoryRemedy,
 		RedisRemedy: makeCacheRemedy,
 		Find:        findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) && !echoesPeer(n) }),
-		Delay:       time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
-			"{{ $labels.instance }} refuses writes for lack of memory",
-			"Nothing is left to evict; lateral stats shows what fills the memory. Delete keys, or raise maxmemory on all nodes."},
+		Delay:       time.Minute,
 	},
 }
 

@@ -21,10 +21,6 @@ const (
 
 const unreadyWhy = "the host is not ready, so a load balancer sends it no clients"
 
-// missesDownHost selects the hosts that miss a peer while LateralDown applies to some host. That alert
-// already reports the dead host, so the surviving hosts need not report it again.
-const missesDownHost = `lateral_health_problems{code=~"host-missing|peer-missing|down"} > 0 and on (job) up{job="lateral"} == 0`
-
 var nodeConditions = []*Condition{
 	{
 		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
@@ -34,43 +30,28 @@ var nodeConditions = []*Condition{
 		Find:     findTooFew,
 	},
 	{
-		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping, Only: InMesh,
+		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping, Only: InMesh | InAlerts,
+		Delay:    5 * time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
 		Remedy:   "use another host",
 		Find:     reasonsNamed(cache.ReasonStopping), brief: true,
 	},
 	{
-		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Disconnected", Unready: cache.ReasonMesh, Only: InMesh,
+		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Disconnected", Unready: cache.ReasonMesh, Only: InMesh | InAlerts,
+		Delay:    time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
 		Remedy:   "run lateral doctor on {subject}",
 		Find:     reasonsNamed(cache.ReasonMesh), brief: true,
 	},
 	{
-		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
+		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh | InAlerts,
+		Delay: 5 * time.Minute, AlertName: "LateralNotReady",
 		Sentence: "{node}: {region}: {value}",
 		Why:      unreadyWhy,
 		Remedy:   "wait; if the host stays unready, look for unreachable hosts and missing links in lateral status",
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
-	},
-	{
-		Code: "unhealthy", Level: Warning, Only: InAlerts,
-		Delay: 5 * time.Minute, Alert: Alert{"LateralUnhealthy", "lateral_healthy == 0 unless on (instance) (" + missesDownHost + ")",
-			"{{ $labels.instance }} sees a problem in its cluster",
-			"lateral status shows the problem, and how to fix it."},
-	},
-	{
-		Code: "not-serving", Level: Failure, Only: InAlerts,
-		Delay: time.Minute, Alert: Alert{"LateralNotServing", "lateral_serving == 0",
-			"{{ $labels.instance }} runs, but serves no clients",
-			"lateral status on that host says what it waits for, and how to end the wait."},
-	},
-	{
-		Code: "unready", Level: Failure, Only: InAlerts,
-		Delay: 5 * time.Minute, Alert: Alert{"LateralNotReady", "lateral_ready == 0",
-			"{{ $labels.instance }} has not been ready for five minutes",
-			"GET /readyz lists the reasons; lateral_unready_reasons counts them."},
 	},
 	{
 		Code: NoAnswer, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
@@ -82,9 +63,7 @@ var nodeConditions = []*Condition{
 				report(Problem{Subject: service, Value: c.Unanswered[service].Error()})
 			}
 		},
-		Delay: time.Minute, Alert: Alert{"LateralDown", `up{job="lateral"} == 0`,
-			"{{ $labels.instance }} does not answer",
-			"The service does not run, or cannot be reached by Prometheus."},
+		Delay: time.Minute,
 	},
 	{
 		Code: SlowRequests, Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slow requests", Only: InOverview | InDoctor,

@@ -29,9 +29,7 @@ var persistenceConditions = []*Condition{
 				report(Problem{Value: strings.Join(p.Problems, "; ")})
 			}
 		}),
-		Delay: time.Minute, Alert: Alert{"LateralNotPersisting", "lateral_persist_problem == 1",
-			"{{ $labels.instance }} cannot keep its data on disk",
-			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."},
+		Delay: time.Minute, AlertName: "LateralNotPersisting",
 	},
 	{
 		Code: "writes-unstorable", Level: Failure, Topic: TopicLoss, Headline: "Writes refused", Fault: true, Delay: time.Minute,
@@ -101,9 +99,7 @@ var persistenceConditions = []*Condition{
 		Why:      "that host did not start in time after all hosts had stopped, and its files may have newer data",
 		Remedy:   "start that host, and its data is merged. If it is gone for good, on each host:\n    lateral forget {hostarg}",
 		Find:     warningsWithCode(DataMissing),
-		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
-			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
-			"These nodes stayed down after all nodes had stopped; lateral status lists them. Start them, or remove them with lateral forget."},
+		Delay:    5 * time.Minute,
 	},
 }
 

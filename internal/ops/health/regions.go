@@ -31,9 +31,7 @@ var regionConditions = []*Condition{
 		Why:      "every write to it fails on that host",
 		Remedy:   "follow the message; lateral status lists unreachable hosts and missing links",
 		Find:     EachRegion(findUnwritable),
-		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0",
-			"{{ $labels.region }} of {{ $labels.instance }} refuses writes",
-			"Fewer replicas are linked than Acks requires, or a change of its mode is not finished. lateral status says which."},
+		Delay:    time.Minute, AlertName: "LateralRegionUnwritable",
 	},
 	{
 		Code: RegionFull, Level: Failure, Topic: TopicSpeed, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
@@ -52,7 +50,8 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "java-has-database", Level: Failure, Topic: TopicAgreement, Headline: "Not shared with Java", Only: InMesh,
+		Code: "java-has-database", Level: Failure, Topic: TopicAgreement, Headline: "Not shared with Java", Only: InMesh | InAlerts,
+		Delay:    time.Minute,
 		Sentence: "{region} is a database on {node}, but {value} uses it too",
 		Why:      "a database is never shared with Java nodes, so neither side sees the other's writes and removals",
 		Remedy:   "give it Mode=replicate on all nodes, or remove it from the Java node's cache.ccf",
@@ -68,7 +67,8 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
+		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh | InAlerts,
+		Delay:    5 * time.Minute,
 		Sentence: "{region} on {node} is incomplete: {value}",
 		Why:      "it is served, and may lack keys that peers hold",
 		Remedy:   "lateral verify {number} lists the keys; --repair resyncs them",
@@ -90,12 +90,11 @@ var regionConditions = []*Condition{
 				}
 			}
 		}),
-		Delay: time.Minute, Alert: Alert{"LateralStrictUnserved", "lateral_endpoint_leases_missing > 0",
-			"Strict regions of {{ $labels.instance }} are not served from memory",
-			"{{ $value }} members grant no lease. lateral mesh lists them, with the cause."},
+		Delay: time.Minute, AlertName: "LateralStrictUnserved",
 	},
 	{
-		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview,
+		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview | InAlerts,
+		Delay:    time.Minute,
 		Sentence: "{region} differs in {value}",
 		Why:      "clients get different answers from different hosts",
 		Remedy:   "lateral verify {number} lists the keys; --repair resyncs them",
@@ -109,9 +108,7 @@ var regionConditions = []*Condition{
 		// Linger is long, because a full region evicts only when it is written to, which may be
 		// rare.
 		Sampled: true, Linger: time.Minute,
-		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
-			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
-			"Keys, such as sessions, are evicted before they expire. lateral status has the remedy."},
+		Delay: 15 * time.Minute, AlertName: "LateralReplicaFull",
 	},
 	{
 		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
@@ -123,12 +120,10 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: Dropped, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
-		Sentence: "{region} was cleared",
-		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it has filled again",
-		Remedy:   "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
-		Alert: Alert{"LateralRegionEmptied", "increase(lateral_region_gaps_total[15m]) > 0",
-			"{{ $labels.region }} of {{ $labels.instance }} was emptied",
-			"A link may have missed removals, so all cached copies were dropped."},
+		Sentence:  "{region} was cleared",
+		Why:       "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it has filled again",
+		Remedy:    "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
+		AlertName: "LateralRegionEmptied",
 	},
 	{
 		Code: Colliding, Level: Failure, Topic: TopicLoss, Headline: "Writes collide", Lenient: InDoctor | InAlerts,
@@ -136,24 +131,7 @@ var regionConditions = []*Condition{
 		Why:      "in a replicated region each node decides alone, so counters, locks and queues go wrong",
 		Remedy:   "set " + cache.OrderedLine("{subject}") + " on all nodes, and restart them",
 		Sampled:  true, Harmful: true, Linger: time.Hour, // long enough for an operator to notice
-		Alert: Alert{"LateralWritesCollide", "increase(lateral_region_collisions_total[1h]) > 0",
-			"Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently",
-			"Counters, locks and queues go wrong. lateral doctor lists the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
-	},
-	{
-		// A region whose peer is missing is emptied whenever its staleness reaches the bound. LateralRegionEmptied
-		// reports that. This alert would come and go with the moment of the scrape.
-		Code: "stale", Level: Warning, Only: InAlerts,
-		Delay: time.Minute, Alert: Alert{"LateralStale",
-			"lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds unless increase(lateral_region_gaps_total[5m]) > 1",
-			"{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale",
-			"A link is down, and the region is served meanwhile (WhenLinkDown, StaleMax)."},
-	},
-	{
-		Code: "bypassed", Level: Warning, Only: InAlerts,
-		Delay: 2 * time.Minute, Alert: Alert{"LateralBypassed", "rate(lateral_region_bypassed_gets_total[5m]) > 0",
-			"{{ $labels.region }} of {{ $labels.instance }} is not served from memory",
-			"A link is down or slow, so every get goes to the source."},
+		AlertName: "LateralWritesCollide",
 	},
 }
 

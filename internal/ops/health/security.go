@@ -34,9 +34,7 @@ var securityConditions = []*Condition{
 		Why:      "any host that reaches the port may join",
 		Remedy:   "make a secret with lateral keygen, and remove LATERAL_ALLOW_UNAUTHENTICATED or AllowUnauthenticatedPeers once all hosts have it",
 		Find:     findOpen,
-		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
-			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
-			"There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."},
+		Delay:    time.Hour,
 	},
 	{
 		Code: "open-beside-password", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers need no secret", Delay: time.Hour,
@@ -68,15 +66,7 @@ var securityConditions = []*Condition{
 		Remedy: "if it is a peer: give the host without data the invitation or cluster.secret of the other host (lateral keygen --show prints fingerprints), " +
 			"or a valid certificate of the same CA, and check the clocks",
 		Find:  EachNode(findStrangers),
-		Delay: 10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
-			"{{ $labels.instance }} refuses {{ $value }} neighbours",
-			"They have a different secret, or do not belong to this cluster. lateral doctor lists them."},
-	},
-	{
-		Code: "protocol-errors", Level: Warning, Only: InAlerts,
-		Alert: Alert{"LateralProtocolErrors", "increase(lateral_protocol_errors_total[10m]) > 3",
-			"{{ $labels.instance }} closes connections because of invalid input",
-			"Another program connects to its port, or a peer is faulty. The log has the address."},
+		Delay: 10 * time.Minute,
 	},
 }
 

@@ -26,9 +26,7 @@ var settingConditions = []*Condition{
 		Why:      "clients get different answers from these hosts",
 		Remedy:   "give all hosts the same value, and restart the changed hosts one at a time; a reload does not apply it",
 		Find:     allOf(findSettings, compared(cache.FaultSettings)),
-		Delay:    15 * time.Minute, Alert: Alert{"LateralSettingsDiffer", "lateral_mesh_settings_differing > 0",
-			"{{ $labels.instance }} and its peers differ in {{ $value }} settings",
-			"Clients get different answers from them. lateral status shows the configuration lines."},
+		Delay:    15 * time.Minute, AlertName: "LateralSettingsDiffer",
 	},
 	{
 		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"slices"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -97,4 +98,13 @@ type Survival struct {
 	Split   bool     `json:"split"`   // a network partition loses no writes
 	Restart bool     `json:"restart"` // the data survives a restart of all hosts
 	Text    []string `json:"text"`    // the same facts as sentences
+}
+
+// ProblemsOf returns the problems and warnings that the node n has, or sees from its own position, such as
+// a missing peer. It leaves out those that only other hosts have reported. s must be n's verdict.
+func (s *Status) ProblemsOf(n *cache.Status) []Problem {
+	self := NounsOf(*n).Name(nodeName(n))
+	return slices.DeleteFunc(slices.Concat(s.Problems, s.Warnings), func(p Problem) bool {
+		return len(p.Hosts) > 0 && !slices.Contains(p.Hosts, self)
+	})
 }

@@ -13,6 +13,9 @@ import (
 // Unstored is the code for writes that a disk or remote tier has dropped.
 const Unstored = "tier"
 
+// remoteLagLimit is how long a change may wait to be written to a working remote tier.
+const remoteLagLimit = 10 * time.Second
+
 var tierConditions = []*Condition{
 	{
 		Code: "disk-tier", Level: Warning, Topic: TopicLoss, Headline: "Disk tier fails", Check: "disk-tier", Only: InDoctor | InAlerts,
@@ -26,9 +29,7 @@ var tierConditions = []*Condition{
 				}
 			}
 		}),
-		Delay: 5 * time.Minute, Alert: Alert{"LateralDiskFails", "lateral_disk_works == 0 or increase(lateral_disk_harmed_total[1h]) > 0",
-			"The disk tier of {{ $labels.region }} of {{ $labels.instance }} does not work, or its file was corrupt",
-			"The region continues in memory. lateral stats says why: full, read-only, in use by another process."},
+		Delay: 5 * time.Minute, AlertName: "LateralDiskFails",
 	},
 	{
 		Code: "tier-master", Level: Failure, Topic: TopicLoss, Headline: "Tier master disputed", Delay: time.Minute,
@@ -86,9 +87,7 @@ var tierConditions = []*Condition{
 				}
 			}
 		}),
-		Delay: time.Minute, Alert: Alert{"LateralRemoteAway", "lateral_remote_works == 0",
-			"{{ $labels.region }} of {{ $labels.instance }} gets no invalidations from its remote tier",
-			"WhenLinkDown applies, and writes are queued. lateral stats says why."},
+		Delay: time.Minute, AlertName: "LateralRemoteAway",
 	},
 	{
 		Code: "remote-refusing", Level: Warning, Topic: TopicLoss, Headline: "Remote tier refuses", Only: InOverview | InAlerts, Delay: time.Minute,
@@ -105,18 +104,23 @@ var tierConditions = []*Condition{
 	},
 	{
 		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second, Lenient: InDoctor | InAlerts,
-		Sentence: "{region} cannot write to its disk or remote tier",
-		Why:      "the disk or remote tier is failing or cannot keep up",
-		Remedy:   "lateral doctor checks the tiers; lateral stats shows their queues",
-		Delay:    15 * time.Minute, Alert: Alert{"LateralDiskBehind", "rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1",
-			"{{ $labels.region }} of {{ $labels.instance }} evicts faster than its disk writes",
-			"Evicted elements are lost. Raise MaxObjects or MaxPurgatorySize, or use a faster disk."},
+		Sentence:  "{region} cannot write to its disk or remote tier",
+		Why:       "the disk or remote tier is failing or cannot keep up",
+		Remedy:    "lateral doctor checks the tiers; lateral stats shows their queues",
+		AlertName: "LateralTierDropsWrites",
 	},
 	{
-		Code: "remote-behind", Level: Warning, Only: InAlerts,
-		Delay: 5 * time.Minute, Alert: Alert{"LateralRemoteBehind", "rate(lateral_remote_lost_total[15m]) > 0 or lateral_remote_lag_seconds > 10 and lateral_remote_works == 1",
-			"{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts",
-			"Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."},
+		Code: "remote-behind", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Remote tier lags", Delay: 5 * time.Minute,
+		Sentence: "the remote tier of {region} lags by {value}",
+		Why:      "other readers of the tier get older values",
+		Remedy:   "check the load and the network of {subject}",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			for _, d := range r.Remotes {
+				if d.Works && d.Refuses == "" && d.Lag > remoteLagLimit {
+					report(Problem{Subject: d.Servers, Value: d.Lag.Round(time.Second).String()})
+				}
+			}
+		}),
 	},
 }
 

@@ -31,7 +31,8 @@ func TestNewConditionReachesPeers(t *testing.T) {
 		}),
 	})
 	testcluster.Run(t, testcluster.Options{}, func(c *testcluster.Cluster) {
-		healthy, other := c.Nodes[1].History(), c.Nodes[2].History()
+		healthy := c.Nodes[1].History()
+		c.Nodes[2].History()
 		st := c.Nodes[2].Status()
 		sick.Store(st.Host)
 		time.Sleep(2 * time.Second)
@@ -39,8 +40,11 @@ func TestNewConditionReachesPeers(t *testing.T) {
 		if len(found) != 1 || found[0].Do != "cool "+st.Host {
 			c.T.Errorf("findings: %+v, want one about the affected host", found)
 		}
-		if len(healthy.Sampled()) > 0 || !slices.Equal(other.Sampled(), []string{"fever"}) {
-			c.T.Errorf("codes: %q and %q, want fever only on the affected host", healthy.Sampled(), other.Sampled())
+		for host, want := range map[int]bool{1: false, 2: true} {
+			verdict, err := c.Nodes[host].History().Status(c.T.Context())
+			if own := verdict.ProblemsOf(new(c.Nodes[host].Status())); err != nil || health.HasCode(own, "fever") != want {
+				c.T.Errorf("problems of h%d = %+v, %v; want fever only on the affected host", host, own, err)
+			}
 		}
 		if c.Nodes[1].Ready() != nil || !errors.Is(c.Nodes[2].Ready(), cache.ErrNotReady) {
 			c.T.Errorf("ready: %v and %v, want nil and ErrNotReady", c.Nodes[1].Ready(), c.Nodes[2].Ready())

@@ -90,10 +90,17 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	return p
 }
 
-// Sampled returns the code of each problem that this node currently has. It does not query peers.
-func (m *Monitor) Sampled() (codes []string) {
-	for _, f := range m.liveStatus(m.source.Endpoints()).Findings {
-		if f.Level > health.OK {
+// briefEventHold is how long RecentEvents lists an event. It exceeds the scrape interval of any Prometheus.
+const briefEventHold = 5 * time.Minute
+
+// RecentEvents returns the codes of the brief events that this node has had in the last few minutes.
+// A monitoring system would otherwise miss an event that ends between two of its polls.
+func (m *Monitor) RecentEvents() (codes []string) {
+	now := m.source.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, f := range m.journal.between(now.Add(-briefEventHold).Unix(), now.Unix()) {
+		if f.Level > health.OK && health.Lookup(f.Kind).IsBriefEvent() {
 			codes = append(codes, f.Kind)
 		}
 	}

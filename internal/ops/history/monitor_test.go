@@ -174,8 +174,8 @@ func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
 	}{{0, 0, 0}, {3600, 1, 1}, {1, 1, 1}, {10, 1, 0}, {3600, 1, 0}} {
 		source.unix, redis.Refused = epoch+step.at, step.refused
 		m.record()
-		if got := m.Sampled(); len(got) != step.problems {
-			t.Errorf("at %d: problems = %q, want %d", step.at, got, step.problems)
+		if got := m.liveStatus(nil).Findings; len(got) != step.problems {
+			t.Errorf("at %d: problems = %v, want %d", step.at, got, step.problems)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type recorder struct {
 	times       map[linkID]cache.Histogram
 	peers       map[string]knownPeer // the known peers that have been linked, by name
 	redisBefore cache.RespStatus
+	unsent      int64  // the changes that could not be sent to Java nodes
 	primary     string // the latest primary that this node has known
 
 	seconds float32 // the length of the current sampling interval
@@ -90,6 +91,7 @@ func (m *Monitor) record() {
 	r.recordMesh(endpoints)
 	r.recordDepartures(endpoints, &status)
 	r.recordRefusals(m.name)
+	r.recordUnsent(m.name, &status)
 	event, changed := r.newPrimary(status.Order)
 	if changed {
 		m.journal.mark(now, event)
@@ -211,6 +213,19 @@ func (r *recorder) recordRegion(st *cache.RegionStatus, size int64, order *cache
 			cause += "; the current Mode is set at " + st.ModeAt
 		}
 		found(health.Colliding, collisionsText(st.Collisions), cause)
+	}
+}
+
+// recordUnsent raises a finding if the node has made changes since the previous sample that it
+// could not send to Java nodes.
+func (r *recorder) recordUnsent(member string, st *cache.Status) {
+	before := r.unsent
+	r.unsent = 0
+	for i := range st.Endpoints {
+		r.unsent += st.Endpoints[i].Counters["jcs_untold"]
+	}
+	if r.unsent > before {
+		r.findings = append(r.findings, sampledFinding(health.JavaUnsent, member, "", ""))
 	}
 }
 

@@ -3,6 +3,7 @@
 package metrics
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -21,12 +22,14 @@ type Config struct {
 	// Reasons returns why the node is not ready. If it is nil, the reasons are derived from the
 	// Status.
 	Reasons func(*cache.Status) []cache.Reason
-	// Sampled returns the codes of the problems that can only be detected over time, as
-	// lateral.History.Sampled does. If it is nil, those conditions have no series.
-	Sampled func() []string
-	// Healthy reports whether the cluster is healthy, as in lateral.History.Status. If it is nil,
-	// health is derived from this node's Status.
-	Healthy func() bool
+	// History supplies the verdict. If it is nil, the verdict is derived from this node's Status alone.
+	History History
+}
+
+// History is the part of lateral.History that a Collector uses.
+type History interface {
+	Status(context.Context) (health.Status, error)
+	RecentEvents() (codes []string)
 }
 
 var (
@@ -88,7 +91,8 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	st := c.c.Status()
 	node := nodeState{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}
-	node.healthy = c.healthy(&st, node.reasons)
+	verdict := c.verdict(&st, node.reasons)
+	node.healthy = verdict.Healthy
 	var links []link
 	for i := range st.Endpoints {
 		for _, l := range st.Endpoints[i].Links {
@@ -100,7 +104,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	endpoints, regions, peers := c.group(&st, links)
 	nodeLevel.collect(out, single(&node))
 	reasonLevel.collect(out, groupByLabels(countReasons(node.reasons), func(w *reasonCount) []string { return []string{w.name} }))
-	healthLevel.collect(out, groupByLabels(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
+	healthLevel.collect(out, groupByLabels(c.conditionsOf(&st, &verdict), func(x *condition) []string { return []string{x.code} }))
 	endpointLevel.collect(out, endpoints)
 	regionLevel.collect(out, regions)
 	diskLevel.collect(out, groupByLabels(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 )
 
 const (
+	alarmRules = "../../../contrib/prometheus/alerts.yml"
 	alarmsTest = "../../../contrib/prometheus/alerts_test.yml"
 	dashboard  = "../../../contrib/grafana/lateral.json"
 )
@@ -29,23 +29,6 @@ func read(t testing.TB, path string) string {
 		t.Fatal(err)
 	}
 	return string(b)
-}
-
-// ruleFiles returns the absolute paths of the main file of rules and of the optional files.
-func ruleFiles(t testing.TB) []string {
-	dir, err := filepath.Abs(filepath.Dir(alarmsTest))
-	if err != nil {
-		t.Fatal(err)
-	}
-	optional, _ := filepath.Glob(filepath.Join(dir, "alerts-*.yml"))
-	return append(optional, filepath.Join(dir, "alerts.yml"))
-}
-
-func allRules(t testing.TB) (text string) {
-	for _, path := range ruleFiles(t) {
-		text += read(t, path)
-	}
-	return text
 }
 
 // promtool runs promtool with args, and fails the test on a non-zero exit status. lab.Missing handles a
@@ -73,7 +56,7 @@ func TestNamesExist(t *testing.T) {
 			names[f.Name+"_bucket"], names[f.Name+"_sum"], names[f.Name+"_count"] = true, true, true
 		}
 	}
-	for _, path := range append(ruleFiles(t), alarmsTest, dashboard, "../../../docs/reference/metrics.md") {
+	for _, path := range []string{alarmRules, alarmsTest, dashboard, "../../../docs/reference/metrics.md"} {
 		text := read(t, path)
 		for _, name := range regexp.MustCompile(`\blateral_[a-z_]+\b`).FindAllString(text, -1) {
 			if !names[name] {
@@ -88,31 +71,10 @@ func TestNamesExist(t *testing.T) {
 	}
 }
 
-// alertNames returns the alerts that have their own PromQL expression. Package health tests the
-// derived alerts.
-func alertNames(t *testing.T) (names []string) {
-	for _, c := range health.Conditions {
-		if c.Alert.Name != "" {
-			names = append(names, c.Alert.Name)
-		}
-	}
-	if len(names) < 10 {
-		t.Fatalf("found %d alerts, want at least 10", len(names))
-	}
-	return names
-}
-
-// The alert rules are valid and pass their promtool tests, which must mention every alert that has its own
-// PromQL expression.
+// The alert rules are valid and pass their promtool tests.
 func TestAlarms(t *testing.T) {
 	lab.Long(t)
-	text := read(t, alarmsTest)
-	for _, name := range alertNames(t) {
-		if !strings.Contains(text, name+`"`) && !strings.Contains(text, "alertname: "+name+"\n") {
-			t.Errorf("alert %s has no case in alerts_test.yml", name)
-		}
-	}
-	promtool(t, append([]string{"check", "rules"}, ruleFiles(t)...)...)
+	promtool(t, "check", "rules", alarmRules)
 	promtool(t, "test", "rules", alarmsTest)
 }
 

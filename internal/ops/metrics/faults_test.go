@@ -36,7 +36,6 @@ type watch struct {
 	disks      map[byte]*memfs.Disk // by host
 	gone       map[int]bool         // indexes of the nodes that have stopped
 	observes   bool                 // if set, watch.pass sends no background traffic
-	backup     *cache.BackupStatus  // reported by all nodes, which have no Redis server that would make backups
 	each       func()               // called between two scrapes
 	scrapes    int
 	series     map[string][]string
@@ -63,12 +62,7 @@ func emptyWatch(t *testing.T) *watch {
 
 func (w *watch) add(n *lateral.Node) {
 	w.nodes = append(w.nodes, n)
-	status := func() cache.Status {
-		st := n.Status()
-		st.Backup = w.backup
-		return st
-	}
-	w.collectors = append(w.collectors, New(Config{Status: status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }}))
+	w.collectors = append(w.collectors, New(Config{Status: n.Status, Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, History: n.History()}))
 }
 
 // pass advances time by d. In each scrape interval, it sends traffic to the nodes and records their
@@ -95,22 +89,11 @@ func (w *watch) pass(d time.Duration) {
 		time.Sleep(scrapeEvery)
 		for i, c := range w.collectors {
 			if w.gone[i] { // imitate the "up" series that Prometheus adds to each scrape
-				w.note(`up{job="lateral"}`, i, "0")
+				w.note("up{}", i, "0")
 				continue
 			}
-			w.note(`up{job="lateral"}`, i, "1")
+			w.note("up{}", i, "1")
 			for name, m := range gather(w.t, c) {
-				if h := m.GetHistogram(); h != nil {
-					base, labels, _ := strings.Cut(name, "{")
-					for _, b := range append(h.Bucket, nil) {
-						le, n := "+Inf", h.GetSampleCount()
-						if b != nil {
-							le, n = fmt.Sprint(b.GetUpperBound()), b.GetCumulativeCount()
-						}
-						w.note(base+"_bucket{le=\""+le+"\","+labels, i, fmt.Sprint(n))
-					}
-					continue
-				}
 				w.note(name, i, fmt.Sprint(value(m)))
 			}
 		}
@@ -119,7 +102,7 @@ func (w *watch) pass(d time.Duration) {
 }
 
 func (w *watch) note(name string, instance int, value string) {
-	name = strings.Replace(name, "{", fmt.Sprintf(`{instance="%d",`, instance+1), 1)
+	name = strings.Replace(name, "{", fmt.Sprintf(`{job="lateral",instance="%d",`, instance+1), 1)
 	name = strings.Replace(name, ",}", "}", 1)
 	for len(w.series[name]) < w.scrapes {
 		w.series[name] = append(w.series[name], "_")
@@ -127,31 +110,43 @@ func (w *watch) note(name string, instance int, value string) {
 	w.series[name] = append(w.series[name], value)
 }
 
-// alarms records which alerts must be firing, across all nodes, at the latest scrape. No others may fire,
-// except that LateralUnhealthy may accompany a listed alert.
+// alarms records which alerts must be firing, across all nodes, at the latest scrape. No others may fire.
 func (w *watch) alarms(names ...string) {
 	samples := []any{}
 	for _, n := range names {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", n), "value": 1})
 	}
-	firing := `ALERTS{alertstate="firing"}`
-	if len(names) > 0 && !slices.Contains(names, "LateralUnhealthy") { // LateralUnhealthy accompanies most other alerts, with its own delay
-		firing = `ALERTS{alertstate="firing",alertname!="LateralUnhealthy"}`
+	w.expectFiring("alertname", samples)
+}
+
+// alarmOn records that only the named alert may be firing at the latest scrape, and on exactly these hosts.
+func (w *watch) alarmOn(name string, hosts ...int) {
+	samples := []any{}
+	for _, host := range hosts {
+		samples = append(samples, map[string]any{"labels": fmt.Sprintf(`{alertname=%q,instance="%d"}`, name, host), "value": 1})
 	}
-	w.expect = append(w.expect, map[string]any{"expr": "group by (alertname) (" + firing + ")",
+	w.expectFiring("alertname, instance", samples)
+}
+
+func (w *watch) expectFiring(labels string, samples []any) {
+	w.expect = append(w.expect, map[string]any{"expr": "group by (" + labels + `) (ALERTS{alertstate="firing"})`,
 		"eval_time": ((time.Duration(w.scrapes) - 1) * scrapeEvery).String(), "exp_samples": samples})
 }
 
 // checkAlerts runs promtool on the recorded series and expectations.
 func (w *watch) checkAlerts(t *testing.T) {
-	used := allRules(t)
+	rules, err := filepath.Abs(alarmRules)
+	if err != nil {
+		t.Fatal(err)
+	}
+	used := read(t, rules)
 	var input []any
 	for _, name := range slices.Sorted(maps.Keys(w.series)) {
 		if base, _, _ := strings.Cut(name, "{"); strings.Contains(used, base) {
 			input = append(input, map[string]any{"series": name, "values": strings.Join(w.series[name], " ")})
 		}
 	}
-	b, err := json.Marshal(map[string]any{"rule_files": ruleFiles(t), "evaluation_interval": scrapeEvery.String(),
+	b, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": scrapeEvery.String(),
 		"tests": []any{map[string]any{"interval": scrapeEvery.String(), "input_series": input, "promql_expr_test": w.expect}}})
 	if err != nil {
 		t.Fatal(err)
@@ -176,7 +171,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 			w.alarms()
 			w.net.Partition(addr(1), addr(2))
 			w.pass(5 * time.Minute)
-			w.alarms("LateralMeshIncomplete", "LateralBypassed")
+			w.alarms("LateralLinkDown")
 			w.net.HealAll()
 			w.pass(20 * time.Minute)
 			w.alarms()
@@ -185,7 +180,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 			w.pass(5 * time.Minute)
 			w.net.Block(addr(1), addr(2))
 			w.pass(20 * time.Minute)
-			w.alarms("LateralMeshIncomplete", "LateralBypassed", "LateralFrontierStuck")
+			w.alarms("LateralLinkDown", "LateralFrontierStuck")
 		}},
 		"a service has ended": {nil, func(w *watch) {
 			w.pass(5 * time.Minute)
@@ -200,10 +195,10 @@ func TestAlarmsOnFaults(t *testing.T) {
 			w.net.Partition(addr(3), addr(2))
 			w.collectors = w.collectors[:2]
 			w.pass(2 * time.Minute)
-			w.alarms("LateralMeshIncomplete")
+			w.alarms("LateralLinkDown")
 			w.pass(20 * time.Minute)
 			// The missing peer may still be running, so the others empty their invalidated regions every LinkTimeout.
-			w.alarms("LateralFrontierStuck", "LateralPeerMissing", "LateralRegionEmptied")
+			w.alarms("LateralPeerMissing", "LateralRegionEmptied")
 		}},
 		"slow": {nil, func(w *watch) {
 			w.pass(5 * time.Minute)
@@ -211,7 +206,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 			w.net.SetDelay(addr(2), addr(1), 800*time.Millisecond)
 			w.pass(10 * time.Minute)
 			// With the default Acks=linked, the two nodes stop waiting for each other, and bypass their memory.
-			w.alarms("LateralPropagationSlow", "LateralMeshIncomplete", "LateralBypassed")
+			w.alarms("LateralExcluded", "LateralLinkDown")
 		}},
 		"a clock is off": {[]time.Duration{300 * time.Millisecond}, func(w *watch) {
 			w.pass(7 * time.Minute)
@@ -219,7 +214,7 @@ func TestAlarmsOnFaults(t *testing.T) {
 		}},
 		"a clock is wrong": {[]time.Duration{time.Second}, func(w *watch) {
 			w.pass(5 * time.Minute)
-			w.alarms("LateralMeshIncomplete", "LateralClockRefused", "LateralBypassed", "LateralNotServing")
+			w.alarms("LateralClockRefused", "LateralLinkDown", "LateralSeparated")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,6 +3,8 @@
 package metrics
 
 import (
+	"context"
+
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 )
@@ -18,31 +20,30 @@ var conditionFamilies = []family[condition]{
 		func(c *condition) float64 { return float64(c.n) }),
 }
 
-// conditionsOf counts the current problems for each health condition that this node can detect.
-func conditionsOf(st *cache.Status, sampled func() []string) (out []condition) {
-	inStatus, inSamples := map[string]int{}, map[string]int{}
-	for _, p := range health.Of(*st).Problems() {
-		inStatus[p.Code]++
+// verdict returns the cluster's health as the node sees it.
+func (c *Collector) verdict(st *cache.Status, reasons []cache.Reason) health.Status {
+	if c.c.History == nil {
+		return health.Evaluate(st, health.ReportOf(st, reasons))
 	}
-	if sampled != nil {
-		for _, code := range sampled() {
-			inSamples[code]++
+	verdict, _ := c.c.History.Status(context.Background()) // only its context can make it fail
+	return verdict
+}
+
+// conditionsOf counts the node's own problems in the verdict, for each health code.
+func (c *Collector) conditionsOf(st *cache.Status, verdict *health.Status) (out []condition) {
+	counts := map[string]int{}
+	// A verdict leaves out the notes, which are no problems.
+	notes := health.Of(*st).Select(func(c *health.Condition) bool { return c.Level == health.OK })
+	for _, p := range append(notes, verdict.ProblemsOf(st)...) {
+		counts[p.Code]++
+	}
+	if c.c.History != nil {
+		for _, code := range c.c.History.RecentEvents() {
+			counts[code] = max(counts[code], 1)
 		}
 	}
 	for _, c := range health.Conditions {
-		switch {
-		case c.Find != nil:
-			out = append(out, condition{c.Code, inStatus[c.Code]})
-		case c.Sampled && sampled != nil:
-			out = append(out, condition{c.Code, inSamples[c.Code]})
-		}
+		out = append(out, condition{c.Code, counts[c.Code]})
 	}
 	return out
-}
-
-func (c *Collector) healthy(st *cache.Status, reasons []cache.Reason) bool {
-	if c.c.Healthy != nil {
-		return c.c.Healthy()
-	}
-	return health.Evaluate(st, health.ReportOf(st, reasons)).Healthy
 }

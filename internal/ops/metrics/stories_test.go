@@ -7,12 +7,10 @@ package metrics
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,7 +20,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/jcs"
-	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"
@@ -109,7 +106,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.net.SetDelay(addr(1), addr(2), 25*time.Second)
 		w.net.SetDelay(addr(2), addr(1), 25*time.Second)
 		w.pass(8 * time.Minute)
-		w.alarms("LateralPeerLags", "LateralPropagationSlow")
+		w.alarms("LateralPeerLags", "LateralNoAnswer")
 	},
 	"one lock taken on two hosts": func(w *watch, _ string) {
 		for host := range byte(2) {
@@ -138,7 +135,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		time.Sleep(2 * time.Second)
 		w.net.HealAll()
 		w.pass(2 * time.Minute)
-		w.alarms("LateralPeerSynced", "LateralRegionEmptied")
+		w.alarms("LateralRegionEmptied")
 		w.pass(25 * time.Minute)
 		w.alarms()
 	},
@@ -149,7 +146,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.pass(2 * time.Minute)
 		w.net.Partition(addr(1), addr(2))
 		w.pass(9*time.Minute + 30*time.Second)
-		w.alarms("LateralMeshIncomplete", "LateralStale")
+		w.alarms("LateralLinkDown")
 	},
 	"strict, and cut off": func(w *watch, _ string) {
 		for host := range byte(2) {
@@ -159,7 +156,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.alarms()
 		w.net.Partition(addr(1), addr(2))
 		w.pass(2 * time.Minute)
-		w.alarms("LateralMeshIncomplete", "LateralStrictUnserved")
+		w.alarms("LateralLinkDown", "LateralStrictUnserved")
 	},
 	"it starts, and is filled slowly": func(w *watch, _ string) {
 		slow := append([]string{sessions + ".MaxObjects=10000"}, slowLink...)
@@ -175,13 +172,13 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		time.Sleep(2 * time.Second) // about a fifth of the data arrives
 		delay(10 * time.Second)
 		w.pass(7 * time.Minute)
-		w.alarms("LateralNotReady", "LateralNotServing", "LateralPropagationSlow", "LateralStale") // removals arrive later than StaleMax
+		w.alarms("LateralNotReady", "LateralNoAnswer", "LateralPeerLags", "LateralStalled")
 	},
 	"no replica for Acks": func(w *watch, _ string) {
 		acks := []string{"jcs.region.Held=A", "jcs.region.Held.cacheattributes.Acks=1"}
 		w.start(1, acks...)
 		w.pass(3 * time.Minute)
-		w.alarms("LateralMeshIncomplete", "LateralRegionUnwritable")
+		w.alarms("LateralRegionUnwritable")
 		w.start(2, acks...)
 		w.pass(2 * time.Minute)
 		w.alarms()
@@ -190,7 +187,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.start(1)
 		w.start(2, sessions+".MaxObjects=99999")
 		w.pass(17 * time.Minute)
-		w.alarms("LateralMeshIncomplete", "LateralSettingsDiffer")
+		w.alarms("LateralSettingsDiffer")
 	},
 	"a host of an exact region is cut off": func(w *watch, _ string) {
 		for host := range byte(3) {
@@ -201,7 +198,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.net.Partition(addr(1), addr(3))
 		w.net.Partition(addr(2), addr(3))
 		w.pass(7 * time.Minute)
-		w.alarms("LateralMeshIncomplete", "LateralHostMissing", "LateralNoMajority", "LateralNotReady", "LateralNotServing")
+		w.alarms("LateralHostMissing", "LateralLinkDown", "LateralNoMajority")
 	},
 	"too small, and open": func(w *watch, _ string) {
 		w.start(1, sessions+".MaxObjects=5")
@@ -221,7 +218,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 			}
 		}
 		w.pass(8 * time.Minute)
-		w.alarms("LateralMemoryFull", "LateralMemoryRefusing", "LateralUnhealthy")
+		w.alarms("LateralMemoryRefusing")
 		w.each = nil
 		w.nodes[0].SetMaxMemory(1 << 30)
 		w.pass(12 * time.Minute)
@@ -232,18 +229,10 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.pass(2 * time.Minute)
 		w.disks[1].SetCapacity(1)
 		w.pass(3 * time.Minute)
-		w.alarms("LateralNotPersisting", "LateralMeshIncomplete")
+		w.alarms("LateralNotPersisting")
 		w.disks[1].SetCapacity(0)
 		w.pass(2 * time.Minute)
 		w.alarms()
-	},
-	"backups stop": func(w *watch, _ string) {
-		w.start(1, sessions+".Persist=true")
-		w.backup = &cache.BackupStatus{Every: 10 * time.Minute, Last: time.Now()}
-		w.pass(20 * time.Minute)
-		w.alarms()
-		w.pass(17 * time.Minute)
-		w.alarms("LateralBackupOld")
 	},
 	"a host stays off": func(w *watch, _ string) {
 		for host := range byte(2) {
@@ -277,14 +266,14 @@ var faultScenarios = map[string]func(w *watch, dir string){
 		w.start(2, disk(filepath.Join(dir, "spool"))...)
 		w.each = func() { w.put(1, 20) }
 		w.pass(40 * time.Minute)
-		w.alarms("LateralDiskFails", "LateralDiskBehind", "LateralReplicaFull")
+		w.alarms("LateralDiskFails", "LateralTierDropsWrites")
 	},
 	"remote tier down": func(w *watch, _ string) {
 		const vc = "jcs.auxiliary.VC"
 		w.start(1, "jcs.region.SessionCache=A,VC", vc+"=lateral.remote.ValkeyCacheFactory", vc+".attributes.FailoverServers=127.0.0.1:1", vc+".attributes.ZombieQueueMaxSize=5")
 		w.each = func() { w.put(0, 20) }
 		w.pass(8 * time.Minute)
-		w.alarms("LateralRemoteAway", "LateralRemoteBehind")
+		w.alarms("LateralRemoteAway", "LateralTierDropsWrites")
 	},
 	"strangers": func(w *watch, dir string) {
 		for host := range byte(3) {
@@ -297,24 +286,7 @@ var faultScenarios = map[string]func(w *watch, dir string){
 			w.start(host+1, ".ClusterSecretFile="+key)
 		}
 		w.pass(12 * time.Minute)
-		w.alarms("LateralMeshIncomplete", "LateralStrangers")
-	},
-	"garbage on the port": func(w *watch, _ string) {
-		w.start(1)
-		w.start(2)
-		w.pass(2 * time.Minute)
-		other := w.net.Host(addr(9))
-		for range 6 {
-			c, err := other.Dial(w.t.Context(), netip.AddrPortFrom(addr(1), 57462).String())
-			if err != nil {
-				w.t.Fatal(err)
-			}
-			c.Write([]byte(mesh.Magic + "GET / HTTP/1.1\r\n\r\n"))
-			io.Copy(io.Discard, c)
-			c.Close()
-		}
-		w.pass(time.Minute)
-		w.alarms("LateralProtocolErrors")
+		w.alarms("LateralApart", "LateralStrangers")
 	},
 	"a deaf Java node": func(w *watch, _ string) {
 		w.start(1)
@@ -357,30 +329,5 @@ func TestAlarmsOnMoreFaults(t *testing.T) {
 			})
 			w.checkAlerts(t)
 		})
-	}
-}
-
-// Every alert with its own PromQL expression is expected by a fault scenario, and every expected alert
-// exists.
-func TestEachAlarmIsRaised(t *testing.T) {
-	raised := map[string]bool{}
-	for _, file := range []string{"faults_test.go", "stories_test.go", "java_stories_test.go"} {
-		for _, m := range regexp.MustCompile(`w\.alarms\((.*)\)`).FindAllStringSubmatch(read(t, file), -1) {
-			for _, name := range regexp.MustCompile(`Lateral\w+`).FindAllString(m[1], -1) {
-				raised[name] = true
-			}
-		}
-	}
-	for _, name := range alertNames(t) {
-		if !raised[name] {
-			t.Errorf("no fault raises %s", name)
-		}
-	}
-	// The rules also have alerts that are generated from a health code, which alertNames omits.
-	rules := allRules(t)
-	for name := range raised {
-		if !strings.Contains(rules, "- alert: "+name+"\n") {
-			t.Errorf("a scenario expects the unknown alert %s", name)
-		}
 	}
 }
