@@ -4,10 +4,13 @@ package engine
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"time"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/fields"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
@@ -143,6 +146,28 @@ func (r *Replica) Known(now int64, key string) cache.Known {
 		store.Describe(&k, now, &rec.Element)
 	}
 	return k
+}
+
+var _ survey.TransactionalRegion = (*Replica)(nil)
+
+var errTransactionRuns = errors.New("a script or transaction is still changing keys")
+
+// KnownCommitted implements survey.TransactionalRegion. It polls instead of taking the command lock,
+// which an endless script never releases.
+func (r *Replica) KnownCommitted(ctx context.Context, now func() time.Time, key string) (cache.Known, error) {
+	if r.Local == nil { // the transactions of a cache region buffer their writes
+		return r.Known(now().UnixMilli(), key), nil
+	}
+	for {
+		mark := r.Local.Tx.Mark()
+		known := r.Known(now().UnixMilli(), key)
+		if !r.Local.Tx.Touched(mark, key) {
+			return known, nil
+		}
+		if sleep.For(ctx, time.Millisecond); ctx.Err() != nil {
+			return cache.Known{}, errTransactionRuns
+		}
+	}
 }
 
 // Hold and Release implement lease.Holder, for strict regions.

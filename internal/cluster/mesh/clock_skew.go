@@ -148,3 +148,17 @@ func (m *Mesh) ClockAgreed() bool {
 	off := m.c.Now().UnixMilli() - m.Age().Milliseconds() - was
 	return was != 0 && max(off, -off) <= m.c.MaxSkew.Milliseconds()
 }
+
+// estimateSkew returns how far a peer's clock is ahead, after a heartbeat with the given round trip.
+// least is the peer's time in the heartbeat minus the local time at which the heartbeat was read.
+//
+// The true skew lies between least and least+trip. A short round trip is about symmetric, so the
+// estimate is the middle. A long round trip is not: if this process was paused, the heartbeat has spent
+// the whole pause in the socket. Such a heartbeat therefore changes the previous estimate only as far as
+// it disproves that estimate.
+func estimateSkew(previous, least, trip time.Duration) time.Duration {
+	if trip <= MaxLateness {
+		return least + trip/2
+	}
+	return min(max(previous, least), least+trip)
+}

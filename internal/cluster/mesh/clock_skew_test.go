@@ -28,3 +28,20 @@ func TestFrontierAheadIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+// A heartbeat that has waited in a socket during a pause is no evidence of a wrong clock.
+func TestPauseIsNoClockSkew(t *testing.T) {
+	const ms, pause = time.Millisecond, 12 * time.Second
+	for name, c := range map[string]struct{ previous, least, trip, want time.Duration }{
+		"a short round trip":                     {0, 299 * ms, 2 * ms, 300 * ms},
+		"this host was paused":                   {0, -pause, pause + ms, 0},
+		"the peer was paused":                    {0, -ms, pause + ms, 0},
+		"a pause keeps a known skew":             {time.Hour, time.Hour - pause, pause + ms, time.Hour},
+		"a slow link shows a clock that is fast": {0, time.Hour, time.Second, time.Hour},
+		"a slow link shows a clock that is slow": {0, -time.Hour - time.Second, time.Second, -time.Hour},
+	} {
+		if got := estimateSkew(c.previous, c.least, c.trip); got != c.want {
+			t.Errorf("%s: skew = %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -206,7 +206,8 @@
 // Each side sends a beat every Heartbeat, or after half of that interval if it is sending another
 // frame anyway. A link on which nothing arrives for LinkTimeout is dead. Each beat repeats the
 // clock value of the last beat received. This gives the round-trip time, and so the clock skew to
-// within half a round trip.
+// within half a round trip. After a long round trip, as after a pause, the previous estimate is kept
+// if it is still possible.
 //
 // Each side sends its whole row when the link comes up. After that it sends differences, batched
 // for 10 ms plus 2 ms per link. A node with the rows of all members has the whole matrix (package

@@ -283,7 +283,7 @@ func (l *Link) handleHeartbeat(s *Payload) error {
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
 		l.trip.Store(trip)
 		l.peer.recordLatency(time.Duration(trip), false)
-		l.peer.skew.Store(theirs + trip/2 - now.UnixNano() + int64(offsets))
+		l.peer.skew.Store(int64(estimateSkew(l.peer.Skew(), time.Duration(theirs-now.UnixNano())+offsets, time.Duration(trip))))
 	}
 	if shared {
 		return nil

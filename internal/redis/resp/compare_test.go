@@ -18,6 +18,7 @@ import (
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/transfer/rdb/export"
 )
 
@@ -183,4 +184,37 @@ func TestChecksumSeesAllThatClientsSee(t *testing.T) {
 			seen[sum] = content
 		}
 	})
+}
+
+// The write of a script that is still running is no difference between the replicas. The test runs in
+// real time, because virtual time stands still while a script computes.
+func TestVerifyIgnoresARunningScript(t *testing.T) {
+	lab.Long(t)
+	c := cluster.New(t, cluster.Options{})
+	c.Boot(1)
+	c.Boot(2)
+	primary := c.AwaitPrimary()
+	operator, script := c.Client(primary), c.Client(primary)
+	operator.Run("SET old 1", "CONFIG SET busy-reply-threshold 100")
+	script.Send("EVAL", "redis.call('set', 'new', '1'); redis.call('del', 'old'); while true do end", "0")
+	lab.Eventually(t, time.Minute, func() error {
+		if reply := operator.Do("SET", "other", "1"); !strings.Contains(reply, "BUSY") {
+			return fmt.Errorf("SET = %q, want BUSY", reply)
+		}
+		return nil
+	})
+	var all sync.WaitGroup
+	for host, n := range c.Nodes {
+		all.Go(func() {
+			if v, err := n.Verify(t.Context(), database0, false); err != nil || v.Verdict != cache.Unknown {
+				t.Errorf("Verify on h%d during the script = %+v, %v; want the verdict unknown", host, v, err)
+			}
+		})
+	}
+	all.Wait()
+	operator.Expect("OK", "SCRIPT", "KILL")
+	script.Receive()
+	if v, err := c.Nodes[primary].Verify(t.Context(), database0, false); err != nil || v.Verdict != cache.Equal {
+		t.Errorf("Verify after the script = %+v, %v; want the verdict equal", v, err)
+	}
 }

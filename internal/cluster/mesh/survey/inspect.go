@@ -119,7 +119,9 @@ type request struct {
 	Salt   word     `json:"salt,omitzero"`
 	Words  []byte   `json:"words,omitempty"`
 	Keys   [][]byte `json:"keys,omitempty"`
-	Of     word     `json:"of,omitzero"`
+	// Committed asks for the state of Keys without the writes of a running transaction or script.
+	Committed bool `json:"committed,omitempty"`
+	Of        word `json:"of,omitzero"`
 
 	History json.RawMessage `json:"history,omitempty"`
 }
@@ -141,6 +143,14 @@ type response struct {
 type KeyInspector interface {
 	Known(now int64, key string) cache.Known
 	Size() int // number of elements in any state, including tombstones
+}
+
+// A TransactionalRegion is a KeyInspector whose transactions change keys in place, and send their
+// writes to the replicas only if they commit.
+type TransactionalRegion interface {
+	// KnownCommitted is Known without the writes of a running transaction. It fails if such a
+	// transaction outlasts ctx.
+	KnownCommitted(ctx context.Context, now func() time.Time, key string) (cache.Known, error)
 }
 
 var (

@@ -42,7 +42,7 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	case !knows:
 		return nil, fmt.Errorf("its region %.100s does not support this request", q.Region)
 	case q.Kind == kindKeys:
-		return in.answerKeys(k, q.Keys)
+		return in.answerKeys(ctx, k, q)
 	case !r.Mode().Replicated():
 		return nil, fmt.Errorf("its region %.100s is not replicated", q.Region)
 	case q.From < 0 || q.From > q.To || q.To > converge.Buckets || q.Level < 0 || q.Level > maxRequestLevel:
@@ -64,16 +64,32 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	return nil, fmt.Errorf("a request of kind %.40q", q.Kind)
 }
 
-func (in *Inspector) answerKeys(k KeyInspector, keys [][]byte) (*response, error) {
-	if len(keys) > maxRequestKeys {
-		return nil, fmt.Errorf("a request for %d keys, at most %d are allowed", len(keys), maxRequestKeys)
+func (in *Inspector) answerKeys(ctx context.Context, k KeyInspector, q *request) (*response, error) {
+	if len(q.Keys) > maxRequestKeys {
+		return nil, fmt.Errorf("a request for %d keys, at most %d are allowed", len(q.Keys), maxRequestKeys)
 	}
-	a := &response{Known: make([]cache.Known, len(keys))}
-	now := in.c.Now().UnixMilli()
-	for i, key := range keys {
-		a.Known[i] = k.Known(now, string(key))
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	a := &response{Known: make([]cache.Known, len(q.Keys))}
+	for i, key := range q.Keys {
+		if !q.Committed {
+			a.Known[i] = k.Known(in.c.Now().UnixMilli(), string(key))
+			continue
+		}
+		var err error
+		if a.Known[i], err = in.knownCommitted(ctx, k, string(key)); err != nil {
+			return nil, err
+		}
 	}
 	return a, nil
+}
+
+// knownCommitted returns the state of a key without the writes of a running transaction or script.
+func (in *Inspector) knownCommitted(ctx context.Context, k KeyInspector, key string) (cache.Known, error) {
+	if r, ok := k.(TransactionalRegion); ok {
+		return r.KnownCommitted(ctx, in.c.Now, key)
+	}
+	return k.Known(in.c.Now().UnixMilli(), key), nil
 }
 
 func (in *Inspector) answerFind(r mesh.Region, g converge.Range, q *request) (*response, error) {

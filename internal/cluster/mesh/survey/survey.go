@@ -97,11 +97,12 @@ func (in *Inspector) unreachableReason(p mesh.Peer) error {
 	return errors.New(cmp.Or(why, "neither this host nor a linked host has a link with it"))
 }
 
-// askKnown asks a peer what it knows of the keys, with as many keys per frame as fit.
-func (in *Inspector) askKnown(ctx context.Context, l *mesh.Link, region string, keys []string) (map[string]cache.Known, error) {
+// askKnown asks a peer what it knows of the keys, with as many keys per frame as fit. For committed,
+// see request.Committed.
+func (in *Inspector) askKnown(ctx context.Context, l *mesh.Link, region string, keys []string, committed bool) (map[string]cache.Known, error) {
 	out := make(map[string]cache.Known, len(keys))
 	for len(keys) > 0 {
-		q, room := request{Kind: kindKeys, Region: region}, maxRequestBytes
+		q, room := request{Kind: kindKeys, Region: region, Committed: committed}, maxRequestBytes
 		for _, k := range keys {
 			room -= len(k)
 			if (len(q.Keys) > 0 && room < 0) || len(q.Keys) == maxRequestKeys {
@@ -143,7 +144,7 @@ func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Ho
 	var all sync.WaitGroup
 	for i, l := range links {
 		all.Go(func() {
-			of, err := in.askKnown(ctx, l, region, []string{key})
+			of, err := in.askKnown(ctx, l, region, []string{key}, false)
 			if err != nil {
 				out[1+i].Err = err.Error()
 				return

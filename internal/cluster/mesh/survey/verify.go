@@ -325,8 +325,11 @@ type memberKnowledge struct {
 func (v *verification) checkSuspects(ctx context.Context) {
 	keys := slices.Sorted(maps.Keys(v.suspects))
 	first := v.queryMembers(ctx, keys)
+	if v.recordFailures(first) {
+		return
+	}
 	keys = slices.DeleteFunc(keys, func(k string) bool { return len(membersLacking(k, first, nil)) == 0 })
-	if len(keys) == 0 || v.recordFailures(first) {
+	if len(keys) == 0 {
 		return
 	}
 	if errs := v.awaitReplication(ctx); len(errs) > 0 {
@@ -362,13 +365,16 @@ func (v *verification) queryMembers(ctx context.Context, keys []string) []member
 	var all sync.WaitGroup
 	all.Go(func() {
 		out[0].byKey = map[string]cache.Known{}
-		own, now := v.r.(KeyInspector), v.in.c.Now().UnixMilli()
+		ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+		defer cancel()
 		for _, k := range keys {
-			out[0].byKey[k] = own.Known(now, k)
+			if out[0].byKey[k], out[0].err = v.in.knownCommitted(ctx, v.r.(KeyInspector), k); out[0].err != nil {
+				return
+			}
 		}
 	})
 	for i, l := range v.links {
-		all.Go(func() { out[1+i].byKey, out[1+i].err = v.in.askKnown(ctx, l, v.Region, keys) })
+		all.Go(func() { out[1+i].byKey, out[1+i].err = v.in.askKnown(ctx, l, v.Region, keys, true) })
 	}
 	all.Wait()
 	return out
