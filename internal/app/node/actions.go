@@ -20,6 +20,13 @@ func (n *Node) RecordAction(kind, text, by string) {
 	}
 }
 
+// RecordFlush adds a flush to the node's history, if the node records one. See history.Monitor.Flush.
+func (n *Node) RecordFlush(region string, stamp cache.Stamp, by string) {
+	if monitor := n.recording.monitor.Load(); monitor != nil {
+		monitor.Flush(region, stamp, by)
+	}
+}
+
 // Takeover forces this host to become the primary, and records that an operator did so. See
 // package lateral.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
@@ -70,12 +77,4 @@ func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk str
 func (n *Node) isFlushAction(recorded cache.Stamp) bool {
 	const maxAge = 5 * time.Second
 	return !n.isLight() && n.Now()-recorded.UnixMilli() < maxAge.Milliseconds()
-}
-
-// recordFlush adds a flush of the region to the history. Every host with the keys records it, so the
-// event covers all APIs, and outlasts the host that the client used.
-func (m *Region) recordFlush(flush *flushEvent) {
-	if monitor := m.n.recording.monitor.Load(); monitor != nil && flush.isAction {
-		monitor.ReplicatedAction("flush", textfmt.Region(m.Name())+" was flushed", time.UnixMilli(flush.stamp.UnixMilli()))
-	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
+	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/ops/history"
 )
@@ -30,6 +31,9 @@ func (n *Node) History() *history.Monitor {
 	defer r.mu.Unlock()
 	if r.monitor.Load() == nil {
 		m := history.New(n.local.Host+"/"+n.local.Service, n.version, historySource{n})
+		if local.Persists(n.local.CCF) {
+			m.KeepEventsWith(n.local.FS, n.local.DataDir())
+		}
 		r.monitor.Store(m)
 		r.running.Go(func() { m.Run(n.local.Life) })
 	}

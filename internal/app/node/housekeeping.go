@@ -77,7 +77,9 @@ func (m *Region) logFlush() {
 	if flush == nil {
 		return
 	}
-	m.recordFlush(flush)
+	if flush.isAction {
+		m.n.RecordFlush(m.Name(), flush.stamp, "")
+	}
 	writer := ""
 	for _, e := range m.endpoints {
 		writer = cmp.Or(writer, e.mesh.MemberList().WriterName(flush.stamp.Node))

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 )
 
@@ -33,7 +34,7 @@ func (v *service) recordHistory() {
 	})
 }
 
-// recordHTTP wraps do so that the commands of the HTTP API are counted and timed.
+// recordHTTP wraps do so that the commands of the HTTP API are counted and timed, and its flushes become events.
 func (v *service) recordHTTP(do cache.Do) cache.Do {
 	var total atomic.Uint64
 	h := v.node.History()
@@ -42,6 +43,9 @@ func (v *service) recordHTTP(do cache.Do) cache.Do {
 		total.Add(1)
 		since := time.Now()
 		rep, err := do(ctx, c)
+		if c.Op == cache.RemoveAll && err == nil && rep.Count > 0 {
+			h.Flush(c.Region, rep.Stamp, web.ClientOf(ctx))
+		}
 		if c.Op != cache.Keys && c.Op != cache.GetMatching { // browsing keys must not raise an alert
 			h.Observe(time.Since(since), 1)
 		}

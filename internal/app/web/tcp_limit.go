@@ -70,6 +70,14 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
+// ClientOf describes the client of the request that ctx belongs to, for an event.
+func ClientOf(ctx context.Context) string {
+	if conn, found := ctx.Value(connKey{}).(net.Conn); found && conn.LocalAddr().Network() != "unix" {
+		return "an HTTP client at " + conn.RemoteAddr().String()
+	}
+	return "the lateral command or its dashboard"
+}
+
 // markAuthenticated records that r's connection has been authenticated, so that it is not closed to
 // make way for new connections.
 func markAuthenticated(r *http.Request) {

@@ -4,10 +4,10 @@ package history
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 )
 
@@ -21,15 +21,8 @@ const maxUnannounced = 64
 //
 // kind groups similar actions, such as "flush". A full journal drops events of its most frequent
 // kind, so an application that flushes all the time cannot push out a restore.
-//
-// Some actions are recorded where they take effect, which is not where the client is known. For those,
-// the client's host records the kind with the suffix "-request". Such a request is no event, and only
-// supplies the by of the action with the same text. A request without a text matches any text.
 func (m *Monitor) Action(kind, text, by string) {
-	f := newAction(kind, text)
-	if by != "" {
-		f.Cause = clipText("a request to " + textfmt.Host(m.name) + " from " + textfmt.Escape(by))
-	}
+	f := m.newAction(kind, text, by)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.source.Now()
@@ -41,11 +34,17 @@ func (m *Monitor) Action(kind, text, by string) {
 	m.addActionLocked(f)
 }
 
-// ReplicatedAction records an action that every host applies, such as a flush. All hosts pass the same
-// time, which makes their records one event.
-func (m *Monitor) ReplicatedAction(kind, text string, at time.Time) {
-	f := newAction(kind, text)
-	f.At, f.Since, f.Until = at.UnixMicro(), at.Unix(), at.Unix()
+// Flush records that all keys of a region were removed by the write with the given stamp.
+//
+// Every host that applies the flush calls Flush with an empty by, so the event covers all APIs and
+// outlasts any host. The host of the client also calls Flush, and says who the client was. The stamp makes
+// all these records one event.
+func (m *Monitor) Flush(region string, stamp cache.Stamp, by string) {
+	f := m.newAction("flush", textfmt.Region(region)+" was flushed", by)
+	// A stamp counts the writes within a millisecond. Use that counter as the microseconds.
+	at := time.UnixMilli(stamp.UnixMilli())
+	f.At = at.UnixMicro() + int64(stamp.Time-cache.StampAt(at.UnixMilli(), 0).Time)%1000
+	f.Since, f.Until = at.Unix(), at.Unix()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.addActionLocked(f)
@@ -59,37 +58,13 @@ func (m *Monitor) addActionLocked(f Finding) {
 	}
 }
 
-func newAction(kind, text string) Finding {
+func (m *Monitor) newAction(kind, text, by string) Finding {
 	text = clipText(textfmt.Escape(text))
-	return Finding{Kind: kindAction + kind, Subject: text, Saw: text}
-}
-
-const (
-	requestSuffix = "-request"
-	// maxRequestDistance is how far apart a request and its action may be. It allows for a commit, and
-	// for the difference between two hosts' clocks.
-	maxRequestDistance = 2 * time.Second
-)
-
-// attributeActions removes the requests from events, and gives each action without a cause the cause of
-// the nearest matching request. See Monitor.Action.
-func attributeActions(events []Finding) []Finding {
-	isRequest := func(f Finding) bool { return strings.HasSuffix(f.Kind, requestSuffix) && f.At != 0 }
-	requests := slices.DeleteFunc(slices.Clone(events), func(f Finding) bool { return !isRequest(f) })
-	events = slices.DeleteFunc(events, isRequest)
-	for i := range events {
-		action, nearest := &events[i], maxRequestDistance.Microseconds()
-		if action.At == 0 || action.Cause != "" {
-			continue
-		}
-		for _, r := range requests {
-			distance := max(action.At-r.At, r.At-action.At)
-			if r.Kind == action.Kind+requestSuffix && (r.Subject == "" || r.Subject == action.Subject) && distance < nearest {
-				action.Cause, nearest = r.Cause, distance
-			}
-		}
+	f := Finding{Kind: kindAction + kind, Subject: text, Saw: text}
+	if by != "" {
+		f.Cause = clipText("a request to " + textfmt.Host(m.name) + " from " + textfmt.Escape(by))
 	}
-	return events
+	return f
 }
 
 // announceActions sends each action to the peers at once, until ctx is done. An operator often

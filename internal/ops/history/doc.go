@@ -7,7 +7,7 @@
 // records the problems that it detects as events. Package health defines what those problems mean.
 // Members query each other over their mesh links for their current state and for the data of
 // charts. Each member also keeps a copy of one neighbour's history, so that the history survives a
-// restart.
+// restart. The events are also kept on disk (event_file.go).
 //
 // An inquiry is a request whose answer reveals keys or clients: the busiest keys (activity.go), the
 // keys that use the most memory (usage.go, usage_prefixes.go), or the clients and their slow commands

@@ -35,6 +35,13 @@ type Finding struct {
 	Members []string `json:"members,omitempty"` // the members that observed it
 }
 
+// keepAuthor copies the author of an action from another record of that action, if f has none.
+func (f *Finding) keepAuthor(other *Finding) {
+	if f.At != 0 {
+		f.Cause = cmp.Or(f.Cause, other.Cause)
+	}
+}
+
 // The kinds of findings that are plain events. The Kind of any other finding is the code of a
 // health.Condition.
 const (
@@ -138,11 +145,16 @@ func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 	}
 	out, latest := []Finding{}, map[identity]int{}
 	for _, f := range all {
+		// During an upgrade, a host of e2c1e59c also announces requests that may have had no effect.
+		if strings.HasSuffix(f.Kind, "-request") {
+			continue
+		}
 		f.Members = nouns.Names(f.Members)
 		id := identity{f.Kind, f.Subject, f.At}
 		if i, ok := latest[id]; ok && f.Since <= out[i].Until+eventGap {
 			o := &out[i]
 			o.Until, o.Level = max(o.Until, f.Until), max(o.Level, f.Level)
+			o.keepAuthor(&f)
 			if at, found := slices.BinarySearch(o.Members, f.Members[0]); !found {
 				o.Members = slices.Insert(o.Members, at, f.Members[0])
 			}

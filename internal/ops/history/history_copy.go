@@ -7,6 +7,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"lateral/internal/base/cache"
+	"lateral/internal/base/sleep"
 )
 
 // Each node keeps a copy of the history of the next member in name order. The copy is shown while
@@ -17,7 +20,12 @@ const (
 	// copyEventsEvery is much shorter than backupEvery, because one outage often follows another, and
 	// only the surviving member has recorded the first.
 	copyEventsEvery = 2 * time.Second
-	maxCopies       = 4
+	// findPeersEvery is how often a process that has just started looks for new links.
+	findPeersEvery = 50 * time.Millisecond
+	// maxAskedPeers limits the peers that a new process asks for its earlier events. In a larger
+	// cluster, Monitor.restore finds the peer with the copy a few seconds later.
+	maxAskedPeers = 8
+	maxCopies     = 4
 )
 
 // A historyCopy is a copy of one member's history, at the coarse resolutions.
@@ -44,25 +52,62 @@ func (m *Monitor) backUp(ctx context.Context) {
 	m.withNeighbour(func(p peer) error { return m.copyFrom(ctx, p, p.Peer) })
 }
 
-// copyEvents adds the neighbour's recent events to this node's copy of the neighbour's history.
+// exchangeEvents keeps the copy of the neighbour's events up to date, until ctx is done.
+//
+// A rolling restart stops the next host as soon as this node is ready. That host may hold the only copy
+// of this node's earlier events, and its own events may have had their only copy in this node's previous
+// process. A new process therefore fetches both as soon as it has a link.
+func (m *Monitor) exchangeEvents(ctx context.Context) {
+	began, copied, asked := time.Now(), time.Now(), map[cache.NodeID]bool{}
+	for ctx.Err() == nil {
+		isDue := time.Since(copied) >= copyEventsEvery
+		for _, p := range m.peers() {
+			// A light host keeps no events of others, and hundreds of them may have the same peers.
+			if !asked[p.Node] && len(asked) < maxAskedPeers && p.HubOf == 0 && !p.LightPeer && m.copyEventsOf(ctx, p, m.name) != errNoAnswer {
+				asked[p.Node], isDue = true, true
+			}
+		}
+		if isDue {
+			copied = time.Now()
+			m.copyEvents(ctx)
+		}
+		if time.Since(began) < linkingTime {
+			sleep.For(ctx, findPeersEvery)
+		} else {
+			sleep.For(ctx, copyEventsEvery)
+		}
+	}
+}
+
+// copyEvents updates this node's copy of the neighbour's events.
 func (m *Monitor) copyEvents(ctx context.Context) {
 	m.withNeighbour(func(p peer) error {
 		if p.HubOf != 0 { // This is a light host, and hundreds of those may have the same neighbour.
 			return nil
 		}
-		const span = int64(2 * backupEvery / time.Second)
-		now := m.source.Now().Unix()
-		a := p.ask(ctx, request{Query: &query{From: now - span, Step: span, Points: 1, Metrics: []metric{metricUp}, Member: p.Peer}})
-		if a.err != nil || len(a.Reports) == 0 {
-			return a.err
-		}
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		c := m.copyLocked(p.Peer)
-		c.addEvents(p.Peer, a.Reports[0].Events)
-		c.eventsEnd = now
-		return nil
+		return m.copyEventsOf(ctx, p, p.Peer)
 	})
+}
+
+// copyEventsOf fetches from p the events of member that the local copy may lack.
+func (m *Monitor) copyEventsOf(ctx context.Context, p peer, member string) error {
+	now, span := m.source.Now().Unix(), int64(day)
+	m.mu.Lock()
+	// Overlap with the previous request, because the ends of ongoing events have advanced.
+	if c := m.copies[member]; c != nil && member != m.name {
+		span = min(span, max(now-c.eventsEnd, 0)+int64(2*backupEvery/time.Second))
+	}
+	m.mu.Unlock()
+	a := p.ask(ctx, request{Query: &query{From: now - span, Step: span, Points: 1, Metrics: []metric{metricUp}, Member: member}})
+	if a.err != nil || len(a.Reports) == 0 {
+		return a.err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.copyLocked(member)
+	c.addEvents(member, a.Reports[0].Events)
+	c.eventsEnd = now
+	return nil
 }
 
 func (c *historyCopy) addEvents(member string, events []Finding) {

@@ -72,13 +72,16 @@ func (j *journal) observe(now time.Time, f Finding) Finding {
 	return (*j)[len(*j)-1]
 }
 
+func (f *Finding) isSameEvent(other Finding) bool {
+	return f.Since == other.Since && f.At == other.At && f.Kind == other.Kind && f.Subject == other.Subject
+}
+
 // update adds an event that was copied from another member, or replaces an earlier copy of that
 // event.
 func (j *journal) update(f Finding) {
-	isSame := func(e Finding) bool {
-		return e.Since == f.Since && e.At == f.At && e.Kind == f.Kind && e.Subject == f.Subject
-	}
-	if i := slices.IndexFunc(*j, isSame); i >= 0 {
+	if i := slices.IndexFunc(*j, f.isSameEvent); i >= 0 {
+		f.keepAuthor(&(*j)[i])
+		f.Until = max(f.Until, (*j)[i].Until)
 		(*j)[i] = f
 		return
 	}

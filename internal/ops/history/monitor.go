@@ -99,8 +99,9 @@ const buckets = 24
 
 // A Monitor records the history of one node. Its methods may be called concurrently.
 type Monitor struct {
-	name   string // host/service
-	source Source
+	name      string // host/service
+	source    Source
+	eventFile *eventFile // nil if the node keeps nothing on disk
 
 	latency       [buckets]atomic.Uint64
 	indirectPeers atomic.Int64 // the number of light hosts that the last forwarded request reached
@@ -157,7 +158,10 @@ func (m *Monitor) Run(ctx context.Context) {
 	all.Go(func() { m.pollLiveStatuses(ctx) })
 	all.Go(func() { m.maintain(ctx) })
 	all.Go(func() { m.announceActions(ctx) })
-	all.Go(func() { sleep.Every(ctx, copyEventsEvery, func() { m.copyEvents(ctx) }) })
+	all.Go(func() { m.exchangeEvents(ctx) })
+	if m.eventFile != nil {
+		all.Go(func() { m.keepEvents(ctx, m.eventFile) })
+	}
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for {

@@ -161,7 +161,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	}
 	slices.Sort(out.Members)
 	nouns := health.NounsOf(m.nodeStatus())
-	out.Members, out.Events, out.Notes = slices.Compact(out.Members), attributeActions(dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns))), absent.notes()
+	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
 	p := plotter{sum, sum.total(metricUp, q.Points)}
 	out.Charts, out.Latency = charts(p, s.Overview, nouns), p.recentLatency(q.Step)
 	return out, nil

@@ -105,7 +105,6 @@ const (
 	Swaps          // exchanges the databases given by its two arguments, in a transaction of its own
 	Indirect       // reads keys whose names it computes, as SORT does
 	Stores         // does nothing but store string values, as SET does
-	Flushes        // empties databases; the server logs which client sent it
 	// A DenyOOM command may need more memory, so it is refused at the memory limit. Unlike in
 	// Redis, commands that only move data do not have this flag.
 	DenyOOM

@@ -115,6 +115,7 @@ func ErrorCode(text string) string {
 type Report struct {
 	Nested   []Sample // the commands of a transaction or script, in the order in which they ended
 	Errors   []ErrorCount
+	Actions  []keyspace.Action
 	Rejected bool // the request was refused before it ran
 }
 
@@ -139,7 +140,16 @@ type Meter struct {
 
 // Init connects the Meter to the session in which the commands run.
 func (m *Meter) Init(ks *keyspace.Session, threshold *SlowThreshold) {
-	m.stopwatch, m.threshold = &ks.Stopwatch, threshold
+	m.stopwatch, m.threshold, ks.OnAction = &ks.Stopwatch, threshold, m.noteAction
+}
+
+// maxActions limits the actions of one request, because a script can flush in a loop.
+const maxActions = 64
+
+func (m *Meter) noteAction(a keyspace.Action) {
+	if len(m.Actions) < maxActions {
+		m.Actions = append(m.Actions, a)
+	}
 }
 
 // Begin marks the start of a request. The Report must be empty.
@@ -161,7 +171,9 @@ func (m *Meter) Active() bool { return m.active }
 func (m *Meter) Precise() bool { return m.threshold.Precise() }
 
 // IsEmpty reports whether the Report is empty, as it is for a plain command that has succeeded.
-func (r *Report) IsEmpty() bool { return len(r.Nested) == 0 && len(r.Errors) == 0 && !r.Rejected }
+func (r *Report) IsEmpty() bool {
+	return len(r.Nested) == 0 && len(r.Errors) == 0 && len(r.Actions) == 0 && !r.Rejected
+}
 
 // Clear empties the Report.
 func (m *Meter) Clear() {

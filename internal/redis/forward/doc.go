@@ -43,7 +43,9 @@
 //	sample    position in the transaction (from 1), or 0 and the command's name; runs; their ns;
 //	          failed runs; refused calls; list of texts for the slow log
 //
-// A report is sent as a command to publish, with the words "#" and the report.
+// A report is sent as a command to publish, with the words "#" and the report. The origin skips a sample
+// whose command it does not know. A flush or SWAPDB that has changed keys adds a sample named "#action",
+// whose texts are the fields of a keyspace.Action, because only the origin knows the client.
 //
 // An outcome with neither a reply nor a command to repeat returns its unit to the origin without
 // running it. For example, the primary returns a unit that has only the hash of a script which it

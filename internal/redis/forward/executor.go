@@ -271,7 +271,7 @@ func (c *Caller) addMeasurement() {
 		return
 	}
 	onlyReply := len(m.Errors) == 1 && m.Errors[0].Count == 1 && command.IsError(c.Out.B, 0)
-	if len(m.Nested) > 0 || m.Rejected || !onlyReply {
+	if len(m.Nested) > 0 || len(m.Actions) > 0 || m.Rejected || !onlyReply {
 		c.report = appendReport(c.report[:0], &m.Report)
 		c.outcome.report = borrow.String(c.report)
 	}

@@ -4,6 +4,7 @@ package forward
 
 import (
 	"encoding/binary"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,19 +48,39 @@ func appendReport(b []byte, r *command.Report) []byte {
 		b = binary.AppendUvarint(valuecodec.AppendText(b, e.Code), uint64(e.Count))
 	}
 	for i := range r.Nested {
-		s := &r.Nested[i]
-		b = binary.AppendUvarint(b, uint64(s.Position))
-		if s.Position == 0 {
-			b = valuecodec.AppendText(b, s.Command.Name)
-		}
-		for _, n := range [...]int64{int64(s.Count), int64(s.Took), int64(s.Failed), int64(s.Rejected), int64(len(s.Summary))} {
-			b = binary.AppendUvarint(b, uint64(n))
-		}
-		for _, word := range s.Summary {
-			b = valuecodec.AppendText(b, word)
-		}
+		b = appendSample(b, &r.Nested[i])
+	}
+	for _, a := range r.Actions {
+		b = appendSample(b, &command.Sample{Command: actionSample, Summary: []string{a.Kind, a.Subject, strconv.FormatUint(a.Time, 10)}})
 	}
 	return b
+}
+
+// actionSample is the command of a sample that holds a keyspace.Action in its Summary.
+var actionSample = &command.Command{Name: "#action"}
+
+func appendSample(b []byte, s *command.Sample) []byte {
+	b = binary.AppendUvarint(b, uint64(s.Position))
+	if s.Position == 0 {
+		b = valuecodec.AppendText(b, s.Command.Name)
+	}
+	for _, n := range [...]int64{int64(s.Count), int64(s.Took), int64(s.Failed), int64(s.Rejected), int64(len(s.Summary))} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	for _, word := range s.Summary {
+		b = valuecodec.AppendText(b, word)
+	}
+	return b
+}
+
+// recordAction passes the words of an actionSample to the client, unless they are malformed.
+func (s *Sender) recordAction(words []string) {
+	if len(words) != 3 {
+		return
+	}
+	if at, err := strconv.ParseUint(words[2], 10, 64); err == nil {
+		s.client.RecordAction(keyspace.Action{Kind: words[0], Subject: words[1], Time: at})
+	}
 }
 
 // readSample decodes a sample of a report. queued is the client's transaction, if any. The sample has
@@ -69,7 +90,11 @@ func readSample(r *valuecodec.Reader, table *command.Table, queued []command.Req
 	var args [][]byte
 	switch position := r.Uvarint(); {
 	case position == 0:
-		s.Command = table.Lookup(borrow.Bytes(r.Text()))
+		if name := r.Text(); name == actionSample.Name {
+			s.Command = actionSample
+		} else {
+			s.Command = table.Lookup(borrow.Bytes(name))
+		}
 	case position <= uint64(len(queued)):
 		s.Position, s.Command, args = int(position), queued[position-1].Command, queued[position-1].Args
 	}
@@ -145,6 +170,10 @@ func (s *Sender) recordReport(u *Unit, report string, local []command.Sample) (r
 	for r.Rest != "" && r.Bad == "" {
 		s.sample = readSample(&r, s.runner.Table, u.Requests)
 		if r.Bad != "" || s.sample.Command == nil {
+			continue
+		}
+		if s.sample.Command == actionSample {
+			s.recordAction(s.sample.Summary)
 			continue
 		}
 		if len(local) > 0 && local[0].Position == s.sample.Position {

@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 )
 
 // A checkingClient fails the test if a sample could corrupt the statistics.
@@ -27,6 +28,8 @@ func (c checkingClient) RecordErrors(e command.ErrorCount) {
 		c.t.Errorf("recorded the invalid count %+v", e)
 	}
 }
+
+func (checkingClient) RecordAction(keyspace.Action) {}
 
 // No outcome from another host, however malformed, leads to an invalid sample.
 func FuzzMeasurement(f *testing.F) {

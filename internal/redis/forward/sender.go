@@ -31,6 +31,8 @@ type Client interface {
 	// Record and RecordErrors receive what the executing host has measured.
 	command.Recorder
 	RecordErrors(command.ErrorCount)
+	// RecordAction receives a flush or SWAPDB that has taken effect on the executing host.
+	RecordAction(keyspace.Action)
 	// Returned must answer a unit that the executing host sent back because it needs more data from
 	// this host.
 	Returned(u Unit)

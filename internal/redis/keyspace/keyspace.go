@@ -55,8 +55,6 @@ type Config struct {
 	// OnEvents receives the changes of a region, in order; see WatchEvents.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
-	// OnSwap is called after SWAPDB has moved keys between two databases. It may be nil.
-	OnSwap func(first, second int)
 }
 
 // A Keyspace holds the databases of a node and the state that their sessions share. Its methods may

@@ -48,6 +48,8 @@ type Session struct {
 	// HungUp, if set, reports whether the session's client has disconnected. It is called on any
 	// goroutine, just before a blocked read takes an item, and must not block.
 	HungUp func() bool
+	// OnAction, if set, is called when a flush or SWAPDB of this session has changed keys.
+	OnAction func(Action)
 
 	space    *Keyspace
 	ctx      context.Context

@@ -35,8 +35,8 @@ func SwapDatabases(s *Session, first, second *Database) (err error) {
 		s.Transaction().Refuse(err)
 	})
 	err = cmp.Or(discarded, err)
-	if onSwap := s.space.home.config.OnSwap; onSwap != nil && err == nil && first.Base != second.Base && first.Len()+second.Len() > 0 {
-		onSwap(first.Index, second.Index)
+	if err == nil && first.Base != second.Base && first.Len()+second.Len() > 0 {
+		s.noteAction(Action{Kind: ActionSwap, Subject: fmt.Sprintf("%d and %d", first.Index, second.Index)})
 	}
 	return err
 }

@@ -54,6 +54,9 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 	if reply.Conflict && s.guard != nil {
 		return reply, errRestart
 	}
+	if cmd.Op == cache.RemoveAll && err == nil && reply.Count > 0 {
+		s.noteAction(Action{ActionFlush, k.Region.Name(), reply.Stamp.Time})
+	}
 	return reply, err
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/ops/history"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 // expectActions checks that the dashboard of every running host lists these actions, oldest first,
@@ -123,6 +124,118 @@ func TestFlushAndSwapShowTheirClient(t *testing.T) {
 			}
 		}
 	})
+}
+
+// authorsOf returns the events of flushes and swaps on a host, each with its user and the host of that user.
+func authorsOf(c *cluster.Cluster, host int) (list []string) {
+	time.Sleep(10 * time.Second)
+	timeline, err := c.Nodes[host].History().Timeline(c.T.Context(), history.Selection{Span: 3600})
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	for _, e := range timeline.Events {
+		if e.Kind == "action-flush" || e.Kind == "action-swap" {
+			author, _, _ := strings.Cut(e.Cause, " at ")
+			list = append(list, e.Saw+": "+author)
+		}
+	}
+	return list
+}
+
+// An event shows the client whose command took effect, whatever other clients send at the same time.
+func TestEventsShowTheRightAuthor(t *testing.T) {
+	const flushScript = "redis.call('SELECT', 3); redis.call('FLUSHDB')"
+	for name, test := range map[string]struct {
+		act  func(alice, bob *respconn.Conn)
+		want []string
+	}{
+		"a discarded flush, and a script": {func(alice, bob *respconn.Conn) {
+			bob.Run("SELECT 3", "SET a 1", "MULTI", "FLUSHDB", "DISCARD")
+			alice.Do("EVAL", flushScript, "0")
+		}, []string{"database 3 was flushed: ALICE"}},
+		"a slowly typed transaction": {func(alice, _ *respconn.Conn) {
+			alice.Run("SET a 1", "MULTI", "FLUSHALL")
+			time.Sleep(time.Minute)
+			alice.Run("EXEC")
+		}, []string{"database 0 was flushed: ALICE"}},
+		"flushes in quick succession": {func(alice, bob *respconn.Conn) {
+			alice.Run("SET a 1", "FLUSHDB")
+			bob.Run("FLUSHDB", "SET a 1", "FLUSHDB")
+		}, []string{"database 0 was flushed: ALICE", "database 0 was flushed: BOB"}},
+		"two swaps": {func(alice, bob *respconn.Conn) {
+			alice.Run("SELECT 5", "SET a 1", "SELECT 7", "SET a 1", "SWAPDB 5 6")
+			time.Sleep(time.Millisecond) // orders the events of the two hosts
+			bob.Run("SWAPDB 7 8")
+		}, []string{"databases 5 and 6 were swapped: ALICE", "databases 7 and 8 were swapped: BOB"}},
+	} {
+		for aliceHost := 1; aliceHost <= 2; aliceHost++ {
+			t.Run(fmt.Sprint(name, " on h", aliceHost), func(t *testing.T) {
+				withHistory(t, func(c *cluster.Cluster) {
+					c.Client(1).Run("ACL SETUSER alice on nopass ~* +@all", "ACL SETUSER bob on nopass ~* +@all")
+					alice, bob := c.Client(aliceHost), c.Client(3-aliceHost)
+					alice.Run("AUTH alice x")
+					bob.Run("AUTH bob x")
+					test.act(alice, bob)
+					want := strings.NewReplacer("ALICE", fmt.Sprintf("a request to h%d from the user alice", aliceHost),
+						"BOB", fmt.Sprintf("a request to h%d from the user bob", 3-aliceHost)).Replace(strings.Join(test.want, "\n"))
+					for host := range c.Nodes {
+						if got := strings.Join(authorsOf(c, host), "\n"); got != want {
+							c.T.Errorf("events on h%d = %q, want %q", host, got, want)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// Events survive restarts that follow each other as soon as the cluster is ready, and a crash of all hosts.
+func TestEventsSurviveRestarts(t *testing.T) {
+	start := func(c *cluster.Cluster, hosts ...int) {
+		for _, host := range hosts {
+			c.Start(host)
+			c.Nodes[host].History()
+		}
+		c.AwaitPrimary()
+	}
+	for name, restart := range map[string]func(c *cluster.Cluster){
+		"one at a time, without the file": func(c *cluster.Cluster) {
+			for _, host := range []int{1, 2, 3, 1, 2, 3} {
+				c.Stop(host)
+				if err := c.Disks[host].Mount().Remove("/state/lateral.events"); err != nil {
+					c.T.Fatal(err)
+				}
+				start(c, host)
+				time.Sleep(100 * time.Millisecond) // lateral status --wait polls no faster
+			}
+		},
+		"all at once": func(c *cluster.Cluster) {
+			for range 2 {
+				for _, host := range c.Running() {
+					c.Kill(host)
+				}
+				start(c, 1, 2, 3)
+				time.Sleep(3 * time.Second)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+				for host, n := range c.Nodes {
+					n.History().Mark(fmt.Sprint("has the mark ", host))
+				}
+				c.Client(2).Run("SET a 1", "FLUSHDB")
+				time.Sleep(10 * time.Minute)
+				restart(c)
+				events := expectActions(c, "database 0 was flushed")
+				for _, want := range []string{"has the mark 1", "has the mark 2", "has the mark 3", "a request to h2 from the user default"} {
+					if !strings.Contains(events, want) {
+						c.T.Errorf("events = %s, want %q", events, want)
+					}
+				}
+			})
+		})
+	}
 }
 
 // The list of clients shows a script while it runs, also if another host runs it.

@@ -31,9 +31,6 @@ func (c *client) dispatch(args [][]byte) {
 	if runs && !cmd.Has(command.Executes) {
 		c.server.monitors.show(c, cmd, args)
 	}
-	if refusal == nil && cmd.Has(command.Flushes|command.Swaps) {
-		c.admin.RecordBulkRequest(cmd)
-	}
 	if runs && cmd.Has(command.Script|command.Slow) {
 		c.published.running.Store(cmd)
 	}

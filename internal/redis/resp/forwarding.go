@@ -12,6 +12,7 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
 )
 
 func (s *Server) executorConfig() forward.ExecutorConfig {
@@ -74,6 +75,7 @@ func (f forwardClient) AwaitPublished() {
 
 func (f forwardClient) Record(s *command.Sample)          { f.c.stopwatch.Record(s) }
 func (f forwardClient) RecordErrors(e command.ErrorCount) { f.c.counters.CountErrors(e) }
+func (f forwardClient) RecordAction(a keyspace.Action)    { f.c.admin.RecordAction(a) }
 
 func (f forwardClient) Suspend(args [][]byte, timeout time.Duration) (context.Context, func()) {
 	return f.c.suspend(args, timeout)

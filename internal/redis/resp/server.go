@@ -133,7 +133,6 @@ func New(c Config) (*Server, error) {
 	s.budget.extra = s.extraBuffers
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
-		OnSwap:              func(first, second int) { s.admin.RecordSwap(first, second) },
 		Map:                 c.Map,
 		Open:                s.openRegion,
 		OnDemand:            c.OnDemand,

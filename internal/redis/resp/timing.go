@@ -144,6 +144,9 @@ func (w *stopwatch) recordReport(r *command.Report) {
 	for i := range r.Nested {
 		w.Record(&r.Nested[i])
 	}
+	for _, a := range r.Actions {
+		w.c.admin.RecordAction(a)
+	}
 }
 
 // Record implements command.Recorder.

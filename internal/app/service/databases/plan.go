@@ -154,7 +154,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Bus: inner.Bus(), Replicator: inner.Replicator(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
 		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().Ask,
-		DataLimit: inner.DataLimit, CompactFiles: inner.CompactFiles, SQLWitness: inner.SQLWitness(), RecordAction: inner.RecordAction,
+		DataLimit: inner.DataLimit, CompactFiles: inner.CompactFiles, SQLWitness: inner.SQLWitness(), RecordAction: inner.RecordAction, RecordFlush: inner.RecordFlush,
 
 		LocalReads:   func(name string) bool { return !region(name).Confirms() },
 		MeanTTL:      func(name string) time.Duration { return region(name).MeanTTL() },

@@ -86,6 +86,7 @@ func (o *origin) NotePublished(cache.NodeID)       {}
 func (o *origin) AwaitPublished()                  {}
 func (o *origin) Record(*command.Sample)           {}
 func (o *origin) RecordErrors(command.ErrorCount)  {}
+func (o *origin) RecordAction(keyspace.Action)     {}
 func (o *origin) Muted() bool                      { return false }
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }

@@ -9,10 +9,11 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
-	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/restore"
 )
 
@@ -23,12 +24,17 @@ import (
 // An actionRecorder records an action of one client; see Config.RecordAction.
 type actionRecorder func(kind, text string)
 
+// authorOf describes a client for an event.
+func authorOf(c *Client) string {
+	if c.Trusted {
+		return "the lateral command, or another client of the service's own socket"
+	}
+	return fmt.Sprintf("the user %s at %s", c.conn.User().Name, c.conn)
+}
+
 // actionsOf returns a recorder for the client, which stays valid after the client has gone.
 func actionsOf(c *Client) actionRecorder {
-	record, by := c.server.host.RecordAction, fmt.Sprintf("the user %s at %s", c.conn.User().Name, c.conn)
-	if c.Trusted {
-		by = "the lateral command, or another client of the service's own socket"
-	}
+	record, by := c.server.host.RecordAction, authorOf(c)
 	return func(kind, text string) {
 		if record != nil {
 			record(kind, text, by)
@@ -36,26 +42,16 @@ func actionsOf(c *Client) actionRecorder {
 	}
 }
 
-// RecordBulkRequest records who has sent a flush or SWAPDB. The event itself is recorded where the
-// command takes effect, and only if it changes something.
-func (c *Client) RecordBulkRequest(cmd *command.Command) {
-	record := actionsOf(c)
-	if cmd.Has(command.Swaps) {
-		record("swap-request", "")
-		return
-	}
-	c.server.host.Logger.Info("a client flushes", "command", cmd.Name, "client", c.conn.String())
-	if cmd.UsesAllDatabases() {
-		record("flush-request", "")
-		return
-	}
-	record("flush-request", textfmt.Region(c.session.Database().Base.Name())+" was flushed")
-}
-
-// RecordSwap records that this host has exchanged the keys of two databases.
-func (s *Server) RecordSwap(first, second int) {
-	if record := s.host.RecordAction; record != nil {
-		record("swap", fmt.Sprintf("databases %d and %d were swapped", first, second), "")
+// RecordAction records a flush or SWAPDB of the client that has changed keys, here or on the primary.
+func (c *Client) RecordAction(a keyspace.Action) {
+	switch host := c.server.host; a.Kind {
+	case keyspace.ActionSwap:
+		actionsOf(c)("swap", "databases "+a.Subject+" were swapped")
+	case keyspace.ActionFlush:
+		host.Logger.Info("a client has flushed "+textfmt.Region(a.Subject), "client", c.conn.String())
+		if host.RecordFlush != nil {
+			host.RecordFlush(a.Subject, cache.Stamp{Time: a.Time}, authorOf(c))
+		}
 	}
 }
 

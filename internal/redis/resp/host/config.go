@@ -141,6 +141,8 @@ type Config struct {
 	// RecordAction adds an operator's action to the dashboard's events; see history.Monitor.Action.
 	// It may be nil.
 	RecordAction func(kind, text, by string)
+	// RecordFlush adds a client's flush to those events; see history.Monitor.Flush. It may be nil.
+	RecordFlush func(region string, stamp cache.Stamp, by string)
 	// Eviction returns the eviction settings in force on the node, such as maxmemory-policy. It may
 	// be nil.
 	Eviction func() map[string]cache.Setting
