@@ -627,7 +627,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Clients get errors"
-          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits: lateral config show."
+          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: the application's log shows the error's cause. BUSY means a slow script, OOM a memory limit, and LOADING a host without a primary, as during a failover. To list the limits: lateral config show."
 
       - alert: LateralRegionEmptied
         expr: lateral_health_problems{code="dropped"} > 0

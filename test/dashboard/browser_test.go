@@ -5,11 +5,7 @@
 package dashboard
 
 import (
-	"context"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httputil"
 	"regexp"
 	"slices"
 	"strings"
@@ -321,14 +317,7 @@ func lostConnection(t *testing.T, l *live, p *tab, d *door) {
 // actions checks that a dashboard with write access offers its actions, and that removals need
 // confirmation.
 func actions(t *testing.T, l *live, p *tab, _ *door) {
-	socket := l.Procs[0].Socket()
-	tr := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		var n net.Dialer
-		return n.DialContext(ctx, "unix", socket)
-	}}
-	d := newDoor(t, &httputil.ReverseProxy{Transport: tr, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL.Scheme, r.Out.URL.Host = "http", "lateral"
-	}})
+	d := writableSocket(t, l.Procs[0].Socket())
 	defer p.do("Page.navigate", object{"url": "about:blank"})
 	p.open(d.url()+"dashboard/#keys", 1280, 900, false, false)
 	p.wait(`!document.querySelector("#keys-actions").hidden`)
@@ -347,16 +336,16 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	p.run(remove)
 	p.wait(`document.querySelector("#confirm").open`)
 	p.run(`document.querySelector("#confirm-yes").click()`)
-	p.wait(`document.querySelector("#keys-said").textContent.includes("4c1f00 was removed")`)
+	p.wait(`document.querySelector("#keys-done").textContent.includes("4c1f00 was removed")`)
 	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
 		t.Error("the removed key is still on the other host")
 	}
 	p.run(`document.querySelector("#verify").click(); document.querySelector("#confirm-yes").click()`)
-	p.wait(`document.querySelector("#keys-said").textContent.includes("SessionCache: equal")`)
+	p.wait(`document.querySelector("#keys-done").textContent.includes("SessionCache: equal")`)
 	p.run(`document.querySelector("#clear").click()`)
 	p.wait(`document.querySelector("#confirm").open && document.querySelector("#confirm-yes").disabled`) // disabled until the region's name is typed
 	p.run(`(() => { const i = document.querySelector("#confirm-type input"); i.value = "SessionCache"; i.dispatchEvent(new Event("input")); document.querySelector("#confirm-yes").click() })()`)
-	p.wait(`document.querySelector("#keys-said").textContent.includes("47 elements of SessionCache were removed")`)
+	p.wait(`document.querySelector("#keys-done").textContent.includes("47 elements of SessionCache were removed")`)
 	p.run(`location.hash = "#overview"; document.querySelector("#doctor:not([hidden]) button").click()`)
 	p.wait(`document.querySelector("#doctor pre").textContent.includes("oxgw03")`)
 	clean(t, p, d)

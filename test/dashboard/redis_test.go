@@ -38,11 +38,11 @@ type redisHost struct {
 	in     *bufio.Reader
 }
 
-func startRedisHosts(t *testing.T, n int, ccf string) (hosts []*redisHost) {
+func startRedisHosts(t *testing.T, n int, ccf string, flags ...string) (hosts []*redisHost) {
 	all := lab.New(t, lab.Options{Hosts: n}).Hosts
 	for _, h := range all {
 		r := &redisHost{t: t, resp: filepath.Join(h.Dir, "resp.sock")}
-		r.socket, r.proc = serveOn(t, h, 57462, ccf, "--resp", r.resp, "--maxmemory", "256M", "--dir", h.Dir)
+		r.socket, r.proc = serveOn(t, h, 57462, ccf, append([]string{"--resp", r.resp, "--maxmemory", "256M", "--dir", h.Dir}, flags...)...)
 		hosts = append(hosts, r)
 	}
 	for i, r := range hosts {
@@ -90,7 +90,7 @@ func click(p *tab, name string) {
 func TestDashboardOfRedisHosts(t *testing.T) {
 	t.Parallel()
 	b := chromium(t)
-	hosts := startRedisHosts(t, 2, databases)
+	hosts := startRedisHosts(t, 2, databases, "--save", "")
 	primary, secondary := hosts[0], hosts[1]
 	if st, err := web.NewClient("groupware", secondary.socket).Status(t.Context()); err == nil && st.Order.IsPrimary {
 		primary, secondary = secondary, primary

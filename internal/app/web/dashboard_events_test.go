@@ -281,6 +281,7 @@ func TestFeed(t *testing.T) {
 		}
 		pass(time.Second)
 		many := make([]cache.Event, 5*maxBatch)
+		many[len(many)-1] = cache.Event{Kind: cache.Written, Element: cache.Element{Key: "newest"}}
 		w.events <- many
 		pass(time.Second)
 		var bs []Batch
@@ -295,6 +296,9 @@ func TestFeed(t *testing.T) {
 		}
 		if len(bs) != 2 || len(bs[0].Events) != 4 || len(bs[1].Events) != maxBatch || bs[1].Missed != 4*maxBatch {
 			t.Fatalf("got %d batches, want one of 4 events and a full one with the rest missed: %.500v", len(bs), bs)
+		}
+		if last := bs[1].Events[maxBatch-1]; last.Name.Text != "newest" {
+			t.Errorf("last event of a full batch = %v, want the newest", last)
 		}
 		e := bs[0].Events
 		if e[0].Kind != "missed" || e[1].Kind != "written" || e[1].Bytes != 6 || !e[1].Name.Cut || len(e[1].Name.Text) > maxFeedKey || !strings.HasPrefix(e[1].Name.Text, "<b>é") || e[1].Peer ||

@@ -16,7 +16,7 @@ import (
 const (
 	maxFollowed    = 64  // regions per feed
 	watchQueueSize = 512 // events of a region that may be queued
-	maxBatch       = 200 // events in a batch; further ones are only counted
+	maxBatch       = 200 // events in a batch; earlier ones are only counted
 	maxFeedKey     = 200 // bytes of a key that are shown
 )
 
@@ -36,7 +36,7 @@ type FeedEvent struct {
 // A Batch is a list of feed events, oldest first.
 type Batch struct {
 	Events []FeedEvent `json:"events"`
-	Missed int         `json:"missed,omitempty"` // the number of events that were dropped because the batch was full
+	Missed int         `json:"missed,omitempty"` // the number of events before Events that did not fit
 }
 
 // feedRegions returns up to maxFollowed of the requested regions, and the number that were left
@@ -96,11 +96,11 @@ func (f *changeFeed) add(region string, events []cache.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now().UTC()
-	for i := range events {
-		if len(f.batch.Events) == maxBatch {
-			f.batch.Missed += len(events) - i
-			return
-		}
+	// Keep the newest events. The excess comes from the batch first, and then from the start of events.
+	excess := max(len(f.batch.Events)+len(events)-maxBatch, 0)
+	older := min(excess, len(f.batch.Events))
+	f.batch.Events, f.batch.Missed = slices.Delete(f.batch.Events, 0, older), f.batch.Missed+excess
+	for i := excess - older; i < len(events); i++ {
 		f.batch.Events = append(f.batch.Events, feedEvent(now, region, &events[i]))
 	}
 }

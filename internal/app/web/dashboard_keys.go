@@ -52,7 +52,7 @@ type Listed struct {
 type Name struct {
 	Text   string `json:"key"`
 	Group  string `json:"group,omitempty"`
-	Binary bool   `json:"binary,omitempty"` // the key is not valid UTF-8, and invalid bytes were replaced
+	Binary bool   `json:"binary,omitempty"` // the key is not valid UTF-8, and invalid bytes are in hexadecimal
 	Cut    bool   `json:"cut,omitempty"`    // the name was truncated
 }
 
@@ -69,11 +69,30 @@ func nameOf(key string, limit int) (n Name) {
 		from string
 		to   *string
 	}{{text, &n.Text}, {group, &n.Group}} {
-		s := strings.ToValidUTF8(part.from, "\uFFFD")
+		s := spellInvalidBytes(part.from[:min(len(part.from), limit+utf8.UTFMax)])
 		short, cut := truncateUTF8(s, limit)
 		*part.to, n.Cut = short, n.Cut || cut
 	}
 	return n
+}
+
+// spellInvalidBytes replaces each byte that is not valid UTF-8 with a text such as ⟨xFF⟩, so that
+// binary keys can be told apart.
+func spellInvalidBytes(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	var b strings.Builder
+	for text != "" {
+		r, size := utf8.DecodeRuneInString(text)
+		if r == utf8.RuneError && size == 1 {
+			fmt.Fprintf(&b, "⟨x%02X⟩", text[0])
+		} else {
+			b.WriteString(text[:size])
+		}
+		text = text[size:]
+	}
+	return b.String()
 }
 
 // idOf encodes an arbitrary key as a URL-safe ID.

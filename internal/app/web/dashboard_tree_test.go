@@ -50,10 +50,10 @@ func TestTree(t *testing.T) {
 	keys := []string{"user:1:name", "user:1:mail", "user:2:name", "user:", "plain", "only:one", ":1:a", ":1:b", "\xff:a", "\xff:b"}
 	h := browsing(len(keys), func(i int) string { return keys[i] })
 	for prefix, want := range map[string]string{
-		"":        "user:=4/38 :1:=2/8 �:=2/6 only:one plain",
+		"":        "user:=4/38 :1:=2/8 ⟨xFF⟩:=2/6 only:one plain",
 		"user:":   "user:1:=2/22 user: user:2:name",
 		"user:1:": "user:1:mail user:1:name",
-		"\xff:":   "�:a �:b",
+		"\xff:":   "⟨xFF⟩:a ⟨xFF⟩:b",
 		"none:":   "",
 	} {
 		level := decodeInto[TreeLevel](t, ask(h, "GET", "/dashboard/tree?region=User&prefix="+idOf(prefix), ""))

@@ -38,7 +38,7 @@ var clientConditions = []*Condition{
 		Code: Refusals, Level: Warning, Topic: TopicSpeed, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
 		Sentence: "{subject} has just refused commands with {value}",
 		Why:      "clients get errors for valid commands",
-		Remedy:   "LOADING means that the host had no primary, as during a failover. For any other error, the application's log shows the cause. To list the limits:\n    lateral config show",
+		Remedy:   "the application's log shows the error's cause. BUSY means a slow script, OOM a memory limit, and LOADING a host without a primary, as during a failover. To list the limits:\n    lateral config show",
 	},
 	{
 		Code: "import-unfinished", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Import unfinished", OneCause: true, Delay: time.Hour,

@@ -178,7 +178,7 @@ var examples = map[string]struct {
 	"java-has-database":   {ofRegion(cache.RegionStatus{JavaNode: "x"}), "region R is a database on a/s, but x uses it too"},
 	"partly-loaded":       {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},
 	"unleased":            {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
-	"evicted":             {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 keys were evicted since the start (MaxObjects=5)"},
+	"evicted":             {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R has been full: 2 keys were evicted since the start (MaxObjects=5)"},
 	"memory-full":         {cache.Status{Memory: cache.MemoryStatus{Full: true}}, "a/s: memory is full, and keys with a TTL are evicted"},
 	"memory-low":          {cache.Status{Memory: cache.MemoryStatus{Limit: 200, DataLimit: 100, Data: 80}}, "a/s: keys that may not be evicted fill 80% of the memory, so writes will soon be refused"},
 	"memory-refusing":     {cache.Status{Memory: cache.MemoryStatus{Refusing: true, Peer: "b/s"}}, "a/s: memory is full at b/s, so writes are refused"},

@@ -112,7 +112,7 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
-		Sentence:    "{node}: {region} is full: {value}",
+		Sentence:    "{node}: {region} has been full: {value}",
 		Why:         evictionWhy,
 		Remedy:      evictionRemedy,
 		RedisRemedy: evictionRedisRemedy,

@@ -250,6 +250,9 @@ func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaCompa
 	switch missing := missingReplica(st); {
 	case missing != nil:
 		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, "Replica down", textfmt.Host(missing.Name)+" is "+health.PhaseOf(missing)
+		if missing.Primary {
+			agreement.Headline = "Primary down"
+		}
 	case sum.Unconfirmed:
 		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, health.Lookup(health.Behind).Headline, "waiting for all peers to acknowledge the latest changes"
 	case members > 1:

@@ -71,7 +71,7 @@ func newPrefixTree() *prefixTree { return &prefixTree{root: new(prefixNode)} }
 // colon, or if there is none at the first other separator, or else at the end of text. A separator
 // in the first position does not count, because Django's keys begin with ":1:".
 func nextPart(text string) string {
-	for _, separators := range []string{":", "/|._"} {
+	for _, separators := range []string{":", "/|._-"} {
 		if i := strings.IndexAny(text[1:], separators); i >= 0 {
 			return text[:i+2]
 		}

@@ -38,6 +38,10 @@ func TestOutline(t *testing.T) {
 			"user:|*:=9000 -user:|*:mail:=6000 --user:|*:mail:in=3000 --user:|*:mail:out=3000 -user:|*:cart=3000"},
 		{"a key that is a prefix too", 3, func(i int) string { return []string{"a:", "a:b", ""}[i] }, "a:|=2 -a:b|=1"},
 		{"separators within ids", 3000, func(i int) string { return fmt.Sprintf("sess:%x_%d", i, i%2) }, "sess:|*=3000"},
+		{"prefixes that end in a hyphen", 900, func(i int) string {
+			id := uint32(i) * 2654435761
+			return []string{fmt.Sprintf("celery-task-meta-%08x-41d4-%x", id, i), fmt.Sprintf("celery-task-meta-%08x-9a7c-%x", id, i), fmt.Sprint("user-", i)}[i%3]
+		}, "celery-task-meta-|*=600 user-|*=300"},
 		{"a long part", 1, func(int) string { return "a:" + strings.Repeat("x", maxPart+1) }, "a:|*=1"},
 	} {
 		if got, _ := outlineOf(c.keys, c.key); got != c.want {

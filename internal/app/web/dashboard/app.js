@@ -52,7 +52,6 @@ function received({ event, data }) {
       document.body.classList.remove('stale')
       judge(data)
       draw(data)
-      feed.alive()
   }
 }
 

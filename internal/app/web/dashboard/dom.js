@@ -72,7 +72,8 @@ export function fill(parent, items, key, make, update) {
   for (const item of items) {
     const k = key(item)
     let node = old.get(k)
-    if (!node || kept.has(k)) node = make(item)
+    // Make a new child if the old one was removed by other means: it belongs to an earlier content.
+    if (node?.parentNode !== parent || kept.has(k)) node = make(item)
     kept.set(k, node)
     if (at && node === at) at = at.nextElementSibling
     else parent.insertBefore(node, at)
@@ -122,11 +123,13 @@ export const line = text => visible(text).replace(/[\t\n]/g, code)
 export const keyText = text => line(text).replace(/^ +| +$| {2,}/g, spaces => '␣'.repeat(spaces.length)).replace(/(?! )\p{Zs}/gu, code)
 
 /** @param {Name} n */
-export const nameOf = n => (n.group ? keyText(n.group) + ' / ' : '') + (n.key === '' ? '(empty)' : keyText(n.key)) + (n.cut ? ' …' : '')
+export const nameOf = n => (n.group ? keyText(n.group) + ' / ' : '') + (n.key === '' ? '⟨empty⟩' : keyText(n.key)) + (n.cut ? ' …' : '')
 
 const whole = new Intl.NumberFormat('en')
 /** @param {number} n */
 export const number = n => whole.format(n)
+/** Returns "1 key" or "2 keys". @param {number} n @param {string} noun */
+export const counted = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`
 
 /** @param {number} n */
 export function bytes(n) {
@@ -152,5 +155,8 @@ export function millis(ms) {
 const timeOfDay = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
 /** @param {string | number} t */
 export const clock = t => timeOfDay.format(new Date(t))
-/** @param {string} t */
+const dayOfYear = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' })
+/** Formats a local time, with its date unless that is today. @param {number} t */
+export const moment = t => (dayOfYear.format(t) === dayOfYear.format(Date.now()) ? '' : dayOfYear.format(t) + ' ') + clock(t)
+/** @param {string | number} t */
 export const date = t => new Date(t).toISOString().replace('T', ' ').replace('Z', ' UTC')

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, line, clock } from './dom.js'
+import { $, el, put, mark, fill, line, moment } from './dom.js'
 import { format } from './units.js'
 import { named } from './words.js'
 
@@ -15,7 +15,7 @@ export function showFindings(list, findings, present) {
     (box, f) => {
       const lasted = f.until - f.since
       mark(box, 'class', 'finding level' + f.level)
-      put($('time', box), clock(f.since * 1000))
+      put($('time', box), moment(f.since * 1000))
       put($('.level', box), levels[f.level])
       put($('bdi', box), line(f.saw))
       put($('small', box), lasted > 0 ? format(lasted, 'seconds') : '')

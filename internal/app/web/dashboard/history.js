@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, put, field, offer, clock } from './dom.js'
+import { $, put, field, offer, moment } from './dom.js'
 import { get } from './ask.js'
 import { Plots } from './plot.js'
 import { Poll, timelinePause, fittingSpan } from './poll.js'
@@ -62,7 +62,7 @@ function show(t) {
     offer(choice, ['', ...names, s[name] ?? ''], named)
     if (choice.value !== (s[name] ?? '')) choice.value = s[name] ?? ''
   }
-  put($('#period'), `${clock(t.from * 1000)} to ${s.end ? clock(end * 1000) : 'now'}, ${format(t.step, 'seconds')} per point`)
+  put($('#period'), `${moment(t.from * 1000)} to ${s.end ? moment(end * 1000) : 'now'}, ${format(t.step, 'seconds')} per point`)
   plots.show(t)
   showNotes($('#history-notes'), t.notes)
   put($('#events-h'), 'Events' + (t.events.length > maxEvents ? ` (the latest ${maxEvents} of ${t.events.length})` : ''))

@@ -3,16 +3,14 @@
 import { $, el, put, fill, nameOf, keyText, number, bytes, millis } from './dom.js'
 import { get, message } from './ask.js'
 
-/** @typedef {(key: Listed, button: EventTarget | null) => void} Open */
-
 /** @param {Facts} f */
 export const lifetime = f => f.left_ms === undefined ? 'no TTL' : millis(f.left_ms)
 
-/** Makes the row of a key, with its type, size and TTL. @param {Listed} k @param {Open} open */
+/** Makes the row of a key, with its type, size and TTL. @param {Listed} k @param {() => void} open */
 export function keyRow(k, open) {
   const f = k.facts
   const facts = f ? [el('span', { class: 'type' }, f.type), el('span', { class: 'size' }, bytes(f.size)), el('span', { class: 'left' }, lifetime(f))] : []
-  return el('li', {}, el('button', { type: 'button', class: 'key', onclick: e => open(k, e.currentTarget) }, el('bdi', {}, nameOf(k.name)), ...facts.flatMap(e => [' ', e])))
+  return el('li', { 'data-id': k.id }, el('button', { type: 'button', class: 'key', onclick: open }, el('bdi', {}, nameOf(k.name)), ...facts.flatMap(e => [' ', e])))
 }
 
 /** A Branch shows what lies directly below a prefix. It scans a large region in parts, as the user asks for them. */
@@ -24,10 +22,11 @@ export class Branch {
   scanned = 0
   omitted = 0
   cursor = ''
+  scanning = false
 
   /**
    * @param {HTMLElement} list
-   * @param {{region: string, prefix: string, elements: () => number, open: Open, wanted: () => boolean}} of
+   * @param {{region: string, prefix: string, elements: () => number, row: (k: Listed) => HTMLElement, wanted: () => boolean, openFolders: Set<string>}} of
    */
   constructor(list, of) {
     this.list = list
@@ -37,18 +36,25 @@ export class Branch {
 
   /** Scans the next part. It returns false if that has failed. */
   async load() {
+    if (this.scanning) return false
     const more = $('button', this.note)
-    more.hidden = true
+    more.hidden = !this.cursor // hiding the button during a later scan would take its focus
+    this.scanning = true
     this.draw('Scanning …')
     try {
       this.add(await get('tree', { region: this.of.region, prefix: this.of.prefix, cursor: this.cursor }))
     } catch (err) {
       this.draw(message(err))
       return false
+    } finally {
+      this.scanning = false
     }
+    const losesFocus = !this.cursor && document.activeElement === more
     more.hidden = !this.cursor
     this.draw([this.omitted && `${number(this.omitted)} more keys are not listed; search for them above.`,
       this.cursor && `${number(this.scanned)} of ${number(Math.max(this.of.elements(), this.scanned))} keys were scanned.`].filter(Boolean).join(' '))
+    const last = [...this.list.querySelectorAll(':scope > li > .key, :scope > li > details > summary')].at(-1)
+    if (losesFocus && last instanceof HTMLElement) last.focus()
     return true
   }
 
@@ -79,7 +85,7 @@ export class Branch {
     /** @type {(Folder | Listed | null)[]} */
     const rows = [...sorted(this.folders), ...sorted(this.keys), ...note ? [null] : []]
     fill(this.list, rows, r => !r ? '' : ('keys' in r ? 'folder ' : 'key ') + r.id,
-      r => !r ? this.note : 'keys' in r ? this.folderRow(r) : keyRow(r, this.of.open),
+      r => !r ? this.note : 'keys' in r ? this.folderRow(r) : this.of.row(r),
       (li, r) => { if (r && 'keys' in r) put($('summary small', li), this.measure(r)) })
   }
 
@@ -95,6 +101,8 @@ export class Branch {
     const list = el('ul', { class: 'plain' })
     const details = el('details', {}, el('summary', {}, el('bdi', {}, keyText(f.name.key)), ' ', el('small')), list)
     details.addEventListener('toggle', () => new Branch(list, { ...this.of, prefix: f.id }).load(), { once: true })
+    details.addEventListener('toggle', () => this.of.openFolders[details.hasAttribute('open') ? 'add' : 'delete'](f.id))
+    details.toggleAttribute('open', this.of.openFolders.has(f.id))
     return el('li', {}, details)
   }
 }
