@@ -5,11 +5,13 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"strings"
 	"time"
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/db/shared"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/inspect"
@@ -105,7 +107,7 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 func (r *runningService) send(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
 	settings, err := r.sendConfig(ctx, append([]string{verb, name}, value...)...)
 	if err != nil {
-		return err
+		return withNearestSetting(err, name)
 	}
 	if now, listed := settings[strings.ToLower(name)]; listed {
 		s.Out.Printf("%s=%s  # %s\n", name, console.Escape(now.Value), console.Escape(now.Where))
@@ -119,6 +121,23 @@ func (r *runningService) send(ctx context.Context, s *console.Streams, verb, nam
 	}
 	s.Out.Printf("%s is %s on all hosts\n", name, verb)
 	return nil
+}
+
+// withNearestSetting adds the name that was probably meant to the error about an unknown setting.
+func withNearestSetting(err error, name string) error {
+	p, refused := errors.AsType[*console.Problem](err)
+	// The service adds a remark in brackets if it knows the name.
+	if !refused || !strings.HasPrefix(p.Saw, "Unknown option") || strings.HasSuffix(p.Saw, ")") {
+		return err
+	}
+	var names []string
+	for _, s := range setting.All() {
+		names = append(names, s.Name)
+	}
+	if near := ccf.Nearest(name, names); near != "" {
+		p.Saw += "; did you mean " + near + "?"
+	}
+	return p
 }
 
 type setCmd struct {

@@ -392,6 +392,9 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		s.Out.Printf(" (%d more had expired)", result.Expired)
 	}
 	s.Out.Printf("\n")
+	if result.Keys == 0 && c.Prefix != nil && strings.ContainsAny(*c.Prefix, "*?[") {
+		s.Err.Printf("--prefix is no pattern: it selects the keys that begin with exactly %s.\n", console.Escape(*c.Prefix))
+	}
 	switch {
 	// A restore of missing keys has overwritten nothing, whereas its undo would discard newer writes.
 	case result.Undo == "", config.Scope.Missing:

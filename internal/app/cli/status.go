@@ -42,7 +42,12 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 		}
 		r.Evaluate(ctx)
 		return r, r.Status.Healthy, nil
-	}, func(r *inspect.Report) string { return r.Status.Summary })
+	}, func(r *inspect.Report) string {
+		if r.Status.Healthy { // the result says so
+			return ""
+		}
+		return r.Status.Summary
+	})
 	if err != nil {
 		return err
 	}
@@ -70,7 +75,9 @@ func awaitReport(ctx context.Context, s *console.Streams, maxWait time.Duration,
 		case err != nil:
 			return r, err
 		default:
-			p.Say(console.Escape(progress(r)))
+			if text := progress(r); text != "" {
+				p.Say(console.Escape(text))
+			}
 		}
 		if good {
 			return r, nil

@@ -3,6 +3,7 @@
 package service
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 
@@ -35,6 +36,9 @@ func redisField(_ []string, a slog.Attr) slog.Attr {
 	if a.Key == "endpoint" { // there is only one endpoint, so omit the field
 		return slog.Attr{}
 	}
+	if a.Key == slog.MessageKey {
+		return slog.String(a.Key, cmp.Or(redisMessages[a.Value.String()], a.Value.String()))
+	}
 	key, listed := redisFields[a.Key]
 	if !listed {
 		return a
@@ -44,3 +48,6 @@ func redisField(_ []string, a slog.Attr) slog.Attr {
 	}
 	return slog.Attr{Key: key, Value: a.Value}
 }
+
+// redisMessages rewords the messages that use a term of JCS clusters.
+var redisMessages = map[string]string{"mesh complete": "all links are up", "mesh incomplete": "links are missing"}

@@ -132,7 +132,7 @@ func (v *service) listenRESP() (names map[string]string, err error) {
 		if a.forCluster {
 			v.log.Info("serving Cluster clients", "addr", ln.Addr().String(), "tls", e.encrypts(a), "plain", e.isPlain(a) || v.servesBothKinds())
 		} else {
-			v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
+			v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a))
 			e.warnPlaintext(v.log, "--resp", a)
 		}
 		if e.isPlain(a) || (a.forCluster && v.servesBothKinds()) {

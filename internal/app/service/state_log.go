@@ -38,7 +38,7 @@ func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 		v.wasComplete.Store(true)
 		return why
 	}
-	return append(why, cache.Reason{Name: cache.ReasonMesh, Why: "the mesh has not been complete yet: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+	return append(why, cache.Reason{Name: cache.ReasonMesh, Why: health.NounsOf(*st).Either("the mesh has not been complete yet: ", "not all hosts have been linked yet: ") + strings.ReplaceAll(err.Error(), "\n", "; ")})
 }
 
 // probe returns the node's status. It takes the locks that commands need, so it blocks if the
