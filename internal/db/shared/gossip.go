@@ -259,16 +259,17 @@ func (g *Gossip) askToConfirm(links []*mesh.Link) (_ <-chan mesh.Response[string
 const slowDiskTime = time.Second
 
 // Replicate saves this member's entries, and blocks until the light hosts have them in force and the
-// healthy disks have stored them. It ignores witnesses. It fails with ErrNotStored if every disk has
-// failed.
+// healthy disks have stored them. It fails with ErrNotStored if the disk of every host with all keys
+// has failed. A witness's disk is waited for like the others, but is not enough by itself.
 //
 // The caller must also wait for the in-sync replicas, because Replicate stops waiting for a host
 // whose disk is slow.
 func (g *Gossip) Replicate(ctx context.Context) error {
-	var lights, others []*mesh.Link
+	var witnesses, lights, others []*mesh.Link
 	for _, l := range g.mesh.MemberList().Links() {
 		switch {
 		case l.Role() < role.Full:
+			witnesses = append(witnesses, l)
 		case l.IsLight():
 			lights = append(lights, l)
 		default:
@@ -279,6 +280,8 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 	defer endLights()
 	stored, awaitedDisks, endOthers := g.askToConfirm(others)
 	defer endOthers()
+	witnessed, awaitedWitnesses, endWitnesses := g.askToConfirm(witnesses)
+	defer endWitnesses()
 	saved := make(chan error, 1)
 	if g.store.IsPersisted() {
 		go func() { saved <- g.store.Save() }()
@@ -289,12 +292,14 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 	defer slow.Stop()
 	var isOnDisk, isLate bool
 	var failure string
-	for awaitedLights > 0 || (awaitedDisks > 0 && !(isOnDisk && isLate)) {
+	for awaitedLights > 0 || (awaitedDisks > 0 && !(isOnDisk && isLate)) || awaitedWitnesses > 0 {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-inForce:
 			awaitedLights--
+		case <-witnessed:
+			awaitedWitnesses--
 		case a := <-stored:
 			awaitedDisks--
 			isOnDisk, failure = isOnDisk || (a.Lost == nil && a.Value == ""), cmp.Or(failure, a.Value)
@@ -307,7 +312,7 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 		case <-slow.C:
 			// A light peer has no links to the other light peers. It reaches them through the hosts
 			// with all keys, and so needs their answers.
-			isLate = !g.mesh.Config().LightPeer
+			isLate, awaitedWitnesses = !g.mesh.Config().LightPeer, 0
 		}
 	}
 	if !isOnDisk && failure != "" {

@@ -41,12 +41,14 @@ var (
 // A Lock is the cluster-wide right to change settings. Its holder has received all changes made
 // under earlier locks, unless one of those locks expired or was lost in a failover.
 type Lock struct {
-	store    *Store
-	ticket   uint64
-	version  uint64 // version for the next entry; 0 if no primary granted the lock
-	branch   string // the branch on which the lock was granted
-	used     bool
-	proposes bool // the cluster is not founded yet, so changes apply only on this host
+	store   *Store
+	ticket  uint64
+	version uint64 // version for the next entry; 0 if no primary granted the lock
+	branch  string // the branch on which the lock was granted
+	used    bool
+	// isUnstored means that some entries took effect without being stored first.
+	isUnstored bool
+	proposes   bool // the cluster is not founded yet, so changes apply only on this host
 
 	reservation *reservation // nil until Reserve
 }
@@ -73,7 +75,7 @@ func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 // WithLockLikeKeys calls change under the Lock, and then waits as Replicate does, so that a faulty
 // disk does not fail the change. The caller must not hold the command lock.
 func (s *Store) WithLockLikeKeys(ctx context.Context, change func(*Lock) error) error {
-	return s.withLock(ctx, change, func(ctx context.Context, _ *Lock) error { return s.Replicate(ctx) })
+	return s.withLock(ctx, change, s.confirmLikeKeys)
 }
 
 func (s *Store) withLock(ctx context.Context, change func(*Lock) error, confirm func(context.Context, *Lock) error) error {
@@ -173,6 +175,11 @@ func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bo
 func (l *Lock) Put(ctx context.Context, entries ...Entry) error {
 	// A prepared change goes to every host, so it must not contain secrets.
 	prepares := !l.proposes && !slices.ContainsFunc(entries, l.store.hasSecret)
+	if !prepares {
+		if err := l.TestDisks(ctx); err != nil {
+			return err
+		}
+	}
 	prepared, err := l.put(entries, prepares)
 	if err != nil || prepared.Value == "" {
 		return err
@@ -182,7 +189,7 @@ func (l *Lock) Put(ctx context.Context, entries ...Entry) error {
 
 // PutAtOnce assigns a version to the entries and applies them atomically, without waiting until they are
 // stored. It is meant for a transaction, which cannot wait and must see its own changes. The caller must
-// call Store.Replicate before it acknowledges the change.
+// call TestDisks beforehand, and Store.Replicate before it acknowledges the change.
 func (l *Lock) PutAtOnce(entries ...Entry) error {
 	_, err := l.put(entries, false)
 	return err
@@ -198,7 +205,7 @@ func (l *Lock) put(entries []Entry, prepares bool) (prepared Entry, err error) {
 	if prepared, err = l.store.put(l, entries, prepares); err != nil {
 		return Entry{}, err
 	}
-	l.used = true
+	l.used, l.isUnstored = true, l.isUnstored || !prepares
 	l.reservation.noteWritten(entries)
 	if l.version != 0 {
 		l.version += 2 // the end of a prepared change takes the version in between

@@ -3,6 +3,7 @@
 package shared
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -70,6 +71,23 @@ func (s *Store) commit(ctx context.Context, prepared Entry, branch string) error
 		return errors.Join(ErrUnconfirmed, errors.New(err.Error()))
 	}
 	return s.apply(prepared, branch)
+}
+
+// TestDisks must precede a change that cannot be prepared, and fails if no disk would store that change. It
+// makes the hosts store an entry that has no effect. The caller must not hold the command lock.
+func (l *Lock) TestDisks(ctx context.Context) error {
+	if l.proposes {
+		return nil
+	}
+	s := l.store
+	s.Merge(Change{Entries: []Entry{ending(Entry{Version: cmp.Or(l.version, s.nextVersion())})}})
+	if l.version != 0 {
+		l.version += 2 // as after a prepared change
+	}
+	if err := s.Replicate(ctx); err != nil {
+		return nothingChanged(err)
+	}
+	return nil
 }
 
 // finishPrepared completes the change that another caller has prepared, if there is one.

@@ -277,6 +277,22 @@ func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	return nil
 }
 
+// confirmLikeKeys waits until this host's entries are in force on the other hosts, and stored on the healthy disks.
+func (s *Store) confirmLikeKeys(ctx context.Context, l *Lock) error {
+	if l.proposes {
+		return s.confirm(ctx, l)
+	}
+	switch err := s.Replicate(ctx); {
+	case err == nil || !l.used:
+		return err
+	// The disks have failed only after they had stored the prepared change, which a restart applies.
+	case errors.Is(err, ErrNotStored) && !l.isUnstored:
+		return nil
+	default:
+		return fmt.Errorf("the change is in effect on this host, but the cluster has not confirmed it: %w", err)
+	}
+}
+
 // Merge applies the entries from another host that are newer than this host's.
 func (s *Store) Merge(c Change) {
 	s.mu.Lock()

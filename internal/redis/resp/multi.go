@@ -238,8 +238,6 @@ func (tx *transaction) editsSettings() bool {
 }
 
 // execLocked runs the EXEC of a transaction that changes settings, while holding the settings lock.
-// If the lock is unavailable, the transaction still runs, but those changes fail. A transaction
-// that changes function libraries is refused instead, because its calls may depend on the change.
 func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if c.sender != nil {
 		c.sender.Flush()
@@ -251,12 +249,12 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if !admitted {
 		return
 	}
-	switch locked := c.admin.LockForExec(c.tx.queued, c.tx.changesLibraries); {
-	case !locked && c.closing: // The client has disconnected during the wait.
+	switch refusal := c.admin.LockForExec(c.tx.queued, c.tx.changesLibraries); {
+	case refusal != nil && c.closing: // The client has disconnected during the wait.
 		c.endTransaction()
-	case !locked && c.tx.changesLibraries:
+	case refusal != nil:
 		c.endTransaction()
-		c.fail(command.Aborted(keyspace.ErrLoading))
+		c.fail(command.Aborted(refusal))
 	case c.access.recheckACL(cmd, args):
 		c.route(cmd, args, nil)
 		if err := c.admin.StoreChanges(); err != nil {

@@ -113,6 +113,70 @@ func TestChangeThatNoDiskStoresIsRefused(t *testing.T) {
 	})
 }
 
+// A transaction whose settings no disk can store is refused as a whole, before any of its commands runs.
+func TestTransactionThatNoDiskStoresIsRefused(t *testing.T) {
+	changes := [][]string{
+		{"ACL", "DELUSER", "app"}, {"CONFIG", "SET", "timeout", "77"}, {"CONFIG", "SET", "requirepass", "new"},
+		{"FUNCTION", "LOAD", versionedLibrary(1)}, {"FUNCTION", "FLUSH"},
+	}
+	for host := 1; host <= 2; host++ {
+		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			c.Client(1).Run("ACL SETUSER app on")
+			for disk := 1; disk <= 3; disk++ {
+				c.Disks[disk].SetCapacity(1)
+			}
+			conn := c.Client(host)
+			for _, change := range changes {
+				conn.Run("MULTI", "CLIENT SETNAME ran")
+				conn.Expect("QUEUED", change...)
+				if got := conn.Words("EXEC"); !strings.HasPrefix(got, "-EXECABORT") || !strings.Contains(got, "MISCONF nothing was changed") {
+					t.Fatalf("EXEC of %q on host %d = %s, want EXECABORT because of MISCONF", change, host, got)
+				}
+			}
+			if got := conn.Words("CLIENT GETNAME"); got == "ran" {
+				t.Error("a command of a refused transaction has run")
+			}
+			for disk := 1; disk <= 3; disk++ {
+				c.Disks[disk].Repair()
+			}
+			time.Sleep(5 * time.Second)
+			for reader := 1; reader <= 2; reader++ {
+				dialogue(c.Client(reader), "ACL USERS -> [app default]", "CONFIG GET timeout -> [timeout 0]", "FUNCTION LIST -> []")
+			}
+			dialogue(conn, "MULTI -> OK", "CONFIG SET timeout 77 -> QUEUED", "EXEC -> [OK]")
+		})
+	}
+}
+
+// One faulty disk fails no change, as it fails no write to a key. The change survives a power failure of all hosts.
+func TestOneBadDiskFailsNoChange(t *testing.T) {
+	for _, fault := range []string{"full", "hung"} {
+		for bad := 1; bad <= 3; bad++ {
+			t.Run(fmt.Sprintf("disk %d is %s", bad, fault), func(t *testing.T) {
+				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+					if fault == "full" {
+						c.Disks[bad].SetCapacity(1)
+					} else {
+						c.Disks[bad].Hang()
+					}
+					dialogue(c.Client(1), "ACL SETUSER one on -> OK", "MULTI -> OK", "ACL SETUSER two on -> QUEUED", "EXEC -> [OK]")
+					dialogue(c.Client(2), "ACL DELUSER one -> #1", "CONFIG SET timeout 77 -> OK")
+					dialogue(c.Client(1), "CONFIG GET timeout -> "+newTimeout)
+					c.PowerFail(1, 2, 3)
+					c.Disks[bad].Repair()
+					c.Start(3)
+					c.Start(1)
+					c.Boot(2)
+					for host := 1; host <= 2; host++ {
+						c.AwaitReady(host)
+						dialogue(c.Client(host), "ACL USERS -> [default two]", "CONFIG GET timeout -> "+newTimeout)
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestExecWaitsUntilItsSettingsAreStored(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Disks[1].SetDelay(50 * time.Millisecond)

@@ -276,7 +276,7 @@ func TestUsersOfAnotherHostsFileAreRemoved(t *testing.T) {
 func TestChangeOfUsersDoesNotWaitForAHungDisk(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Disks[1].SetDelay(time.Minute)
-		dialogue(c.Client(2), "ACL SETUSER app -> -ERR the change is in effect on this host")
+		dialogue(c.Client(2), "ACL SETUSER app -> OK")
 		c.Disks[1].SetDelay(0)
 		time.Sleep(2 * time.Minute)
 		c.Client(1).Expect("[app default]", "ACL", "USERS")

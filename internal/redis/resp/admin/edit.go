@@ -3,7 +3,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,7 +33,7 @@ const editTimeout = 10 * time.Second
 type settingsEdit func(*users.Table) ([]shared.Entry, error)
 
 // editUsers applies a change to the cluster's users or settings. Outside a transaction, it waits
-// until all hosts have the change.
+// until all working hosts have the change.
 func (c *Client) editUsers(change settingsEdit) error {
 	if c.session.Transaction().Active() {
 		if c.execLock == nil {
@@ -47,7 +46,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 	before, checkWanted := c.conn.User(), c.beginChange()
 	defer c.conn.BeginWait()()
 	var refusal error
-	err := c.server.host.Shared.WithLock(ctx, func(l *shared.Lock) error {
+	err := c.server.host.Shared.WithLockLikeKeys(ctx, func(l *shared.Lock) error {
 		if err := l.Reserve(ctx); err != nil {
 			return err
 		}
@@ -105,12 +104,19 @@ func (c *Client) AfterExec() {
 	c.execLock, c.execSaveErr = nil, nil
 }
 
-// LockForExec takes the cluster's settings lock for a transaction, and reports whether it could. It does not
-// wait on a host that is partitioned from the primary.
-func (c *Client) LockForExec(queued []command.Request, changesLibraries bool) (locked bool) {
+// LockForExec takes the cluster's settings lock for a transaction, and returns an error if the transaction must
+// be refused. It does not wait on a host that is partitioned from the primary.
+//
+// If the lock is unavailable, the transaction still runs, and only its changes of settings and users fail. A
+// transaction that changes function libraries is refused instead, because its calls may depend on the change.
+// Any transaction is refused if no disk can store its changes.
+func (c *Client) LockForExec(queued []command.Request, changesLibraries bool) (refusal error) {
 	s := c.server
+	if changesLibraries {
+		refusal = keyspace.ErrLoading
+	}
 	if !s.host.HasCurrentSettings() {
-		return false
+		return refusal
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
@@ -122,15 +128,24 @@ func (c *Client) LockForExec(queued []command.Request, changesLibraries bool) (l
 	} else if err == nil {
 		err = lock.Reserve(ctx)
 	}
-	if err = cmp.Or(checkWanted(), err); err == nil {
+	if err == nil {
+		err = lock.TestDisks(ctx)
+		refusal = err
+	} else if errors.Is(err, cache.ErrDiskFault) {
+		refusal = err
+	}
+	if abandoned := checkWanted(); abandoned != nil {
+		err, refusal = abandoned, abandoned
+	}
+	if err == nil {
 		c.execLock = lock
-		return true
+		return nil
 	}
 	if lock != nil {
 		go s.unlockSettings(lock)
 	}
 	s.host.Logger.Warn("a transaction cannot change settings", "error", err)
-	return false
+	return refusal
 }
 
 func (s *Server) unlockSettings(lock *shared.Lock) {
