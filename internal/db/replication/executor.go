@@ -121,7 +121,8 @@ type Request struct {
 	after       func() ([]byte, bool) // computes the reply after the commit, or is nil; see ReadAfter
 	delayed     bool                  // the reply is known, but is held back; see AnswerDelayed
 
-	originRoom int64 // bytes that the sending host has free for one command, or 0
+	originRoom       int64 // bytes that the sending host has free for one command, or 0
+	originLacksLease bool  // the sending host had no lease at its last heartbeat
 
 	invalidations      partial.Wait
 	postponed, resumed bool
@@ -165,9 +166,11 @@ func (r *Request) Local() bool { return r.from == nil }
 // It is 0 for a request from this host, and for an origin that has no limit.
 func (r *Request) OriginFreeMemory() int64 { return r.originRoom }
 
-// Relayed reports whether the origin is not in sync, and therefore sends its reads to the primary
-// too.
-func (r *Request) Relayed() bool { return !r.executor.core.View().IsInSync(r.node) }
+// Relayed reports whether the origin has no lease, and therefore sends its reads to the primary too. The
+// view may still list such a host as in sync, if the view that drops it cannot be stored.
+func (r *Request) Relayed() bool {
+	return r.originLacksLease || !r.executor.core.View().IsInSync(r.node)
+}
 
 // Answer sets the reply, which is sent when the group is committed. It retains the slice.
 func (r *Request) Answer(reply []byte) {
@@ -628,7 +631,7 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		return errMessage
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
-	r.originRoom = m.workRoom
+	r.originRoom, r.originLacksLease = m.workRoom, !m.received.Leased
 	// The keys that a light host is allowed to cache point into the payload until they are sent, so
 	// the buffer must not be reused.
 	r.pooled = r.pooled && !r.light

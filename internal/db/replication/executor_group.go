@@ -207,13 +207,19 @@ func (e *Executor) commitAnswers() {
 		if e.repliesAtOnce(a.request) {
 			origin, awaits = nil, 0
 		}
+		// An in-sync host may relay its reads because its disk has stalled. A read that has seen only committed
+		// writes does not wait for that disk: the host has those writes already, should it get a lease again.
+		isSettled := a.request.ReadsCommitted && !a.hasEffect && !a.request.confirms
+		if isSettled && a.request.originLacksLease {
+			awaits = 0
+		}
 		success := statusDone
 		if f := e.lead.replicas[a.request.node]; a.request.Relaxed && origin != nil && f != nil && f.ackedRelaxed > 0 {
 			success = statusRelaxed
 		}
 		done := func(err error) { a.request.committed(err, success, awaits, a.reply) }
 		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, done: done,
-			isSettled: a.request.ReadsCommitted && !a.hasEffect && !a.request.confirms, isRelaxed: a.request.Relaxed}, &then)
+			isSettled: isSettled, isRelaxed: a.request.Relaxed}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0

@@ -34,7 +34,7 @@ type valueRefSource struct {
 func (e *Executor) beginValueRefs(r *Request) (begun bool) {
 	// A host that is not in sync does not wait for the log before it finishes a request, so it may
 	// drop the payload before the reference arrives.
-	if len(r.Payload) < minValueRefBytes || r.Local() || r.Relayed() {
+	if len(r.Payload) < minValueRefBytes || r.Local() || !e.core.View().IsInSync(r.node) {
 		return false
 	}
 	feed := e.lead.feedForValueRefs(r)

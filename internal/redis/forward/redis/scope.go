@@ -323,7 +323,7 @@ const maxRelayed = 8 << 20
 // requests such long replies one at a time.
 var errLongReply = errors.New("the reply is too long to be relayed together with other replies")
 
-// runRelayed runs a read-only unit for an origin that is not an in-sync replica, with the reply
+// runRelayed runs a read-only unit for an origin that has no lease, with the reply
 // limited to maxRelayed.
 func (s *primaryScope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
 	command.Preview(s.session, requests, func(q command.Request) error {
