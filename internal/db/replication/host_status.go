@@ -156,7 +156,7 @@ func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 func (v *Views) Takeover(ctx context.Context) error {
 	_, partial := v.core.log.Position()
 	switch {
-	case (v.reads.HasLease() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
+	case (v.reads.HasLease() || v.reads.Relays()) && !v.output().ReadsInterim && !isDeadlocked(v.Hosts()):
 		return ErrHasPrimary
 	case v.core.host.Witness || v.core.IsLight() || (partial && !v.core.host.Ephemeral):
 		return ErrNoCopy
@@ -302,7 +302,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 		st.Obstacle, st.Problem = cache.ObstacleRefused, self.Refused
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
-	case o.Reads.HasLease(), st.Primary != "" && !st.IsPrimary:
+	case o.Reads.HasLease() && !out.ReadsInterim, st.Primary != "" && !st.IsPrimary:
 	case damage != "":
 		st.Obstacle, st.Problem = cache.ObstacleDamaged, damage
 	case dataLoss != "":

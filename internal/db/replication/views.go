@@ -172,9 +172,9 @@ func (v *Views) receiveVote(from *member, text string) error {
 }
 
 // sendVotes sends the ballot's outgoing messages, unless they have to wait until the vote is on
-// disk.
+// disk, or until another host has given up its lease.
 func (v *Views) sendVotes() {
-	if !v.core.runsRules() || !v.hasBallot() || v.machine.Abstains() {
+	if !v.core.runsRules() || !v.hasBallot() || v.machine.HoldsVotes() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {

@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 func TestReadsContinueWhileAllDisksStall(t *testing.T) {
@@ -28,6 +29,61 @@ func TestReadsContinueWhileAllDisksStall(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Reads of other keys continue, whatever time passes between the stalls of the disks. The cluster may have begun
+// to replace the primary or to drop the replica by then, and cannot store that decision.
+func TestReadsContinueWhenDisksStallOneAfterAnother(t *testing.T) {
+	var gaps []time.Duration
+	for gap := 250 * time.Millisecond; gap < 600*time.Millisecond; gap += 25 * time.Millisecond {
+		gaps = append(gaps, gap)
+	}
+	// The last disk of each order stalls a gap after the others.
+	for _, order := range [][]int{{3, 2, 1}, {1, 2}, {2, 1}, {3, 1, 2}} {
+		for _, gap := range append(gaps, time.Second, 2*time.Second) {
+			t.Run(fmt.Sprintf("disks %v, gap %v", order, gap), func(t *testing.T) {
+				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) { stallDisksApart(c, order, gap) })
+			})
+		}
+	}
+}
+
+func stallDisksApart(c *cluster.Cluster, order []int, gap time.Duration) {
+	c.Client(1).Run("SET old value")
+	for host := 1; host <= 3; host++ {
+		c.Disks[host].SetDelay(3 * time.Millisecond) // so that a disk can stall in the middle of an election
+	}
+	time.Sleep(5 * time.Second)
+	last, writers := len(order)-1, []*respconn.Conn{c.Client(1), c.Client(2), c.Client(2)}
+	for _, host := range order[:last] {
+		c.Disks[host].Hang()
+	}
+	writers[0].Send("INCR", "a")
+	writers[1].Send("INCR", "b")
+	time.Sleep(gap)
+	c.Disks[order[last]].Hang()
+	writers[2].Send("INCR", "c")
+	for range 20 {
+		time.Sleep(500 * time.Millisecond)
+		for host := 1; host <= 2; host++ {
+			began := time.Now()
+			got := c.Client(host).Words("GET old")
+			if took := time.Since(began); got != "value" || took > 2*time.Second {
+				c.T.Fatalf("GET on host %d = %s after %v, want value within 2 s", host, got, took)
+			}
+		}
+	}
+	for _, host := range order {
+		c.Disks[host].Repair()
+	}
+	for _, writer := range writers {
+		if got := writer.Receive(); got != "#1" {
+			c.T.Errorf("a waiting INCR = %s, want #1", got)
+		}
+	}
+	for host := 1; host <= 2; host++ {
+		dialogue(c.Client(host), "MGET a b c -> [1 1 1]")
 	}
 }
 

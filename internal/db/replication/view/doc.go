@@ -83,6 +83,9 @@
 // No view that excludes a host is proposed while that host may have a lease. A view is therefore
 // safe no matter when a host learns of it.
 //
+// While stalled disks block an election, the in-sync hosts get their leases from the voters with those
+// disks (stalled_election.go).
+//
 // # Takeover
 //
 // No host replaces a primary because time has passed: it cannot tell a dead primary from a partition.

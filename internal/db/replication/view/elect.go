@@ -400,9 +400,9 @@ func (m *Machine) awaitDisks() {
 // host, so that one campaign eventually runs undisturbed. The rates differ by at least a heartbeat
 // interval, because Step may be called that rarely, and a smaller difference would have no effect.
 func (m *Machine) campaign(out *Output, proposal *View) {
-	// The previous attempt has not been sent yet, because its vote is not on disk. Give it more
-	// time.
-	if m.Abstains() && m.retryAt != 0 {
+	// The previous attempt has not been sent yet, usually because its vote is not on disk. Give it
+	// more time.
+	if m.HoldsVotes() && m.retryAt != 0 {
 		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
 	}
 	if m.now < m.retryAt {

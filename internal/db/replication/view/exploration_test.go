@@ -66,6 +66,9 @@ var explorations = []struct {
 	{"witness-promise", scope{"ddw", "interval 200ms; 1s; cut 0 1; 1.6s; cut 0 2", exits, lease / 2}, 2, 2},
 	// The primary proposes to drop a slow replica, while the witness's votes are delayed.
 	{"witness-demotion", scope{"ddw", "1s; stall 2 0; lag 1", " heal stall timeout", lease / 4}, 2, 2},
+	// Both data hosts answer reads while their disks block an election. In the second scope, the disks have just resumed.
+	{"witness-stalled", scope{"ddw", stalledElection, allEvents, failoverWindow}, 1, 1},
+	{"witness-resumed", scope{"ddw", stalledElection + "; heal", allEvents, failoverWindow}, 1, 2},
 	{"witness-reboot", scope{"ddw", "1s; power 0; start 0", allEvents, failoverWindow}, 1, 1},
 	// With the product's heartbeat interval, leases end later and elections begin sooner.
 	{"witness-timing", scope{"ddw", "interval 200ms; 1s", " cut isolate pause heal crash start", failoverWindow}, 1, 1},

@@ -125,6 +125,9 @@ type Output struct {
 	// replica that could replace it (votes.go).
 	SoleCopy bool
 
+	// ReadsInterim means that Lease comes from no primary, but from voters whose disks stall (stalled_election.go).
+	ReadsInterim bool
+
 	Spared      bool // the host is stopping, and the others no longer need it
 	CannotVote  bool // its disk has failed to store its vote
 	Apart       bool // it serves nothing, because it has met a larger, unrelated cluster
@@ -152,7 +155,8 @@ type Machine struct {
 
 	now        Time
 	in         Input // the input of the last step
-	awakeSince Time  // since when the process has run without a pause
+	startedAt  Time
+	awakeSince Time // since when the process has run without a pause
 	// voidBefore is when this process last resumed from a suspension. Leases and promises that it
 	// requested earlier are invalid.
 	voidBefore   Time
@@ -234,6 +238,7 @@ type viewState struct {
 	yieldUntil Time
 
 	arbitrationState
+	interimState
 }
 
 // New returns the Machine for a starting process, with the record r from its disk. self.ID is used
@@ -244,7 +249,7 @@ func New(now Time, c Config, self Identity, r Record) *Machine {
 	// The records of releases up to 86bf055d do not say to which hosts an only voter was about to give
 	// votes. Those hosts may have elected a primary, and continued without this host.
 	r.Behind = r.Behind || (r.Voted && len(r.View.Voters()) == 1)
-	m := &Machine{Record: r, config: c, self: self, now: now, awakeSince: now, savedAt: now, storedView: r.View.ID().Number}
+	m := &Machine{Record: r, config: c, self: self, now: now, startedAt: now, awakeSince: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
 	m.reconcileDownAfter()
 	m.sealed = r.Voted
@@ -323,6 +328,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	}
 	m.reconcileDownAfter()
 	if m.View == nil || m.IsExcluded() {
+		m.interimSince = 0
 		return Output{DownAfter: m.downAfter, Diverged: m.Diverged}
 	}
 	// Work toward the next view. Both stepPrimary and stepElection may install a view, so
@@ -337,6 +343,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		m.stepElection(&out)
 	}
 	m.updateBehind()
+	m.stepInterim()
 	// Derive the output from the resulting state.
 	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.isApart(), m.isSoleCopy()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
@@ -360,6 +367,9 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	out.Follows = m.supportsPrimary() && now < m.supportEnd() && !in.Takeover && !paused
 	if m.View.IsInSync(m.self.Process) && !m.epochEnded && !paused {
 		out.Lease = m.lease
+	}
+	if m.interimSince != 0 && !out.Apart && !paused {
+		out.Lease, out.ReadsInterim = m.interimLease(), true
 	}
 	return out
 }

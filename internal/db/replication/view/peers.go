@@ -84,6 +84,12 @@ type Status struct {
 	BadLinks bool `json:"bad_links,omitempty"`
 	Diverged bool `json:"diverged,omitempty"` // see Record.Diverged
 
+	// The next fields belong to reads during a stalled election (stalled_election.go).
+	Stalled       bool `json:"stalled,omitempty"`        // the sender cannot vote, and has not helped to decide the next view
+	ReadsInterim  bool `json:"reads_interim,omitempty"`  // it asks the voters to hold back their ballot messages
+	TakesOver     bool `json:"takes_over,omitempty"`     // the operator has asked it to take over
+	PrimaryExited bool `json:"primary_exited,omitempty"` // it has proof that the primary of View has exited
+
 	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
 	// that host's previous process, if the sender has proof that the process has exited. Without
 	// that proof, the receiver must assume that it is a clone, and would withhold a vote that the
@@ -293,6 +299,7 @@ func (m *Machine) OwnStatus() Status {
 		Storing: m.Abstains(), CannotVote: m.cannotVote(), Damaged: m.in.Damaged,
 		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
 		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(), Diverged: m.Diverged,
+		Stalled: m.isStalled(), ReadsInterim: m.interimSince != 0, TakesOver: m.in.Takeover, PrimaryExited: m.hasSeenPrimaryExit(),
 		ArbiterToken: m.in.Arbiter.Token, AsksWaiver: m.asksWaiver, Waived: m.waived, DownAfter: m.downAfter,
 	}
 }

@@ -14,6 +14,8 @@ func (m *Machine) takesOver() bool {
 	switch {
 	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.runningPeer(m.Host) != nil:
 		return false
+	case m.awaitsInterimReader():
+		return false
 	case m.in.Takeover && !m.awaitsElection():
 		return true
 	case !m.free, m.awaitsPeerWithMoreWrites(), m.in.Damaged && m.nominee() == nil:

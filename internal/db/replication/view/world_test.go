@@ -395,7 +395,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 			news = w.announce(i, to, periodic) || news
 		}
 	}
-	if !m.Abstains() {
+	if !m.HoldsVotes() {
 		for _, vote := range h.votes {
 			w.send(vote)
 		}
