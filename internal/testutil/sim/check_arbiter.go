@@ -76,8 +76,9 @@ const fullDiskRecovery = 2 * time.Second
 func (c *cluster) isRefusedForFullDisk(o *call) bool {
 	// The partition is the second trouble of the episode; see maker.badDisk.
 	isPartitioned := func(e *episode) bool { return e.has(o.ended) && len(e.troubles) > 1 && e.troubles[1].at <= o.ended }
-	// Some reads are scripts that call a write command which changes nothing.
-	writes := o.kind != read || strings.Contains(o.reply, "@user_script")
+	// Some reads are scripts that call a write command which changes nothing. While other writes are stuck on
+	// the disk, such a script is refused before it runs, and the reply does not mention the script.
+	writes := o.kind != read || strings.Contains(o.reply, "@user_script") || o.request == countPollScript || o.request == ledgerPollScript
 	return writes && (strings.HasPrefix(o.reply, "-MISCONF") || strings.HasPrefix(o.reply, "-EXECABORT")) &&
 		slices.ContainsFunc(c.arbiter.fullDisks, func(p period) bool { return p.has(o.ended) }) &&
 		slices.ContainsFunc(c.ordered.episodes, isPartitioned)
