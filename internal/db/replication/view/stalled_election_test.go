@@ -36,7 +36,13 @@ func TestReadsContinueDuringAStalledElection(t *testing.T) {
 func TestElectionWaitsForAnInterimReader(t *testing.T) {
 	w := after(t, "ddw", stalledElection)
 	expectReaders(t, w, true, 0)
-	w.playAll("heal; isolate 0; pause 0; 6s")
+	w.playAll("heal; isolate 0; pause 0")
+	for ; w.reads(&w.hosts[0]); w.next() {
+		if !w.hosts[1].machine.HoldsVotes() {
+			t.Fatalf("the voter sends votes %v before the reader's lease ends", w.hosts[0].out.Lease-w.now)
+		}
+	}
+	w.play("4s")
 	if w.failure != "" || w.primary() != 1 {
 		t.Fatalf("the primary is host %d, want 1: %s", w.primary(), w.failure)
 	}
