@@ -33,10 +33,10 @@ ready. The removed host is no longer reported as missing, and has no vote. The c
 then replaces the secret of all services, as lateral rotate does, without sending it
 to the removed host. All earlier invitations become invalid.
 
-If the secret cannot be replaced safely, as with a Kubernetes Secret or a stopped
-light host, the command changes nothing. With --keep-secret, the removed host serves
-no Redis clients until someone runs lateral join --again there, and stays a member
-of the cache regions.
+If the secret cannot be replaced safely, as with a Kubernetes Secret, a stopped light
+host or after a takeover, the command changes nothing. With --keep-secret, the removed
+host serves no Redis clients until someone runs lateral join --again there, and stays
+a member of the cache regions.
 
 At a prompt, the command asks before it removes a running host. To retire a
 running host, use lateral leave on that host. To remove keys, use lateral rm.
@@ -82,6 +82,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	// An interrupt must not separate the removal from the start of the rotation.
 	askCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspect.MembersTimeout)
 	defer cancel()
+	before, _ := lead.Client.RotationPlan(askCtx) // only a warning depends on it
 	listed, err := lead.Client.RemoveHost(askCtx, name)
 	isUnlisted := errors.Is(err, cache.ErrNoHost) || lead.Status.Order == nil
 	switch {
@@ -97,6 +98,10 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 		return s.Out.Result(c.JSON, host, func() { s.Out.Printf("removed %s\n", console.Escape(textfmt.Host(host.Name))) })
 	}
 	if v == nil {
+		if slices.Contains(before.Dismissed, host.Name) {
+			defer s.Err.Printf("warning: after a change of the secret, %s can no longer learn of the takeover, and may serve as a second cluster. "+
+				"Erase its state directory before lateral rotate or lateral remove.\n", console.Escape(textfmt.Host(host.Name)))
+		}
 		defer printRejoin(s.Err, textfmt.Host(host.Name))
 		return report()
 	}
@@ -139,6 +144,13 @@ func (c *removeCmd) planRevocation(ctx context.Context, lead inspect.Answer, hos
 	}
 	v := &revocation{lead: &lead.Status}
 	leadPlan, _ := lead.Client.RotationPlan(ctx) // the loop reports a failure
+	// A diverged host has returned, so it knows of the takeover.
+	isInformed := func(name string) bool {
+		return membership.Identifies(c.Host, cache.HostStatus{Name: name}, leadPlan.Endpoint) && slices.Contains(lead.Status.Order.DivergedHosts, name)
+	}
+	if err := checkNoneDismissed(slices.DeleteFunc(leadPlan.Dismissed, isInformed)); err != nil {
+		return nil, err
+	}
 	shared := append(secretsOf(&lead.Status), leadPlan.Secrets...)
 	var risks []cache.AwaitedHost
 	for _, a := range inspect.Ask(ctx, running) {

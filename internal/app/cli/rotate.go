@@ -55,11 +55,30 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer lead.Client.Close()
+	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none
+	if err := checkNoneDismissed(plan.Dismissed); err != nil {
+		return err
+	}
 	fresh, err := lead.Client.Rotate(askCtx, nil)
 	if err != nil {
 		return err
 	}
 	return finishRotation(ctx, s, &c.Locator, lead.Client, fresh, nil, c.Wait)
+}
+
+// checkNoneDismissed returns an error if a rotation would lock out hosts that a takeover has removed.
+func checkNoneDismissed(hosts []string) error {
+	if len(hosts) == 0 {
+		return nil
+	}
+	names := textfmt.Redis.Names(hosts)
+	do := "start those hosts, let them rejoin, and repeat this command. Or make sure that they never start with their data again, and run:"
+	for _, name := range names {
+		do += "\n    lateral remove --keep-secret " + textfmt.ShellQuote(name)
+	}
+	return &console.Problem{Saw: "the secret cannot be replaced safely after the takeover that has removed " + strings.Join(names, ", "),
+		Why: "a host that is locked out cannot learn of the takeover, and may serve old data as a second cluster; nothing was changed",
+		Do:  do + "\n    lateral rotate"}
 }
 
 // pickLead returns the service on which a rotation begins. That is the service with a list of hosts, or

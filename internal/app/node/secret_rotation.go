@@ -50,6 +50,9 @@ func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})
 		}
 	}
+	for _, h := range e.hosts.DismissedHosts() {
+		hosts = append(hosts, rotation.Host{Name: h.Name, Dismissed: true})
+	}
 	// The endpoint may also share cache regions with nodes that are in no list.
 	for _, p := range e.missingPeers() {
 		if !p.Java {

@@ -47,6 +47,8 @@ type OrderStatus struct {
 	FalseSuspicions []FalseSuspicions `json:"false_suspicions,omitempty"`
 	// SQLWitness is nil unless the cluster has the setting sql-witness.
 	SQLWitness *SQLWitnessStatus `json:"sql_witness,omitempty"`
+	// Refused is set while this node has an Obstacle, and a process at the address of a listed host refuses it.
+	Refused bool `json:"refused,omitempty"`
 	// RemovedHosts lists the hosts that were removed from the cluster, but are still running.
 	RemovedHosts []string `json:"removed_hosts,omitempty"`
 	// DivergedHosts lists the running hosts that have ObstacleDiverged.

@@ -180,6 +180,8 @@ type RotationPlan struct {
 	Peers    []string `json:"peers,omitempty"`    // the known peers, including stopped and removed ones
 	// Risks lists the nodes that a rotation would lock out, or that would still admit a removed host.
 	Risks []AwaitedHost `json:"risks,omitempty"`
+	// Dismissed lists the hosts that a takeover has removed and that may still return. They prevent a rotation.
+	Dismissed []string `json:"dismissed,omitempty"`
 }
 
 // An AwaitedHost is a host that a Rotation is waiting for.

@@ -118,6 +118,7 @@ func (e *Endpoint) AddToPlan(plan *cache.RotationPlan, begins bool) {
 		return
 	}
 	plan.Peers, plan.Risks = append(plan.Peers, e.Rotator.Peers()...), append(plan.Risks, e.Rotator.Risks()...)
+	plan.Dismissed = append(plan.Dismissed, e.Rotator.Dismissed()...)
 	if !begins {
 		return
 	}

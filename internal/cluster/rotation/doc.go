@@ -22,6 +22,10 @@
 // Nothing is sent to a removed host, or over a link without TLS. Cache regions have no list of hosts,
 // so a rotation itself carries the names of the hosts that it excludes (removed.go).
 //
+// The hosts that a takeover has removed may still have a quorum of their own list of hosts, and only a link
+// with this cluster stops them from serving. A rotation would prevent that link for good, so it waits until
+// they have rejoined, or until the operator has removed each of them.
+//
 // # The services of a machine
 //
 // The services of a machine share one secret, but may belong to groups that have no links with each

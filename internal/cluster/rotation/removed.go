@@ -22,6 +22,18 @@ func (r *Rotator) removedPeers() (names []string) {
 	return names
 }
 
+// Dismissed returns the names of the hosts that a takeover has removed, and that may still return. No rotation
+// begins or advances while there are any; see the package comment.
+func (r *Rotator) Dismissed() (names []string) {
+	hosts, _ := r.config.Others()
+	for _, h := range hosts {
+		if h.Dismissed {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
 // hasDeparted reports whether an unlinked peer belongs to a host that a rotation has excluded. A host
 // in the list of hosts has been admitted again.
 func (r *Record) hasDeparted(h Host) bool {

@@ -53,6 +53,8 @@ type Config struct {
 type Host struct {
 	Name    string       // HOST/SERVICE, or an address if the name is unknown
 	Process cache.NodeID // 0 for a peer that is known to be unlinked
+	// Dismissed is set if a takeover has removed the host, and the operator has not removed it since.
+	Dismissed bool
 }
 
 // A Rotator runs secret rotation for one endpoint. It is safe for concurrent use.
@@ -300,7 +302,10 @@ func (r *Rotator) awaited(own *Record, hosts []Host) []cache.AwaitedHost {
 	list, links := r.neighbours.awaited(&own.state), r.links(&own.state)
 	for _, h := range hosts {
 		isLinked := slices.ContainsFunc(links, func(l *mesh.Link) bool { return l.Member().Node() == h.Process })
-		if !isLinked && !own.excludes(h.Name) && !own.hasDeparted(h) {
+		switch {
+		case h.Dismissed && own.isPending():
+			list = append(list, cache.AwaitedHost{Name: h.Name, Why: "a takeover has removed it, and it has not rejoined"})
+		case !h.Dismissed && !isLinked && !own.excludes(h.Name) && !own.hasDeparted(h):
 			list = append(list, cache.AwaitedHost{Name: h.Name, Why: "it is not linked"})
 		}
 	}
@@ -355,6 +360,9 @@ func (r *Rotator) Begin(ctx context.Context, excluded []string) error {
 }
 
 func (r *Rotator) begin(excluded []string) error {
+	if names := r.Dismissed(); len(names) > 0 {
+		return errors.New("it would lock out " + strings.Join(textfmt.Redis.Names(names), ", ") + ", which may not know of the takeover, and could serve as a second cluster")
+	}
 	own := r.record()
 	if own.isPending() {
 		excluded = union(own.excluded, excluded)

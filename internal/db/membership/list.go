@@ -378,6 +378,9 @@ func (hl *List) takeoverRisk() (string, error) {
 	if 2*removedVoters > voters {
 		removal += "; keep the removed hosts off until they can reach this host, because they have a quorum and would serve as a second cluster"
 	}
+	if st.Refused {
+		removal += "; a missing host is running and refuses this host, so the cluster may be serving without this host"
+	}
 	if len(missing) == 0 && hasDamage {
 		return damageRisk + removal, nil
 	}

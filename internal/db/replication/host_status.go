@@ -315,6 +315,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 	default:
 		st.Obstacle = cache.ObstacleOutdated
 	}
+	st.Refused = st.Obstacle != "" && out.Refused
 	for _, h := range hosts {
 		st.Hosts = append(st.Hosts, h.Status())
 	}
@@ -421,7 +422,7 @@ func (o *Replicator) unreadyLocked() string {
 	}
 	waiting, remedy := "waiting for "+strings.Join(missing, ", "), "; if it is permanently down, run lateral takeover on this host"
 	switch {
-	case len(missing) == 0, o.host.Witness:
+	case len(missing) == 0, o.host.Witness, o.Views.out.Refused:
 		remedy = ""
 	case len(missing) > 1:
 		remedy = "; if they are permanently down, run lateral takeover on this host"

@@ -192,7 +192,18 @@ func findNoQuorum(n *cache.Status, report func(Problem)) {
 	if o.SQLWitness != nil && o.SQLWitness.Wait != "" {
 		p.Remedy = sqlWitnessWaitRemedies[o.SQLWitness.Wait]
 	}
-	report(p)
+	report(withoutTakeover(o, p))
+}
+
+// withoutTakeover replaces the remedy of a host that waits for other hosts, if one of those is running and
+// refuses it. The waiting host may have been removed while it was down, and a takeover would then leave two clusters.
+func withoutTakeover(o *cache.OrderStatus, p Problem) Problem {
+	waitsForHosts := []string{cache.ObstacleNoMajority, cache.ObstacleOutdated, cache.ObstacleLacksWrites}
+	if o.Refused && slices.Contains(waitsForHosts, o.Obstacle) {
+		p.Remedy = "run lateral status on the host that refuses this host. If it serves, this host was removed or has missed a change of the secret: " +
+			"get a new invitation there, and give it to lateral join --force here. If that host was reinstalled, stop it or invite it from here"
+	}
+	return p
 }
 
 // findMissingHosts reports the hosts that are stopped or unreachable, each with a remedy that fits
@@ -292,7 +303,7 @@ func eachHost(c *Cluster, match func(cache.HostStatus) bool, visit func(h cache.
 func obstacleIs(obstacle string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if n.Order != nil && n.Order.Obstacle == obstacle {
-			report(Problem{Value: n.Order.Problem})
+			report(withoutTakeover(n.Order, Problem{Value: n.Order.Problem}))
 		}
 	})
 }

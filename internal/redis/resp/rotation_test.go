@@ -258,3 +258,55 @@ func TestStoppedLightHostIsARisk(t *testing.T) {
 		}
 	})
 }
+
+// The hosts that a takeover has removed still have a quorum of their own. No rotation may keep them from learning
+// of the takeover, whether it began before the takeover or afterwards.
+func TestRotationSparesTheHostsThatATakeoverRemoved(t *testing.T) {
+	for name, beginsFirst := range map[string]bool{"pending": true, "new": false} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+				old := securityOf(c, 2).Secrets[0]
+				c.Kill(1)
+				c.Kill(3)
+				if beginsFirst {
+					rotateOn(c, 2)
+				}
+				time.Sleep(5 * time.Second)
+				takeOver(c, 2)
+				if err := node.OfNode(c.Nodes[2].Node).Rotate(c.T.Context(), "h1"); err == nil || !strings.Contains(err.Error(), "second cluster") {
+					t.Errorf("Rotate after the takeover = %v, want a refusal", err)
+				}
+				c.Client(2).Expect("OK", "SET", "k", "new")
+				time.Sleep(5 * time.Second)
+
+				c.Boot(1, 3)
+				time.Sleep(10 * time.Second)
+				c.Client(1).Expect("new", "GET", "k")
+				if !beginsFirst {
+					rotateOn(c, 2)
+					time.Sleep(2 * time.Second)
+				}
+				expectRotated(c, old, 1, 2, 3)
+			})
+		})
+	}
+}
+
+// A host that was removed while it was down must not be told to take over, which would leave two clusters.
+func TestLockedOutHostIsNotAdvisedToTakeOver(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		c.Kill(2)
+		time.Sleep(5 * time.Second)
+		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h2"); err != nil {
+			t.Fatal(err)
+		}
+		rotateOn(c, 1)
+		time.Sleep(2 * time.Second)
+		c.Start(2)
+		time.Sleep(10 * time.Second)
+		st, err := c.Nodes[2].History().Status(c.T.Context())
+		if advice := fmt.Sprint(st.Problems); err != nil || strings.Contains(advice, "lateral takeover") || !strings.Contains(advice, "join --force") {
+			t.Errorf("problems of the removed host = %s, %v; want lateral join --force as the remedy, and no takeover", advice, err)
+		}
+	})
+}
