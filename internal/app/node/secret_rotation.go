@@ -15,13 +15,12 @@ import (
 )
 
 // secretDir returns the directory for a rotated secret, or "". Cache regions need no state directory,
-// so they keep the secret where they remember their peers.
+// so their service chooses one for the secret alone.
 func (e *endpoint) secretDir(ctx context.Context) string {
-	if e.n.local.StateDir != "" || e.isOrdered() {
-		return e.n.local.StateDir
+	if machine := rotation.MachineOf(ctx, e.name); machine != nil && e.n.local.StateDir == "" && !e.isOrdered() {
+		return machine.SecretDir()
 	}
-	dir, _ := ctx.Value(peersDirKey{}).(string)
-	return dir
+	return e.n.local.StateDir
 }
 
 func (e *endpoint) registerRotation(ctx context.Context) {

@@ -26,19 +26,21 @@ import (
 type machine struct {
 	service, endpoint string
 	runtimeDir        string
-	stateDir          string // "" if the service has none
+	stateDir          string // the node's state directory; "" if it has none
+	secretDir         string // see Options.dirForSecret
 }
 
-func (v *service) machineFor(endpoint string) rotation.Machine {
-	stateDir, _ := v.options.dirForData()
-	return machine{cmp.Or(v.options.Service, DefaultName), endpoint, v.options.RuntimeDir, stateDir}
+func (o *Options) machineFor(endpoint, stateDir string) machine {
+	return machine{cmp.Or(o.Service, DefaultName), endpoint, o.RuntimeDir, stateDir, o.dirForSecret()}
 }
+
+func (m machine) SecretDir() string { return m.secretDir }
 
 func (m machine) ownFile(dir string) string { return endpoints.SecretFile(dir, m.service, m.endpoint) }
 
 func (m machine) Publish(file []byte) error {
 	// If the runtime directory is also the state directory, the stored record is the published one.
-	if sameDir(m.runtimeDir, m.stateDir) {
+	if sameDir(m.runtimeDir, cmp.Or(m.stateDir, m.secretDir)) {
 		return nil
 	}
 	if file != nil {
@@ -58,7 +60,7 @@ func sameDir(a, b string) bool {
 
 // Records also reads the default state directories, because the runtime directory is empty after a reboot.
 func (m machine) Records() (records []rotation.Record) {
-	dirs := []string{m.runtimeDir, m.stateDir}
+	dirs := slices.Compact([]string{m.runtimeDir, m.stateDir, m.secretDir})
 	packaged, _ := os.ReadDir(packagedStateDirs) // it exists only with the package
 	for _, entry := range packaged {
 		dirs = append(dirs, filepath.Join(packagedStateDirs, entry.Name()))

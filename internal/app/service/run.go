@@ -263,7 +263,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if peersDir, err := o.dirForData(); err == nil {
 		ctx = node.WithPeersDir(ctx, peersDir)
 	}
-	ctx = rotation.WithMachine(ctx, v.machineFor)
+	ctx = rotation.WithMachine(ctx, func(endpoint string) rotation.Machine { return o.machineFor(endpoint, dir) })
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	// Stop the heap keeper when the node has stopped, or has failed to open.

@@ -83,6 +83,20 @@ func (o Options) dirForData() (string, error) {
 	return o.userStateDir(homeOfAccount)
 }
 
+// dirForSecret returns where a service without persistent data stores a rotated secret, or "" if it has no such
+// directory. Unlike dirForData, it never returns the runtime directory. Nobody expects a cache to keep anything
+// there, and a service that loses the new secret links with the removed hosts again.
+func (o Options) dirForSecret() string {
+	dir, err := o.dirForData()
+	if runtimeDir, _ := filepath.Abs(o.RuntimeDir); dir == runtimeDir && o.StateDir == "" {
+		dir, err = o.userStateDir(homeOfAccount)
+	}
+	if err != nil {
+		return ""
+	}
+	return dir
+}
+
 // stateDirProblem adds advice to an error about the state directory. If the service has data there,
 // the advice is to repair the directory, because the service would start empty in any other.
 func stateDirProblem(err error) error {

@@ -15,6 +15,8 @@ import (
 
 // A Machine connects an endpoint with the other endpoints on its machine, in any service.
 type Machine interface {
+	// SecretDir returns the directory in which an endpoint without a state directory stores its Record, or "".
+	SecretDir() string
 	// Publish makes the endpoint's encoded Record available to the others. nil withdraws it.
 	Publish(file []byte) error
 	// Records returns the Records of the other endpoints, including stopped ones where possible.
