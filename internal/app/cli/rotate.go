@@ -29,7 +29,7 @@ func (*rotateCmd) Help() string {
 	return `Run the command on any one host. It replaces the secret of every service that uses
 it, on every host. The services distribute the new secret over their connections, and
 store it in their state directories. When all of them have it, the old secret and all
-earlier invitations become invalid. Clients see only a brief pause.
+earlier invitations become invalid. Clients are not interrupted.
 
 If a host is down, the rotation finishes automatically when that host returns or is
 removed. Until then, running the command again only waits for the same rotation.

@@ -334,6 +334,10 @@ func (l *Link) Since() time.Time { return l.since }
 // Addrs returns the addresses at which others may dial the peer, or nil if it has no listener.
 func (l *Link) Addrs() []string { return l.peerHello.dialable(l.dialable()) }
 
+// Conn returns the link's connection, so that the guard that has authenticated it can identify it. Only the
+// link may read from it or write to it.
+func (l *Link) Conn() net.Conn { return l.conn }
+
 // LocalAddr returns the address of this node's end.
 func (l *Link) LocalAddr() net.Addr { return l.conn.LocalAddr() }
 

@@ -11,7 +11,10 @@
 //	phase     sends with       accepts
 //	offered   the old secret   both secrets
 //	active    the new secret   both secrets
-//	ended     the new secret   the new secret; links that used the old secret are reconnected
+//	ended     the new secret   the new secret; only the links of peers that lack it are closed
+//
+// A link outlives the secret of its handshake if the peer has reported the new secret over it. A new handshake
+// would prove nothing more, and the link's keys cannot be derived from the old secret.
 //
 // Rotations are totally ordered, and each node adopts the highest that it receives. If two rotations
 // begin at the same time, only the higher can advance, because the node that began it never reports

@@ -68,7 +68,7 @@ type Rotator struct {
 	own atomic.Pointer[localState] // this host's rotation state; only the run goroutine replaces it
 
 	// reached maps each peer's name to the new secret that it has reported. It is kept apart from
-	// the links, because the end of a rotation closes them.
+	// the links, because a peer may disconnect before the rotation ends.
 	reached sync.Map
 
 	neighbours neighbourWatch
@@ -129,6 +129,9 @@ func (r *Rotator) receive(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("a secret frame: %v", err)
 	}
+	// Keep the link open when the old secret ends. While it was reconnecting, writes to cache regions
+	// would not wait for this peer.
+	r.config.Ring.Prove(l.Conn(), s.valid())
 	if s.isPending() {
 		r.reached.Store(nameOf(l), s.newSecret)
 	}
@@ -230,7 +233,7 @@ func (r *Rotator) advance(ctx context.Context) {
 		if !leads && !slices.ContainsFunc(r.links(&own.state), isAhead) || len(r.awaited(&own, hosts)) > 0 {
 			return
 		}
-		// Report this phase before the next, because the last phase closes the links.
+		// Report this phase before the next, because a peer needs that report to advance.
 		r.announce()
 		if err := r.adopt(next); err != nil {
 			r.noteFailure(err)

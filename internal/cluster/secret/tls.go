@@ -43,6 +43,7 @@ type tlsLink struct {
 	// own is the authority that signed this node's certificate. It is nil with the operator's PKI.
 	own    *authority
 	theirs *authority
+	proven []Secret // further secrets that the peer has shown to know; guarded by Ring.mu
 }
 
 func (c *tlsLink) Read(b []byte) (int, error) {
@@ -151,9 +152,28 @@ func (r *Ring) registerLink(c *tlsLink) (net.Conn, error) {
 	return c, nil
 }
 
+// Prove records that the peer of a connection from Client or Server has sent the given secrets over it. The
+// connection then stays open for as long as one of them is valid, because the peer could open a new connection
+// with that secret anyway. Each call replaces the secrets of the previous call.
+func (r *Ring) Prove(conn net.Conn, secrets []Secret) {
+	for {
+		switch c := conn.(type) {
+		case *tlsLink:
+			r.mu.Lock()
+			c.proven = secrets
+			r.mu.Unlock()
+			return
+		case interface{ NetConn() net.Conn }:
+			conn = c.NetConn()
+		default: // the operator's certificates have authenticated the connection
+			return
+		}
+	}
+}
+
 func (r *Ring) validLocked(c *tlsLink) bool {
-	k := r.keys.Load()
-	return slices.Contains(k.secrets, c.own.secret) && slices.Contains(k.secrets, c.theirs.secret)
+	isValid := func(s Secret) bool { return slices.Contains(r.keys.Load().secrets, s) }
+	return isValid(c.own.secret) && isValid(c.theirs.secret) || slices.ContainsFunc(c.proven, isValid)
 }
 
 // closeRevokedLinksLocked closes the links whose secret was removed. Both sides then reconnect with

@@ -310,3 +310,28 @@ func TestLockedOutHostIsNotAdvisedToTakeOver(t *testing.T) {
 		}
 	})
 }
+
+// A rotation closes no link between the hosts that get the new secret. Writes with Acks=linked would not wait for a
+// peer that is reconnecting.
+func TestRotationKeepsTheLinks(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		connections := func() (list []string) {
+			for _, l := range c.Nodes[1].Status().Endpoints[0].Links {
+				list = append(list, fmt.Sprint(l.PeerID, l.Since))
+			}
+			slices.Sort(list)
+			return list
+		}
+		time.Sleep(2 * time.Second)
+		want := connections()
+		for host := 1; host <= 2; host++ {
+			old := securityOf(c, 1).Secrets[0]
+			rotateOn(c, host)
+			time.Sleep(2 * time.Second)
+			expectRotated(c, old, 1, 2, 3)
+			if got := connections(); len(got) != 2 || !slices.Equal(got, want) {
+				t.Errorf("links after rotation %d = %v, want the same two as before, %v", host, got, want)
+			}
+		}
+	})
+}
