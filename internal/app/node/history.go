@@ -80,7 +80,7 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 		}
 		h.Stalls = e.replicator != nil && e.replicator.Stalls.IsStalled()
 		h.Apart, _ = e.Net.IsolationReason()
-		for _, l := range v.Links {
+		for _, l := range e.Net.WithoutDeparted(v.Links) {
 			h.Links = append(h.Links, e.historyLink(l))
 		}
 		out = append(out, h)

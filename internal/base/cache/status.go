@@ -168,6 +168,8 @@ type Rotation struct {
 	Volatile []string      `json:"volatile,omitempty"` // the nodes that have no file in which to store the secret
 	Reached  []string      `json:"reached,omitempty"`  // the nodes known to have the new secret, including light hosts
 	Excluded []string      `json:"excluded,omitempty"` // the removed hosts, which are not sent the new secret
+	// Departed lists the names and addresses that any rotation has excluded, and that have not been invited again.
+	Departed []string `json:"departed,omitempty"`
 	// MachineWide is set if all services that share the secret take part, which they do not in an older release.
 	MachineWide bool `json:"machine_wide,omitempty"`
 }

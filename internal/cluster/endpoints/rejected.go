@@ -47,14 +47,15 @@ type rejection struct {
 }
 
 // Reject records an authentication failure with the member at addr, in either direction. A nil
-// error means that the member has left, and clears the record.
+// error means that the member has left, and clears the record. A host that a rotation has locked out
+// is no member, so this endpoint is not isolated without it.
 func (e *Endpoint) Reject(addr netip.Addr, why error) {
 	e.NoteOutsider(addr, why != nil)
 	r := &e.Rejections
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	addr = addr.Unmap()
-	if why == nil {
+	if why == nil || e.Rotator.HasLockedOut(addr, why) {
 		delete(r.byAddr, addr)
 		return
 	}

@@ -64,6 +64,13 @@ func (e *Endpoint) RotationStatus() *cache.Rotation {
 	return st
 }
 
+// WithoutDeparted removes the links with the hosts that a rotation has excluded. Such a host may still be linked,
+// or be listed in the files, but its problems are no longer the cluster's.
+func (e *Endpoint) WithoutDeparted(links []mesh.LinkVitals) []mesh.LinkVitals {
+	departed := e.Rotator.Departed()
+	return slices.DeleteFunc(links, func(l mesh.LinkVitals) bool { return slices.Contains(departed, rotation.HostOf(l.Peer)) })
+}
+
 // UnlinkedPeers returns the peers without a link that discovery, the files or other peers report, and the
 // remembered ones, whose names have the form host/service.endpoint. A rotation that did not wait for one of
 // them would lock it out. withJava says that an address without a name may be a Java node's.

@@ -3,9 +3,12 @@
 package rotation
 
 import (
+	"errors"
+	"net/netip"
 	"slices"
 
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/secret"
 )
 
 // removedPeers returns the linked hosts that have been removed from the list of hosts. Their other
@@ -38,6 +41,23 @@ func (r *Rotator) Dismissed() (names []string) {
 // in the list of hosts has been admitted again.
 func (r *Record) hasDeparted(h Host) bool {
 	return h.Process == 0 && slices.Contains(r.departed, HostOf(h.Name))
+}
+
+// Departed returns the names and addresses of the hosts that rotations have excluded, and that have not been
+// invited again. It leaves out this host, which learns of its own earlier exclusion when it returns. A nil
+// Rotator returns nil.
+func (r *Rotator) Departed() []string {
+	if r == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(r.record().departed), func(name string) bool { return name == r.mesh.Config().Host })
+}
+
+// HasLockedOut reports whether a rotation explains why a peer has failed to authenticate: the peer uses a
+// secret that has been replaced, or has the address of an excluded host.
+func (r *Rotator) HasLockedOut(addr netip.Addr, why error) bool {
+	other, hasOtherSecret := errors.AsType[*secret.Other](why)
+	return r != nil && (hasOtherSecret && slices.Contains(r.record().covered, other.Fingerprint) || slices.Contains(r.Departed(), addr.Unmap().String()))
 }
 
 // forgetDeparted makes the node stop expecting the hosts that a finished rotation has locked out. Once is

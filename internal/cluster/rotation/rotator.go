@@ -424,7 +424,8 @@ func (r *Rotator) Status() *cache.Rotation {
 		return nil
 	}
 	hosts, _ := r.config.Others()
-	st := &cache.Rotation{Pending: own.isPending(), Problem: problem, Awaited: r.awaited(&own, hosts), Excluded: own.excluded, MachineWide: own.machineWide}
+	st := &cache.Rotation{Pending: own.isPending(), Problem: problem, Awaited: r.awaited(&own, hosts), Excluded: own.excluded,
+		Departed: r.Departed(), MachineWide: own.machineWide}
 	if own.phase != 0 {
 		st.Fingerprint, st.Reached = own.newSecret.Fingerprint(), r.holdersOf(own.newSecret)
 	}

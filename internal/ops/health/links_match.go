@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ import (
 func matchLinks(nodes []cache.Status) cache.MeshStatus {
 	v := &linkMatcher{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[memberPair]cache.LinkStatus{}, processes: map[string]bool{}, checked: map[memberPair]bool{},
-		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[memberPair]string{}}
+		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[memberPair]string{}, departed: map[string]bool{}}
 	// Add the endpoints with a discovery group first, so that endpoints with only static peer lists
 	// can join the group of their members.
 	for _, static := range []bool{false, true} {
@@ -72,6 +73,7 @@ type linkMatcher struct {
 	siblings map[string][]cache.Sibling // linked member → the other endpoints of its process
 	java     []cache.LinkStatus         // links to Java nodes
 	asked    map[string]bool            // members that were queried directly
+	departed map[string]bool            // members on hosts that a rotation has excluded, which need no link
 	apart    []cache.MissingLink        // one placeholder link for each endpoint that cannot join the cluster
 	st       cache.MeshStatus
 }
@@ -88,7 +90,7 @@ func (v *linkMatcher) expectSiblings() {
 		for _, s := range siblings {
 			group := s.Cluster + "|" + s.Group
 			ids, ours := v.groups[group]
-			if !ours || s.Group == "" || slices.ContainsFunc(ids, func(k string) bool {
+			if !ours || s.Group == "" || v.departed[id] || slices.ContainsFunc(ids, func(k string) bool {
 				return v.members[k].Node == of.Node && v.members[k].Endpoint == s.Endpoint
 			}) {
 				continue
@@ -123,6 +125,10 @@ func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 		}
 		if m.Node != "" {
 			v.processes[m.Node] = true
+		}
+		if r := e.Security.Rotation; r != nil {
+			ip, _, _ := net.SplitHostPort(m.Addr)
+			v.departed[k] = v.departed[k] || slices.Contains(r.Departed, cmp.Or(m.Host, ip))
 		}
 	}
 	for _, r := range e.Matrix {
@@ -233,11 +239,14 @@ func (v *linkMatcher) checkPair(a, b cache.Member) {
 	if !a.Receive && !b.Receive && a.ID != "" && b.ID != "" {
 		return // two nodes that only send need no link
 	}
-	v.st.Expected++
 	ra, aKnown := v.rows[a.ID]
 	rb, bKnown := v.rows[b.ID]
 	aSays := aKnown && v.ups[a.ID][b.ID]
 	bSays := bKnown && v.ups[b.ID][a.ID]
+	if (v.departed[memberKey(a)] || v.departed[memberKey(b)]) && !(aSays && bSays) {
+		return
+	}
+	v.st.Expected++
 	if trouble := v.troubles[pairOf(a.ID, b.ID)]; trouble != "" {
 		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b), Reason: trouble})
 		return

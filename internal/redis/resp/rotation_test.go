@@ -335,3 +335,22 @@ func TestRotationKeepsTheLinks(t *testing.T) {
 		}
 	})
 }
+
+// A removed host that keeps running neither makes the remaining host unhealthy, nor delays that host's restart.
+func TestLockedOutHostDoesNotIsolateTheLastHost(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h2"); err != nil {
+			t.Fatal(err)
+		}
+		rotateOn(c, 1)
+		for _, when := range []string{"after the removal", "after a restart"} {
+			time.Sleep(10 * time.Second)
+			if st, err := c.Nodes[1].History().Status(c.T.Context()); err != nil || !st.Healthy {
+				t.Errorf("problems %s = %+v, %v; want none", when, st.Problems, err)
+			}
+			c.Client(1).Expect("OK", "SET", "k", "v")
+			c.Stop(1)
+			c.Start(1)
+		}
+	})
+}
