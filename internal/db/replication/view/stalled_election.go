@@ -52,6 +52,10 @@ func (m *Machine) mayReadInterim() bool {
 	if !m.epochEnded || !m.View.IsInSync(m.self.Process) || m.peerWithMoreWrites() != nil {
 		return false
 	}
+	// The arbiter can make the other host the primary without a ballot, and without this host's knowledge.
+	if m.View.Arbiter != "" {
+		return false
+	}
 	takesOver := func(p peer) bool { return p.TakesOver && m.isResponsive(&p) }
 	if m.in.Takeover || slices.ContainsFunc(m.peers, takesOver) {
 		return false

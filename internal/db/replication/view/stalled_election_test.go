@@ -32,6 +32,17 @@ func TestReadsContinueDuringAStalledElection(t *testing.T) {
 	}
 }
 
+// The other host could win the arbiter's token at any time, so a stalled voter proves nothing.
+func TestNoInterimReadsWithAnArbiter(t *testing.T) {
+	m := after(t, "ddw", stalledElection).hosts[0].machine
+	without, arbitratedView := m.mayReadInterim(), *m.View
+	arbitratedView.Arbiter = "token"
+	m.View = &arbitratedView
+	if with := m.mayReadInterim(); !without || with {
+		t.Errorf("the host may read = %t without an arbiter and %t with one, want true and false", without, with)
+	}
+}
+
 // The disks resume just as the old primary is partitioned. The other hosts elect no primary while it still reads.
 func TestElectionWaitsForAnInterimReader(t *testing.T) {
 	w := after(t, "ddw", stalledElection)
