@@ -179,7 +179,7 @@ func TestSave(t *testing.T) {
 
 	os.RemoveAll(dir)
 	os.WriteFile(dir, nil, 0o600)
-	dialogue(c, "SAVE -> -ERR mkdir", "BGSAVE now -> -ERR syntax", "PING -> PONG")
+	dialogue(c, "SAVE -> -ERR open", "BGSAVE now -> -ERR syntax", "PING -> PONG")
 	if info := c.Words("INFO persistence"); !strings.Contains(info, "rdb_last_bgsave_status:err") {
 		t.Errorf("INFO after a failed SAVE = %s, want rdb_last_bgsave_status:err", info)
 	}
