@@ -180,6 +180,9 @@ func TestDashboardOfKeysClientsAndFullMemory(t *testing.T) {
 	p.wait(shows("#clients", `EVAL .*running for [1-9]`))
 	p.visit("with a script", "overview")
 	p.wait(unhealthy + "&&" + onlyRequestsFail)
+	p.visit("with a script", "history")
+	p.wait(shows("#events", `a script on .* has exceeded busy-reply-threshold`))
+	p.visit("with a script", "overview")
 	c.Hosts[0].Client().Expect("OK", "SCRIPT", "KILL")
 	script.Receive()
 

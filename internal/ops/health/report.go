@@ -38,12 +38,7 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	// detects them for itself. The conditions that make the node unready (brief) are added from the
 	// reasons argument below.
 	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
-		// If replication blocks all writes, every database reports this same problem. Clear the
-		// subject, so that the problems are merged into one.
-		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem {
-			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "all databases refuse writes"
-		}
-		r.Add(p, 0)
+		r.Add(ForAllDatabases(n, p), 0)
 	}
 	for _, reason := range reasons {
 		r.addReason(n, reason)
@@ -53,6 +48,15 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	}
 	r.Host.OnDisk = keepsAllOnDisk(n) && !HasCode(r.Warnings, Volatile)
 	return r
+}
+
+// ForAllDatabases rewords a problem of the node n if it means that replication blocks all writes. Every
+// database reports that same problem, so the result has no subject, and equal results can be merged.
+func ForAllDatabases(n *cache.Status, p Problem) Problem {
+	if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem {
+		p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "all databases refuse writes"
+	}
+	return p
 }
 
 func nodeName(n *cache.Status) string { return n.Host + "/" + n.Service }

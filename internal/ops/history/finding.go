@@ -81,6 +81,19 @@ func statusFindings(st *cache.Status) (out []Finding) {
 	return out
 }
 
+// faultEvents converts the faults that statusFindings leaves out, such as an endless script or a full
+// disk, into events. The overview gets these faults from the verdict, which has no past.
+func faultEvents(st *cache.Status) (out []Finding) {
+	if st.Now.Sub(st.Started) < linkingTime {
+		return nil
+	}
+	for _, p := range health.Of(*st).Select(func(c *health.Condition) bool { return c.Fault && !c.ShownIn(health.InOverview) }) {
+		p = health.ForAllDatabases(st, p)
+		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text})
+	}
+	return out
+}
+
 // remedy returns the remedy of a condition for the given subject, on one line.
 func remedy(code, subject string) string {
 	p := health.Lookup(code).Describe(health.Problem{Subject: subject})

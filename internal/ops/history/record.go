@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/bits"
 	"runtime/metrics"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -64,7 +65,7 @@ const maxLate = 5
 func (m *Monitor) record() {
 	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
 	status := m.nodeStatus()
-	inStatus := statusFindings(&status)
+	inStatus, faults := statusFindings(&status), faultEvents(&status)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &m.recorder
@@ -114,7 +115,7 @@ func (m *Monitor) record() {
 	for at := max(previous.Unix(), now.Unix()-maxLate); at < now.Unix(); at++ {
 		m.store.add(at, 1, r.values)
 	}
-	all := append(linkFindings(m.name, endpoints), r.findings...)
+	all := slices.Concat(linkFindings(m.name, endpoints), r.findings, faults)
 	// Limit the findings per sample, or they would push each other out of the journal every second.
 	for _, f := range all[:min(len(all), maxEvents/2)] {
 		m.journal.observe(now, f)

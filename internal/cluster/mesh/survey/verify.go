@@ -306,7 +306,7 @@ func (v *verification) setVerdict() {
 
 func (v *verification) markUnreachable(member *cache.VerifyMember, err error) {
 	member.Why = err.Error()
-	v.addReason("%s could not be asked: %s", member.Name, member.Why)
+	v.addReason("%s could not be asked: %s", textfmt.Host(member.Name), member.Why)
 }
 
 func (v *verification) addReason(format string, args ...any) {
