@@ -190,8 +190,9 @@ func TestRemovedHostStaysOut(t *testing.T) {
 
 			// A service that is down keeps its group in the first phase.
 			s.kill(b, "admindaemon")
-			if out, code := s.lateral(a, "remove", removed.Name, "--yes", "--wait", "2s"); code != 1 || !strings.Contains(out, b.Name+"/admindaemon (it is not linked)") {
-				t.Fatalf("remove with a service down: exit %d, want 1 and the name of that service\n%s", code, out)
+			if out, code := s.lateral(a, "remove", removed.Name, "--yes", "--wait", "2s"); code != 1 || !strings.Contains(out, b.Name+"/admindaemon (it is not linked)") ||
+				strings.Contains(out, cache.WhyAcceptsOld) {
+				t.Fatalf("remove with a service down: exit %d, want 1 and the name of only that service\n%s", code, out)
 			}
 			s.awaitSecrets(a, "admindaemon", 2, old, true)
 			s.kill(a, "admindaemon")
@@ -244,6 +245,18 @@ func TestRemovedHostStaysOut(t *testing.T) {
 				}
 			}
 			s.expectLockedOut(removed, old, sessions, a, b)
+
+			// The advice that remove prints brings all services of the host back.
+			if withRedis {
+				invitation := filepath.Join(t.TempDir(), "invitation")
+				if err := os.WriteFile(invitation, []byte(s.must(a, "invite", "--config", etcOf(a))), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				s.must(removed, "join", "--force", "--yes", "@"+invitation, "--config", etcOf(removed))
+			} else if err := secret.Replace(filepath.Join(etcOf(removed), "cluster.secret"), inFile, time.Now()); err != nil {
+				t.Fatal(err)
+			}
+			s.whole(3*len(s.services), s.Hosts...)
 		})
 	}
 }

@@ -122,6 +122,7 @@ func (c *joinCmd) writeClusterFiles(ctx context.Context, s *console.Streams, m *
 	if k == inSameCluster || k == withOtherSecret {
 		c.keepRole(m)
 	}
+	m.rejoins = k == withOtherSecret && c.Force
 	switch {
 	// A host without a cluster joins, a host with nothing to lose starts over, and a host of this
 	// cluster updates its files. A host of another cluster is refused.

@@ -53,6 +53,8 @@ type localMember struct {
 	// clusterRemoved is set once the cluster settings have been removed from sources. The secret
 	// file is then outdated.
 	clusterRemoved bool
+	// rejoins is set if the invitation is for the cluster in the files, and only has another secret.
+	rejoins bool
 
 	node   *web.Client // nil if no node is running
 	status cache.Status
@@ -223,7 +225,7 @@ func (m *localMember) secrets() ([]secret.Secret, error) {
 	switch {
 	case len(configured) == 0:
 		return nil, err
-	case m.node == nil:
+	case m.node == nil, !rotates(&m.status) && len(peersOf(&m.status)) == 0:
 		options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.IsExplicit()}
 		return options.RotatedSecrets(m.endpoint.Name, configured), nil
 	case rotationOf(&m.status) == nil:
@@ -294,7 +296,8 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	if err != nil {
 		return false, err
 	}
-	if len(secrets) == 0 {
+	// The other services of a host that rejoins were locked out with it, and need the new secret too.
+	if len(secrets) == 0 && (!m.rejoins || m.secretLinksOtherServices(v.Secret)) {
 		if err := m.checkSecretUnshared(); err != nil {
 			return false, err
 		}

@@ -52,12 +52,24 @@ func (m *localMember) secretSharers() (names []string) {
 	}
 	for _, st := range m.otherServices() {
 		// After a rotation, the status no longer shows which secret the service is configured with.
-		if accepts(&st, inFile[0]) || rotationOf(&st) != nil {
+		if (accepts(&st, inFile[0]) || rotationOf(&st) != nil) && !m.hasOwnSecretFile(st.Service) {
 			names = append(names, st.Service)
 		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// hasOwnSecretFile reports whether a running service is known to read another secret file than the server's.
+func (m *localMember) hasOwnSecretFile(service string) bool {
+	running, _ := m.Services(service) // a service that does not answer may share the file
+	ctx, cancel := context.WithTimeout(context.Background(), inspect.Timeout)
+	defer cancel()
+	return slices.ContainsFunc(running, func(c *web.Client) bool {
+		defer c.Close()
+		plan, err := c.RotationPlan(ctx)
+		return err == nil && plan.File != "" && !sameFile(plan.File, m.secretPath())
+	})
 }
 
 // otherServices returns the status of the running services that have files other than the server's.

@@ -82,7 +82,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	// An interrupt must not separate the removal from the start of the rotation.
 	askCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspect.MembersTimeout)
 	defer cancel()
-	before, _ := lead.Client.RotationPlan(askCtx) // only a warning depends on it
+	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none
 	listed, err := lead.Client.RemoveHost(askCtx, name)
 	isUnlisted := errors.Is(err, cache.ErrNoHost) || lead.Status.Order == nil
 	switch {
@@ -98,7 +98,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 		return s.Out.Result(c.JSON, host, func() { s.Out.Printf("removed %s\n", console.Escape(textfmt.Host(host.Name))) })
 	}
 	if v == nil {
-		if slices.Contains(before.Dismissed, host.Name) {
+		if slices.Contains(plan.Dismissed, host.Name) {
 			defer s.Err.Printf("warning: after a change of the secret, %s can no longer learn of the takeover, and may serve as a second cluster. "+
 				"Erase its state directory before lateral rotate or lateral remove.\n", console.Escape(textfmt.Host(host.Name)))
 		}
@@ -114,8 +114,18 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err := report(); err != nil {
 		return err
 	}
-	defer s.Err.Printf("to undo this, run lateral invite here, and lateral join --force with that invitation on %s\n", console.Escape(rotation.HostOf(host.Name)))
-	return finishRotation(ctx, s, &c.Locator, lead.Client, fresh, excluded, c.Wait)
+	defer printReadmission(s, host, plan.File)
+	return finishRotation(ctx, s, &c.Locator, lead.Client, &plan, fresh, excluded, c.Wait)
+}
+
+// printReadmission says how to let a locked-out host back in. An invitation serves only a host that was in a list of hosts.
+func printReadmission(s *console.Streams, host cache.HostStatus, secretFile string) {
+	switch name := console.Escape(rotation.HostOf(host.Name)); {
+	case host.ID != "":
+		s.Err.Printf("to undo this, run lateral invite here, and lateral join --force with that invitation on %s\n", name)
+	case secretFile != "":
+		s.Err.Printf("to undo this, copy %s with the new secret to %s\n", console.Escape(secretFile), name)
+	}
 }
 
 func (c *removeCmd) pickService(ctx context.Context) (inspect.Answer, error) {
@@ -190,9 +200,13 @@ func (c *removeCmd) planRevocation(ctx context.Context, lead inspect.Answer, hos
 		}
 	}
 	if len(reasons) > 0 {
+		otherChoice := "add --keep-secret"
+		if lead.Status.Order == nil { // there is no list of hosts to remove the host from
+			otherChoice = "stop Lateral on that host, and run lateral forget " + textfmt.ShellQuote(rotation.HostOf(host.Name))
+		}
 		return nil, &console.Problem{Saw: "the secret cannot be replaced safely because of " + strings.Join(reasons, ", "),
 			Why: "the removed host could rejoin with the old secret; nothing was changed",
-			Do: "fix that, and repeat this command. Or add --keep-secret; to lock the host out afterwards, run lateral rotate, " +
+			Do: "fix that, and repeat this command. Or " + otherChoice + "; to lock the host out afterwards, run lateral rotate, " +
 				"and give the new invitation to the hosts that need it"}
 	}
 	return v, nil

@@ -5,6 +5,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -55,15 +56,18 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer lead.Client.Close()
-	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none
-	if err := checkNoneDismissed(plan.Dismissed); err != nil {
+	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none, and rotates only one endpoint
+	if err := cmp.Or(ctx.Err(), checkNoneDismissed(plan.Dismissed)); err != nil {
 		return err
 	}
-	fresh, err := lead.Client.Rotate(askCtx, nil)
+	// After an interrupt, the operator must still learn whether the rotation has begun.
+	beginCtx, cancelBegin := context.WithTimeout(context.WithoutCancel(ctx), inspect.MembersTimeout)
+	defer cancelBegin()
+	fresh, err := lead.Client.Rotate(beginCtx, nil)
 	if err != nil {
 		return err
 	}
-	return finishRotation(ctx, s, &c.Locator, lead.Client, fresh, nil, c.Wait)
+	return finishRotation(ctx, s, &c.Locator, lead.Client, &plan, fresh, nil, c.Wait)
 }
 
 // checkNoneDismissed returns an error if a rotation would lock out hosts that a takeover has removed.
@@ -124,29 +128,36 @@ func overlap(a, b []string) bool {
 
 // finishRotation waits for the rotation that lead has begun, and reports its outcome. It succeeds only if
 // no service accepts the old secret any more, and if the rotation has left out the excluded hosts.
-func finishRotation(ctx context.Context, s *console.Streams, l *inspect.Locator, lead *web.Client, fresh web.Secret, excluded []string, wait time.Duration) error {
+func finishRotation(ctx context.Context, s *console.Streams, l *inspect.Locator, lead *web.Client, plan *cache.RotationPlan, fresh web.Secret,
+	excluded []string, wait time.Duration) error {
 	waitCtx, cancel := context.WithTimeout(ctx, max(wait, time.Second))
 	defer cancel()
-	plan, _ := lead.RotationPlan(waitCtx) // an older release has none, and rotates only one endpoint
 	// Keep the last known state in case the server stops answering.
 	var r *cache.Rotation
+	var answers []inspect.Answer
 	for waitCtx.Err() == nil && !isFinished(r) {
 		sleep.For(waitCtx, 100*time.Millisecond)
 		running, _ := web.Discover(l.Dir()) // pickLead has reported an unusable directory
-		answers := inspect.Ask(waitCtx, running)
-		if waitCtx.Err() == nil {
-			r = cmp.Or(rotationOfMachine(answers, lead.Service, plan.Endpoint), r)
+		if latest := inspect.Ask(waitCtx, running); waitCtx.Err() == nil {
+			answers, r = latest, cmp.Or(rotationOfMachine(latest, lead.Service, plan.Endpoint), r)
 		}
 	}
-	if r == nil {
+	switch {
+	case ctx.Err() != nil && !isFinished(r):
+		s.Err.Printf("Interrupted. The rotation continues by itself, and the old secret is valid until it finishes; lateral status shows its progress.\n")
+	case r == nil:
 		return &console.Problem{Saw: "the rotation has started, but the server no longer responds", Do: "lateral status shows its progress"}
-	}
-	if slices.ContainsFunc(excluded, func(host string) bool { return !slices.Contains(r.Excluded, host) }) {
+	case slices.ContainsFunc(excluded, func(host string) bool { return !slices.Contains(r.Excluded, host) }):
 		return &console.Problem{Saw: "another rotation has begun at the same time", Why: "the removed host may have got its secret", Do: "repeat this command"}
+	default:
+		printRotation(s, r)
 	}
-	printRotation(s, r)
-	if !r.Pending {
-		updateSecretFile(s, plan.File, fresh, r)
+	if plan.File != "" {
+		if err := updateSecretFile(plan, fresh, r, answers); err != nil {
+			s.Err.Printf("%s does not have the new secret, so do not copy it to other hosts: %v.\n", console.Escape(plan.File), err)
+		} else {
+			s.Err.Printf("Wrote the new secret to %s. A new host, or a light host that was down, needs that file or a new invitation.\n", console.Escape(plan.File))
+		}
 	}
 	if fresh.Invitation != "" {
 		// Only the invitation goes to standard output, so that scripts can capture it.
@@ -218,19 +229,24 @@ func printRotation(s *console.Streams, r *cache.Rotation) {
 }
 
 // updateSecretFile writes the new secret to this machine's secret file, from which operators copy it to new
-// hosts. The services may not write to their configuration. The file stays as it is while a service still
-// depends on the old secret.
-func updateSecretFile(s *console.Streams, file string, fresh web.Secret, r *cache.Rotation) {
-	if file == "" || !isFinished(r) || len(fresh.Valid) == 0 {
-		return
+// hosts. The services may not write to their configuration, so the command cannot leave this to the end of a
+// rotation that waits for other hosts. The file stays as it is while a service here depends on the old secret.
+func updateSecretFile(plan *cache.RotationPlan, fresh web.Secret, r *cache.Rotation, answers []inspect.Answer) error {
+	if r == nil || !isFinished(r) && !allHaveNewSecret(answers, plan.Secrets, r.Fingerprint) {
+		return errors.New("a service of this host may still need the old secret; the next lateral rotate updates the file")
 	}
-	list, err := secret.Parse([]byte(fresh.Valid[0]))
-	if err != nil || list[0].Fingerprint() != r.Fingerprint { // another operator's rotation has replaced this one
-		return
+	list, err := secret.Parse([]byte(strings.Join(fresh.Valid, "\n")))
+	if err != nil || list[0].Fingerprint() != r.Fingerprint {
+		return errors.New("a rotation from another host has replaced this one")
 	}
-	if err := secret.Replace(file, list, time.Now()); err != nil {
-		s.Err.Printf("%s still has the old secret, which admits no new host: %v\n", console.Escape(file), err)
-		return
+	return secret.Replace(plan.File, list[:1], time.Now())
+}
+
+// allHaveNewSecret reports whether every running service that has one of the old secrets also has the new one.
+// The arguments are fingerprints.
+func allHaveNewSecret(answers []inspect.Answer, old []string, fresh string) bool {
+	lacks := func(e cache.EndpointStatus) bool {
+		return !e.Standalone && overlap(e.Security.Secrets, old) && !slices.Contains(e.Security.Secrets, fresh)
 	}
-	s.Err.Printf("Wrote the new secret to %s. A new host, or a light host that was down, needs that file or a new invitation.\n", console.Escape(file))
+	return !slices.ContainsFunc(answers, func(a inspect.Answer) bool { return a.Err != nil || slices.ContainsFunc(a.Status.Endpoints, lacks) })
 }

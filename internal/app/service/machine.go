@@ -59,7 +59,10 @@ func sameDir(a, b string) bool {
 }
 
 // Records also reads the default state directories, because the runtime directory is empty after a reboot.
-func (m machine) Records() (records []rotation.Record) {
+func (m machine) Records() []rotation.Record { return m.recordsFor(secret.Me()) }
+
+// recordsFor returns the Records whose files the given user may trust.
+func (m machine) recordsFor(reader secret.User) (records []rotation.Record) {
 	dirs := slices.Compact([]string{m.runtimeDir, m.stateDir, m.secretDir})
 	packaged, _ := os.ReadDir(packagedStateDirs) // it exists only with the package
 	for _, entry := range packaged {
@@ -73,7 +76,7 @@ func (m machine) Records() (records []rotation.Record) {
 				continue
 			}
 			// Trust only a file that this user or root has written.
-			if info, err := entry.Info(); err != nil || !info.Mode().IsRegular() || secret.Me().CheckPrivate(path, info) != nil {
+			if info, err := entry.Info(); err != nil || !info.Mode().IsRegular() || reader.CheckPrivate(path, info) != nil {
 				continue
 			}
 			// The service that owns a damaged record reports it.

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/rotation"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
 )
@@ -44,7 +45,8 @@ const packagedStateDirs = "/var/lib/lateral"
 // RotatedSecrets returns the current secrets of an endpoint whose service is not running, with the
 // secret for invitations first. It looks for rotation records in two state directories: the one
 // that the options select, and the packaged service's. A record applies only to the configured
-// secrets that it has replaced, so a record from another cluster has no effect.
+// secrets that it has replaced, so a record from another cluster has no effect. The rotations of the
+// machine's other services count too, because the service follows them when it starts.
 func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []secret.Secret {
 	name := cmp.Or(o.Service, DefaultName)
 	own, _ := o.dirForData() // "" without a home directory, in which case there is no record
@@ -56,5 +58,5 @@ func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []
 			configured = record.ForInvitations(configured)
 		}
 	}
-	return configured
+	return rotation.FollowMachine(configured, o.machineFor("", own).recordsFor(secret.Owner))
 }

@@ -192,6 +192,9 @@ type AwaitedHost struct {
 	Why  string `json:"why,omitempty"` // "" if the host's answer is merely in transit
 }
 
+// WhyAcceptsOld is the AwaitedHost.Why of a service whose own rotation has not finished.
+const WhyAcceptsOld = "it still accepts the old secret"
+
 // A Stranger is an unauthenticated peer that was refused.
 type Stranger struct {
 	Addr  string    `json:"addr"`

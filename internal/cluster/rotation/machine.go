@@ -104,6 +104,21 @@ func (r *Rotator) followMachine() {
 	r.noteFailure(r.store(next))
 }
 
+// FollowMachine returns the secrets that a stopped service would have after its start, given its own secrets and the
+// Records of its machine. The secret for invitations comes first.
+func FollowMachine(own []secret.Secret, records []Record) []secret.Secret {
+	var latest Record
+	for _, theirs := range records {
+		if theirs.machineWide && theirs.appliesTo(own) && theirs.compare(&latest.state) > 0 {
+			latest = theirs
+		}
+	}
+	if slices.Contains(own, latest.newSecret) {
+		return own
+	}
+	return latest.ForInvitations(own)
+}
+
 // supersedes reports whether the rotation of another group is later than the one in own. The groups run
 // through the phases independently, so the phase does not count.
 func (r *Record) supersedes(own *Record) bool {
@@ -178,7 +193,7 @@ func (r *Rotator) watchNeighbours(ctx context.Context, own *Record) {
 		case n.Silent:
 			list = append(list, laggard{cache.AwaitedHost{Name: name, Why: "it does not respond"}, true})
 		case n.Host == host && slices.ContainsFunc(n.Secrets, isOld):
-			why := cmp.Or(n.Unable, "it still accepts the old secret")
+			why := cmp.Or(n.Unable, cache.WhyAcceptsOld)
 			list = append(list, laggard{cache.AwaitedHost{Name: name, Why: why}, n.Unable == "" && !slices.Contains(n.Secrets, fresh)})
 		}
 	}

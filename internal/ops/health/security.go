@@ -53,11 +53,7 @@ var securityConditions = []*Condition{
 		Sentence: "the old secret is still valid, because {value}",
 		Why:      "earlier invitations and removed hosts can still use the old secret",
 		Remedy:   "start, repair or upgrade that host, or remove it with lateral remove; the rotation then finishes by itself",
-		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
-			if r := e.Security.Rotation; r != nil && (r.Pending || r.Problem != "") {
-				report(Problem{Value: RotationObstacle(r)})
-			}
-		}),
+		Find:     EachNode(findWaitingRotations),
 	},
 	{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
@@ -70,10 +66,26 @@ var securityConditions = []*Condition{
 	},
 }
 
+// findWaitingRotations reports each obstacle once, although several endpoints of a node may wait for the same host.
+func findWaitingRotations(n *cache.Status, report func(Problem)) {
+	var reported []string
+	for _, e := range n.Endpoints {
+		if r := e.Security.Rotation; r != nil && (r.Pending || r.Problem != "") && !slices.Contains(reported, RotationObstacle(r)) {
+			reported = append(reported, RotationObstacle(r))
+			report(Problem{Value: RotationObstacle(r)})
+		}
+	}
+}
+
 // RotationObstacle explains why a rotation of the cluster secret has not finished.
 func RotationObstacle(r *cache.Rotation) string {
+	// A service that still accepts the old secret is itself waiting, so list it only if no cause is known.
+	causes := slices.DeleteFunc(slices.Clone(r.Awaited), func(h cache.AwaitedHost) bool { return h.Why == cache.WhyAcceptsOld })
+	if len(causes) == 0 {
+		causes = r.Awaited
+	}
 	var hosts []string
-	for _, h := range r.Awaited {
+	for _, h := range causes {
 		hosts = append(hosts, textfmt.Host(h.Name)+" ("+cmp.Or(h.Why, "it has not answered yet")+")")
 	}
 	switch {
