@@ -53,7 +53,7 @@ var securityConditions = []*Condition{
 		Sentence: "the old secret is still valid, because {value}",
 		Why:      "earlier invitations and removed hosts can still use the old secret",
 		Remedy:   "start, repair or upgrade that host, or remove it with lateral remove; the rotation then finishes by itself",
-		Find:     EachNode(findWaitingRotations),
+		Find:     findWaitingRotations,
 	},
 	{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
@@ -66,26 +66,38 @@ var securityConditions = []*Condition{
 	},
 }
 
-// findWaitingRotations reports each obstacle once, although several endpoints of a node may wait for the same host.
-func findWaitingRotations(n *cache.Status, report func(Problem)) {
+// findWaitingRotations reports each obstacle once, although several endpoints and services may wait for the same
+// host. The awaited hosts are the subject, so that the problems of different observers are merged too.
+func findWaitingRotations(c *Cluster, report func(Problem)) {
 	var reported []string
-	for _, e := range n.Endpoints {
-		if r := e.Security.Rotation; r != nil && (r.Pending || r.Problem != "") && !slices.Contains(reported, RotationObstacle(r)) {
-			reported = append(reported, RotationObstacle(r))
-			report(Problem{Value: RotationObstacle(r)})
+	EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+		r := e.Security.Rotation
+		if r == nil || !r.Pending && r.Problem == "" || slices.Contains(reported, RotationObstacle(r)) {
+			return
 		}
+		var names []string
+		for _, h := range causesOfWait(r) {
+			names = append(names, h.Name)
+		}
+		reported = append(reported, RotationObstacle(r))
+		report(Problem{Subject: strings.Join(names, ", "), Value: RotationObstacle(r)})
+	})(c, report)
+}
+
+// causesOfWait returns the hosts that hold up a rotation. A service that still accepts the old secret is itself
+// waiting, so it is listed only if no other cause is known.
+func causesOfWait(r *cache.Rotation) []cache.AwaitedHost {
+	causes := slices.DeleteFunc(slices.Clone(r.Awaited), func(h cache.AwaitedHost) bool { return h.Why == cache.WhyAcceptsOld })
+	if len(causes) == 0 {
+		return r.Awaited
 	}
+	return causes
 }
 
 // RotationObstacle explains why a rotation of the cluster secret has not finished.
 func RotationObstacle(r *cache.Rotation) string {
-	// A service that still accepts the old secret is itself waiting, so list it only if no cause is known.
-	causes := slices.DeleteFunc(slices.Clone(r.Awaited), func(h cache.AwaitedHost) bool { return h.Why == cache.WhyAcceptsOld })
-	if len(causes) == 0 {
-		causes = r.Awaited
-	}
 	var hosts []string
-	for _, h := range causes {
+	for _, h := range causesOfWait(r) {
 		hosts = append(hosts, textfmt.Host(h.Name)+" ("+cmp.Or(h.Why, "it has not answered yet")+")")
 	}
 	switch {
