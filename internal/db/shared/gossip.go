@@ -184,8 +184,16 @@ func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 		case <-s.asked:
 		}
 		numbers, problem := s.takePending(), ""
-		if err := g.store.Save(); err != nil {
-			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
+		// A closed link is replaced only after this loop has returned, so it must not hang together with the disk.
+		saved := make(chan error, 1)
+		go func() { saved <- g.store.Save() }()
+		select {
+		case <-ctx.Done():
+			return
+		case err := <-saved:
+			if err != nil {
+				problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
+			}
 		}
 		if l.IsLightPeer() {
 			problem = cmp.Or(problem, g.confirmForLightPeer(ctx, l))

@@ -135,3 +135,19 @@ func stallAllDisks(c *cluster.Cluster, order []int, seconds, spared int) {
 		c.T.Errorf("the view has changed from %v to %v", view, now)
 	}
 }
+
+// A host whose disk hangs in the middle of storing a setting still replaces a broken link, and forwards commands over it.
+func TestHangingDiskDoesNotKeepALinkDown(t *testing.T) {
+	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		primary := c.AwaitPrimary()
+		replica := 3 - primary
+		c.Disks[replica].Hang()
+		defer c.Disks[replica].Repair()
+		c.Client(primary).Run("CONFIG SET slowlog-max-len 7", "SET k v")
+		c.Isolate(replica)
+		time.Sleep(5 * time.Second)
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		c.Client(replica).Expect("v", "GET", "k")
+	})
+}
