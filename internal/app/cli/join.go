@@ -93,12 +93,24 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// A host that was down during its removal learns of that only once it has the new secret.
+	if runs && m.rejoins && !m.change.reset && m.learnsOfRemoval(ctx) {
+		return c.rejoinRunning(ctx, s)
+	}
 	defer c.printSavedKeys(ctx, s, m)
 	if !runs {
 		return nil
 	}
 	named := m.isListedIn(v)
 	return c.awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
+}
+
+// learnsOfRemoval waits until the node knows whether it still belongs to its cluster, and reports whether it was removed.
+func (m *localMember) learnsOfRemoval(ctx context.Context) bool {
+	st, isKnown := m.awaitStatus(ctx, linkTimeout, func(st *cache.Status) bool {
+		return needsReset(st) || (len(peersOf(st)) > 0 && obstacleOf(st) == "")
+	})
+	return isKnown && obstacleOf(st) == cache.ObstacleRemoved
 }
 
 // needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
@@ -357,6 +369,11 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if c.hasRoleFlag() {
 		return &console.Problem{Saw: "--again keeps the role of the host", Do: "to change the role, give the invitation instead of --again"}
 	}
+	return c.rejoinRunning(ctx, s)
+}
+
+// rejoinRunning resets the running node that can return to its cluster only as a new host.
+func (c *joinCmd) rejoinRunning(ctx context.Context, s *console.Streams) error {
 	running, err := c.Services("")
 	if err != nil {
 		return err
