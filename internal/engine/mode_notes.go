@@ -4,6 +4,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -72,11 +73,13 @@ func (r *Region) AddModeNotes(notes map[string]string) {
 
 // CheckModeNotes refuses to make a database of a cache region whose writes another host may lack. The hosts of a
 // database do not merge their keys, so the full sync from that host would discard the writes.
-func CheckModeNotes(notes map[string]string, c *ccf.Config) error {
+// linked lists the hosts that a running node has met since it wrote the notes.
+func CheckModeNotes(notes map[string]string, c *ccf.Config, linked []string) error {
 	for note, hosts := range notes {
 		name, isNote := strings.CutPrefix(note, unmergedNote)
+		hosts = strings.Join(slices.DeleteFunc(strings.Split(hosts, ", "), func(h string) bool { return slices.Contains(linked, h) }), ", ")
 		if settings, _ := c.Region(name); isNote && hosts != "" && settings.Mode == ccf.ModeOrdered && settings.Persist {
-			return fmt.Errorf("%s had Mode=replicate when this host stopped, and %s may lack its writes: start this host with Mode=replicate, "+
+			return fmt.Errorf("%s has had Mode=replicate on this host, and %s may lack its writes: run this host with Mode=replicate, "+
 				"and change the mode once lateral mesh shows all hosts, or after lateral forget for a host that is lost", textfmt.Region(name), hosts)
 		}
 	}

@@ -167,7 +167,7 @@ func TestUnmergedWritesRefuseTheChangeToOrdered(t *testing.T) {
 		c.Kill(2)
 		c.File = databaseWithMode("ordered")
 		c.Start(1)
-		if err := c.TryStart(2); err == nil || !strings.Contains(err.Error(), "start this host with Mode=replicate") {
+		if err := c.TryStart(2); err == nil || !strings.Contains(err.Error(), "run this host with Mode=replicate") {
 			t.Fatalf("the start with unmerged writes gave %v, want a refusal with its remedy", err)
 		}
 		c.File = databaseWithMode("replicate")

@@ -104,7 +104,7 @@ func (n *Node) loadFiles() error {
 			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	if e := n.orderedEndpoint(); e != nil && !e.c.Witness {
-		err = engine.CheckModeNotes(loaded.Notes, n.local.CCF)
+		err = engine.CheckModeNotes(loaded.Notes, n.local.CCF, nil)
 	}
 	if err == nil {
 		err = n.loadDiskTiers()

@@ -8,10 +8,14 @@ import (
 	"log/slog"
 	"slices"
 
+	"lateral/internal/base/cache"
+	"lateral/internal/base/ccf"
 	"lateral/internal/base/servicename"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/membership"
+	"lateral/internal/engine"
 	"lateral/internal/redis/setting"
+	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 )
 
@@ -66,6 +70,28 @@ func (o *Options) CheckWitness(p *Plan) error {
 		return nil // there is no directory that could hold data
 	}
 	return membership.CheckWitness(vfs.OS{}, p.Config, dir)
+}
+
+// CheckModeChange returns the error with which a running service would refuse to restart with the configuration
+// next, because a replicated region becomes ordered while another host may lack its writes.
+func CheckModeChange(running *cache.Status, next *ccf.Config) error {
+	becomesOrdered := func(r cache.RegionStatus) bool {
+		settings, _ := next.Region(r.Region)
+		return r.Mode == string(ccf.ModeReplicate) && settings.Mode == ccf.ModeOrdered
+	}
+	isWitness := slices.ContainsFunc(next.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Witness })
+	if running.Persistence == nil || isWitness || !slices.ContainsFunc(running.Regions, becomesOrdered) {
+		return nil
+	}
+	var linked []string
+	for _, e := range running.Endpoints {
+		for _, link := range e.Links {
+			linked = append(linked, link.To.Host+"/"+link.To.Service)
+		}
+	}
+	// Files that cannot be read have no notes. The start then makes the check.
+	loaded, _, _ := persist.Inspect(vfs.OS{}, running.Persistence.Dir, func(string) persist.Target { return nil })
+	return engine.CheckModeNotes(loaded.Notes, next, linked)
 }
 
 // MapWarnings returns a warning for each region in --resp-map that no file declares.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/internal/app/service"
 	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
@@ -16,7 +17,7 @@ import (
 )
 
 // CheckLinks returns an error finding for each running service among list that would refuse some of its
-// current peers after a restart.
+// current peers after a restart, or would refuse the restart itself because a peer is missing.
 func (f Finder) CheckLinks(ctx context.Context, list []Service) (found []ccf.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
@@ -32,6 +33,9 @@ func (f Finder) CheckLinks(ctx context.Context, list []Service) (found []ccf.Fin
 		// Files alone do not show a flag or variable that admits the peers.
 		if s, ok := f.launchSpecAtSocket(c); ok && !next.Complete {
 			next = f.resolve(s.withOwnVariables())
+		}
+		if err := service.CheckModeChange(&st, next.Config); err != nil {
+			found = append(found, finding(ccf.Pos{File: "service " + st.Service}, err))
 		}
 		if peers := refusedPeers(&st, next.Config, new(local.Process).HasIP); len(peers) > 0 {
 			found = append(found, ccf.Finding{File: "service " + st.Service, Severity: ccf.Error,
