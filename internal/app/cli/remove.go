@@ -106,7 +106,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 		return report()
 	}
 	excluded := v.exclusion(host)
-	fresh, err := lead.Client.Rotate(askCtx, excluded)
+	fresh, err := lead.Client.RotateWithout(askCtx, excluded)
 	if err != nil {
 		return &console.Problem{Saw: textfmt.Host(host.Name) + " is removed, but still has a valid secret: " + err.Error(), Err: err,
 			Do: "fix that, and repeat this command; if it no longer knows the host, run lateral rotate"}

@@ -63,7 +63,7 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 	// After an interrupt, the operator must still learn whether the rotation has begun.
 	beginCtx, cancelBegin := context.WithTimeout(context.WithoutCancel(ctx), inspect.MembersTimeout)
 	defer cancelBegin()
-	fresh, err := lead.Client.Rotate(beginCtx, nil)
+	fresh, err := lead.Client.Rotate(beginCtx)
 	if err != nil {
 		return err
 	}

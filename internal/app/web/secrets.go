@@ -48,8 +48,12 @@ func (c *Client) Secret(ctx context.Context) (s Secret, err error) {
 }
 
 // Rotate begins to replace the cluster's secret, and returns the secrets that the service then
-// accepts. The excluded hosts are not sent the new secret.
-func (c *Client) Rotate(ctx context.Context, excluded []string) (s Secret, err error) {
+// accepts.
+func (c *Client) Rotate(ctx context.Context) (Secret, error) { return c.RotateWithout(ctx, nil) }
+
+// RotateWithout begins to replace the cluster's secret on all hosts but the excluded ones, and returns the
+// secrets that the service then accepts.
+func (c *Client) RotateWithout(ctx context.Context, excluded []string) (s Secret, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/rotate?"+url.Values{"exclude": excluded}.Encode(), nil, &s)
 	return s, err
 }
