@@ -151,7 +151,17 @@ func (s *sharedSecretSite) sessionsOn(h *lab.Host, keys []string) (n int) {
 // has only the old secret and gets no new session.
 func (s *sharedSecretSite) expectLockedOut(removed *lab.Host, old string, sessions []string, remaining ...*lab.Host) []string {
 	s.t.Helper()
-	s.whole(len(remaining)*len(s.services), remaining...)
+	// A service forgets the removed host a moment after it has dropped the old secret.
+	nodes := len(remaining) * len(s.services)
+	for _, h := range remaining {
+		lab.Eventually(s.t, lab.MaxWait, func() error {
+			if st, _ := s.mesh(h); st.Nodes > nodes {
+				return fmt.Errorf("%s counts %d nodes, want %d", h.Name, st.Nodes, nodes)
+			}
+			return nil
+		})
+	}
+	s.whole(nodes, remaining...)
 	later := s.logIn(remaining[0], fmt.Sprint("after", len(sessions), "-"))()
 	sessions = append(sessions, later...)
 	for _, h := range remaining {
