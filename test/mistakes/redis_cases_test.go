@@ -21,7 +21,7 @@ var wrongSettings = map[string][]wrongValue{
 	"maxmemory":               {{"128mb", harmless}},
 	"backup-dir":              {{".", harmless}},
 	"appendonly":              {{"no", harmless}},
-	"dir":                     {{"elsewhere", harmless}},
+	"dir":                     {{".", harmless}},
 	"databases":               {{absent, reported("databases")}},
 	"loglevel":                {{"warning", harmless}},
 	"log-format":              {{"json", harmless}},
