@@ -82,7 +82,10 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	// An interrupt must not separate the removal from the start of the rotation.
 	askCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspect.MembersTimeout)
 	defer cancel()
-	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none
+	plan, err := lead.Client.RotationPlan(askCtx)
+	if err != nil {
+		return err
+	}
 	listed, err := lead.Client.RemoveHost(askCtx, name)
 	isUnlisted := errors.Is(err, cache.ErrNoHost) || lead.Status.Order == nil
 	switch {

@@ -56,8 +56,8 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer lead.Client.Close()
-	plan, _ := lead.Client.RotationPlan(askCtx) // an older release has none, and rotates only one endpoint
-	if err := cmp.Or(ctx.Err(), checkNoneDismissed(plan.Dismissed)); err != nil {
+	plan, err := lead.Client.RotationPlan(askCtx)
+	if err := cmp.Or(ctx.Err(), err, checkNoneDismissed(plan.Dismissed)); err != nil {
 		return err
 	}
 	// After an interrupt, the operator must still learn whether the rotation has begun.
