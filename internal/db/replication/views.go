@@ -171,8 +171,8 @@ func (v *Views) receiveVote(from *member, text string) error {
 	return nil
 }
 
-// sendVotes sends the ballot's outgoing messages, unless they have to wait until the vote is on
-// disk, or until another host has given up its lease.
+// sendVotes sends the ballot's outgoing messages. It holds them back until this host's vote is on disk,
+// and while another host answers reads during a stalled election (view/stalled_election.go).
 func (v *Views) sendVotes() {
 	if !v.core.runsRules() || !v.hasBallot() || v.machine.HoldsVotes() {
 		return
