@@ -3,7 +3,6 @@
 package formats
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -32,40 +31,7 @@ func (s *scenario) upgradeAndWrite() {
 	s.PowerFail(s.hosts...)
 }
 
-// A rollback that is abandoned after one host loses nothing, if another host has the same log position.
-func TestAbandonedRollback(t *testing.T) {
-	for host := 1; host <= 3; host++ {
-		t.Run(fmt.Sprint("h", host), func(t *testing.T) {
-			onGroup(t, "lagging", func(s *scenario) {
-				// If any database is not persisted, the files of every host count as incomplete.
-				file := s.File
-				s.File = func(host int) string { return file(host) + "\njcs.default.cacheattributes.Persist=true\n" }
-				s.upgradeAndWrite()
-				s.rollBack(host)
-				s.start(s.hosts...)
-				s.expectRegion(s.hosts, text("later", "v"))
-			})
-		})
-	}
-}
-
-// If the hosts that were rolled back start first, the last host gets their empty database. No host serves it,
-// and an operator can import the former files again.
-func TestRollbackThatOneHostMissed(t *testing.T) {
-	onGroup(t, "lagging", func(s *scenario) {
-		s.upgradeAndWrite()
-		s.rollBack(2, 3)
-		s.start(2, 3)
-		s.expectClosed("h1/lateral did not answer", 2, 3)
-		time.Sleep(time.Minute) // they elect a primary without h1
-		s.start(1)
-		s.expectClosed("saved state unused-", s.hosts...)
-		s.recoverOn(2)
-		s.expectRegion(s.hosts)
-	})
-}
-
-// After a rollback of all hosts, the next upgrade imports the former files by itself.
+// The files of a cluster that has gone back to 5c49f551 on all hosts are imported again.
 func TestUpgradeAfterRollback(t *testing.T) {
 	onGroup(t, "lagging", func(s *scenario) {
 		s.upgradeAndWrite()

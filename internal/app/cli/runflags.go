@@ -84,9 +84,6 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 		return line, err
 	}
 	if isRun {
-		if err := checkRefusedVariables(env); err != nil {
-			return line, err
-		}
 		// The last line of a directive wins, so the lines from variables go before the lines from
 		// flags.
 		run.RedisLine = slices.Concat(directiveVariables(line.Selected(), origins, env), run.RedisLine, flagLines)

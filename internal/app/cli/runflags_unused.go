@@ -4,7 +4,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -43,27 +42,6 @@ var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TC
 // readElsewhere lists, by flag name, the variables that the systemd units, other commands and package ccf read.
 // They are not reported as unused.
 var readElsewhere = []string{"flags", "runtime-dir", "secret-file", "allow-unauthenticated"}
-
-// refusedVariables maps the variables of removed flags to their replacements. A host that ignored one
-// of them could start without its data, or serve clients without TLS.
-var refusedVariables = map[string]string{
-	"LATERAL_STATE_DIR":        "LATERAL_DIR",
-	"LATERAL_PERSIST":          "LATERAL_APPENDONLY",
-	"LATERAL_RESP_CERT":        "LATERAL_TLS_PORT and LATERAL_TLS_CERT_FILE",
-	"LATERAL_RESP_KEY":         "LATERAL_TLS_PORT and LATERAL_TLS_KEY_FILE",
-	"LATERAL_RESP_MAX_CLIENTS": "LATERAL_MAXCLIENTS",
-	"LATERAL_RESP_IDLE":        "the flag --timeout",
-	"LATERAL_RESP_NOTIFY":      "LATERAL_NOTIFY_KEYSPACE_EVENTS",
-}
-
-func checkRefusedVariables(env map[string]string) error {
-	for _, name := range slices.Sorted(maps.Keys(refusedVariables)) {
-		if env[name] != "" {
-			return fmt.Errorf("unknown variable %s; use %s", name, refusedVariables[name])
-		}
-	}
-	return nil
-}
 
 // unusedVariables returns a finding for each LATERAL_* variable that has no effect. The findings
 // are not errors, because the variable may belong to the application or to another release. They

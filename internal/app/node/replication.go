@@ -178,7 +178,7 @@ func (n *Node) startReplicator(backlog string) {
 	}
 	var r replication.Restored
 	if e.orderedFiles() != nil {
-		lacking := p.unused || e.lostAtRestart() || n.raftImport.WasRolledBack()
+		lacking := p.unused || e.lostAtRestart()
 		r = replication.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: lacking, Damaged: p.damaged, Newest: p.newestOrdered, Backlog: backlog}
 	}
 	// Setting LostView needs no lock here. A node without a view does not connect before it has

@@ -85,27 +85,19 @@ func (r *reader) checkSharing() {
 			checkReconnectPorts(r.fs, b, a)
 		}
 	}
-	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
-	// Earlier releases ignore an Acks setting that cannot be met, and start anyway. To stay
-	// compatible, make it an error only in files that those releases cannot read: files with short
-	// keys or Mode=ordered.
-	severity := Warning
-	if r.files.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
-		severity = Error
-	}
 	// Acks in jcs.default is fine if a replicated region may be inheriting it.
 	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool {
 		return g.Acks != 0 && g.Acks == r.c.Default.Acks && r.c.effectiveMode(g) == ModeReplicate
 	})
-	for _, g := range all {
+	for _, g := range slices.Concat([]Region{r.c.Default}, r.c.Regions) {
 		r.checkKeepsNothing(g)
 		if g.Name != "" || !inherited {
-			r.checkAcks(g, severity)
+			r.checkAcks(g)
 		}
 	}
 }
 
-func (r *reader) checkAcks(g Region, severity Severity) {
+func (r *reader) checkAcks(g Region) {
 	e, ok := r.ownLine(g, "Acks")
 	if !ok {
 		return
@@ -121,7 +113,7 @@ func (r *reader) checkAcks(g Region, severity Severity) {
 		r.report(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and also succeeds if no other node is ready",
 			"remove the line, or write Mode=replicate to refuse writes without a peer")
 	case (mode == ModeInvalidate || mode == ModeLocal) && demanded:
-		r.report(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
+		r.report(Error, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
 			"remove the line, or write Mode=replicate")
 	}
 }

@@ -187,8 +187,8 @@ func TestGuards(t *testing.T) {
 func TestSharing(t *testing.T) {
 	const local = ofRegion + "Mode=local\n"
 	for name, x := range map[string]struct{ text, finding string }{
-		"Acks if local":           {local + ofRegion + "Acks=1", "warning: f:2|no peer can acknowledge"},
-		"Acks if JCS invalidates": {base(g13) + ofPeers + "IssueRemoveOnPut=true\n" + ofRegion + "Acks=all", "warning: f:7|no peer can"},
+		"Acks if local":           {local + ofRegion + "Acks=1", "error: f:2|no peer can acknowledge"},
+		"Acks if JCS invalidates": {base(g13) + ofPeers + "IssueRemoveOnPut=true\n" + ofRegion + "Acks=all", "error: f:7|no peer can"},
 		"Acks in a new file":      {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "Acks=1", "error: f:3|no peer can"},
 		"linked invalidations":    {ordered + ofRegion + "Mode=invalidate\n" + ofRegion + "Acks=linked", ""},
 		"Acks for other regions":  {ofDefault + "Mode=invalidate\n" + ofDefault + "Acks=1\n" + withMode, ""},

@@ -15,8 +15,7 @@ import (
 type Layer interface {
 	// Hello returns the layer's part of this node's hello. Peers read it with Link.LayerHello.
 	Hello() json.RawMessage
-	// CheckHello validates the layer's part of a peer's hello. An error refuses the link. It is
-	// ErrTooOld if the peer's release cannot replicate with this one.
+	// CheckHello validates the layer's part of a peer's hello. An error refuses the link.
 	CheckHello(json.RawMessage) error
 	// AppendFrames appends the frames to send before the next changes. The link's write loop and
 	// Outbox.Flush both call it, but never concurrently.

@@ -260,7 +260,7 @@
 // # Compatibility
 //
 // Unknown JSON fields are ignored, but an unknown frame type closes the link. Nodes negotiate no
-// features: a peer that lacks any is refused (hello.go).
+// features: a peer whose release is too old is refused (hello.go).
 //
 // # Example
 //
@@ -268,16 +268,16 @@
 // frontier are left out.
 //
 //	> 4c 54 52 31                    "LTR1"
-//	> 01 00 00 00 de                 hello
-//	  {"version":9,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
+//	> 01 00 00 00 fa                 hello
+//	  {"version":9,"release":1,"cluster":"default","id":"0000000000000001","node":"0000000000000100",
 //	  "host":"h1","service":"admindaemon","endpoint":"LTCP","pid":9,"port":57461,
-//	  "receive":true,"dial":1,"now":946684800000,"age":1,"regions":[]}
-//	< 01 00 00 01 6e                 hello
-//	  {"version":9,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
+//	  "receive":true,"messages":true,"dial":1,"now":946684800000,"age":1,"regions":[]}
+//	< 01 00 00 01 8a                 hello
+//	  {"version":9,"release":1,"cluster":"default","group":"224.0.0.1:6780","id":"0000000000000002",
 //	  "node":"0000000000000200","host":"h2","service":"groupware","endpoint":"LTCP","pid":7,"port":32768,
 //	  "seat":"memnet 10.0.0.2:32768","local":"10.0.0.2",
-//	  "receive":true,"dial":0,"now":946684800000,"age":1,"regions":[{"name":"User","mode":"invalidate"},
-//	  {"name":"State","mode":"replicate"}]}
+//	  "receive":true,"messages":true,"dial":0,"now":946684800000,"age":1,
+//	  "regions":[{"name":"User","mode":"invalidate"},{"name":"State","mode":"replicate"}]}
 //	< 02 00 00 00 09                 resume
 //	  00 00 00 00 00 00 00 00 00     never met, nothing read
 //	> 02 00 00 00 09                 resume

@@ -83,6 +83,15 @@ func (p *Member) sharedRegions() map[string]coherence.Mode {
 // ignores unknown fields in a hello.
 const Version = 9
 
+const (
+	// release numbers the releases that speak Version. Each release raises it by one. Release e2c1e59c
+	// and its predecessors send no number, and count as 0.
+	release = 1
+	// oldestPeerRelease is the oldest release that a node links with: a cluster is upgraded host by
+	// host only from the previous release.
+	oldestPeerRelease = release - 1
+)
+
 // id is a NodeID that is encoded in JSON as a hexadecimal string, because a JSON number cannot hold
 // 64 bits.
 type id cache.NodeID
@@ -119,11 +128,12 @@ type identity struct {
 // capabilities and regions.
 type hello struct {
 	Version int    `json:"version"`
+	Release int    `json:"release"`
 	Cluster string `json:"cluster"`
 	Group   string `json:"group,omitempty"` // discovery group; "" with a static list
 	identity
 	Receive     bool        `json:"receive"`            // the sender wants to receive changes
-	Messages    bool        `json:"messages,omitempty"` // supports message frames
+	Messages    bool        `json:"messages,omitempty"` // always set; release e2c1e59c sends no message frames otherwise
 	Persists    bool        `json:"persists,omitempty"` // keeps regions in files
 	Rotates     bool        `json:"rotates,omitempty"`  // takes part in rotations of the cluster secret
 	SecretStore SecretStore `json:"secret_store,omitempty"`
@@ -219,7 +229,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	// Check this before reading the clock, so that an unsynchronized time is not labelled as
 	// synchronized.
 	synced := m.c.Shared != nil && m.c.Shared.Synced()
-	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
+	h := &hello{Version: Version, Release: release, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: true,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Settings: m.c.Settings}
 	h.Persists, h.Synced = m.c.Persists, synced
 	h.Rotates, h.Predecessors = m.c.Rotates, m.dialer.former.Predecessors
@@ -347,15 +357,15 @@ type memberInfo struct {
 	Addr string `json:"addr,omitempty"`
 }
 
-// Nodes negotiate no features. A node links with a peer only if the peer has all of them, and
-// refuses any other peer with one message, which both sides log and show in their status.
+// Nodes negotiate no features. A node refuses a peer whose release is too old with one message, which
+// both sides log and show in their status.
 
-// ErrTooOld is wrapped by the error that refuses a peer whose release is too old to link with.
-var ErrTooOld = errors.New(health.TooOld)
+var (
+	errTooOld   = errors.New(health.TooOld)
+	errOldExact = errors.New(health.OldExact)
+)
 
-var errOldExact = errors.New(health.OldExact)
-
-// A tooOldRefusal records that a peer was refused with ErrTooOld or errOldExact.
+// A tooOldRefusal records that a peer was refused with errTooOld or errOldExact.
 type tooOldRefusal struct {
 	message string
 	at      time.Time
@@ -363,15 +373,15 @@ type tooOldRefusal struct {
 
 // checkRelease returns an error if the sender of a hello is too old, or if the Layer rejects its part.
 func (m *Mesh) checkRelease(h *hello) error {
-	err := ErrTooOld
-	if h.Version >= Version && !h.lacksProfile() {
+	err := errTooOld
+	if h.Version >= Version && h.Release >= oldestPeerRelease && !h.lacksProfile() {
 		err = m.layer.CheckHello(h.Layer)
 	}
 	// Such a peer keeps its exact regions in Raft groups, so each would exist twice.
 	if len(h.RaftRegions) > 0 {
 		err = errOldExact
 	}
-	if errors.Is(err, ErrTooOld) || errors.Is(err, errOldExact) {
+	if errors.Is(err, errTooOld) || errors.Is(err, errOldExact) {
 		err = fmt.Errorf("%s %w", textfmt.Host(h.name()), err)
 		m.lastTooOld.Store(&tooOldRefusal{message: err.Error(), at: time.Now()})
 	}

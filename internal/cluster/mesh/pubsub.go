@@ -22,7 +22,7 @@ func (m *Mesh) Publish(channel, message string, sentTo map[cache.NodeID]*Link) {
 		if isTold || node == m.c.Node {
 			continue
 		}
-		if !l.peerHello.Messages || !l.Permits(frameMessage) || l.ended() {
+		if !l.Permits(frameMessage) || l.ended() {
 			continue
 		}
 		if l.Out.Queue(f) {

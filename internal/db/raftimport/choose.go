@@ -28,7 +28,8 @@ type progress struct {
 	// Awaits lists the hosts that a host without files waits for.
 	Awaits []string `json:"awaits,omitempty"`
 	// At stageDone, Imported describes the log that was imported, and Forced is set if an operator has
-	// given up all other copies. A host keeps both if a rollback has undone that import.
+	// given up all other copies. Release e2c1e59c kept both at stageWaiting if a rollback had undone
+	// that import.
 	Imported summary `json:"imported,omitzero"`
 	Forced   bool    `json:"forced,omitempty"`
 }

@@ -19,11 +19,6 @@
 // A host serves the region only after it has recorded the import, and an import needs every member
 // to answer without such a record. An import therefore never overwrites later writes.
 //
-// A rollback takes the imported keys out of the data files of each host on which the earlier release
-// starts. Such a host reports its files as incomplete, so that a host with the keys becomes the primary
-// if it has the same log position. If the primary's database has lost the keys after all, the hosts that
-// have missed the rollback close the region again, and the import starts over.
-//
 // A region without Persist had no files. Its hosts only wait for the former members, listed in
 // SERVICE.members, because one of them may still be granting locks with the earlier release.
 //

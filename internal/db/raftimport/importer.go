@@ -24,14 +24,8 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// progressFile holds a region's progress, next to the Raft files. The earlier releases take the name
-// for an unfinished log, and delete the file when they start. After a rollback, the next upgrade
-// therefore imports the files again, with whatever has been written to them.
+// progressFile holds a region's progress, next to the Raft files.
 const progressFile = "0.log~"
-
-// upgradedFile is empty, and says that this host has once finished the import. The earlier releases leave
-// it alone, so it reveals a rollback if progressFile is missing.
-const upgradedFile = "upgraded"
 
 const (
 	pollInterval = 200 * time.Millisecond
@@ -69,8 +63,6 @@ type Importer struct {
 	regions map[string]*region // the exact regions; not changed after Open
 	wake    chan struct{}
 	mu      sync.Mutex // guards the changing fields of all regions
-
-	rolledBack bool // not changed after Open
 }
 
 type region struct {
@@ -82,7 +74,6 @@ type region struct {
 	saved      stage      // the stage in progressFile
 	why        string     // why the region is closed
 	forced     bool       // an operator has overridden the doubts
-	recheck    bool       // the import is done, but another host still waits for it
 	encodedLog []byte     // on a witness, files.entries for other hosts
 }
 
@@ -126,18 +117,11 @@ func (im *Importer) read(r *region) error {
 		_, err = readJSON(p.FS, filepath.Join(p.StateDir, url.QueryEscape(p.Service)+".members"), &members)
 		r.Awaits = members[r.settings.Name]
 	}
-	_, missing := vfs.ReadFile(p.FS, filepath.Join(r.dir, upgradedFile))
-	rolledBack := missing == nil && r.settings.Exact
-	im.rolledBack = im.rolledBack || rolledBack
-	if r.files != nil || len(r.Awaits) > 0 || rolledBack {
+	if r.files != nil || len(r.Awaits) > 0 {
 		r.Stage = stageWaiting
 	}
 	return err
 }
-
-// WasRolledBack reports whether an earlier release has run on this host since an import. That release
-// has taken the region's keys out of the data files, but has kept their log position.
-func (im *Importer) WasRolledBack() bool { return im.rolledBack }
 
 func readJSON(fsys vfs.FS, path string, v any) (found bool, err error) {
 	text, err := vfs.ReadFile(fsys, path)
@@ -201,10 +185,6 @@ func (im *Importer) Run(ctx context.Context) {
 		var retry <-chan time.Time
 		for _, name := range slices.Sorted(maps.Keys(im.regions)) {
 			r := im.state(name)
-			if r.recheck {
-				im.reopenIfUndone(ctx, &r)
-				r = im.state(name)
-			}
 			if !r.Stage.isPending() {
 				continue
 			}
@@ -223,22 +203,6 @@ func (im *Importer) Run(ctx context.Context) {
 		case <-retry:
 		case <-im.wake:
 		}
-	}
-}
-
-// reopenIfUndone closes a region again if its database has lost the import. That happens on a host that
-// has missed a rollback, when it gets a full sync from a host that has not.
-func (im *Importer) reopenIfUndone(ctx context.Context, r *region) {
-	name := r.settings.Name
-	im.update(name, func(r *region) { r.recheck = false })
-	reports, _ := im.collect(ctx, r)
-	if primary := primaryOf(reports); !primary.Leads || primary.HasWrites {
-		return
-	}
-	files := readFiles(im.Process.FS, r.dir)
-	im.update(name, func(r *region) { r.files = files })
-	if err := im.save(r, progress{Stage: stageWaiting, Imported: r.Imported, Forced: r.Forced}); err != nil {
-		im.Process.Log.Warn("cannot repeat the upgrade of an exact region after a rollback", "region", name, "error", err)
 	}
 }
 
@@ -319,11 +283,8 @@ func (im *Importer) survey(ctx context.Context, r *region) (c choice, finished *
 
 func (im *Importer) finish(r *region, p progress) error {
 	err := im.save(r, p)
-	if err == nil && r.dir != "" {
-		err = vfs.ReplaceFile(im.Process.FS, filepath.Join(r.dir, upgradedFile), nil)
-	}
 	if err == nil {
-		im.Process.Log.Info("exact region is upgraded; its former files are kept for a rollback", "region", r.settings.Name, "dir", r.dir)
+		im.Process.Log.Info("exact region is upgraded; its former files can be removed", "region", r.settings.Name, "dir", r.dir)
 	}
 	return err
 }
@@ -419,7 +380,7 @@ func (im *Importer) Recover(ctx context.Context, name string, confirm bool) (ris
 	return risk + " (" + strings.Join(c.doubts, "; ") + ")", nil
 }
 
-// QuestionPrefix starts each question of an Importer. Release 5c49f551 answers such a question with "".
+// QuestionPrefix starts each question of an Importer.
 const QuestionPrefix = "raft "
 
 // A question asks for a report in JSON or, if LogOf is set, for a piece of that host's encoded log.
@@ -451,13 +412,9 @@ func (im *Importer) Answer(text string) string {
 	}
 	if q.Waits && im.regions[q.Region] != nil {
 		im.update(q.Region, func(r *region) {
-			switch {
-			case r.Stage == stageNone && q.HasData:
-				// A host that has no files of its own, such as a new host, must not serve the empty database either.
+			// A host that has no files of its own, such as a new host, must not serve the empty database either.
+			if r.Stage == stageNone && q.HasData {
 				r.progress = progress{Stage: stageWaiting, Awaits: []string{q.From}}
-				sleep.Wake(im.wake)
-			case r.Stage == stageDone && r.Imported.Group != 0:
-				r.recheck = true
 				sleep.Wake(im.wake)
 			}
 		})

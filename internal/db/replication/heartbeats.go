@@ -76,7 +76,7 @@ type State struct {
 	Killed uint64 `json:"killed,omitempty"` // the last script killed at another host's request
 }
 
-// features are constants of the protocol: every hello and every heartbeat must have all of them set.
+// features are constants of the protocol. Release e2c1e59c refuses a hello that lacks one of them.
 type features struct {
 	Functions    bool `json:"functions,omitempty"`
 	KnowsArbiter bool `json:"knows_arbiter,omitempty"`
@@ -85,10 +85,6 @@ type features struct {
 }
 
 var allFeatures = features{Functions: true, KnowsArbiter: true, Redis88: true, Rewinds: true}
-
-// IsTooOld reports whether the sender of a hello lacks a feature that this host relies on. Such a
-// host has the same protocol number, but makes other promises about leases, and lacks commands.
-func (s *State) IsTooOld() bool { return s.features != allFeatures }
 
 // A heartbeat is the JSON body of a state message.
 type heartbeat struct {

@@ -18,12 +18,9 @@ import (
 // memory, so a full sync from it transfers only those. A replica therefore subscribes only if its
 // tier is compatible with the primary's, and relays its commands until then.
 type Tier struct {
-	// Positions is always set. It says that the host, as the primary, logs how much of the data the
-	// backing tier has stored (Executor.LogPosition).
-	Positions bool   `json:"positions,omitempty"`
-	Name      string `json:"name,omitempty"`   // "" without a tier
-	Evicts    bool   `json:"evicts,omitempty"` // the host drops keys from memory on its own
-	Works     bool   `json:"works,omitempty"`  // the host is connected to the tier's servers
+	Name   string `json:"name,omitempty"`   // "" without a tier
+	Evicts bool   `json:"evicts,omitempty"` // the host drops keys from memory on its own
+	Works  bool   `json:"works,omitempty"`  // the host is connected to the tier's servers
 }
 
 // admits reports whether a primary with tier t can serve a replica with the given tier.
@@ -110,7 +107,6 @@ func (t *Term) FullSyncAll(ctx context.Context) error {
 func (b *Heartbeats) SetTier(t Tier) {
 	b.core.mu.Lock()
 	defer b.core.mu.Unlock()
-	t.Positions = true
 	if b.core.state.Tier != t {
 		b.core.state.Tier = t
 		b.announce(time.Now(), false)

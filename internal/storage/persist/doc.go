@@ -85,12 +85,8 @@
 //
 // # Format
 //
-// Version 2 differs from version 1 only in that a record may be an effect (package changelog).
-// Version 3 differs from version 2 only in that a record may be a step of an import (journal.Step).
-// Every file is created with version 2. The header of a log or tail file is rewritten with version 3,
-// and synced, before the file gets its first step, so that a release that cannot read steps refuses
-// the file. A snapshot follows every import, also one that was abandoned or that a crash interrupted,
-// and leaves only files of version 2 (pause.go).
+// Every file is written with version 2. A record may be an effect (package changelog) or a step of an
+// import (journal.Step). Version 1 has neither, and version 3 has the same content as version 2.
 //
 // Numbers are big-endian, checksums CRC-32C, and a text is its length (uvarint) and its bytes. A file begins with
 //

@@ -27,7 +27,8 @@ const (
 	firstVersion = 1
 	// Version adds effects: records that describe an edit instead of the whole new value.
 	Version = 2
-	// stagedVersion marks a log or tail file that may hold the steps of an import; see pause.go.
+	// stagedVersion has the same content as Version. Release e2c1e59c gave it to a log or tail file
+	// during an import.
 	stagedVersion = 3
 )
 
@@ -86,23 +87,6 @@ func (f *file) writeHeader() error {
 	b = binary.BigEndian.AppendUint32(b, f.salt)
 	b = binary.BigEndian.AppendUint64(b, uint64(f.follows))
 	_, err := f.WriteAt(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
-	return err
-}
-
-// markStaged durably gives the file stagedVersion. It must succeed before the file gets a step of an import.
-func (f *file) markStaged() error {
-	previous := f.version
-	if previous == stagedVersion {
-		return nil
-	}
-	f.version = stagedVersion
-	err := f.writeHeader()
-	if err == nil {
-		err = f.Sync()
-	}
-	if err != nil {
-		f.version = previous
-	}
 	return err
 }
 

@@ -101,6 +101,7 @@ type loader struct {
 	end            streamPoint       // the position at which the last loaded block ends
 	buf            []byte
 	change         cache.Change
+	hasSteps       bool // a record was a step of an import
 
 	suspects []suspectLog // one for each log that was loaded
 	// writeFailure is the error of a write that had to succeed before the log may grow, or nil.
@@ -129,6 +130,10 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
 	l.continueMark()
+	// Without a snapshot, every later start would build the stage of the interrupted import again.
+	if l.hasSteps {
+		s.Compact()
+	}
 	// Prepare for appending: keep files that could not be loaded in full, create the first log, or
 	// make sure that the existing log is durable.
 	switch {
@@ -332,9 +337,6 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		l.log.Close()
 	}
 	l.log, l.logNumber, l.TornBytes = f, number, 0
-	if f.version == stagedVersion { // or every later start would build the import's stage again
-		l.Compact()
-	}
 	suspect := suspectLog{path: f.path}
 	for offset := int64(fileHeaderSize); offset < f.size; {
 		owner, stream := l.Owner, l.end.stream
@@ -443,6 +445,7 @@ func (l *loader) applyRecords(h *blockHead, records string) (err error) {
 		if l.change.Op == cache.Put {
 			attr = l.change.Element.Attr
 		}
+		l.hasSteps = l.hasSteps || changelog.IsStep(&l.change)
 		if target == nil {
 			continue
 		}

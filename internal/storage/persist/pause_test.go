@@ -8,34 +8,26 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
 )
 
 const stepValue = "a step of an import"
 
-// expectStepsMarked checks that each file with a step has stagedVersion, and that one of them has the suffix.
-func expectStepsMarked(t *testing.T, disk *memfs.Disk, suffix string) {
-	t.Helper()
-	found := false
+// filesWithStep returns the paths of the files that hold stepValue, except for tail files, which a start skips
+// once the log has their records.
+func filesWithStep(disk *memfs.Disk) (paths []string) {
 	for path := range disk.Files() {
-		content, _ := vfs.ReadFile(disk.Mount(), path)
-		if !strings.Contains(string(content), stepValue) {
-			continue
-		}
-		found = found || strings.HasSuffix(path, suffix)
-		if content[11] != stagedVersion {
-			t.Errorf("%s has a step and version %d, want version %d", path, content[11], stagedVersion)
+		if content, _ := vfs.ReadFile(disk.Mount(), path); strings.Contains(string(content), stepValue) && !strings.HasSuffix(path, ".tail") {
+			paths = append(paths, path)
 		}
 	}
-	if !found {
-		t.Errorf("no %s file has the step, want one", suffix)
-	}
+	return paths
 }
 
-// A file that holds the steps of an import has a version that release 5c49f551 refuses. However the
-// import ends, the files then return to the version that it reads.
-func TestStepsRaiseTheVersionUntilTheNextSnapshot(t *testing.T) {
+// However an import ends, a snapshot replaces the log with its steps, so that no later start replays them.
+func TestSnapshotFollowsTheStepsOfAnImport(t *testing.T) {
 	restart := func(g *rig) *rig {
 		g.disk.Kill()
 		g.Close()
@@ -53,13 +45,11 @@ func TestStepsRaiseTheVersionUntilTheNextSnapshot(t *testing.T) {
 		},
 		"crash with the step in the tail": func(g *rig) *rig {
 			g = restart(g)
-			expectStepsMarked(g.t, g.disk, logSuffix)
 			time.Sleep(2 * time.Second)
 			return g
 		},
 		"crash with the step in the log, and clean stop": func(g *rig) *rig {
 			g.writeMany(2)
-			expectStepsMarked(g.t, g.disk, logSuffix)
 			restart(g).close()
 			return nil
 		},
@@ -71,17 +61,15 @@ func TestStepsRaiseTheVersionUntilTheNextSnapshot(t *testing.T) {
 				if !g.PauseSnapshots() {
 					t.Fatal("PauseSnapshots = false, want true")
 				}
-				g.journal.Append(1, change("step", stepValue))
+				step := change("step", stepValue)
+				step.Element.Value.Form = changelog.FormStaged
+				g.journal.Append(1, step)
 				g.write(0)
 				g.WriteOut()
-				expectStepsMarked(t, g.disk, ".tail")
 
 				running := end(g)
-				for path := range g.disk.Files() {
-					content, _ := vfs.ReadFile(g.disk.Mount(), path)
-					if strings.HasPrefix(string(content), fileMagic) && content[11] != Version {
-						t.Errorf("%s has version %d at the end, want %d", path, content[11], Version)
-					}
+				if left := filesWithStep(g.disk); left != nil {
+					t.Errorf("files with the step at the end = %q, want none", left)
 				}
 				if running != nil {
 					running.close()
@@ -94,4 +82,28 @@ func TestStepsRaiseTheVersionUntilTheNextSnapshot(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A snapshot during an import would drop the steps that a restart needs in order to replay the switch.
+func TestNoSnapshotBeginsDuringAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer g.close()
+		g.writeMany(2)
+		if !g.PauseSnapshots() {
+			t.Fatal("PauseSnapshots = false, want true")
+		}
+		g.journal.Append(1, change("step", stepValue))
+		g.writeMany(2)
+		g.Compact()
+		time.Sleep(time.Minute)
+		if filesWithStep(g.disk) == nil {
+			t.Error("no file has the step after Compact during the pause, want the log to keep it")
+		}
+		g.ResumeSnapshots()
+		time.Sleep(time.Minute)
+		if left := filesWithStep(g.disk); left != nil {
+			t.Errorf("files with the step after the pause = %q, want none", left)
+		}
+	})
 }

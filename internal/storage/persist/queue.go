@@ -85,8 +85,6 @@ type queue struct {
 	// paused is true between PauseSnapshots and ResumeSnapshots, and pauses counts these periods.
 	paused bool
 	pauses uint64
-	// number of records and marks at the end of the last pause
-	pauseEnd uint64
 
 	// the unsynced changes of durable databases, and of the other databases; see Store.Unsynced
 	durable, relaxed unsyncedChanges

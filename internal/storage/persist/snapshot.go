@@ -10,7 +10,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
-	"lateral/internal/base/sleep"
 	"lateral/internal/storage/changelog"
 )
 
@@ -145,9 +144,9 @@ func (w *writer) beginSnapshot() {
 		return
 	}
 	// A retry after a failed snapshot reuses the log that was created for it. A full sync always
-	// needs a new log, and so do the steps of an import.
+	// needs a new log.
 	fresh := w.log == nil
-	if fresh || !w.rotated || stage == fullSyncDone || w.log.version == stagedVersion {
+	if fresh || !w.rotated || stage == fullSyncDone {
 		if err := w.rotate(); err != nil {
 			w.snapshotFailed(err)
 			return
@@ -234,7 +233,6 @@ func (w *writer) commitSnapshot() {
 	w.publishBound()
 	w.queue.anchor()
 	w.queue.endSaving()
-	sleep.Wake(w.tail.wake) // for unmarkStaged
 	err = w.removeBefore(w.number)
 	w.mu.Lock()
 	defer w.mu.Unlock()

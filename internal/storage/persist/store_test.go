@@ -441,8 +441,14 @@ func TestFilesOfUnusedRegionAreBackedUp(t *testing.T) {
 	})
 }
 
-// Files of version 1 are replaced once they have been loaded, so that no effect stays in such a file.
-func TestFirstVersionIsConverted(t *testing.T) {
+// Files of versions 1 and 3 are replaced once they have been loaded.
+func TestOtherVersionsAreConverted(t *testing.T) {
+	for _, version := range []uint32{firstVersion, stagedVersion} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) { testConversion(t, version) })
+	}
+}
+
+func testConversion(t *testing.T, version uint32) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
 		g.journal.Append(1, change("0", "stored value"))
@@ -450,7 +456,7 @@ func TestFirstVersionIsConverted(t *testing.T) {
 		for path := range g.disk.Files() {
 			opened, _ := g.disk.Mount().OpenFile(path, os.O_RDWR)
 			if f := (&file{File: opened}); f.readHeader() == nil {
-				f.version = firstVersion
+				f.version = version
 				f.writeHeader()
 			}
 		}

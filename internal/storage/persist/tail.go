@@ -29,8 +29,7 @@ const (
 var tailNames = [2]string{"0.tail", "1.tail"}
 
 // A tail makes records survive a crash of the process before the log has synced them. It copies
-// them to two files, which are overwritten in turn, and are synced only by the next process, or
-// when their version is raised.
+// them to two files, which are overwritten in turn, and are synced only by the next process.
 //
 // One goroutine at a time uses the files: either a caller of WriteOutHere, or the tail's own
 // goroutine. The tail's goroutine writes on behalf of WriteOut, so that the caller can give up on a
@@ -70,8 +69,6 @@ type tailFile struct {
 	events uint64 // number of records and marks up to the end of the file's last block
 	// size on disk; if file is nil, the size of the file that a killed process left behind
 	length int64
-	// true if a killed process left the file behind with stagedVersion
-	wasLeftStaged bool
 }
 
 func (t *tail) path(index int) string { return filepath.Join(t.store.c.Dir, tailNames[index]) }
@@ -190,7 +187,6 @@ func (t *tail) useFiles(use func() (events uint64)) {
 // write copies the new unsynced records to a tail file. It returns the number of records and marks
 // that callers need not wait for any longer, even if the write failed.
 func (t *tail) write() (events uint64) {
-	t.unmarkStaged()
 	q := &t.store.queue
 	// do not retry at once after a failure, because each attempt copies all unsynced records
 	if time.Since(t.failedAt) < writeEvery {
@@ -229,12 +225,7 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 		if err != nil {
 			return err
 		}
-		f.advanced, f.length, f.wasLeftStaged = t.noteStride, 0, false
-	}
-	if x.staged {
-		if err := f.markStaged(); err != nil {
-			return err
-		}
+		f.advanced, f.length = t.noteStride, 0
 	}
 
 	// If the log has synced everything in this file, overwrite the file from the start.
@@ -253,7 +244,6 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 
 // shrink frees the memory and disk space used by a burst of writes, once the log has caught up.
 func (t *tail) shrink() {
-	t.unmarkStaged()
 	if t.store.queue.syncedPoint().events < t.written.events {
 		return
 	}
@@ -304,7 +294,6 @@ type tailExcerpt struct {
 	buf    []byte // backs the pieces that were copied
 	end    streamPoint
 	synced uint64 // number of records and marks that the log has synced
-	staged bool   // the records may include steps of an import
 }
 
 // excerpt returns the records of completed transactions that are unsynced and come after the given
@@ -313,7 +302,7 @@ type tailExcerpt struct {
 func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	x = tailExcerpt{end: q.lastWholePoint(), synced: q.synced.events, staged: q.mayHoldStepsLocked()}
+	x = tailExcerpt{end: q.lastWholePoint(), synced: q.synced.events}
 	if !q.anchored || x.end.events <= max(after.events, x.synced) {
 		return x, false
 	}

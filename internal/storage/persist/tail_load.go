@@ -69,10 +69,6 @@ func (l *loader) loadTail() error {
 		return nil
 	}
 	l.pending = &pendingBlock{head: all.head, records: recordBatch{chunks: [][]byte{all.records}, bytes: len(all.records)}}
-	if l.tail.files[0].wasLeftStaged || l.tail.files[1].wasLeftStaged {
-		l.pending.staged = true
-		l.Compact()
-	}
 	return nil
 }
 
@@ -87,7 +83,7 @@ func (l *loader) readTail(index int) (blocks []tailBlock, err error) {
 		return nil, err
 	}
 	defer f.Close()
-	l.tail.files[index].length, l.tail.files[index].wasLeftStaged = f.size, f.version == stagedVersion
+	l.tail.files[index].length = f.size
 	if torn != nil {
 		return nil, nil
 	}

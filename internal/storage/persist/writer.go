@@ -66,7 +66,6 @@ type pendingBlock struct {
 	// true if the block includes every record that was queued when it was requested
 	all    bool
 	failed bool // an attempt to write or sync it has failed
-	staged bool // the block may hold steps of an import
 }
 
 func (w *writer) run() {
@@ -179,7 +178,7 @@ func (w *writer) nextBlock(last bool) *pendingBlock {
 	earlier := w.noteUnsynced(queued)
 	b := new(pendingBlock)
 	b.records, b.all = w.queue.take()
-	b.head, b.staged = w.newHead(), w.queue.mayHoldSteps()
+	b.head = w.newHead()
 	b.head.last, b.head.stable, b.head.end = last && b.all, stable, b.records.end
 	// Store the notes only if no records stayed in the queue, because the notes may describe them.
 	if b.all {
@@ -223,14 +222,7 @@ func (w *writer) syncPending() (ok bool) {
 	if b.failed {
 		vfs.DropCacheFrom(w.log, w.log.size)
 	}
-	var end int64
-	var err error
-	if b.staged {
-		err = w.log.markStaged()
-	}
-	if err == nil {
-		end, err = w.log.writeBlock(b.head.encode(), b.records.chunks)
-	}
+	end, err := w.log.writeBlock(b.head.encode(), b.records.chunks)
 	if err == nil && w.queue.isAwaited() {
 		w.log.pad(end)
 	}

@@ -35,8 +35,6 @@ type Request struct {
 	File   string       `json:"file,omitempty"`
 	Offset int64        `json:"offset,omitempty"`
 	Record Record       `json:"record,omitzero"`
-	// WithRemovals is a constant of the protocol, which every request for a Listing sets.
-	WithRemovals bool `json:"with_removals,omitempty"`
 }
 
 // A Listing holds the restore points of one host.

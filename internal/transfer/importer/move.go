@@ -28,9 +28,6 @@ type stepError struct{ error }
 func (t *target) askGate(q passthrough.Request) (reply passthrough.Reply, err error) {
 	request, _ := json.Marshal(q) // cannot fail for strings, numbers and bytes
 	text, err := t.do("LATERAL.IMPORT", "GATE", string(request))
-	if respclient.Is(err, "ERR syntax") {
-		return reply, errServiceTooOld
-	}
 	if err == nil {
 		err = json.Unmarshal([]byte(text.Text), &reply)
 	}
@@ -151,7 +148,7 @@ func (j *importJob) probe(master *sourceServer) (passthrough.Access, error) {
 		err = errorWithRemedy(remedy,
 			"not all hosts can pass their clients through to %s: %w", master.Address, err)
 	} else if err == nil && len(reply.Processes) == 0 {
-		err = errServiceTooOld
+		err = errorWithRemedy("restart it", "the service runs a release that is too old for this command")
 	}
 	return reply.Access, err
 }

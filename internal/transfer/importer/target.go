@@ -65,8 +65,6 @@ func (t *target) do(words ...string) (respclient.Reply, error) {
 	return reply, nil
 }
 
-var errServiceTooOld = errorWithRemedy("restart it", "the service runs a release that is too old for this command")
-
 func (t *target) readLayout() error {
 	reply, err := t.do("LATERAL.LAYOUT")
 	if err != nil {

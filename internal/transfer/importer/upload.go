@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 
-	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/restore"
 )
 
@@ -56,9 +55,6 @@ func (j *importJob) startPlan(ctx context.Context, file *io.SectionReader, o res
 	}
 	options, _ := json.Marshal(o)
 	_, err := j.target.do("LATERAL.IMPORT", "PLAN", string(options))
-	if respclient.Is(err, "ERR syntax") {
-		return errServiceTooOld
-	}
 	return err
 }
 

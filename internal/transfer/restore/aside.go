@@ -28,19 +28,13 @@ func (j *Job) chooseMethod(reports []bulk.Report) (pause string) {
 	j.staged, j.aside = nil, !j.endsDamage && len(j.plan.Growth) > 0
 	for _, region := range j.plan.Regions() {
 		present, imported := reports[0].Regions[region], j.plan.Sizes[region]
-		stages := present.Stages
-		for _, r := range reports {
-			if u, stores := r.Regions[region]; stores && !u.Stages {
-				stages = false
-			}
-		}
-		if stages {
+		if present.Stages {
 			j.staged = append(j.staged, region)
 		}
 		// A stage's keys are older than the writes during its build, which would break the fencing
 		// tokens of an exact region.
 		mode := coherence.Mode(j.config.Space.RegionNamed(region).Store.Mode())
-		j.aside = j.aside && stages && !present.Marked && mode == coherence.Ordered
+		j.aside = j.aside && present.Stages && !present.Marked && mode == coherence.Ordered
 		inPlace += time.Duration(present.Keys)*perSavedKey + time.Duration(imported.Keys)*perLoadedKey + time.Duration(present.Bytes+imported.Bytes)*perByte
 		atSwitch += time.Duration(j.plan.CopiedBySwitch(region, present).Keys) * perCopiedKey
 	}
@@ -56,7 +50,7 @@ func (j *Job) chooseMethod(reports []bulk.Report) (pause string) {
 	case j.aside && atSwitch >= noticeable:
 		return describe(atSwitch, "many keys are merged with many others")
 	case !j.aside && inPlace >= noticeable:
-		return describe(inPlace, "a region's mode, a tier or a host of an older release prevents building the new keys aside")
+		return describe(inPlace, "a region's mode or a tier prevents building the new keys aside")
 	}
 	return ""
 }

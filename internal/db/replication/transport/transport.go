@@ -80,12 +80,8 @@ func (t *layer) Hello() json.RawMessage {
 }
 
 func (t *layer) CheckHello(text json.RawMessage) error {
-	state, err := decodeHello(text)
-	switch {
-	case err != nil:
+	if _, err := decodeHello(text); err != nil {
 		return mesh.ProtocolErrorf("a hello frame with invalid JSON: %.200v", err)
-	case state != nil && state.IsTooOld():
-		return mesh.ErrTooOld
 	}
 	return nil
 }

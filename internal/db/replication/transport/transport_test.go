@@ -63,17 +63,21 @@ func withEndpoint(t *testing.T, f func(e *endpoint)) {
 
 type remote struct{ net.Conn }
 
-// dial links as a member with the given version and state in its hello.
-func (e *endpoint) dial(id cache.NodeID, version int, state string) remote {
+// dial links as a member of the previous release, with the given state in its hello.
+func (e *endpoint) dial(id cache.NodeID, state string) remote {
+	return e.dialAs(id, mesh.Version, 0, state)
+}
+
+func (e *endpoint) dialAs(id cache.NodeID, version, release int, state string) remote {
 	conn, err := e.host.Dial(e.t.Context(), "10.0.0.1:7462")
 	if err != nil {
 		e.t.Fatal(err)
 	}
 	e.t.Cleanup(func() { conn.Close() })
 	io.WriteString(conn, mesh.Magic)
-	const hello = `{"version":%d,"id":"%s","node":"%[2]s","host":"h%d","service":"s","endpoint":"e","now":%d,"order":%s}`
+	const hello = `{"version":%d,"id":"%s","node":"%[2]s","host":"h%d","service":"s","endpoint":"e","now":%d,"order":%s,"release":%d}`
 	r := remote{conn}
-	r.send(frameHello, fmt.Appendf(nil, hello, version, id, uint64(id), time.Now().UnixMilli(), state))
+	r.send(frameHello, fmt.Appendf(nil, hello, version, id, uint64(id), time.Now().UnixMilli(), state, release))
 	return r
 }
 
@@ -89,21 +93,30 @@ func (r remote) received() string {
 	return string(all)
 }
 
-// currentState is the replication part of a hello, with every field that identifies a current release.
+// currentState is the replication part of a hello.
 const currentState = `{"functions":true,"knows_arbiter":true,"redis88":true,"rewinds":true,"host":2}`
 
-// A peer that lacks a feature gets no link, and both sides learn why.
+// A hello has the release number, and the constants without which release e2c1e59c refuses it.
+func TestHelloHasTheReleaseAndTheConstants(t *testing.T) {
+	withEndpoint(t, func(e *endpoint) {
+		got := e.dial(2, currentState).received()
+		for _, want := range []string{`"release":1,`, `"messages":true`, `"functions":true,"knows_arbiter":true,"redis88":true,"rewinds":true`} {
+			if !strings.Contains(got, want) {
+				e.t.Errorf("hello = %q, want it to contain %s", got, want)
+			}
+		}
+	})
+}
+
+// A peer of an older protocol or release gets no link, and both sides learn why.
 func TestPeerThatIsTooOldIsRefused(t *testing.T) {
-	for name, hello := range map[string]struct {
-		version int
-		state   string
-	}{
-		"lower version":                {mesh.Version - 1, "null"},
-		"same version, fewer features": {mesh.Version, `{"functions":true,"knows_arbiter":true,"host":2}`},
+	for name, age := range map[string]struct{ version, release int }{
+		"lower version": {mesh.Version - 1, 0},
+		"lower release": {mesh.Version, -1},
 	} {
 		withEndpoint(t, func(e *endpoint) {
 			const want = "h2/s.e " + health.TooOld
-			got := e.dial(2, hello.version, hello.state).received()
+			got := e.dialAs(2, age.version, age.release, currentState).received()
 			if e.mesh.MemberList().HasLink(2) || !strings.Contains(got, want) {
 				e.t.Errorf("%s: the peer has a link, or received %q; want the refusal %q", name, got, want)
 			}
@@ -121,11 +134,11 @@ func TestPeerThatIsTooOldIsRefused(t *testing.T) {
 func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		const message = "\x01" + `{"functions":true,"knows_arbiter":true,"redis88":true,"rewinds":true`
-		current := e.dial(2, mesh.Version, currentState)
+		current := e.dial(2, currentState)
 		if got := current.received(); !strings.Contains(got, message) {
 			e.t.Errorf("a replicating peer received %q, want a state message", got)
 		}
-		without := e.dial(3, mesh.Version, "null")
+		without := e.dial(3, "null")
 		if got := without.received(); !e.mesh.MemberList().HasLink(3) || strings.Contains(got, message) {
 			e.t.Errorf("a peer without replication received %q, want a link without state messages", got)
 		}
@@ -134,11 +147,11 @@ func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 
 func TestMalformedInputEndsTheLink(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
-		e.dial(2, mesh.Version, `{"claim":"one"}`)
+		e.dial(2, `{"claim":"one"}`)
 		if e.mesh.MemberList().HasLink(2) {
 			e.t.Error("a hello with a malformed state is accepted")
 		}
-		r := e.dial(3, mesh.Version, currentState)
+		r := e.dial(3, currentState)
 		linked := e.mesh.MemberList().HasLink(3)
 		r.send(frameReplication, []byte{0xff})
 		if !linked || e.mesh.MemberList().HasLink(3) {

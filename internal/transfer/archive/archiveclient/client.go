@@ -72,7 +72,7 @@ func (c *Client) askAll(r archive.Request) (listings []archive.Listing, err erro
 // List returns the restore points of all hosts, newest first. The notes explain what may be
 // missing.
 func (c *Client) List() (entries []Entry, notes []string, err error) {
-	listings, err := c.askAll(archive.Request{Action: archive.List, WithRemovals: true})
+	listings, err := c.askAll(archive.Request{Action: archive.List})
 	copies := map[string][]hostCopy{}
 	for i, l := range listings {
 		if l.Error != "" {
