@@ -38,7 +38,8 @@ type setup struct {
 	local    bool // the host has data files, but no replication log
 	maxKeys  int  // per database; 0 means unlimited
 	tiered   bool
-	discards bool // the log and the files keep nothing
+	discards bool       // the log and the files keep nothing
+	stages   *db.Stages // nil if the test imports nothing
 }
 
 // A host is a test node with two databases. Each lends its table to a region.Region, its mirror, which
@@ -89,6 +90,7 @@ func newHost(t testing.TB, s setup) *host {
 func (h *host) open(number int) *database {
 	d := &database{host: h, number: number}
 	c := db.Config{Name: strconv.Itoa(number), Clock: &h.clock, Copies: &h.copies, Files: sink{h, &h.files, number}, Flushing: h.flushing,
+		Stages: h.stages, Replaced: func(int, int64, cache.Stamp) {},
 		Table: store.Config{Policy: store.ByFrequency, MaxObjects: cmp.Or(h.maxKeys, -1), Attr: cache.DefaultAttributes, Budget: h.budget, Seed: 1}}
 	if !h.local {
 		c.Log, c.Tx = logOf{h, number}, &h.tx
