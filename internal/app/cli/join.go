@@ -108,9 +108,15 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 // learnsOfRemoval waits until the node knows whether it still belongs to its cluster, and reports whether it was removed.
 func (m *localMember) learnsOfRemoval(ctx context.Context) bool {
 	st, isKnown := m.awaitStatus(ctx, linkTimeout, func(st *cache.Status) bool {
-		return needsReset(st) || (len(peersOf(st)) > 0 && obstacleOf(st) == "")
+		return needsReset(st) || isConfirmedMember(st)
 	})
 	return isKnown && obstacleOf(st) == cache.ObstacleRemoved
+}
+
+// isConfirmedMember reports whether the node is linked, and its cluster has accepted it since. A link alone does not
+// show that, because the news of a removal arrives only after the link is up. A node that serves has heard from the primary.
+func isConfirmedMember(st *cache.Status) bool {
+	return len(peersOf(st)) > 0 && (st.Order == nil || st.Order.Relays || len(st.Reasons()) == 0)
 }
 
 // needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
