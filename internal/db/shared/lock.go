@@ -188,15 +188,11 @@ func (l *Lock) Put(ctx context.Context, entries ...Entry) error {
 }
 
 // PutAtOnce assigns a version to the entries and applies them atomically, without waiting until they are
-// stored. It is meant for a transaction, which cannot wait and must see its own changes. The caller must
-// call TestDisks beforehand, and Store.Replicate before it acknowledges the change.
+// stored. A crash may undo them, so no client may depend on them before Store.Replicate has returned.
 func (l *Lock) PutAtOnce(entries ...Entry) error {
 	_, err := l.put(entries, false)
 	return err
 }
-
-// IsUsed reports whether entries have been put.
-func (l *Lock) IsUsed() bool { return l.used }
 
 func (l *Lock) put(entries []Entry, prepares bool) (prepared Entry, err error) {
 	if len(entries) == 0 {

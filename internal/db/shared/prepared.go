@@ -73,8 +73,9 @@ func (s *Store) commit(ctx context.Context, prepared Entry, branch string) error
 	return s.apply(prepared, branch)
 }
 
-// TestDisks must precede a change that cannot be prepared, and fails if no disk would store that change. It
-// makes the hosts store an entry that has no effect. The caller must not hold the command lock.
+// TestDisks fails if no disk would store a change. It must precede a step that cannot be withdrawn, such as a
+// transaction or a change that is not prepared. It makes the hosts store an entry that has no effect.
+// The caller must not hold the command lock.
 func (l *Lock) TestDisks(ctx context.Context) error {
 	if l.proposes {
 		return nil

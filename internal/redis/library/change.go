@@ -38,7 +38,7 @@ func (r *Registry) Change(ctx context.Context, edit Edit) error {
 func (r *Registry) confirmUnchanged(ctx context.Context, edit Edit) (done bool, err error) {
 	before := r.Current()
 	after, err := edit(before)
-	changesNothing := func() bool { return r.Current() == before && len(entriesFor(before, after, r.store.Unsettled())) == 0 }
+	changesNothing := func() bool { return r.Current() == before && len(Entries(before, after, r.store.Unsettled())) == 0 }
 	if err != nil || !changesNothing() {
 		return false, nil
 	}
@@ -69,7 +69,7 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 			return err
 		}
 		var names []string
-		for _, e := range entriesFor(before, after, l.Unsettled()) {
+		for _, e := range Entries(before, after, l.Unsettled()) {
 			names = append(names, e.Name)
 		}
 		if err := l.Reserve(ctx, names...); err != nil {
@@ -80,7 +80,7 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 			return shared.ErrReservationLost
 		}
 		if after, err = edit(before); err == nil {
-			err = Put(ctx, l, before, after)
+			err = l.Put(ctx, Entries(before, after, l.Unsettled())...)
 		}
 		applied = err == nil
 		return err
@@ -131,12 +131,7 @@ func (r *Registry) Reserve(ctx context.Context, l *shared.Lock, added []string) 
 	return l.Reserve(ctx, names...)
 }
 
-// Put stores the difference between two sets, and applies it on this host.
-func Put(ctx context.Context, l *shared.Lock, before, after *Set) error {
-	return l.Put(ctx, entriesFor(before, after, l.Unsettled())...)
-}
-
-// entriesFor returns the shared entries that turn one set into another.
+// Entries returns the shared entries that turn one set into another.
 //
 // unsettled lists the entries that a failed host may have changed without telling anyone. Such an
 // entry is written even if it seems to need no change, so that the failed host's change loses when
@@ -144,7 +139,7 @@ func Put(ctx context.Context, l *shared.Lock, before, after *Set) error {
 // a library that this host has never seen.
 //
 // Unchanged code is also written if it has variables, because the load must reset them on the primary.
-func entriesFor(before, after *Set, unsettled []string) (entries []shared.Entry) {
+func Entries(before, after *Set, unsettled []string) (entries []shared.Entry) {
 	for _, lib := range before.All() {
 		if after.Library(lib.Name) == nil {
 			entries = append(entries, shared.Entry{Name: entryPrefix + lib.Name, Unset: true})

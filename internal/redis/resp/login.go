@@ -96,7 +96,7 @@ func runAuth(c *client, args [][]byte) error {
 		return command.ErrSyntax
 	case len(args) == 3:
 		user, password = args[1], args[2]
-	case c.server.host.Users.Named(acl.Default).NoPassword:
+	case c.admin.Users().Named(acl.Default).NoPassword:
 		return wire.Error("ERR AUTH <password> called without any password configured for the default user. " +
 			"Are you sure your configuration is correct?")
 	}
@@ -105,7 +105,7 @@ func runAuth(c *client, args [][]byte) error {
 }
 
 func (c *clientAccess) authenticate(name, password []byte) error {
-	l, err := c.client.server.checkLogin(c.client.conn, string(name), password)
+	l, err := c.client.server.checkLogin(c.client.admin.Users(), c.client.conn, string(name), password)
 	if err != nil {
 		c.logDenial(&acl.Denial{User: borrow.String(name), Reason: acl.Login, Object: "AUTH"}, c.denialContext())
 		return err
@@ -124,10 +124,23 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 	return nil
 }
 
+// renewLogin replaces a login that a transaction has made against its private draft of the users, so that later
+// changes of the user apply to the client. It closes the connection if the users in force refuse that login.
+func (c *clientAccess) renewLogin() {
+	drafted := c.login.Load()
+	l := c.client.server.host.Users.Login(drafted.User().Name, drafted.Password)
+	if l != nil {
+		c.login.Store(l)
+	}
+	if l == nil || !l.User().AcceptsPassword(l.Password) {
+		c.client.closing = true
+	}
+}
+
 // checkLogin returns the identity for a name and a password, or the error for a rejected login. It counts wrong
 // passwords, and locks out an address that has tried too many.
-func (s *Server) checkLogin(conn net.Conn, name string, password []byte) (*users.Login, error) {
-	l := s.host.Users.Login(name, sha256.Sum256(password))
+func (s *Server) checkLogin(known *users.Table, conn net.Conn, name string, password []byte) (*users.Login, error) {
+	l := known.Login(name, sha256.Sum256(password))
 	switch {
 	case l == nil:
 		return nil, errPassword

@@ -256,10 +256,13 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 		c.endTransaction()
 		c.fail(command.Aborted(refusal))
 	case c.access.recheckACL(cmd, args):
+		login := c.access.login.Load()
 		c.route(cmd, args, nil)
 		if err := c.admin.StoreChanges(); err != nil {
 			forwardClient{c}.CloseInDoubt(err)
 			closeAtOnce(c.conn)
+		} else if c.access.login.Load() != login {
+			c.access.renewLogin()
 		}
 	}
 }

@@ -59,6 +59,59 @@ func TestSeenChangeSurvivesTheLossOfItsHost(t *testing.T) {
 	}
 }
 
+// A transaction's change that another client has seen survives the loss of the host that has made it.
+func TestSeenChangeOfATransactionSurvives(t *testing.T) {
+	for host := 1; host <= 2; host++ {
+		for _, other := range []string{"PING", "SET k v"} { // with a write, a replica sends the transaction to the primary
+			cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+				c.Delay(host, 3-host, 20*time.Millisecond)
+				c.Delay(host, 3, 20*time.Millisecond)
+				changer := c.Client(host)
+				changer.Run("MULTI", "CONFIG SET timeout 77", "ACL SETUSER app on", other)
+				changer.Send("EXEC")
+				awaitTimeoutOn(c, host)
+				c.Isolate(host)
+				c.PowerFail(host)
+				dialogue(c.Client(3-host), "SET k v -> OK", "CONFIG GET timeout -> "+newTimeout, "ACL USERS -> [app default]")
+			})
+		}
+	}
+}
+
+// The commands of a transaction build on each other's changes, although those are not in force yet.
+func TestTransactionSeesItsOwnSettings(t *testing.T) {
+	for host := 1; host <= 2; host++ {
+		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			conn := c.Client(host)
+			conn.Run("ACL SETUSER old on", "MULTI", "SET k v", "CONFIG SET timeout 5", "CONFIG SET timeout 77 acl-pubsub-default allchannels",
+				"CONFIG GET timeout", "ACL SETUSER app on", "ACL SETUSER app +publish", "ACL DRYRUN app PUBLISH news x",
+				"ACL DELUSER old", "ACL DELUSER old", "ACL USERS")
+			conn.Expect("QUEUED", "CONFIG", "SET", "client-output-buffer-limit", "normal 1000000 0 0")
+			conn.Expect("QUEUED", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 2000000 0 0")
+			dialogue(conn, "EXEC -> [OK OK OK [timeout 77] OK OK OK #1 #0 [app default] OK OK]")
+			for reader := 1; reader <= 2; reader++ {
+				dialogue(c.Client(reader), "CONFIG GET timeout -> "+newTimeout, "ACL DRYRUN app PUBLISH news x -> OK", "ACL USERS -> [app default]")
+				got := c.Client(reader).Words("CONFIG GET client-output-buffer-limit")
+				if !strings.Contains(got, "normal 1000000 0 0") || !strings.Contains(got, "pubsub 2000000 0 0") {
+					t.Errorf("client-output-buffer-limit on host %d = %s, want both changes", reader, got)
+				}
+			}
+		})
+	}
+}
+
+func TestLoginInATransactionFollowsLaterChanges(t *testing.T) {
+	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		operator, conn := c.Client(1), c.Client(2)
+		conn.Run("MULTI", "ACL SETUSER app on >pw +@all ~*", "AUTH app pw")
+		dialogue(conn, "EXEC -> [OK OK]", "ACL WHOAMI -> app")
+		operator.Run("ACL SETUSER app -get")
+		if got := conn.Words("GET k"); !strings.HasPrefix(got, "-NOPERM") {
+			t.Errorf("GET after the user has lost that command = %s, want NOPERM", got)
+		}
+	})
+}
+
 func TestChangeHasNoEffectUntilItIsStored(t *testing.T) {
 	for changing := 1; changing <= 2; changing++ {
 		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {

@@ -33,11 +33,11 @@ func RunACL(c *Client, args [][]byte) error {
 	case is("whoami", 0, 0):
 		c.out.Bulk(c.conn.User().Name)
 	case is("users", 0, 0):
-		c.out.Bulks(slices.Sorted(maps.Keys(c.server.host.Users.All())))
+		c.out.Bulks(slices.Sorted(maps.Keys(c.Users().All())))
 	case is("list", 0, 0):
-		writeUserLines(c.out, c.server.host.Users.All())
+		writeUserLines(c.out, c.Users().All())
 	case is("getuser", 1, 1):
-		writeUser(c.out, c.server.host.Users.Named(string(rest[0])))
+		writeUser(c.out, c.Users().Named(string(rest[0])))
 	case is("setuser", 1, math.MaxInt):
 		return runSetUser(c, string(rest[0]), textsOf(rest[1:]))
 	case is("deluser", 1, math.MaxInt):
@@ -62,8 +62,8 @@ func RunACL(c *Client, args [][]byte) error {
 	return nil
 }
 
-func (s *Server) userParser() acl.Parser {
-	return acl.Parser{Catalog: s.host.Users.Catalog, AllChannels: s.host.Settings.Get(setting.ChannelDefault).Text == "allchannels"}
+func (c *Client) userParser() acl.Parser {
+	return acl.Parser{Catalog: c.Users().Catalog, AllChannels: c.valueOf(setting.ChannelDefault).Text == "allchannels"}
 }
 
 func writeUserLines(w *wire.Writer, users acl.Users) {
@@ -119,9 +119,9 @@ func runSetUser(c *Client, name string, rules []string) error {
 	return c.editUsers(func(t *users.Table) (_ []shared.Entry, err error) {
 		u := t.Named(name)
 		if u == nil {
-			u, err = c.server.userParser().New(name, rules...)
+			u, err = c.userParser().New(name, rules...)
 		} else {
-			u, err = c.server.userParser().Apply(u, rules...)
+			u, err = c.userParser().Apply(u, rules...)
 		}
 		if bad, ok := errors.AsType[*acl.RuleError](err); ok {
 			return nil, wire.Error(fmt.Sprintf("ERR Error in ACL SETUSER modifier '%.256s': %v", bad.Rule, bad.Fault))
@@ -158,7 +158,7 @@ func runDeleteUsers(c *Client, names []string) error {
 }
 
 func runDryRun(c *Client, name string, request [][]byte) error {
-	u, cmd := c.server.host.Users.Named(name), c.runner.Guard.Resolve(request)
+	u, cmd := c.Users().Named(name), c.runner.Guard.Resolve(request)
 	switch {
 	case u == nil:
 		return wire.Error(fmt.Sprintf("ERR User '%.128s' not found", name))
@@ -276,7 +276,7 @@ func runLoadUsers(c *Client) error {
 	if err != nil {
 		return err
 	}
-	loaded, err := readUsers(c.server.userParser(), path)
+	loaded, err := readUsers(c.userParser(), path)
 	if err != nil {
 		return fmt.Errorf("%w; no user was changed", err)
 	}

@@ -4,6 +4,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -108,11 +109,11 @@ func namesInEither[V any](a, b map[string]V) []string {
 	return slices.Compact(names)
 }
 
-// putRecorded stores entries with put, and records the settings and users that they change.
-func putRecorded(c *Client, put func(...shared.Entry) error, entries []shared.Entry) error {
+// putRecorded stores entries, and records the settings and users that they change.
+func (c *Client) putRecorded(ctx context.Context, l *shared.Lock, entries []shared.Entry) error {
 	s, record := c.server, actionsOf(c)
 	settings, users := s.host.Shared.All(shared.ConfigPrefix), s.host.Users.All()
-	if err := put(entries...); err != nil {
+	if err := c.conn.ChangeUsers(func() error { return l.Put(ctx, entries...) }); err != nil {
 		return err
 	}
 	record.settingChanges(settings, s.host.Shared.All(shared.ConfigPrefix))

@@ -6,6 +6,7 @@
 //
 //   - settings.go applies the settings in force, and config.go implements CONFIG and LATERAL.CONFIG.
 //   - acl.go implements ACL, and edit.go stores a change of settings, users or function libraries in the cluster.
+//   - draft.go keeps the changes of a transaction private until they are stored.
 //   - backup.go writes and sends snapshots, and archive.go manages the stored ones.
 //   - guard.go saves the keys that a step is about to drop.
 //   - import.go loads a file, and operations.go implements MIGRATE, FAILOVER and LATERAL.TIER.
@@ -156,6 +157,7 @@ type Client struct {
 	upload upload
 	// held during an EXEC that changes settings
 	execLock *shared.Lock
+	draft    *settingsDraft // nil until that EXEC has made a change
 	// set during such an EXEC if the keys that its CONFIG SET may evict could not be saved
 	execSaveErr error
 }

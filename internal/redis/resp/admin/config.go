@@ -61,6 +61,7 @@ func RunConfig(c *Client, args [][]byte) error {
 	switch sub, rest := args[1], args[2:]; {
 	case wire.IsWord(sub, "get") && len(rest) > 0:
 		options := c.server.allOptions()
+		maps.Copy(options, c.draftedOptions())
 		if c.OnClusterPort {
 			options[setting.ClusterEnabled.Name] = "yes"
 		}
@@ -185,7 +186,8 @@ type assignment struct {
 	reloadsTLS bool
 }
 
-func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
+// parseAssignment parses one name and value. current returns the value that the new one may amend.
+func (s *Server) parseAssignment(name, text string, current func(*setting.Setting) setting.Value) (a assignment, err error) {
 	a = assignment{name: name, row: setting.Lookup(name)}
 	_, reported := s.settings.own[name]
 	changeable := a.row != nil && a.row.Scope != setting.Start
@@ -204,7 +206,7 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	case a.row == setting.MaxMemory: // The value may also be a share of the machine's memory.
 		a.value.Number, err = s.host.Limit.Parse(text)
 	default:
-		a.value, err = a.row.Parse(text, s.host.Settings.Get(a.row))
+		a.value, err = a.row.Parse(text, current(a.row))
 	}
 	if err == nil && a.row == setting.MaxClients {
 		err = s.checkMaxClients(a.value.Number)
@@ -217,7 +219,7 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 
 // parseAssignments parses the arguments of CONFIG SET. It returns the entries to store in the
 // cluster, and the assignments that apply only to this host.
-func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHost []assignment, _ error) {
+func (c *Client) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHost []assignment, _ error) {
 	if len(pairs)%2 != 0 {
 		return nil, nil, command.ErrSyntax
 	}
@@ -228,11 +230,11 @@ func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 			return nil, nil, settingError(name, errors.New("duplicate parameter"))
 		}
 		seen[name] = true
-		switch a, err := s.parseAssignment(name, string(pair[1])); {
+		switch a, err := c.server.parseAssignment(name, string(pair[1]), c.valueOf); {
 		case err != nil:
 			return nil, nil, err
 		case a.row == setting.RequirePass:
-			entries = append(entries, s.host.Users.PasswordEntries(a.value.Text)...)
+			entries = append(entries, c.Users().PasswordEntries(a.value.Text)...)
 		case a.row.Scope == setting.Cluster:
 			entries = append(entries, shared.Entry{Name: shared.ConfigPrefix + name, Value: a.value.Text})
 		default:
@@ -244,7 +246,7 @@ func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 
 // setOptions changes Lateral's own options. It first saves the keys that the new values may evict.
 func (c *Client) setOptions(pairs [][]byte) error {
-	if _, _, err := c.server.parseAssignments(pairs); err != nil {
+	if _, _, err := c.parseAssignments(pairs); err != nil {
 		return err
 	}
 	// For a transaction, BeforeExec has saved the keys before EXEC.
@@ -261,7 +263,7 @@ func (c *Client) setOptions(pairs [][]byte) error {
 // storeOptions changes all the options or none.
 func (c *Client) storeOptions(pairs [][]byte) error {
 	s := c.server
-	entries, ofHost, err := s.parseAssignments(pairs)
+	entries, ofHost, err := c.parseAssignments(pairs)
 	if err != nil {
 		return err
 	}
@@ -276,7 +278,7 @@ func (c *Client) storeOptions(pairs [][]byte) error {
 		err = c.editUsers(func(*users.Table) ([]shared.Entry, error) {
 			// Parse again under the lock, because a value may amend a setting that has changed in
 			// the meantime.
-			entries, _, err := s.parseAssignments(pairs)
+			entries, _, err := c.parseAssignments(pairs)
 			return entries, err
 		})
 	}
@@ -401,7 +403,7 @@ func (s *Server) checkProfileSetting(name, value string) error {
 	if !isInProfile(name) {
 		return errors.New("it is not a cluster setting")
 	}
-	_, err := s.parseAssignment(name, value)
+	_, err := s.parseAssignment(name, value, s.host.Settings.Get)
 	return err
 }
 

@@ -32,14 +32,14 @@ const editTimeout = 10 * time.Second
 // them.
 type settingsEdit func(*users.Table) ([]shared.Entry, error)
 
-// editUsers applies a change to the cluster's users or settings. Outside a transaction, it waits
-// until all working hosts have the change.
+// editUsers applies a change to the cluster's users or settings, and waits until all working hosts have
+// the change. In a transaction, it only changes the transaction's draft.
 func (c *Client) editUsers(change settingsEdit) error {
 	if c.session.Transaction().Active() {
 		if c.execLock == nil {
 			return keyspace.ErrLoading
 		}
-		return c.applyEdit(change, c.execLock.PutAtOnce)
+		return c.applyEdit(change, c.putDraft)
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
@@ -56,7 +56,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 		// The client may have lost its permission while it waited for the lock.
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 		if !c.conn.IsRevoked() && c.conn.User().Permissions() == before.Permissions() {
-			refusal = c.applyEdit(change, func(entries ...shared.Entry) error { return l.Put(ctx, entries...) })
+			refusal = c.applyEdit(change, func(entries ...shared.Entry) error { return c.putRecorded(ctx, l, entries) })
 		}
 		return refusal
 	})
@@ -68,7 +68,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 
 // applyEdit computes a change and stores it with put.
 func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error) error {
-	entries, err := change(c.server.host.Users)
+	entries, err := change(c.Users())
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error)
 	if err := c.CheckInCharge(); err != nil && slices.ContainsFunc(entries, changesUsers) {
 		return err
 	}
-	return c.conn.ChangeUsers(func() error { return putRecorded(c, put, entries) })
+	return put(entries...)
 }
 
 // EditsSettings reports whether a request may change the cluster's settings or users. A transaction with such
@@ -236,21 +236,4 @@ func (c *Client) RemoteCall() (call *library.Call) {
 		return err
 	})
 	return call
-}
-
-// StoreChanges stores the changes that a transaction has made to the libraries, and waits until all hosts have
-// those and its changes of settings and users. If that fails, the reply of EXEC must not be sent.
-func (c *Client) StoreChanges() error {
-	draft := c.runner.TakeDraft()
-	if !draft.Committed && (c.execLock == nil || !c.execLock.IsUsed()) {
-		return nil
-	}
-	return c.wait(library.ChangeTimeout, func(ctx context.Context) error {
-		if draft.Committed {
-			if err := library.Put(ctx, c.execLock, draft.Before, draft.After); err != nil {
-				return err
-			}
-		}
-		return c.server.host.Shared.Replicate(ctx)
-	})
 }

@@ -71,7 +71,7 @@ func (c *Client) saveBeforeSet(pairs [][]byte) error {
 			continue
 		}
 		// Applications repeat their CONFIG SET at every start, which should cost nothing.
-		a, err := s.parseAssignment(name, string(pairs[i+1]))
+		a, err := s.parseAssignment(name, string(pairs[i+1]), s.host.Settings.Get)
 		if err == nil && (a.row == setting.MaxMemory || a.value.Text != s.host.EvictionSettings()[name].Value) {
 			r.Set[name] = string(pairs[i+1])
 		}
@@ -184,7 +184,7 @@ func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome gu
 func (s *Server) valuesAfter(r guard.Request) map[string]string {
 	values := map[string]string{}
 	for name, text := range r.Set {
-		a, err := s.parseAssignment(name, text)
+		a, err := s.parseAssignment(name, text, s.host.Settings.Get)
 		switch {
 		case err != nil:
 		case a.row == setting.MaxMemory:

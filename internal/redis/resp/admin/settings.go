@@ -175,10 +175,6 @@ func (s *Server) reportedOptions() map[string]string {
 	if s.IsAppendOnly(s.host.NodeStatus()) {
 		appendOnly = "yes"
 	}
-	password := "(redacted)" // only its hash is known
-	if s.host.Users.Named(acl.Default).NoPassword {
-		password = ""
-	}
 	// Add the options whose effective value the server computes, and the Redis options that cannot
 	// be set.
 	maps.Copy(all, map[string]string{
@@ -194,7 +190,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"maxmemory":          strconv.FormatInt(memory.Limit, 10),
 		"maxmemory-clients":  strconv.FormatInt(memory.ClientLimit, 10),
 		"proto-max-bulk-len": strconv.Itoa(wire.MaxBulk),
-		"requirepass":        password,
+		"requirepass":        shownPassword(s.host.Users.Named(acl.Default)),
 		"save":               "",
 		"tcp-keepalive":      "15",
 	})
@@ -208,6 +204,14 @@ func (s *Server) reportedOptions() map[string]string {
 	}
 	all[eviction.PolicyName] = s.EvictionPolicy(&memory)
 	return all
+}
+
+// shownPassword returns the value of requirepass that CONFIG GET shows for the default user.
+func shownPassword(u *acl.User) string {
+	if u.NoPassword {
+		return ""
+	}
+	return "(redacted)" // only its hash is known
 }
 
 // EvictionPolicy returns the maxmemory-policy to report. The value matters to clients: Symfony's

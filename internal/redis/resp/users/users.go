@@ -146,6 +146,16 @@ func New(own Logins, builtIn BuiltIn, store *shared.Store, replicator *replicati
 	return t
 }
 
+// With returns a private table of the users that this host would have with the given settings.
+func (t *Table) With(draft *shared.Draft) *Table {
+	t.mu.Lock()
+	private := &Table{BuiltIn: t.BuiltIn, store: draft.Store, log: t.log, dropped: t.dropped, own: t.own, decoded: t.decoded}
+	t.mu.Unlock()
+	private.byName.Store(&map[string]*principal{})
+	private.rebuild()
+	return private
+}
+
 // Login returns the identity of a client that gives a name and a password, or nil if there is no such
 // user. It does not check the password.
 func (t *Table) Login(name string, password acl.Password) *Login {
