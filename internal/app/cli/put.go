@@ -25,7 +25,7 @@ type putCmd struct {
 	Group    string        `placeholder:"GROUP" help:"Group of the key."`
 	Update   bool          `xor:"how" help:"The value has changed at its source: peers drop their copies."`
 	IfAbsent bool          `xor:"how" help:"Only if the key is absent. Exit status 1 if it exists."`
-	Local    bool          `help:"Do not send the change to peers. In a Redis database, this makes the hosts differ."`
+	Local    bool          `help:"Do not send the change to peers. A database of a cluster refuses this."`
 	As       string        `placeholder:"TYPE" enum:",string,int,long,short,byte,double,float,boolean,char,date,instant,duration,bytes,list,set,map" default:"" help:"Java type of the value, if not a String: int, long, short, byte, double, float, boolean, char, date or instant (RFC 3339), duration, bytes; list, set or map (JSON)."`
 	Acks     string        `placeholder:"K" help:"How many peers must acknowledge the write before the command returns: 0, a number, all, or linked. Default: the region's."`
 	MaxLife  time.Duration `placeholder:"DUR" help:"TTL. Default: the region's."`

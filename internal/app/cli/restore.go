@@ -56,7 +56,6 @@ func (*restoreCmd) Help() string {
   before-restore   the keys that a restore has replaced; before-import is similar
   before-limit     the databases before a lower limit evicted keys
   before-rm        the keys with a prefix that lateral rm removed
-  partition        writes that the cluster continued without; it is merged
   before-join      data that a host moved to a backup directory, as are outdated,
                    damaged and unused
 

@@ -15,7 +15,7 @@ import (
 type clearCmd struct {
 	Region string  `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Tag    *string `placeholder:"TAG" help:"Remove only the keys that have this tag (lateral put --tag)."`
-	Local  bool    `help:"Remove the keys only from this service. In a Redis database, this makes the hosts differ."`
+	Local  bool    `help:"Remove the keys only from this service. A database of a cluster refuses this."`
 	keyGuard
 	inspect.Selector
 }
@@ -52,7 +52,7 @@ type rmCmd struct {
 	Key    *string `arg:"" optional:"" help:"The key."`
 	Prefix bool    `xor:"many" help:"Remove every key that begins with the given key, which must end in ':'."`
 	Group  string  `xor:"many" placeholder:"GROUP" help:"The group of the key. Without a key, the whole group is removed."`
-	Local  bool    `help:"Remove the key only from this service. In a Redis database, this makes the hosts differ."`
+	Local  bool    `help:"Remove the key only from this service. A database of a cluster refuses this."`
 	Acks   string  `placeholder:"K" help:"How many peers must acknowledge the removal before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
 	keyGuard
 	inspect.Selector
