@@ -275,6 +275,7 @@ func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *localMember
 		return false, &console.Problem{Saw: "this host belongs to cluster " + v.Cluster + " in another role", Why: "nothing was changed",
 			Do: "run lateral leave, and then this command again"}
 	}
+	m.change.addsOnlyAddresses = !resets && len(settings)+len(removed) == 0
 	var answering []string
 	// A node that has a link learns all addresses over it, so probe the invitation's addresses only
 	// if there is no link.

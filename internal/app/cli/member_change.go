@@ -37,6 +37,8 @@ type pendingChange struct {
 	restart   bool     // a file changed that the server reads only at startup
 	reset     bool     // the server must start as a new host
 	rejoin    bool     // after the reset, still dial the known hosts
+	// addsOnlyAddresses is set if the restart would serve only to find the cluster, so that a link makes it needless.
+	addsOnlyAddresses bool
 }
 
 // An originalFile holds the content of a file before the change, for rolling back.
@@ -159,6 +161,8 @@ func (m *localMember) activateProcess(ctx context.Context, s *console.Streams) (
 		return false, ctx.Err()
 	case err != nil:
 		m.change.undo(s)
+	case m.change.addsOnlyAddresses && m.isLinked(ctx): // a linked server refuses to restart
+		return true, nil
 	default:
 		s.Err.Printf("The running server does not use the new files yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
 	}

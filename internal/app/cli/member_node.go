@@ -244,6 +244,12 @@ func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err e
 	return true, nil
 }
 
+// isLinked reports whether the node has a link to another host now.
+func (m *localMember) isLinked(ctx context.Context) bool {
+	st, err := m.node.Status(ctx)
+	return err == nil && len(peersOf(&st)) > 0
+}
+
 // awaitStatus polls the node's status until the callback accepts it, and reports false on timeout.
 // While the node does not answer, the callback gets a zero status.
 func (m *localMember) awaitStatus(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
