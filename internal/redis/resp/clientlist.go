@@ -16,6 +16,7 @@ import (
 
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/wire"
 )
 
@@ -313,6 +314,7 @@ func runClientKill(c *client, args [][]byte) (err error) {
 	}
 	switch {
 	case len(args) > 1:
+		c.admin.RepeatKill(args)
 		c.out.Int(killed)
 	case killed == 0 && err == nil:
 		return wire.Error("ERR No such client")
@@ -344,7 +346,11 @@ func killClients(s *Server, caller *client, args [][]byte) (count string, err er
 	if err != nil {
 		return "", err
 	}
-	if err := s.checkUserFilters(args); err != nil {
+	known := s.host.Users
+	if caller != nil {
+		known = caller.admin.Users()
+	}
+	if err := checkUserFilters(known, args); err != nil {
 		return "", err
 	}
 	killed := 0
@@ -416,9 +422,9 @@ func (s *Server) listedClients() []*client {
 }
 
 // checkUserFilters returns an error if a USER filter of CLIENT KILL refers to an unknown user.
-func (s *Server) checkUserFilters(filters [][]byte) error {
+func checkUserFilters(known *users.Table, filters [][]byte) error {
 	for ; len(filters) >= 2; filters = filters[2:] {
-		if wire.IsWord(filters[0], "user") && s.host.Users.Named(string(filters[1])) == nil {
+		if wire.IsWord(filters[0], "user") && known.Named(string(filters[1])) == nil {
 			return wire.Error(fmt.Sprintf("ERR No such user '%.64s'", filters[1]))
 		}
 	}

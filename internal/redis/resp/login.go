@@ -125,14 +125,14 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 }
 
 // renewLogin replaces a login that a transaction has made against its private draft of the users, so that later
-// changes of the user apply to the client. It closes the connection if the users in force refuse that login.
-func (c *clientAccess) renewLogin() {
+// changes of the user apply to the client. It closes the connection if the user is gone, or if the draft was dropped.
+func (c *clientAccess) renewLogin(isDropped bool) {
 	drafted := c.login.Load()
 	l := c.client.server.host.Users.Login(drafted.User().Name, drafted.Password)
 	if l != nil {
 		c.login.Store(l)
 	}
-	if l == nil || !l.User().AcceptsPassword(l.Password) {
+	if l == nil || isDropped {
 		c.client.closing = true
 	}
 }

@@ -258,11 +258,17 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	case c.access.recheckACL(cmd, args):
 		login := c.access.login.Load()
 		c.route(cmd, args, nil)
-		if err := c.admin.StoreChanges(); err != nil {
+		after, err := c.admin.StoreChanges()
+		if c.access.login.Load() != login {
+			c.access.renewLogin(after.IsDropped)
+		}
+		for _, filters := range after.Kills {
+			// The reply of EXEC is written already. The usual error is that the user no longer exists.
+			hostAction(killClients).runOnAllHosts(c, "kill", filters)
+		}
+		if err != nil {
 			forwardClient{c}.CloseInDoubt(err)
 			closeAtOnce(c.conn)
-		} else if c.access.login.Load() != login {
-			c.access.renewLogin()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
 )
 
 // These tests check that settings, users and libraries are as safe as keys.
@@ -103,11 +104,49 @@ func TestTransactionSeesItsOwnSettings(t *testing.T) {
 func TestLoginInATransactionFollowsLaterChanges(t *testing.T) {
 	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
 		operator, conn := c.Client(1), c.Client(2)
-		conn.Run("MULTI", "ACL SETUSER app on >pw +@all ~*", "AUTH app pw")
-		dialogue(conn, "EXEC -> [OK OK]", "ACL WHOAMI -> app")
+		conn.Run("MULTI", "ACL SETUSER app on >pw +@all ~*", "CLIENT KILL USER app", "AUTH app pw", "ACL SETUSER app resetpass >new")
+		dialogue(conn, "EXEC -> [OK #0 OK OK]", "ACL WHOAMI -> app")
 		operator.Run("ACL SETUSER app -get")
 		if got := conn.Words("GET k"); !strings.HasPrefix(got, "-NOPERM") {
 			t.Errorf("GET after the user has lost that command = %s, want NOPERM", got)
+		}
+	})
+}
+
+// No connection keeps the access that a transaction has ended, even if it logs in while the change is being stored.
+func TestTransactionLocksAUserOut(t *testing.T) {
+	lockouts := [][]string{
+		{"ACL SETUSER app off", "CLIENT KILL USER app"},
+		{"ACL SETUSER app resetpass >new", "CLIENT KILL USER app"},
+		{"ACL DELUSER app", "ACL SETUSER app on >new +@all ~*"},
+	}
+	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		c.Delay(1, 2, 20*time.Millisecond)
+		c.Delay(2, 1, 20*time.Millisecond)
+		for host := 1; host <= 2; host++ {
+			for _, lockout := range lockouts {
+				operator := c.Client(host)
+				operator.Run("ACL SETUSER app reset on >old +@all ~*", "MULTI", lockout[0], lockout[1], "SET k v")
+				operator.Send("EXEC")
+				var admitted []*respconn.Conn
+				for refused := false; !refused && len(admitted) < 400; time.Sleep(10 * time.Millisecond) {
+					refused = true
+					for _, conn := range []*respconn.Conn{c.Client(1), c.Client(2)} {
+						if conn.Try("AUTH app old") == "OK" {
+							admitted, refused = append(admitted, conn), false
+						}
+					}
+				}
+				operator.Receive()
+				if len(admitted) == 0 {
+					t.Fatalf("no client has logged in during %q on host %d", lockout, host)
+				}
+				for _, conn := range admitted {
+					if got := conn.Try("GET k"); got == "v" {
+						t.Fatalf("after %q on host %d, a client with the old password reads %s, want a closed connection", lockout, host, got)
+					}
+				}
+			}
 		}
 	})
 }

@@ -20,6 +20,24 @@ type settingsDraft struct {
 	settings  *shared.Draft
 	users     *users.Table
 	committed bool
+	kills     [][][]byte // see Aftermath
+}
+
+// An Aftermath is what remains to be done about the connections once a transaction's changes are in force.
+type Aftermath struct {
+	// Kills holds the arguments of CLIENT KILL commands to run on all hosts. They close the connections that
+	// have logged in under the old rules, although the transaction has already ended their access.
+	Kills [][][]byte
+	// IsDropped is set if the transaction was discarded, so that its draft never took effect.
+	IsDropped bool
+}
+
+// RepeatKill has a CLIENT KILL repeated after the running transaction's changes have taken effect, if there are any.
+// A killed client could otherwise log in again just before that.
+func (c *Client) RepeatKill(args [][]byte) {
+	if c.draft != nil {
+		c.draft.kills = append(c.draft.kills, args)
+	}
 }
 
 // Users returns the users as the running command sees them.
@@ -68,24 +86,32 @@ func (c *Client) putDraft(entries ...shared.Entry) error {
 		return err
 	}
 	c.draft, d.users = d, c.Users().With(d.settings)
+	// If the transaction creates a deleted user again, the hosts see only a change of its rules, which closes no connection.
+	for _, e := range entries {
+		if name, isUser := strings.CutPrefix(e.Name, users.UserPrefix); isUser && e.Value == "" {
+			c.RepeatKill([][]byte{[]byte("user"), []byte(name), []byte("skipme"), []byte("no")})
+		}
+	}
 	return nil
 }
 
 // StoreChanges stores the changes that a transaction has made to settings, users and libraries, all or none, and
 // waits until they are in force on all hosts. If that fails, the reply of EXEC must not be sent.
-func (c *Client) StoreChanges() error {
+func (c *Client) StoreChanges() (after Aftermath, _ error) {
 	var entries []shared.Entry
-	if c.draft != nil && c.draft.committed {
-		entries = c.draft.settings.Written()
+	if d := c.draft; d != nil && d.committed {
+		entries, after.Kills = d.settings.Written(), d.kills
+	} else {
+		after.IsDropped = d != nil
 	}
 	c.draft = nil
 	libraries := c.runner.TakeDraft()
 	if libraries.Committed {
 		entries = append(entries, library.Entries(libraries.Before, libraries.After, c.execLock.Unsettled())...)
 	} else if len(entries) == 0 {
-		return nil
+		return after, nil
 	}
-	return c.wait(library.ChangeTimeout, func(ctx context.Context) error {
+	return after, c.wait(library.ChangeTimeout, func(ctx context.Context) error {
 		if err := c.putRecorded(ctx, c.execLock, entries); err != nil {
 			return err
 		}

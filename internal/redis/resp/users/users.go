@@ -152,7 +152,7 @@ func (t *Table) With(draft *shared.Draft) *Table {
 	private := &Table{BuiltIn: t.BuiltIn, store: draft.Store, log: t.log, dropped: t.dropped, own: t.own, decoded: t.decoded}
 	t.mu.Unlock()
 	private.byName.Store(&map[string]*principal{})
-	private.rebuild()
+	private.replaceLocked(private.combineLocked(draft.All("")))
 	return private
 }
 
@@ -212,13 +212,21 @@ func (t *Table) Follow(c shared.Change) (changed bool, outdated acl.Users) {
 	return true, nil
 }
 
-// rebuild recomputes the users from the shared settings and this host's configuration. Existing
-// users are updated in place, so that logged-in clients see the new rules. Removed users are marked
-// as deleted.
+// rebuild recomputes the users from the shared settings and this host's configuration.
 func (t *Table) rebuild() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	users, old := t.combineLocked(t.store.All("")), *t.byName.Load()
+	users := t.combineLocked(t.store.All(""))
+	t.replaceLocked(users)
+	t.digest.Store(new(t.digestOf(users, t.own.Renames)))
+	sleep.Wake(t.Changed)
+	sleep.Wake(t.rebuilt)
+}
+
+// replaceLocked puts users in force. Existing users are updated in place, so that logged-in clients see the
+// new rules. Removed users are marked as deleted.
+func (t *Table) replaceLocked(users acl.Users) {
+	old := *t.byName.Load()
 	next := make(map[string]*principal, len(users))
 	for name, u := range users {
 		next[name] = old[name]
@@ -234,9 +242,6 @@ func (t *Table) rebuild() {
 			p.deleted.Store(true)
 		}
 	}
-	t.digest.Store(new(t.digestOf(users, t.own.Renames)))
-	sleep.Wake(t.Changed)
-	sleep.Wake(t.rebuilt)
 }
 
 // combineLocked returns the users stored in the cluster's settings, plus this host's users with
