@@ -314,7 +314,6 @@ func runClientKill(c *client, args [][]byte) (err error) {
 	}
 	switch {
 	case len(args) > 1:
-		c.admin.RepeatKill(args)
 		c.out.Int(killed)
 	case killed == 0 && err == nil:
 		return wire.Error("ERR No such client")
@@ -322,6 +321,17 @@ func runClientKill(c *client, args [][]byte) (err error) {
 		c.out.OK()
 	}
 	return err
+}
+
+// repeatKills runs the CLIENT KILL commands of a transaction again, once its changes of users are in force. A killed
+// client may have logged in again before that. The caller's own connection was decided by the first run.
+func repeatKills(c *client, queued []command.Request) {
+	for _, q := range queued {
+		if q.Command.Has(command.NoPause) && len(q.Args) > 3 && wire.IsWord(q.Args[1], "kill") {
+			// The reply of EXEC is written already, and has the errors of the first run.
+			hostAction(killClients).runOnAllHosts(c, "kill", append(slices.Clip(q.Args[2:]), []byte("skipme"), []byte("yes")))
+		}
+	}
 }
 
 // targetsLocalAddress reports whether CLIENT KILL gives the address of a client of this host. Other

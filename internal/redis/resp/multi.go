@@ -256,15 +256,14 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 		c.endTransaction()
 		c.fail(command.Aborted(refusal))
 	case c.access.recheckACL(cmd, args):
-		login := c.access.login.Load()
+		login, queued := c.access.login.Load(), c.tx.queued
 		c.route(cmd, args, nil)
-		after, err := c.admin.StoreChanges()
+		outcome, err := c.admin.StoreChanges()
 		if c.access.login.Load() != login {
-			c.access.renewLogin(after.IsDropped)
+			c.access.renewLogin(outcome.IsDropped)
 		}
-		for _, filters := range after.Kills {
-			// The reply of EXEC is written already. The usual error is that the user no longer exists.
-			hostAction(killClients).runOnAllHosts(c, "kill", filters)
+		if outcome.ChangedUsers {
+			repeatKills(c, queued)
 		}
 		if err != nil {
 			forwardClient{c}.CloseInDoubt(err)

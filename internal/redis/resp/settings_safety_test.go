@@ -104,8 +104,8 @@ func TestTransactionSeesItsOwnSettings(t *testing.T) {
 func TestLoginInATransactionFollowsLaterChanges(t *testing.T) {
 	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
 		operator, conn := c.Client(1), c.Client(2)
-		conn.Run("MULTI", "ACL SETUSER app on >pw +@all ~*", "CLIENT KILL USER app", "AUTH app pw", "ACL SETUSER app resetpass >new")
-		dialogue(conn, "EXEC -> [OK #0 OK OK]", "ACL WHOAMI -> app")
+		conn.Run("MULTI", "ACL DELUSER app", "ACL SETUSER app on >pw +@all ~*", "CLIENT KILL USER app SKIPME no", "AUTH app pw", "ACL SETUSER app resetpass >new")
+		dialogue(conn, "EXEC -> [#0 OK #0 OK OK]", "ACL WHOAMI -> app")
 		operator.Run("ACL SETUSER app -get")
 		if got := conn.Words("GET k"); !strings.HasPrefix(got, "-NOPERM") {
 			t.Errorf("GET after the user has lost that command = %s, want NOPERM", got)
@@ -118,6 +118,7 @@ func TestTransactionLocksAUserOut(t *testing.T) {
 	lockouts := [][]string{
 		{"ACL SETUSER app off", "CLIENT KILL USER app"},
 		{"ACL SETUSER app resetpass >new", "CLIENT KILL USER app"},
+		{"CLIENT KILL USER app", "ACL SETUSER app off"},
 		{"ACL DELUSER app", "ACL SETUSER app on >new +@all ~*"},
 	}
 	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {

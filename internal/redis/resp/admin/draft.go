@@ -4,6 +4,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"lateral/internal/db/shared"
@@ -20,24 +21,13 @@ type settingsDraft struct {
 	settings  *shared.Draft
 	users     *users.Table
 	committed bool
-	kills     [][][]byte // see Aftermath
+	deletions []shared.Entry // of the users that the transaction has deleted
 }
 
-// An Aftermath is what remains to be done about the connections once a transaction's changes are in force.
-type Aftermath struct {
-	// Kills holds the arguments of CLIENT KILL commands to run on all hosts. They close the connections that
-	// have logged in under the old rules, although the transaction has already ended their access.
-	Kills [][][]byte
-	// IsDropped is set if the transaction was discarded, so that its draft never took effect.
-	IsDropped bool
-}
-
-// RepeatKill has a CLIENT KILL repeated after the running transaction's changes have taken effect, if there are any.
-// A killed client could otherwise log in again just before that.
-func (c *Client) RepeatKill(args [][]byte) {
-	if c.draft != nil {
-		c.draft.kills = append(c.draft.kills, args)
-	}
+// An Outcome says what has become of a transaction's draft.
+type Outcome struct {
+	ChangedUsers bool
+	IsDropped    bool // the transaction was discarded, so its draft never took effect
 }
 
 // Users returns the users as the running command sees them.
@@ -86,34 +76,45 @@ func (c *Client) putDraft(entries ...shared.Entry) error {
 		return err
 	}
 	c.draft, d.users = d, c.Users().With(d.settings)
-	// If the transaction creates a deleted user again, the hosts see only a change of its rules, which closes no connection.
 	for _, e := range entries {
-		if name, isUser := strings.CutPrefix(e.Name, users.UserPrefix); isUser && e.Value == "" {
-			c.RepeatKill([][]byte{[]byte("user"), []byte(name), []byte("skipme"), []byte("no")})
+		if strings.HasPrefix(e.Name, users.UserPrefix) && e.Value == "" {
+			d.deletions = append(d.deletions, e)
 		}
 	}
 	return nil
 }
 
-// StoreChanges stores the changes that a transaction has made to settings, users and libraries, all or none, and
-// waits until they are in force on all hosts. If that fails, the reply of EXEC must not be sent.
-func (c *Client) StoreChanges() (after Aftermath, _ error) {
-	var entries []shared.Entry
+// recreatedUsers returns the deletions of the users that the transaction has created again.
+func (d *settingsDraft) recreatedUsers() []shared.Entry {
+	return slices.DeleteFunc(slices.Clone(d.deletions), func(e shared.Entry) bool {
+		rules, _ := d.settings.Get(e.Name)
+		return rules == ""
+	})
+}
+
+// StoreChanges stores the changes that a transaction has made to settings, users and libraries, and waits until
+// they are in force on all hosts. If that fails, the reply of EXEC must not be sent.
+func (c *Client) StoreChanges() (outcome Outcome, _ error) {
+	var deletions, entries []shared.Entry
 	if d := c.draft; d != nil && d.committed {
-		entries, after.Kills = d.settings.Written(), d.kills
+		deletions, entries = d.recreatedUsers(), d.settings.Written()
 	} else {
-		after.IsDropped = d != nil
+		outcome.IsDropped = d != nil
 	}
-	c.draft = nil
+	c.draft, outcome.ChangedUsers = nil, slices.ContainsFunc(entries, changesUsers)
 	libraries := c.runner.TakeDraft()
 	if libraries.Committed {
 		entries = append(entries, library.Entries(libraries.Before, libraries.After, c.execLock.Unsettled())...)
 	} else if len(entries) == 0 {
-		return after, nil
+		return outcome, nil
 	}
-	return after, c.wait(library.ChangeTimeout, func(ctx context.Context) error {
-		if err := c.putRecorded(ctx, c.execLock, entries); err != nil {
-			return err
+	return outcome, c.wait(library.ChangeTimeout, func(ctx context.Context) error {
+		// Delete a recreated user in a change of its own. The hosts would otherwise see only new rules, and keep
+		// the connections of the deleted user. Everything else takes effect at once.
+		for _, change := range [][]shared.Entry{deletions, entries} {
+			if err := c.putRecorded(ctx, c.execLock, change); err != nil {
+				return err
+			}
 		}
 		return c.server.host.Shared.Replicate(ctx)
 	})

@@ -72,12 +72,13 @@ func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error)
 	if err != nil {
 		return err
 	}
-	changesUsers := func(e shared.Entry) bool { return strings.HasPrefix(e.Name, shared.AccessPrefix) }
 	if err := c.CheckInCharge(); err != nil && slices.ContainsFunc(entries, changesUsers) {
 		return err
 	}
 	return put(entries...)
 }
+
+func changesUsers(e shared.Entry) bool { return strings.HasPrefix(e.Name, shared.AccessPrefix) }
 
 // EditsSettings reports whether a request may change the cluster's settings or users. A transaction with such
 // a request, or with one that changes function libraries, needs BeforeExec, LockForExec and AfterExec.
