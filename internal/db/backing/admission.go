@@ -8,9 +8,8 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/db/backing/masters"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 
@@ -51,7 +50,7 @@ func (d *Database) CheckWrite(c *cache.Command) error {
 func (w *writer) checkWrite(name string, write *cache.Command) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	failure, stalled, full := remote.ErrDown, false, false
+	failure, stalled, full := masters.ErrDown, false, false
 	if l := w.byMaster[w.layout.MasterOf(name)]; l != nil {
 		failure, stalled, full = l.failure.Err, l.stalled, l.full && !w.isStaleRefusal(l.fullAt)
 	} else {
@@ -78,7 +77,7 @@ func (w *writer) checkWrite(name string, write *cache.Command) error {
 		return errFull
 	case masters.IsFull(failure), !stalled:
 		return nil
-	case errors.Is(failure, remote.ErrDown):
+	case errors.Is(failure, masters.ErrDown):
 		return failure
 	}
 	return fmt.Errorf("the remote tier refuses writes: %w", failure)

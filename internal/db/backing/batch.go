@@ -11,9 +11,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A writeBatch is one pipeline of commands for one Valkey master. It ends with a watermark, a
@@ -55,7 +54,7 @@ func (w *writer) takeBatch(l *lane) (_ writeBatch, probeInterval time.Duration) 
 	maxBytes := maxBatchBytes
 	// Send less after a network error, which may mean that the last batch was too large for a slow
 	// link.
-	if errors.Is(l.failure.Err, remote.ErrDown) {
+	if errors.Is(l.failure.Err, masters.ErrDown) {
 		maxBytes /= 16
 	}
 	n, most := 0, min(len(l.queue), maxBatchKeys)

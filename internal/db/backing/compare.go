@@ -10,9 +10,9 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

@@ -15,12 +15,12 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

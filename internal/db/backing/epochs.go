@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote/epochs"
+	"lateral/internal/storage/remote/masters"
 )
 
 // loggedEpochs holds Valkey's masters with their configuration epochs. It is part of each

@@ -14,7 +14,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/valkeytest"
 )

@@ -14,8 +14,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A lane is the send queue for one Valkey master. Each lane has its own goroutine, so a master that
@@ -244,7 +243,7 @@ func (w *writer) checkMaster(addr string) error {
 		return nil
 	}
 	sleep.Wake(w.rerouteDue)
-	return fmt.Errorf("%w: %s is no longer a master", remote.ErrDown, addr)
+	return fmt.Errorf("%w: %s is no longer a master", masters.ErrDown, addr)
 }
 
 // idleLane waits for work, or until the next INFO is due. Pending deletions of superseded versions
@@ -278,7 +277,7 @@ func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limi
 	if l.failure.Err != nil {
 		l.failure.Since = l.failure.Since.Add(waited)
 	}
-	answered := func(err error) bool { return err != nil && !errors.Is(err, remote.ErrDown) }
+	answered := func(err error) bool { return err != nil && !errors.Is(err, masters.ErrDown) }
 	// Start the failure clock at the first error reply, and not when the batch was sent. Otherwise
 	// a pause of this process would look like a long failure of the master.
 	if answered(err) && !answered(l.failure.Err) {

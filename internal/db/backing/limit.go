@@ -16,9 +16,9 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/eviction"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

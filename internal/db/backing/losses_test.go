@@ -15,8 +15,8 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/ops/health"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/cluster"
 )
 

@@ -15,10 +15,9 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 )
 
 type noteSink []string
@@ -39,7 +38,7 @@ func FuzzNotes(f *testing.F) {
 	f.Add(`{"beacons":{"all":[{"slot":16384}]}}`)
 	f.Add("\x02\x00ab")
 	f.Add(strings.Repeat("long", 40<<10))
-	client := masters.New(remote.Config{}, masters.NoneKnown)
+	client := masters.New(masters.Config{}, masters.NoneKnown)
 	f.Fuzz(func(t *testing.T, text string) {
 		n, err := parseNote(text)
 		for _, b := range n.Watermarks.All {

@@ -17,9 +17,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/ops/health"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
@@ -190,7 +189,7 @@ func TestScanOfALargeSlot(t *testing.T) {
 	const count = 2_500_000
 	server := redistest.Valkey9.Cluster(t, 1, false)[0]
 	server.CLI("DEBUG", "POPULATE", strconv.Itoa(count), "{queue}", "1")
-	client := masters.New(remote.Config{Addrs: []string{server.Addr()}, Timeout: time.Minute, Log: slog.New(slog.DiscardHandler)}, masters.NoneKnown)
+	client := masters.New(masters.Config{Addrs: []string{server.Addr()}, Timeout: time.Minute, Log: slog.New(slog.DiscardHandler)}, masters.NoneKnown)
 	defer client.Close()
 	if err := client.Discover(context.Background()); err != nil {
 		t.Fatal(err)

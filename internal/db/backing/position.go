@@ -13,10 +13,10 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 // These functions act on all keys under a Valkey key prefix, when a cluster starts or stops using

@@ -10,8 +10,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 
@@ -231,7 +230,7 @@ func (d *Database) retryListing(ctx context.Context, list func() error) error {
 		err := list()
 		replaced := !slices.Equal(before.Masters, d.tier.Client().Layout().Masters)
 		overdue := time.Since(began) >= client.Timeout || client.Failure().Exceeds(client.Timeout)
-		mayRecover := errors.Is(err, remote.ErrDown) && !overdue && !client.IsClosed() // turning the tier off closes it
+		mayRecover := errors.Is(err, masters.ErrDown) && !overdue && !client.IsClosed() // turning the tier off closes it
 		if err == nil || ctx.Err() != nil || !(replaced || mayRecover) {
 			return err
 		}

@@ -10,8 +10,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A receipt lists the writes of a batch that the master has stored, but that its replicas may not

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 func TestReplicaTracker(t *testing.T) {

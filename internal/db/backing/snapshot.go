@@ -12,7 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 // Keys have no TTL in Valkey, so the primary's sweep deletes expired values, flushed keys and old

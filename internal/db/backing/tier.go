@@ -11,9 +11,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 )
 
 // Config holds the dependencies of a Tier. All fields are required.
@@ -143,7 +142,7 @@ func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 		}
 		l := d.tier.link.Load()
 		if ctx.Err() != nil || l.replaced.Err() != nil || time.Since(began) > l.Timeout {
-			return nil, remote.ErrDown
+			return nil, masters.ErrDown
 		}
 	}
 	return nil, nil

@@ -16,7 +16,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"

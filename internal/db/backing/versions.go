@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

@@ -12,8 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A watermark is a timestamp that shows which batches of writes a Valkey master has. In Valkey it
@@ -284,7 +283,7 @@ func (t *Tier) Verify(ctx context.Context) error {
 			return errDeposed
 		}
 		if ctx.Err() != nil || time.Since(began) > w.Timeout+2*w.Heartbeat {
-			return remote.ErrDown
+			return masters.ErrDown
 		}
 		sleep.For(ctx, 5*poll)
 		w.mu.Lock()

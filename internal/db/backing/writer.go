@@ -12,9 +12,9 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A writer runs on the primary for one term, and sends Valkey the changes that it does not have

@@ -16,11 +16,11 @@ import (
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/credentials"
+	"lateral/internal/storage/remote/masters"
 )
 
 // newTier returns a new tier. The caller must apply a setting with Use, and start Run.
@@ -80,7 +80,7 @@ func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop fu
 	return client, t.Process.Remotes.Start(client.Run, func(ctx context.Context) { dialer.Run(ctx, &t.Process.TLS, t.Process.Log) })
 }
 
-func (t *Cluster) backingConfig(server backing.Server) (remote.Config, *tlsfiles.Dialer, error) {
+func (t *Cluster) backingConfig(server backing.Server) (masters.Config, *tlsfiles.Dialer, error) {
 	c, dialer, err := credentials.RemoteConfig(&server.Remote, server.CA)
 	c.Log = t.Process.Log
 	if simulated, ok := t.Process.Network.(local.TierNetwork); ok {
@@ -97,7 +97,7 @@ func (t *Cluster) backingConfig(server backing.Server) (remote.Config, *tlsfiles
 
 // probeTier connects to a backing tier and returns its masters. A backing tier uses no
 // invalidations, so they are not checked.
-func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
+func probeTier(ctx context.Context, c masters.Config) ([]string, error) {
 	client := masters.New(c, masters.NoneKnown)
 	defer client.Close()
 	err := client.Discover(ctx)

@@ -15,11 +15,10 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 )
 
 // This file handles the requests of the command "lateral tier". It also handles the tier requests
@@ -274,7 +273,7 @@ func (t *Cluster) withTierClient(ctx context.Context, server backing.Server, use
 	switch {
 	case masters.Is(err, "NOPERM"):
 		return tierRefusal{err, fmt.Sprintf("give Valkey's user these rules: ~%s:* %s", c.Prefix, masters.Permissions())}
-	case errors.Is(err, remote.ErrDown):
+	case errors.Is(err, masters.ErrDown):
 		return tierRefusal{fmt.Errorf("%s cannot reach the server: %w", t.Process.Host, err), "check the address, the password and the firewall; every host needs to reach every master"}
 	case err != nil:
 		return err

@@ -18,10 +18,10 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
+	"lateral/internal/storage/remote/masters"
 )
 
 // The backing tier of the databases is configured by a shared setting (backing.Setting), which each

@@ -14,10 +14,10 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
 

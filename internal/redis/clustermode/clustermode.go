@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/db/backing/masters"
 	"lateral/internal/redis/topology"
 	"lateral/internal/redis/wire"
+	"lateral/internal/storage/remote/masters"
 )
 
 // ErrDown is the reply while no host can be offered. Clients then ask another node.

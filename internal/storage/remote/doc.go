@@ -17,7 +17,7 @@
 //   - tier.go: the Tier, and how a key is read.
 //   - queue.go and write.go: how changes are queued and written.
 //   - server.go and track.go: the connections, and how missed invalidations are detected.
-//   - masters.go: which servers are the masters when Sentinels or Cluster nodes disagree.
+//   - masters.go: which servers it connects to. Package masters finds them.
 //   - invalidation.go: what happens when an invalidation arrives.
 //   - merge.go: how concurrent versions of a collection are merged.
 //

@@ -5,7 +5,6 @@ package remote
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -14,85 +13,41 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 )
-
-// connect returns a client for servers without Sentinel. Several addresses are either nodes of a
-// Cluster, or standalone servers that replace each other (FailoverServers in JCS). Among standalone
-// servers it uses the first that answers and is not a replica.
-func (s *Server) connect() (valkey.Client, error) {
-	fenced := s.option()
-	wrapSockets(&fenced, s.fence.guard)
-	cl, err := valkey.NewClient(fenced)
-	if err == nil || len(s.c.Addrs) < 2 {
-		return cl, err
-	}
-	// The addresses do not work as a Cluster, so try each as a standalone server.
-	errs := make([]error, 0, len(s.c.Addrs))
-	for _, addr := range s.c.Addrs {
-		o := s.option()
-		o.InitAddress, o.ForceSingleClient = []string{addr}, true
-		one, oerr := valkey.NewClient(o)
-		if oerr != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, oerr))
-			continue
-		}
-		mode, role := s.hello(one)
-		if mode != "cluster" && role != "replica" {
-			s.single = addr
-			return one, nil
-		}
-		one.Close()
-		if mode == "cluster" {
-			return nil, err
-		}
-		errs = append(errs, fmt.Errorf("%s: is a replica", addr))
-	}
-	return nil, errors.Join(errs...)
-}
-
-// hello asks a server for its mode, and whether it is a master or a replica. Both are "" if the
-// request fails.
-func (s *Server) hello(cl valkey.Client) (mode, role string) {
-	ctx, cancel := context.WithTimeout(context.Background(), s.c.Timeout)
-	defer cancel()
-	m, err := cl.Do(ctx, cl.B().Hello().Protover(3).Build()).AsMap()
-	if err != nil {
-		return "", ""
-	}
-	text := func(name string) string {
-		v := m[name]
-		s, _ := v.ToString()
-		return s
-	}
-	return text("mode"), text("role")
-}
 
 // redialEvery is how often to look for a replacement for a lost server.
 const redialEvery = 2 * time.Second
 
-// followFailover reconnects after a failover, in two cases:
+// followFailover replaces a standalone server after a failover, in two cases:
 //
 //   - The server has become a replica. With a managed service, its address then leads to the new
 //     master, but open connections stay with the old server.
-//   - Several standalone servers are configured, and the current one is unreachable.
-func (s *Server) followFailover() {
-	away := s.single != "" && !s.tracked(s.single)
-	if !s.replica.Load() && !away || s.c.GetOnly && !away || time.Since(s.redialled) < redialEvery {
+//   - Several servers are configured (FailoverServers in JCS), and the current one is unreachable.
+func (s *Server) followFailover(ctx context.Context) {
+	isAway := len(s.c.Addrs) > 1 && !s.tracked(s.single)
+	isReadOnly := s.replica.Load() && !s.c.GetOnly
+	if !isAway && !isReadOnly || time.Since(s.redialled) < redialEvery {
 		return
 	}
 	s.redialled = time.Now()
-	before := s.single
-	cl, err := s.connect()
-	if err != nil {
+	err := s.finder.Discover(ctx)
+	// The lookup has closed its own connection to the replica, and a new connection may reach the master.
+	if errors.Is(err, masters.ErrReplica) {
+		err = s.finder.Discover(ctx)
+	}
+	layout := s.finder.Layout()
+	if err != nil || layout.Mode != standaloneMode || layout.Masters[0] == s.single && !s.replica.Load() {
 		return
 	}
-	if _, role := s.hello(cl); role == "replica" || s.single == before && !s.replica.Load() {
-		cl.Close()
+	addr := layout.Masters[0]
+	cl, err := s.dial(addr)
+	if err != nil {
 		return
 	}
 	// If the new server was never a replica, it has missed the writes to the previous server.
 	// Ignore its data from before the outage.
-	if since := s.down.Load(); s.single != before && !s.wasPromoted(cl) {
+	if since := s.down.Load(); addr != s.single && !s.wasPromoted(cl) {
 		up := time.Now()
 		if since != nil {
 			up = *since
@@ -100,7 +55,8 @@ func (s *Server) followFailover() {
 		s.distrust(cache.StampAt(s.c.Now().Add(time.Until(up)-s.c.Silent).UnixMilli(), 0))
 	}
 	s.replica.Store(false)
-	s.replaceClient(cl)
+	s.replaceClient(&cl, standaloneMode, addr)
+	s.c.Log.Info("remote tier: connected to another server", "servers", strings.Join(s.c.Addrs, ","), "at", addr)
 }
 
 // tracked reports whether a master's invalidations are arriving, or its tracking connection has not
@@ -166,22 +122,4 @@ func (s *Server) distrust(upTo cache.Stamp) {
 		t.mu.Unlock()
 		sleep.Wake(t.sweeps)
 	}
-}
-
-// replaceClient switches to a new client, and stops all trackers so that they are reopened for the
-// new server.
-func (s *Server) replaceClient(cl valkey.Client) {
-	old := s.client.Swap(&cl)
-	s.mu.Lock()
-	over := s.trackers
-	s.trackers, s.mode = map[string]*tracker{}, string(cl.Mode())
-	s.mu.Unlock()
-	s.beginGap()
-	for _, t := range over {
-		t.end()
-	}
-	if old != nil {
-		(*old).Close()
-	}
-	s.c.Log.Info("remote tier: connected to another server", "servers", strings.Join(s.c.Addrs, ","), "at", s.single)
 }

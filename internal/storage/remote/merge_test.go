@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/redistest"
 )
 
@@ -134,11 +135,11 @@ func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 		for _, e := range []cache.Element{end, created, own} {
 			hash[format.Field(&e)] = format.Value(&e)
 		}
-		got, _ := away(t, Config{}).joinFields(&own, hash)
+		got, _ := away(t, masters.Config{}).joinFields(&own, hash)
 		check(t, got)
 	})
 	t.Run("queued", func(t *testing.T) {
-		tier := run(t, Config{Addrs: []string{redistest.Start(t).Addr()}}, false).works()
+		tier := run(t, masters.Config{Addrs: []string{redistest.Start(t).Addr()}}, false).works()
 		got, err := tier.read(t.Context(), "k", end, created, own)
 		if err != nil {
 			t.Fatal(err)
@@ -154,7 +155,7 @@ func TestQueueKeepsTheEndOfMembers(t *testing.T) {
 	theirs := edited(none, 3, 0, "x y")
 	for name, end := range map[string]cache.Element{"DEL": deleted(1, 1), "emptying": edited(theirs, 1, 1, "-x -y")} {
 		for _, retried := range []bool{false, true} {
-			tier := away(t, Config{Now: func() time.Time { return time.UnixMilli(epoch) }})
+			tier := away(t, masters.Config{Now: func() time.Time { return time.UnixMilli(epoch) }})
 			tier.Note(cache.Change{Op: cache.Remove, Element: end})
 			if retried {
 				tier.take()
@@ -182,7 +183,7 @@ func TestOwnWritesDoNotDropMemory(t *testing.T) {
 		"queued since":         {there: stamp(1, 3), queued: stamp(3, 1)},
 		"another node's write": {there: stamp(4, 3), queued: stamp(3, 1), dropped: true},
 	} {
-		tier := away(t, Config{MaxValue: 1})
+		tier := away(t, masters.Config{MaxValue: 1})
 		m := tier.c.Hear.(*memory)
 		m.held["k"] = cache.Element{Key: "k", Value: cache.Value{Bytes: "large"}, Attr: &cache.DefaultAttributes, Stamp: stamp(2, 1)}
 		tier.invalidated("k")
@@ -198,7 +199,7 @@ func TestOwnWritesDoNotDropMemory(t *testing.T) {
 
 // A member that this node adds while merging the server's newer version is not lost.
 func TestJoinSparesConcurrentWrite(t *testing.T) {
-	tier := away(t, Config{})
+	tier := away(t, masters.Config{})
 	m := tier.c.Hear.(*memory)
 	first := edited(cache.Element{}, 1, 1, "a")
 	m.held["k"] = first

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/masters"
 )
 
 // Probe connects to a server, and waits until invalidations arrive from all masters. It returns the
 // masters, or an error as soon as a cause of failure is known or ctx ends.
-func Probe(ctx context.Context, c Config) (masters []string, err error) {
+func Probe(ctx context.Context, c masters.Config) (addrs []string, err error) {
 	s := Open(c)
 	t := s.Tier(TierConfig{Region: "probe"})
 	life, stop := context.WithCancel(ctx)

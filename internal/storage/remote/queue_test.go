@@ -12,12 +12,13 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
 
 // away returns a tier that never connects to a server, so all changes stay in its queue.
-func away(t *testing.T, c Config) *Tier {
+func away(t *testing.T, c masters.Config) *Tier {
 	c.Addrs = []string{"127.0.0.1:1"}
 	m := &memory{held: map[string]cache.Element{}, drops: map[string]int{}, clock: cache.Clock{Node: 1}}
 	return Open(c).Tier(TierConfig{Region: auxtest.Region, Retention: 24 * time.Hour, Attr: &cache.DefaultAttributes, Hear: m})
@@ -35,7 +36,7 @@ func removed(t *Tier, op cache.Op, key string, s cache.Stamp, state cache.State)
 // queued instead, to remove the server's outdated version.
 func TestQueueBounds(t *testing.T) {
 	now := time.Now().UnixMilli()
-	for name, c := range map[string]Config{"elements": {MaxQueued: 3}, "bytes": {MaxQueuedBytes: 3 * 102}, "one value": {MaxValue: 99}} {
+	for name, c := range map[string]masters.Config{"elements": {MaxQueued: 3}, "bytes": {MaxQueuedBytes: 3 * 102}, "one value": {MaxValue: 99}} {
 		tier := away(t, c)
 		for i := range 5 {
 			put(tier, fmt.Sprint("k", i), strings.Repeat("v", 100), cache.StampAt(now+int64(i), 1))
@@ -63,7 +64,7 @@ func TestQueueBounds(t *testing.T) {
 func TestTooManyRemovals(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }
-	tier := away(t, Config{MaxQueued: 10})
+	tier := away(t, masters.Config{MaxQueued: 10})
 	put(tier, "k", "v", at(0))
 	removed(tier, cache.Remove, "last", at(200_000), cache.Tombstone)
 	for i := range maxMore + 20 {
@@ -90,7 +91,7 @@ func TestTooManyRemovals(t *testing.T) {
 func TestPeerRangeTombstonesAreBounded(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }
-	tier := away(t, Config{})
+	tier := away(t, masters.Config{})
 	const n = 5 * format.MaxFloors
 	for i := range n {
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
@@ -107,7 +108,7 @@ func TestPeerRangeTombstonesAreBounded(t *testing.T) {
 	if _, ok, _ := tier.serveIfLive(cache.Element{Key: "other", Attr: &cache.DefaultAttributes, Stamp: at(n - 1)}); !ok {
 		t.Error("a recent element outside the removed prefixes is not served")
 	}
-	tier = away(t, Config{})
+	tier = away(t, masters.Config{})
 	for i := range n { // this time, each tombstone reaches the server immediately
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
 		tier.floors = format.Floors{}
@@ -129,7 +130,7 @@ func TestPeerRangeTombstonesAreBounded(t *testing.T) {
 // The lag is the age of the oldest queued change, regardless of retries and later changes.
 func TestLag(t *testing.T) {
 	now := time.Now()
-	tier := away(t, Config{Now: func() time.Time { return now }})
+	tier := away(t, masters.Config{Now: func() time.Time { return now }})
 	for i := range 10 {
 		put(tier, fmt.Sprint("k", i), "v", cache.StampAt(now.UnixMilli(), 1))
 		now = now.Add(time.Second)
@@ -229,8 +230,8 @@ func TestClusterMasterFaults(t *testing.T) {
 	before = gaps()
 	at3.Stop()
 	r.until("the silence is noticed", func() bool { _, down := r.s.Since(); return down })
-	if _, ok, err := r.Fetch(t.Context(), "", key[at3]); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("Fetch from a paused master = %v, %v; want ErrDown", ok, err)
+	if _, ok, err := r.Fetch(t.Context(), "", key[at3]); ok || !errors.Is(err, masters.ErrDown) {
+		t.Errorf("Fetch from a paused master = %v, %v; want masters.ErrDown", ok, err)
 	}
 	r.put(key[at3], "meanwhile")
 	at3.Continue()

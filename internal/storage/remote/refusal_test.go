@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
@@ -142,7 +143,7 @@ func TestEvictingServer(t *testing.T) {
 	}{{"0", "allkeys-lru", false}, {"100mb", "noeviction", false}, {"100mb", "volatile-ttl", true}, {"100mb", "allkeys-lru", true}} {
 		srv.CLI("CONFIG", "SET", "maxmemory", x.limit, "maxmemory-policy", x.policy)
 		var log strings.Builder
-		s := Open(Config{Addrs: []string{srv.Addr()}, Timeout: 10 * time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		s := Open(masters.Config{Addrs: []string{srv.Addr()}, Timeout: 10 * time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))})
 		s.warnEvicts(*r.s.client.Load())
 		if got := strings.Contains(log.String(), "policy="+x.policy); got != x.warns {
 			t.Errorf("maxmemory %s, %s: log = %q, want a warning: %t", x.limit, x.policy, log.String(), x.warns)

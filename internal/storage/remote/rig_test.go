@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/auxtest"
 )
 
@@ -123,7 +124,7 @@ type rig struct {
 
 // run starts a remote tier for the Redis servers in c. The tier runs until the test ends or rig.stop is
 // called.
-func run(t testing.TB, c Config, byStamp bool) *rig {
+func run(t testing.TB, c masters.Config, byStamp bool) *rig {
 	t.Helper()
 	c.Log = slog.New(slog.NewTextHandler(testLog{t}, nil))
 	m := &memory{held: map[string]cache.Element{}, drops: map[string]int{}, clock: cache.Clock{Node: cache.NodeID(nodes.Add(1))}}

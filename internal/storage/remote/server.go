@@ -3,14 +3,11 @@
 package remote
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -20,77 +17,16 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote/epochs"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 )
-
-// Config configures a Server.
-type Config struct {
-	// Addrs lists the host:port of the server, or of some nodes of a Cluster. If Master is set, it
-	// lists Sentinels, which are asked for the master with that name.
-	Addrs    []string
-	Master   string
-	Username string
-	// Password is called for every new connection. It is nil if there is no password.
-	Password func() (string, error)
-	// SentinelPassword is for the Sentinels.
-	SentinelPassword func() (string, error)
-	TLS              *tls.Config // nil for plain TCP
-	// DialTLS, if not nil, opens the TLS connections with its own configuration. TLS must be set too.
-	DialTLS  func(ctx context.Context, limits *net.Dialer, addr string) (net.Conn, error)
-	Database int    // 0 on a Cluster
-	Prefix   string // the prefix of all keys; "" means DefaultPrefix
-
-	Timeout time.Duration // the timeout of a request; 0 means DefaultTimeout
-	// Heartbeat is the interval between checks of a connection that receives invalidations; 0 means
-	// one second.
-	Heartbeat time.Duration
-	// how long a connection may stay silent before it counts as dead; 0 means DefaultSilent
-	Silent time.Duration
-
-	// Dial, if not nil, opens connections instead of the machine's network. TLS is then not used.
-	Dial func(ctx context.Context, addr string) (net.Conn, error)
-
-	GetOnly   bool // write nothing
-	MaxQueued int  // elements of a region that may be queued; 0 is DefaultQueued
-	// the most bytes of queued keys and values per region; 0 means DefaultQueuedBytes
-	MaxQueuedBytes int64
-	MaxValue       int // bytes; larger values are not written; 0 is DefaultValue
-
-	Now func() time.Time // nil: time.Now
-	Log *slog.Logger     // nil: slog.Default()
-}
-
-// The defaults of Config.
-const (
-	DefaultPrefix      = "lateral"
-	DefaultTimeout     = time.Second
-	DefaultSilent      = 5 * time.Second
-	DefaultQueued      = 50_000
-	DefaultQueuedBytes = 64 << 20
-	DefaultValue       = 8 << 20
-)
-
-func (c *Config) fill() {
-	c.Prefix = cmp.Or(c.Prefix, DefaultPrefix)
-	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
-	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)
-	c.Silent = cmp.Or(c.Silent, DefaultSilent)
-	c.MaxQueued = cmp.Or(c.MaxQueued, DefaultQueued)
-	c.MaxQueuedBytes = cmp.Or(c.MaxQueuedBytes, DefaultQueuedBytes)
-	c.MaxValue = cmp.Or(c.MaxValue, DefaultValue)
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
-}
 
 // A Server holds the connections to one server, one Cluster, or a master monitored by Sentinel. Its
 // methods may be called concurrently.
 type Server struct {
-	*Dialer
+	c      *masters.Config
+	dialer *masters.Dialer
+	finder *masters.Client // only looks up the masters
 	wake   chan struct{}
 	client atomic.Pointer[valkey.Client]
 	// since when invalidations may have been missed; nil while all masters are tracked
@@ -104,19 +40,18 @@ type Server struct {
 	refused   atomic.Pointer[refusal] // nil: writes are accepted
 	replica   atomic.Bool             // the server at a single address has become a replica
 	redialled time.Time               // when followFailover last tried to reconnect; used only by Run
-	single    string                  // the server in use, under Sentinel or among several standalone servers; used only by Run
+	single    string                  // the server in use; "" in a Cluster; used only by Run
 
 	fence masterFence
-	// Only Run uses these fields; see resolveMasters.
-	claims       epochs.Claims // the masters with the highest epochs so far
-	conflict     error         // why the masters of the last lookup were rejected, or nil
-	rebuiltSince time.Time     // since when all Sentinels or nodes have reported older masters
+	// Only Run uses these fields; see resolveConflict.
+	conflict     error     // why the masters of the last lookup were rejected, or nil
+	rebuiltSince time.Time // since when all Sentinels or nodes have reported older masters
 
 	mu       sync.Mutex // guards the fields below
 	tiers    map[string]*Tier
 	trackers map[string]*tracker
 	why      string // why the server is unusable, or ""
-	mode     string
+	mode     string // written only by Run, which reads it without the lock
 	gaps     uint64
 }
 
@@ -124,8 +59,11 @@ type Server struct {
 const notYet = "not connected yet"
 
 // Open returns a Server that is not connected yet. Run connects it.
-func Open(c Config) *Server {
-	s := &Server{Dialer: NewDialer(c), wake: make(chan struct{}, 1), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
+func Open(c masters.Config) *Server {
+	dialer := masters.NewDialer(c)
+	c.Log = slog.New(slog.DiscardHandler) // the Server logs the changes of masters itself
+	s := &Server{c: dialer.Config(), dialer: dialer, finder: masters.New(c, masters.NoneKnown),
+		wake: make(chan struct{}, 1), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
 	now := time.Now()
 	s.down.Store(&now)
 	return s
@@ -177,42 +115,35 @@ func (s *Server) Run(ctx context.Context) {
 		case <-tick.C:
 		}
 	}
-	s.mu.Lock()
-	all := slices.Collect(maps.Values(s.trackers))
-	s.mu.Unlock()
-	for _, t := range all {
-		t.end()
-	}
-	if p := s.client.Swap(nil); p != nil {
-		(*p).Close()
-	}
+	s.replaceClient(nil, s.mode, "")
+	s.finder.Close()
 }
 
 // maintain connects if necessary, and keeps a tracking connection to each current master. Once all
 // masters are tracked, it marks the server as working.
 func (s *Server) maintain(ctx context.Context) {
-	masters, err := s.masters(ctx)
+	addrs, err := s.followMasters(ctx)
 	if err != nil {
 		s.recordFailure(err)
 		return
 	}
-	s.track(ctx, masters)
-	s.settle(masters)
+	s.track(ctx, addrs)
+	s.settle(addrs)
 }
 
 // track keeps one tracker for each master. Any change in the set of masters means that
 // invalidations may have been missed.
-func (s *Server) track(ctx context.Context, masters []string) {
+func (s *Server) track(ctx context.Context, addrs []string) {
 	s.mu.Lock()
 	var over []*tracker
 	changed := false
 	for addr, t := range s.trackers {
-		if !slices.Contains(masters, addr) {
+		if !slices.Contains(addrs, addr) {
 			over, changed = append(over, t), true
 			delete(s.trackers, addr)
 		}
 	}
-	for _, addr := range masters {
+	for _, addr := range addrs {
 		if s.trackers[addr] == nil {
 			s.trackers[addr], changed = newTracker(ctx, s, addr), true
 		}
@@ -229,12 +160,12 @@ func (s *Server) track(ctx context.Context, masters []string) {
 // settle ends a gap (a period in which invalidations may have been missed) once every master is
 // tracked. It first tells the regions that their elements may be stale. If a connection is lost
 // meanwhile, the gap continues.
-func (s *Server) settle(masters []string) {
+func (s *Server) settle(addrs []string) {
 	losses := s.losses.Load()
 	since := s.down.Load()
 	s.mu.Lock()
 	whole, why := true, ""
-	for _, addr := range masters {
+	for _, addr := range addrs {
 		if t := s.trackers[addr]; !t.up.Load() {
 			whole = false
 			if p := t.why.Load(); p != nil { // why is nil while the first connection is being opened.
@@ -261,7 +192,7 @@ func (s *Server) settle(masters []string) {
 	s.gaps++
 	s.resume()
 	if s.why != "" {
-		s.c.Log.Info("remote tier: all masters tracked", "servers", strings.Join(masters, ","), "missing_for", time.Since(*since).Round(time.Millisecond))
+		s.c.Log.Info("remote tier: all masters tracked", "servers", strings.Join(addrs, ","), "missing_for", time.Since(*since).Round(time.Millisecond))
 	}
 	s.why = ""
 }
@@ -317,22 +248,22 @@ func (s *Server) Silence() (d time.Duration, ok bool) {
 	return d, s.tracking()
 }
 
-// dataClient returns the client for reads and writes. The error wraps ErrDown if there is no
+// dataClient returns the client for reads and writes. The error wraps masters.ErrDown if there is no
 // connection, or if a recent request got no answer.
 func (s *Server) dataClient() (valkey.Client, error) {
 	p := s.client.Load()
 	if p == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return nil, fmt.Errorf("%w: %s", ErrDown, s.why)
+		return nil, fmt.Errorf("%w: %s", masters.ErrDown, s.why)
 	}
 	if until := s.broken.Load(); until != 0 && time.Now().UnixNano() < until {
-		return nil, fmt.Errorf("%w: the last request timed out", ErrDown)
+		return nil, fmt.Errorf("%w: the last request timed out", masters.ErrDown)
 	}
 	return *p, nil
 }
 
-// failed wraps a network error in ErrDown, and suspends requests briefly so that other callers fail
+// failed wraps a network error in masters.ErrDown, and suspends requests briefly so that other callers fail
 // fast. It returns nil and the server's error replies unchanged.
 func (s *Server) failed(err error) error {
 	if _, answered := valkey.IsValkeyErr(err); answered || err == nil {
@@ -342,7 +273,7 @@ func (s *Server) failed(err error) error {
 	if !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) {
 		s.suspendRequests()
 	}
-	return fmt.Errorf("%w: %w", ErrDown, err)
+	return fmt.Errorf("%w: %w", masters.ErrDown, err)
 }
 
 // suspendRequests makes requests fail at once for half of Config.Timeout.

@@ -13,18 +13,19 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
 
 // quick returns a Config with short timeouts, so that the tier detects a lost server quickly.
-func quick(addrs ...string) Config {
-	return Config{Addrs: addrs, Timeout: 500 * time.Millisecond, Heartbeat: 50 * time.Millisecond, Silent: time.Second}
+func quick(addrs ...string) masters.Config {
+	return masters.Config{Addrs: addrs, Timeout: 500 * time.Millisecond, Heartbeat: 50 * time.Millisecond, Silent: time.Second}
 }
 
 // patient returns a Config with long timeouts, so that a busy test machine is not mistaken for a lost
 // server.
-func patient(addrs ...string) Config {
+func patient(addrs ...string) masters.Config {
 	c := quick(addrs...)
 	c.Timeout, c.Silent = 20*time.Second, 20*time.Second
 	return c
@@ -163,8 +164,8 @@ func TestRestart(t *testing.T) {
 	if r.s.Losses() == losses || r.Status().Why == "" {
 		t.Errorf("status = %+v, want the lost connection counted and explained", r.Status())
 	}
-	if _, ok, err := r.Fetch(t.Context(), "", "before"); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("Fetch while the server is down = %v, %v; want ErrDown", ok, err)
+	if _, ok, err := r.Fetch(t.Context(), "", "before"); ok || !errors.Is(err, masters.ErrDown) {
+		t.Errorf("Fetch while the server is down = %v, %v; want masters.ErrDown", ok, err)
 	}
 	for i := range 100 {
 		r.put(fmt.Sprint("k", i), "v")
@@ -192,7 +193,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A paused server does not block writers, and reads fail with ErrDown. Queued changes are written when
+// A paused server does not block writers, and reads fail with masters.ErrDown. Queued changes are written when
 // the server resumes.
 func TestPausedServer(t *testing.T) {
 	t.Parallel()
@@ -208,8 +209,8 @@ func TestPausedServer(t *testing.T) {
 	}
 	r.put("old", "new") // usually dropped by the full queue, but must still invalidate the old value
 	r.until("the loss is noticed", func() bool { _, down := r.s.Since(); return down })
-	if _, ok, err := r.Fetch(t.Context(), "", "none"); ok || !errors.Is(err, ErrDown) {
-		t.Errorf("Fetch from a paused server = %v, %v; want ErrDown", ok, err)
+	if _, ok, err := r.Fetch(t.Context(), "", "none"); ok || !errors.Is(err, masters.ErrDown) {
+		t.Errorf("Fetch from a paused server = %v, %v; want masters.ErrDown", ok, err)
 	}
 	if st := r.Status(); st.Lost < 100 || st.Queued > 50+201 || st.Lag <= 0 {
 		t.Errorf("status = %+v, want at least 100 lost, at most 251 queued, and lag", st)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/storage/remote/masters"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
@@ -26,14 +27,14 @@ func TestSuite(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", by stamp ", byStamp), func(t *testing.T) {
 				auxtest.Run(t, func(t *testing.T) auxtest.Subject {
 					n++ // a new key prefix gives each test an empty tier
-					return subject(t, Config{Addrs: list, Prefix: fmt.Sprint("p", n), Timeout: 20 * time.Second}, byStamp)
+					return subject(t, masters.Config{Addrs: list, Prefix: fmt.Sprint("p", n), Timeout: 20 * time.Second}, byStamp)
 				})
 			})
 		}
 	}
 }
 
-func subject(t *testing.T, c Config, byStamp bool) auxtest.Subject {
+func subject(t *testing.T, c masters.Config, byStamp bool) auxtest.Subject {
 	r := run(t, c, byStamp).works()
 	return auxtest.Subject{Auxiliary: r, Base: time.Now().UnixMilli() - 60_000, Settle: r.flush,
 		Reopen: func() auxtest.Subject { r.stop(); return subject(t, c, byStamp) }}

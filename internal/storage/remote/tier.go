@@ -4,7 +4,6 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -119,10 +118,6 @@ func (t *Tier) tombstoneTTL() time.Duration {
 }
 
 func (t *Tier) key(key string) string { return t.hash + ":" + key }
-
-// ErrDown is wrapped by the errors of requests, such as Tier.Fetch, while the server does not
-// answer.
-var ErrDown = errors.New("the remote tier does not answer")
 
 // Fetch looks up a key in the write queue, and then on the server. It waits for Config.Timeout at
 // most.

@@ -34,7 +34,7 @@ type tracker struct {
 // newTracker starts a tracker for a master. The caller holds s.mu.
 func newTracker(ctx context.Context, s *Server, addr string) *tracker {
 	ctx, stop := context.WithCancel(ctx)
-	t := &tracker{s: s, addr: addr, stop: stop, done: make(chan struct{}), kick: make(chan struct{}, 1), swaps: s.mode != string(valkey.ClientModeCluster)}
+	t := &tracker{s: s, addr: addr, stop: stop, done: make(chan struct{}), kick: make(chan struct{}, 1), swaps: s.mode != clusterMode}
 	go t.run(ctx)
 	return t
 }
@@ -48,7 +48,7 @@ func (t *tracker) end() {
 func (t *tracker) run(ctx context.Context) {
 	defer close(t.done)
 	for ctx.Err() == nil {
-		o := t.s.option()
+		o := t.s.dialer.Option()
 		o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex = []string{t.addr}, true, -1
 		o.DisableCache = false
 		o.CacheSizeEachConn = 1 // the client's own cache is not used

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 func bulk(text string) string { return "$" + strconv.Itoa(len(text)) + "\r\n" + text + "\r\n" }

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A Valkey simulates all servers of a tier. Its methods may be called concurrently.

@@ -13,16 +13,16 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/secret"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/masters"
 )
 
-// RemoteConfig builds a remote.Config from the settings in a ccf file. It reads the password and
+// RemoteConfig builds a masters.Config from the settings in a ccf file. It reads the password and
 // certificate files at once, so that an unusable file is reported here and not at the first
 // connection. ca, unless it is "", holds PEM certificates that replace the settings' CAFile.
 //
 // The Dialer is nil without TLS. The caller must run it to keep the certificates up to date.
-func RemoteConfig(c *ccf.Remote, ca string) (rc remote.Config, dialer *tlsfiles.Dialer, err error) {
-	rc = remote.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
+func RemoteConfig(c *ccf.Remote, ca string) (rc masters.Config, dialer *tlsfiles.Dialer, err error) {
+	rc = masters.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
 		Silent: c.LinkTimeout, GetOnly: c.GetOnly, MaxQueued: c.ZombieQueueMaxSize, MaxQueuedBytes: c.MaxQueuedBytes, MaxValue: int(min(c.MaxValueBytes, cache.MaxValue))}
 	rc.Password, err = passwordReader(c.PasswordFile)
 	if err != nil {

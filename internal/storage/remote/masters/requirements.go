@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"lateral/internal/storage/remote"
 )
 
 // requiredCommands lists each command that a backing tier sends, with arguments for a trial run
@@ -164,7 +162,7 @@ func (c *Client) checkBelongs(ctx context.Context, addr string, layout *Layout) 
 		return nil
 	}
 	own, err := c.layoutAt(ctx, addr)
-	if errors.Is(err, remote.ErrDown) {
+	if errors.Is(err, ErrDown) {
 		return nil
 	}
 	if err != nil || !slices.ContainsFunc(own.Nodes, func(node string) bool { return slices.Contains(layout.Nodes, node) }) {

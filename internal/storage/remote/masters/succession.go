@@ -21,7 +21,7 @@ import (
 //   - They all answer, the known master is gone, and the reported masters have all the data that
 //     Lateral's log says is in Valkey.
 //   - Most Sentinels report a master with the same epoch, and that master has all such data.
-//   - The operator has said so; see AcceptReported.
+//   - The operator has said so (AcceptReported), or the caller can do without the data (FollowReported).
 type succession struct {
 	claims  epochs.Claims                       // the masters with the highest epochs so far; nil for a standalone server
 	logged  epochs.Claims                       // the latest claims in Lateral's log
@@ -51,6 +51,25 @@ type finding struct {
 	conflict  error         // why the reported masters are rejected, or nil
 	confirmed []string      // the masters that a majority reports and can reach
 	sentinels int           // how many Sentinels monitor the master
+	answers   Answers
+}
+
+// Answers holds what the Sentinels or Cluster nodes have said in one lookup.
+type Answers struct {
+	epochs.Verdict
+	Reports    []epochs.Report
+	IsComplete bool // all Sentinels or nodes have answered
+}
+
+// LastAnswers returns the answers that the last call of Discover has used. They have no Reports if nothing
+// has answered, and for a standalone server.
+func (c *Client) LastAnswers() Answers {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := &c.succession; s.adopted == s.surveys {
+		return s.last.answers
+	}
+	return Answers{}
 }
 
 func (c *Client) beginSurvey() surveyStart {
@@ -65,16 +84,16 @@ func (c *Client) beginSurvey() surveyStart {
 	return surveyStart{time.Now(), s.surveys, s.claims, !slices.Equal(s.last.claims, s.last.reported)}
 }
 
-// decide chooses between the newest and the reported masters of a verdict. mayLower allows the
+// decide chooses between the newest and the reported masters of a lookup. mayLower allows the
 // reported masters, provided that no data is lost. voters is the number of Sentinels or nodes of
 // which a majority must confirm a master.
-func (c *Client) decide(ctx context.Context, mode string, verdict epochs.Verdict, mayLower bool, reports []epochs.Report, voters int) finding {
-	f := finding{claims: verdict.Newest, reported: verdict.Reported, conflict: verdict.Conflict}
+func (c *Client) decide(ctx context.Context, mode string, a Answers, mayLower bool, voters int) finding {
+	f := finding{claims: a.Newest, reported: a.Reported, conflict: a.Conflict, answers: a}
 	if mayLower && (f.conflict == nil || c.hasLoggedData(ctx, newLayout(mode, f.reported, nil))) {
 		f.claims, f.conflict = f.reported, nil
 	}
 	nodes, support := map[string]bool{}, map[string]int{}
-	for _, r := range reports {
+	for _, r := range a.Reports {
 		f.sentinels = max(f.sentinels, r.Sentinels)
 		for _, addr := range r.Nodes {
 			nodes[addr] = true
@@ -176,6 +195,13 @@ func (c *Client) AcceptReported() bool {
 	c.Log.Warn("the operator has accepted an older master of the tier", "conflict", s.conflict.Err)
 	c.replaceClaimsLocked(s.last.reported)
 	return true
+}
+
+// FollowReported switches to the masters that the last lookup has reported, whatever their epochs and their data.
+func (c *Client) FollowReported() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.replaceClaimsLocked(c.succession.last.reported)
 }
 
 // lastingConflict says why the reported masters have been rejected for Config.Silent, or returns "".

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package remote
+package masters
 
 import (
 	"context"
@@ -32,10 +32,10 @@ func (d *Dialer) Config() *Config { return &d.c }
 // Once connected, the client has no time limits of its own. Each new socket is passed through wrap, so that the caller
 // can watch its progress and close it.
 func (d *Dialer) Dial(addr string, wrap func(net.Conn) net.Conn) (valkey.Client, error) {
-	o := d.option()
+	o := d.Option()
 	o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex = []string{addr}, true, -1
 	o.ConnWriteTimeout = -1
-	wrapSockets(&o, func(_ string, socket net.Conn) net.Conn { return wrap(socket) })
+	WrapSockets(&o, func(_ string, socket net.Conn) net.Conn { return wrap(socket) })
 	return valkey.NewClient(o)
 }
 
@@ -45,7 +45,7 @@ func dialBriefly(ctx context.Context, addr string, o valkey.ClientOption) (_ val
 	ctx, cancel := context.WithCancel(ctx)
 	o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex = []string{addr}, true, -1
 	o.RingScaleEachConn, o.ReadBufferEachConn, o.WriteBufferEachConn = 2, 4<<10, 1<<10
-	wrapSockets(&o, func(_ string, socket net.Conn) net.Conn {
+	WrapSockets(&o, func(_ string, socket net.Conn) net.Conn {
 		context.AfterFunc(ctx, func() { socket.Close() })
 		return socket
 	})
@@ -64,8 +64,8 @@ func dialBriefly(ctx context.Context, addr string, o valkey.ClientOption) (_ val
 	}, nil
 }
 
-// wrapSockets makes a client pass each new socket through wrap.
-func wrapSockets(o *valkey.ClientOption, wrap func(addr string, socket net.Conn) net.Conn) {
+// WrapSockets makes a client pass each new socket through wrap.
+func WrapSockets(o *valkey.ClientOption, wrap func(addr string, socket net.Conn) net.Conn) {
 	dial := o.DialCtxFn
 	if dial == nil {
 		dial = dialNetwork
@@ -86,8 +86,8 @@ func dialNetwork(ctx context.Context, addr string, limits *net.Dialer, config *t
 	return (&tls.Dialer{NetDialer: limits, Config: config}).DialContext(ctx, "tcp", addr)
 }
 
-// option returns the options that all clients have in common.
-func (d *Dialer) option() valkey.ClientOption {
+// Option returns the options that all clients have in common.
+func (d *Dialer) Option() valkey.ClientOption {
 	o := valkey.ClientOption{InitAddress: slices.Clone(d.c.Addrs), Username: d.c.Username, TLSConfig: d.c.TLS, SelectDB: d.c.Database, ClientName: "lateral", ClientSetInfo: valkey.DisableClientSetInfo,
 		DisableCache: true, DisableRetry: true, ConnWriteTimeout: d.c.Silent, RingScaleEachConn: 9, ReadBufferEachConn: 64 << 10, WriteBufferEachConn: 64 << 10}
 	o.Dialer.Timeout, o.Dialer.KeepAlive = min(d.c.Silent, 2*time.Second), d.c.Heartbeat

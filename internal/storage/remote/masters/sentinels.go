@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package remote
+package masters
 
 import (
 	"cmp"
@@ -20,7 +20,7 @@ import (
 
 // sentinelOption returns client options with the Sentinels' password, and without the credentials for the servers.
 func (d *Dialer) sentinelOption() valkey.ClientOption {
-	o := d.option()
+	o := d.Option()
 	o.AuthCredentialsFn, o.Username, o.SelectDB = nil, "", 0
 	if d.c.SentinelPassword != nil {
 		if password, err := d.c.SentinelPassword(); err == nil {
@@ -59,9 +59,9 @@ func (d *Dialer) mastersAt(ctx context.Context, addr string) (names []string, _ 
 	return names, err
 }
 
-// AskSentinels asks all Sentinels for Config.Master, and fails if none of them reports it. Unless
+// askSentinels asks all Sentinels for Config.Master, and fails if none of them reports it. Unless
 // waitForAll is set, it returns soon after a majority has answered.
-func (d *Dialer) AskSentinels(ctx context.Context, waitForAll bool) ([]epochs.Report, error) {
+func (d *Dialer) askSentinels(ctx context.Context, waitForAll bool) ([]epochs.Report, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package remote
+package masters
 
 import (
 	"cmp"
@@ -15,13 +15,13 @@ import (
 	"lateral/internal/storage/remote/epochs"
 )
 
-// MaxNodes bounds the nodes accepted from a server's reply, since each may cost connections.
-const MaxNodes = 1000
+// maxNodes bounds the nodes accepted from a server's reply, since each may cost connections.
+const maxNodes = 1000
 
-// ParseCluster combines one node's replies to CLUSTER NODES, which has the epochs, and CLUSTER
+// parseCluster combines one node's replies to CLUSTER NODES, which has the epochs, and CLUSTER
 // SLOTS, which has the addresses that clients should use. Send the commands in that order, so that a
 // failover between them cannot give the old master the new epoch. If nodes is "", all epochs are 0.
-func ParseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Report, error) {
+func parseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Report, error) {
 	const flagsAt, pingSentAt, epochAt = 2, 4, 6
 	r, unreached := epochs.Report{From: asked, Epochs: map[string]uint64{}}, map[string]bool{}
 	for line := range strings.Lines(nodes) {
@@ -62,7 +62,7 @@ func ParseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Repo
 	}
 	slices.Sort(r.Nodes)
 	r.Nodes = slices.Compact(r.Nodes)
-	if len(r.Nodes) == 0 || len(r.Nodes) > MaxNodes {
+	if len(r.Nodes) == 0 || len(r.Nodes) > maxNodes {
 		return r, fmt.Errorf("the Cluster of %s has %d nodes with slots", asked, len(r.Nodes))
 	}
 	if err := r.Claims.Sort(); err != nil {
@@ -71,8 +71,8 @@ func ParseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Repo
 	return r, nil
 }
 
-// AllNodesAnswered reports whether there is a report from every Cluster node that the reports list.
-func AllNodesAnswered(reports []epochs.Report) bool {
+// allNodesAnswered reports whether there is a report from every Cluster node that the reports list.
+func allNodesAnswered(reports []epochs.Report) bool {
 	answered := map[string]bool{}
 	for _, r := range reports {
 		answered[r.From] = true

@@ -9,8 +9,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-
-	"lateral/internal/storage/remote"
 )
 
 // Slot returns the same values as CLUSTER KEYSLOT.
@@ -59,7 +57,7 @@ func FuzzAnswers(f *testing.F) {
 		if id := Nodes(text).Own().Node; Nodes(text).IsOwnOrFailed(id) != (id != "") {
 			t.Errorf("the node %q is not found again", id)
 		}
-		if r, err := remote.ParseCluster("sender:1", text, &new(Reply).ValkeyMessage); err == nil || !strings.Contains(text, r.Self) {
+		if r, err := parseCluster("sender:1", text, &new(Reply).ValkeyMessage); err == nil || !strings.Contains(text, r.Self) {
 			t.Errorf("a report without slots = %+v, %v; want an error, and an ID from the text", r, err)
 		}
 		if r, _ := Info(text).Replication(); len(r.Acked) > maxNodes {

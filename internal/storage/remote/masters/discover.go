@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/epochs"
 )
 
@@ -46,7 +45,7 @@ func (c *Client) Discover(ctx context.Context) (first error) {
 // discoverBySentinels asks all Sentinels, and adopts the master with the highest epoch.
 func (c *Client) discoverBySentinels(ctx context.Context) error {
 	began := c.beginSurvey()
-	reports, err := c.dialer.AskSentinels(ctx, began.thorough)
+	reports, err := c.dialer.askSentinels(ctx, began.thorough)
 	if err != nil {
 		return err
 	}
@@ -59,7 +58,7 @@ func (c *Client) discoverBySentinels(ctx context.Context) error {
 	// With equal epochs, an operator has given the Sentinels another master, or an ACL hides the epochs.
 	agreeing := slices.DeleteFunc(slices.Clone(reports), func(r epochs.Report) bool { return !slices.Equal(r.Claims, verdict.Reported) })
 	reassigned := verdict.IsTie && 2*len(agreeing) > len(c.Addrs)
-	f := c.decide(ctx, "sentinel", verdict, mayLower || reassigned, reports, len(c.Addrs))
+	f := c.decide(ctx, "sentinel", Answers{verdict, reports, complete}, mayLower || reassigned, len(c.Addrs))
 	if f.claims[0].Addr != verdict.Newest[0].Addr {
 		_, err = c.layoutAt(ctx, f.claims[0].Addr)
 	}
@@ -69,7 +68,7 @@ func (c *Client) discoverBySentinels(ctx context.Context) error {
 	}
 	// Do not start with a server that is unusable. But do leave a replaced master for a server that
 	// is merely unreachable, since the replaced master will discard its writes.
-	if err != nil && (c.Layout().Mode == "" || !errors.Is(err, remote.ErrDown)) {
+	if err != nil && (c.Layout().Mode == "" || !errors.Is(err, ErrDown)) {
 		f.layout, f.confirmed = c.Layout(), nil
 	}
 	return cmp.Or(c.adopt(began, f), err)
@@ -82,7 +81,7 @@ const maxSurveyed = 16
 // slot. At the first lookup, seed is the layout according to one node. It is nil otherwise.
 func (c *Client) discoverCluster(ctx context.Context, seed *Layout) error {
 	began, layout := c.beginSurvey(), cmp.Or(seed, c.Layout())
-	survey := remote.Survey{Addrs: c.sources(layout.Nodes), Ask: c.surveyNode}
+	survey := Survey{Addrs: c.sources(layout.Nodes), Ask: c.surveyNode}
 	if !began.thorough {
 		survey.Addrs = takeTurns(survey.Addrs, began.number)
 		survey.Voters = slices.DeleteFunc(slices.Clone(survey.Addrs), func(addr string) bool { return !slices.Contains(layout.Masters, addr) })
@@ -95,7 +94,8 @@ func (c *Client) discoverCluster(ctx context.Context, seed *Layout) error {
 	if err != nil {
 		return err
 	}
-	f := c.decide(ctx, "cluster", epochs.Resolve(began.claims, reports), remote.AllNodesAnswered(reports), reports, len(reports))
+	answers := Answers{epochs.Resolve(began.claims, reports), reports, allNodesAnswered(reports)}
+	f := c.decide(ctx, "cluster", answers, answers.IsComplete, len(reports))
 	// Do not mix the masters of two Clusters.
 	if f.conflict != nil && !continues {
 		f.claims, f.layout, f.confirmed = began.claims, newLayout("cluster", began.claims, f.layout.Nodes), nil
@@ -135,7 +135,7 @@ func (c *Client) surveyNode(ctx context.Context, addr string) (epochs.Report, er
 	conn := c.connectionTo(to)
 	first := conn != nil && conn.probing.CompareAndSwap(false, true)
 	if !first {
-		return epochs.Report{}, fmt.Errorf("%w: %s: %v", remote.ErrDown, addr, errNoProgress)
+		return epochs.Report{}, fmt.Errorf("%w: %s: %v", ErrDown, addr, errNoProgress)
 	}
 	defer conn.probing.Store(false)
 	report, _, err := c.askNode(ctx, to)
@@ -145,7 +145,7 @@ func (c *Client) surveyNode(ctx context.Context, addr string) (epochs.Report, er
 func (c *Client) askNode(ctx context.Context, to endpoint) (epochs.Report, Nodes, error) {
 	replies := c.exchange(ctx, to, c.maxWait(), Command{"CLUSTER", "NODES"}, Command{"CLUSTER", "SLOTS"})
 	nodes := replies[0].text()
-	report, err := remote.ParseCluster(to.addr, nodes, &replies[1].ValkeyMessage)
+	report, err := parseCluster(to.addr, nodes, &replies[1].ValkeyMessage)
 	return report, Nodes(nodes), cmp.Or(replies[1].Err, err)
 }
 
@@ -174,6 +174,15 @@ func (c *Client) sources(nodes []string) []string {
 // ErrSentinel means that an address which should be a data server is a Sentinel.
 var ErrSentinel = errors.New("is a Sentinel")
 
+// ErrReplica means that an address which should be a master is a replica.
+var ErrReplica = errors.New("is a replica")
+
+// CheckMaster returns an error unless a server answers, and is neither a Sentinel nor a replica.
+func (c *Client) CheckMaster(ctx context.Context, addr string) error {
+	_, err := c.layoutAt(ctx, addr)
+	return err
+}
+
 // SentinelMasters returns the names of the masters that the first Sentinel to answer monitors. It
 // fails if no configured address is a Sentinel.
 func (c *Client) SentinelMasters(ctx context.Context) ([]string, error) {
@@ -199,7 +208,7 @@ func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.dropLocked(addr)
-		return nil, fmt.Errorf("%s is a replica", addr)
+		return nil, fmt.Errorf("%s %w", addr, ErrReplica)
 	}
 	return newLayout("standalone", epochs.AllSlots(epochs.Master{Addr: addr}), nil), nil
 }

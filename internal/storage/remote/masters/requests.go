@@ -16,14 +16,16 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote"
 )
+
+// ErrDown is wrapped by the error of a request while the server does not answer.
+var ErrDown = errors.New("the remote tier does not answer")
 
 // A Command is a command name followed by its arguments. Client.Do treats the first argument as the
 // key.
 type Command []string
 
-// A Reply has a message or an error. An error of the network wraps remote.ErrDown.
+// A Reply has a message or an error. An error of the network wraps ErrDown.
 type Reply struct {
 	valkey.ValkeyMessage
 	Err error
@@ -65,7 +67,7 @@ func Is(err error, codes ...string) bool {
 // IsTransient reports whether an error is transient, as is usual during a failover, a restart or a
 // resharding.
 func IsTransient(err error) bool {
-	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
+	return errors.Is(err, ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
 }
 
 // maxWait is how long a connection may make no progress before it counts as dead.
@@ -109,7 +111,7 @@ func (c *Client) exchange(ctx context.Context, to endpoint, maxWait time.Duratio
 	for i, result := range conn.client.DoMulti(ctx, built...) {
 		message, err := result.ToMessage()
 		if result.NonValkeyError() != nil {
-			err = fmt.Errorf("%w: %s: %v", remote.ErrDown, to.addr, cmp.Or(context.Cause(ctx), err))
+			err = fmt.Errorf("%w: %s: %v", ErrDown, to.addr, cmp.Or(context.Cause(ctx), err))
 		} else if err != nil {
 			err = fmt.Errorf("%s: %w", to.addr, err)
 		}
@@ -132,8 +134,8 @@ func sizeOf(commands []Command) (bytes int) {
 }
 
 func unanswered(commands int, why error) []Reply {
-	if !errors.Is(why, remote.ErrDown) {
-		why = fmt.Errorf("%w: %v", remote.ErrDown, why)
+	if !errors.Is(why, ErrDown) {
+		why = fmt.Errorf("%w: %v", ErrDown, why)
 	}
 	return slices.Repeat([]Reply{{Err: why}}, commands)
 }
@@ -200,11 +202,11 @@ func RetryDelay(since time.Time) time.Duration {
 }
 
 // Do sends each command to the master of its key, and follows redirections. It retries after
-// transient errors, and gives up with remote.ErrDown after Config.Timeout, unless a reply is still
+// transient errors, and gives up with ErrDown after Config.Timeout, unless a reply is still
 // arriving. Commands for a master that has already been failing for that long fail at once.
 func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	c.AwaitLayout(ctx)
-	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
+	replies, began := unanswered(len(commands), ErrDown), time.Now()
 	c.complete(ctx, commands, replies)
 	// Overshooting the timeout suggests that this process was paused, and not that Valkey is down,
 	// so try once more.
@@ -217,14 +219,14 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	return replies
 }
 
-// asOutage wraps a transient error that has outlasted all retries in remote.ErrDown. To a caller, a
+// asOutage wraps a transient error that has outlasted all retries in ErrDown. To a caller, a
 // Cluster that keeps redirecting or a server that is still loading is a tier that does not answer.
 // Other errors are returned unchanged.
 func asOutage(err error) error {
-	if err == nil || !IsTransient(err) || errors.Is(err, remote.ErrDown) {
+	if err == nil || !IsTransient(err) || errors.Is(err, ErrDown) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", remote.ErrDown, err)
+	return fmt.Errorf("%w: %w", ErrDown, err)
 }
 
 // complete sends the commands whose replies hold a transient error, and retries them until

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
 )
 
@@ -103,13 +102,13 @@ func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64,
 }
 
 // askMaster sends a command without a key to one master. It retries while the server answers with a
-// transient error, as a demoted master does during its full sync. It gives up with remote.ErrDown
+// transient error, as a demoted master does during its full sync. It gives up with ErrDown
 // after Config.Timeout, or as soon as the layout no longer lists that master.
 func (c *Client) askMaster(ctx context.Context, addr string, command Command) Reply {
 	for began := time.Now(); ; sleep.For(ctx, RetryDelay(began)) {
 		replies, _ := c.attempt(ctx, addr, c.maxWait(), []Command{command}, []int{0})
 		reply := replies[0]
-		refused := IsTransient(reply.Err) && !errors.Is(reply.Err, remote.ErrDown)
+		refused := IsTransient(reply.Err) && !errors.Is(reply.Err, ErrDown)
 		if !refused || time.Since(began) >= c.Timeout || !slices.Contains(c.Layout().Masters, addr) {
 			reply.Err = asOutage(reply.Err)
 			return reply

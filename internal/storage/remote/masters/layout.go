@@ -17,14 +17,11 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/epochs"
 )
 
 // Slots is the number of hash slots of a Cluster. A single server counts as the master of them all.
 const Slots = epochs.Slots
-
-const maxNodes = remote.MaxNodes
 
 // A Layout says which master has which slots. It is immutable.
 type Layout struct {

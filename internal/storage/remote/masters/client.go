@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package masters is the client for the Valkey masters of a backing tier: a single server, a master
-// monitored by Sentinel, or a Cluster.
+// Package masters finds the masters of a Valkey deployment, and sends commands to them. A deployment
+// is a single server, a master monitored by Sentinel, or a Cluster.
 //
-// The package does its own routing, for two reasons. The tier's writer must know that one process
-// has received a whole pipeline, which a client that follows MOVED would hide. And a master that is
-// down must not delay requests for other masters.
+// The Client asks all Sentinels or nodes for the masters (discover.go), and never returns to a master
+// that has been replaced (succession.go). Both the backing tier of a database and the remote tier of a
+// cache region find their masters in this way.
 //
-// The client asks all Sentinels or nodes for the masters (discover.go), and never returns to a master
-// that has been replaced (succession.go).
+// The backing tier also sends its commands through the Client, which does its own routing, for two
+// reasons. The tier's writer must know that one process has received a whole pipeline, which a client
+// that follows MOVED would hide. And a master that is down must not delay requests for other masters.
 //
 // Reads, batches of writes and large values use separate connections, so that a large value delays only other large
 // values. A request fails when its connection stops making progress, however long the transfer takes (connection.go).
@@ -26,7 +27,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote"
 )
 
 // A Known function returns what the Lateral cluster has recorded about its tier. nodes are the
@@ -41,8 +41,8 @@ func NoneKnown() (nodes []string, owner string) { return nil, "" }
 // A Client sends commands to the masters, and tracks their layout while Run is running. Its methods
 // may be called concurrently.
 type Client struct {
-	*remote.Config
-	dialer *remote.Dialer
+	*Config
+	dialer *Dialer
 	known  Known
 	wake   chan struct{}          // signals that the layout may be outdated
 	layout atomic.Pointer[Layout] // never nil
@@ -79,8 +79,8 @@ func (f Failure) Exceeds(limit time.Duration) bool {
 }
 
 // New returns a Client that is not connected yet.
-func New(config remote.Config, known Known) *Client {
-	dialer := remote.NewDialer(config)
+func New(config Config, known Known) *Client {
+	dialer := NewDialer(config)
 	c := &Client{Config: dialer.Config(), dialer: dialer, known: known, wake: make(chan struct{}, 1), connections: map[endpoint]*connection{},
 		failures: map[string]Failure{"": {time.Now(), errors.New("not connected yet")}}}
 	c.lookups.confirmed = map[string]time.Time{}
