@@ -3,7 +3,6 @@
 package clientpath
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -19,6 +18,7 @@ import (
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/tlsport"
 	"lateral/internal/redis/topology"
+	"lateral/internal/transfer/respclient"
 )
 
 const (
@@ -63,7 +63,7 @@ func (c Config) probe(ctx context.Context, t target) error {
 	}
 	reply, err := askIdentity(conn, t.kind)
 	switch {
-	case ctx.Err() != nil, strings.HasPrefix(reply, "-ERR max number of clients"):
+	case ctx.Err() != nil, strings.HasPrefix(reply, "ERR max number of clients"):
 		return errInconclusive
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return errors.New("a new connection gets no reply; the host may be out of file descriptors, or overloaded")
@@ -79,7 +79,7 @@ func (c Config) probe(ctx context.Context, t target) error {
 	return nil
 }
 
-// askIdentity returns the line of the reply that should contain the host's ID.
+// askIdentity returns the text of the reply that should contain the host's ID.
 func askIdentity(conn net.Conn, kind string) (string, error) {
 	request := "*2\r\n$13\r\nLATERAL.CHECK\r\n$2\r\nID\r\n"
 	if kind == sentinelKind {
@@ -88,15 +88,15 @@ func askIdentity(conn net.Conn, kind string) (string, error) {
 	if _, err := io.WriteString(conn, request); err != nil {
 		return "", err
 	}
-	lines := bufio.NewReaderSize(io.LimitReader(conn, maxReply), maxReply)
-	line, err := lines.ReadString('\n')
-	if err == nil && line[0] == '$' {
-		line, err = lines.ReadString('\n')
+	in := respclient.NewReader(io.LimitReader(conn, maxReply))
+	if _, err := in.Peek(1); err != nil {
+		return "", err
 	}
-	if line != "" && errors.Is(err, io.EOF) {
-		return line, nil
+	reply, err := in.Reply()
+	if errors.Is(err, respclient.ErrProtocol) || errors.Is(err, io.EOF) {
+		return "", nil // a program that speaks another protocol
 	}
-	return line, err
+	return reply.Text, err
 }
 
 func dialFailure(err error) error {

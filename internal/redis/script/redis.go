@@ -3,7 +3,6 @@
 package script
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -178,27 +177,24 @@ func invalidReply(b []byte) error { return fmt.Errorf("invalid reply: %.40q", b)
 // parseReply converts the RESP reply at the start of b to a Lua value, and returns the remaining
 // bytes.
 func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
-	end := bytes.IndexByte(b, '\r')
-	if end < 1 || end+2 > len(b) || depth > maxDepth {
-		return value{}, nil, invalidReply(b)
-	}
-	kind, text, rest := b[0], b[1:end], b[end+2:]
-	switch kind {
-	case '+':
-		return taggedTable(l, "ok", l.newString(text)), rest, nil
-	case '-':
-		return taggedTable(l, "err", l.newString(text)), rest, nil
-	}
-	n, ok := wire.ParseInt(text)
+	h, rest, ok := wire.CutHeader(b)
+	kind, n := h.Type, h.Length
 	switch {
+	case !ok || depth > maxDepth:
+		return value{}, nil, invalidReply(b)
+	case kind == '+':
+		return taggedTable(l, "ok", l.newString(h.Text)), rest, nil
+	case kind == '-':
+		return taggedTable(l, "err", l.newString(h.Text)), rest, nil
 	case kind == '_':
 		return value{}, rest, nil
 	case kind == ',':
-		f, _ := numberOf(string(text))
+		f, _ := numberOf(string(h.Text))
 		return taggedTable(l, "double", number(f)), rest, nil
-	case !ok:
-		return value{}, nil, invalidReply(b)
 	case kind == ':':
+		if n, ok = wire.ParseInt(h.Text); !ok {
+			return value{}, nil, invalidReply(b)
+		}
 		return number(n), rest, nil
 	// As in Redis, a RESP2 null becomes false.
 	case n < 0:
@@ -213,7 +209,7 @@ func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error)
 		return keyedReply(l, "map", n, rest, depth)
 	case kind == '~':
 		return keyedReply(l, "set", n, rest, depth)
-	case kind != '*' || n > int64(len(rest)):
+	case n > int64(len(rest)):
 		return value{}, nil, invalidReply(b)
 	}
 	// The only type left is an array.

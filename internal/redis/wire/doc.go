@@ -2,6 +2,7 @@
 
 // Package wire is the server side of the codec of the Redis protocol, RESP2 and RESP3: it
 // reads requests from a stream and appends replies to a buffer. It knows no commands.
+// Code that reads replies, or passes requests on, parses their lines with CutHeader.
 // The usual library, tidwall/redcon, has no RESP3 and no limit on its read buffer.
 //
 // A request is an array of bulk strings,

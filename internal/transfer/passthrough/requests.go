@@ -4,7 +4,6 @@ package passthrough
 
 import (
 	"bufio"
-	"bytes"
 	"io"
 	"regexp"
 	"slices"
@@ -28,31 +27,23 @@ func copyRequest(in *bufio.Reader, to io.Writer) error {
 		}
 		return err
 	}
-	count, ok := lengthIn(line)
+	array, _, ok := wire.CutHeader(line)
 	if !ok {
 		return wire.ErrProtocol
 	}
-	for _, err = to.Write(line); count > 0 && err == nil; count-- {
+	_, err = to.Write(line)
+	for left := array.Length; left > 0 && err == nil; left-- {
 		if line, err = in.ReadSlice('\n'); err != nil {
 			return err
 		}
-		size, ok := lengthIn(line)
-		if line[0] != '$' || !ok || size < 0 || size > maxBulk {
+		bulk, _, ok := wire.CutHeader(line)
+		if !ok || bulk.Type != '$' || bulk.Length < 0 || bulk.Length > maxBulk {
 			return wire.ErrProtocol
 		}
 		to.Write(line) // an error also fails the copy
-		_, err = io.CopyN(to, in, size+2)
+		_, err = io.CopyN(to, in, bulk.Length+2)
 	}
 	return err
-}
-
-// lengthIn returns the number in a line such as "*3\r\n".
-func lengthIn(line []byte) (n int64, ok bool) {
-	digits, ok := bytes.CutSuffix(line[1:], []byte("\r\n"))
-	if !ok {
-		return 0, false
-	}
-	return wire.ParseInt(digits)
 }
 
 // checkRequest matches LATERAL.CHECK and LATERAL.CHECK ID, as an array or inline. Its groups capture the words.

@@ -7,6 +7,7 @@ package respclient
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"lateral/internal/redis/wire"
 )
 
 const (
@@ -107,17 +110,23 @@ func NewReader(from io.Reader) *Reader { return &Reader{Reader: bufio.NewReaderS
 
 // Line returns the next non-empty line. A server sends empty lines while it prepares a snapshot.
 func (r *Reader) Line() (string, error) {
+	line, err := r.rawLine()
+	return strings.TrimRight(string(line), "\r\n"), err
+}
+
+// rawLine returns the next non-empty line with its line ending. It is valid until the next read.
+func (r *Reader) rawLine() ([]byte, error) {
 	for {
 		line, err := r.ReadSlice('\n')
 		if err == bufio.ErrBufferFull {
-			return "", ErrProtocol
+			return nil, ErrProtocol
 		}
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		r.Decoded += int64(len(line))
-		if text := strings.TrimRight(string(line), "\r\n"); text != "" {
-			return text, nil
+		if len(bytes.TrimRight(line, "\r\n")) > 0 {
+			return line, nil
 		}
 	}
 }
@@ -129,32 +138,30 @@ func (r *Reader) Reply() (Reply, error) {
 }
 
 func (r *Reader) reply(depth int) (Reply, error) {
-	line, err := r.Line()
+	line, err := r.rawLine()
 	if err != nil {
 		return Reply{}, err
 	}
-	reply := Reply{Type: line[0]}
+	h, _, ok := wire.CutHeader(line)
+	reply := Reply{Type: h.Type}
 	r.remaining -= replyCost + len(line)
-	if r.remaining < 0 {
-		return Reply{}, errTooLong
-	}
-	if strings.IndexByte("+-:", reply.Type) >= 0 {
-		reply.Text = line[1:]
-		return reply, nil
-	}
-	n, err := strconv.Atoi(line[1:])
 	switch {
-	case err != nil || n < -1 || depth == maxDepth:
+	case r.remaining < 0, h.Type == '$' && h.Length > int64(r.remaining):
+		return Reply{}, errTooLong
+	case !ok || strings.IndexByte("+-:$*", h.Type) < 0:
 		return Reply{}, ErrProtocol
-	case reply.Type != '$' && reply.Type != '*':
+	case h.Type != '$' && h.Type != '*':
+		reply.Text = string(h.Text)
+		return reply, nil
+	case depth == maxDepth:
 		return Reply{}, ErrProtocol
-	case n == -1:
+	case h.Length == -1:
 		return Reply{}, nil
-	case reply.Type == '$':
-		reply.Text, err = r.bulk(n)
+	case h.Type == '$':
+		reply.Text, err = r.bulk(int(h.Length))
 		return reply, err
 	}
-	for range n {
+	for range h.Length {
 		item, err := r.reply(depth + 1)
 		if err != nil {
 			return Reply{}, err
@@ -169,9 +176,6 @@ var errTooLong = fmt.Errorf("%w, or has more than %d MiB", ErrProtocol, maxReply
 // bulk reads a bulk string of n bytes. It allocates as the data arrives, so that a false length
 // cannot force a large allocation.
 func (r *Reader) bulk(n int) (string, error) {
-	if n > r.remaining {
-		return "", errTooLong
-	}
 	r.remaining -= n
 	var b strings.Builder
 	for left := n + 2; left > 0; {
