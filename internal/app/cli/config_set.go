@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"regexp"
 	"strings"
 	"time"
 
@@ -103,6 +104,9 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 	return nil
 }
 
+// decimalSize matches the sizes that CONFIG SET and the flag --maxmemory read differently.
+var decimalSize = regexp.MustCompile(`(?i)[kmg]$`)
+
 // send sends a change of a setting to the service, and prints the value in effect afterwards.
 func (r *runningService) send(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
 	settings, err := r.sendConfig(ctx, append([]string{verb, name}, value...)...)
@@ -111,6 +115,9 @@ func (r *runningService) send(ctx context.Context, s *console.Streams, verb, nam
 	}
 	if now, listed := settings[strings.ToLower(name)]; listed {
 		s.Out.Printf("%s=%s  # %s\n", name, console.Escape(now.Value), console.Escape(now.Where))
+		if strings.EqualFold(name, setting.MaxMemory.Name) && len(value) > 0 && decimalSize.MatchString(value[0]) {
+			s.Err.Printf("%s is %s bytes here, as in Redis. For powers of 1024, as in --maxmemory, write %[1]sb.\n", console.Escape(value[0]), console.Escape(now.Value))
+		}
 		if verb == "set" && strings.EqualFold(name, setting.RequirePass.Name) && now.Value == "" {
 			s.Err.Printf("The user default has no password now.\n")
 		}

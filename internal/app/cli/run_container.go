@@ -34,7 +34,7 @@ func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
 	if c.File != "" || len(c.Config) > 0 {
 		return
 	}
-	namesListener := len(c.Resp)+len(c.Bind) > 0 || c.UnixSocket != "" || c.Origins["requirepass"] == "--requirepass" || c.Origins["protected-mode"] != ""
+	namesListener := len(c.Resp) > 0 || c.SettingFlags["bind"]+c.SettingFlags["unixsocket"] != "" || c.Origins["requirepass"] == "--requirepass" || c.Origins["protected-mode"] != ""
 	if !namesListener && c.Log != "json" {
 		stderr.Printf("%s", unreachableNote)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -88,7 +89,7 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 		// flags.
 		run.RedisLine = slices.Concat(directiveVariables(line.Selected(), origins, env), run.RedisLine, flagLines)
 		run.Origins, run.UnusedVariables = origins, unusedVariables(line.Selected(), origins, env)
-		run.OwnFlags = ownFlags(line.Selected(), origins)
+		run.OwnFlags, run.SettingFlags = ownFlags(line.Selected(), origins), settingFlags(line.Selected())
 	}
 	// Check the enums again, because variables may have set further values.
 	return line, checkEnums(line.Selected())
@@ -197,24 +198,27 @@ func declareVariables(parser *kong.Kong) {
 	}
 }
 
-// declareSettings adds the settings of package setting to the help of lateral run. It must be
-// called after declareVariables.
+// declareSettings gives lateral run a flag for each row of package setting. It must be called after
+// declareVariables.
 func declareSettings(run *kong.Node) {
 	line := flagNamed(run, "redis-line")
 	ofCluster := &kong.Group{Key: "cluster", Title: "Cluster-wide settings, usually changed with lateral config set:"}
 	for _, row := range setting.All() {
-		f := flagNamed(run, row.Name)
-		// A setting without a struct field gets a flag only for the help. redisFlags turns that
-		// flag into a --redis-line before parsing.
-		if f == nil {
-			f = &kong.Flag{Value: new(*line.Value), Group: line.Group}
-			f.Name, f.Flag = row.Name, f
-			run.Flags = append(run.Flags, f)
-		}
-		// A flag that is listed in another section of the help is one of Lateral's own, with its
-		// own syntax. It keeps its help text.
-		if f.Group.Key != line.Group.Key {
+		// --maxmemory is a field of service.Options, because it has its own syntax.
+		if flagNamed(run, row.Name) != nil {
 			continue
+		}
+		model := flagNamed(run, "host")
+		if row.Type.Several {
+			model = line
+		}
+		f := &kong.Flag{Value: new(*model.Value), Group: line.Group}
+		f.Name, f.Flag, f.Target = row.Name, f, reflect.New(model.Target.Type()).Elem()
+		// The help lists --redis-line after the settings that it stands in for.
+		run.Flags = slices.Insert(run.Flags, slices.Index(run.Flags, line), f)
+		// The other flags are only for the help, because redisFlags turns them into a --redis-line.
+		if row.EmptyFlagIsUnset {
+			f.Envs = []string{setting.Variable(row.Name)}
 		}
 		if row.Scope == setting.Cluster {
 			f.Group = ofCluster
@@ -229,17 +233,27 @@ func declareSettings(run *kong.Node) {
 	}
 }
 
-// isRedisLineFlag reports whether the flag for a directive has no struct field, and must be passed
-// as a --redis-line. Only flags with a field have Envs set.
+// settingFlags returns the value of service.Options.SettingFlags, once the command line has been parsed.
+func settingFlags(run *kong.Node) map[string]string {
+	values := map[string]string{}
+	for _, f := range run.Flags {
+		row, value := setting.Lookup(f.Name), formatFlag(f.Target)
+		if row == nil || !row.EmptyFlagIsUnset || value == "" {
+			continue
+		}
+		if row.Type.Several { // the flag may be repeated, and may have commas between its values
+			value = strings.ReplaceAll(value, ",", " ")
+		}
+		values[f.Name] = value
+	}
+	return values
+}
+
+// isRedisLineFlag reports whether the flag for a directive must be passed as a --redis-line. Only the
+// flags that kong parses have Envs set.
 func isRedisLineFlag(run *kong.Node, directive string) bool {
 	f := flagNamed(run, directive)
 	return f == nil || len(f.Envs) == 0
-}
-
-// equivalentFlags lists groups of flags that set the same thing. Giving any flag of a group
-// overrides the variables of the whole group.
-var equivalentFlags = [][]string{
-	{"requirepass", "resp-password-file"}, {"loglevel", "log-level"}, {"log-format", "log"}, {"resp", "port"}, {"resp", "bind"},
 }
 
 // separators holds, for each repeatable flag, the characters that separate the values in its
@@ -255,10 +269,12 @@ var linkAddress = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 // overrides the variable, or if Kubernetes or Docker injected the value.
 func variableValue(flag string, origins, env map[string]string) string {
 	isFlag := func(name string) bool { return strings.HasPrefix(origins[name], "--") }
-	overrides := func(group []string) bool { return slices.Contains(group, flag) && slices.ContainsFunc(group, isFlag) }
+	overrides := func(row *setting.Setting) bool {
+		return flag == row.Name && isFlag(row.OwnFlag) || flag == row.OwnFlag && isFlag(row.Name)
+	}
 	value := env[setting.Variable(flag)]
 	injected := strings.HasSuffix(flag, "port") && linkAddress.MatchString(value)
-	if isFlag(flag) || slices.ContainsFunc(equivalentFlags, overrides) || injected {
+	if value == "" || isFlag(flag) || injected || slices.ContainsFunc(setting.All(), overrides) {
 		return ""
 	}
 	return value
@@ -289,7 +305,10 @@ func applyVariables(flags []*kong.Flag, origins, env map[string]string) error {
 // hasVariable reports whether a directive can be set by a variable. It is false for names such as
 // LATERAL_USER, which applications may use for their own purposes.
 func hasVariable(directive string) bool {
-	return !slices.Contains([]string{"user", "include", "timeout"}, directive)
+	if row := setting.Lookup(directive); row != nil {
+		return !row.NoVariable
+	}
+	return directive != "user" && directive != "include"
 }
 
 // directiveVariables converts variables such as LATERAL_APPENDONLY into redis.conf lines.

@@ -28,14 +28,17 @@ func environment(words string) map[string]string {
 func TestRunOptions(t *testing.T) {
 	t.Parallel()
 	lines := func(o *service.Options) any { return []any{o.RedisLine, o.File} }
-	listeners := func(o *service.Options) any { return []any{o.Resp, o.Port} }
-	password := func(o *service.Options) any { return []any{o.RequirePass, o.Origins["requirepass"] == "--requirepass"} }
+	listeners := func(o *service.Options) any { return []any{o.Resp, o.SettingFlags["port"]} }
+	password := func(o *service.Options) any {
+		return []any{o.SettingFlags["requirepass"], o.Origins["requirepass"] == "--requirepass"}
+	}
 	for _, c := range []struct {
 		args, env string
 		get       func(*service.Options) any
 		want      string
 	}{
-		{"--bind 127.0.0.1 -::1 r.conf", "", func(o *service.Options) any { return []any{o.Bind, o.File} }, "[[127.0.0.1 -::1] r.conf]"},
+		{"--bind 127.0.0.1 -::1 r.conf", "", func(o *service.Options) any { return []any{o.SettingFlags["bind"], o.File} }, "[127.0.0.1 -::1 r.conf]"},
+		{"--bind a,b --bind c --port 1 --port 2 --dir= --save 1 1", "dir=d unixsocket=s", func(o *service.Options) any { return o.SettingFlags }, "map[bind:a b c port:2 unixsocket:s]"},
 		{`--save "" --APPENDONLY yes mine`, "", lines, `[[save "" appendonly "yes"] mine]`},
 		{"--save 60 1 -D a=b --loglevel=warning", "", lines, `[[save "60" "1" loglevel "warning"] ]`},
 		{"--save 1 1", "appendonly=yes save=2 user=me", lines, `[[appendonly "yes" save "1" "1"] ]`},

@@ -83,6 +83,7 @@ func TestValues(t *testing.T) {
 		{"requirepass hunter2\ntracking-table-max-keys 0", directives, map[string]string{"requirepass": Redacted}},
 		{"maxmemory 1g", memory, int64(1e9)},
 		{"maxmemory 1GB", memory, int64(1 << 30)},
+		{"maxmemory 1g", directives, map[string]string{"maxmemory": "1000000000"}},
 		{"maxmemory 1mb", memory, int64(ccf.MinMemory)},
 		{"appendonly no", disk, [2]bool{false, false}},
 		{"save 60 1\nsave ''", disk, [2]bool{false, true}},

@@ -13,7 +13,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
@@ -25,24 +24,6 @@ import (
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
 )
-
-// redisFlagOptions are the flags that lateral run accepts in the style of redis-server. They are
-// processed like lines of a redis.conf, and their help texts are in package setting.
-//
-// Most settings need no field here, because their flag is rewritten to --redis-line before parsing.
-// For those that have a field, an empty value counts as not given.
-type redisFlagOptions struct {
-	Port            string
-	Bind            []string `sep:"none"`
-	RequirePass     string   `name:"requirepass"`
-	DataDir         string   `name:"dir"`
-	UnixSocket      string   `name:"unixsocket"`
-	UnixSocketPerm  string   `name:"unixsocketperm"`
-	UnixSocketGroup string   `name:"unixsocketgroup"`
-	BackupEvery     string
-	KeepFlushed     string
-	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. A line can also be written as a flag, such as --save 60 1."`
-}
 
 // redisFlags holds what Resolve derives from the Redis-style flags, the redis.conf files and the
 // listener addresses.
@@ -134,20 +115,9 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 		l.Pos.File = o.origin(l.Name)
 		lines = append(lines, l)
 	}
-	add := func(name, value string) {
-		if value != "" {
-			lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(name)}, Name: name, Args: []string{value}})
-		}
+	for _, name := range slices.Sorted(maps.Keys(o.SettingFlags)) {
+		lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(name)}, Name: name, Args: []string{o.SettingFlags[name]}})
 	}
-	add("port", o.Port)
-	add("bind", strings.ReplaceAll(strings.Join(o.Bind, " "), ",", " "))
-	add("requirepass", o.RequirePass)
-	add("dir", o.DataDir)
-	add("backup-every", o.BackupEvery)
-	add("keep-flushed", o.KeepFlushed)
-	add("unixsocket", o.UnixSocket)
-	add("unixsocketperm", o.UnixSocketPerm)
-	add("unixsocketgroup", o.UnixSocketGroup)
 	return lines, nil
 }
 

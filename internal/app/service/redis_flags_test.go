@@ -21,6 +21,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/cluster/local"
+	"lateral/internal/redis/setting"
 )
 
 // inScratch changes to a temporary directory with the given files, as pairs of name and content. It adds a cache.ccf,
@@ -36,11 +37,9 @@ func inScratch(t *testing.T, files ...string) {
 
 // optionsOf builds Options from assignments such as port=1. Names without a field become redis.conf directives.
 func optionsOf(words string) *Options {
-	o := &Options{Origins: map[string]string{}}
-	lists := map[string]*[]string{"resp": &o.Resp, "http": &o.HTTP, "bind": &o.Bind, "config": &o.Config}
-	texts := map[string]*string{"service": &o.Service, "port": &o.Port, "requirepass": &o.RequirePass, "unixsocket": &o.UnixSocket,
-		"resp-password-file": &o.RespPasswordFile, "dir": &o.DataDir,
-		"log-level": &o.LogLevel, "maxmemory": &o.MaxMemory}
+	o := &Options{Origins: map[string]string{}, SettingFlags: map[string]string{}}
+	lists := map[string]*[]string{"resp": &o.Resp, "http": &o.HTTP, "config": &o.Config}
+	texts := map[string]*string{"service": &o.Service, "resp-password-file": &o.RespPasswordFile, "log-level": &o.LogLevel, "maxmemory": &o.MaxMemory}
 	for word := range strings.FieldsSeq(words) {
 		name, value, _ := strings.Cut(word, "=")
 		o.Origins[name] = "--" + name
@@ -48,6 +47,8 @@ func optionsOf(words string) *Options {
 			*list = append(*list, value)
 		} else if text := texts[name]; text != nil {
 			*text = value
+		} else if row := setting.Lookup(name); row != nil && row.EmptyFlagIsUnset {
+			o.SettingFlags[name] = strings.TrimSpace(o.SettingFlags[name] + " " + strings.ReplaceAll(value, ",", " "))
 		} else {
 			o.RedisLine = append(o.RedisLine, name+" "+redisconf.Quote(value))
 		}

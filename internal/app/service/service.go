@@ -37,13 +37,16 @@ type Options struct {
 
 	ccffiles.Properties
 	readyOptions
-	hostOptions      `group:"Cluster:"`
-	redisFlagOptions `group:"Settings of this host:"`
-	respOptions      `group:"Redis clients:"`
-	httpOptions      `group:"HTTP API and dashboard:"`
+	hostOptions `group:"Cluster:"`
+	RedisLine   []string `group:"Settings of this host:" placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. A line can also be written as a flag, such as --save 60 1."`
+	respOptions `group:"Redis clients:"`
+	httpOptions `group:"HTTP API and dashboard:"`
 
 	// Origins maps the name of a flag to the flag or environment variable that set it.
 	Origins map[string]string `kong:"-"`
+	// SettingFlags holds the flags that are given for the rows of package setting with EmptyFlagIsUnset, by
+	// name. The flags of the other rows are in RedisLine.
+	SettingFlags map[string]string `kong:"-"`
 	// OwnFlags holds the value and source of each flag that is not a row of package setting.
 	OwnFlags   map[string]cache.Setting `kong:"-"`
 	RedisFiles []string                 `kong:"-"` // Resolve moves each redis.conf from Config to here

@@ -5,7 +5,6 @@ package setting
 import (
 	"errors"
 	"math"
-	"strconv"
 	"strings"
 )
 
@@ -51,7 +50,7 @@ var RedisOnlySettings = indexRedisOnly(
 	tuning(integer(1, 128), `io-threads=1`),
 	tuning(integer(0, 100), `maxmemory-eviction-tenacity=10`),
 	tuning(integer(1, 64), `maxmemory-samples=5`),
-	tuning(sizeInBytes, `active-defrag-ignore-bytes=104857600 auto-aof-rewrite-min-size=67108864 cluster-link-sendbuf-limit=0
+	tuning(size, `active-defrag-ignore-bytes=104857600 auto-aof-rewrite-min-size=67108864 cluster-link-sendbuf-limit=0
 		hash-max-listpack-value=64 hll-sparse-max-bytes=3000 repl-backlog-size=1048576 stream-node-max-bytes=4096
 		zset-max-listpack-value=64`),
 	tuning(oneOf("disabled on-empty-db swapdb"), `repl-diskless-load=disabled`),
@@ -84,14 +83,6 @@ var RedisOnlySettings = indexRedisOnly(
 	fixed("the cluster's secret protects the links between hosts",
 		`tls-client-cert-file= tls-client-key-file= tls-client-key-file-pass= tls-cluster=no tls-replication=no`),
 )
-
-var sizeInBytes = Type{Parse: func(text string) (Value, error) {
-	v, err := size.Parse(text)
-	if err != nil {
-		return v, errors.New("argument must be a memory value")
-	}
-	return Value{strconv.FormatInt(v.Number, 10), v.Number}, nil
-}}
 
 func tuning(t Type, list string) []*RedisOnly { return expandRedisOnly(RedisOnly{valueType: t}, list) }
 func fixed(refusal, list string) []*RedisOnly {
@@ -137,7 +128,7 @@ func (s *RedisOnly) Parse(text, current string) (string, error) {
 		v, err := s.valueType.Parse(text)
 		return v.Text, err
 	}
-	if bytes, err := sizeInBytes.Parse(text); err == nil {
+	if bytes, err := size.Parse(text); err == nil {
 		text = bytes.Text
 	}
 	if !strings.EqualFold(text, current) && !strings.EqualFold(text, s.Default) {

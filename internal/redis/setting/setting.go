@@ -36,6 +36,15 @@ type Setting struct {
 	Scope   Scope
 	Help    string
 
+	// OwnFlag is a flag of Lateral's own that sets the same thing, such as log-level for loglevel. Either
+	// flag overrides the variables of both.
+	OwnFlag string
+	// NoVariable is set if applications may use the name of the variable for their own purposes.
+	NoVariable bool
+	// EmptyFlagIsUnset lets a script pass a flag such as --requirepass "$PASSWORD" without checking for an
+	// empty value. Such a flag, and its variable, also override the same directive in --redis-line.
+	EmptyFlagIsUnset bool
+
 	// Hosts says how the values on different hosts must relate, and When says which hosts compare them.
 	// For a setting that can change while a host runs, the defaults are agreement.Agree and InForce.
 	Hosts agreement.Rule

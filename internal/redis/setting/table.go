@@ -12,11 +12,11 @@ import (
 
 // Clients and commands.
 var (
-	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster, When: AsAccess,
+	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster, When: AsAccess, OwnFlag: "resp-password-file", EmptyFlagIsUnset: true,
 		Help: "Password for Redis clients. It also applies to --http without a token, and to the hosts that have no password of their own."})
 	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Hosts: agreement.Harmless,
 		Help: "Maximum number of clients on this host. It is lowered to what the open-file limit and maxmemory allow."})
-	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,
+	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster, NoVariable: true,
 		Help: "Seconds after which an idle client is disconnected; 0 means never."})
 	OutputLimits = add(Setting{Name: "client-output-buffer-limit", Type: outputLimits, Default: "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60", Scope: Cluster,
 		Help: "Disconnect a client that has this much unread output. For each class, give a hard limit, a soft limit, and the seconds for which the soft limit may be exceeded."})
@@ -63,15 +63,15 @@ var (
 		Help: "With always, a write is synced to disk before it is acknowledged. With everysec or no, writes are faster, but a power failure can lose the last second."})
 	DatabaseFsync = add(Setting{Name: databaseFsync + anyDatabase, Type: databaseSyncMode, Scope: Cluster,
 		Help: "When the writes of database N are synced to disk. Default: the value of appendfsync."})
-	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Hosts: agreement.Harmless,
+	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Hosts: agreement.Harmless, EmptyFlagIsUnset: true,
 		Help: "Interval of regular backups, such as 6h. The last 7 are kept; 1d,keep=30 keeps 30."})
 	BackupDir = add(Setting{Name: "backup-dir", Type: directory, Scope: Start,
 		Help: "An existing directory for backups, which hosts may share. Default: inside --dir."})
-	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Hosts: agreement.Harmless,
+	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Hosts: agreement.Harmless, EmptyFlagIsUnset: true,
 		Help: "How long lateral restore can undo a flush, such as 24h, 24h,max=2gb or off."})
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
 		Help: `With yes, the data is kept on disk. To keep nothing on disk, use --save "", because no alone does not turn persistence off.`})
-	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start,
+	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Directory for the data. Default: $STATE_DIRECTORY, else an explicit --runtime-dir on a disk, else ~/.local/state/lateral."})
 	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start, Hosts: agreement.Agree, When: InForce,
 		Help: "Number of databases."})
@@ -87,9 +87,9 @@ var (
 		Help: "Record events that take at least this many milliseconds for LATENCY; 0 turns the monitor off."})
 	DenialsLength = add(Setting{Name: "acllog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Hosts: agreement.Harmless,
 		Help: "Maximum number of entries in ACL LOG."})
-	LogLevel = add(Setting{Name: "loglevel", Type: oneOf("debug verbose notice warning nothing info warn error"), Scope: Start,
+	LogLevel = add(Setting{Name: "loglevel", Type: oneOf("debug verbose notice warning nothing info warn error"), Scope: Start, OwnFlag: "log-level",
 		Help: "The same as --log-level, but also accepts Redis's level names."})
-	LogFormat = add(Setting{Name: "log-format", Type: oneOf("legacy logfmt json"), Scope: Start,
+	LogFormat = add(Setting{Name: "log-format", Type: oneOf("legacy logfmt json"), Scope: Start, OwnFlag: "log",
 		Help: "The same as --log, but with Valkey's format names."})
 	HideUserData = add(Setting{Name: "hide-user-data-from-log", Type: yesOrNo, Default: "no", Scope: Start,
 		Help: "Keep key names and other client data out of the log."})
@@ -97,19 +97,19 @@ var (
 
 // Listeners.
 var (
-	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start, Hosts: agreement.AllOrNone, When: WithFailover,
+	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start, Hosts: agreement.AllOrNone, When: WithFailover, OwnFlag: "resp", EmptyFlagIsUnset: true,
 		Help: "Port for Redis clients; 0 turns TCP off."})
-	Bind = add(Setting{Name: "bind", Type: addresses, Scope: Start,
+	Bind = add(Setting{Name: "bind", Type: addresses, Scope: Start, OwnFlag: "resp", EmptyFlagIsUnset: true,
 		Help: "Addresses to listen on. * means all IPv4 addresses, ::* all IPv6 addresses, and -ADDR is skipped if the host lacks it. Clients on other machines need a password. Default: 127.0.0.1, or all addresses with --requirepass or --protected-mode no."})
 	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start, Hosts: agreement.Agree, When: InForce,
 		Help: "With no, clients on other machines are served even without a password."})
 	UsersFile = add(Setting{Name: "aclfile", Type: file, Scope: Start,
 		Help: "A file with ACL users, in Redis's format."})
-	Socket = add(Setting{Name: "unixsocket", Type: file, Scope: Start,
+	Socket = add(Setting{Name: "unixsocket", Type: file, Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Serve Redis clients on a unix socket. Add --port to serve TCP as well."})
-	SocketMode = add(Setting{Name: "unixsocketperm", Type: mode, Scope: Start,
+	SocketMode = add(Setting{Name: "unixsocketperm", Type: mode, Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Permissions of the unix sockets for Redis clients, in octal. Default: 600."})
-	SocketGroup = add(Setting{Name: "unixsocketgroup", Type: text("GROUP"), Scope: Start,
+	SocketGroup = add(Setting{Name: "unixsocketgroup", Type: text("GROUP"), Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Group that owns the unix sockets for Redis clients. The service's user must be a member."})
 	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone, When: WithFailover,
 		Help: "Port for Redis clients with TLS; 0 turns TLS off."})

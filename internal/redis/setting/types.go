@@ -103,9 +103,10 @@ var (
 	directory = path("DIR")
 	addresses = Type{Placeholder: "ADDR", Several: true, Parse: file.Parse} // the addresses are parsed by package redisconf
 
+	// A size is shown in bytes, because 1g is 10^9 bytes here, as in Redis, but 2^30 in --maxmemory and in a cache.ccf.
 	size = Type{Placeholder: "SIZE", Expected: "a size: a whole number of bytes, or one with kb, mb or gb", Parse: func(text string) (Value, error) {
 		n, err := eviction.ParseSize(text)
-		return Value{text, n}, err
+		return Value{strconv.FormatInt(n, 10), n}, err
 	}}
 	mode = Type{Placeholder: "MODE", Expected: "an octal mode up to 777, such as 770 for the owner and the group", Parse: func(text string) (Value, error) {
 		n, err := strconv.ParseUint(text, 8, 9)
