@@ -121,3 +121,35 @@ func TestOutdatedClusterNode(t *testing.T) {
 		t.Errorf("status = %+v, want a failure that explains the epochs", st)
 	}
 }
+
+// SENTINEL MONITOR starts at epoch 0, so the epochs cannot confirm a master that an operator has assigned.
+// The remote tier follows it even while another Sentinel is down.
+func TestReassignedSentinel(t *testing.T) {
+	t.Parallel()
+	old, _, sentinels := redistest.Sentinel(t, 2, "", "")
+	assigned := redistest.Start(t)
+	sentinels[1].Kill()
+	restartSentinel(t, sentinels[0], old, 0)
+	c := quick(sentinels[0].Addr(), sentinels[1].Addr())
+	c.Master = "mymaster"
+	r := run(t, c, false).works()
+
+	restartSentinel(t, sentinels[0], assigned, 0)
+	r.until("the assigned master is used", func() bool {
+		st := r.Status()
+		return st.Works && slices.Equal(st.Tracked, []string{assigned.Addr()})
+	})
+}
+
+// A tier whose only address is a replica reads from that replica.
+func TestReadsFromAReplica(t *testing.T) {
+	t.Parallel()
+	replica := redistest.Start(t)
+	replica.CLI("SET", "lateral:aux:k", "v")
+	replica.CLI("REPLICAOF", "127.0.0.1", strconv.Itoa(lab.Port(t)))
+	c := quick(replica.Addr())
+	c.GetOnly = true
+	if got := run(t, c, false).works().get("k"); got != "v" {
+		t.Errorf("get from a replica = %q, want v", got)
+	}
+}
