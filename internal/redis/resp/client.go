@@ -203,7 +203,7 @@ func (c *client) awaitOutputRoom() {
 // write sends b to the client's socket, and queues what the socket does not accept. If own is true,
 // the caller gives up the buffer. write returns false if the connection has failed.
 func (c *client) write(b []byte, own bool) bool {
-	c.server.stats.Out.Add(int64(len(b)))
+	c.counters.CountOutput(len(b))
 	return c.output.add(b, own) == nil
 }
 

@@ -92,6 +92,10 @@ func (p *loopHandler) Turn() {
 		p.serve((*loopHandler).awaitPop)
 		return
 	}
+	moves := p.conn.MoveIfDue()
+	if moves {
+		return
+	}
 	err := c.in.Fill(p.in)
 	switch {
 	case err == nil && p.hasHiddenInput():
@@ -134,7 +138,10 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 		p.conn.Detach()
 		c.mu.Lock()
 	}
+	c.counters.UseLoop(p.conn.LoopNumber())
+	readsBefore := c.counters.Reads
 	open := answer(p)
+	p.conn.NoteTurn(c.counters.Reads-readsBefore, c.sender.Pending() || p.awaited.Pending())
 	inLoop := c.session.InLoop()
 	c.session.SetLoop(nil)
 	c.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,25 @@ func watched(s *site, want int) {
 		}
 	}
 	s.T.Fatalf("loops serve %d clients, want %d", got, want)
+}
+
+// A client that reads in bulk is served in a further loop, and loses no request when it moves there and back.
+//
+//ci:race
+func TestBulkReaderMovesBetweenLoops(t *testing.T) {
+	s := orderedSite(t)
+	client, read := s.client(1, "0"), "MGET k"+strings.Repeat(" none", 20)
+	for round := range 5 {
+		client.Run(fmt.Sprint("SET k v", round))
+		for range 20 {
+			if got, want := client.Words(read), fmt.Sprint("v", round, " "); !strings.Contains(got, want) {
+				t.Fatalf("MGET = %s, want it to contain %q", got, want)
+			}
+		}
+	}
+	if _, loops := s.nodes[1].Server.Watched(); loops != runtime.GOMAXPROCS(0) {
+		t.Errorf("%d loops are running, want one for each of the %d processors", loops, runtime.GOMAXPROCS(0))
+	}
 }
 
 // A client that does not read its replies must not block other clients on the same event loop, and gets all its

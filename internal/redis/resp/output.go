@@ -209,7 +209,7 @@ func (o *outputQueue) sendRestLocked(rest *wire.Rest) {
 		covered := min(estimate, len(part))
 		estimate -= covered
 		o.countLocked(len(part) - covered)
-		o.c.server.stats.Out.Add(int64(len(part)))
+		o.c.counters.CountOutput(len(part))
 		o.sendLocked(part)
 		return o.err == nil || o.err == errTaken
 	})

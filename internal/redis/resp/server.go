@@ -125,7 +125,7 @@ func New(c Config) (*Server, error) {
 		loops:   eventloop.NewGroup(c.Logger),
 		clients: map[uint64]*client{},
 	}
-	s.stats = stats.New(s.table)
+	s.stats = stats.New(s.table, eventloop.MaxLoops())
 	s.pubsub = pubsub.New(h, s.findPubSub)
 	s.parking.Host, s.parking.Hub = h, s.pubsub
 	// The keyspace uses the limits, so compute them first.

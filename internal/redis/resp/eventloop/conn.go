@@ -22,7 +22,15 @@ type Conn struct {
 	loop     *loop // set by Group.Add
 	detached bool  // the goroutine of the current Turn no longer runs the loop
 	rejoins  bool  // Rejoin was called during the current Turn
+
+	// See placement.go.
+	bulkTurns int  // the turns with many reads since the last write, up to the constant of the same name
+	spread    bool // the connection was assigned to its loop as a bulk reader
+	moves     bool // MoveIfDue has returned true during the current Turn
 }
+
+// LoopNumber returns the number of the loop that has started the current Turn, counted from 0.
+func (c *Conn) LoopNumber() int { return c.loop.number }
 
 // Detach takes the connection out of its loop, and starts a new goroutine to continue the loop. The
 // calling goroutine may then block; it serves only this connection until Turn returns.

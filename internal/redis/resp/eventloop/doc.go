@@ -18,6 +18,8 @@
 // Between two turns it may write files for them, because another goroutine can take over the loop
 // at that point too.
 //
+// Connections that only read, and read much, are spread over more loops than the others (placement.go).
+//
 // Before a loop sleeps, it may poll briefly for the next request (busypoll.go).
 //
 // Loops need epoll. On other systems Group.Add returns false, and each connection needs its own

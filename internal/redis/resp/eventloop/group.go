@@ -17,29 +17,37 @@ type Group struct {
 	running sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below; taken before loop.mu
-	opened bool       // the loops have been started, and the slice no longer changes
 	closed bool       // no more connections are accepted
 	loops  []*loop
+	// ordinary and bulk choose the loops of the two kinds of connections; see assign.
+	ordinary, bulk rotation
+}
+
+// A rotation takes the first loops of a Group in turn.
+type rotation struct {
+	opened bool // the loops have been started
+	loops  int
 	next   int
 }
 
 // NewGroup returns a Group. Its loops start with the first connection.
 func NewGroup(log *slog.Logger) *Group { return &Group{log: log} }
 
-// openLocked starts one loop for every two processors. The remaining processors are left for peer
-// traffic and the garbage collector.
-func (g *Group) openLocked() {
-	g.opened = true
-	for range (runtime.GOMAXPROCS(0) + 1) / 2 {
+// MaxLoops returns the most loops that a Group runs, which is one for each processor.
+func MaxLoops() int { return runtime.GOMAXPROCS(0) }
+
+// startLocked starts loops until there are n, or one cannot be started.
+func (g *Group) startLocked(n int) {
+	for len(g.loops) < n {
 		p, err := newPoller()
 		if errors.Is(err, errors.ErrUnsupported) {
 			return
 		}
 		if err != nil {
-			g.log.Warn("epoll failed: each RESP client has its own goroutine", "error", err)
+			g.log.Warn("epoll failed: RESP clients get fewer event loops, or a goroutine each", "error", err)
 			return
 		}
-		l := &loop{group: g, poller: p, conns: map[int]*Conn{}}
+		l := &loop{group: g, number: len(g.loops), poller: p, conns: map[int]*Conn{}}
 		g.loops = append(g.loops, l)
 		l.start()
 	}
@@ -48,19 +56,32 @@ func (g *Group) openLocked() {
 // Add assigns a connection to a loop. If it returns false, the caller must serve the connection in
 // its own goroutine.
 func (g *Group) Add(c *Conn) bool {
+	c.spread = false
+	return g.assign(c)
+}
+
+// assign adds a connection to the next loop that suits it. Ordinary connections get one loop for every two
+// processors, which leaves the other processors to peer traffic and the garbage collector. Bulk readers get all
+// loops (placement.go).
+func (g *Group) assign(c *Conn) (added bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
 		return false
 	}
-	if !g.opened {
-		g.openLocked()
+	turns, wanted := &g.ordinary, (MaxLoops()+1)/2
+	if c.spread {
+		turns, wanted = &g.bulk, MaxLoops()
 	}
-	if len(g.loops) == 0 {
+	if !turns.opened {
+		g.startLocked(wanted)
+		turns.opened, turns.loops = true, min(wanted, len(g.loops))
+	}
+	if turns.loops == 0 {
 		return false
 	}
-	g.next++
-	return g.loops[g.next%len(g.loops)].add(c)
+	turns.next = (turns.next + 1) % turns.loops
+	return g.loops[turns.next].add(c)
 }
 
 // Close stops the loops, dismisses their connections, and waits for every goroutine of the Group.

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// commandStats holds the counters of one command. CONFIG RESETSTAT clears all of them except
+// commandStats holds the counters of one command in one stripe. CONFIG RESETSTAT clears all of them except
 // requests.
 type commandStats struct {
 	requests atomic.Int64 // includes rejected requests
@@ -95,15 +95,48 @@ type histogram struct {
 	total  int64
 }
 
-func (st *commandStats) histogram() *histogram {
-	h := new(histogram)
+// add adds the durations that st has observed.
+func (h *histogram) add(st *commandStats) {
 	times := st.times.Load()
 	if times == nil {
-		return h
+		return
 	}
 	for i := range times {
-		h.counts[i] = times[i].Load()
-		h.total += h.counts[i]
+		count := times[i].Load()
+		h.counts[i] += count
+		h.total += count
+	}
+}
+
+// stripedStats stands for the counters of one command in all stripes.
+type stripedStats struct {
+	stripes []stripe
+	index   int // in stripe.commands
+}
+
+// commandTotals holds the sums of the fields of commandStats that have the same names.
+type commandTotals struct {
+	requests, indirect, nanos, rejected, failed int64
+	timed                                       bool // the command has a histogram
+}
+
+func (s stripedStats) totals() (sum commandTotals) {
+	for i := range s.stripes {
+		st := &s.stripes[i].commands[s.index]
+		sum.requests += st.requests.Load()
+		sum.indirect += st.indirect.Load()
+		sum.nanos += st.nanos.Load()
+		sum.rejected += st.rejected.Load()
+		sum.failed += st.failed.Load()
+		sum.timed = sum.timed || st.times.Load() != nil
+	}
+	return sum
+}
+
+func (s stripedStats) histogram() *histogram {
+	h := new(histogram)
+	for i := range s.stripes {
+		h.add(&s.stripes[i].commands[s.index])
 	}
 	return h
 }
@@ -140,24 +173,24 @@ func (h *histogram) cumulative() (pairs [][2]int64) {
 // DescribeCommands passes the lines of INFO commandstats to line.
 func (n *Server) DescribeCommands(line func(name string, value any)) {
 	for _, cmd := range n.table.All() {
-		name, stats := strings.ToLower(cmd.Name), n.commands[cmd]
-		requests := stats.requests.Load() + stats.indirect.Load()
+		name, stats := strings.ToLower(cmd.Name), n.statsOf(cmd).totals()
+		requests := stats.requests + stats.indirect
 		if requests <= 0 {
 			continue
 		}
-		rejected := stats.rejected.Load()
+		rejected := stats.rejected
 		calls := max(requests-rejected, 0)
-		micros := float64(stats.nanos.Load()) / 1000
+		micros := float64(stats.nanos) / 1000
 		line("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%.0f,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
-			calls, micros, micros/float64(max(calls, 1)), rejected, stats.failed.Load()))
+			calls, micros, micros/float64(max(calls, 1)), rejected, stats.failed))
 	}
 }
 
 // DescribeLatencies passes the lines of INFO latencystats to line.
 func (n *Server) DescribeLatencies(line func(name string, value any)) {
 	for _, cmd := range n.table.All() {
-		stats := n.commands[cmd]
-		if stats.times.Load() == nil {
+		stats := n.statsOf(cmd)
+		if !stats.totals().timed {
 			continue
 		}
 		h := stats.histogram()
@@ -172,11 +205,11 @@ func (n *Server) DescribeLatencies(line func(name string, value any)) {
 func (n *Server) writeHistograms(w *wire.Writer, names [][]byte) {
 	commands := slices.DeleteFunc(n.table.All(), func(cmd *command.Command) bool {
 		named := slices.ContainsFunc(names, func(name []byte) bool { return wire.IsWord(name, cmd.Name) })
-		return (len(names) > 0 && !named) || n.commands[cmd].times.Load() == nil
+		return (len(names) > 0 && !named) || !n.statsOf(cmd).totals().timed
 	})
 	w.Map(len(commands))
 	for _, cmd := range commands {
-		h := n.commands[cmd].histogram()
+		h := n.statsOf(cmd).histogram()
 		pairs := h.cumulative()
 		w.Bulk(strings.ToLower(cmd.Name))
 		w.Map(2)

@@ -24,7 +24,8 @@ func TestPercentiles(t *testing.T) {
 	var st commandStats
 	st.observe(990*time.Microsecond, 990)
 	st.observe(10*time.Second, 10)
-	h := st.histogram()
+	h := new(histogram)
+	h.add(&st)
 	if p99, p999 := h.percentile(99), h.percentile(99.9); p99 != 1023 || p999.Truncate(time.Second) != time.Second {
 		t.Errorf("p99 = %v, p99.9 = %v; want 1023ns and about 1s", p99, p999)
 	}

@@ -29,8 +29,7 @@ import (
 // a bounded number of error codes, so clients cannot make it grow.
 type Server struct {
 	// These are the counters of the same names in cache.RespStatus.
-	Connections, Refused, Slow, Protocol, Over, Out atomic.Int64
-	hits, misses, in                                atomic.Int64
+	Connections, Refused, Slow, Protocol, Over atomic.Int64
 
 	SlowLog SlowLog
 	latency latencyMonitor
@@ -39,9 +38,36 @@ type Server struct {
 
 	table *command.Table
 
-	stats    []commandStats                     // one for each command, and one for unknown commands
-	commands map[*command.Command]*commandStats // points into stats; the nil key counts unknown commands
-	errors   errorCounts
+	stripes []stripe
+	indexes map[*command.Command]int // each command's index in stripe.commands; the nil key is for unknown commands
+	errors  errorCounts
+}
+
+// A stripe holds one event loop's part of the counters that every request changes. If all loops changed the
+// same counters, their cores would take turns at owning that memory. A figure is the sum over all stripes.
+type stripe struct {
+	hits, misses, in, out atomic.Int64
+	commands              []commandStats
+	_                     [64]byte // keeps the counters of two stripes in different cache lines
+}
+
+// maxStripes bounds the memory of the counters. Further loops share stripes.
+const maxStripes = 16
+
+// sum adds up a counter of all stripes.
+func (n *Server) sum(counter func(*stripe) *atomic.Int64) (total int64) {
+	for i := range n.stripes {
+		total += counter(&n.stripes[i]).Load()
+	}
+	return total
+}
+
+func (n *Server) bytesIn() int64  { return n.sum(func(s *stripe) *atomic.Int64 { return &s.in }) }
+func (n *Server) bytesOut() int64 { return n.sum(func(s *stripe) *atomic.Int64 { return &s.out }) }
+
+// statsOf returns the counters of a command in all stripes.
+func (n *Server) statsOf(cmd *command.Command) stripedStats {
+	return stripedStats{n.stripes, n.indexes[cmd]}
 }
 
 // errorCodes lists the error codes (the first word of an error reply) that have their own counter in
@@ -55,15 +81,17 @@ const (
 	otherError     = "other"
 )
 
-// New returns the counters for the commands of a table.
-func New(t *command.Table) *Server {
-	n := &Server{table: t}
-	n.stats = make([]commandStats, 1+len(t.All()))
-	n.commands = map[*command.Command]*commandStats{nil: &n.stats[0]}
+// New returns the counters for the commands of a table, for a server with the given number of event loops.
+func New(t *command.Table, loops int) *Server {
+	n := &Server{table: t, stripes: make([]stripe, min(loops, maxStripes))}
+	for i := range n.stripes {
+		n.stripes[i].commands = make([]commandStats, 1+len(t.All()))
+	}
+	n.indexes = map[*command.Command]int{nil: 0}
 	for i, cmd := range t.All() {
-		n.commands[cmd] = &n.stats[1+i]
+		n.indexes[cmd] = 1 + i
 		if cmd.Keyless != nil {
-			n.commands[cmd.Keyless] = &n.stats[1+i]
+			n.indexes[cmd.Keyless] = 1 + i
 		}
 	}
 	n.errors.sinceReset = map[string]*uint64{}
@@ -84,10 +112,21 @@ func (n *Server) ApplySetting(row *setting.Setting, v setting.Value) {
 
 // Requests returns the total number of requests.
 func (n *Server) Requests() (sum int64) {
-	for i := range n.stats {
-		sum += n.stats[i].requests.Load()
+	for stats := range n.allStats {
+		sum += stats.requests.Load()
 	}
 	return sum
+}
+
+// allStats yields the counters of every command in every stripe.
+func (n *Server) allStats(yield func(*commandStats) bool) {
+	for i := range n.stripes {
+		for j := range n.stripes[i].commands {
+			if !yield(&n.stripes[i].commands[j]) {
+				return
+			}
+		}
+	}
 }
 
 // errorCounts counts error replies by their code.
@@ -149,16 +188,37 @@ type Client struct {
 	Command  *command.Command // the command of the last request; nil if it was unknown
 	Repeated int64            // consecutive requests of Command that are not yet added to stats
 	Queued   int64            // how many of those requests were only queued in a transaction
+	Reads    int64            // the hits and misses that Flush has counted
 	stats    *commandStats    // the server's counters for Command; nil before the first request
 	read     int64            // the input bytes already added to the server's counter
+	stripe   atomic.Int32     // the index of the client's stripe; atomic because CountOutput reads it
 }
+
+// UseLoop makes the client use the counters of the event loop with the given number.
+func (t *Client) UseLoop(number int) {
+	if index := int32(number % len(t.Server.stripes)); index != t.stripe.Load() {
+		t.stripe.Store(index)
+		if t.stats != nil {
+			t.stats = t.statsOf(t.Command)
+		}
+	}
+}
+
+func (t *Client) ownStripe() *stripe { return &t.Server.stripes[t.stripe.Load()] }
+
+func (t *Client) statsOf(cmd *command.Command) *commandStats {
+	return &t.ownStripe().commands[t.Server.indexes[cmd]]
+}
+
+// CountOutput counts bytes that are sent to the client. It may be called on any goroutine.
+func (t *Client) CountOutput(bytes int) { t.ownStripe().out.Add(int64(bytes)) }
 
 // CountRequest counts a request. cmd is nil if its command is unknown.
 func (t *Client) CountRequest(cmd *command.Command) {
 	if t.stats == nil || cmd != t.Command {
 		t.flushCommands()
 		t.Command = cmd
-		t.stats = t.Server.commands[cmd]
+		t.stats = t.statsOf(cmd)
 	}
 	t.Repeated++
 }
@@ -174,14 +234,14 @@ func (t *Client) Record(sample *command.Sample, addr fmt.Stringer, name string) 
 	case sample.Command == t.Command:
 		t.Server.record(t.stats, sample, addr, name)
 	default:
-		t.Server.Record(sample, addr, name)
+		t.Server.record(t.statsOf(sample.Command), sample, addr, name)
 	}
 }
 
 // Record adds a sample of a command to the statistics, the slow log and the latency monitor. addr and name
 // identify the client.
 func (n *Server) Record(sample *command.Sample, addr fmt.Stringer, name string) {
-	n.record(n.commands[sample.Command], sample, addr, name)
+	n.record(&n.stripes[0].commands[n.indexes[sample.Command]], sample, addr, name)
 }
 
 func (n *Server) record(stats *commandStats, sample *command.Sample, addr fmt.Stringer, name string) {
@@ -216,9 +276,9 @@ func (t *Client) flushCommands() {
 }
 
 // Flush adds the client's statistics to the server's counters. read is the total number of bytes
-// received from the client. Unchanged counters are not written, because all event loops share them.
+// received from the client.
 func (t *Client) Flush(session *keyspace.Session, read int64) {
-	n := t.Server
+	n := t.ownStripe()
 	t.flushCommands()
 	if session.Hits > 0 {
 		n.hits.Add(session.Hits)
@@ -226,6 +286,7 @@ func (t *Client) Flush(session *keyspace.Session, read int64) {
 	if session.Misses > 0 {
 		n.misses.Add(session.Misses)
 	}
+	t.Reads += session.Hits + session.Misses
 	session.Hits, session.Misses = 0, 0
 	if read != t.read {
 		n.in.Add(read - t.read)
@@ -242,23 +303,23 @@ func (n *Server) Totals() *cache.RespStatus {
 		Slow:        load(&n.Slow),
 		Protocol:    load(&n.Protocol),
 		Over:        load(&n.Over),
-		Hits:        load(&n.hits),
-		Misses:      load(&n.misses),
-		In:          load(&n.in),
-		Out:         load(&n.Out),
+		Hits:        uint64(n.sum(func(s *stripe) *atomic.Int64 { return &s.hits })),
+		Misses:      uint64(n.sum(func(s *stripe) *atomic.Int64 { return &s.misses })),
+		In:          uint64(n.bytesIn()),
+		Out:         uint64(n.bytesOut()),
 	}
 }
 
 // AddDetails adds the counters per command and per error to a status. They take a hundred times as long
 // to collect as the totals.
 func (n *Server) AddDetails(st *cache.RespStatus) {
-	st.Commands = make(map[string]uint64, len(n.commands))
-	for cmd, stats := range n.commands {
+	st.Commands = make(map[string]uint64, len(n.indexes))
+	for cmd := range n.indexes {
 		name := unknownCommand
 		if cmd != nil {
 			name = strings.ToLower(cmd.Name)
 		}
-		st.Commands[name] = uint64(stats.requests.Load())
+		st.Commands[name] = uint64(n.statsOf(cmd).totals().requests)
 	}
 	st.Errors = make(map[string]uint64, len(errorCodes))
 	n.errors.mu.Lock()
@@ -271,8 +332,8 @@ func (n *Server) AddDetails(st *cache.RespStatus) {
 // Reset clears what INFO shows of commands and errors, for CONFIG RESETSTAT. The counters of cache.RespStatus keep
 // running.
 func (n *Server) Reset() {
-	for i := range n.stats {
-		n.stats[i].reset()
+	for stats := range n.allStats {
+		stats.reset()
 	}
 	n.errors.mu.Lock()
 	defer n.errors.mu.Unlock()
@@ -305,8 +366,8 @@ func (n *Server) UpdateRates(now time.Duration) {
 	}
 	r.updated = now
 	r.commands.update(n.Requests(), seconds)
-	r.in.update(n.in.Load(), seconds)
-	r.out.update(n.Out.Load(), seconds)
+	r.in.update(n.bytesIn(), seconds)
+	r.out.update(n.bytesOut(), seconds)
 }
 
 func (r *rate) update(total int64, seconds float64) {
