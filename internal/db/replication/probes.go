@@ -32,9 +32,14 @@ type probes struct {
 // A probeState is the state of the probes on one member's link.
 type probeState struct {
 	alarm        Alarm         // nil until first needed; armed whenever due is not zero
+	ringsAt      time.Time     // when the alarm fires, which is at or before due; zero if it is not armed
 	minRoundTrip time.Duration // the shortest round trip of a probe so far; 0 before the first
 	due          time.Time     // when the answer counts as late; zero if none is expected
 	gap          time.Duration // the time from the last probe to due; doubles with each probe
+	// waitBegan is when the latest wait began. series counts the consecutive waits that have each begun soon
+	// after the previous one, up to minSeries.
+	waitBegan time.Time
+	series    int
 	// asked is set when the member sends a probe, which shows that it is waiting for an answer from
 	// this host.
 	asked bool
@@ -46,6 +51,10 @@ const (
 	// maxProbeGap stops the probes for one answer at about the time when the kernel's own
 	// retransmission timer fires.
 	maxProbeGap = 100 * time.Millisecond
+	// Setting and clearing the alarm takes a system call each. After minSeries waits in quick succession,
+	// another one is likely to follow, so the alarm stays armed for it. That costs one needless wake-up at
+	// the end of the series.
+	minSeries = 4
 )
 
 // expect arms the probe alarm, because a client has started to wait for a message from m. m may be
@@ -59,21 +68,39 @@ func (p *probes) expect(m *member) {
 		state.alarm = m.link.NewAlarm(func() { p.sendDue(m) })
 	}
 	gap := probeSlack + 2*state.minRoundTrip
-	due := time.Now().Add(gap)
-	// Overlapping writes share one alarm, which is not moved to a later time here. If it fires
-	// before the new deadline, sendDue sets it again.
-	if state.due.IsZero() || due.Before(state.due) {
-		state.alarm.Set(gap)
+	now, begins := time.Now(), state.due.IsZero()
+	due := now.Add(gap)
+	if begins {
+		state.series = min(state.series+1, minSeries)
+		if now.Sub(state.waitBegan) > gap/2 {
+			state.series = 0
+		}
+		state.waitBegan = now
+	}
+	// Overlapping writes share one alarm, and so do the writes of a series until it has less than half of
+	// the gap left. If the alarm fires before the new deadline, sendDue sets it again.
+	if due.Before(state.ringsAt) || (begins && state.ringsAt.Sub(now) < gap/2) {
+		state.setAlarm(now, due)
 	}
 	state.gap, state.due = gap, due
 }
 
-// clearIfAnswered clears a member's probe alarm if no client is waiting for the member any more. m
-// may be nil.
+func (state *probeState) setAlarm(now, at time.Time) {
+	state.ringsAt = at
+	state.alarm.Set(at.Sub(now))
+}
+
+// clearIfAnswered ends the wait for a member if no client needs its answer any more, and clears the alarm
+// unless the wait is part of a series. m may be nil.
 func (p *probes) clearIfAnswered(m *member) {
-	if m != nil && !m.probing.due.IsZero() && !p.awaits(m) {
-		m.probing.due = time.Time{}
-		m.probing.alarm.Clear()
+	if m == nil || m.probing.due.IsZero() || p.awaits(m) {
+		return
+	}
+	state := &m.probing
+	state.due = time.Time{}
+	if state.series < minSeries {
+		state.ringsAt = time.Time{}
+		state.alarm.Clear()
 	}
 }
 
@@ -90,7 +117,7 @@ func (p *probes) sendDue(m *member) {
 	defer p.core.mu.Unlock()
 	state, now := &m.probing, time.Now()
 	if state.due.IsZero() || state.gap > maxProbeGap || !p.awaits(m) {
-		state.due = time.Time{}
+		state.due, state.ringsAt = time.Time{}, time.Time{}
 		return
 	}
 	if !now.Before(state.due) {
@@ -98,7 +125,7 @@ func (p *probes) sendDue(m *member) {
 		state.gap *= 2
 		state.due = now.Add(state.gap)
 	}
-	state.alarm.Set(state.due.Sub(now))
+	state.setAlarm(now, state.due)
 }
 
 // send sends a probe, and returns the time in it. That time is later than in all earlier probes, so a

@@ -52,6 +52,55 @@ func TestProbesFollowALateReply(t *testing.T) {
 	})
 }
 
+// callAndAnswer makes a replica's call number id, which the primary answers after the given time.
+func callAndAnswer(o *Replicator, id byte, after time.Duration) {
+	o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
+	o.Calls.Flush()
+	time.Sleep(after)
+	o.Receive(2, string([]byte{replyMessage, id, byte(statusDone), 0}))
+}
+
+// Writes in quick succession share the alarm's system calls. Sparse writes clear the alarm, so that it
+// wakes no thread.
+func TestSeriesOfWritesSharesTheAlarm(t *testing.T) {
+	for pause, want := range map[time.Duration][2]int{0: {10, minSeries}, probeSlack: {100, 100}} {
+		synctest.Test(t, func(t *testing.T) {
+			tr := new(trace)
+			o := newReplica(t, tr)
+			defer o.close()
+			for id := range byte(100) {
+				callAndAnswer(o, id+1, probeSlack/30)
+				time.Sleep(pause)
+			}
+			steps := strings.Join(tr.steps, " ")
+			if got := [2]int{strings.Count(steps, "set"), strings.Count(steps, "clear")}; got != want {
+				t.Errorf("100 writes with pauses of %v set and clear the alarm %v times, want %v", pause, got, want)
+			}
+		})
+	}
+}
+
+// An alarm that a series has left armed sends no probe by itself, and does not change when a late reply is probed.
+func TestProbeAfterASeriesIsOnTime(t *testing.T) {
+	for _, pause := range []time.Duration{0, probeSlack / 3, probeSlack * 2 / 3, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			link := &fakeLink{rings: true}
+			o := newReplica(t, link)
+			defer o.close()
+			for id := range byte(2 * minSeries) {
+				callAndAnswer(o, id+1, time.Microsecond)
+			}
+			idle := probesWithin(o, link, pause)
+			o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
+			o.Calls.Flush()
+			early, due := probesWithin(o, link, probeSlack-1), probesWithin(o, link, 1)
+			if len(idle) != 0 || len(early) != 0 || len(due) != 1 {
+				t.Errorf("after a pause of %v: %d probes while idle, %d early and %d on time; want 0, 0 and 1", pause, len(idle), len(early), len(due))
+			}
+		})
+	}
+}
+
 func TestProbesAllowForTheRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 10 * time.Millisecond
