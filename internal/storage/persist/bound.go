@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/vfs"
 )
 
 // A log that has lost its end looks like a log whose last write was torn. To tell them apart, the
@@ -26,6 +27,8 @@ const (
 	boundSize = 28
 	// boundPause is the least time between two writes of the bound.
 	boundPause = 10 * time.Millisecond
+	// boundReopen is how long the file stays open at most. Opening it again replaces a deleted file.
+	boundReopen = 200 * time.Millisecond
 )
 
 // A syncedBound is a lower bound of the durable part of the log. It identifies logs by their salts,
@@ -103,11 +106,13 @@ func (w *writer) publishBound() {
 // saveBounds stores the latest bound whenever it has changed, until stop is closed. It has its own
 // goroutine, so that no write waits for the bound's file.
 func (s *Store) saveBounds(stop <-chan struct{}) {
-	defer s.saveBound()
+	saver := boundSaver{store: s}
+	defer saver.close()
+	defer saver.save()
 	for {
 		select {
 		case <-s.boundChanged:
-			s.saveBound()
+			saver.save()
 		case <-stop:
 			return
 		}
@@ -116,20 +121,45 @@ func (s *Store) saveBounds(stop <-chan struct{}) {
 		case <-stop:
 			return
 		}
+		if len(s.boundChanged) == 0 || time.Since(saver.openedAt) >= boundReopen {
+			saver.close()
+		}
 	}
 }
 
-// saveBound overwrites the stored bound. It ignores errors, because an earlier bound is still
+// A boundSaver writes the bound's file. Opening and closing the file takes eight times as many system calls
+// as the write, so the file stays open while the bound keeps changing.
+type boundSaver struct {
+	store    *Store
+	file     vfs.File // nil while it is closed
+	openedAt time.Time
+}
+
+// save overwrites the stored bound. It ignores errors, because an earlier bound is still
 // valid, and the next sync of the log leads to another attempt.
-func (s *Store) saveBound() {
+func (v *boundSaver) save() {
+	s := v.store
 	s.mu.Lock()
 	b := s.latestBound
 	s.mu.Unlock()
 	if b.size == 0 {
 		return
 	}
-	if f, err := s.c.FS.OpenFile(s.boundPath(), os.O_RDWR|os.O_CREATE); err == nil {
-		f.WriteAt(b.encode(), 0)
-		f.Close()
+	if v.file == nil {
+		f, err := s.c.FS.OpenFile(s.boundPath(), os.O_RDWR|os.O_CREATE)
+		if err != nil {
+			return
+		}
+		v.file, v.openedAt = f, time.Now()
+	}
+	if _, err := v.file.WriteAt(b.encode(), 0); err != nil {
+		v.close()
+	}
+}
+
+func (v *boundSaver) close() {
+	if v.file != nil {
+		v.file.Close()
+		v.file = nil
 	}
 }

@@ -95,6 +95,20 @@ func TestBoundFollowsTheLog(t *testing.T) {
 			time.Sleep(2 * deletionCheckEvery)
 			return g
 		},
+		"bound deleted during constant writes": func(g *rig) *rig {
+			for i := range 2 * boundReopen / time.Millisecond {
+				if i == 5 {
+					g.disk.Mount().Remove(boundFile)
+				}
+				g.write(time.Millisecond)
+				if err := g.Sync(g.t.Context()); err != nil {
+					g.t.Fatal(err)
+				}
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(2 * boundPause)
+			return g
+		},
 		"log replaced after dropped records": func(g *rig) *rig {
 			g.queue.drop()
 			g.writeMany(8)
