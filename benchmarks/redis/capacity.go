@@ -21,7 +21,7 @@ import (
 // server's forks. Its parts:
 //
 //   - shapes writes each shape of data until the first refusal, and then replaces it by values of another size. It
-//     fails below 0.8 of the server's writes per resident byte.
+//     fails if Lateral holds too few writes per resident byte, compared with the server (leastRatio).
 //   - eviction compares the CPU times of a write that evicts and of a write into free memory, for several sizes
 //     of values. Its client is on the host that is not the primary.
 //   - peaks measures a full host during a backup, a snapshot, a fill, an import or a restart.
@@ -149,7 +149,20 @@ func members(command string, n int, label func(m int) []string) func(i, size int
 	}
 }
 
+// A token has a name of 20 bytes and a short value, so its cost is mostly overhead.
+func tokenKey(i int) string         { return fmt.Sprintf("app:token:%010d", i) }
+func setToken(i, size int) []string { return []string{"SET", tokenKey(i), strings.Repeat("x", size)} }
+
+// leastRatio returns the share of the server's writes per resident byte that Lateral must reach.
+func (sh shape) leastRatio() float64 {
+	if sh.id == "tokens" {
+		return 0.4
+	}
+	return 0.8
+}
+
 var shapes = []shape{
+	{"tokens", "strings of 10 B", [2]int{10, 30}, setToken, func(i int) []string { return []string{"UNLINK", tokenKey(i)} }},
 	{"strings", "strings of 100 B", [2]int{100, 60}, setString, nil},
 	{"ttls", "strings with a TTL each", [2]int{100, 250}, setExpiring, unlinkKey},
 	{"pages", "strings of 4 KB", [2]int{4000, 2500}, setString, nil},
@@ -237,7 +250,7 @@ func (j *capacityJob) compareShape(sh shape) error {
 		for i, own := range ours {
 			ratio := own.density() / theirs[i].density()
 			cells = append(cells, own.String(), theirs[i].String(), harness.Fixed(ratio, 2))
-			if ratio < 0.8 || own.mib > j.mostMiB() {
+			if ratio < sh.leastRatio() || own.mib > j.mostMiB() {
 				j.misses = append(j.misses, fmt.Errorf("%s, size %d: %.2f of the server's writes per byte, in %.0f MiB", sh.name, sh.sizes[i], ratio, own.mib))
 			}
 		}

@@ -73,9 +73,9 @@ func TestSmallRun(t *testing.T) {
 		t.Skip(err)
 	}
 	job := new(clusterJob)
-	execute(t, job, "-servers", server, "-rows", "get-16|set-tls|bullmq|brpop|sinter|zunionstore|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
-	if len(job.results) != 10 {
-		t.Fatalf("got %d result rows, want 10", len(job.results))
+	execute(t, job, "-servers", server, "-rows", "get-16|get-multi|get-script|rename|set-tls|bullmq|brpop|sinter|zunionstore|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
+	if len(job.results) != 13 {
+		t.Fatalf("got %d result rows, want 13", len(job.results))
 	}
 	for _, r := range job.results {
 		if r.failed || r.ratio <= 0 {

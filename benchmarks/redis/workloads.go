@@ -61,6 +61,7 @@ func workloads(tools string) []workload {
 		{name: "get-16", title: "GET, pipelined", prepare: seed, step: reads},
 		{name: "mixed-16", title: "GET while 10 clients write", prepare: seed, step: mixed},
 	}
+	all = append(all, bulkReadWorkloads()...)
 	for _, r := range writes {
 		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", step: r.times(pipeline)})
 	}
@@ -78,6 +79,7 @@ func workloads(tools string) []workload {
 	all = append(all,
 		workload{name: "set-nowait", title: "SET, versus no WAIT", step: writes[0].times(1)},
 		workload{name: "set-tls", title: "SET over TLS, versus no WAIT", tls: true, step: writes[0].times(1)},
+		workload{name: "rename", title: "RENAME of 3 MB, versus WAIT 1 0", clients: 1, waits: true, prepare: storeLongString, step: renameLongString},
 		workload{name: "limiter-16", title: "limiter script, pipelined", prepare: load, step: limit.times(pipeline)},
 		workload{name: "function-16", title: "limiter function, pipelined", prepare: loadFunction, step: limitByFunction.times(pipeline)},
 		workload{name: "limiter-1", title: "limiter script", prepare: load, step: limit.times(1)},
@@ -109,6 +111,16 @@ func (r request) times(depth int) func(*client) int {
 		}
 		return depth
 	}
+}
+
+func storeLongString(c *client) {
+	c.send("SET", "long", strings.Repeat(noise, 3e6/len(noise)+1)[:3e6]).expectWritten("+OK")
+}
+
+func renameLongString(c *client) int {
+	c.send("RENAME", "long", "renamed").expectWritten("+OK")
+	c.send("RENAME", "renamed", "long").expectWritten("+OK")
+	return 2
 }
 
 // A script is the digest of one that is loaded.

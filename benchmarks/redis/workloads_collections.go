@@ -13,21 +13,21 @@ import (
 	"time"
 )
 
-// queueWorkloads are the rows of workers that drain a backlog, as Sidekiq and Celery do.
+// queueWorkloads are the rows of workers that drain a backlog, as Sidekiq and Celery do. A server
+// waits for its replica after each pop, as Lateral does. Otherwise a failover could hand out a job twice.
 func queueWorkloads() []workload {
 	job := value(0)
 	pop := func(c *client) int {
-		c.send("BRPOP", "high", "default", "low", "2").expect("*2\r", "$7\r", "default\r")
-		c.expectValue(job)
+		c.send("BRPOP", "high", "default", "low", "2").expectWritten("*2\r", "$7\r", "default\r", "$100\r", job)
 		return 1
 	}
 	move := func(c *client) int {
-		c.send("BLMOVE", "default", "working", "RIGHT", "LEFT", "2").expectValue(job)
+		c.send("BLMOVE", "default", "working", "RIGHT", "LEFT", "2").expectWritten("$100\r", job)
 		return 1
 	}
 	return []workload{
-		{name: "brpop", title: "BRPOP on a backlog", beforeRound: fillBacklog, step: pop},
-		{name: "blmove", title: "BLMOVE on a backlog", beforeRound: fillBacklog, step: move},
+		{name: "brpop", title: "BRPOP, versus WAIT 1 0", waits: true, beforeRound: fillBacklog, step: pop},
+		{name: "blmove", title: "BLMOVE, versus WAIT 1 0", waits: true, beforeRound: fillBacklog, step: move},
 	}
 }
 
