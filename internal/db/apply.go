@@ -232,6 +232,7 @@ func removesMany(op cache.Op, key string) bool {
 func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply {
 	d.sweeps.Add(1)
 	defer d.sweeps.Add(-1)
+	d.table.NoteChangeOfAll()
 	keys, bytes := d.table.Len(), d.keys.Bytes(false)
 	op, name, stamp := c.Op, c.Element.Key, c.Element.Stamp
 	d.invalidations.AddAll(d.table, by.Now)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cmdlock provides the command lock of a host's databases. A command that makes a single
-// change takes it in shared mode, and a transaction or script takes it exclusively.
+// Package cmdlock provides the command lock of a host's databases. A read, or a command that makes a
+// single change, takes it in shared mode. A transaction or script that may write takes it exclusively.
 //
 // The lock behaves like a sync.RWMutex, except that a script may keep it for any length of time.
 // Waiting callers must then be able to give up, which a mutex does not allow. A long-running holder

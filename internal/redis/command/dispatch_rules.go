@@ -4,6 +4,7 @@ package command
 
 import (
 	"slices"
+	"strings"
 
 	"lateral/internal/redis/keyspace"
 )
@@ -30,11 +31,12 @@ const (
 	// PerKey means that the shared command lock is enough.
 	PerKey
 	// OneInstant is for a read of several keys, which must see them all at the same time. It may run
-	// under the shared lock, if it is repeated under the exclusive lock when a key expired meanwhile.
+	// under the shared lock, if it is repeated under the exclusive lock when a key has changed or
+	// expired meanwhile.
 	OneInstant
 	// Exclusive means that the request needs the exclusive command lock.
 	Exclusive
-	// OwnTransaction is for scripts, EXEC and SWAPDB, which take the exclusive lock themselves.
+	// OwnTransaction is for scripts, EXEC and SWAPDB, which take the lock themselves.
 	OwnTransaction
 )
 
@@ -56,6 +58,25 @@ func (cmd *Command) Isolation(args [][]byte, inDatabase bool) Isolation {
 		return Exclusive
 	}
 	return PerKey
+}
+
+// readsTTL reports whether a command is a read that lacks the flag Determined only because its reply depends on
+// the clock.
+func (cmd *Command) readsTTL() bool {
+	return cmd.Has(ReadOnly) && (strings.HasSuffix(cmd.Name, "TTL") || strings.HasSuffix(cmd.Name, "EXPIRETIME"))
+}
+
+// onlyReadsItsKeys reports whether a request may be part of a transaction that shares the command lock. Such
+// a request is brief, reads only the keys that it lists, and can be repeated without anyone noticing.
+func (cmd *Command) onlyReadsItsKeys(args [][]byte) bool {
+	return (cmd.Has(Determined) || cmd.readsTTL()) && cmd.isConfined() && !cmd.Has(Indirect) && !cmd.IsSlow(args)
+}
+
+// beforeSharedRead tells a transaction that shares the command lock which keys a request will read.
+func (cmd *Command) beforeSharedRead(tx keyspace.Transaction, args [][]byte) {
+	for key := range cmd.Keys.In(args) {
+		tx.BeforeRead(key)
+	}
 }
 
 // CheckMemory refuses a command that may need more memory while the memory is full.

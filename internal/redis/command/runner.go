@@ -186,12 +186,18 @@ func (r *Runner) Fail(w *wire.Writer, err error) {
 // Exec runs a transaction. body must run the queued commands with RunQueued. If the transaction is
 // Repeatable, body may be called more than once, and only the replies of the last call are kept.
 func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err error) {
-	from := len(w.B)
-	failure := r.Session.Transaction().Run(Repeatable(queued), func() {
+	from, tx := len(w.B), r.Session.Transaction()
+	attempt := func() {
 		w.Truncate(from)
 		r.Meter.restart()
 		err = body()
-	})
+	}
+	var failure error
+	if slices.ContainsFunc(queued, func(q Request) bool { return !q.Command.onlyReadsItsKeys(q.Args) }) {
+		failure = tx.Run(Repeatable(queued), attempt)
+	} else {
+		failure = tx.RunReadOnly(attempt)
+	}
 	err = cmp.Or(failure, err)
 	if discarded, ok := err.(keyspace.Discarded); ok {
 		r.Host.Failed(discarded.Cause)
@@ -220,6 +226,9 @@ func (r *Runner) RunQueued(w *wire.Writer, queued []Request, beforeEach func(Req
 	timer := r.Meter.TimeQueue()
 	defer timer.Stop()
 	for i, q := range queued {
+		if tx.Shared() {
+			q.Command.beforeSharedRead(tx, q.Args)
+		}
 		beforeEach(q)
 		replyFrom := len(w.B)
 		if err := r.Session.SelectErr(); err != nil && q.Command.TouchesData() { // an earlier SELECT was refused

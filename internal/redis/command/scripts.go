@@ -140,7 +140,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	// Prepare the first attempt before the transaction takes the command lock.
 	prepare()
 	tx, repeats := ks.Transaction(), false
-	err := tx.Run(true, func() {
+	attempt := func() {
 		// The transaction may be restarted. Each further attempt needs a fresh interpreter state,
 		// and drops the previous reply.
 		if repeats {
@@ -158,7 +158,13 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 			host.slowCall = nil
 		}
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
-	})
+	}
+	var err error
+	if host.readOnly || ks.Attempt().Active() { // A replica's attempt is abandoned before its first write.
+		err = tx.RunReadOnly(attempt)
+	} else {
+		err = tx.Run(true, attempt)
+	}
 	// The primary will get this request again.
 	if (tx.Cancelled() || ks.Missed()) && ks.WritePermit.Held() {
 		host.run.ReturnSeed()
@@ -263,6 +269,7 @@ func (h *scriptHost) Log(level int, text string) {
 	case level < script.LogNotice:
 	case attempt.Active(): // The line would be logged twice if the script wrote afterwards.
 		attempt.Abandon()
+	case h.runner.Session.Transaction().RequireExclusive() != nil: // A shared run may be repeated too.
 	default:
 		h.runner.Logger.Info("RESP script", "client", h.runner.Session.Client(), "text", wire.Excerpt(text))
 	}
@@ -331,13 +338,16 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	if err := h.permit(cmd, args); err != nil {
 		return err
 	}
+	ks := h.runner.Session
+	if err := h.admitToSharedRun(cmd, args); err != nil {
+		return err
+	}
 	if err := h.runner.Host.AdmitFromScript(cmd, args); err != nil {
 		return err
 	}
 	if !cmd.TouchesData() {
 		return nil
 	}
-	ks := h.runner.Session
 	if err := ks.SelectErr(); err != nil {
 		return err
 	}
@@ -360,6 +370,23 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 		return h.RequireLoaded(cmd.Regions(nil, ks, args))
 	}
 	return nil
+}
+
+// admitToSharedRun records the keys of a command if the script shares the command lock. If the command needs
+// the exclusive lock, it stops the script instead.
+func (h *scriptHost) admitToSharedRun(cmd *Command, args [][]byte) error {
+	ks := h.runner.Session
+	tx := ks.Transaction()
+	switch {
+	case !tx.Shared():
+		return nil
+	case ks.Attempt().Active() && !cmd.RunsInAttempt(args):
+		return ks.Attempt().Abandon()
+	case cmd.onlyReadsItsKeys(args), ks.Attempt().Active() && cmd.MayChangeNothing(args) && cmd.isConfined():
+		cmd.beforeSharedRead(tx, args)
+		return nil
+	}
+	return tx.RequireExclusive()
 }
 
 func unknownInScript(name []byte) error {

@@ -23,6 +23,7 @@
 //   - read.go and write.go: reading and writing one key.
 //   - command_lock.go: how a session takes and releases the command lock.
 //   - transaction.go: MULTI/EXEC and scripts.
+//   - transaction_shared.go: transactions and scripts that only read.
 //
 // # Access paths
 //
@@ -54,8 +55,9 @@
 // # The command lock
 //
 // Every command that touches data holds the command lock: shared, or exclusively if the command is
-// atomic over several keys. A session keeps the shared lock from one request to the next, until it
-// calls Release or MayWait.
+// atomic over several keys. A read of several keys shares the lock, and is repeated under the exclusive
+// lock if one of its keys has changed meanwhile. A session keeps the shared lock from one request to the
+// next, until it calls Release or MayWait.
 //
 // Code must not wait while it holds the command lock. The exceptions are:
 //

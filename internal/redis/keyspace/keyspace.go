@@ -87,7 +87,8 @@ type common struct {
 	commandLock *cmdlock.Lock // held by every command that touches data; see the package comment
 	script      runningScript // the script that holds the command lock, if any
 
-	writeBuffer writeBuffer // used by the transaction that holds the command lock
+	writeBuffer    writeBuffer // used by the transaction that holds the command lock exclusively
+	sharingBackoff sharingBackoff
 
 	busyThreshold atomic.Int64 // a time.Duration
 	stopping      atomic.Bool

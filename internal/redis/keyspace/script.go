@@ -90,6 +90,12 @@ var errStopping = errors.New("the script was aborted because the host is stoppin
 func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) (err error) {
 	*sc = Script{session: s, interpreter: interpreter, began: s.selected}
 	s.script = sc
+	// Several scripts may share the command lock. They are brief, so SCRIPT KILL need not reach them.
+	if s.sharedRun {
+		defer func() { s.script = nil }()
+		run()
+		return nil
+	}
 	// SCRIPT KILL must not hit an Attempt, which is about to finish anyway. It is meant for a slow
 	// script on the primary.
 	killable := interpreter
@@ -132,6 +138,14 @@ const stopTimeout = 5 * time.Second
 // the script's writes.
 func (sc *Script) Poll(took time.Duration) (held int) {
 	s, k := sc.session, sc.session.space
+	// Other clients can wait for a slow script, or kill it, only if it holds the exclusive lock.
+	if s.sharedRun {
+		if s.attempt.active {
+			s.Transaction().Cancel(ErrPreempted)
+		}
+		s.Transaction().RequireExclusive()
+		return 0
+	}
 	// The script read a key that the forwarding host did not send, so its result will be discarded.
 	// Stop it now, because the missing key may be why it is looping.
 	if k.originKeyspace.Incomplete() {

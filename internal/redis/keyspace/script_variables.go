@@ -12,6 +12,8 @@ func (sc *Script) UseVariables(atEnd func(keep bool)) (epoch uint64, err error) 
 	switch {
 	case s.attempt.active:
 		return 0, s.Attempt().Abandon()
+	case s.sharedRun:
+		return 0, s.Transaction().RequireExclusive()
 	case permit.replicator == nil:
 	case permit.Held() || permit.Take():
 		epoch = permit.Term().Epoch()

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/wire"
+	"lateral/internal/storage/store"
 )
 
 // A Session is one client's access to a Keyspace. It is not safe for concurrent use.
@@ -42,6 +43,9 @@ type Session struct {
 	RetriesMisses bool
 	// SelectsVacant makes Select leave a vacant database unopened; see SelectVacant.
 	SelectsVacant bool
+	// SharesTransactions lets Transaction.RunReadOnly try the shared command lock. The owner of the session
+	// sets it unless running a command twice could be noticed, or the transaction depends on watched keys.
+	SharesTransactions bool
 	// PuttingBack is a flag of forwarded requests. During an upgrade, a host of e2c1e59c sets it to return
 	// popped items to their keys. The memory limit does not refuse these writes, which would lose the items.
 	PuttingBack bool
@@ -61,7 +65,9 @@ type Session struct {
 	shared  bool // the session holds the command lock in shared mode
 	locked  bool // the session holds the command lock exclusively
 	inGroup bool // the session's caller holds the command lock exclusively; see InGroup
-	atomic  bool // a transaction or script is running, and no other session touches data
+	atomic  bool // a transaction or script is running
+	// sharedRun is true while that transaction holds the command lock in shared mode; shared is then false.
+	sharedRun bool
 	// now is the time in ms on the node's clock. It is read when the command lock is taken, so that
 	// a pipeline reads the clock once.
 	now    int64
@@ -100,6 +106,7 @@ type Session struct {
 
 	// Reused, so that frequent commands do not allocate.
 	lastTTL ttlCache
+	readSet store.ReadSet
 	warm    []string
 	digits  [20]byte
 	noted   []byte // buffer for Session.note

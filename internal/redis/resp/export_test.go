@@ -24,6 +24,9 @@ func Rows() []*command.Command { return newTable().All() }
 // Exclusive reports whether a client holds or is waiting for the exclusive command lock.
 func (s *Server) Exclusive() bool { return s.space.Contended() }
 
+// Keyspace returns the keyspace in which the server runs commands.
+func (s *Server) Keyspace() *keyspace.Keyspace { return s.space }
+
 // ForgetScripts is SCRIPT FLUSH on this node alone.
 func (s *Server) ForgetScripts() { s.host.Scripts.Apply("flush", "") }
 

@@ -194,7 +194,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
 		c.session.Preempt = c.preemptionDelay()
-		c.runner.Run(cmd, &c.out, args)
+		c.runTransaction(cmd, args)
 		c.session.Preempt = 0
 		why := c.session.Transaction().TakeCancellation()
 		if why == nil || c.session.Missed() {

@@ -223,6 +223,15 @@ func (tx *transaction) run(c *client) error {
 	})
 }
 
+// runTransaction runs a request that takes the command lock itself, such as a script or EXEC. If the request
+// only reads, it may share the lock, with two exceptions: MONITOR would show the commands of a repeated run
+// twice, and a shared run does not notice changes of watched keys.
+func (c *client) runTransaction(cmd *command.Command, args [][]byte) {
+	c.session.SharesTransactions = !c.server.monitors.active.Load() && (!c.tx.open || c.tx.watched.Size() == 0)
+	c.runner.Run(cmd, &c.out, args)
+	c.session.SharesTransactions = false
+}
+
 // beforeNested records the reads of a command inside a transaction or script, for client-side
 // caching and for the commit wait. It is called before the command runs.
 func (c *client) beforeNested(cmd *command.Command, args [][]byte) {

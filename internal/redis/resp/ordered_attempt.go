@@ -75,7 +75,7 @@ func (p *attemptPath) run(cmd *command.Command, args [][]byte) {
 	switch cmd.Isolation(args, true) {
 	case command.OwnTransaction: // A script takes the lock itself, after it has been compiled.
 		c.session.Release()
-		c.runner.Run(cmd, &c.out, args)
+		c.runTransaction(cmd, args)
 	case command.Exclusive: // All keys must be seen at the same point in the log.
 		c.runExclusively(cmd, args)
 	default:

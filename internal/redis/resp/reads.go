@@ -59,15 +59,24 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 	from = len(c.out.B)
 	hits, misses := c.session.Hits, c.session.Misses
 	c.reading, c.measureLimit, c.out.Streams = state, c.server.measureLimit(cmd), c.replyMode == replyOn
+	severalKeys := cmd.UsesSeveralKeys(args) && c.session.Sharing()
+	var check keyspace.ReadCheck
+	if severalKeys {
+		check = keyspace.BeginReadCheck(c.session)
+		for key := range cmd.Keys.In(args) {
+			check.Add(key)
+		}
+	}
 	c.runner.Run(cmd, &c.out, args)
 	c.reading = notReading
 	if len(c.out.B) == from {
 		needed = c.out.Wanted
 	}
 	c.out.Wanted = 0
-	// Under the shared lock, a key may expire in the middle of a multi-key read, which then mixes
-	// two points in time. If that may have happened, run it again under the exclusive lock.
-	overtaken := needed == 0 && cmd.UsesSeveralKeys(args) && c.session.Sharing() && c.session.ExpiredSinceNow()
+	// Under the shared lock, a key may change or expire in the middle of a multi-key read, which then
+	// mixes two points in time. If that may have happened, run it again under the exclusive lock.
+	changed := check.Changed()
+	overtaken := needed == 0 && severalKeys && c.session.Sharing() && (changed || c.session.ExpiredSinceNow())
 	if overtaken || needed > 0 {
 		c.out.Truncate(from)
 		c.session.Hits, c.session.Misses = hits, misses

@@ -70,6 +70,8 @@ type Budget struct {
 	work   workMemory
 	spares spares
 
+	changes changeCounts // see ReadSet
+
 	readsWanted int64 // when SendReads was last called with true (ms)
 
 	// mu is held while evicting or registering a table. It is taken before a shard's lock.

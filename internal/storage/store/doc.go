@@ -32,6 +32,7 @@
 //   - entry.go and entry_layout.go: how a key and its value are laid out in memory.
 //   - roots.go: how values are kept alive. Read its rules before you change an entry's memory.
 //   - read.go and cursor.go: reads, and writes in place.
+//   - read_set.go: how a reader checks that it has seen several keys at one point in time.
 //   - budget.go, evict_early.go and evict_victims.go: the memory limit, and how keys are chosen for eviction.
 //
 // # Memory

@@ -204,13 +204,13 @@ func (s *shard) nextAccessTime(now int64) uint64 {
 }
 
 // remove takes the entry in slot out of the hash index, the eviction heap and the time index, and
-// frees the slot.
-func (s *shard) remove(slot uint32) {
+// frees the slot. It returns the hash of the entry's key.
+func (s *shard) remove(slot uint32) (hash uint32) {
 	e := s.at(slot)
 	if roots := s.rootsOf(slot); roots != nil {
 		roots.prefetch(e.head) // overlaps with the cache miss in the index
 	}
-	hash := s.hashOf(e)
+	hash = s.hashOf(e)
 	s.removeFromIndex(&s.index, hash, slot)
 	if s.hasCopied(hash) {
 		s.removeFromIndex(&s.resize.next, hash, slot)
@@ -229,6 +229,7 @@ func (s *shard) remove(slot uint32) {
 		}
 		s.resizeStep()
 	}
+	return hash
 }
 
 // clear empties the shard and releases its memory.

@@ -49,6 +49,7 @@ type Table struct {
 	tierPosition   atomic.Pointer[Position]   // nil without a backing tier
 	hadVolatile    atomic.Bool                // some element has had a TTL
 	marked         atomic.Bool                // the table holds the key Config.Marker
+	changesOfAll   atomic.Uint32              // counts the changes that may affect any key; see ReadSet
 	shards         []shard                    // the length is a power of two
 	// deduplicates entry traits; its size also keeps the fields above off the counters' cache line
 	traits traitCache
@@ -148,8 +149,11 @@ func (t *Table) shard(hash uint64) *shard { return &t.shards[t.ShardOf(hash)] }
 // Lock locks the shard of a key for writing.
 func (t *Table) Lock(hash uint64) { t.shard(hash).lock() }
 
-// Unlock releases the lock taken by Lock.
-func (t *Table) Unlock(hash uint64) { t.shard(hash).unlock() }
+// Unlock releases the lock taken by Lock. For a ReadSet, the key counts as changed.
+func (t *Table) Unlock(hash uint64) {
+	t.budget.changes.raise(uint32(hash))
+	t.shard(hash).unlock()
+}
 
 // LockEach locks each shard in turn, and calls f with the shard's number while holding its lock.
 func (t *Table) LockEach(f func(shard int)) {
@@ -169,6 +173,7 @@ func (t *Table) lockAll() {
 }
 
 func (t *Table) unlockAll() {
+	t.NoteChangeOfAll()
 	for i := range t.shards {
 		t.shards[i].unlock()
 	}
@@ -429,7 +434,7 @@ func (t *Table) remove(s *shard, e *Entry, slot uint32) {
 	s.beforeChange(slot)
 	t.uncount(e)
 	t.weigh(s, e, -1)
-	s.remove(slot)
+	t.budget.changes.raise(s.remove(slot))
 }
 
 func (t *Table) uncount(e *Entry) {
