@@ -48,15 +48,18 @@ func watched(s *site, want int) {
 func TestBulkReaderMovesBetweenLoops(t *testing.T) {
 	s := orderedSite(t)
 	client, read := s.client(1, "0"), "MGET k"+strings.Repeat(" none", 20)
-	for round := range 5 {
+	// A client that has had to wait is served outside the loops for a while, so it may need further rounds.
+	loops := 0
+	for round := 0; round < 5 || (round < 500 && loops < runtime.GOMAXPROCS(0)); round++ {
 		client.Run(fmt.Sprint("SET k v", round))
 		for range 20 {
 			if got, want := client.Words(read), fmt.Sprint("v", round, " "); !strings.Contains(got, want) {
 				t.Fatalf("MGET = %s, want it to contain %q", got, want)
 			}
 		}
+		_, loops = s.nodes[1].Server.Watched()
 	}
-	if _, loops := s.nodes[1].Server.Watched(); loops != runtime.GOMAXPROCS(0) {
+	if loops != runtime.GOMAXPROCS(0) {
 		t.Errorf("%d loops are running, want one for each of the %d processors", loops, runtime.GOMAXPROCS(0))
 	}
 }
